@@ -1,4 +1,4 @@
-# Mainspring: one static library per layer. What links to what here is the layering; tests/layering.txt says the
+# Mainspring: one static library per folder and layer. What links to what here is the layering; tests/layering.txt says the
 # same of the includes. Sources are found by name, so a new file needs no line here.
 cmake_minimum_required(VERSION 3.25)
 project(mainspring VERSION 0.1.0 LANGUAGES C)
@@ -42,7 +42,7 @@ target_compile_options(ms_flags INTERFACE
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
     target_compile_options(ms_flags INTERFACE -Wthread-safety)
 endif()
-target_link_options(ms_flags INTERFACE LINKER:--build-id)    # broker/base/build_id.h
+target_link_options(ms_flags INTERFACE LINKER:--build-id)    # broker/lib/base/build_id.h
 if(MAINSPRING_SANITIZE)
     target_compile_options(ms_flags INTERFACE -fsanitize=${MAINSPRING_SANITIZE} -fno-omit-frame-pointer
         -fno-sanitize-recover=all)
@@ -86,9 +86,7 @@ find_library(CRYPT crypt REQUIRED)
 find_library(ARGON2 argon2 REQUIRED)
 pkg_check_modules(URCU IMPORTED_TARGET liburcu-qsbr liburcu-cds)
 
-set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT PkgConfig::EVENT_SSL PkgConfig::JANSSON PkgConfig::PCRE2
-    PkgConfig::CURL
-    Threads::Threads m)
+set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT PkgConfig::EVENT_SSL PkgConfig::JANSSON Threads::Threads m)
 if(URCU_FOUND)
     list(APPEND BASE_LIBS PkgConfig::URCU)
     target_compile_definitions(ms_flags INTERFACE HAVE_URCU=1)
@@ -101,48 +99,93 @@ endif()
 
 # ---- layers --------------------------------------------------------------------------------------------------------
 
-# ms_layer(NAME FOLDER folder... LOG component [EXCLUDE file.c ...] LINK lower layers and libraries): broker/base/log.h has components
-# A folder without sources yet becomes an interface library, so that those above it link all the same.
-function(ms_layer name)
-    cmake_parse_arguments(arg "" "LOG" "FOLDER;EXCLUDE;LINK" ${ARGN})
-    list(TRANSFORM arg_FOLDER REPLACE "(.+)" "${CMAKE_SOURCE_DIR}/\\1/*.c")
-    file(GLOB sources CONFIGURE_DEPENDS ${arg_FOLDER})
-    foreach(file IN LISTS arg_EXCLUDE)
-        list(REMOVE_ITEM sources ${CMAKE_SOURCE_DIR}/${file})
+# ms_library(FOLDER LOG component [USES folder...] [LINK library...]) makes the library ms_<folder with _ for />.
+# It has the sources of the folder, and of each sub-folder that is not a library itself. broker/lib/base/log.h lists the
+# log components.
+set(PROGRAM_SOURCES broker/main.c conf/docgen.c loadtest/main.c)
+file(STRINGS CMakeLists.txt MS_LIBRARIES REGEX "^ms_library\\(")
+list(TRANSFORM MS_LIBRARIES REPLACE "^ms_library\\(([^ ]+) .*" "\\1")
+
+# Sets `out` to the library that owns `path`: the nearest folder above it that is a library.
+function(ms_library_of path out)
+    while(path AND NOT path IN_LIST MS_LIBRARIES)
+        cmake_path(GET path PARENT_PATH path)
+    endwhile()
+    set(${out} "${path}" PARENT_SCOPE)
+endfunction()
+
+function(ms_library folder)
+    cmake_parse_arguments(arg "" "LOG" "USES;LINK" ${ARGN})
+    file(GLOB_RECURSE candidates CONFIGURE_DEPENDS RELATIVE ${CMAKE_SOURCE_DIR} ${folder}/*.c)
+    list(REMOVE_ITEM candidates ${PROGRAM_SOURCES} ${LEFT_OUT})
+    foreach(source IN LISTS candidates)
+        ms_library_of(${source} owner)
+        if(owner STREQUAL folder)
+            list(APPEND own_sources ${source})
+        endif()
     endforeach()
-    if(sources)
-        add_library(${name} STATIC ${sources})
-        target_link_libraries(${name} PUBLIC ms_flags ${arg_LINK})
-        target_compile_definitions(${name} PRIVATE LOG_COMPONENT=LOG_OF_${arg_LOG})
-    else()
-        add_library(${name} INTERFACE)
-        target_link_libraries(${name} INTERFACE ms_flags ${arg_LINK})
+    string(MAKE_C_IDENTIFIER ms_${folder} target)
+    list(TRANSFORM arg_USES REPLACE "/" "_")
+    list(TRANSFORM arg_USES PREPEND ms_)
+    if(own_sources)
+        add_library(${target} STATIC ${own_sources})
+        target_link_libraries(${target} PUBLIC ms_flags ${arg_USES} ${arg_LINK})
+        target_compile_definitions(${target} PRIVATE LOG_COMPONENT=LOG_OF_${arg_LOG})
+    else()    # build options have left out every source
+        add_library(${target} INTERFACE)
+        target_link_libraries(${target} INTERFACE ms_flags ${arg_USES})
     endif()
 endfunction()
 
-ms_layer(ms_base     FOLDER broker/base     LOG BASE    LINK ${BASE_LIBS})
-ms_layer(ms_mqtt     FOLDER broker/mqtt     LOG BASE    LINK ms_base)
-ms_layer(ms_conf     FOLDER conf            LOG CONF    LINK ms_base EXCLUDE conf/docgen.c)
-ms_layer(ms_storage  FOLDER storage         LOG STORAGE LINK ms_mqtt ms_conf ${ROCKSDB})
-ms_layer(ms_shard    FOLDER storage/shard   LOG STORAGE LINK ms_storage)
-ms_layer(ms_client   FOLDER broker/client   LOG BASE    LINK ms_mqtt ms_conf PkgConfig::PQ PkgConfig::MARIADB PkgConfig::HIREDIS)
-ms_layer(ms_auth     FOLDER auth            LOG AUTH    LINK ms_client ${CRYPT} ${ARGON2} PkgConfig::LDAP)
-ms_layer(ms_cluster  FOLDER cluster         LOG CLUSTER LINK ms_storage PkgConfig::RAFT resolv)
-ms_layer(ms_broker   FOLDER broker broker/transport broker/durable broker/durable/session broker/durable/feed broker/durable/group
-                            broker/durable/interest
-         LOG BROKER LINK ms_cluster ms_auth ms_shard ms_storage PkgConfig::LWS PkgConfig::UV EXCLUDE broker/main.c)
-ms_layer(ms_feature  FOLDER broker/feature  LOG FEATURE LINK ms_broker)
-ms_layer(ms_bridge   FOLDER bridge          LOG BRIDGE  LINK ms_broker ms_client ZLIB::ZLIB PkgConfig::RDKAFKA ${JQ} ${PROTON})
-ms_layer(ms_admin    FOLDER broker/admin    LOG ADMIN   LINK ms_feature ms_bridge)
-ms_layer(ms_ctl      FOLDER broker/ctl      LOG ADMIN   LINK ms_feature ms_bridge)
-ms_layer(ms_loadtest FOLDER loadtest        LOG BASE    LINK ms_mqtt EXCLUDE loadtest/main.c)
+ms_library(broker/lib/base    LOG BASE    LINK ${BASE_LIBS})
+ms_library(broker/lib/mqtt    LOG BASE    USES broker/lib/base)
+ms_library(broker/lib/expr    LOG BASE    USES broker/lib/base LINK PkgConfig::PCRE2)
+ms_library(conf               LOG CONF    USES broker/lib/expr broker/lib/mqtt)
+ms_library(broker/lib/client  LOG BASE    USES conf LINK PkgConfig::CURL)
+ms_library(broker/lib/db      LOG BASE    USES broker/lib/client LINK PkgConfig::PQ PkgConfig::MARIADB PkgConfig::HIREDIS)
 
-# Each bridge/connector_TYPE.c is a type of connector; connector.c has the list of them from here.
-file(GLOB connectors CONFIGURE_DEPENDS RELATIVE ${CMAKE_SOURCE_DIR}/bridge ${CMAKE_SOURCE_DIR}/bridge/connector_*.c)
-list(TRANSFORM connectors REPLACE "^connector_(.*)\\.c$" "CONNECTOR(\\1)")
+ms_library(storage/db         LOG STORAGE USES broker/lib/mqtt LINK ${ROCKSDB})
+ms_library(storage/log        LOG STORAGE USES storage/db)
+ms_library(storage/state      LOG STORAGE USES storage/db)
+ms_library(storage/queue      LOG STORAGE USES storage/log storage/state)
+ms_library(storage/shard      LOG STORAGE USES storage/log storage/state)
+
+ms_library(cluster/link       LOG CLUSTER USES broker/lib/base)
+ms_library(cluster/raft       LOG CLUSTER USES storage/log storage/state LINK PkgConfig::RAFT)
+ms_library(cluster/consensus  LOG CLUSTER USES cluster/link cluster/raft)
+ms_library(cluster/tables     LOG CLUSTER USES cluster/consensus)
+ms_library(cluster/membership LOG CLUSTER USES cluster/tables conf LINK resolv)
+
+ms_library(auth               LOG AUTH    USES broker/lib/client)
+ms_library(auth/backend       LOG AUTH    USES auth broker/lib/db LINK PkgConfig::LDAP)
+ms_library(auth/x509          LOG AUTH    USES auth)
+ms_library(auth/authn         LOG AUTH    USES auth/backend auth/x509 LINK ${CRYPT} ${ARGON2})
+ms_library(auth/authz         LOG AUTH    USES auth/backend auth/x509)
+
+ms_library(broker/core        LOG BROKER  USES auth/authn auth/authz cluster/membership storage/queue storage/shard
+                                          LINK PkgConfig::LWS PkgConfig::UV)
+
+ms_library(broker/feature     LOG FEATURE USES broker/core)
+ms_library(bridge/sql         LOG BRIDGE  USES broker/lib/client LINK ZLIB::ZLIB ${JQ})
+ms_library(bridge/queue       LOG BRIDGE  USES bridge/sql broker/core)
+ms_library(bridge/rules       LOG BRIDGE  USES bridge/queue)
+ms_library(bridge/delivery    LOG BRIDGE  USES bridge/rules)
+ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LINK PkgConfig::RDKAFKA ${PROTON})
+ms_library(bridge             LOG BRIDGE  USES bridge/connectors)
+
+ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
+ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature bridge)
+ms_library(broker/ctl         LOG ADMIN   USES broker/lib/client)
+ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
+
+# Each bridge/connectors/connector_TYPE.c is a connector type. connector.c gets the list of them from here, and therefore
+# links the library above it.
+get_target_property(connectors ms_bridge_connectors SOURCES)
+list(FILTER connectors INCLUDE REGEX "/connector_[^/]*\\.c$")
+list(TRANSFORM connectors REPLACE "^.*/connector_([^/]*)\\.c$" "CONNECTOR(\\1)")
 list(JOIN connectors " " connectors)
-set_source_files_properties(${CMAKE_SOURCE_DIR}/bridge/connector.c PROPERTIES
-    COMPILE_DEFINITIONS "CONNECTOR_TYPES=${connectors}")
+set_source_files_properties(bridge/delivery/connector.c PROPERTIES COMPILE_DEFINITIONS "CONNECTOR_TYPES=${connectors}")
+target_link_libraries(ms_bridge_delivery INTERFACE ms_bridge_connectors)
 
 # The dashboard is inside the program: assets.c takes its files in.
 set(DASHBOARD ${CMAKE_SOURCE_DIR}/broker/admin/dashboard)
@@ -158,7 +201,7 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/broker/main.c)
         target_link_options(mainspring PRIVATE -Wl,--no-as-needed)
         target_link_libraries(mainspring PRIVATE PkgConfig::JEMALLOC)
     endif()
-    target_link_libraries(mainspring PRIVATE ms_admin ms_ctl ms_feature ms_bridge)
+    target_link_libraries(mainspring PRIVATE ms_broker_admin ms_broker_ctl)
 endif()
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/loadtest/main.c)

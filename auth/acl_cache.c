@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/list.h"
-#include "broker/base/mem.h"
-#include "broker/base/table.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
 
 struct decision {
     struct table_item item;

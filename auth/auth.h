@@ -14,8 +14,8 @@
  */
 #include "auth/authorize.h"
 #include "auth/client_info.h"
-#include "broker/base/buffer.h"
-#include "broker/mqtt/reason_code.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/mqtt/reason_code.h"
 #include "conf/conf.h"
 
 struct mailbox;

@@ -9,8 +9,8 @@
  * Threads    auth_tables_set: main, before auth_start(). watch: main. put, remove: any that may wait, no worker.
  *            changed(): one thread at a time, which must not wait; `value` NULL: the row went.
  */
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 
 enum auth_table { AUTH_TABLE_USERS, AUTH_TABLE_RULES };
 

@@ -15,9 +15,9 @@
  *            what it leads to: the client's worker, which is known to qsbr.
  */
 #include "auth/client_info.h"
-#include "broker/base/buffer.h"
-#include "broker/base/pace.h"
-#include "broker/base/status.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/pace.h"
+#include "broker/lib/base/status.h"
 #include "conf/conf.h"
 
 struct mailbox;

@@ -7,7 +7,7 @@
 
 #include "auth/client_info.h"
 #include "auth/netmask.h"
-#include "broker/base/regex.h"
+#include "broker/lib/expr/regex.h"
 
 enum { QOS_ALL = 1 | 2 | 4 };
 

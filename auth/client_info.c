@@ -7,7 +7,7 @@
 
 #include "auth/acl_cache.h"
 #include "auth/client_acl.h"
-#include "broker/base/pack.h"
+#include "broker/lib/base/pack.h"
 
 static size_t san_strings(const struct client_san *san)
 {

@@ -11,9 +11,9 @@
  */
 #include <netinet/in.h>
 
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/view.h"
 
 struct acl_cache;
 struct client_acl;

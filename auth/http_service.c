@@ -7,8 +7,8 @@
 #include <strings.h>
 
 #include "auth/services.h"
-#include "broker/base/mem.h"
-#include "broker/base/url_template.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/url_template.h"
 
 enum { ANSWER_MAX = 1024 * 1024 };
 

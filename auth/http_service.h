@@ -8,8 +8,8 @@
  */
 #include <jansson.h>
 
-#include "broker/client/fields.h"
-#include "broker/client/tls_files.h"
+#include "broker/lib/client/fields.h"
+#include "broker/lib/client/tls_files.h"
 
 /* The rows of conf/schema/backend.def that are about HTTP. */
 struct http_service_options {

@@ -3,7 +3,7 @@
 
 #include <arpa/inet.h>
 
-#include "broker/base/decimal.h"
+#include "broker/lib/base/decimal.h"
 
 bool netmask_parse(struct view text, struct netmask *out)
 {

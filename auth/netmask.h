@@ -9,7 +9,7 @@
  */
 #include <netinet/in.h>
 
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 struct netmask {
     struct in6_addr address;

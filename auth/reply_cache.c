@@ -8,9 +8,9 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/base/list.h"
-#include "broker/base/mem.h"
-#include "broker/base/table.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
 
 enum { TOO_OLD_AT_ONCE = 8 };    /* of those that go when one comes: after a quiet hour a million may be too old */
 

@@ -7,7 +7,7 @@
  *
  * Threads    any; one lock, held for a look-up: what is forgotten is freed outside of it.
  */
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 
 #define REPLY_KEY_BYTES 32
 

@@ -3,7 +3,7 @@
 
 #include <unistd.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 static struct {
     struct thread_pool *hashes;

@@ -6,7 +6,7 @@
  * Threads    services_start, _stop: main. The rest: any.
  */
 #include "auth/reply_cache.h"
-#include "broker/base/thread_pool.h"
+#include "broker/lib/base/thread_pool.h"
 #include "conf/conf.h"
 
 /* Starts what is not there yet; of a changed configuration it takes the limits of the cache. */

@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/receiver.h"
-#include "bridge/sender.h"
-#include "bridge/sink.h"
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
+#include "bridge/delivery/receiver.h"
+#include "bridge/delivery/sender.h"
+#include "bridge/queue/sink.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
 
 enum { STOP_MS = 5000 };    /* for threads that wait for their servers */
 

@@ -7,7 +7,7 @@
  *
  * Threads    main.
  */
-#include "bridge/conduit.h"
+#include "bridge/delivery/conduit.h"
 
 struct broker;
 

@@ -4,14 +4,14 @@
 #include <stdlib.h>
 
 #include "bridge/bridge.h"
-#include "bridge/errand.h"
+#include "bridge/queue/errand.h"
 #include "bridge/integration.h"
-#include "bridge/record.h"
-#include "bridge/sink.h"
-#include "bridge/trial.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
-#include "cluster/cluster.h"
+#include "bridge/sql/record.h"
+#include "bridge/queue/sink.h"
+#include "bridge/rules/trial.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "cluster/consensus/cluster.h"
 
 /* ---- settings ---- */
 

@@ -4,8 +4,8 @@
 
 #include "bridge/bridge.h"
 #include "bridge/integration.h"
-#include "bridge/sink.h"
-#include "broker/broker.h"
+#include "bridge/queue/sink.h"
+#include "broker/core/broker.h"
 
 static json_t *as_written(const struct conf_value *v)
 {

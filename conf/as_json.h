@@ -3,7 +3,7 @@
  * Threads: any. */
 #include <jansson.h>
 
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 struct conf;
 

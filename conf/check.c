@@ -5,7 +5,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "broker/base/variform.h"
+#include "broker/lib/expr/variform.h"
 #include "conf/report.h"
 
 enum { PACKET_SIZE_MAX = 268435455 };    /* what a Remaining Length can say [MQTT-1.5.5] */

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/base/log.h"
+#include "broker/lib/base/log.h"
 #include "conf/hocon.h"
 #include "conf/load.h"
 #include "conf/secret.h"

@@ -11,9 +11,9 @@
  *
  * Threads    one: main.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 
 struct conf;
 struct conf_source;

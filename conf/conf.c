@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "conf/apply.h"
 #include "conf/check.h"
 #include "conf/layers.h"

@@ -20,8 +20,8 @@
  */
 #include <stdio.h>
 
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 #include "conf/value.h"
 
 #define CONF_INFINITY     UINT64_MAX    /* a duration or size without end */

@@ -5,8 +5,8 @@
  * A token is a span of the text, decoded only when somebody wants it, so
  * looking ahead is copying a struct hocon_lexer.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/view.h"
 
 enum hocon_token_type {
     HOCON_END,

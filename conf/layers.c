@@ -8,7 +8,7 @@
 
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "conf/schema.h"
 
 struct variable {

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 enum { ISSUES_MAX = 1000 };    /* a broken generator should not fill memory with complaints */
 

@@ -6,7 +6,7 @@
  *
  * Threads    any.
  */
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 
 #define CONF_HIDDEN "******"    /* stands in a secret's place */
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "conf/apply.h"
 #include "conf/convert.h"
 

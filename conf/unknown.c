@@ -1,7 +1,7 @@
 /* unknown.c - keys that are misspelt, misplaced, renamed by EMQX, or not used yet. */
 #include "conf/unknown.h"
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- what EMQX removed or renamed; * stands for one name ---- */
 

@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
 #include "conf/secret.h"
 
 enum { CHUNK_SIZE = 16 * 1024, INDEX_FROM = 12 };

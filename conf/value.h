@@ -10,8 +10,8 @@
  * Ownership  the snapshot's; goes with it.
  * Threads    any.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/view.h"
 
 enum conf_value_type {
     CONF_V_NULL,

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "conf/convert.h"
 
 /* ---- the walk ---- */

@@ -14,7 +14,7 @@ from table import Line
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
-from support.databases import Postgres  # noqa: E402
+from support.servers.databases import Postgres  # noqa: E402
 
 EACH = 100
 PAYLOAD = json.dumps({"rows": [{"machine": f"press{i % 7}", "seq": i, "t": 20 + i / 10} for i in range(EACH)]}).encode()

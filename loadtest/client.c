@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
-#include "broker/mqtt/packet.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
 #include "loadtest/client_parts.h"
 
 #define SUBSCRIBE_BATCH 500u    /* filters in one SUBSCRIBE */

@@ -10,7 +10,7 @@
  *
  * Owned by the worker; one thread.
  */
-#include "broker/base/list.h"
+#include "broker/lib/base/list.h"
 #include "loadtest/plan.h"
 #include "loadtest/sequence.h"
 #include "loadtest/transport.h"

@@ -1,8 +1,8 @@
 /* client_publish.c - what a client publishes: by its schedule, or as its window allows. */
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
-#include "broker/mqtt/packet.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
 #include "loadtest/client_parts.h"
 
 static void put_u32(char *p, uint32_t v)

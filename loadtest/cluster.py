@@ -21,9 +21,9 @@ from table import Line
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
-from support.broker import BrokerFailed  # noqa: E402
-from support.cluster import Cluster, Node  # noqa: E402
-from support.mqtt_raw import PUBACK, Client, Closed, Silence, ack, publish as publish_packet  # noqa: E402
+from support.nodes.broker import BrokerFailed  # noqa: E402
+from support.nodes.cluster import Cluster, Node  # noqa: E402
+from support.mqtt.mqtt_raw import PUBACK, Client, Closed, Silence, ack, publish as publish_packet  # noqa: E402
 
 SETTINGS = ["durable.shards = 16", "log.console.level = warning", f"mqtt.max_inflight = {MAX_INFLIGHT}"]
 MEMORY_DISK = "/dev/shm"

@@ -10,8 +10,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 #include "loadtest/worker.h"
 
 #define POLL_NS    2000000ull

@@ -10,7 +10,7 @@
  * Threads: one writer; a reader may see a value that is a moment old.
  * Units: nanoseconds; whatever is longer than 73 minutes counts as that.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 #define HISTOGRAM_SUB_BITS 7u
 #define HISTOGRAM_MAX_BITS 42u

@@ -7,7 +7,7 @@
  */
 #include <stdio.h>
 
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 enum command {
     CMD_CONN = 1,

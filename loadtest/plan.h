@@ -8,7 +8,7 @@
  */
 #include <sys/socket.h>
 
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 #include "loadtest/options.h"
 
 enum role { ROLE_SUB, ROLE_PUB, ROLE_IDLE, ROLES };

@@ -1,6 +1,6 @@
 #pragma once
 /* procstat.h - what another process has used, from /proc. */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct process_use {
     uint64_t cpu_ns;        /* user and system, all threads, those that ended too; in steps of a clock tick */

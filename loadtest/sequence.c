@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 void sequence_fini(struct sequence *s)
 {

@@ -11,7 +11,7 @@
  *
  * Owned by the receiver. Not for more than one thread.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 #define SEQUENCE_WINDOW 1024u
 

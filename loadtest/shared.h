@@ -6,7 +6,7 @@
  * worker writes its own counters and histograms, which the parent adds up.
  * Everything is relaxed: figures may be a moment old, the phase orders nothing.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 #include "loadtest/histogram.h"
 
 enum phase {

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 #define PER_SOURCE 4000u    /* connections of one source address: connect() slows down when its ports run out */
 

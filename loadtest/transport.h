@@ -11,7 +11,7 @@
  */
 #include <openssl/ssl.h>
 
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 #include "loadtest/plan.h"
 #include "loadtest/ws_client.h"
 

@@ -7,8 +7,8 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 
 #define EVENTS           512
 #define INPUT_BYTES      (256 * KIB)

@@ -5,7 +5,7 @@
  * A turn: wait for sockets, read everything that came, let publishers send
  * what is due, then write each touched connection once.
  */
-#include "broker/base/list.h"
+#include "broker/lib/base/list.h"
 #include "loadtest/client.h"
 #include "loadtest/shared.h"
 

@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "broker/base/random.h"
+#include "broker/lib/base/random.h"
 
 #define WS_GUID     "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 #define WS_FIN      0x80u

@@ -10,7 +10,7 @@
  * Frame boundaries mean nothing to MQTT [MQTT-6.0.0-3]: what ws_strip() leaves
  * is a plain stream.
  */
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 
 #define WS_KEY_LEN    24u    /* base64 of 16 bytes */
 #define WS_HEADER_MAX 14u

@@ -4,6 +4,7 @@
     check_layering.py ROOT         prints what is not allowed; exits 1 if there is any
     check_layering.py --self-test  proves on made trees that each kind of offence is seen
 """
+import collections
 import pathlib
 import re
 import sys
@@ -14,17 +15,21 @@ import check_readmes
 RULES = pathlib.Path(__file__).resolve().parent / "layering.txt"
 INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
 TOP = ("broker", "cluster", "storage", "auth", "bridge", "conf", "loadtest")
+FOLDER_LIMIT = 60
 
 
 class Rules:
     def __init__(self, text):
         self.layers = {}    # folder or file -> what it may include
         self.doors = {}     # library header, or folder of them -> files that may
-        for line in text.splitlines():
+        self.libraries = set()
+        for line in re.sub(r"\n +", " ", text).splitlines():
             if not line.strip() or line.startswith("#"):
                 continue
-            kind, name, allowed = re.fullmatch(r"(layer|door)\s+(\S+):\s*(.*)", line).groups()
-            (self.layers if kind == "layer" else self.doors)[name] = allowed.split()
+            kind, name, allowed = re.fullmatch(r"(layer|part|door)\s+(\S+):\s*(.*)", line).groups()
+            (self.doors if kind == "door" else self.layers)[name] = allowed.split()
+            if kind == "layer":
+                self.libraries.add(name)
 
     def layer_of(self, path):
         """The layer a file belongs to: the file itself if it is one, else the nearest folder above it."""
@@ -75,36 +80,79 @@ def offences(root, rules):
     return len(files), found
 
 
+def structure_offences(root, rules):
+    """Messages: stale paths in layering.txt, libraries that CMake and layering.txt do not share, oversized folders."""
+    listed = set(rules.layers).union(*rules.layers.values(), *rules.doors.values())
+    found = [f"tests/layering.txt: {path} does not exist" for path in sorted(listed) if not (root / path).exists()]
+    built = set(re.findall(r"^ms_library\((\S+)", (root / "CMakeLists.txt").read_text(), re.MULTILINE))
+    found += [f"CMakeLists.txt: library {name} is no layer of tests/layering.txt" for name in sorted(built - rules.libraries)]
+    found += [f"tests/layering.txt: layer {name} is no library of CMakeLists.txt" for name in sorted(rules.libraries - built)]
+    sizes = collections.Counter(p.parent for top in (*TOP, "tests") for p in (root / top).rglob("*")
+                                if p.suffix in (".c", ".h", ".def", ".py", ".js") and "node_modules" not in p.parts)
+    found += [f"{folder.relative_to(root)}: {count} source files, at most {FOLDER_LIMIT} are allowed"
+              for folder, count in sorted(sizes.items()) if count > FOLDER_LIMIT]
+    return found
+
+
+STRUCTURE_SELF_TEST = (
+    # layering.txt, CMakeLists.txt, number of files in conf/, a part of the message (None: allowed)
+    ("layer conf: conf/0.h", "ms_library(conf LOG CONF)", 60, None),
+    ("layer conf: conf/gone.h", "ms_library(conf LOG CONF)", 1, "conf/gone.h does not exist"),
+    ("layer conf:\ndoor uv.h: conf/gone.c", "ms_library(conf LOG CONF)", 1, "conf/gone.c does not exist"),
+    ("layer conf:", "", 1, "is no library of CMakeLists.txt"),
+    ("part conf:", "ms_library(conf LOG CONF)", 1, "is no layer of tests/layering.txt"),
+    ("layer conf:", "ms_library(conf LOG CONF)", 61, "61 source files"),
+)
+
+
+def structure_self_test():
+    wrong = 0
+    for rules, cmake, files, expected in STRUCTURE_SELF_TEST:
+        with tempfile.TemporaryDirectory() as folder:
+            root = pathlib.Path(folder)
+            (root / "conf").mkdir()
+            (root / "CMakeLists.txt").write_text(cmake)
+            for number in range(files):
+                (root / f"conf/{number}.h").touch()
+            found = structure_offences(root, Rules(rules))
+        if not (not found if expected is None else len(found) == 1 and expected in found[0]):
+            wrong += 1
+            print(f"{rules!r} with {cmake!r}: expected {expected}, found {found}")
+    return wrong
+
+
 SELF_TEST = (
     # file, include, a part of the message (None: allowed)
-    ("broker/base/list.c", '"broker/base/list.h"', None),
-    ("broker/mqtt/decode.c", '"broker/base/cursor.h"', None),
-    ("broker/durable/durable.c", '"storage/storage.h"', None),
-    ("broker/session.c", '"storage/storage.h"', "broker may not include"),
-    ("broker/session.c", "<event2/event.h>", None),
+    ("broker/lib/base/list.c", '"broker/lib/base/list.h"', None),
+    ("broker/lib/mqtt/decode.c", '"broker/lib/base/cursor.h"', None),
+    ("broker/core/durable/durable.c", '"storage/state/state_db.h"', None),
+    ("broker/core/session/session.c", '"storage/shard/shard.h"', "broker/core may not include"),
+    ("broker/core/session/session.c", '"broker/core/durable/durable_parts.h"', "broker/core may not include"),
+    ("storage/log/log.c", '"storage/state/rows.h"', "storage/log may not include"),
+    ("broker/core/session/session.c", "<event2/event.h>", None),
     ("broker/main.c", '"broker/feature/feature.h"', None),
-    ("broker/transport/transport_ws.c", "<libwebsockets.h>", None),
-    ("broker/base/list.c", '"broker/mqtt/message.h"', "broker/base may not include"),
-    ("broker/mqtt/decode.c", '"broker/session.h"', "broker/mqtt may not include"),
-    ("conf/conf.c", '"broker/mqtt/topic.h"', "conf may not include"),
-    ("storage/db.c", '"broker/broker.h"', "storage may not include"),
-    ("storage/db.c", '"auth/auth.h"', "storage may not include"),
-    ("broker/session.c", '"broker/feature/feature.h"', "broker may not include"),
-    ("broker/session.c", '"storage/keys.h"', "broker may not include"),
-    ("broker/feature/retainer.c", '"broker/worker.h"', None),
-    ("broker/feature/retainer.c", '"storage/keys.h"', "broker/feature may not include"),
-    ("bridge/rule.c", '"broker/router.h"', "bridge may not include"),
-    ("broker/feature/retainer.c", '"bridge/bridge.h"', "broker/feature may not include"),
-    ("loadtest/client.c", '"broker/session.h"', "loadtest may not include"),
-    ("broker/connection.c", "<libwebsockets.h>", "only in broker/transport/transport_ws.c"),
-    ("broker/session.c", "<rocksdb/c.h>", "only in storage/"),
-    ("broker/session.c", '"inflight.h"', "not written from the root"),
+    ("broker/core/transport/transport_ws.c", "<libwebsockets.h>", None),
+    ("broker/lib/base/list.c", '"broker/lib/mqtt/message.h"', "broker/lib/base may not include"),
+    ("broker/lib/mqtt/decode.c", '"broker/core/session/session.h"', "broker/lib/mqtt may not include"),
+    ("conf/conf.c", '"broker/lib/mqtt/topic.h"', "conf may not include"),
+    ("storage/db/db.c", '"broker/core/broker.h"', "storage/db may not include"),
+    ("storage/db/db.c", '"auth/auth.h"', "storage/db may not include"),
+    ("broker/core/session/session.c", '"broker/feature/feature.h"', "broker/core may not include"),
+    ("broker/core/session/session.c", '"storage/shard/index.h"', "broker/core may not include"),
+    ("broker/feature/retainer/retainer.c", '"broker/core/worker.h"', None),
+    ("broker/feature/retainer/retainer.c", '"storage/shard/index.h"', "broker/feature may not include"),
+    ("bridge/rules/rule.c", '"broker/core/routing/router.h"', "bridge/rules may not include"),
+    ("broker/feature/retainer/retainer.c", '"bridge/bridge.h"', "broker/feature may not include"),
+    ("loadtest/client.c", '"broker/core/session/session.h"', "loadtest may not include"),
+    ("broker/core/protocol/connection.c", "<libwebsockets.h>", "only in broker/core/transport/transport_ws.c"),
+    ("broker/core/session/session.c", "<rocksdb/c.h>", "only in storage/"),
+    ("broker/core/session/session.c", '"inflight.h"', "not written from the root"),
 )
 
 
 def self_test():
     rules = Rules(RULES.read_text())
-    wrong = 0
+    wrong = structure_self_test()
     for path, include, expected in SELF_TEST:
         with tempfile.TemporaryDirectory() as folder:
             file = pathlib.Path(folder, path)
@@ -115,7 +163,7 @@ def self_test():
         if not seen:
             wrong += 1
             print(f"{path} including {include}: expected {expected}, found {found}")
-    print(f"{len(SELF_TEST)} made trees, {wrong} judged wrongly")
+    print(f"{len(SELF_TEST) + len(STRUCTURE_SELF_TEST)} made trees, {wrong} judged wrongly")
     return 1 if wrong else 0
 
 
@@ -123,9 +171,11 @@ def main():
     if sys.argv[1:] == ["--self-test"]:
         return self_test()
     root = pathlib.Path(sys.argv[1]).resolve()
-    count, found = offences(root, Rules(RULES.read_text()))
+    rules = Rules(RULES.read_text())
+    count, found = offences(root, rules)
+    found += structure_offences(root, rules)
     readmes, untrue = check_readmes.offences(root)
-    print("\n".join(found + untrue + [f"{count} files read, {len(found)} includes not allowed",
+    print("\n".join(found + untrue + [f"{count} files read, {len(found)} offences against the layering",
                                       f"{readmes} READMEs read, {len(untrue)} things not so"]))
     return 1 if found or untrue or not count else 0
 

@@ -78,7 +78,7 @@ def offences(root):
 
 
 SELF_TEST = (
-    # README.md of broker/base, where list.c is; a part of the message (None: allowed)
+    # README.md of broker/lib/base, where list.c is; a part of the message (None: allowed)
     ("| file | is |\n| `list.c` | lists |", None),
     ("| header | is |\n| `list.h` | lists |", None),
     ("| file | is |\n| `li*.c` | lists |", None),
@@ -97,7 +97,7 @@ def self_test():
     wrong = 0
     for text, expected in SELF_TEST:
         with tempfile.TemporaryDirectory() as folder:
-            base = pathlib.Path(folder, "broker/base")
+            base = pathlib.Path(folder, "broker/lib/base")
             base.mkdir(parents=True)
             for name, content in (("list.c", ""), ("list.h", ""), ("README.md", text)):
                 (base / name).write_text(content)

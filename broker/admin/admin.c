@@ -10,20 +10,20 @@
 #include <unistd.h>
 
 #include "auth/auth.h"
-#include "auth/users.h"
-#include "broker/admin/api.h"
+#include "auth/authn/users.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/audit.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/admin/http_server.h"
-#include "broker/admin/monitor.h"
-#include "broker/admin/push.h"
+#include "broker/admin/http/http_server.h"
+#include "broker/admin/metrics/monitor.h"
+#include "broker/admin/metrics/push.h"
 #include "broker/admin/shared_settings.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
-#include "broker/durable/node_state.h"
-#include "broker/transport/peer.h"
-#include "broker/transport/tls_context.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/tls_context.h"
 
 enum {
     LOCAL_CONNECTIONS = 32,

@@ -6,8 +6,8 @@
  */
 #include <jansson.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/status.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
 
 struct admin;
 struct broker;

@@ -4,8 +4,8 @@
 #include <errno.h>
 #include <time.h>
 
-#include "broker/broker.h"
-#include "broker/worker.h"
+#include "broker/core/broker.h"
+#include "broker/core/worker.h"
 
 void question_init(struct question *q, void (*look)(struct worker *w, struct question *q),
                    void (*free)(struct question *q))

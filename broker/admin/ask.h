@@ -18,7 +18,7 @@
  */
 #include <semaphore.h>
 
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct broker;
 struct worker;

@@ -5,7 +5,7 @@
  *
  * Threads    any; constant.
  */
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 struct asset {
     const char *type;

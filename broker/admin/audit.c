@@ -10,15 +10,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "broker/admin/api.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/together.h"
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/log_sink.h"
-#include "broker/base/mem.h"
-#include "broker/base/metrics.h"
-#include "broker/broker.h"
-#include "broker/limiter.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/log_sink.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/limiter.h"
 #include "conf/hocon.h"
 #include "conf/secret.h"
 #include "conf/value.h"

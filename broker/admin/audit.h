@@ -12,7 +12,7 @@
  */
 #include <jansson.h>
 
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct call;
 

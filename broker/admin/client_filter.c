@@ -2,10 +2,10 @@
 #include "broker/admin/client_filter.h"
 
 #include "auth/client_info.h"
-#include "broker/admin/api.h"
-#include "broker/connection.h"
-#include "broker/durable/session/durable_list.h"
-#include "broker/session.h"
+#include "broker/admin/api/api.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/session/durable_list.h"
+#include "broker/core/session/session.h"
 
 static bool one_of(const struct view *names, unsigned count, struct view v)
 {

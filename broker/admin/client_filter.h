@@ -5,7 +5,7 @@
  * Ownership  it keeps copies of all texts. Threads: made by a handler, then read by workers.
  */
 #include "broker/admin/route.h"
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 
 struct session;
 struct listed_session;

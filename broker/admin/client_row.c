@@ -4,16 +4,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
-#include "broker/connection.h"
-#include "broker/durable/session/durable_list.h"
-#include "broker/durable/session/durable_session.h"
-#include "broker/mqueue.h"
-#include "broker/output.h"
-#include "broker/traffic.h"
-#include "broker/transport/listener.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/session/durable_list.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/session/mqueue.h"
+#include "broker/core/protocol/output.h"
+#include "broker/core/protocol/traffic.h"
+#include "broker/core/transport/listener.h"
 
 /* ---- copied ---- */
 

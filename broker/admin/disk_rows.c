@@ -2,8 +2,8 @@
 #include "broker/admin/disk_rows.h"
 
 #include "broker/admin/ask.h"
-#include "broker/broker.h"
-#include "broker/durable/session/durable_list.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_list.h"
 
 enum { ROWS_AT_ONCE = 1000 };
 

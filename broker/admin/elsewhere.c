@@ -4,15 +4,15 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/admin/api.h"
-#include "broker/admin/crew.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
-#include "broker/durable/node_state.h"
-#include "broker/node_ask.h"
-#include "cluster/membership.h"
+#include "broker/admin/api/api.h"
+#include "broker/admin/http/crew.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "broker/core/peers/node_ask.h"
+#include "cluster/membership/membership.h"
 
 enum { NODES_MAX = 64, ANSWERERS = 4 };
 

@@ -6,10 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/admin/api.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/base/clock.h"
-#include "broker/base/hash.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
 
 /* Of what is asked of another node at once. */
 #define PORTION_SKIP UINT64_C(100000000000000000)    /* as many digits as a query may have */

@@ -18,11 +18,11 @@
 #include <unistd.h>
 
 #include "broker/admin/token.h"
-#include "broker/base/base64.h"
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "cluster/tables.h"
+#include "broker/lib/base/base64.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/tables/tables.h"
 
 enum { HASH_LEN = 32, SALT_TEXT = TOKEN_SALT, ROUNDS = 20000 };
 

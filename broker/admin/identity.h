@@ -12,8 +12,8 @@
  */
 #include <jansson.h>
 
-#include "broker/admin/http.h"
-#include "broker/base/status.h"
+#include "broker/admin/http/http.h"
+#include "broker/lib/base/status.h"
 #include "conf/conf.h"
 
 struct tables;

@@ -1,7 +1,7 @@
 /* inner.c - requests that this process makes to its own API: for `mainspring ctl`, and the Pushgateway. */
 #include <stdlib.h>
 
-#include "broker/admin/api.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/elsewhere.h"
 
 static void make_request(struct http_request *q, const char *method, const char *path, const json_t *body)

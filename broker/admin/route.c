@@ -6,15 +6,15 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/admin/api.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/assets.h"
 #include "broker/admin/audit.h"
-#include "broker/admin/cross_site.h"
+#include "broker/admin/http/cross_site.h"
 #include "broker/admin/schema.h"
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
 
 #define BASE "/api/v5"
 

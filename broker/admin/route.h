@@ -11,7 +11,7 @@
  */
 #include <jansson.h>
 
-#include "broker/admin/http_server.h"
+#include "broker/admin/http/http_server.h"
 #include "broker/admin/identity.h"
 
 struct admin;

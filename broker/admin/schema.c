@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 static const struct {
     const char *name;

@@ -12,7 +12,7 @@
  */
 #include <jansson.h>
 
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 
 /* False: `why` says where and what. An object must not have other fields than those named. */
 MUST_USE bool schema_check(const char *schema, const json_t *value, struct buffer *why);

@@ -8,12 +8,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/admin/api.h"
+#include "broker/admin/api/api.h"
 #include "broker/admin/settings.h"
-#include "broker/base/log.h"
-#include "broker/broker.h"
-#include "broker/durable/node_state.h"
-#include "cluster/tables.h"
+#include "broker/lib/base/log.h"
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "cluster/tables/tables.h"
 
 #define PART_BYTES (256u * 1024)
 #define KEY_BYTES  48

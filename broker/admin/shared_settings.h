@@ -15,8 +15,8 @@
  *
  * Threads    main.
  */
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 
 struct admin;
 struct broker;

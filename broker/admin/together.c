@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "broker/admin/elsewhere.h"
-#include "broker/admin/monitor.h"
-#include "broker/base/mem.h"
+#include "broker/admin/metrics/monitor.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- rows ---- */
 

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 
 enum {
     TOKENS_MAX = 1024,

@@ -4,7 +4,7 @@
  *
  * Threads    any.
  */
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 enum { TOKEN_TEXT = 64, TOKEN_SALT = 32 };
 

@@ -5,10 +5,10 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/base/metrics.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 #define USAGE_WIDTH 110
 

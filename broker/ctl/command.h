@@ -2,7 +2,7 @@
 /*
  * command.h - the words of `mainspring ctl` as rows, and how a request finds its row.
  */
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 #include "broker/ctl/ctl.h"
 
 #define CTL_SOCKET      "ctl.sock"

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/base/log.h"
+#include "broker/lib/base/log.h"
 #include "broker/ctl/command.h"
 
 enum {

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
 #include "conf/as_json.h"
 #include "conf/cluster_file.h"

@@ -8,9 +8,9 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/http_client.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/client/http_client.h"
+#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
 
 enum { TOPICS_AT_ONCE = 1000 };

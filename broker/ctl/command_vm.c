@@ -4,7 +4,7 @@
 #include <sys/resource.h>
 #include <sys/sysinfo.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
 
 static double entries_of(const char *folder)

@@ -13,16 +13,16 @@
  */
 #include <jansson.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 #include "conf/conf.h"
 
 struct broker;
 struct buffer;
 struct conf_change;
 
-/* Documents as broker/inspect.h has them; NULL: no answer in time. */
+/* Documents as broker/core/inspect/inspect.h has them; NULL: no answer in time. */
 struct ctl_node {
     struct broker *broker;
     const char    *name;          /* "emqx@127.0.0.1" */
@@ -52,7 +52,7 @@ struct ctl_node {
     json_t *(*rebalance_status)(struct broker *b, const char *node);
     json_t *(*rebalance_global_status)(struct broker *b);
     json_t *(*bans)(struct broker *b);
-    /* As broker/feature/trace.h has them. name NULL: all; a trace without a name is known by what it is of. */
+    /* As broker/feature/monitoring/trace.h has them. name NULL: all; a trace without a name is known by what it is of. */
     json_t *(*traces)(const char *name);
     enum status (*trace_start)(const char *name, const char *type, const char *value, const char *path, uint64_t for_s,
                                bool json);

@@ -12,7 +12,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
-#include "broker/base/clock.h"
+#include "broker/lib/base/clock.h"
 
 #define TMPFS_MAGIC 0x01021994
 

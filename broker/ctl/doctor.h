@@ -10,7 +10,7 @@
  */
 #include <jansson.h>
 
-#include "broker/base/buffer.h"
+#include "broker/lib/base/buffer.h"
 #include "conf/conf.h"
 
 struct doctor_patient {

@@ -1,7 +1,7 @@
 /*
  * recover.c - `cluster recover`: said on the machine of the node, which may be waiting for nodes that will never come.
  *
- * A file in its store says so (cluster/orders.h); a node that runs sees it within a second, and restarts. While the others are
+ * A file in its store says so (cluster/membership/orders.h); a node that runs sees it within a second, and restarts. While the others are
  * there that would make two clusters of one, so the node is asked first.
  */
 #include <errno.h>

@@ -7,7 +7,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "broker/base/log.h"
+#include "broker/lib/base/log.h"
 #include "broker/ctl/command.h"
 
 #define BACKLOG 16

@@ -4,14 +4,14 @@
  * Thread: the connection's worker.
  */
 #include "auth/client_info.h"
-#include "broker/base/log.h"
-#include "broker/broker.h"
-#include "broker/connection.h"
+#include "broker/lib/base/log.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/placeholder.h"
-#include "broker/subscribe.h"
-#include "broker/worker.h"
+#include "broker/core/hook.h"
+#include "broker/core/placeholder.h"
+#include "broker/core/protocol/subscribe.h"
+#include "broker/core/worker.h"
 
 static size_t wildcards(struct view v)
 {

@@ -13,8 +13,8 @@
  */
 #include <jansson.h>
 
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 
 struct broker;
 struct client_info;

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 #include "broker/feature/banned.h"
 
 enum column { COLUMN_AS, COLUMN_WHO, COLUMN_REASON, COLUMN_AT, COLUMN_UNTIL, COLUMN_BY, COLUMNS };

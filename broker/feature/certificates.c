@@ -4,12 +4,12 @@
  * Whenever a new revocation list, or a responder, says that somebody was revoked, each worker looks at all its
  * connections again, some thousand a second: it takes the first of the list, and puts it at the end.
  */
-#include "auth/revocation.h"
-#include "broker/connection.h"
+#include "auth/x509/revocation.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/transport/client_certificate.h"
-#include "broker/worker.h"
+#include "broker/core/hook.h"
+#include "broker/core/transport/client_certificate.h"
+#include "broker/core/worker.h"
 
 enum { CHECKS_PER_TICK = 4000 };    /* some 10 ms */
 

@@ -7,9 +7,9 @@
  * Threads    main at the start, then node_tick.
  */
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/inspect.h"
-#include "broker/limiter.h"
+#include "broker/core/hook.h"
+#include "broker/core/inspect/inspect.h"
+#include "broker/core/limiter.h"
 
 static void count_nodes(struct broker *b)
 {

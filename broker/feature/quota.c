@@ -13,16 +13,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/base/hash.h"
-#include "broker/base/log.h"
-#include "broker/base/metrics.h"
-#include "broker/base/table.h"
-#include "broker/broker.h"
-#include "broker/connection.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/table.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/limiter.h"
-#include "broker/worker.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
+#include "broker/core/worker.h"
 
 struct tenant {
     struct table_item item;

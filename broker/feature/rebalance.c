@@ -16,19 +16,19 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/base/metrics.h"
-#include "broker/broker.h"
-#include "broker/connection.h"
-#include "broker/durable/node_state.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/node_state.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/inspect.h"
-#include "broker/redirect.h"
-#include "broker/worker.h"
-#include "cluster/tables.h"
+#include "broker/core/hook.h"
+#include "broker/core/inspect/inspect.h"
+#include "broker/core/protocol/redirect.h"
+#include "broker/core/worker.h"
+#include "cluster/tables/tables.h"
 
 #define ROW_PREFIX "rebalance\0"
 enum { LEADERS_S = 15 };

@@ -10,7 +10,7 @@
  */
 #include <jansson.h>
 
-#include "broker/base/status.h"
+#include "broker/lib/base/status.h"
 
 struct broker;
 

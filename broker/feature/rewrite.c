@@ -12,16 +12,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/base/qsbr.h"
-#include "broker/base/regex.h"
-#include "broker/broker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/qsbr.h"
+#include "broker/lib/expr/regex.h"
+#include "broker/core/broker.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/mqtt/topic.h"
-#include "broker/topic_prefix.h"
-#include "broker/worker.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/worker.h"
 
 struct rule {
     enum conf_rewrite_action action;

@@ -12,14 +12,14 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/base/decimal.h"
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
-#include "broker/broker.h"
-#include "broker/connection.h"
+#include "broker/lib/base/decimal.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/feature/feature.h"
-#include "broker/hook.h"
-#include "broker/worker.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
 
 #define KEEP_ALIVE_MAX 65535u
 #define BULK_MAX       10000u    /* clients in one message */

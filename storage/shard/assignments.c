@@ -1,7 +1,7 @@
 /* assignments.c - who has it for good. */
 #include "storage/shard/assignments.h"
 
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/groups.h"
 #include "storage/shard/shard_state.h"
 

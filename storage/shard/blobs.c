@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 enum { OPEN_MS = 600 * 1000 };    /* between two parts, and before the message */
 

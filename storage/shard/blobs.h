@@ -11,10 +11,10 @@
  *
  * Threads    the state thread; the checkpoint thread reads frozen parts.
  */
-#include "broker/base/table.h"
-#include "storage/body_store.h"
+#include "broker/lib/base/table.h"
+#include "storage/state/body_store.h"
 #include "storage/shard/command.h"
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 
 struct filter;
 struct shard;

@@ -1,11 +1,11 @@
 /* bodies.c - stored messages as bytes, and the way from a reference to what it names. */
 #include "storage/shard/bodies.h"
 
-#include "broker/base/little_endian.h"
-#include "broker/base/log.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
 #include "storage/shard/shard.h"
 #include "storage/shard/stored.h"
-#include "storage/state_keys.h"
+#include "storage/state/state_keys.h"
 
 enum {
     REFERENCE = 1 << 7,          /* beside the QoS */

@@ -12,7 +12,7 @@
  *
  * Threads    any, one for each reading.
  */
-#include "storage/body_store.h"
+#include "storage/state/body_store.h"
 
 struct body_span;
 struct state_db;

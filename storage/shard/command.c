@@ -445,7 +445,7 @@ static bool is_of_readers(uint8_t kind)
 
 void commands_forget_readers(char *commands, size_t len)
 {
-    enum { HEAD = 4 };    /* length: storage/state_machine.h */
+    enum { HEAD = 4 };    /* length: storage/state/state_machine.h */
     size_t at = 0;
 
     while (at + HEAD < len) {

@@ -9,8 +9,8 @@
  * Ownership  encoding appends to a buffer; decoding starts behind the kind and yields views into the command.
  * Threads    any.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/cursor.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/cursor.h"
 
 enum { COMMAND_MAX = 1024 * 1024 };
 
@@ -47,7 +47,7 @@ enum command_kind {
 };
 
 /* The commands of an entry: those that say what clients have read, want or were promised mean nothing from now on; those of publishers
- * stay. For a restored backup: broker/durable/node_backup.h. */
+ * stay. For a restored backup: broker/core/node_backup.h. */
 void commands_forget_readers(char *commands, size_t len);
 
 /* ---- messages ------------------------------------------------------------------------------------------------------ */

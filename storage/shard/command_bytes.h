@@ -6,7 +6,7 @@
  *
  * Threads    any.
  */
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/command.h"
 
 static inline void command_put_kind(struct buffer *b, enum command_kind kind)

@@ -1,11 +1,11 @@
 /* delayed.c - stored until due, then as if published. */
 #include "storage/shard/delayed.h"
 
-#include "broker/base/little_endian.h"
-#include "broker/mqtt/message.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_db.h"
+#include "storage/state/state_db.h"
 
 static void count(struct shard *s, long long by)
 {

@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/mem.h"
-#include "broker/mqtt/topic.h"
-#include "broker/mqtt/topic_path.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/lib/mqtt/topic_path.h"
 #include "storage/shard/filters.h"
 
 enum { CAPACITY_MIN = 64, FILL_MOST = 85, SORT_BY_HAND = 16 };

@@ -20,7 +20,7 @@
  * Ownership  filters are the caller's; all zero is an empty table.
  * Threads    the state thread.
  */
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 #include "storage/shard/filter_table.h"
 
 struct filter;

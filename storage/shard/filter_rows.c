@@ -1,5 +1,5 @@
 /* filter_rows.c - rows F and N: filters on disk, and who wants them. */
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/filters.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/shard_state.h"

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 enum { CAPACITY_MIN = 64, FILL_MOST = 85, TAG_SHIFT = 48 };
 

@@ -11,7 +11,7 @@
  * Ownership  filters are the caller's; all zero is an empty table.
  * Threads    the state thread.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct filter;
 

@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
-#include "broker/mqtt/topic.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/groups.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/shard_state.h"

@@ -13,13 +13,13 @@
  * Ownership  struct filters owns its filters; pointers are good until the filter's last IDEL.
  * Threads    the state thread.
  */
-#include "broker/base/cursor.h"
-#include "broker/base/table.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/table.h"
 #include "storage/shard/command.h"
 #include "storage/shard/filter_match.h"
 #include "storage/shard/filter_table.h"
 #include "storage/shard/shard.h"
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 
 struct shard;
 struct tail;

@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/assignments.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_db.h"
+#include "storage/state/state_db.h"
 
 /* base8 blen2 bits. The base is a multiple of 8, so that it moves over whole bytes. */
 struct group_row {

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/bodies.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/producers.h"
@@ -12,7 +12,7 @@
 #include "storage/shard/receipts.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 enum {
     TAIL_ROOM_MIN = 4,

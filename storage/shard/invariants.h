@@ -10,7 +10,7 @@
  *
  * Threads: the state thread.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct shard;
 

@@ -4,14 +4,14 @@
 #include <semaphore.h>
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
-#include "broker/base/table.h"
-#include "storage/shard/client_shard.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
+#include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard_checkpoint.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 enum { SAVED_LAYOUT = 2 };
 

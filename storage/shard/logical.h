@@ -14,8 +14,8 @@
  *
  * Threads: the state thread. A copy of the image is made of a shard that was opened for it, on the thread that did.
  */
-#include "broker/base/status.h"
-#include "broker/base/view.h"
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
 
 struct buffer;
 struct rows_outlet;

@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/bodies.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 enum {
     WORTH_BYTES = MIB,           /* a mostly dead generation below it is not in anybody's way ... */

@@ -12,7 +12,7 @@
  *
  * Threads    the state thread; reading for the new generation: the checkpoint thread.
  */
-#include "storage/body_store.h"
+#include "storage/state/body_store.h"
 
 struct filter;
 struct shard;

@@ -1,7 +1,7 @@
 /* placement.c - topics, filters and client ids to shards. */
 #include "storage/shard/placement.h"
 
-#include "broker/mqtt/topic.h"
+#include "broker/lib/mqtt/topic.h"
 
 /* FNV-1a, and the finalizer of MurmurHash3, for FNV's low bits are weak. Both are public domain and written anew here. */
 uint64_t stable_hash(struct view v)

@@ -8,7 +8,7 @@
  *
  * Threads: any.
  */
-#include "broker/base/hash.h"
+#include "broker/lib/base/hash.h"
 
 struct placement {
     uint16_t shards;    /* S, at least 1 */

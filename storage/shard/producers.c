@@ -1,9 +1,9 @@
 /* producers.c - each number once. */
 #include "storage/shard/producers.h"
 
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_db.h"
+#include "storage/state/state_db.h"
 
 enum { UNUSED_MS = 3600 * 1000 };
 

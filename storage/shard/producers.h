@@ -5,7 +5,7 @@
  * Threads: the state thread.
  */
 #include "storage/shard/command.h"
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 
 struct shard;
 

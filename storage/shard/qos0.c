@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 
 struct marks {
     struct table_item item;       /* filters.qos0 */

@@ -16,8 +16,8 @@
  * Ownership  struct filters owns them.
  * Threads    the state thread.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/cursor.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/cursor.h"
 #include "storage/shard/filters.h"
 
 /* The newest message is one of them. */

@@ -1,10 +1,10 @@
 /* receipts.c - once between PUBREC and PUBREL. */
 #include "storage/shard/receipts.h"
 
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/assignments.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_db.h"
+#include "storage/state/state_db.h"
 
 enum { UNUSED_MS = 3600 * 1000, TURNS = 60 };
 

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/shard_state.h"
 
 static void tell_gone(struct shard *s, struct view topic, uint64_t time_ms)

@@ -1,13 +1,13 @@
 /* retained_reading.c - see retained_reading.h. */
 #include "storage/shard/retained_reading.h"
 
-#include "broker/base/little_endian.h"
-#include "broker/base/log.h"
-#include "broker/mqtt/topic.h"
-#include "storage/row_map.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/mqtt/topic.h"
+#include "storage/state/row_map.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 /* ---- where the topics of a filter lie ---- */
 

@@ -10,8 +10,8 @@
  *
  * Ownership  the reader's; what it points to is borrowed.
  */
-#include "broker/base/buffer.h"
-#include "broker/base/status.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
 #include "storage/shard/command.h"
 
 struct shard;

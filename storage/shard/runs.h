@@ -13,7 +13,7 @@
  *
  * Threads: the state thread, where nothing else is said.
  */
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 
 struct body_span;
 struct filter;

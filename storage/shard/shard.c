@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
-#include "broker/base/log.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/assignments.h"
 #include "storage/shard/blobs.h"
-#include "storage/shard/client_shard.h"
+#include "storage/shard/client/client_shard.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/groups.h"
 #include "storage/shard/logical.h"
@@ -17,7 +17,7 @@
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_checkpoint.h"
 #include "storage/shard/shard_state.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 enum { MINUTE_MS = 60 * 1000, HOUR_MINUTES = 60, RESTORE_MEMORY = 32 * 1024 * 1024 };
 

@@ -20,7 +20,7 @@
  */
 #include "storage/shard/command.h"
 #include "storage/shard/placement.h"
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 
 struct client_events;
 struct client_shard;

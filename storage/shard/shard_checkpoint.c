@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/shard_state.h"
 #include "storage/shard/shared_bodies.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 
 struct shard_checkpoint {
     struct checkpoint job;      /* first */

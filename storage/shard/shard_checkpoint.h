@@ -8,7 +8,7 @@
  *
  * Threads: the state thread.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct mailbox;
 struct shard;

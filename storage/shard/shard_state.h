@@ -9,8 +9,8 @@
  * They may read rows, the entry's time and the command, and nothing else: no
  * clock, no seeded hash, no address may reach a row or an answer.
  */
-#include "broker/base/buffer.h"
-#include "storage/rows.h"
+#include "broker/lib/base/buffer.h"
+#include "storage/state/rows.h"
 #include "storage/shard/blobs.h"
 #include "storage/shard/filters.h"
 #include "storage/shard/index.h"

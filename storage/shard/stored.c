@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 
 static uint8_t message_flags_of(const struct stored_message *m)
 {

@@ -7,7 +7,7 @@
  * Ownership  counted; stored_new() returns one reference, each tail entry owns one.
  * Threads    counting: the state thread. Reading: also the checkpoint thread, for frozen ones.
  */
-#include "broker/mqtt/message.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/command.h"
 
 struct stored {

@@ -14,10 +14,10 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-pytest.register_assert_rewrite("support.mqtt_raw", "support.ws_raw", "steps")
+pytest.register_assert_rewrite("support.mqtt.mqtt_raw", "support.mqtt.ws_raw", "steps")
 
-from support.broker import Broker  # noqa: E402
-from support.mqtt_raw import Client  # noqa: E402
+from support.nodes.broker import Broker  # noqa: E402
+from support.mqtt.mqtt_raw import Client  # noqa: E402
 
 
 class Target:

@@ -2,7 +2,7 @@
 import os
 import time
 
-from support.mqtt_raw import CONNACK, DISCONNECT, Client
+from support.mqtt.mqtt_raw import CONNACK, DISCONNECT, Client
 
 MALFORMED, PROTOCOL_ERROR = 0x81, 0x82
 

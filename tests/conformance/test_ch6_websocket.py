@@ -1,8 +1,8 @@
 """Chapter 6 of MQTT 5.0 and 3.1.1: WebSocket as the transport."""
 import pytest
 
-import support.mqtt_raw as raw
-from support.ws_raw import BINARY, CONTINUATION, PING, TEXT, Stream, WebSocket, frame
+import support.mqtt.mqtt_raw as raw
+from support.mqtt.ws_raw import BINARY, CONTINUATION, PING, TEXT, Stream, WebSocket, frame
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """What the server answers where the standard leaves room: EMQX's choices, and the standard where EMQX leaves it."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import PROTOCOL_ERROR, assert_closed_silently, assert_dropped, assert_refused, heard, payloads, session_present
 
 KEEP = {"session_expiry_interval": 60}

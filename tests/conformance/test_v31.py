@@ -1,7 +1,7 @@
 """MQTT 3.1, which has no numbered statements: the protocol name MQIsdp, version 3, and what 3.1.1 changed."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import assert_closed_silently, heard, payloads
 
 V = 3

@@ -4,7 +4,7 @@ Over 3.1.1 the server has no way to say what is wrong: it closes.
 """
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import assert_closed_silently, heard, payloads, without_acks
 
 V = 4

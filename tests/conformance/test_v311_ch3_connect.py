@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import (assert_closed_silently, assert_dropped, heard, payloads, retained, session_present,
                    without_acks)
 

@@ -1,7 +1,7 @@
 """MQTT 3.1.1 sections 3.3 to 3.14: everything after the CONNACK."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import assert_closed_silently, heard, payloads, retained, without_acks
 
 V = 4

@@ -1,7 +1,7 @@
 """MQTT 3.1.1 chapter 4: sessions, QoS, redelivery, order, topics."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import assert_closed_silently, heard, payloads, without_acks
 
 V = 4

@@ -1,7 +1,7 @@
 """MQTT 5.0 chapter 1: data representation."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import MALFORMED, assert_dropped, assert_refused, heard, payloads
 
 ILL_FORMED = {

@@ -1,7 +1,7 @@
 """MQTT 5.0 chapter 2: the fixed header, packet identifiers, the property length."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import MALFORMED, PROTOCOL_ERROR, assert_dropped, assert_refused, without_acks
 
 WRONG_FLAGS = {

@@ -5,7 +5,7 @@ a breach is [MQTT-4.13.1-1].
 """
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import MALFORMED, PROTOCOL_ERROR, assert_dropped, assert_refused
 
 VALUES = {"byte": 1, "u16": 7, "u32": 7, "varint": 7, "string": "a", "binary": b"a", "pair": ("k", "v")}

@@ -1,7 +1,7 @@
 """MQTT 5.0 sections 3.4 to 3.7: PUBACK, PUBREC, PUBREL, PUBCOMP."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import MALFORMED, assert_dropped
 
 PUBACK_CODES = {0x00, 0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99}

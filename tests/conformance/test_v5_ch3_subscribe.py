@@ -1,7 +1,7 @@
 """MQTT 5.0 sections 3.8 to 3.11: SUBSCRIBE, SUBACK, UNSUBSCRIBE, UNSUBACK."""
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import MALFORMED, PROTOCOL_ERROR, assert_dropped, heard, payloads, without_acks
 
 KEEP = {"session_expiry_interval": 60}

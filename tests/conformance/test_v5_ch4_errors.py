@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import (MALFORMED, PROTOCOL_ERROR, assert_dropped, assert_not_accepted, assert_refused, heard, payloads,
                    without_acks)
 

@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-import support.mqtt_raw as raw
+import support.mqtt.mqtt_raw as raw
 from steps import heard, payloads, without_acks
 
 KEEP = {"session_expiry_interval": 60}

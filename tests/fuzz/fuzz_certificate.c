@@ -1,9 +1,9 @@
 /* fuzz_certificate.c - anything as a client's certificate, as a revocation list, and as what a responder answers. */
 #include <openssl/err.h>
 
-#include "auth/crl_read.h"
-#include "auth/ocsp.h"
-#include "broker/transport/tls_cert.h"
+#include "auth/x509/crl_read.h"
+#include "auth/x509/ocsp.h"
+#include "broker/core/transport/tls_cert.h"
 #include "tests/fuzz/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

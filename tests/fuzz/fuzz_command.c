@@ -8,12 +8,12 @@
  */
 #include <stdint.h>
 
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/command.h"
 #include "storage/shard/shard.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 #include "tests/fuzz/check.h"
-#include "tests/unit/shard/client_forms.h"
+#include "tests/unit/storage/shard/client_forms.h"
 
 /* ---- one form ---- */
 

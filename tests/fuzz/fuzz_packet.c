@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/mqtt/packet.h"
+#include "broker/lib/mqtt/packet.h"
 #include "tests/fuzz/check.h"
 
 static void check_inside(struct view part, struct view whole)

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/wire.h"
+#include "cluster/raft/wire.h"
 #include "tests/fuzz/check.h"
 
 static void encode(struct buffer *out, const struct wire_frame *f)

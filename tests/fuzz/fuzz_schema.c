@@ -6,7 +6,7 @@
  */
 #include <stdint.h>
 
-#include "bridge/schema.h"
+#include "bridge/sql/schema/schema.h"
 #include "tests/fuzz/check.h"
 
 static void add_json(struct eval *e, const struct value *v, struct buffer *out)

@@ -7,9 +7,9 @@
  */
 #include <stdint.h>
 
-#include "bridge/schema.h"
-#include "bridge/sql.h"
-#include "broker/base/qsbr.h"
+#include "bridge/sql/schema/schema.h"
+#include "bridge/sql/sql.h"
+#include "broker/lib/base/qsbr.h"
 #include "conf/conf.h"
 #include "tests/fuzz/check.h"
 

@@ -1,7 +1,7 @@
 /* fuzz_template.c - a text with ${names}, as actions have them: without any it is itself, and every name is asked for. */
 #include <stdint.h>
 
-#include "broker/base/template.h"
+#include "broker/lib/expr/template.h"
 #include "tests/fuzz/check.h"
 
 static bool put_name(void *arg, struct view name, struct buffer *out)

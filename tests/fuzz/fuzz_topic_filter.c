@@ -10,9 +10,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/mqtt/message_filter.h"
-#include "broker/mqtt/topic.h"
-#include "broker/mqtt/utf8.h"
+#include "broker/lib/mqtt/message_filter.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/lib/mqtt/utf8.h"
 #include "tests/fuzz/check.h"
 
 /* The first level, and what follows its slash; rest.p is NULL behind the last. */

@@ -22,11 +22,11 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "broker/base/hash.h"
-#include "broker/base/log.h"
-#include "broker/broker.h"
-#include "broker/transport/listener.h"
-#include "storage/file.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/core/broker.h"
+#include "broker/core/transport/listener.h"
+#include "storage/db/file.h"
 #include "tests/fuzz/check.h"
 
 enum { SECONDS_MAX = 30, COUNT_EVERY = 64 };    /* the disk may stand still meanwhile */

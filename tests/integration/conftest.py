@@ -12,12 +12,11 @@ from pathlib import Path
 import pytest
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-pytest.register_assert_rewrite("support.mqtt_raw", "support.ws_raw", "clients")
+pytest.register_assert_rewrite("support")
 
-import clients as clients_module  # noqa: E402
-from support.broker import Broker, certificates  # noqa: E402
-from support.mqtt_raw import Client as RawClient  # noqa: E402
+from support.mqtt import clients as clients_module  # noqa: E402
+from support.nodes.broker import Broker, certificates  # noqa: E402
+from support.mqtt.mqtt_raw import Client as RawClient  # noqa: E402
 
 LONGEST = 600    # seconds a test may take
 

@@ -10,8 +10,8 @@
  *   group.c        a shared group whose members the subscribers are
  *   keeper.c       what leaders do by themselves: floors, sweeps, the audit of interest
  */
-#include "broker/base/buffer.h"
-#include "storage/shard/client_shard.h"
+#include "broker/lib/base/buffer.h"
+#include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
 #include "tests/sim/clients.h"
 

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/invariants.h"
 #include "tests/sim/client_parts.h"
 

@@ -6,8 +6,8 @@
  */
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
-#include "broker/mqtt/message.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "tests/sim/client_parts.h"
 
 #define MS       1000u

@@ -5,7 +5,7 @@
  * Every part of the world has dice of its own, split off the seed, so that a
  * change in how one part draws leaves the others' draws as they were.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct dice {
     uint64_t state;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 #define SLOW_SYNC_US_MIN 20000u
 #define SLOW_SYNC_US_MAX 400000u

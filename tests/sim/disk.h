@@ -12,13 +12,13 @@
  * Durable order and order of done() are the order of submission, over all
  * groups. Term and vote are durable on return.
  *
- * The contract of storage/log.h is checked: entries are appended without hole
+ * The contract of storage/log/log.h is checked: entries are appended without hole
  * or overlap, term and vote never go back, a term has one vote.
  *
  * Ownership  a disk outlives its node's lives. Requests of a dead life are
  *            forgotten, never touched again.
  */
-#include "storage/log.h"
+#include "storage/log/log.h"
 #include "tests/sim/run.h"
 
 struct disk_batch;

@@ -7,7 +7,7 @@
  */
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "tests/sim/client_parts.h"
 
 #define MS 1000u

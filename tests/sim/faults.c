@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 #define MS 1000u
 #define S  1000000u

@@ -11,8 +11,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/mqtt/message.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/mqtt/message.h"
 #include "tests/sim/client_parts.h"
 
 /* ---- the group's index ---- */

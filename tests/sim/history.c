@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 
 void history_init(struct history *h, struct run *run)
 {

@@ -9,7 +9,7 @@
  *
  * Every function checks and ends the process on a violation (trace_fail).
  */
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 #include "tests/sim/run.h"
 
 /* A place in the sequence of applied commands. */

@@ -1,5 +1,5 @@
 /* keeper.c - what leaders do by themselves: floors rise, ended sessions are swept, freed interest is removed. */
-#include "broker/base/little_endian.h"
+#include "broker/lib/base/little_endian.h"
 #include "storage/shard/invariants.h"
 #include "tests/sim/client_parts.h"
 

@@ -10,9 +10,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/hash.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
 #include "tests/sim/machine.h"
 
 #define LEDGER_ENTER      0x4cu

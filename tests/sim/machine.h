@@ -6,7 +6,7 @@
  * disk stays, and is changed by checkpoints and restores alone, each whole or
  * not at all.
  */
-#include "storage/state_machine.h"
+#include "storage/state/state_machine.h"
 #include "tests/sim/run.h"
 
 struct buffer;

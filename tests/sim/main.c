@@ -19,8 +19,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/log.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 #include "tests/sim/machine.h"
 #include "tests/sim/scale/scale.h"
 #include "tests/sim/world.h"
@@ -225,7 +225,7 @@ static const char usage[] =
     "    --keep-going                   all seeds that fail, a line for each\n"
     "    --twice                        each seed twice, the traces must be equal\n"
     "negative controls, with --must-fail:\n"
-    "    --guard-off ROW                a row of the consensus guard (cluster/guard.h)\n"
+    "    --guard-off ROW                a row of the consensus guard (cluster/raft/guard.h)\n"
     "    --ack-before-sync --vote-not-synced --trim-before-image --half-requests\n"
     "    --rule-off RULE                of sessions: rrel_before_pubcomp, epoch_in_receipts, wput_before_publish,\n"
     "                                   wrel_before_pubrel, done_with_wrel, gassign_before_publish\n";

@@ -7,7 +7,7 @@
  *
  * Ownership  frames are copied when sent.
  */
-#include "broker/base/view.h"
+#include "broker/lib/base/view.h"
 #include "tests/sim/run.h"
 
 struct weather {

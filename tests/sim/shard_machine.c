@@ -13,12 +13,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
-#include "storage/shard/client_command.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "storage/shard/client/client_command.h"
 #include "storage/shard/invariants.h"
 #include "storage/shard/shard.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 #include "tests/sim/machine.h"
 
 #define STEP_US_MAX 50000u

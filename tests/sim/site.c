@@ -4,11 +4,11 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/cursor.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
-#include "cluster/wire.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/raft/wire.h"
 #include "tests/sim/site_parts.h"
 
 #define UNIX_START_MS    1800000000000

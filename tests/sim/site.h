@@ -2,15 +2,15 @@
 /*
  * site.h - one node: its disk, its groups, and the threads around them.
  *
- *   frames, ticks, proposals ──► group (cluster/group.c) ──committed──► todo ──► state machine
+ *   frames, ticks, proposals ──► group (cluster/raft/group.c) ──committed──► todo ──► state machine
  *                                  ▲                                              │
  *                                  └──────── answers, a little later ◄────────────┘
  *
  * Ownership  a node lives as long as the run; its groups and state machines
  *            as long as one life.
  */
-#include "broker/base/list.h"
-#include "cluster/group.h"
+#include "broker/lib/base/list.h"
+#include "cluster/raft/group.h"
 #include "tests/sim/disk.h"
 #include "tests/sim/history.h"
 #include "tests/sim/machine.h"

@@ -2,9 +2,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "broker/base/cursor.h"
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "tests/sim/site_parts.h"
 
 #define RESTORE_US_MAX 700000u

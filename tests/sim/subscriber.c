@@ -7,8 +7,8 @@
  */
 #include <string.h>
 
-#include "broker/base/little_endian.h"
-#include "broker/base/mem.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "tests/sim/client_parts.h"
 
 #define MS 1000u

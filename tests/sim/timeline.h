@@ -8,7 +8,7 @@
  * Ownership  an event added belongs to the timeline until fire() or drop() is
  *            called with it, once; both take it over.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct event {
     uint64_t at_us;

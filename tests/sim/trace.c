@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "broker/base/hash.h"
+#include "broker/lib/base/hash.h"
 
 static const struct {
     const char *text;

@@ -6,7 +6,7 @@
  * A violated invariant ends the process here, with the seed, the step, the
  * invariant and the last events.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 #include "tests/sim/timeline.h"
 
 #define TRACE_KEPT  256u

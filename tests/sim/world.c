@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
-#include "cluster/guard.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/raft/guard.h"
 #include "tests/sim/clients.h"
 #include "tests/sim/faults.h"
 

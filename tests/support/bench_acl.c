@@ -9,12 +9,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "auth/acl_file.h"
+#include "auth/authz/acl_file.h"
 #include "auth/auth.h"
-#include "broker/base/clock.h"
-#include "broker/base/hash.h"
-#include "broker/base/metrics.h"
-#include "broker/base/qsbr.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/qsbr.h"
 
 enum { RULES = 1000, TOPICS = 16, ROUNDS = 2000000 };
 

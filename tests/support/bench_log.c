@@ -15,11 +15,11 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mailbox.h"
-#include "broker/base/mem.h"
-#include "storage/file.h"
-#include "storage/log_store.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mailbox.h"
+#include "broker/lib/base/mem.h"
+#include "storage/db/file.h"
+#include "storage/log/log_store.h"
 
 enum { GROUPS = 16, ENTRY_LEN = 256, KEEP_ENTRIES = 32 * MIB / GROUPS / ENTRY_LEN, SYNCS = 500, IN_FLIGHT_MAX = 4096 };
 

@@ -11,7 +11,7 @@
 #include <time.h>
 
 #include "storage/shard/shard.h"
-#include "storage/state_store.h"
+#include "storage/state/state_store.h"
 #include "tests/unit/heap.h"
 
 enum { PAYLOAD = 256, BATCH = 64, BATCHES_PER_FLOOR = 100, FIDS_MAX = 64 };

@@ -11,10 +11,10 @@
 #include <stdlib.h>
 #include <sys/resource.h>
 
-#include "broker/base/clock.h"
-#include "storage/file.h"
-#include "storage/rows.h"
-#include "storage/state_store.h"
+#include "broker/lib/base/clock.h"
+#include "storage/db/file.h"
+#include "storage/state/rows.h"
+#include "storage/state/state_store.h"
 
 enum {
     GROUP = 7,

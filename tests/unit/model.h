@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 /* Set it to begin; the same seed gives the same run. */
 static uint32_t rnd_state;

@@ -1,12 +1,12 @@
 /*
- * lease.c - the interest lease (cluster/leases.h): three sites, two terms, one durable subscription.
+ * lease.c - the interest lease (cluster/consensus/leases.h): three sites, two terms, one durable subscription.
  *
  * Site 0 leads the first term. Site 1 may win the second, and site 0 need not hear of it. Messages of a lease are
  * delayed at will and lost; what is committed reaches the others whenever it likes. Time is a tick that all timers
  * share, so clocks run at the same rate here: the margins in leases.c are for those that do not.
  *
  * Site 2 has the filters from another site (interest_mirror.h): it `knows` when it was told. It may be a replicant, or a replica
- * that comes while the node runs: then it has the log, too, reads the mirror until it takes over (broker/durable/shard_moves.h), and
+ * that comes while the node runs: then it has the log, too, reads the mirror until it takes over (broker/core/durable/shard_moves.h), and
  * is not in the group from the beginning.
  *
  * What must hold (sessions.md, I5): once SUBACK was sent, no site that does not know the filter has a lease. It would

@@ -17,7 +17,7 @@
  * States are compared as bytes: no padding, no pointers.
  * Threads    one.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct search;
 

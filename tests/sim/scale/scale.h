@@ -4,13 +4,13 @@
  *
  *   ./dev sim --scale [--nodes N] [--zones N] [--shards N] [--clients N] [--seed S]
  *
- *   scale_shards.c   cluster/voters.c over N sites
- *   scale_routes.c   broker/route_keys.c with the filters of all others, as one node has them
+ *   scale_shards.c   cluster/consensus/voters.c over N sites
+ *   scale_routes.c   broker/core/peers/route_keys.c with the filters of all others, as one node has them
  *   scale_storm.c    clients, processors and threads in virtual time, each with what it was measured to take
  *
  * Each part prints what it found and returns whether all held that must.
  */
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 
 struct scale {
     unsigned nodes;

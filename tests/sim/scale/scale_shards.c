@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
-#include "cluster/voters.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/consensus/voters.h"
 #include "tests/sim/dice.h"
 #include "tests/sim/scale/scale.h"
 

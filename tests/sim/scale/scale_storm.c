@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/base/mem.h"
-#include "cluster/voters.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/consensus/voters.h"
 #include "tests/sim/dice.h"
 #include "tests/sim/scale/scale.h"
 #include "tests/sim/timeline.h"

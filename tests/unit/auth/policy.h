@@ -5,8 +5,8 @@
 #include <stdlib.h>
 
 #include "auth/auth.h"
-#include "broker/base/hash.h"
-#include "broker/base/qsbr.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/qsbr.h"
 
 static struct conf *policy_conf;
 

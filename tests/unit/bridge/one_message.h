@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "bridge/sql.h"
+#include "bridge/sql/sql.h"
 
 static const char payload[] =
     "{\"x\":12,\"t\":21.5,\"s\":\"a-b\",\"flag\":true,\"i\":2,\"none\":null,\"a\":[{\"b\":4},{\"b\":5},{\"b\":6}],"

@@ -8,9 +8,9 @@
 
 #include <cmocka.h>
 
-#include "bridge/jq_pool.h"
-#include "broker/base/mem.h"
-#include "broker/client/server.h"
+#include "bridge/sql/jq_pool.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/server.h"
 
 static void check(const char *program, const char *json, bool ok, const char *expected)
 {

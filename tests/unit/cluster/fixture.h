@@ -21,8 +21,8 @@
 
 #include <cmocka.h>
 
-#include "broker/base/mem.h"
-#include "cluster/guard.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/raft/guard.h"
 
 enum { SERVERS = 5, VALUES = 4096, NEVER_MS = 100000000 };
 

@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "broker/base/cursor.h"
-#include "cluster/group.h"
+#include "broker/lib/base/cursor.h"
+#include "cluster/raft/group.h"
 #include "tests/unit/cluster/memory_log.h"
 
 enum { NODES = 4, APPLIED = 4096, TICK_MS = 10, GROUP = 1 };

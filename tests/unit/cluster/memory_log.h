@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/mem.h"
-#include "storage/log.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/mem.h"
+#include "storage/log/log.h"
 
 enum { MEMORY_LOG_GROUPS = 4 };
 

@@ -9,11 +9,11 @@
 #include <sys/socket.h>
 #include <sys/stat.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mem.h"
-#include "cluster/snapshots.h"
-#include "storage/spool.h"
-#include "storage/state_db.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/consensus/snapshots.h"
+#include "storage/state/spool.h"
+#include "storage/state/state_db.h"
 #include "tests/unit/storage/fixture.h"
 
 enum { OTHER = 1, GROUP = 2, GROUPS = 3, PATIENCE_MS = 30000, BLOCKS = 12, ROWS = BLOCKS * SPOOL_BLOCK / 16 - 5 };

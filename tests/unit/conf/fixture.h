@@ -5,7 +5,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "broker/base/base.h"
+#include "broker/lib/base/base.h"
 #include "conf/conf.h"
 
 /* What conf_load() made of a source. */

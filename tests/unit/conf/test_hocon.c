@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "conf/hocon.h"
 
 struct row {

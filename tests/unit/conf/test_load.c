@@ -6,7 +6,7 @@
 #include <cmocka.h>
 #include <pthread.h>
 
-#include "broker/base/mem.h"
+#include "broker/lib/base/mem.h"
 #include "tests/unit/conf/fixture.h"
 
 /* ---- defaults ---- */

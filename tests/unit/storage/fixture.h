@@ -14,10 +14,10 @@
 
 #include <cmocka.h>
 
-#include "broker/base/buffer.h"
-#include "broker/base/log.h"
-#include "broker/base/view.h"
-#include "storage/file.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/view.h"
+#include "storage/db/file.h"
 
 static char folder[64];     /* of this test */
 static char log_path[80];

@@ -4,10 +4,10 @@
 #include <sys/resource.h>
 #include <sys/wait.h>
 
-#include "broker/base/clock.h"
-#include "broker/base/mailbox.h"
-#include "broker/base/mem.h"
-#include "storage/log_store.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mailbox.h"
+#include "broker/lib/base/mem.h"
+#include "storage/log/log_store.h"
 #include "tests/unit/storage/fixture.h"
 
 enum { ENTRIES_MAX = 4 };

@@ -4,7 +4,7 @@
  *
  * And random keys and values for it, the same in every run.
  */
-#include "storage/row_map.h"    /* key_compare */
+#include "storage/state/row_map.h"    /* key_compare */
 #include "tests/unit/storage/fixture.h"
 
 enum { MODEL_ROWS = 4096, MODEL_KEY = 24, MODEL_VALUE = 64 };

@@ -2,8 +2,8 @@
 /*
  * state_fixture.h - a state store that is opened, crashed and opened again, and a cipher that can be looked through.
  */
-#include "storage/rows.h"
-#include "storage/state_store.h"
+#include "storage/state/rows.h"
+#include "storage/state/state_store.h"
 #include "tests/unit/storage/fixture.h"
 
 enum { GROUP = 7 };

@@ -1,0 +1,256 @@
+/* authenticate.c - who may come in: what needs no authenticator, and the way through a chain. */
+#include <arpa/inet.h>
+#include <openssl/pem.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "auth/authn/chain.h"
+#include "auth/authn/password_check.h"
+#include "auth/authn/password_hash.h"
+#include "auth/authn/psk.h"
+#include "auth/x509/revocation.h"
+#include "auth/services.h"
+#include "auth/authn/user_store.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+
+/* ---- the chains in force ---- */
+
+static pthread_mutex_t     lock = PTHREAD_MUTEX_INITIALIZER;
+static struct auth_chains *in_force;    /* under lock; NULL: nobody is authenticated */
+
+struct auth_chains *chains_in_force(void)
+{
+    struct auth_chains *c;
+
+    (void)pthread_mutex_lock(&lock);
+    c = in_force ? chains_ref(in_force) : NULL;
+    (void)pthread_mutex_unlock(&lock);
+    return c;
+}
+
+static void put_in_force(struct auth_chains *c)
+{
+    struct auth_chains *old;
+
+    (void)pthread_mutex_lock(&lock);
+    old = in_force;
+    in_force = c;
+    (void)pthread_mutex_unlock(&lock);
+    chains_unref(old);
+}
+
+static bool has_authenticators(const struct conf *conf)
+{
+    size_t n = conf->authentication_count;
+
+    for (size_t i = 0; i < conf->listeners_count; i++)
+        n += conf->listeners[i].authentication_count;
+    return n > 0;
+}
+
+void auth_start(struct conf *conf)
+{
+    revocation_start(conf);
+    psk_load(conf);
+    if (!has_authenticators(conf)) {
+        put_in_force(NULL);
+        return;
+    }
+    services_start(conf);
+    put_in_force(chains_new(conf));
+}
+
+static void look(void *differs, const char *key, const char *before, const char *after, enum conf_applies applies)
+{
+    (void)applies;
+    if (strncmp(key, "authentication", 14) == 0 || strstr(key, ".authentication") ||
+        (strncmp(key, "listeners.", 10) == 0 && (!before || !after)))
+        *(bool *)differs = true;
+}
+
+void auth_reload(struct conf *before, struct conf *after)
+{
+    bool differs = false;
+
+    (void)conf_diff(before, after, look, &differs);
+    if (!differs) {    /* their files may say something else */
+        revocation_start(after);
+        psk_load(after);
+    }
+    if (differs)    /* else connections to databases and what is remembered stay */
+        auth_start(after);
+}
+
+void auth_stop(void)
+{
+    put_in_force(NULL);
+    services_stop();
+    revocation_stop();
+    user_stores_free();
+}
+
+/* ---- one login ---- */
+
+static const struct {
+    const char      *word;
+    enum mqtt_reason reason;
+    enum metric      metric;
+} refusals[] = {
+#define REFUSAL(name, word, reason) [REFUSED_##name] = { word, reason, METRIC_AUTHENTICATION_REFUSED_##name },
+#include "auth/refusal.def"
+#undef REFUSAL
+};
+
+enum mqtt_reason refusal_count(enum auth_refusal why, const char **word)
+{
+    assert(why != REFUSED_NOT);
+    metric_inc(METRIC_AUTHENTICATION_FAILURE);
+    metric_inc(refusals[why].metric);
+    *word = refusals[why].word;
+    return refusals[why].reason;
+}
+
+static void login_free(struct auth_login *l)
+{
+    chains_unref(l->_chains);
+    free(l);
+}
+
+/* Tells whoever asked. */
+static void finish(struct auth_login *l, bool accepted)
+{
+    enum mqtt_reason reason = RC_SUCCESS;
+    const char      *why = "";
+
+    if (accepted)
+        metric_inc(METRIC_AUTHENTICATION_SUCCESS);
+    else
+        reason = refusal_count(l->refusal, &why);
+    if (l->refusal_hash && reason == RC_NOT_AUTHORIZED)
+        reason = RC_BAD_USERNAME_OR_PASSWORD;
+    l->_finished = true;
+    l->_done(l->_arg, reason, why);
+    if (!l->_starting)
+        login_free(l);
+}
+
+/* A name that nobody knows is refused as a wrong password is, and no sooner: who tries names does not learn which there are.
+ * EMQX has another reason code for it, and so has its profile. */
+static enum verdict disguise(struct auth_login *l)
+{
+    if (l->refusal_hash && chains_are_legacy(l->_chains))
+        l->refusal_hash = NULL;
+    return l->refusal_hash && password_hash_is_slow(l->refusal_hash) ? password_hash_in_vain(l) : VERDICT_REFUSE;
+}
+
+static void take_verdict(struct auth_login *l, enum verdict v)
+{
+    assert(v != VERDICT_IGNORE);
+    if (v == VERDICT_REFUSE)
+        v = disguise(l);
+    if (v != VERDICT_WAIT)
+        finish(l, v == VERDICT_ACCEPT);
+}
+
+void login_resume(struct auth_login *l, enum verdict v)
+{
+    if (login_is_cancelled(l))
+        login_free(l);
+    else
+        take_verdict(l, chain_go_on(l, v));
+}
+
+void login_end(struct auth_login *l)
+{
+    if (login_is_cancelled(l))
+        login_free(l);
+    else
+        finish(l, false);
+}
+
+enum verdict login_backend_failed(struct auth_login *l, enum auth_refusal why)
+{
+    return chains_ignore_failures(l->_chains) ? login_ignore(l, why) : login_refuse(l, why);
+}
+
+/* False: there is none. */
+static bool write_pem(struct view der, struct buffer *out)
+{
+    BIO  *bio = der.len ? BIO_new(BIO_s_mem()) : NULL;
+    char *text = NULL;
+    bool  good = bio && PEM_write_bio(bio, PEM_STRING_X509, "", (const unsigned char *)der.p, (long)der.len) > 0;
+    long  len = good ? BIO_get_mem_data(bio, &text) : 0;
+
+    buffer_append(out, text, (size_t)len);
+    BIO_free(bio);
+    return good;
+}
+
+bool login_placeholder(void *login, struct view name, struct buffer *out)
+{
+    const struct auth_login *l = login;
+    char                     buf[INET6_ADDRSTRLEN + 8];
+    struct view              v;
+
+    if (view_eq_str(name, "password")) {
+        if (l->has_password)
+            buffer_append_view(out, l->password);
+        return l->has_password;
+    }
+    if (view_eq_str(name, "cert_pem"))
+        return write_pem(l->certificate, out);
+    if (!client_info_lookup(l->client, name, buf, sizeof(buf), &v))
+        return false;
+    buffer_append_view(out, v);
+    return true;
+}
+
+/* What is decided before any authenticator is asked. */
+static enum verdict decide_without(struct auth_login *l, enum conf_listener_authn listener_authn)
+{
+    if (listener_authn == CONF_AUTHN_OFF)
+        return VERDICT_ACCEPT;
+    if (listener_authn == CONF_AUTHN_QUICK_DENY_ANONYMOUS && !l->client->has_username)
+        return login_refuse(l, REFUSED_NO_CREDENTIALS);
+    if (l->_chain)
+        return VERDICT_IGNORE;
+    return l->client->anonymous_ok ? VERDICT_ACCEPT : login_refuse(l, REFUSED_NO_CREDENTIALS);
+}
+
+struct auth_login *auth_authenticate(const struct auth_request *r, auth_done_fn *done, void *arg)
+{
+    struct auth_login *l = mem_zalloc(sizeof(*l));
+    enum verdict       v;
+
+    metric_inc(METRIC_CLIENT_AUTHENTICATE);
+    l->client = r->client;
+    l->password = r->password;
+    l->has_password = r->has_password;
+    l->certificate = r->certificate;
+    l->home = r->home;
+    l->_chains = chains_in_force();
+    l->_chain = l->_chains ? chains_find(l->_chains, r->client->listener) : NULL;
+    l->_done = done;
+    l->_arg = arg;
+    l->_starting = true;
+    v = decide_without(l, r->listener_authn);
+    if (v == VERDICT_IGNORE) {
+        v = chain_ask(l);
+    } else if (v == VERDICT_ACCEPT) {
+        metric_inc(METRIC_AUTHENTICATION_SUCCESS_ANONYMOUS);
+        metric_inc(METRIC_CLIENT_AUTH_ANONYMOUS);
+    }
+    take_verdict(l, v);
+    l->_starting = false;
+    if (!l->_finished)
+        return l;
+    login_free(l);
+    return NULL;
+}
+
+void auth_cancel(struct auth_login *l)
+{
+    if (l)
+        l->client = NULL;    /* freed when what it waits for is back */
+}

@@ -1,0 +1,154 @@
+/* built_in.c - password_based:built_in_database: users the node keeps itself. */
+#include <openssl/crypto.h>
+#include <stdlib.h>
+
+#include "auth/authn/password_check.h"
+#include "auth/authn/password_hash.h"
+#include "auth/authn/user_file.h"
+#include "auth/authn/user_store.h"
+#include "broker/lib/base/log.h"
+
+struct built_in {
+    const struct conf_authenticator *conf;
+    struct user_store               *users;
+};
+
+/* ---- bootstrap_file ---- */
+
+struct bootstrap {
+    const struct built_in *to;
+    size_t                 added, known;
+    enum status            st;
+};
+
+/*
+ * How passwords of a file that has them in plain are kept where the settings want a slow hash. A slow one protects what
+ * is stored when it is stolen; these are in memory only, and the file has them anyway. Hashing 10,000 of them by bcrypt
+ * would keep the node from starting for a quarter of an hour.
+ */
+static const struct conf_password_hash quick_hash = { .name = CONF_HASH_SHA256, .salt_position = CONF_SALT_PREFIX };
+
+/* Users that are known stay as they are: their password may have been changed since. */
+static bool add(void *arg, const struct user_file_row *row)
+{
+    struct bootstrap                *b = arg;
+    const struct conf_authenticator *conf = b->to->conf;
+    struct user   u = { .id = row->user_id, .hash = row->password_hash, .salt = row->salt, .is_superuser = row->is_superuser };
+    struct buffer text, hash, salt;
+
+    buffer_init(&text);
+    buffer_init(&hash);
+    buffer_init(&salt);
+    if (conf->bootstrap_type == CONF_BOOTSTRAP_PLAIN && !user_store_find(b->to->users, u.id, &text, &u)) {
+        u.is_quick = password_hash_is_slow(&conf->password_hash_algorithm);
+        b->st =
+            password_hash_make(u.is_quick ? &quick_hash : &conf->password_hash_algorithm, row->password, &hash, &salt);
+        u.hash = buffer_view(&hash);
+        u.salt = buffer_view(&salt);
+    }
+    if (b->st == ST_OK && user_store_put(b->to->users, &u, false) == ST_OK)
+        b->added++;
+    else
+        b->known++;
+    buffer_fini(&text);
+    buffer_fini(&hash);
+    buffer_fini(&salt);
+    return b->st == ST_OK;
+}
+
+static enum status bootstrap(const struct built_in *to, const struct authn_place *place, char *error, size_t error_size)
+{
+    char            *path = conf_expand_path(place->conf, to->conf->bootstrap_file);
+    struct bootstrap b = { .to = to, .st = ST_OK };
+    char             why[160] = "a password cannot be hashed";
+    enum status      st = user_file_read(path, add, &b, why, sizeof(why));
+
+    if (st == ST_OK)
+        st = b.st;
+    if (st == ST_NOT_FOUND) {    /* the file EMQX's configuration names need not be there */
+        log_warn(NULL, "users_not_loaded file=%s reason=\"%s\"", path, why);
+        st = ST_OK;
+    } else if (st == ST_OK) {
+        log_info(NULL, "users_loaded chain=%s file=%s added=%zu known=%zu", place->group, path, b.added, b.known);
+    } else {
+        (void)snprintf(error, error_size, "bootstrap_file %s: %s", path, why);
+    }
+    free(path);
+    return st;
+}
+
+/* ---- the authenticator ---- */
+
+static void built_in_close(void *state)
+{
+    free(state);
+}
+
+static enum status built_in_open(const struct authn_place *place, void **state, char *error, size_t error_size)
+{
+    struct built_in *b = mem_zalloc(sizeof(*b));
+    char             name[400];
+    enum status      st = ST_OK;
+
+    (void)snprintf(name, sizeof(name), "%s/password_based:built_in_database", place->group);
+    b->conf = place->self;
+    b->users = user_store_get(name);
+    if (!password_hash_is_available(&b->conf->password_hash_algorithm)) {
+        (void)snprintf(error, error_size, "this OpenSSL does not have the digest of password_hash_algorithm");
+        st = ST_UNSUPPORTED;
+    }
+    if (st == ST_OK && b->conf->bootstrap_file[0])
+        st = bootstrap(b, place, error, error_size);
+    if (st != ST_OK) {
+        built_in_close(b);
+        return st;
+    }
+    *state = b;
+    return ST_OK;
+}
+
+static enum verdict built_in_check(void *state, struct auth_login *l)
+{
+    const struct built_in *b = state;
+    struct view            id = b->conf->user_id_type == CONF_USER_ID_CLIENTID ? l->client->client_id : l->client->username;
+    struct buffer          text;
+    struct user            u;
+    enum verdict           v;
+
+    if (!l->has_password)
+        return login_refuse(l, REFUSED_PASSWORD_MISSING);
+    l->refusal_hash = &b->conf->password_hash_algorithm;
+    buffer_init(&text);
+    if (user_store_find(b->users, id, &text, &u)) {
+        l->client->superuser = u.is_superuser;
+        v = password_check(l, u.is_quick ? &quick_hash : &b->conf->password_hash_algorithm, u.hash, u.salt);
+    } else {
+        v = login_ignore(l, REFUSED_UNKNOWN_USER);
+    }
+    if (text.data)
+        OPENSSL_cleanse(text.data, text.capacity);
+    buffer_fini(&text);
+    return v;
+}
+
+/* Hash and salt lie in `text`, one behind the other. */
+static enum status built_in_make_user(void *state, struct view password, struct buffer *text, struct user *out)
+{
+    const struct built_in *b = state;
+    struct buffer          salt;
+    size_t                 hash_len;
+    enum status            st;
+
+    buffer_init(&salt);
+    st = password_hash_make(&b->conf->password_hash_algorithm, password, text, &salt);
+    hash_len = buffer_len(text);
+    buffer_append_view(text, buffer_view(&salt));
+    buffer_fini(&salt);
+    out->hash = (struct view){ buffer_view(text).p, hash_len };
+    out->salt = view_skip(buffer_view(text), hash_len);
+    return st;
+}
+
+const struct authn_ops authn_built_in = {
+    .open = built_in_open, .check = built_in_check, .close = built_in_close, .make_user = built_in_make_user
+};

@@ -1,0 +1,97 @@
+/* directory.c - see directory.h. */
+#include "auth/authn/directory.h"
+
+#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <strings.h>
+
+#include "auth/authn/grants.h"
+#include "broker/lib/base/base64.h"
+
+static const char *setting(const struct conf_authenticator *conf, const char *key, const char *dflt)
+{
+    const struct conf_value *v = conf->method ? conf_value_get(conf->method, view_of(key)) : NULL;
+
+    return v && conf_value_is_scalar(v) ? v->text : dflt;
+}
+
+const char *directory_bind_password(const struct conf_authenticator *conf)
+{
+    return strcmp(setting(conf, "type", "hash"), "bind") == 0 ? setting(conf, "bind_password", "${password}") : "";
+}
+
+/* ---- {SCHEME}base64(digest, salt) ---- */
+
+static bool digest_matches(const char *digest, struct view base64, struct view password)
+{
+    const EVP_MD *md = EVP_get_digestbyname(digest);
+    uint8_t       made[EVP_MAX_MD_SIZE];
+    struct buffer stored;
+    size_t        len = (size_t)EVP_MD_get_size(md);
+    bool          same = false;
+
+    buffer_init(&stored);
+    if (base64_read(base64, &stored) && buffer_len(&stored) >= len) {
+        EVP_MD_CTX *ctx = EVP_MD_CTX_new();
+        struct view salt = view_skip(buffer_view(&stored), len);
+
+        same = ctx && EVP_DigestInit_ex(ctx, md, NULL) == 1 && EVP_DigestUpdate(ctx, password.p, password.len) == 1 &&
+               EVP_DigestUpdate(ctx, salt.p, salt.len) == 1 && EVP_DigestFinal_ex(ctx, made, NULL) == 1 &&
+               CRYPTO_memcmp(made, buffer_view(&stored).p, len) == 0;
+        EVP_MD_CTX_free(ctx);
+    }
+    buffer_fini(&stored);
+    return same;
+}
+
+bool directory_password_matches(struct view stored, struct view password)
+{
+    static const struct {
+        const char *scheme, *digest;
+    } schemes[] = { { "{MD5}", "MD5" },         { "{SMD5}", "MD5" },         { "{SHA}", "SHA1" },
+                    { "{SSHA}", "SHA1" },       { "{SHA256}", "SHA256" },    { "{SSHA256}", "SHA256" },
+                    { "{SHA384}", "SHA384" },   { "{SSHA384}", "SHA384" },   { "{SHA512}", "SHA512" },
+                    { "{SSHA512}", "SHA512" } };
+
+    for (size_t i = 0; i < ARRAY_LEN(schemes); i++) {
+        size_t n = strlen(schemes[i].scheme);
+
+        if (stored.len > n && strncasecmp(stored.p, schemes[i].scheme, n) == 0)
+            return digest_matches(schemes[i].digest, view_skip(stored, n), password);
+    }
+    /* Without a scheme it is the password; one we do not know matches nothing. */
+    return stored.len > 0 && stored.p[0] != '{' && stored.len == password.len &&
+           CRYPTO_memcmp(stored.p, password.p, stored.len) == 0;
+}
+
+/* ---- the entry ---- */
+
+/* Any of its values will do. */
+static bool any_matches(const json_t *values, struct view password)
+{
+    if (json_is_string(values))
+        return directory_password_matches((struct view){ json_string_value(values), json_string_length(values) }, password);
+    for (size_t i = 0; i < json_array_size(values); i++) {
+        if (any_matches(json_array_get(values, i), password))
+            return true;
+    }
+    return false;
+}
+
+enum verdict directory_judge(const struct conf_authenticator *conf, struct auth_login *l, const json_t *rows)
+{
+    bool          binds = *directory_bind_password(conf) != '\0';
+    const json_t *row = json_array_get(rows, 0), *hash;
+    const char   *admin = json_string_value(json_object_get(row, setting(conf, "is_superuser_attribute", "isSuperuser")));
+    bool          right;
+
+    if (json_array_size(rows) != 1)    /* several entries are no one */
+        return login_ignore(l, REFUSED_UNKNOWN_USER);
+    hash = json_object_get(row, setting(conf, "password_attribute", "userPassword"));
+    if (!binds && !hash)
+        return login_refuse(l, REFUSED_NO_HASH_STORED);
+    right = binds ? grants_is_true(view_of(json_string_value(json_object_get(row, "bound"))))
+                  : any_matches(hash, l->password);
+    l->client->superuser = right && grants_is_true(view_of(admin));
+    return right ? VERDICT_ACCEPT : login_refuse(l, REFUSED_BAD_PASSWORD);
+}

@@ -1,0 +1,164 @@
+/* jwks.c - one request at a time, on the HTTP client's thread. */
+#include "auth/authn/jwks.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/client/http_client.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/fields.h"
+#include "broker/lib/client/tls_files.h"
+
+enum { FIRST_WAIT_MS = 3000, MISSING_MS = 10000, RETRY_MS = 5000, JWKS_BYTES_MAX = 1024 * 1024 };
+
+struct jwks {
+    const char          *url;
+    char                *shown;       /* for the log */
+    uint64_t             refresh_ms;
+    struct http_client  *http;
+    struct http_request  request;
+    struct tls_files     tls;
+    char               **headers;
+    size_t               header_count;
+    pthread_mutex_t      lock;
+    pthread_cond_t       changed;
+    struct jwt_keys     *keys;        /* all of these under lock */
+    bool                 asking;
+    uint64_t             asked_ms;
+    uint64_t             next_ms;     /* when to ask again */
+};
+
+static struct jwt_keys *read_answer(const struct http_request *r, char *error, size_t size)
+{
+    struct jwt_keys *keys = NULL;
+    json_t          *json;
+
+    if (r->st != ST_OK || r->code != 200) {
+        (void)snprintf(error, size, "%s", r->st != ST_OK ? r->error : "the server does not answer with 200");
+        return NULL;
+    }
+    json = json_loadb(buffer_view(&r->answer).p, buffer_len(&r->answer), 0, NULL);
+    if (jwt_keys_of_jwks(json, &keys) != ST_OK)
+        (void)snprintf(error, size, "no usable key in the answer");
+    json_decref(json);
+    return keys;
+}
+
+/* Thread: the HTTP client's. */
+static void answered(struct letter *l, void *nobody)
+{
+    struct jwks     *j = CONTAINER_OF(l, struct jwks, request.letter);
+    char             error[160] = "";
+    struct jwt_keys *keys = read_answer(&j->request, error, sizeof(error));
+    struct jwt_keys *old = NULL;
+
+    (void)nobody;
+    if (!keys && j->request.st != ST_CLOSED)
+        log_warn(NULL, "jwks_not_read url=%s reason=\"%s\"", j->shown, error);
+    http_request_fini(&j->request);
+    (void)pthread_mutex_lock(&j->lock);
+    if (keys) {
+        old = j->keys;
+        j->keys = keys;
+    }
+    j->next_ms = clock_monotonic_ms() + (keys ? j->refresh_ms : min_u64(RETRY_MS, j->refresh_ms));
+    j->asking = false;
+    (void)pthread_cond_broadcast(&j->changed);
+    (void)pthread_mutex_unlock(&j->lock);
+    jwt_keys_unref(old);
+}
+
+/* Under lock. */
+static void ask(struct jwks *j, uint64_t now_ms)
+{
+    j->asking = http_client_send(j->http, &j->request);
+    j->asked_ms = now_ms;
+}
+
+struct jwt_keys *jwks_keys(struct jwks *j, bool missing)
+{
+    uint64_t         now_ms = clock_monotonic_ms();
+    struct jwt_keys *keys;
+
+    (void)pthread_mutex_lock(&j->lock);
+    if (!j->asking && (now_ms >= j->next_ms || (missing && now_ms >= j->asked_ms + MISSING_MS)))
+        ask(j, now_ms);
+    keys = j->keys ? jwt_keys_ref(j->keys) : NULL;
+    (void)pthread_mutex_unlock(&j->lock);
+    return keys;
+}
+
+static void wait_for_first(struct jwks *j)
+{
+    struct timespec until;
+
+    (void)clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += FIRST_WAIT_MS / 1000;
+    (void)pthread_mutex_lock(&j->lock);
+    while (j->asking && pthread_cond_timedwait(&j->changed, &j->lock, &until) == 0)
+        ;
+    (void)pthread_mutex_unlock(&j->lock);
+}
+
+static void read_headers(struct jwks *j, const struct conf_value *map)
+{
+    struct fields f;
+
+    fields_read(map, &f);
+    j->headers = mem_zalloc(max_size(f.count, 1) * sizeof(*j->headers));
+    for (size_t i = 0; i < f.count; i++) {
+        struct view value = template_text(f.items[i].value);
+
+        if (asprintf(&j->headers[j->header_count], "%s: %.*s", f.items[i].name, VIEW_ARG(value)) < 0)
+            abort();
+        j->header_count++;
+    }
+    fields_fini(&f);
+}
+
+struct jwks *jwks_open(const struct conf_authenticator *conf, struct conf *snapshot)
+{
+    struct jwks *j = mem_zalloc(sizeof(*j));
+
+    (void)pthread_mutex_init(&j->lock, NULL);
+    (void)pthread_cond_init(&j->changed, NULL);
+    j->url = conf->endpoint;
+    j->shown = http_url_shown(j->url);
+    j->refresh_ms = conf->refresh_interval;
+    tls_files_init(&j->tls, &conf->ssl, snapshot);
+    read_headers(j, conf->headers);
+    j->http = http_client_new("auth-jwks", 1, 1, true);
+    if (!j->http)
+        abort();    /* as for memory */
+    j->request = (struct http_request){ .letter.open = answered,
+                                        .method = "GET",
+                                        .url = j->url,
+                                        .headers = (const char *const *)j->headers,
+                                        .header_count = j->header_count,
+                                        .timeout_ms = (uint32_t)conf->request_timeout,
+                                        .connect_timeout_ms = (uint32_t)conf->connect_timeout,
+                                        .answer_max = JWKS_BYTES_MAX,
+                                        .tls = &j->tls.tls };
+    (void)pthread_mutex_lock(&j->lock);
+    ask(j, clock_monotonic_ms());
+    (void)pthread_mutex_unlock(&j->lock);
+    wait_for_first(j);
+    return j;
+}
+
+void jwks_close(struct jwks *j)
+{
+    http_client_free(j->http);
+    jwt_keys_unref(j->keys);
+    for (size_t i = 0; i < j->header_count; i++)
+        free(j->headers[i]);
+    free(j->headers);
+    free(j->shown);
+    tls_files_fini(&j->tls);
+    (void)pthread_cond_destroy(&j->changed);
+    (void)pthread_mutex_destroy(&j->lock);
+    free(j);
+}

@@ -1,0 +1,309 @@
+/* users.c - rows of the replicated table, and the stores made from them. */
+#include "auth/authn/users.h"
+
+#include <jansson.h>
+#include <openssl/crypto.h>
+#include <stdlib.h>
+
+#include "auth/auth_tables.h"
+#include "auth/authn/chain.h"
+#include "auth/services.h"
+#include "auth/authn/user_file.h"
+#include "auth/authn/user_store.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+
+/* ---- rows: "chain/id", NUL, user -> {"hash", "salt", "iterations", "is_superuser"} ---- */
+
+static void make_key(const char *store, struct view user, struct buffer *out)
+{
+    buffer_append(out, store, strlen(store) + 1);
+    buffer_append_view(out, user);
+}
+
+static char *make_row(const struct user *u)
+{
+    json_t *o = json_pack("{s:s%, s:s%, s:i, s:b}", "hash", u->hash.p, u->hash.len, "salt", u->salt.p ? u->salt.p : "",
+                          u->salt.len, "iterations", (int)u->iterations, "is_superuser", u->is_superuser);
+    char   *text = json_dumps(o, JSON_COMPACT);
+
+    json_decref(o);
+    return text;
+}
+
+static struct view text_of(const json_t *o, const char *key)
+{
+    const json_t *v = json_object_get(o, key);
+
+    return (struct view){ json_string_value(v) ? json_string_value(v) : "", json_string_length(v) };
+}
+
+/* Thread: whoever has the tables. */
+static void changed(void *nothing, struct view key, const struct view *value)
+{
+    size_t             end = view_find(key, '\0');
+    struct user_store *store;
+    json_t            *o;
+
+    (void)nothing;
+    if (end == key.len)
+        return;
+    store = user_store_get(key.p);
+    key = view_skip(key, end + 1);
+    o = value ? json_loadb(value->p, value->len, 0, NULL) : NULL;
+    if (!value) {
+        (void)user_store_remove(store, key);
+    } else if (json_is_object(o)) {
+        (void)user_store_put(
+            store,
+            &(struct user){ .id = key,
+                            .hash = text_of(o, "hash"),
+                            .salt = text_of(o, "salt"),
+                            .iterations = (uint32_t)json_integer_value(json_object_get(o, "iterations")),
+                            .is_superuser = json_is_true(json_object_get(o, "is_superuser")) },
+            true);
+    } else {
+        log_error(NULL, "user_row_damaged user=%.*s", VIEW_ARG(key));
+    }
+    json_decref(o);
+}
+
+void auth_users_watch(void)
+{
+    if (auth_tables_watch(AUTH_TABLE_USERS, changed, NULL) != ST_OK)
+        log_warn(NULL, "users_not_kept reason=\"there are no tables\"");
+}
+
+/* ---- one authenticator ---- */
+
+struct place {
+    struct auth_chains     *chains;    /* one reference */
+    const struct authn_ops *ops;
+    void                   *state;
+    char                    store[400];
+};
+
+static enum status find(const char *chain, const char *id, struct place *p)
+{
+    p->chains = chains_in_force();
+    if (p->chains && chains_find_element(p->chains, chain, id, &p->ops, &p->state, NULL) && p->ops &&
+        p->ops->make_user) {
+        (void)snprintf(p->store, sizeof(p->store), "%s/%s", chain, id);
+        return ST_OK;
+    }
+    chains_unref(p->chains);
+    return ST_NOT_FOUND;
+}
+
+/* Through the table, which tells the store; straight into it where there is none. */
+static enum status keep(const struct place *p, const struct user *u)
+{
+    struct buffer key;
+    char         *row = make_row(u);
+    enum status   st;
+
+    buffer_init(&key);
+    make_key(p->store, u->id, &key);
+    st = row ? auth_tables_put(AUTH_TABLE_USERS, buffer_view(&key), view_of(row)) : ST_INVALID;
+    if (st == ST_UNSUPPORTED)
+        st = user_store_put(user_store_get(p->store), u, true);
+    if (row)
+        OPENSSL_cleanse(row, strlen(row));
+    free(row);
+    buffer_fini(&key);
+    return st;
+}
+
+static enum status set(const struct place *p, struct view id, const struct auth_user_change *c)
+{
+    struct buffer old, made;
+    struct user   u = { .id = id };
+    bool          known;
+    enum status   st = ST_OK;
+
+    buffer_init(&old);
+    buffer_init(&made);
+    known = user_store_find(user_store_get(p->store), id, &old, &u);
+    if (known == c->create)
+        st = c->create ? ST_EXISTS : ST_NOT_FOUND;
+    if (st == ST_OK && c->password)
+        st = p->ops->make_user(p->state, view_of(c->password), &made, &u);
+    if (st == ST_OK) {
+        u.id = id;
+        u.is_superuser = c->is_superuser ? *c->is_superuser : u.is_superuser;
+        st = keep(p, &u);
+    }
+    buffer_fini(&old);
+    buffer_fini(&made);
+    return st;
+}
+
+enum status auth_user_set(const char *chain, const char *id, struct view user, const struct auth_user_change *c)
+{
+    struct place p;
+    enum status  st = find(chain, id, &p);
+
+    if (st != ST_OK)
+        return st;
+    st = set(&p, user, c);
+    chains_unref(p.chains);
+    return st;
+}
+
+enum status auth_user_delete(const char *chain, const char *id, struct view user)
+{
+    struct place  p;
+    struct buffer key;
+    bool          is_superuser;
+    enum status   st = auth_user_get(chain, id, user, &is_superuser);
+
+    if (st != ST_OK || find(chain, id, &p) != ST_OK)
+        return ST_NOT_FOUND;
+    buffer_init(&key);
+    make_key(p.store, user, &key);
+    st = auth_tables_remove(AUTH_TABLE_USERS, buffer_view(&key));
+    if (st == ST_OK || st == ST_UNSUPPORTED) {
+        (void)user_store_remove(user_store_get(p.store), user);    /* one of bootstrap_file has no row */
+        st = ST_OK;
+    }
+    buffer_fini(&key);
+    chains_unref(p.chains);
+    return st;
+}
+
+enum status auth_user_get(const char *chain, const char *id, struct view user, bool *is_superuser)
+{
+    struct place  p;
+    struct buffer text;
+    struct user   u;
+    enum status   st = find(chain, id, &p);
+
+    if (st != ST_OK)
+        return st;
+    buffer_init(&text);
+    if (user_store_find(user_store_get(p.store), user, &text, &u))
+        *is_superuser = u.is_superuser;
+    else
+        st = ST_NOT_FOUND;
+    buffer_fini(&text);
+    chains_unref(p.chains);
+    return st;
+}
+
+enum status auth_users_each(const char *chain, const char *id, auth_user_fn *fn, void *arg)
+{
+    struct place p;
+    enum status  st = find(chain, id, &p);
+
+    if (st != ST_OK)
+        return st;
+    user_store_each(user_store_get(p.store), fn, arg);
+    chains_unref(p.chains);
+    return ST_OK;
+}
+
+/* ---- many at once ---- */
+
+struct import {
+    const struct place *place;
+    bool                hashed;
+    struct auth_import *counts;
+};
+
+static enum status import_hashed(const struct place *p, const struct user_file_row *row)
+{
+    return keep(p, &(struct user){ .id = row->user_id, .hash = row->password_hash, .salt = row->salt, .is_superuser = row->is_superuser });
+}
+
+static enum status import_plain(const struct place *p, const struct user_file_row *row, bool known)
+{
+    char       *password = mem_strndup(row->password);
+    enum status st = set(p, row->user_id, &(struct auth_user_change){ !known, password, &row->is_superuser });
+
+    OPENSSL_cleanse(password, row->password.len);
+    free(password);
+    return st;
+}
+
+static bool import_row(void *arg, const struct user_file_row *row)
+{
+    struct import *i = arg;
+    struct buffer  text;
+    struct user    u;
+    bool           known;
+    bool           usable = i->hashed ? row->password_hash.len > 0 : row->password.len > 0;
+    enum status    st = ST_INVALID;
+
+    buffer_init(&text);
+    known = user_store_find(user_store_get(i->place->store), row->user_id, &text, &u);
+    buffer_fini(&text);
+    if (usable)
+        st = i->hashed ? import_hashed(i->place, row) : import_plain(i->place, row, known);
+    i->counts->total++;
+    i->counts->failed += st != ST_OK;
+    i->counts->override += st == ST_OK && known;
+    i->counts->success += st == ST_OK && !known;
+    return true;
+}
+
+enum status auth_users_import(const char *chain, const char *id, const char *path, bool hashed, struct auth_import *out,
+                              char *error, size_t error_size)
+{
+    struct place p;
+    enum status  st = find(chain, id, &p);
+
+    *out = (struct auth_import){ 0 };
+    if (st != ST_OK)
+        return st;
+    st = user_file_read(path, import_row, &(struct import){ &p, hashed, out }, error, error_size);
+    chains_unref(p.chains);
+    return st;
+}
+
+void auth_counts_sample(void)
+{
+    struct auth_chains *chains = chains_in_force();
+
+    if (chains)
+        chains_sample(chains);
+    chains_unref(chains);
+}
+
+enum status auth_counts_get(const char *chain, const char *id, struct auth_counts *out)
+{
+    struct auth_chains     *chains = chains_in_force();
+    const struct authn_ops *ops;
+    void                   *state;
+    bool                    found = chains && chains_find_element(chains, chain, id, &ops, &state, out);
+
+    if (found)
+        out->available = ops && (!ops->is_healthy || ops->is_healthy(state));
+    chains_unref(chains);
+    return found ? ST_OK : ST_NOT_FOUND;
+}
+
+enum status auth_counts_reset(const char *chain, const char *id)
+{
+    struct auth_chains *chains = chains_in_force();
+    bool                found = chains && chains_reset_element(chains, chain, id);
+
+    chains_unref(chains);
+    return found ? ST_OK : ST_NOT_FOUND;
+}
+
+/* ---- remembered answers ---- */
+
+struct auth_cache_counts auth_cache_counts(void)
+{
+    struct reply_cache_counts n = { 0 };
+
+    if (services_cache())
+        n = reply_cache_counts(services_cache());
+    return (struct auth_cache_counts){ n.count, n.bytes, n.hits, n.misses, n.inserts };
+}
+
+void auth_cache_forget(void)
+{
+    if (services_cache())
+        reply_cache_clear(services_cache());
+}

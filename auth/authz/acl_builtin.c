@@ -1,0 +1,264 @@
+/* acl_builtin.c - compiled rules by whom they are for; the rows of the table as they are now. */
+#include "auth/authz/acl_builtin.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "auth/authz/acl_raw.h"
+#include "auth/authz/acl_source.h"
+#include "auth/auth_tables.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/table.h"
+
+struct entry {
+    struct table_item item;
+    struct acl_rules *rules;
+    json_t           *json;
+    size_t            key_len;
+    char              key[];
+};
+
+static struct {
+    pthread_rwlock_t lock;
+    struct table     table;      /* under lock */
+    atomic_ullong    version;
+    atomic_uint      max_rules;  /* of one client, user or all */
+    bool             watching;   /* main's */
+} db = { .lock = PTHREAD_RWLOCK_INITIALIZER, .max_rules = 100 };
+
+/* ---- keys ---- */
+
+static struct view key_of(enum acl_for whom, struct view who, struct buffer *b)
+{
+    if (whom == ACL_FOR_ALL)
+        return VIEW("all");
+    buffer_append_view(b, whom == ACL_FOR_CLIENTID ? VIEW("clientid\0") : VIEW("username\0"));
+    buffer_append_view(b, who);
+    return buffer_view(b);
+}
+
+/* False: no such row should be there. */
+static bool read_key(struct view key, enum acl_for *whom, struct view *who)
+{
+    size_t      nul = view_find(key, '\0');
+    struct view word = { key.p, nul };
+
+    *who = nul < key.len ? view_skip(key, nul + 1) : VIEW_NONE;
+    *whom = view_eq_str(word, "clientid")   ? ACL_FOR_CLIENTID
+            : view_eq_str(word, "username") ? ACL_FOR_USERNAME
+                                            : ACL_FOR_ALL;
+    return *whom != ACL_FOR_ALL || view_eq_str(key, "all");
+}
+
+static bool has_key(const struct table_item *item, const void *key)
+{
+    const struct entry *e = CONTAINER_OF(item, struct entry, item);
+
+    return view_eq((struct view){ e->key, e->key_len }, *(const struct view *)key);
+}
+
+/* Under the lock. */
+static struct entry *find(struct view key)
+{
+    struct table_item *item = table_find(&db.table, hash_view(key), has_key, &key);
+
+    return item ? CONTAINER_OF(item, struct entry, item) : NULL;
+}
+
+/* ---- rows ---- */
+
+static void entry_free(struct entry *e)
+{
+    if (!e)
+        return;
+    acl_rules_free(e->rules);
+    json_decref(e->json);
+    free(e);
+}
+
+static struct entry *entry_new(struct view key, struct view value)
+{
+    struct entry *e = mem_zalloc(sizeof(*e) + key.len);
+    char          name[80], error[160] = "no JSON";
+
+    e->key_len = key.len;
+    memcpy(e->key, key.p, key.len);
+    (void)snprintf(name, sizeof(name), "built_in_database %.*s", (int)min_size(view_find(key, '\0'), 20), key.p);
+    e->json = json_loadb(value.p, value.len, 0, NULL);
+    if (e->json && acl_raw_read(e->json, name, &e->rules, error, sizeof(error)) == ST_OK)
+        return e;
+    log_error(NULL, "authorization_rules_ignored key=\"%s\" reason=\"%s\"", name, error);    /* of a newer version? */
+    entry_free(e);
+    return NULL;
+}
+
+static void on_row(void *arg, struct view key, const struct view *value)
+{
+    struct entry *e = value ? entry_new(key, *value) : NULL, *old;
+
+    (void)arg;
+    (void)pthread_rwlock_wrlock(&db.lock);
+    old = find(key);
+    if (old)
+        table_remove(&db.table, &old->item);
+    if (e)
+        table_add(&db.table, &e->item, hash_view(key));
+    (void)pthread_rwlock_unlock(&db.lock);
+    atomic_fetch_add(&db.version, 1);
+    entry_free(old);
+}
+
+uint64_t acl_builtin_version(void)
+{
+    return atomic_load_explicit(&db.version, memory_order_relaxed);
+}
+
+/* ---- for operators ---- */
+
+enum status acl_builtin_put(enum acl_for whom, struct view who, const json_t *rules, char *error, size_t error_size)
+{
+    struct acl_rules *compiled;
+    struct buffer     b;
+    char             *text;
+    enum status       st;
+
+    if (json_array_size(rules) > atomic_load(&db.max_rules)) {
+        (void)snprintf(error, error_size, "more than %u rules (max_rules)", atomic_load(&db.max_rules));
+        return ST_LIMIT;
+    }
+    st = acl_raw_read(rules, "", &compiled, error, error_size);
+    if (st != ST_OK)
+        return st;
+    acl_rules_free(compiled);
+    buffer_init(&b);
+    text = json_dumps(rules, JSON_COMPACT);
+    st = auth_tables_put(AUTH_TABLE_RULES, key_of(whom, who, &b), view_of(text));
+    if (st != ST_OK)
+        (void)snprintf(error, error_size, "%s", status_text(st));
+    free(text);
+    buffer_fini(&b);
+    return st;
+}
+
+enum status acl_builtin_remove(enum acl_for whom, struct view who)
+{
+    struct buffer b;
+    struct view   key;
+    bool          there;
+    enum status   st = ST_NOT_FOUND;
+
+    buffer_init(&b);
+    key = key_of(whom, who, &b);
+    (void)pthread_rwlock_rdlock(&db.lock);
+    there = find(key) != NULL;
+    (void)pthread_rwlock_unlock(&db.lock);
+    if (there)
+        st = auth_tables_remove(AUTH_TABLE_RULES, key);
+    buffer_fini(&b);
+    return st;
+}
+
+json_t *acl_builtin_get(enum acl_for whom, struct view who)
+{
+    const struct entry *e;
+    struct buffer       b;
+    json_t             *rules;
+
+    buffer_init(&b);
+    (void)pthread_rwlock_rdlock(&db.lock);
+    e = find(key_of(whom, who, &b));
+    rules = e ? json_deep_copy(e->json) : NULL;
+    (void)pthread_rwlock_unlock(&db.lock);
+    buffer_fini(&b);
+    return rules;
+}
+
+void acl_builtin_each(enum acl_for whom, void (*fn)(void *arg, struct view who, const json_t *rules), void *arg)
+{
+    (void)pthread_rwlock_rdlock(&db.lock);
+    for (size_t i = 0; i < db.table.bucket_count; i++) {
+        for (struct table_item *item = db.table.buckets[i]; item; item = item->next) {
+            const struct entry *e = CONTAINER_OF(item, struct entry, item);
+            enum acl_for        is;
+            struct view         who;
+
+            if (read_key((struct view){ e->key, e->key_len }, &is, &who) && is == whom)
+                fn(arg, who, e->json);
+        }
+    }
+    (void)pthread_rwlock_unlock(&db.lock);
+}
+
+/* ---- the source ---- */
+
+static enum status open_source(struct conf *conf, const struct conf_authz_source *settings, void **state, char *error,
+                               size_t error_size)
+{
+    (void)conf;
+    *state = NULL;
+    atomic_store(&db.max_rules, settings->max_rules);
+    if (!db.watching && auth_tables_watch(AUTH_TABLE_RULES, on_row, NULL) != ST_OK) {
+        (void)snprintf(error, error_size, "this node has no replicated tables (durable_sessions.enable)");
+        return ST_UNSUPPORTED;
+    }
+    db.watching = true;
+    return ST_OK;
+}
+
+static void close_source(void *state)
+{
+    (void)state;    /* the rows stay: a reload asks for them again */
+}
+
+static enum acl_answer ask_entry(enum acl_for whom, struct view who, struct acl_question *q, struct buffer *why)
+{
+    const struct acl_rule *rule = NULL;
+    const struct entry    *e;
+    struct buffer          b;
+
+    buffer_init(&b);
+    e = find(key_of(whom, who, &b));
+    buffer_fini(&b);
+    if (e)
+        rule = acl_rules_match(e->rules, q);
+    if (!rule)
+        return ACL_IGNORE;
+    if (why)
+        buffer_printf(why, "%s: %.*s\n", acl_rules_name(e->rules), VIEW_ARG(rule->written));
+    return rule->allow ? ACL_ALLOW : ACL_DENY;
+}
+
+static enum acl_answer ask(void *state, struct acl_question *q, struct auth_question *inquiry, struct buffer *why)
+{
+    enum acl_answer answer = ACL_IGNORE;
+
+    (void)state;
+    (void)inquiry;
+    (void)pthread_rwlock_rdlock(&db.lock);
+    if (db.table.count > 0) {
+        answer = ask_entry(ACL_FOR_CLIENTID, q->client->client_id, q, why);
+        if (answer == ACL_IGNORE && q->client->has_username)
+            answer = ask_entry(ACL_FOR_USERNAME, q->client->username, q, why);
+        if (answer == ACL_IGNORE)
+            answer = ask_entry(ACL_FOR_ALL, VIEW_NONE, q, why);
+    }
+    (void)pthread_rwlock_unlock(&db.lock);
+    return answer;
+}
+
+const struct acl_source_ops acl_builtin_source = { "built_in_database", true, open_source, close_source, ask };
+
+static void drop(struct table_item *item)
+{
+    entry_free(CONTAINER_OF(item, struct entry, item));
+}
+
+void acl_builtin_stop(void)
+{
+    (void)pthread_rwlock_wrlock(&db.lock);    /* a change may still be on its way */
+    table_drain(&db.table, drop);
+    (void)pthread_rwlock_unlock(&db.lock);
+    db.watching = false;
+}

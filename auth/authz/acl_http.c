@@ -1,0 +1,101 @@
+/*
+ * acl_http.c - the source http: a server is asked about each access, in EMQX's words.
+ *
+ * 204 allows; 200 says allow, deny or ignore in its body; everything else, and a
+ * server that does not answer, leaves it to the next source. Clients remember the
+ * answers (authorization.cache).
+ */
+#include <stdlib.h>
+
+#include "auth/authz/acl_source.h"
+#include "auth/client_info.h"
+#include "auth/http_service.h"
+#include "auth/services.h"
+#include "broker/lib/base/log.h"
+
+struct asked {
+    struct http_question  http;
+    struct http_service  *service;
+    struct auth_question *inquiry;
+};
+
+static enum status open_source(struct conf *conf, const struct conf_authz_source *settings, void **state, char *error,
+                               size_t error_size)
+{
+    const struct http_service_options o = HTTP_SERVICE_OPTIONS(settings, "acl-http");
+    struct http_service              *service;
+    enum status                       st;
+
+    services_start(conf);
+    st = http_service_open(&o, conf, &service, error, error_size);
+    if (st == ST_OK)
+        *state = service;
+    return st;
+}
+
+static void close_source(void *state)
+{
+    http_service_close(state);
+}
+
+static enum acl_answer judge(const struct http_request *r)
+{
+    enum acl_answer answer = ACL_IGNORE;
+    json_t         *body;
+    const char     *result;
+
+    if (r->code == 204)
+        return ACL_ALLOW;
+    if (r->code != 200)
+        return ACL_IGNORE;
+    body = http_answer_read(view_of(r->content_type), buffer_view(&r->answer));
+    result = json_string_value(json_object_get(body, "result"));
+    if (result && strcmp(result, "allow") == 0)
+        answer = ACL_ALLOW;
+    else if (result && strcmp(result, "deny") == 0)
+        answer = ACL_DENY;
+    json_decref(body);
+    return answer;
+}
+
+static void answered(struct letter *letter, void *worker)
+{
+    struct asked              *a = CONTAINER_OF(letter, struct asked, http.request.letter);
+    const struct http_request *r = &a->http.request;
+    struct auth_question      *inquiry = a->inquiry;
+    enum acl_answer            answer = ACL_IGNORE;
+
+    (void)worker;
+    if (r->st == ST_OK)
+        answer = judge(r);
+    if (r->st != ST_CLOSED && (r->st != ST_OK || r->code >= 500))    /* closed: the service has gone, too */
+        log_limited(LOG_WARN, NULL, "authorization_http_failed server=%s reason=\"%s\" status=%u",
+                    http_service_origin(a->service), r->st == ST_OK ? "its answer" : r->error, r->code);
+    http_question_fini(&a->http);
+    free(a);
+    acl_source_answer(inquiry, answer);
+}
+
+static enum acl_answer ask(void *state, struct acl_question *q, struct auth_question *inquiry, struct buffer *why)
+{
+    struct asked *a;
+
+    if (why) {
+        buffer_printf(why, "http: %s would be asked\n", http_service_origin(state));
+        return ACL_IGNORE;
+    }
+    a = mem_alloc(sizeof(*a));
+    a->service = state;
+    a->inquiry = inquiry;
+    http_question_init(&a->http, a->service, acl_question_placeholder, q, q->access->home);
+    a->http.request.letter.open = answered;
+    if (http_question_send(a->service, &a->http))
+        return ACL_LATER;
+    log_limited(LOG_WARN, NULL, "authorization_http_failed server=%s reason=\"too many wait\"",
+                http_service_origin(a->service));
+    http_question_fini(&a->http);
+    free(a);
+    return ACL_IGNORE;
+}
+
+const struct acl_source_ops acl_http_source = { "http", true, open_source, close_source, ask };

@@ -1,0 +1,332 @@
+/* acl_rules.c - gates, and what is behind them. */
+#include "auth/authz/acl_rules.h"
+
+#include <stdlib.h>
+
+#include "auth/client_info.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/expr/regex.h"
+#include "broker/lib/mqtt/topic.h"
+
+#define GATED_FROM 8    /* rules; fewer are looked at one by one sooner than the hashes are made */
+
+enum { GATE_ANY, GATE_CLIENT_ID, GATE_USERNAME };
+
+struct gate {
+    uint32_t who;        /* hash of the value wanted; 0 for GATE_ANY */
+    uint32_t topic;      /* hash of the first `levels` levels; 0 for none */
+    uint8_t  who_kind;
+    uint8_t  levels;
+    uint8_t  actions;
+};
+
+struct regex_link {
+    struct regex      *regex;
+    struct regex_link *next;
+};
+
+struct acl_rules {
+    char              *name;
+    struct arena       arena;      /* all that rules point to */
+    struct regex_link *regexes;
+    struct acl_rule   *rules;
+    struct gate       *gates;
+    size_t             count;
+    size_t             capacity;
+};
+
+struct acl_builder {
+    struct acl_rules *rules;
+};
+
+/* ---- gates ---- */
+
+static uint32_t hash_text(struct view v, uint32_t seed)
+{
+    uint64_t h = hash_bytes_seeded(v.p, v.len, hash_seed ^ seed);
+
+    return (uint32_t)(h ^ h >> 32);
+}
+
+/* Hashes of the first 1, 2 ... levels go to hashes[1 ...]; stops at a level that is not literal. Returns how many. */
+static unsigned hash_levels(struct view topic, bool literal, uint32_t *hashes)
+{
+    struct view level;
+    unsigned    n = 0;
+
+    hashes[0] = 0;
+    while (n < ACL_LEVELS && topic_next_level(&topic, &level)) {
+        if (!literal && (view_find(level, '+') < level.len || view_find(level, '#') < level.len ||
+                         view_find(level, '$') + 1 < level.len))    /* a ${placeholder} perhaps */
+            break;
+        hashes[n + 1] = hash_text(level, hashes[n]);
+        n++;
+    }
+    return n;
+}
+
+/* What all topics of a rule begin with. */
+static void gate_topics(struct gate *g, const struct acl_rule *rule)
+{
+    uint32_t common[ACL_LEVELS + 1], hashes[ACL_LEVELS + 1];
+    unsigned levels = 0;
+
+    if (rule->any_topic || !rule->topics)
+        return;
+    levels = hash_levels(rule->topics->text, rule->topics->exact, common);
+    for (const struct acl_topic *t = rule->topics->next; t; t = t->next) {
+        levels = min_u32(levels, hash_levels(t->text, t->exact, hashes));
+        while (levels > 0 && hashes[levels] != common[levels])
+            levels--;
+    }
+    g->levels = (uint8_t)levels;
+    g->topic = common[levels];
+}
+
+static void gate_who(struct gate *g, const struct acl_who *who)
+{
+    bool client_id, username;
+
+    if (!who)
+        return;
+    if (who->kind == ACL_WHO_AND) {
+        for (const struct acl_who *part = who->parts; part && g->who_kind == GATE_ANY; part = part->next)
+            gate_who(g, part);
+        return;
+    }
+    client_id = view_eq_str(who->field, "clientid");
+    username = view_eq_str(who->field, "username");
+    if (who->kind != ACL_WHO_TEXT || (!client_id && !username))
+        return;
+    g->who_kind = client_id ? GATE_CLIENT_ID : GATE_USERNAME;
+    g->who = hash_text(who->text, 0);
+}
+
+void acl_question_init(struct acl_question *q, const struct client_info *client, const struct auth_access *access,
+                       const struct acl_settings *settings)
+{
+    q->client = client;
+    q->access = access;
+    q->settings = settings;
+    q->hashed = false;
+}
+
+static void make_hashes(struct acl_question *q)
+{
+    const struct client_info *client = q->client;
+    unsigned                  levels;
+
+    q->who[GATE_ANY] = 0;
+    q->who[GATE_CLIENT_ID] = hash_text(client->client_id, 0);
+    q->who[GATE_USERNAME] = client->has_username ? hash_text(client->username, 0) : 0;
+    /* A filter that is asked for may reach what it does not begin with. */
+    q->topic_mask = q->access->action == AUTH_PUBLISH ? UINT32_MAX : 0;
+    levels = hash_levels(q->access->topic, true, q->topic);
+    for (unsigned i = levels + 1; i <= ACL_LEVELS; i++)
+        q->topic[i] = 0;
+    q->hashed = true;
+}
+
+/* ---- who ---- */
+
+/* SANs are lists: one name that fits is enough. */
+static bool any_item(struct view list, const struct acl_who *who, bool when_too_hard)
+{
+    while (list.len) {
+        struct view       item = { list.p, view_find(list, '\0') };
+        enum regex_result r = REGEX_NO_MATCH;
+
+        if (who->kind == ACL_WHO_TEXT ? view_eq(item, who->text)
+                                      : (r = regex_search(who->regex, item, 0, NULL)) == REGEX_MATCH)
+            return true;
+        if (r == REGEX_TOO_HARD && when_too_hard)
+            return true;
+        list = view_skip(list, min_size(item.len + 1, list.len));
+    }
+    return false;
+}
+
+static bool field_matches(const struct acl_who *who, const struct client_info *client, bool when_too_hard)
+{
+    struct view value;
+    char        number[64];
+
+    if (client_info_lookup_list(client, who->field, &value))
+        return any_item(value, who, when_too_hard);
+    if (!client_info_lookup(client, who->field, number, sizeof(number), &value))
+        return false;
+    if (who->kind == ACL_WHO_TEXT)
+        return view_eq(value, who->text);
+    switch (regex_search(who->regex, value, 0, NULL)) {
+    case REGEX_MATCH:    return true;
+    case REGEX_NO_MATCH: return false;
+    case REGEX_TOO_HARD: return when_too_hard;
+    }
+    return false;
+}
+
+/* when_too_hard: what an expression is that this client's name keeps busy for too long. A rule that denies then
+ * denies, one that allows does not. */
+bool acl_who_matches(const struct acl_who *who, const struct client_info *client, bool when_too_hard)
+{
+    if (!who)
+        return true;
+    switch (who->kind) {
+    case ACL_WHO_ALL:     return true;
+    case ACL_WHO_NOBODY:  return false;
+    case ACL_WHO_TEXT:
+    case ACL_WHO_REGEX:   return field_matches(who, client, when_too_hard);
+    case ACL_WHO_NETWORK: return netmask_contains(&who->network, &client->peer_host);
+    case ACL_WHO_AND:
+        for (const struct acl_who *part = who->parts; part; part = part->next)
+            if (!acl_who_matches(part, client, when_too_hard))
+                return false;
+        return true;
+    case ACL_WHO_OR:
+        for (const struct acl_who *part = who->parts; part; part = part->next)
+            if (acl_who_matches(part, client, when_too_hard))
+                return true;
+        return false;
+    }
+    return false;
+}
+
+/* ---- matching ---- */
+
+static bool topics_match(const struct acl_rule *rule, const struct acl_question *q)
+{
+    if (rule->any_topic)
+        return true;
+    for (const struct acl_topic *t = rule->topics; t; t = t->next)
+        if (acl_topic_matches(q, t->text, t->exact, t->has_template, rule->allow))
+            return true;
+    return false;
+}
+
+static bool rule_matches(const struct acl_rule *rule, const struct acl_question *q)
+{
+    const struct auth_access *a = q->access;
+
+    if (!(rule->qos & 1u << a->qos))
+        return false;
+    if (a->action == AUTH_PUBLISH && !(rule->retain & (a->retain ? ACL_RETAIN_YES : ACL_RETAIN_NO)))
+        return false;
+    return acl_who_matches(rule->who, q->client, !rule->allow) && topics_match(rule, q);
+}
+
+const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_question *q)
+{
+    bool gated = r->count >= GATED_FROM;
+
+    if (gated && !q->hashed)
+        make_hashes(q);
+    for (size_t i = 0; i < r->count; i++) {
+        const struct gate *g = &r->gates[i];
+
+        if (gated && ((q->who[g->who_kind] ^ g->who) | ((q->topic[g->levels] ^ g->topic) & q->topic_mask)))
+            continue;
+        if ((g->actions & 1u << q->access->action) && rule_matches(&r->rules[i], q))
+            return &r->rules[i];
+    }
+    return NULL;
+}
+
+/* ---- building ---- */
+
+struct acl_builder *acl_builder_new(const char *name)
+{
+    struct acl_builder *b = mem_alloc(sizeof(*b));
+
+    b->rules = mem_zalloc(sizeof(*b->rules));
+    b->rules->name = mem_strdup(name);
+    arena_init(&b->rules->arena);
+    return b;
+}
+
+struct arena *acl_builder_arena(struct acl_builder *b)
+{
+    return &b->rules->arena;
+}
+
+enum status acl_builder_regex(struct acl_builder *b, struct view pattern, struct regex **out, char *error,
+                              size_t error_size)
+{
+    struct regex_link *link;
+    struct regex      *regex;
+    enum status        st = regex_compile(pattern, error, error_size, &regex);
+
+    if (st != ST_OK)
+        return st;
+    link = arena_alloc(&b->rules->arena, sizeof(*link));
+    *link = (struct regex_link){ regex, b->rules->regexes };
+    b->rules->regexes = link;
+    *out = regex;
+    return ST_OK;
+}
+
+struct acl_topic *acl_builder_topic(struct acl_builder *b, struct view text)
+{
+    struct acl_topic *t = arena_alloc(&b->rules->arena, sizeof(*t));
+
+    *t = (struct acl_topic){ .exact = view_starts_with(text, VIEW("eq ")) };
+    if (t->exact)
+        text = view_skip(text, 3);
+    t->text = arena_copy(&b->rules->arena, text);
+    for (size_t at = view_find(text, '$'); !t->has_template && at + 1 < text.len;
+         at += 1 + view_find(view_skip(text, at + 1), '$'))
+        t->has_template = text.p[at + 1] == '{';
+    return t;
+}
+
+void acl_builder_add(struct acl_builder *b, const struct acl_rule *rule)
+{
+    struct acl_rules *r = b->rules;
+    struct gate       g = { .actions = rule->actions };
+
+    if (r->count == r->capacity) {
+        r->capacity = r->capacity ? 2 * r->capacity : 8;
+        r->rules = mem_realloc(r->rules, r->capacity * sizeof(r->rules[0]));
+        r->gates = mem_realloc(r->gates, r->capacity * sizeof(r->gates[0]));
+    }
+    gate_who(&g, rule->who);
+    gate_topics(&g, rule);
+    r->rules[r->count] = *rule;
+    r->gates[r->count++] = g;
+}
+
+struct acl_rules *acl_builder_finish(struct acl_builder *b)
+{
+    struct acl_rules *r = b->rules;
+
+    free(b);
+    return r;
+}
+
+void acl_builder_abandon(struct acl_builder *b)
+{
+    if (b)
+        acl_rules_free(acl_builder_finish(b));
+}
+
+void acl_rules_free(struct acl_rules *r)
+{
+    if (!r)
+        return;
+    for (const struct regex_link *link = r->regexes; link; link = link->next)
+        regex_free(link->regex);
+    arena_fini(&r->arena);
+    free(r->rules);
+    free(r->gates);
+    free(r->name);
+    free(r);
+}
+
+const char *acl_rules_name(const struct acl_rules *r)
+{
+    return r->name;
+}
+
+size_t acl_rules_count(const struct acl_rules *r)
+{
+    return r->count;
+}

@@ -1,0 +1,460 @@
+/* authorize.c - a question on its way through the policy. */
+#include "auth/authorize.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "auth/authz/acl_builtin.h"
+#include "auth/authz/acl_file.h"
+#include "auth/authz/acl_policy.h"
+#include "auth/client_acl.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/expr/variform.h"
+#include "broker/lib/mqtt/topic.h"
+
+static struct acl_policy            nothing;    /* until there is a configuration: denies */
+static _Atomic(struct acl_policy *) current = &nothing;
+
+static _Thread_local const char *decided_by = "default";
+
+const char *auth_decided_by(void)
+{
+    return decided_by;
+}
+
+struct auth_question {
+    struct acl_policy  *policy;     /* one reference */
+    struct client_info *client;     /* not to be looked at once it is cancelled */
+    struct auth_access  access;     /* its topic is text[] */
+    unsigned            step;       /* who is being asked */
+    auth_verdict_fn    *done;       /* NULL: nobody waits any more */
+    void               *arg;
+    char                text[];
+};
+
+/* ---- one step ---- */
+
+static enum variform_kind variable(void *arg, struct view name, struct buffer *out)
+{
+    const struct client_info *client = arg;
+    char                      number[64];
+    struct view               value;
+
+    if (client_info_lookup(client, name, number, sizeof(number), &value)) {
+        buffer_append_view(out, value);
+        return VARIFORM_TEXT;
+    }
+    if (client_info_lookup_list(client, name, &value)) {
+        buffer_append_view(out, value);
+        return VARIFORM_LIST;
+    }
+    return VARIFORM_UNDEFINED;
+}
+
+static bool precondition_holds(const struct acl_step *s, const struct client_info *client)
+{
+    struct buffer out;
+    char          error[160];
+    bool          holds;
+
+    if (!s->precondition)
+        return true;
+    buffer_init(&out);
+    holds = variform_eval(s->precondition, variable, (void *)(uintptr_t)client, &out, error, sizeof(error)) == ST_OK &&
+            view_eq_str(buffer_view(&out), "true");
+    buffer_fini(&out);
+    return holds;
+}
+
+/* The deciding rule, for whoever wants to know why. */
+static void explain_rule(struct buffer *why, const char *where, const struct acl_rule *rule)
+{
+    if (!why)
+        return;
+    if (rule->line)
+        buffer_printf(why, "%s:%u: %.*s\n", where, rule->line, VIEW_ARG(rule->written));
+    else
+        buffer_printf(why, "%s: %.*s\n", where, VIEW_ARG(rule->written));
+}
+
+static enum acl_answer ask_step(const struct acl_step *s, struct acl_question *q, struct auth_question *inquiry,
+                                struct buffer *why)
+{
+    const struct acl_rule *rule;
+
+    if (!acl_who_matches(s->who, q->client, false) || !precondition_holds(s, q->client))
+        return ACL_IGNORE;
+    if (s->ops)
+        return s->ops->ask(s->state, q, inquiry, why);
+    rule = s->rules ? acl_rules_match(s->rules, q) : NULL;    /* NULL: the node stops, its source is closed */
+    if (!rule)
+        return ACL_IGNORE;
+    explain_rule(why, acl_rules_name(s->rules), rule);
+    return rule->allow ? ACL_ALLOW : ACL_DENY;
+}
+
+/* ---- the rules a login brought ---- */
+
+static bool login_rule_matches(const struct client_acl_rule *r, const struct acl_question *q)
+{
+    const struct auth_access *a = q->access;
+
+    return (a->action == AUTH_PUBLISH ? r->publish && (a->retain ? r->retained : r->unretained) : r->subscribe) &&
+           (r->qos & 1u << a->qos) &&
+           acl_topic_matches(q, r->topic, r->exact, view_find(r->topic, '$') < r->topic.len, r->allow);
+}
+
+static enum acl_answer ask_login(const struct client_acl *acl, const struct acl_question *q, struct buffer *why)
+{
+    if (!acl)
+        return ACL_IGNORE;
+    if (acl->expires_unix_ms && clock_unix_ms() >= acl->expires_unix_ms) {
+        if (why)
+            buffer_printf(why, "client_info: the rules of the login have expired\n");
+        return ACL_DENY;
+    }
+    for (unsigned i = 0; i < acl->count; i++) {
+        const struct client_acl_rule *r = &acl->rules[i];
+
+        if (!login_rule_matches(r, q))
+            continue;
+        if (why)
+            buffer_printf(why, "client_info: rule %u: %s %s%.*s\n", i + 1, r->allow ? "allow" : "deny",
+                          r->exact ? "eq " : "", VIEW_ARG(r->topic));
+        return r->allow ? ACL_ALLOW : ACL_DENY;
+    }
+    if (acl->closed && why)
+        buffer_printf(why, "client_info: the login allows nothing else\n");
+    return acl->closed ? ACL_DENY : ACL_IGNORE;
+}
+
+enum acl_answer acl_judge_rows(const struct client_acl *rows, const struct acl_question *q)
+{
+    return ask_login(rows, q, NULL);
+}
+
+/* ---- the verdict ---- */
+
+static bool no_match(const struct acl_policy *p, const struct client_info *client)
+{
+    return p->no_match_allows || (client->anonymous_ok && !p->no_match_is_set);
+}
+
+static enum auth_verdict count(bool allowed, const char *by)
+{
+    decided_by = by;
+    metric_inc(allowed ? METRIC_AUTHORIZATION_ALLOW : METRIC_AUTHORIZATION_DENY);
+    return allowed ? AUTH_ALLOWED : AUTH_DENIED;
+}
+
+static bool is_excluded(const struct acl_policy *p, struct view topic)
+{
+    for (size_t i = 0; i < p->cache_exclude_count; i++)
+        if (topic_matches(view_of(p->cache_excludes[i]), topic))
+            return true;
+    return false;
+}
+
+static void remember(const struct acl_policy *p, struct client_info *client, const struct auth_access *a, bool allowed)
+{
+    const struct client_acl *acl = client_info_acl(client);
+    struct acl_cache_limits  limits = p->cache;
+
+    if (!p->remembers || is_excluded(p, a->topic))
+        return;
+    if (acl && acl->expires_unix_ms) {
+        uint64_t now_ms = clock_unix_ms();
+
+        limits.ttl_ms = min_u64(limits.ttl_ms, acl->expires_unix_ms > now_ms ? acl->expires_unix_ms - now_ms : 0);
+    }
+    acl_cache_put(client_info_decisions(client), acl_policy_version(p), a, allowed, &limits);
+}
+
+/* `by`: who gave the answer, unless nobody did. */
+static enum auth_verdict conclude(const struct acl_policy *p, struct client_info *client, const struct auth_access *a,
+                                  enum acl_answer answer, const char *by)
+{
+    bool allowed = answer == ACL_IGNORE ? no_match(p, client) : answer == ACL_ALLOW;
+
+    metric_inc(answer == ACL_IGNORE  ? METRIC_AUTHORIZATION_NOMATCH
+               : answer == ACL_ALLOW ? METRIC_AUTHORIZATION_MATCHED_ALLOW
+                                     : METRIC_AUTHORIZATION_MATCHED_DENY);
+    remember(p, client, a, allowed);
+    return count(allowed, answer == ACL_IGNORE ? "default" : by);
+}
+
+void auth_decisions_each(const struct client_info *client, uint64_t now_ms, auth_decision_fn *fn, void *arg)
+{
+    const struct acl_policy *p = atomic_load_explicit(&current, memory_order_acquire);
+
+    if (client->_login && p->remembers)
+        acl_cache_each(client->_login->decisions, acl_policy_version(p), now_ms, fn, arg);
+}
+
+void auth_decisions_forget(struct client_info *client)
+{
+    if (!client->_login)
+        return;
+    acl_cache_free(client->_login->decisions);
+    client->_login->decisions = NULL;
+}
+
+/* ---- asking ---- */
+
+static struct auth_question *question_new(struct acl_policy *p, struct client_info *client, const struct auth_access *a)
+{
+    struct auth_question *x = mem_alloc(sizeof(*x) + a->topic.len);
+
+    *x = (struct auth_question){ .policy = p, .client = client, .access = *a };
+    atomic_fetch_add_explicit(&p->refs, 1, memory_order_relaxed);
+    memcpy(x->text, a->topic.p, a->topic.len);
+    x->access.topic.p = x->text;
+    return x;
+}
+
+static void question_free(struct auth_question *x)
+{
+    if (!x)
+        return;
+    acl_policy_unref(x->policy);
+    free(x);
+}
+
+static void count_answer(const struct acl_step *s, enum acl_answer answer)
+{
+    if (s->counted && answer != ACL_LATER)
+        metric_inc(answer == ACL_ALLOW  ? s->counted->allow
+                   : answer == ACL_DENY ? s->counted->deny
+                                        : s->counted->nomatch);
+}
+
+/* In EMQX's words; of ours, roles. */
+static const char *type_of(const struct acl_step *s)
+{
+    return s->counted ? s->counted->type : s->ops ? s->ops->type : "role";
+}
+
+/* From step `from` on; *by: who answers. ACL_LATER: *inquiry waits for the step it names. */
+static enum acl_answer ask_steps(struct acl_policy *p, unsigned from, struct acl_question *q,
+                                 struct client_info *client, struct auth_question **inquiry, const char **by)
+{
+    for (unsigned i = from; i < p->step_count; i++) {
+        const struct acl_step *s = &p->steps[i];
+        enum acl_answer        answer;
+
+        if (s->ops && !*inquiry)
+            *inquiry = question_new(p, client, q->access);
+        if (*inquiry)
+            (*inquiry)->step = i;
+        answer = ask_step(s, q, *inquiry, NULL);
+        count_answer(s, answer);
+        if (answer != ACL_IGNORE) {
+            *by = type_of(s);
+            return answer;
+        }
+    }
+    return ACL_IGNORE;
+}
+
+static enum auth_verdict decide(struct acl_policy *p, struct client_info *client, const struct auth_access *a,
+                                auth_verdict_fn *done, void *arg, struct auth_question **question)
+{
+    struct auth_question *inquiry = NULL;
+    struct acl_question   q;
+    enum acl_answer       answer;
+    const char           *by = "client_info";
+    bool                  allowed;
+
+    if (p->remembers) {
+        if (client->_login && acl_cache_find(client->_login->decisions, acl_policy_version(p), a, &allowed)) {
+            metric_inc(METRIC_AUTHORIZATION_CACHE_HIT);
+            return count(allowed, "cache");
+        }
+        metric_inc(METRIC_AUTHORIZATION_CACHE_MISS);
+    }
+    acl_question_init(&q, client, a, &p->settings);
+    answer = ask_login(client_info_acl(client), &q, NULL);
+    if (answer == ACL_IGNORE)
+        answer = ask_steps(p, 0, &q, client, &inquiry, &by);
+    if (answer == ACL_LATER) {
+        inquiry->done = done;
+        inquiry->arg = arg;
+        *question = inquiry;
+        return AUTH_ASKING;
+    }
+    question_free(inquiry);
+    return conclude(p, client, a, answer, by);
+}
+
+/* Rules see topics as the router does, if they are meant to. */
+static enum auth_verdict decide_mounted(struct acl_policy *p, struct client_info *client, const struct auth_access *a,
+                                        auth_verdict_fn *done, void *arg, struct auth_question **question)
+{
+    struct auth_access mounted = *a;
+    struct buffer      topic;
+    enum auth_verdict  verdict;
+
+    buffer_init(&topic);
+    buffer_append_view(&topic, client_info_mountpoint(client));
+    buffer_append_view(&topic, a->topic);
+    mounted.topic = buffer_view(&topic);
+    verdict = decide(p, client, &mounted, done, arg, question);
+    buffer_fini(&topic);
+    return verdict;
+}
+
+enum auth_verdict auth_authorize(struct client_info *client, const struct auth_access *a, auth_verdict_fn *done,
+                                 void *arg, struct auth_question **question)
+{
+    struct acl_policy *p = atomic_load_explicit(&current, memory_order_acquire);
+
+    metric_inc(METRIC_CLIENT_AUTHORIZE);
+    if (UNLIKELY(client->superuser)) {
+        metric_inc(METRIC_AUTHORIZATION_SUPERUSER);
+        return count(true, "superuser");
+    }
+    if (LIKELY(p->step_count == 0 && !client_info_acl(client))) {
+        metric_inc(METRIC_AUTHORIZATION_NOMATCH);
+        return count(no_match(p, client), "default");
+    }
+    if (UNLIKELY(p->include_mountpoint && client_info_mountpoint(client).len > 0))
+        return decide_mounted(p, client, a, done, arg, question);
+    return decide(p, client, a, done, arg, question);
+}
+
+void acl_source_answer(struct auth_question *x, enum acl_answer answer)
+{
+    struct acl_question q;
+    const char         *by = type_of(&x->policy->steps[x->step]);
+    bool                allowed;
+
+    assert(answer != ACL_LATER);
+    count_answer(&x->policy->steps[x->step], answer);
+    if (x->done && answer == ACL_IGNORE) {
+        acl_question_init(&q, x->client, &x->access, &x->policy->settings);
+        answer = ask_steps(x->policy, x->step + 1, &q, x->client, &x, &by);
+        if (answer == ACL_LATER)
+            return;
+    }
+    if (x->done) {
+        allowed = conclude(x->policy, x->client, &x->access, answer, by) == AUTH_ALLOWED;
+        x->done(x->arg, allowed);
+    }
+    question_free(x);
+}
+
+bool acl_source_question(struct auth_question *x, struct acl_question *out)
+{
+    if (!x->done)
+        return false;
+    acl_question_init(out, x->client, &x->access, &x->policy->settings);
+    return true;
+}
+
+void auth_question_cancel(struct auth_question *q)
+{
+    if (q)
+        q->done = NULL;
+}
+
+/* ---- why ---- */
+
+enum auth_verdict auth_explain(const struct client_info *client, const struct auth_access *a, struct buffer *out)
+{
+    struct acl_policy  *p = atomic_load_explicit(&current, memory_order_acquire);
+    struct acl_question q;
+    enum acl_answer     answer;
+
+    if (client->superuser) {
+        buffer_printf(out, "superuser: everything is allowed\n");
+        return AUTH_ALLOWED;
+    }
+    acl_question_init(&q, client, a, &p->settings);
+    answer = ask_login(client_info_acl(client), &q, out);
+    for (unsigned i = 0; answer == ACL_IGNORE && i < p->step_count; i++)
+        answer = ask_step(&p->steps[i], &q, NULL, out);
+    if (answer != ACL_IGNORE)
+        return answer == ACL_ALLOW ? AUTH_ALLOWED : AUTH_DENIED;
+    if (no_match(p, client) && !p->no_match_allows)
+        buffer_printf(out, "no rule matches: allowed on a loopback listener, as authorization.no_match is not set\n");
+    else
+        buffer_printf(out, "no rule matches: authorization.no_match = %s\n", p->no_match_allows ? "allow" : "deny");
+    return no_match(p, client) ? AUTH_ALLOWED : AUTH_DENIED;
+}
+
+enum status auth_explain_file(const struct conf *conf, const char *path, const struct client_info *client,
+                              const struct auth_access *a, struct buffer *out)
+{
+    struct acl_policy  *p = atomic_load_explicit(&current, memory_order_acquire);
+    struct acl_rules   *rules;
+    struct acl_error    error;
+    struct acl_question q;
+    enum status         st = acl_file_read(path, conf->profile == CONF_PROFILE_LEGACY, &rules, &error);
+
+    if (st != ST_OK) {
+        buffer_printf(out, "%s:%u: %s\n", path, error.line, error.text);
+        return st;
+    }
+    acl_question_init(&q, client, a, &p->settings);
+
+    const struct acl_rule *rule = acl_rules_match(rules, &q);
+
+    if (rule)
+        explain_rule(out, path, rule);
+    buffer_printf(out, "%s\n", rule ? rule->allow ? "allow" : "deny" : "no rule matches");
+    acl_rules_free(rules);
+    return ST_OK;
+}
+
+/* ---- life ---- */
+
+static void retire(struct qsbr_item *item)
+{
+    acl_policy_unref(CONTAINER_OF(item, struct acl_policy, retired));
+}
+
+static void put_in_force(struct acl_policy *p)
+{
+    struct acl_policy *old = atomic_exchange_explicit(&current, p, memory_order_acq_rel);
+
+    if (old != &nothing)
+        qsbr_defer(&old->retired, retire);
+}
+
+void authorization_start(struct conf *conf)
+{
+    put_in_force(acl_policy_new(conf, false, NULL));
+}
+
+enum status authorization_reload(struct conf *conf)
+{
+    struct acl_policy *p = acl_policy_new(conf, true, NULL);
+
+    if (!p) {
+        log_error(NULL, "authorization_not_reloaded in_force=\"the rules of before\"");
+        return ST_INVALID;
+    }
+    put_in_force(p);
+    return ST_OK;
+}
+
+enum status authorization_check(struct conf *conf, struct buffer *error)
+{
+    struct acl_policy *p = acl_policy_new(conf, true, error);
+    enum status        st = p ? ST_OK : ST_INVALID;
+
+    acl_policy_unref(p);
+    return st;
+}
+
+void authorization_stop(void)
+{
+    struct acl_policy *p = atomic_load(&current);
+
+    if (p != &nothing)
+        acl_policy_close_sources(p);
+    put_in_force(&nothing);
+    acl_builtin_stop();
+}

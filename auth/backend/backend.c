@@ -1,0 +1,352 @@
+/* backend.c - threads, connections, and what happens when a server goes away. */
+#include <openssl/crypto.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "auth/backend/backend_driver.h"
+#include "auth/services.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+
+enum { RETRY_MS = 1000 };
+
+struct backend_connection {
+    struct backend_connection *next;
+    void                      *driver;
+};
+
+/* ---- for drivers ---- */
+
+void backend_set(json_t *row, const char *column, struct view value)
+{
+    json_t *v = value.p ? json_stringn_nocheck(value.p, value.len) : json_null();
+
+    (void)json_object_set_new_nocheck(row, column, v);
+}
+
+bool backend_next_value(void *values, struct view name, struct buffer *out)
+{
+    struct backend_values *v = values;
+    struct view            value = v->request->_params[v->next++];
+
+    (void)name;
+    buffer_append_view(out, value);
+    return true;
+}
+
+struct server backend_server(const struct backend *b)
+{
+    return (struct server){ .host = b->host,
+                            .port = b->port,
+                            .database = b->o.database,
+                            .username = b->o.username,
+                            .password = b->o.password,
+                            .application_name = b->o.application_name,
+                            .tls = b->o.ssl->enable ? &b->tls.tls : NULL,
+                            .connect_timeout_ms = b->o.connect_timeout_ms,
+                            .query_timeout_ms = b->o.query_timeout_ms };
+}
+
+/* ---- connections ---- */
+
+static struct backend_connection *take_idle(struct backend *b)
+{
+    struct backend_connection *c;
+
+    (void)pthread_mutex_lock(&b->lock);
+    c = b->idle;
+    if (c)
+        b->idle = c->next;
+    (void)pthread_mutex_unlock(&b->lock);
+    return c;
+}
+
+static void give_back(struct backend *b, struct backend_connection *c)
+{
+    (void)pthread_mutex_lock(&b->lock);
+    c->next = b->idle;
+    b->idle = c;
+    (void)pthread_mutex_unlock(&b->lock);
+}
+
+static void drop(struct backend *b, struct backend_connection *c)
+{
+    b->driver->disconnect(c->driver);
+    free(c);
+}
+
+static void drop_idle(struct backend *b)
+{
+    struct backend_connection *c;
+
+    while ((c = take_idle(b)) != NULL)
+        drop(b, c);
+}
+
+static void end_alarm(const struct backend *b)
+{
+    char name[300];
+
+    (void)snprintf(name, sizeof(name), "backend/%s", b->name);
+    (void)alarm_deactivate(name);
+}
+
+static void note_down(struct backend *b, const char *error)
+{
+    char name[300];
+
+    atomic_store(&b->try_again_ms, clock_monotonic_ms() + RETRY_MS);
+    if (atomic_exchange(&b->down, true))
+        return;
+    log_error(NULL, "backend_down backend=\"%s\" reason=\"%s\"", b->name, error);
+    (void)snprintf(name, sizeof(name), "backend/%s", b->name);
+    (void)alarm_activate(name, json_pack("{s:s}", "resource_id", b->name), "resource down: %s", error);
+}
+
+static void note_up(struct backend *b)
+{
+    if (!atomic_exchange(&b->down, false))
+        return;
+    log_warn(NULL, "backend_up backend=\"%s\"", b->name);
+    end_alarm(b);
+}
+
+static struct backend_connection *connect_new(struct backend *b, char *error, size_t error_size)
+{
+    struct backend_connection *c;
+    void                      *driver;
+
+    if (atomic_load(&b->down) && clock_monotonic_ms() < atomic_load(&b->try_again_ms)) {
+        (void)snprintf(error, error_size, "not connected");
+        return NULL;
+    }
+    if (atomic_load(&b->down))    /* the others wait for what this attempt finds */
+        atomic_store(&b->try_again_ms, clock_monotonic_ms() + b->o.connect_timeout_ms);
+    driver = b->driver->connect(b, error, error_size);
+    if (!driver) {
+        note_down(b, error);
+        return NULL;
+    }
+    note_up(b);
+    c = mem_zalloc(sizeof(*c));
+    c->driver = driver;
+    return c;
+}
+
+/* ---- one question ---- */
+
+static enum status ask_on(struct backend *b, struct backend_connection *c, struct backend_request *r)
+{
+    enum status st = b->driver->ask(b, c->driver, r, clock_monotonic_ms() + b->o.query_timeout_ms, &r->rows, r->error,
+                                    sizeof(r->error));
+
+    if (st == ST_OK || st == ST_INVALID)
+        give_back(b, c);
+    else
+        drop(b, c);
+    return st;
+}
+
+static void run(struct job *j)
+{
+    struct backend_request    *r = CONTAINER_OF(j, struct backend_request, _job);
+    struct backend            *b = r->_backend;
+    struct backend_connection *c = take_idle(b);
+
+    r->st = ST_CLOSED;
+    if (c)
+        r->st = ask_on(b, c, r);
+    if (r->st != ST_CLOSED)
+        return;
+    /* There was none, or it had ended since: those beside it are as old. */
+    drop_idle(b);
+    c = connect_new(b, r->error, sizeof(r->error));
+    r->st = c ? ask_on(b, c, r) : ST_IO;
+}
+
+/* ---- remembered answers ---- */
+
+static bool recall(struct backend *b, struct backend_request *r)
+{
+    struct reply_cache *cache = r->remember ? services_cache() : NULL;
+    struct buffer       text;
+
+    r->remember = cache != NULL;
+    if (!cache)
+        return false;
+    r->_key = reply_key_of(cache, (struct view[]){ view_of(b->name), template_text(b->question), buffer_view(&r->_text) }, 3);
+    buffer_init(&text);
+    if (reply_cache_get(cache, &r->_key, clock_monotonic_ms(), &text))
+        r->rows = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
+    buffer_fini(&text);
+    return r->rows != NULL;
+}
+
+static void remember(const struct backend_request *r)
+{
+    struct reply_cache *cache = services_cache();
+    char               *text = cache ? json_dumps(r->rows, JSON_COMPACT) : NULL;
+
+    if (text)
+        reply_cache_put(cache, &r->_key, clock_monotonic_ms(), view_of(text));
+    free(text);
+}
+
+/* ---- asking ---- */
+
+static void returned(struct letter *l, void *owner)
+{
+    struct backend_request *r = CONTAINER_OF(l, struct backend_request, _job.letter);
+
+    if (r->_job.expired) {
+        r->st = ST_AGAIN;
+        (void)snprintf(r->error, sizeof(r->error), "not in time: all connections are busy");
+    }
+    if (r->st == ST_OK && r->remember)
+        remember(r);
+    r->letter.open(&r->letter, owner);
+}
+
+enum backend_step backend_ask(struct backend *b, struct backend_request *r, placeholder_fn *lookup, void *arg)
+{
+    size_t ends[BACKEND_PARAMS_MAX];
+    bool   has[BACKEND_PARAMS_MAX];
+
+    r->rows = NULL;
+    r->error[0] = '\0';
+    r->_backend = b;
+    r->_count = template_name_count(b->question);
+    buffer_init(&r->_text);
+    for (size_t i = 0; i < r->_count; i++) {
+        has[i] = lookup(arg, template_name(b->question, i), &r->_text);
+        buffer_append(&r->_text, "", 1);    /* drivers may want texts with an end */
+        ends[i] = buffer_len(&r->_text);
+    }
+    for (size_t i = 0, from = 0; i < r->_count; from = ends[i++])
+        r->_params[i] = has[i] ? (struct view){ buffer_view(&r->_text).p + from, ends[i] - from - 1 } : VIEW_NONE;
+    r->st = ST_OK;
+    if (recall(b, r))
+        return BACKEND_ANSWERED;
+    r->_job = (struct job){ .letter.open = returned,
+                            .home = r->home,
+                            .run = run,
+                            .deadline_ms = clock_monotonic_ms() + b->o.query_timeout_ms };
+    if (thread_pool_post(b->threads, &r->_job))
+        return BACKEND_ASKED;
+    backend_request_fini(r);
+    return BACKEND_BUSY;
+}
+
+void backend_request_fini(struct backend_request *r)
+{
+    if (r->_text.data)
+        OPENSSL_cleanse(r->_text.data, r->_text.capacity);    /* a password may be in it */
+    buffer_fini(&r->_text);
+    json_decref(r->rows);
+    r->rows = NULL;
+}
+
+/* ---- life ---- */
+
+static const struct backend_driver *driver_of(enum conf_authn_backend kind)
+{
+    switch (kind) {
+    case CONF_BACKEND_POSTGRESQL: return &backend_postgresql;
+    case CONF_BACKEND_MYSQL:      return &backend_mysql;
+    case CONF_BACKEND_REDIS:      return &backend_redis;
+    case CONF_BACKEND_LDAP:       return &backend_ldap;
+    default:                      return NULL;
+    }
+}
+
+/* All text that has placeholders, one behind the other: their values are numbered in this order. */
+static struct text_template *whole_question(const struct backend_options *o)
+{
+    struct text_template *t;
+    struct buffer         text;
+
+    buffer_init(&text);
+    if (o->kind == CONF_BACKEND_LDAP)
+        buffer_printf(&text, "%s %s %s", o->base_dn, o->question, o->bind_password);
+    else
+        buffer_append_view(&text, view_of(o->question));
+    t = template_new(buffer_view(&text));
+    buffer_fini(&text);
+    return t;
+}
+
+static enum status set_up(struct backend *b, char *error, size_t error_size)
+{
+    const char *server = !b->o.server[0] && b->o.servers.count ? b->o.servers.items[0] : b->o.server;
+
+    if (!server_split_address(server, b->driver->port, &b->host, &b->port)) {
+        (void)snprintf(error, error_size, "server should be HOST[:PORT]");
+        return ST_INVALID;
+    }
+    b->question = whole_question(&b->o);
+    if (b->o.question[0] == '\0' || template_name_count(b->question) > BACKEND_PARAMS_MAX) {
+        (void)snprintf(error, error_size, "query, cmd or filter is missing, or has too many placeholders");
+        return ST_INVALID;
+    }
+    if (asprintf(&b->name, "%s %s:%u", conf_authn_backend_word(b->o.kind), b->host, b->port) < 0)
+        abort();
+    return b->driver->prepare(b, error, error_size);
+}
+
+enum status backend_open(const struct backend_options *o, struct conf *conf, struct backend **out, char *error,
+                         size_t error_size)
+{
+    const struct backend_driver *driver = driver_of(o->kind);
+    struct backend              *b;
+    enum status                  st;
+
+    if (!driver) {
+        (void)snprintf(error, error_size, "this build has no such back end");
+        return ST_UNSUPPORTED;
+    }
+    b = mem_zalloc(sizeof(*b));
+    b->o = *o;
+    b->o.connect_timeout_ms = min_u64(o->connect_timeout_ms, o->query_timeout_ms);    /* a client waits for both */
+    b->driver = driver;
+    (void)pthread_mutex_init(&b->lock, NULL);
+    tls_files_init(&b->tls, o->ssl, conf);
+    st = set_up(b, error, error_size);
+    if (st != ST_OK) {
+        backend_close(b);
+        return st;
+    }
+    b->threads = thread_pool_new(&(struct thread_pool_options){
+        "auth-backend", o->pool_size, max_u32(services_waiting_max(), 1), thread_stand_back });
+    *out = b;
+    return ST_OK;
+}
+
+void backend_close(struct backend *b)
+{
+    if (!b)
+        return;
+    thread_pool_free(b->threads);
+    if (atomic_load(&b->down))
+        end_alarm(b);
+    drop_idle(b);
+    b->driver->unprepare(b);
+    template_free(b->question);
+    tls_files_fini(&b->tls);
+    (void)pthread_mutex_destroy(&b->lock);
+    free(b->host);
+    free(b->name);
+    free(b);
+}
+
+bool backend_is_healthy(const struct backend *b)
+{
+    return !atomic_load(&b->down);
+}
+
+const char *backend_name(const struct backend *b)
+{
+    return b->name;
+}

@@ -1,0 +1,556 @@
+/* crl.c - see crl.h. */
+#include "auth/x509/crl.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "auth/x509/crl_read.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/asn1_time.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+
+enum { NAME_LEN = 64 };
+
+/* One list, or the place where one is to be. */
+struct crl {
+    struct node     link;                  /* of `named`: the one used last is the last; or of `from_files` */
+    char           *source;                /* URL or path; NULL: on disk since the last run, nobody has named it yet */
+    char            name[NAME_LEN + 1];    /* of its copy on disk; "": it is a file itself */
+    X509_CRL       *list;                  /* NULL: none yet */
+    uint64_t        end_unix_ms;           /* of the list */
+    bool            has_clients;           /* which certificates it is about; some lists have only one kind */
+    bool            has_authorities;
+    X509           *issuer;                /* who has to have signed it; NULL: not looked at yet */
+    bool            is_signed;             /* it did */
+    struct inquiry *inquiry;               /* NULL: none is on its way */
+    bool            failed;                /* the last had no good answer */
+    bool            is_old;                /* asked before somebody wanted a fresh one: asked again after it */
+    uint64_t        ask_ms;                /* monotonic: then again */
+};
+
+struct watched_file {
+    char           *path;
+    struct timespec changed;
+    off_t           size;
+};
+
+static struct list          named = LIST_INIT(named);
+static struct list          from_files = LIST_INIT(from_files);
+static size_t               named_count;
+static struct conf_crl_cache limits;    /* numbers only */
+static char                *folder;     /* <data>/crl */
+static pthread_mutex_t      files_lock = PTHREAD_MUTEX_INITIALIZER;    /* before revocation_lock */
+static struct watched_file *files;                                     /* under files_lock */
+static size_t               file_count;
+
+static void crl_free(struct crl *l)
+{
+    list_remove(&l->link);
+    X509_CRL_free(l->list);
+    X509_free(l->issuer);
+    free(l->source);
+    free(l);
+}
+
+/* ---- reading ---- */
+
+static void set_list(struct crl *l, X509_CRL *list)
+{
+    ISSUING_DIST_POINT *part = X509_CRL_get_ext_d2i(list, NID_issuing_distribution_point, NULL, NULL);
+    bool                whole = !part || (!part->indirectCRL && !part->onlyattr && !part->onlysomereasons);
+
+    l->has_clients = whole && !(part && part->onlyCA);
+    l->has_authorities = whole && !(part && part->onlyuser);
+    ISSUING_DIST_POINT_free(part);
+    X509_CRL_free(l->list);
+    l->list = list;
+    l->end_unix_ms = asn1_time_unix_ms(X509_CRL_get0_nextUpdate(list));
+    if (l->end_unix_ms == 0)
+        l->end_unix_ms = UINT64_MAX / 2;    /* it says nothing of an end */
+}
+
+/* Looked at once for each issuer: it takes as long as the list is. */
+static bool is_from(struct crl *l, X509 *issuer)
+{
+    if (l->issuer != issuer) {
+        l->is_signed = crl_is_signed_by(l->list, issuer);
+        X509_free(l->issuer);
+        (void)X509_up_ref(issuer);
+        l->issuer = issuer;
+    }
+    return l->is_signed;
+}
+
+/* ---- copies on disk ---- */
+
+static char *copy_path(const char *name, const char *ending)
+{
+    char *path = NULL;
+
+    if (asprintf(&path, "%s/%s%s", folder, name, ending) < 0)
+        abort();
+    return path;
+}
+
+/* It may be lost with the machine: then the list is fetched again. */
+static void keep_copy(const char *name, X509_CRL *list)
+{
+    char          *path = copy_path(name, ".crl");
+    char          *fresh = copy_path(name, ".new");
+    unsigned char *der = NULL;
+    int            len = i2d_X509_CRL(list, &der);
+    FILE          *f;
+    bool           good;
+
+    (void)mkdir(folder, 0700);
+    f = len > 0 ? fopen(fresh, "we") : NULL;
+    good = f && fwrite(der, 1, (size_t)len, f) == (size_t)len;
+    if (f)
+        good = fclose(f) == 0 && good;
+    if (!good || rename(fresh, path) != 0)
+        log_limited(LOG_WARN, NULL, "crl_not_kept path=%s reason=\"%s\"", path, strerror(errno));
+    OPENSSL_free(der);
+    free(fresh);
+    free(path);
+}
+
+static void forget_copy(const char *name)
+{
+    char *path = copy_path(name, ".crl");
+
+    (void)unlink(path);
+    free(path);
+}
+
+static struct crl *add_named(const char *name)
+{
+    struct crl *l = mem_zalloc(sizeof(*l));
+
+    (void)snprintf(l->name, sizeof(l->name), "%s", name);
+    list_push_back(&named, &l->link);
+    named_count++;
+    return l;
+}
+
+static void read_copy(const char *name)
+{
+    char         *path = copy_path(name, ".crl");
+    struct buffer bytes;
+    X509_CRL     *list = NULL;
+
+    buffer_init(&bytes);
+    if (crl_read_file(path, &bytes)) {
+        const unsigned char *p = (const unsigned char *)buffer_view(&bytes).p;
+
+        list = d2i_X509_CRL(NULL, &p, (long)buffer_len(&bytes));
+    }
+    if (list)
+        set_list(add_named(name), list);
+    else
+        (void)unlink(path);
+    ERR_clear_error();
+    buffer_fini(&bytes);
+    free(path);
+}
+
+static void read_copies(void)
+{
+    DIR                 *d = opendir(folder);
+    const struct dirent *e;
+
+    while (d && (e = readdir(d)) != NULL) {
+        char name[NAME_LEN + 1];
+
+        if (strlen(e->d_name) != NAME_LEN + 4 || strcmp(e->d_name + NAME_LEN, ".crl") != 0)
+            continue;
+        (void)snprintf(name, sizeof(name), "%.*s", NAME_LEN, e->d_name);
+        read_copy(name);
+    }
+    if (d)
+        (void)closedir(d);
+}
+
+/* ---- crl_cache.files ---- */
+
+static void forget_file(const char *path)
+{
+    LIST_FOREACH(n, &from_files) {
+        struct crl *l = NODE_OWNER(n, struct crl, link);
+
+        if (strcmp(l->source, path) == 0)
+            crl_free(l);
+    }
+}
+
+/* A file that cannot be read any more leaves what was known in force. */
+static void read_watched(const struct watched_file *f)
+{
+    struct buffer bytes;
+    struct list   fresh = LIST_INIT(fresh);
+    struct view   der;
+    BIO          *bio;
+    unsigned      count = 0;
+    const char   *why = "no revocation list in it";
+    X509_CRL     *list;
+
+    buffer_init(&bytes);
+    if (!crl_read_file(f->path, &bytes))
+        why = strerror(errno);
+    der = buffer_view(&bytes);
+    bio = BIO_new_mem_buf(der.p, (int)der.len);
+    while ((list = crl_read_next(bio, &der)) != NULL) {
+        struct crl *l;
+
+        if (!crl_is_understood(list)) {
+            X509_CRL_free(list);
+            continue;
+        }
+        l = mem_zalloc(sizeof(*l));
+        l->source = mem_strdup(f->path);
+        set_list(l, list);
+        list_push_back(&fresh, &l->link);
+        count++;
+    }
+    BIO_free(bio);
+    buffer_fini(&bytes);
+    if (count == 0) {
+        log_error(NULL, "crl_not_read file=%s reason=\"%s\"", f->path, why);
+        return;
+    }
+    log_info(NULL, "crl_read file=%s lists=%u", f->path, count);
+    (void)pthread_mutex_lock(&revocation_lock);
+    forget_file(f->path);
+    list_splice_back(&from_files, &fresh);
+    (void)pthread_mutex_unlock(&revocation_lock);
+    revocation_changed();
+}
+
+void crl_files_read(void)
+{
+    (void)pthread_mutex_lock(&files_lock);
+    for (size_t i = 0; i < file_count; i++) {
+        struct watched_file *f = &files[i];
+        struct stat          st = { 0 };
+
+        (void)stat(f->path, &st);
+        if (st.st_mtim.tv_sec == f->changed.tv_sec && st.st_mtim.tv_nsec == f->changed.tv_nsec && st.st_size == f->size)
+            continue;
+        f->changed = st.st_mtim;
+        f->size = st.st_size;
+        read_watched(f);
+    }
+    (void)pthread_mutex_unlock(&files_lock);
+}
+
+static void watch_files(struct conf *conf)
+{
+    const struct conf_strings *wanted = &conf->crl_cache.files;
+    struct watched_file       *fresh = mem_zalloc(max_size(wanted->count, 1) * sizeof(*fresh));
+
+    (void)pthread_mutex_lock(&files_lock);
+    for (size_t i = 0; i < wanted->count; i++) {
+        fresh[i].path = conf_expand_path(conf, wanted->items[i]);
+        fresh[i].size = -1;
+    }
+    for (size_t i = 0; i < file_count; i++) {
+        bool still = false;
+
+        for (size_t k = 0; k < wanted->count; k++)
+            still = still || strcmp(fresh[k].path, files[i].path) == 0;
+        if (!still) {
+            (void)pthread_mutex_lock(&revocation_lock);
+            forget_file(files[i].path);
+            (void)pthread_mutex_unlock(&revocation_lock);
+        }
+        free(files[i].path);
+    }
+    free(files);
+    files = fresh;
+    file_count = wanted->count;
+    (void)pthread_mutex_unlock(&files_lock);
+    crl_files_read();
+}
+
+/* ---- distribution points ---- */
+
+static void log_read(const char *url, X509_CRL *list)
+{
+    char            *shown = http_url_shown(url);
+    const ASN1_TIME *end = X509_CRL_get0_nextUpdate(list);
+    struct tm        tm = { 0 };
+    char             until[32] = "";
+
+    if (end && ASN1_TIME_to_tm(end, &tm) == 1)
+        (void)strftime(until, sizeof(until), "%Y-%m-%dT%H:%M:%SZ", &tm);
+    log_info(NULL, "crl_read url=%s revoked=%d next_update=%s", shown, sk_X509_REVOKED_num(X509_CRL_get_REVOKED(list)),
+             until);
+    free(shown);
+}
+
+/* why NULL: it was read. An alarm stands for each list that cannot be. */
+static void tell_result(const char *url, const char *why)
+{
+    char *shown = http_url_shown(url);
+    char  name[300];
+
+    (void)snprintf(name, sizeof(name), "crl/%s", shown);
+    if (why) {
+        log_limited(LOG_WARN, NULL, "crl_not_read url=%s reason=\"%s\"", shown, why);
+        (void)alarm_activate(name, json_pack("{s:s}", "url", shown), "revocation list cannot be read: %s", why);
+    } else {
+        (void)alarm_deactivate(name);
+    }
+    free(shown);
+}
+
+/* Thread: HTTP's. */
+static void answered(void *about, const struct http_request *r)
+{
+    struct crl *l = about;    /* stays while it is asked for, with its source */
+    const char *why = r->error;
+    X509_CRL   *list = NULL;
+    X509       *issuer;
+    bool        newer;
+
+    (void)pthread_mutex_lock(&revocation_lock);
+    issuer = l->issuer;
+    (void)X509_up_ref(issuer);
+    (void)pthread_mutex_unlock(&revocation_lock);
+    if (r->st == ST_OK && r->code != 200) {
+        why = "the server does not answer with 200";
+    } else if (r->st == ST_OK) {
+        struct view der = buffer_view(&r->answer);
+        BIO        *bio = BIO_new_mem_buf(der.p, (int)der.len);
+
+        list = crl_read_next(bio, &der);
+        BIO_free(bio);
+        why = !list                             ? "no revocation list in the answer"
+              : !crl_is_signed_by(list, issuer)     ? "not signed by the certificate's issuer"
+              : !crl_is_understood(list)            ? "an extension that is not understood"
+                                                : NULL;
+    }
+    if (r->st != ST_CLOSED)
+        tell_result(l->source, why);
+    (void)pthread_mutex_lock(&revocation_lock);
+    newer = !why && (!l->list || !l->is_signed || crl_is_newer(list, l->list));
+    if (newer) {
+        set_list(l, list);
+        X509_free(l->issuer);
+        l->issuer = issuer;
+        issuer = NULL;    /* now the list's */
+        l->is_signed = true;
+        (void)X509_CRL_up_ref(list);    /* ours, for the disk */
+    }
+    l->inquiry = NULL;
+    l->failed = why != NULL;
+    l->ask_ms = clock_monotonic_ms() +
+                (why ? INQUIRY_RETRY_MS : inquiry_pause(limits.refresh_interval, l->end_unix_ms, clock_unix_ms()));
+    if (l->is_old)
+        l->ask_ms = 0;
+    l->is_old = false;
+    (void)pthread_mutex_unlock(&revocation_lock);
+    if (newer) {
+        log_read(l->source, list);
+        keep_copy(l->name, list);
+        revocation_changed();
+    }
+    X509_CRL_free(list);
+    X509_free(issuer);
+}
+
+static void ask(struct crl *l)
+{
+    l->ask_ms = clock_monotonic_ms() + INQUIRY_RETRY_MS;
+    l->inquiry = inquiry_send(INQUIRY_CRL, l->source, VIEW_NONE, limits.http_timeout, answered, l);
+}
+
+void crl_tick(void)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    LIST_FOREACH(n, &named) {
+        struct crl *l = NODE_OWNER(n, struct crl, link);
+
+        if (l->source && l->issuer && !l->inquiry && now_ms >= l->ask_ms)
+            ask(l);
+    }
+}
+
+static void name_of(const char *url, char *out)
+{
+    unsigned char digest[32];
+
+    (void)EVP_Digest(url, strlen(url), digest, NULL, EVP_sha256(), NULL);
+    for (unsigned i = 0; i < sizeof(digest); i++)
+        (void)snprintf(out + 2 * i, 3, "%02x", digest[i]);
+}
+
+static void make_room(void)
+{
+    LIST_FOREACH(n, &named) {
+        struct crl *l = NODE_OWNER(n, struct crl, link);
+
+        if (named_count < limits.capacity)
+            return;
+        if (l->inquiry)
+            continue;
+        forget_copy(l->name);
+        if (l->failed)
+            tell_result(l->source, NULL);    /* nobody asks for it any more */
+        crl_free(l);
+        named_count--;
+    }
+}
+
+/* The list of that URL, known or not. */
+static struct crl *find_named(const char *url, X509 *issuer)
+{
+    struct crl *l = NULL;
+    char        name[NAME_LEN + 1];
+
+    LIST_FOREACH(n, &named) {
+        struct crl *one = NODE_OWNER(n, struct crl, link);
+
+        if (one->source && strcmp(one->source, url) == 0)
+            l = one;
+    }
+    if (!l) {
+        name_of(url, name);
+        LIST_FOREACH(n, &named) {
+            struct crl *one = NODE_OWNER(n, struct crl, link);
+
+            if (strcmp(one->name, name) == 0)
+                l = one;
+        }
+    }
+    if (!l) {
+        make_room();
+        l = add_named(name);
+    }
+    if (!l->source)
+        l->source = mem_strdup(url);
+    if (!l->issuer && !l->list) {
+        (void)X509_up_ref(issuer);
+        l->issuer = issuer;
+    }
+    list_remove(&l->link);
+    list_push_back(&named, &l->link);
+    return l;
+}
+
+/* ---- checking ---- */
+
+static enum revocation look_up(const struct crl *l, X509 *cert)
+{
+    X509_REVOKED *entry = NULL;
+    uint64_t      now = clock_unix_ms();
+
+    if (X509_CRL_get0_by_cert(l->list, &entry, cert) == 1)
+        return REVOCATION_REVOKED;
+    if (now > l->end_unix_ms && now - l->end_unix_ms >= limits.failure_threshold)
+        return REVOCATION_UNKNOWN;
+    return (X509_check_ca(cert) > 0 ? l->has_authorities : l->has_clients) ? REVOCATION_GOOD : REVOCATION_UNKNOWN;
+}
+
+static void check_files(X509 *cert, X509 *issuer, struct crl_finding *found)
+{
+    LIST_FOREACH(n, &from_files) {
+        struct crl     *l = NODE_OWNER(n, struct crl, link);
+        enum revocation status;
+
+        if (X509_NAME_cmp(X509_CRL_get_issuer(l->list), X509_get_subject_name(issuer)) != 0 || !is_from(l, issuer))
+            continue;
+        found->is_named = true;
+        status = look_up(l, cert);
+        if (status != REVOCATION_UNKNOWN && found->status != REVOCATION_REVOKED)
+            found->status = status;
+    }
+}
+
+static void check_url(const char *url, X509 *cert, X509 *issuer, struct crl_finding *found)
+{
+    struct crl     *l = find_named(url, issuer);
+    enum revocation status;
+
+    found->is_named = true;
+    status = l->list && is_from(l, issuer) ? look_up(l, cert) : REVOCATION_UNKNOWN;
+    if (!l->inquiry && clock_monotonic_ms() >= l->ask_ms)
+        ask(l);
+    if (status == REVOCATION_REVOKED || (status == REVOCATION_GOOD && found->status != REVOCATION_REVOKED)) {
+        found->status = status;
+    } else if (found->status == REVOCATION_UNKNOWN && l->inquiry && !l->failed) {
+        found->status = REVOCATION_ASKING;    /* after a failure nobody waits for the next attempt */
+        found->asking = l->inquiry;
+    }
+}
+
+struct crl_finding crl_check(X509 *cert, X509 *issuer)
+{
+    CRL_DIST_POINTS   *points = X509_get_ext_d2i(cert, NID_crl_distribution_points, NULL, NULL);
+    struct crl_finding found = { .status = REVOCATION_UNKNOWN };
+
+    check_files(cert, issuer, &found);
+    for (int i = 0; i < sk_DIST_POINT_num(points); i++) {
+        const DIST_POINT *point = sk_DIST_POINT_value(points, i);
+
+        if (!point->distpoint || point->distpoint->type != 0 || point->CRLissuer)
+            continue;    /* lists of others than the issuer are not followed */
+        for (int k = 0; k < sk_GENERAL_NAME_num(point->distpoint->name.fullname); k++) {
+            const GENERAL_NAME *name = sk_GENERAL_NAME_value(point->distpoint->name.fullname, k);
+            const char         *url = name->type == GEN_URI ? (const char *)ASN1_STRING_get0_data(name->d.ia5) : "";
+
+            if (strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0)
+                check_url(url, cert, issuer, &found);
+        }
+    }
+    CRL_DIST_POINTS_free(points);
+    return found;
+}
+
+/* ---- life ---- */
+
+void crl_start(struct conf *conf)
+{
+    (void)pthread_mutex_lock(&revocation_lock);
+    limits = conf->crl_cache;
+    limits.files = (struct conf_strings){ 0 };
+    if (!folder) {
+        if (asprintf(&folder, "%s/crl", conf->data_dir) < 0)
+            abort();
+        read_copies();
+    }
+    LIST_FOREACH(n, &named) {    /* whoever reloads may have revoked somebody just now */
+        struct crl *l = NODE_OWNER(n, struct crl, link);
+
+        l->is_old = l->inquiry != NULL;
+        l->ask_ms = 0;
+    }
+    (void)pthread_mutex_unlock(&revocation_lock);
+    watch_files(conf);
+}
+
+void crl_stop(void)
+{
+    LIST_FOREACH(n, &named)
+        crl_free(NODE_OWNER(n, struct crl, link));
+    LIST_FOREACH(n, &from_files)
+        crl_free(NODE_OWNER(n, struct crl, link));
+    named_count = 0;
+    for (size_t i = 0; i < file_count; i++)
+        free(files[i].path);
+    free(files);
+    files = NULL;
+    file_count = 0;
+    free(folder);
+    folder = NULL;
+}

@@ -1,0 +1,15 @@
+#pragma once
+/*
+ * ocsp_status.h - what responders said of clients' certificates, remembered until it ends. Private to auth/.
+ *
+ * Threads    under revocation_lock, but ocsp_status_stop().
+ */
+#include "auth/x509/inquiry.h"
+
+/* How long an answer is used beyond its end while there is no newer one. */
+void ocsp_status_tolerate(uint64_t ms);
+void ocsp_status_stop(void);
+
+/* *asking is set where an answer is on its way and there is no other. */
+MUST_USE enum revocation ocsp_status_check(X509 *cert, X509 *issuer, const struct conf_ocsp *o,
+                                           struct inquiry **asking);

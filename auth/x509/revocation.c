@@ -1,0 +1,227 @@
+/* revocation.c - see revocation.h. */
+#include "auth/x509/revocation.h"
+
+#include <openssl/x509v3.h>
+#include <stdlib.h>
+
+#include "auth/x509/crl.h"
+#include "auth/x509/inquiry.h"
+#include "auth/x509/ocsp.h"
+#include "auth/x509/ocsp_status.h"
+#include "auth/services.h"
+#include "auth/x509/staple_parts.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+
+enum { AUTHORITIES_MAX = 256, CHAIN_MAX = 16, FILES_MS = 5000 };
+
+static struct {
+    X509    *authorities[AUTHORITIES_MAX];    /* that issued certificates we verified */
+    unsigned authority_count;
+    unsigned oldest;
+    uint64_t ocsp_sweep_ms;                   /* how often who is connected is asked about; 0: never */
+    uint64_t next_sweep_ms;
+    uint64_t next_files_ms;
+    bool     has_files;
+} known;    /* under revocation_lock */
+
+static atomic_uint generation;
+
+unsigned revocation_generation(void)
+{
+    return atomic_load_explicit(&generation, memory_order_relaxed);
+}
+
+void revocation_changed(void)
+{
+    (void)atomic_fetch_add_explicit(&generation, 1, memory_order_relaxed);
+}
+
+/* ---- who issued what ---- */
+
+static bool is_known(const X509 *authority)
+{
+    for (unsigned i = 0; i < known.authority_count; i++) {
+        if (X509_cmp(known.authorities[i], authority) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void add_authority(X509 *authority)
+{
+    unsigned at = known.authority_count;
+
+    if (at == AUTHORITIES_MAX) {
+        at = known.oldest;
+        known.oldest = (known.oldest + 1) % AUTHORITIES_MAX;
+        X509_free(known.authorities[at]);
+    } else {
+        known.authority_count++;
+    }
+    (void)X509_up_ref(authority);
+    known.authorities[at] = authority;
+}
+
+void revocation_learn(const STACK_OF(X509) *chain)
+{
+    (void)pthread_mutex_lock(&revocation_lock);
+    for (int i = 1; i < sk_X509_num(chain); i++) {
+        if (!is_known(sk_X509_value(chain, i)))
+            add_authority(sk_X509_value(chain, i));
+    }
+    (void)pthread_mutex_unlock(&revocation_lock);
+}
+
+static X509 *issuer_of(X509 *cert)
+{
+    for (unsigned i = known.authority_count; i > 0; i--) {
+        if (X509_check_issued(known.authorities[i - 1], cert) == X509_V_OK)
+            return known.authorities[i - 1];
+    }
+    return NULL;
+}
+
+/* ---- checking ---- */
+
+static struct crl_finding check_lists(X509 *cert, X509 *issuer, const struct conf_ssl_options *o)
+{
+    return o->enable_crl_check ? crl_check(cert, issuer) : (struct crl_finding){ .status = REVOCATION_UNKNOWN };
+}
+
+/* Revoked, when list or responder says so; good, when one does and the other does not know. ocsp NULL: there is no
+ * responder. */
+static enum revocation judge(X509 *cert, X509 *issuer, struct crl_finding list, const struct conf_ocsp *ocsp,
+                             struct inquiry **asking)
+{
+    enum revocation status = REVOCATION_UNKNOWN;
+
+    if (ocsp && list.status != REVOCATION_REVOKED)
+        status = ocsp_status_check(cert, issuer, ocsp, asking);
+    if (list.status == REVOCATION_REVOKED || status == REVOCATION_UNKNOWN ||
+        (list.status == REVOCATION_ASKING && status == REVOCATION_GOOD)) {
+        status = list.status;
+        *asking = list.asking;
+    }
+    return status;
+}
+
+static bool names_responder(X509 *cert)
+{
+    char *url = ocsp_responder_of(cert);
+    bool  has = url != NULL;
+
+    free(url);
+    return has;
+}
+
+/* An authority of which nobody says where its revocation would be told is good. */
+static enum revocation check_authority(X509 *cert, X509 *issuer, const struct conf_ssl_options *o,
+                                       struct inquiry **asking)
+{
+    struct crl_finding list = check_lists(cert, issuer, o);
+    struct conf_ocsp   ocsp = o->ocsp;
+    bool               has_responder = ocsp.check_clients && names_responder(cert);
+
+    if (!list.is_named && !has_responder)
+        return REVOCATION_GOOD;
+    ocsp.client_responder_url = (char[]){ "" };    /* the configured one knows of clients */
+    return judge(cert, issuer, list, has_responder ? &ocsp : NULL, asking);
+}
+
+static enum revocation check_chain(X509 *cert, const struct conf_ssl_options *o, struct inquiry **asking)
+{
+    X509           *issuer = issuer_of(cert);
+    enum revocation status = REVOCATION_UNKNOWN;
+
+    if (issuer)
+        status = judge(cert, issuer, check_lists(cert, issuer, o), o->ocsp.check_clients ? &o->ocsp : NULL, asking);
+    for (unsigned i = 0; i < CHAIN_MAX && status == REVOCATION_GOOD; i++) {
+        cert = issuer;
+        issuer = issuer_of(cert);
+        if (!issuer || issuer == cert)    /* a trusted one */
+            return status;
+        status = check_authority(cert, issuer, o, asking);
+    }
+    return status;
+}
+
+enum revocation revocation_check(X509 *cert, const struct conf_ssl_options *o, const struct revocation_waiter *who,
+                                 struct revocation_wait **wait)
+{
+    struct inquiry *asking = NULL;
+    enum revocation status;
+
+    (void)pthread_mutex_lock(&revocation_lock);
+    status = check_chain(cert, o, &asking);
+    if (status == REVOCATION_ASKING && who)
+        *wait = inquiry_wait(asking, who);
+    (void)pthread_mutex_unlock(&revocation_lock);
+    return status;
+}
+
+/* ---- time ---- */
+
+static void read_files(struct job *j)
+{
+    crl_files_read();
+    free(j);
+}
+
+void revocation_tick(void)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+    bool     files;
+
+    (void)pthread_mutex_lock(&revocation_lock);
+    crl_tick();
+    staple_tick();
+    if (known.ocsp_sweep_ms && now_ms >= known.next_sweep_ms) {
+        known.next_sweep_ms = now_ms + known.ocsp_sweep_ms;
+        revocation_changed();
+    }
+    files = known.has_files && now_ms >= known.next_files_ms;
+    if (files)
+        known.next_files_ms = now_ms + FILES_MS;
+    (void)pthread_mutex_unlock(&revocation_lock);
+    if (files) {
+        struct job *j = mem_zalloc(sizeof(*j));
+
+        j->run = read_files;
+        services_run(j);
+    }
+}
+
+/* ---- life ---- */
+
+void revocation_start(struct conf *conf)
+{
+    uint64_t sweep_ms = 0;
+
+    for (size_t i = 0; i < conf->listeners_count; i++) {
+        const struct conf_ocsp *o = &conf->listeners[i].ssl_options.ocsp;
+
+        if (o->check_clients)
+            sweep_ms = sweep_ms ? min_u64(sweep_ms, o->refresh_interval) : o->refresh_interval;
+    }
+    (void)pthread_mutex_lock(&revocation_lock);
+    known.ocsp_sweep_ms = sweep_ms;
+    known.next_sweep_ms = clock_monotonic_ms() + sweep_ms;
+    known.has_files = conf->crl_cache.files.count > 0;
+    ocsp_status_tolerate(conf->crl_cache.failure_threshold);
+    (void)pthread_mutex_unlock(&revocation_lock);
+    if (conf->crl_cache.files.count > 0)
+        services_start(conf);    /* a thread that reads them */
+    crl_start(conf);
+    revocation_changed();    /* a listener may ask now that did not */
+}
+
+void revocation_stop(void)
+{
+    inquiry_stop();
+    crl_stop();
+    ocsp_status_stop();
+    for (unsigned i = 0; i < known.authority_count; i++)
+        X509_free(known.authorities[i]);
+    known.authority_count = known.oldest = 0;
+}

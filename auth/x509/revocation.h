@@ -1,0 +1,58 @@
+#pragma once
+/*
+ * revocation.h - has a certificate been revoked? By the lists of its authority (CRL), and by asking (OCSP).
+ *
+ *      revocation_check ──► what is known (crl.c, ocsp_status.c) ──► good | revoked | unknown
+ *                                 │ nothing, or too old
+ *                                 └─► inquiry.c ── HTTP ──► server        asking: the client waits, its worker does not
+ *
+ * Lists are fetched again before they end, kept in <data>/crl over a restart, and used `crl_cache.failure_threshold`
+ * beyond their end while there is no newer one. The answer for one device is remembered until its end.
+ *
+ * Who issued what is learned from handshakes: every certificate that is asked about came through one that verified its
+ * chain, or resumes a session that did.
+ *
+ * Ownership  of nothing that is passed in.
+ * Threads    revocation_start, _stop: main. revocation_tick: one. The rest: any.
+ */
+#include <openssl/x509.h>
+
+#include "broker/lib/base/mailbox.h"
+#include "conf/conf.h"
+
+enum revocation {
+    REVOCATION_GOOD,
+    REVOCATION_REVOKED,
+    REVOCATION_UNKNOWN,    /* nobody who could tell has answered */
+    REVOCATION_ASKING,     /* somebody is being asked for the first time */
+};
+
+/* Reads the lists on disk and those of crl_cache.files; at a reload, the files again. */
+void revocation_start(struct conf *conf);
+/* When the workers have ended, before what they left in their mailboxes is opened. Twice does nothing. */
+void revocation_stop(void);
+/* Once a second: has asked for again what ends. */
+void revocation_tick(void);
+/* Changes when somebody who is connected may have been revoked: then all are to be checked again. */
+unsigned revocation_generation(void);
+
+/* The certificates of a verified chain, the client's own first. */
+void revocation_learn(const STACK_OF(X509) *chain);
+
+static inline bool revocation_is_wanted(const struct conf_ssl_options *o)
+{
+    return o->enable_crl_check || o->ocsp.check_clients;
+}
+
+/* Told by letter when an answer, or none, has come: then one checks again. */
+struct revocation_wait;
+struct revocation_waiter {
+    struct mailbox *home;
+    void          (*again)(void *arg);
+    void           *arg;
+};
+/* REVOCATION_ASKING: *wait is the caller's until again() is called, or revocation_cancel(). `who` NULL: nobody waits. */
+MUST_USE enum revocation revocation_check(X509 *cert, const struct conf_ssl_options *o,
+                                          const struct revocation_waiter *who, struct revocation_wait **wait);
+/* again() will not be called. Thread: the waiter's home. NULL does nothing. */
+void revocation_cancel(struct revocation_wait *w);

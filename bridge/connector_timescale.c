@@ -1,4 +1,0 @@
-/* connector_timescale.c - TimescaleDB is a PostgreSQL that knows more about tables; see pgsql.c. */
-#include "bridge/pgsql.h"
-
-PGSQL_CONNECTOR(timescale, "TimescaleDB");

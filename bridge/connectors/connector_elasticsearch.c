@@ -1,0 +1,313 @@
+/*
+ * connector_elasticsearch.c - documents by the _bulk interface of Elasticsearch and OpenSearch, each judged by itself.
+ *
+ * Without an `id` a document has that of its record: sent twice, it is there once.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/delivery/connector.h"
+#include "bridge/connectors/http_caller.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/server.h"
+#include "broker/lib/client/tls_files.h"
+
+#define SERVER(F)                                                                              \
+    F(STRING,   server, "127.0.0.1:9200", NULL, "HOST[:PORT].")                                \
+    F(RAW,      authentication, NULL,     NULL, "{ username, password }.")                     \
+    F(DURATION, connect_timeout, "15s",   NULL, "How long connecting may take.")               \
+    F(UINT,     pool_size, "8",           NULL, "No effect: each action sends in batches.")    \
+    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+CONF_SECTION(elasticsearch_server, SERVER)
+
+#define AUTHENTICATION(F)                                                                      \
+    F(STRING, username, "",               NULL, "User.")                                       \
+    F(SECRET, password, "",               NULL, "Password; file://PATH reads it from a file.")
+CONF_SECTION(elasticsearch_authentication, AUTHENTICATION)
+
+#define ACTION(F)                                                                              \
+    F(STRING, action, "create",           NULL, "create, update or delete.")                   \
+    F(STRING, index, "",                  NULL, "Index; may have placeholders.")               \
+    F(STRING, id, "",                     NULL, "Of the document; update and delete need it.") \
+    F(STRING, doc, "${.}",                NULL, "The document, as JSON.")                      \
+    F(STRING, routing, "",                NULL, "Routing value.")                              \
+    F(BOOL,   overwrite, "true",          NULL, "create: whether a document of that id is replaced.") \
+    F(BOOL,   doc_as_upsert, "false",     NULL, "update: makes a document that is missing.")   \
+    F(UINT,   max_retries, "2",           NULL, "No effect: a record is sent until it arrives, or is refused for good.")
+CONF_SECTION(elasticsearch_action, ACTION)
+
+enum { ANSWER_MAX = 64 * 1024 * 1024 };
+
+struct link_es {
+    const struct connector_place     *place;
+    const struct elasticsearch_action *action;
+    struct http_caller                http;
+    struct tls_files                  tls;
+    struct buffer                     url;              /* with user and password; not NUL-terminated */
+    const char                       *verb;             /* of the bulk lines */
+    struct text_template             *index, *id, *doc, *routing;
+};
+
+static void close_link(void *link)
+{
+    struct link_es *l = link;
+
+    http_caller_close(&l->http);
+    template_free(l->index);
+    template_free(l->id);
+    template_free(l->doc);
+    template_free(l->routing);
+    tls_files_fini(&l->tls);
+    buffer_fini(&l->url);
+    free(l);
+}
+
+/* ---- lines ---- */
+
+static void set_text(struct batch *d, const struct delivery_item *item, const struct text_template *t, json_t *o,
+                     const char *name)
+{
+    struct buffer text;
+
+    buffer_init(&text);
+    delivery_text(d, item, t, &text);
+    if (buffer_len(&text))
+        (void)json_object_set_new(o, name, json_stringn(buffer_view(&text).p, buffer_len(&text)));
+    buffer_fini(&text);
+}
+
+static void put_json(struct buffer *out, json_t *o)
+{
+    char *text = json_dumps(o, JSON_COMPACT);
+
+    buffer_printf(out, "%s\n", text);
+    free(text);
+    json_decref(o);
+}
+
+/* False: the document is no JSON. */
+static bool put_document(struct link_es *l, struct batch *d, struct delivery_item *item, struct buffer *out)
+{
+    struct buffer text;
+    json_t       *doc;
+
+    if (strcmp(l->verb, "delete") == 0)
+        return true;
+    buffer_init(&text);
+    delivery_text(d, item, l->doc, &text);
+    doc = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
+    buffer_fini(&text);
+    if (!doc)
+        return false;
+    if (strcmp(l->verb, "update") == 0)
+        doc = json_pack("{s:o, s:b}", "doc", doc, "doc_as_upsert", l->action->doc_as_upsert);
+    put_json(out, doc);
+    return true;
+}
+
+static void put_lines(struct link_es *l, struct batch *d, struct delivery_item *item, struct buffer *out)
+{
+    size_t  before = buffer_len(out);
+    json_t *head = json_object();
+    char    identity[300];
+
+    set_text(d, item, l->index, head, "_index");
+    set_text(d, item, l->id, head, "_id");
+    set_text(d, item, l->routing, head, "routing");
+    delivery_identity(l->place, item, identity, sizeof(identity));
+    if (!json_object_get(head, "_id"))
+        (void)json_object_set_new(head, "_id", json_string(identity));
+    if (strcmp(l->verb, "update") == 0)    /* of one document in one batch; after the batch it would come too late */
+        (void)json_object_set_new(head, "retry_on_conflict", json_integer(100));
+    put_json(out, json_pack("{s:o}", l->verb, head));
+    if (put_document(l, d, item, out))
+        return;
+    out->end = out->start + before;
+    delivery_judge(d, item, DELIVERY_REFUSED, "the document is no JSON object");
+}
+
+/* ---- answers ---- */
+
+static enum delivery_outcome outcome_of(const struct link_es *l, json_int_t status)
+{
+    if (status >= 200 && status < 300)
+        return DELIVERY_DONE;
+    if (status == 409 && template_text(l->id).len == 0)    /* its own id: it came before */
+        return DELIVERY_DONE;
+    if (status == 404 && strcmp(l->verb, "delete") == 0)
+        return DELIVERY_DONE;
+    if (status == 400 || status == 409)
+        return DELIVERY_REFUSED;
+    return status == 429 || status >= 500 ? DELIVERY_AGAIN : DELIVERY_DOUBTED;
+}
+
+/* { items: [{ index: { status, error { reason } } }] }, in the order of what was sent. */
+static void judge_all(struct link_es *l, struct batch *d, const json_t *answer)
+{
+    size_t at = 0;
+
+    for (size_t i = 0; i < d->count; i++) {
+        const json_t *one, *error;
+        json_int_t    status;
+        const char   *why;
+
+        if (d->items[i].outcome != DELIVERY_AGAIN)    /* it was not sent */
+            continue;
+        one = json_object_iter_value(json_object_iter(json_array_get(json_object_get(answer, "items"), at++)));
+        error = json_object_get(one, "error");
+        status = json_integer_value(json_object_get(one, "status"));
+        why = json_string_value(json_object_get(error, "reason"));
+        if (status == 0)
+            continue;
+        if (outcome_of(l, status) == DELIVERY_DONE)
+            d->items[i].outcome = DELIVERY_DONE;
+        else
+            delivery_judge(d, &d->items[i], outcome_of(l, status), "status %d %s", (int)status, why ? why : "");
+    }
+}
+
+static void ask(struct link_es *l, const char *method, const char *path, struct view body, struct http_request *r)
+{
+    const char *headers[] = { "Content-Type: application/x-ndjson" };
+    char       *url = NULL;
+
+    if (asprintf(&url, "%.*s%s", VIEW_ARG(buffer_view(&l->url)), path) < 0)
+        abort();
+    *r = (struct http_request){ .method = method,
+                                .url = url,
+                                .headers = headers,
+                                .header_count = 1,
+                                .body = body,
+                                .timeout_ms = (uint32_t)min_u64(l->place->timeout_ms, 3600 * 1000),
+                                .connect_timeout_ms = (uint32_t)min_u64(l->place->timeout_ms, 3600 * 1000),
+                                .answer_max = ANSWER_MAX,
+                                .tls = &l->tls.tls };
+    http_caller_ask(&l->http, r);
+    r->headers = NULL;
+    r->url = NULL;
+    free(url);
+}
+
+static bool send_batch(void *link, struct batch *d)
+{
+    struct link_es     *l = link;
+    struct http_request r;
+    struct buffer       lines;
+    json_t             *answer = NULL;
+    bool                too_much = false;
+
+    buffer_init(&lines);
+    for (size_t i = 0; i < d->count; i++)
+        put_lines(l, d, &d->items[i], &lines);
+    if (buffer_len(&lines)) {
+        ask(l, "POST", "/_bulk", buffer_view(&lines), &r);
+        if (r.st == ST_OK && r.code == 200)
+            answer = json_loadb(buffer_view(&r.answer).p, buffer_len(&r.answer), 0, NULL);
+        too_much = r.code == 400 || r.code == 413;
+        d->wait_ms = r.retry_after_ms;
+        (void)snprintf(d->error, sizeof(d->error), "HTTP %u %s", r.code, r.error);
+        http_request_fini(&r);
+    }
+    judge_all(l, d, answer);
+    json_decref(answer);
+    buffer_fini(&lines);
+    return l->http.client != NULL && !too_much;
+}
+
+/* ---- life ---- */
+
+static bool read_server(struct link_es *l, char *error, size_t error_size)
+{
+    const struct elasticsearch_server *s = l->place->server;
+    struct conf_section                section = { 0 };
+    struct buffer                      why;
+    bool                               ok;
+
+    buffer_init(&why);
+    ok = conf_section_read(elasticsearch_authentication_schema(), l->place->conf, s->authentication, &section, &why) ==
+         ST_OK;
+    if (ok) {
+        const struct elasticsearch_authentication *a = section.settings;
+
+        buffer_printf(&l->url, "%s://", s->ssl.enable ? "https" : "http");
+        if (*a->username) {
+            http_escape(view_of(a->username), &l->url);
+            buffer_append_view(&l->url, VIEW(":"));
+            http_escape(view_of(a->password), &l->url);
+            buffer_append_view(&l->url, VIEW("@"));
+        }
+        buffer_append_view(&l->url, view_of(s->server));
+    } else {
+        (void)snprintf(error, error_size, "%.*s", VIEW_ARG(buffer_view(&why)));
+    }
+    conf_section_free(&section);
+    buffer_fini(&why);
+    return ok;
+}
+
+static bool read_action(struct link_es *l, char *error, size_t error_size)
+{
+    const struct elasticsearch_action *a = l->action = l->place->parameters;
+
+    if (!a)
+        return true;
+    l->verb = strcmp(a->action, "create") == 0 ? (a->overwrite ? "index" : "create") : a->action;
+    l->index = template_new(view_of(a->index));
+    l->id = template_new(view_of(a->id));
+    l->doc = template_new(view_of(*a->doc ? a->doc : "${.}"));
+    l->routing = template_new(view_of(a->routing));
+    if (*a->index && (strcmp(a->action, "create") == 0 || *a->id))
+        return true;
+    (void)snprintf(error, error_size, "index is needed, and for update and delete an id");
+    return false;
+}
+
+static bool check(void *link, char *error, size_t error_size)
+{
+    struct link_es     *l = link;
+    struct http_request r;
+    bool                ok;
+
+    ask(l, "GET", "/", VIEW_NONE, &r);
+    ok = r.st == ST_OK && r.code == 200;
+    if (r.st == ST_OK)
+        (void)snprintf(error, error_size, "HTTP %u", r.code);
+    else
+        (void)snprintf(error, error_size, "%s", r.error);
+    http_request_fini(&r);
+    return ok;
+}
+
+static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
+{
+    const struct elasticsearch_server *s = p->server;
+    struct link_es                    *l = mem_zalloc(sizeof(*l));
+    enum status                        st = ST_INVALID;
+
+    l->place = p;
+    buffer_init(&l->url);
+    tls_files_init(&l->tls, &s->ssl, (struct conf *)(uintptr_t)p->conf);
+    if (!http_caller_open(&l->http, 1, 2, p->stopping)) {
+        (void)snprintf(error, error_size, "no thread, or no descriptor");
+        st = ST_IO;
+    } else if (read_action(l, error, error_size) && read_server(l, error, error_size)) {
+        st = check(l, error, error_size) ? ST_OK : ST_IO;
+    }
+    if (st == ST_OK)
+        *out = l;
+    else
+        close_link(l);
+    return st;
+}
+
+const struct connector_type connector_elasticsearch = {
+    .name = "elasticsearch",
+    .title = "Elasticsearch, OpenSearch",
+    .server = elasticsearch_server_schema,
+    .action = elasticsearch_action_schema,
+    .inflight = 1000,
+    .open = open_link,
+    .close = close_link,
+    .check = check,
+    .send = send_batch,
+};

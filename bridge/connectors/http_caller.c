@@ -1,0 +1,61 @@
+/* http_caller.c - see http_caller.h. */
+#include "bridge/connectors/http_caller.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+enum { STEP_MS = 200 };
+
+bool http_caller_open(struct http_caller *c, unsigned connections, unsigned waiting, const atomic_bool *stopping)
+{
+    c->stopping = stopping;
+    c->client = http_client_new("bridge-http", connections, waiting, false);
+    return mailbox_init(&c->mailbox) && c->client;
+}
+
+void http_caller_close(struct http_caller *c)
+{
+    http_client_free(c->client);    /* its thread has ended: nobody is left who could wake us */
+    mailbox_fini(&c->mailbox);
+}
+
+bool http_caller_send(struct http_caller *c, struct http_request *r)
+{
+    r->home = &c->mailbox;
+    return c->client && http_client_send(c->client, r);
+}
+
+void http_caller_await(struct http_caller *c)
+{
+    struct pollfd fd = { .fd = c->mailbox.event_fd, .events = POLLIN };
+
+    if (atomic_load(c->stopping)) {
+        http_client_free(c->client);
+        c->client = NULL;
+    }
+    if (mailbox_may_sleep(&c->mailbox)) {
+        (void)poll(&fd, 1, STEP_MS);
+        mailbox_woken(&c->mailbox);
+        mailbox_clear_event(&c->mailbox);
+    }
+    (void)mailbox_drain(&c->mailbox, c);
+}
+
+static void open_answered(struct letter *l, void *owner)
+{
+    (void)owner;
+    l->open = NULL;    /* that is the sign */
+}
+
+void http_caller_ask(struct http_caller *c, struct http_request *r)
+{
+    r->letter.open = open_answered;
+    if (!http_caller_send(c, r)) {
+        buffer_init(&r->answer);
+        r->st = ST_CLOSED;
+        (void)snprintf(r->error, sizeof(r->error), "the node stops");
+        return;
+    }
+    while (r->letter.open)
+        http_caller_await(c);
+}

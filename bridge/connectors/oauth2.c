@@ -1,0 +1,125 @@
+/* oauth2.c - see oauth2.h. */
+#include "bridge/connectors/oauth2.h"
+
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+
+enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody says how long it holds */
+
+#define SETTINGS(F)                                                                                       \
+    F(BOOL,     enable, "true",                    NULL, "Whether tokens are fetched.")                   \
+    F(STRING,   grant_type, "client_credentials",  NULL, "client_credentials; there is no other.")        \
+    F(STRING,   endpoint_uri, "",                  NULL, "Who gives tokens: http(s)://...")               \
+    F(STRING,   client_id, "",                     NULL, "Our name there.")                               \
+    F(SECRET,   client_secret, "",                 NULL, "Our secret; file://PATH reads it from a file.") \
+    F(STRING,   scope, "",                         NULL, "What the token is to be for.")                  \
+    F(DURATION, timeout, "10s",                    NULL, "How long fetching one may take.")
+CONF_SECTION(oauth2_settings, SETTINGS)
+
+static const struct oauth2_settings *settings_of(const struct oauth2 *o)
+{
+    return o->_settings.settings;
+}
+
+bool oauth2_init(struct oauth2 *o, const struct conf *conf, const struct conf_value *settings,
+                 const struct http_tls *tls, char *error, size_t error_size)
+{
+    struct buffer why;
+    bool          ok = true;
+
+    *o = (struct oauth2){ ._tls = tls };
+    if (!settings || settings->type != CONF_V_OBJECT)
+        return true;
+    buffer_init(&why);
+    if (conf_section_read(oauth2_settings_schema(), conf, settings, &o->_settings, &why) != ST_OK)
+        ok = false;
+    else if (settings_of(o)->enable && (strcmp(settings_of(o)->grant_type, "client_credentials") != 0 ||
+                                        strncmp(settings_of(o)->endpoint_uri, "http", 4) != 0))
+        buffer_printf(&why, "oauth2 wants an endpoint_uri, and knows client_credentials");
+    if (buffer_len(&why))
+        (void)snprintf(error, error_size, "%.*s", VIEW_ARG(buffer_view(&why)));
+    ok = ok && buffer_len(&why) == 0;
+    buffer_fini(&why);
+    return ok;
+}
+
+void oauth2_fini(struct oauth2 *o)
+{
+    oauth2_forget(o);
+    conf_section_free(&o->_settings);
+}
+
+void oauth2_forget(struct oauth2 *o)
+{
+    free(o->_header);
+    o->_header = NULL;
+}
+
+static void put_field(struct buffer *body, const char *name, const char *value)
+{
+    buffer_printf(body, "&%s=", name);
+    http_escape(view_of(value), body);
+}
+
+static bool take_token(struct oauth2 *o, struct view answer)
+{
+    json_t     *j = json_loadb(answer.p ? answer.p : "", answer.len, 0, NULL);
+    const char *token = json_string_value(json_object_get(j, "access_token"));
+    json_int_t  holds_s = json_integer_value(json_object_get(j, "expires_in"));
+
+    if (token && asprintf(&o->_header, "authorization: Bearer %s", token) < 0)
+        abort();
+    if (holds_s <= 0 || holds_s > 7 * 24 * 3600)
+        holds_s = HOLDS_S;
+    o->_renew_ms = clock_monotonic_ms() + (uint64_t)holds_s * 800;    /* at four fifths of its life */
+    json_decref(j);
+    return token != NULL;
+}
+
+static bool fetch(struct oauth2 *o, struct http_caller *http, char *error, size_t error_size)
+{
+    static const char *const      headers[] = { "content-type: application/x-www-form-urlencoded", "accept: application/json" };
+    const struct oauth2_settings *s = settings_of(o);
+    struct http_request           r = { .method = "POST",
+                                        .url = s->endpoint_uri,
+                                        .headers = headers,
+                                        .header_count = ARRAY_LEN(headers),
+                                        .timeout_ms = (uint32_t)min_u64(s->timeout, 3600 * 1000),
+                                        .connect_timeout_ms = (uint32_t)min_u64(s->timeout, 3600 * 1000),
+                                        .answer_max = ANSWER_MAX,
+                                        .tls = o->_tls };
+    struct buffer                 body;
+    bool                          ok;
+
+    buffer_init(&body);
+    buffer_printf(&body, "grant_type=%s", s->grant_type);
+    put_field(&body, "client_id", s->client_id);
+    put_field(&body, "client_secret", s->client_secret);
+    if (*s->scope)
+        put_field(&body, "scope", s->scope);
+    r.body = buffer_view(&body);
+    http_caller_ask(http, &r);
+    ok = r.st == ST_OK && r.code == 200 && take_token(o, buffer_view(&r.answer));
+    if (!ok)    /* an answer may have secrets: its status says enough */
+        (void)snprintf(error, error_size, "no token: %s %u", r.st == ST_OK ? "HTTP" : r.error, r.code);
+    http_request_fini(&r);
+    buffer_fini(&body);
+    return ok;
+}
+
+bool oauth2_header(struct oauth2 *o, struct http_caller *http, const char **header, char *error, size_t error_size)
+{
+    *header = NULL;
+    if (!settings_of(o) || !settings_of(o)->enable)
+        return true;
+    if (!o->_header || clock_monotonic_ms() >= o->_renew_ms) {
+        oauth2_forget(o);
+        if (!fetch(o, http, error, error_size))
+            return false;
+    }
+    *header = o->_header;
+    return true;
+}

@@ -1,0 +1,398 @@
+/* conduit.c - see conduit.h. */
+#include "bridge/delivery/conduit.h"
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/client/server.h"
+
+enum {
+    REST_MIN_MS = 500,
+    REST_MAX_MS = 30000,
+    SETTINGS_REST_MS = 30000,
+    ASKED_REST_MAX_MS = 600000,    /* whatever a server asks for */
+};
+
+const char *const        conduit_roots[CONDUIT_ROLES] = { "connectors", "actions", "sources" };
+static const char *const role_words[CONDUIT_ROLES] = { "connector", "action", "source" };
+
+CONF_SECTION_SCHEMA(conduit_common, CONDUIT_COMMON)
+CONF_SECTION_SCHEMA(conduit_options, CONDUIT_OPTIONS)
+
+/* ---- settings ---- */
+
+static const struct conf_value *value_at(const struct conf *conf, enum conduit_role role, const char *type,
+                                         const char *name)
+{
+    const struct conf_value *root = role == CONDUIT_CONNECTOR ? conf->connectors
+                                    : role == CONDUIT_ACTION  ? conf->actions
+                                                              : conf->sources;
+
+    return conf_value_get(conf_value_get(root, view_of(type)), view_of(name));
+}
+
+static char *text_of(const struct conf_value *own, const struct conf_value *server)
+{
+    struct buffer text;
+    char         *s;
+
+    buffer_init(&text);
+    conf_value_print(own, &text, false);
+    if (server)
+        conf_value_print(server, &text, false);
+    s = mem_strndup(buffer_view(&text));
+    buffer_fini(&text);
+    return s;
+}
+
+static bool read_sections(struct conduit *l, const struct conf_value *value, const char *type, struct buffer *why)
+{
+    const struct conf_value *server = value;
+    conf_schema_fn          *parameters = l->role == CONDUIT_ACTION ? l->type->action : l->type->source;
+
+    if (conf_section_read(conduit_common_schema(), l->conf, value, &l->common, why) != ST_OK ||
+        conf_section_read(conduit_options_schema(), l->conf, conduit_common(l)->resource_opts, &l->options, why) !=
+            ST_OK)
+        return false;
+    if (l->role != CONDUIT_CONNECTOR) {
+        const char *connector = conduit_common(l)->connector;
+
+        server = value_at(l->conf, CONDUIT_CONNECTOR, type, connector);
+        if (!parameters) {
+            buffer_printf(why, "%s has no %s", type, conduit_roots[l->role]);
+            return false;
+        }
+        if (!server) {
+            buffer_printf(why, "there is no connector %s:%s", type, connector);
+            return false;
+        }
+        if (conf_section_read(parameters(), l->conf, conduit_common(l)->parameters, &l->parameters, why) != ST_OK)
+            return false;
+    }
+    l->text = text_of(value, server == value ? NULL : server);
+    return conf_section_read(l->type->server(), l->conf, server, &l->server, why) == ST_OK;
+}
+
+struct conduit *conduit_new(enum conduit_role role, const char *type, const char *name, const struct conf_value *value,
+                            struct conf *conf, const char *node, struct buffer *why)
+{
+    const struct connector_type *t = connector_type_find(view_of(type));
+    struct conduit                 *l;
+
+    if (!t) {
+        buffer_printf(why, "this build has no connectors of type %s", type);
+        return NULL;
+    }
+    l = mem_zalloc(sizeof(*l));
+    (void)pthread_mutex_init(&l->_lock, NULL);
+    l->role = role;
+    l->type = t;
+    l->conf = conf_ref(conf);
+    if (asprintf(&l->id, "%s:%s", type, name) < 0)
+        abort();
+    if (!read_sections(l, value, type, why)) {
+        conduit_free(l);
+        return NULL;
+    }
+    l->place = (struct connector_place){ .conf = l->conf,
+                                         .id = l->id,
+                                         .node = node,
+                                         .server = l->server.settings,
+                                         .parameters = l->parameters.settings,
+                                         .is_source = role == CONDUIT_SOURCE,
+                                         .inflight = conduit_options(l)->inflight_window,
+                                         .timeout_ms = conduit_options(l)->request_timeout,
+                                         .stopping = &l->stopping };
+    if (l->place.inflight == 0)
+        l->place.inflight = max_u32(t->inflight, conduit_options(l)->batch_size);
+    return l;
+}
+
+/* ---- status ---- */
+
+static void set_state(struct conduit *l, enum conduit_state state, const char *reason)
+{
+    enum conduit_state before;
+
+    (void)pthread_mutex_lock(&l->_lock);
+    before = l->_state;
+    l->_state = state;
+    (void)snprintf(l->_reason, sizeof(l->_reason), "%s", reason);
+    (void)pthread_mutex_unlock(&l->_lock);
+    if (before == state)
+        return;
+    if (state == CONDUIT_CONNECTED)
+        log_info(NULL, "integration_up %s=%s", role_words[l->role], l->id);
+    else if (state == CONDUIT_DISCONNECTED)
+        log_warn(NULL, "integration_down %s=%s reason=\"%s\"", role_words[l->role], l->id, reason);
+}
+
+enum conduit_state conduit_status(struct conduit *l, char *reason, size_t size)
+{
+    enum conduit_state state;
+
+    (void)pthread_mutex_lock(&l->_lock);
+    state = l->_state;
+    (void)snprintf(reason, size, "%s", l->_reason);
+    (void)pthread_mutex_unlock(&l->_lock);
+    return state;
+}
+
+const char *conduit_state_word(enum conduit_state state)
+{
+    static const char *const words[] = { "connecting", "connected", "disconnected" };
+
+    return words[state];
+}
+
+/* ---- waiting ---- */
+
+void conduit_wait(struct conduit *l, uint64_t until_ms)
+{
+    struct mailbox *m = l->mailbox;
+    uint64_t        now_ms = clock_monotonic_ms();
+    struct pollfd   fd = { .fd = m->event_fd, .events = POLLIN };
+
+    if (mailbox_may_sleep(m)) {
+        if (until_ms > now_ms)    /* who stops us has woken us once; what else we wait for wakes us, too */
+            (void)poll(&fd, 1, (int)min_u64(until_ms - now_ms, 60000));
+        mailbox_woken(m);
+        mailbox_clear_event(m);
+    }
+    (void)mailbox_drain(m, l);
+}
+
+/* ---- the link ---- */
+
+static void close_handle(struct conduit *l)
+{
+    if (l->handle)
+        l->type->close(l->handle);
+    l->handle = NULL;
+}
+
+static bool is_ready(const struct conduit *l)
+{
+    return !l->type->is_ready || l->type->is_ready(l->handle);
+}
+
+void conduit_worked(struct conduit *l)
+{
+    l->_next_ms = 0;
+    l->_checked_ms = clock_monotonic_ms();
+    if (!is_ready(l))
+        return;
+    l->_failures = 0;
+    set_state(l, CONDUIT_CONNECTED, "");
+}
+
+void conduit_pause(struct conduit *l, uint64_t ms)
+{
+    conduit_worked(l);
+    l->_next_ms = clock_monotonic_ms() + ms;
+}
+
+/* Full jitter, and never at once. */
+static uint64_t rest_ms(unsigned failures)
+{
+    uint64_t most = min_u64((uint64_t)REST_MIN_MS << min_u32(failures, 10), REST_MAX_MS);
+
+    return most / 4 + random_u64() % (most * 3 / 4 + 1);
+}
+
+void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *why)
+{
+    if (lost)
+        close_handle(l);
+    l->_next_ms = clock_monotonic_ms() + (wait_ms ? min_u64(wait_ms, ASKED_REST_MAX_MS) : rest_ms(l->_failures));
+    l->_failures++;
+    set_state(l, CONDUIT_DISCONNECTED, why);
+}
+
+bool conduit_up(struct conduit *l)
+{
+    char        error[200] = "";
+    enum status st;
+
+    if (clock_monotonic_ms() < l->_next_ms && !atomic_exchange(&l->_hurry, false))
+        return false;
+    if (l->handle)
+        return true;
+    st = l->type->open(&l->place, &l->handle, error, sizeof(error));
+    if (st == ST_OK) {    /* what follows tells whether it works: until then the back-off goes on */
+        l->_checked_ms = clock_monotonic_ms();
+        if (is_ready(l))
+            set_state(l, CONDUIT_CONNECTED, "");
+        return true;
+    }
+    l->handle = NULL;
+    if (!atomic_load(&l->stopping))
+        conduit_failed(l, true, st == ST_INVALID ? SETTINGS_REST_MS : 0, error);
+    return false;
+}
+
+void conduit_hurry(struct conduit *l)
+{
+    atomic_store(&l->_hurry, true);
+    if (l->_thread)
+        mailbox_wake(l->mailbox);
+}
+
+void conduit_rest(struct conduit *l)
+{
+    if (!atomic_load(&l->stopping))
+        conduit_wait(l, min_u64(max_u64(l->_next_ms, 1), clock_monotonic_ms() + 1000));
+}
+
+void conduit_check(struct conduit *l)
+{
+    char error[200] = "";
+
+    if (!l->handle || clock_monotonic_ms() < l->_checked_ms + conduit_options(l)->health_check_interval)
+        return;
+    l->_checked_ms = clock_monotonic_ms();
+    if (l->type->check(l->handle, error, sizeof(error)))
+        conduit_worked(l);
+    else
+        conduit_failed(l, true, 0, error);
+}
+
+void conduit_watch(struct conduit *l)
+{
+    while (!atomic_load(&l->stopping)) {
+        if (conduit_up(l))
+            conduit_check(l);
+        conduit_wait(l, clock_monotonic_ms() + 1000);
+    }
+}
+
+enum status conduit_probe(struct conduit *l, const atomic_bool *given_up, char *error, size_t size)
+{
+    enum status st;
+
+    l->place.stopping = given_up;
+    server_wait_unless(given_up);
+    st = l->type->open(&l->place, &l->handle, error, size);
+    if (st == ST_OK && !l->type->check(l->handle, error, size))
+        st = ST_IO;
+    close_handle(l);
+    server_wait_unless(NULL);
+    return st;
+}
+
+/* ---- mailboxes ---- */
+
+/* Kept until the end: who posted the last letter may still be about to wake its reader. */
+struct kept_mailbox {
+    struct mailbox       mailbox;    /* first */
+    struct kept_mailbox *next;
+};
+static struct kept_mailbox *free_mailboxes;    /* main thread */
+
+static struct mailbox *take_mailbox(void)
+{
+    struct kept_mailbox *m = free_mailboxes;
+
+    if (m) {
+        free_mailboxes = m->next;
+        return &m->mailbox;
+    }
+    m = mem_zalloc(sizeof(*m));
+    if (mailbox_init(&m->mailbox))
+        return &m->mailbox;
+    free(m);
+    return NULL;
+}
+
+static void give_mailbox_back(struct mailbox *mailbox)
+{
+    struct kept_mailbox *m = CONTAINER_OF(mailbox, struct kept_mailbox, mailbox);
+
+    m->next = free_mailboxes;
+    free_mailboxes = m;
+}
+
+void conduits_end(void)
+{
+    while (free_mailboxes) {
+        struct kept_mailbox *m = free_mailboxes;
+
+        free_mailboxes = m->next;
+        mailbox_fini(&m->mailbox);
+        free(m);
+    }
+}
+
+/* ---- the thread ---- */
+
+static void *run(void *arg)
+{
+    struct conduit *l = arg;
+    char         name[16];
+
+    (void)snprintf(name, sizeof(name), "%s", l->id);
+    (void)pthread_setname_np(pthread_self(), name);
+    server_wait_unless(&l->stopping);
+    l->_run(l);
+    close_handle(l);
+    return NULL;
+}
+
+bool conduit_start(struct conduit *l, void (*fn)(struct conduit *l), void *owner)
+{
+    l->_run = fn;
+    l->owner = owner;
+    l->mailbox = take_mailbox();
+    if (!l->mailbox)
+        return false;
+    if (pthread_create(&l->_thread, NULL, run, l) == 0)
+        return true;
+    l->_thread = 0;
+    give_mailbox_back(l->mailbox);
+    return false;
+}
+
+void conduit_tell_to_stop(struct conduit *l)
+{
+    atomic_store(&l->stopping, true);
+    if (l->_thread)
+        mailbox_wake(l->mailbox);
+}
+
+bool conduit_join(struct conduit *l, uint64_t deadline_ms)
+{
+    uint64_t        now_ms = clock_monotonic_ms();
+    uint64_t        at_ms = clock_unix_ms() + (deadline_ms > now_ms ? deadline_ms - now_ms : 0);
+    struct timespec at = { (time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000 };
+
+    if (!l->_thread)
+        return true;
+    if (pthread_timedjoin_np(l->_thread, NULL, &at) != 0)
+        return false;
+    l->_thread = 0;
+    give_mailbox_back(l->mailbox);
+    return true;
+}
+
+void conduit_free(struct conduit *l)
+{
+    if (!l)
+        return;
+    conduit_tell_to_stop(l);
+    while (!conduit_join(l, clock_monotonic_ms() + 60000)) {}
+    conf_section_free(&l->common);
+    conf_section_free(&l->options);
+    conf_section_free(&l->server);
+    conf_section_free(&l->parameters);
+    (void)pthread_mutex_destroy(&l->_lock);
+    conf_unref(l->conf);
+    free(l->text);
+    free(l->id);
+    free(l);
+}

@@ -1,0 +1,120 @@
+#pragma once
+/*
+ * conduit.h - one entry of connectors, actions or sources: its settings, its thread, its link to the server, how that is.
+ *
+ *     connecting ──► connected ◄──► disconnected          conduit_up() tries, no more often than its back-off says
+ *
+ * The back-off has jitter and goes from half a second to half a minute; nothing is
+ * dropped by it, and whoever waits for it is woken when the node stops.
+ *
+ * Ownership  conduit_new() returns it, conduit_free() ends the thread and frees it.
+ * Threads    new, start, free: main. conduit_status: any. The rest: its own thread.
+ */
+#include <pthread.h>
+
+#include "bridge/delivery/connector.h"
+#include "broker/lib/base/mailbox.h"
+
+enum conduit_role { CONDUIT_CONNECTOR, CONDUIT_ACTION, CONDUIT_SOURCE, CONDUIT_ROLES };
+extern const char *const conduit_roots[CONDUIT_ROLES];    /* "connectors" ... */
+
+enum conduit_state { CONDUIT_CONNECTING, CONDUIT_CONNECTED, CONDUIT_DISCONNECTED };
+
+/* What may stand beside the settings of a type. */
+#define CONDUIT_COMMON(F)                                                                                             \
+    F(BOOL,    enable,           "true", NULL, "Whether it is used.")                                              \
+    F(STRING,  connector,        "",     NULL, "Actions, sources: the connector of the same type.")                \
+    F(STRING,  description,      "",     NULL, "A text for people.")                                               \
+    F(STRINGS, tags,             "",     NULL, "Words for people.")                                                \
+    F(RAW,     parameters,       NULL,   NULL, "Actions, sources: what is sent or taken, by the type.")            \
+    F(RAW,     resource_opts,    NULL,   NULL, "Queue, batches, health checks.")                                   \
+    F(RAW,     fallback_actions, NULL,   NULL, "Actions: who gets what the server refuses.")
+struct conduit_common {
+    CONDUIT_COMMON(CONF_SECTION_FIELD)
+};
+conf_schema_fn conduit_common_schema;
+
+/* resource_opts. What is not here EMQX has and we need not; it is accepted. */
+#define CONDUIT_OPTIONS(F)                                                                                            \
+    F(DURATION, health_check_interval, "15s",  NULL, "How often an idle server is asked whether it is there.")     \
+    F(DURATION, request_timeout, "30s", "infinity", "How long one exchange with the server may take.")             \
+    F(DURATION, request_ttl, "infinity", "infinity", "Records older than that are dropped; only where it is written.") \
+    F(UINT,     inflight_window, "0",    NULL, "Records on their way at once; 0: as the type has it.")             \
+    F(UINT,     batch_size, "1",         NULL, "Records that are waited for, up to batch_time.")                   \
+    F(BYTES,    batch_bytes, "1MB",      NULL, "Bytes of records on their way at once; one of them goes however large it is.") \
+    F(DURATION, batch_time, "0ms",       NULL, "How long the first record waits for more.")                        \
+    F(BYTES,    max_buffer_bytes, "infinity", "infinity", "Bytes that may wait on disk.")                          \
+    F(UINT,     max_buffer_records, "infinity", "infinity", "Records that may wait.")                              \
+    F(DURATION, max_buffer_age, "infinity", "infinity", "How old the oldest may be before it is dropped.")         \
+    F(STRING,   overflow, "backpressure", NULL, "A full queue: backpressure refuses the publish, drop_oldest, drop_new.")
+struct conduit_options {
+    CONDUIT_OPTIONS(CONF_SECTION_FIELD)
+};
+conf_schema_fn conduit_options_schema;
+
+struct conduit {
+    enum conduit_role               role;
+    const struct connector_type *type;
+    char                        *id;            /* "pgsql:plant" */
+    char                        *text;          /* of all its settings: equal texts mean that nothing changed */
+    struct conf                 *conf;          /* one reference */
+    struct conf_section          common, options, server, parameters;
+    struct connector_place       place;
+    struct mailbox              *mailbox;       /* of its thread */
+    atomic_bool                  stopping;
+    void                        *handle;        /* the type's; NULL: not connected */
+    void                        *owner;         /* whoever runs it */
+    /* its own */
+    pthread_t                    _thread;
+    void (*_run)(struct conduit *l);
+    atomic_bool                  _hurry;        /* somebody wants it to be tried now */
+    unsigned                     _failures;     /* since the last success */
+    uint64_t                     _next_ms;      /* monotonic: not before */
+    uint64_t                     _checked_ms;
+    pthread_mutex_t              _lock;
+    enum conduit_state              _state;        /* GUARDED_BY(_lock) */
+    char                         _reason[200];  /* GUARDED_BY(_lock) */
+};
+
+static inline const struct conduit_common  *conduit_common(const struct conduit *l) { return l->common.settings; }
+static inline const struct conduit_options *conduit_options(const struct conduit *l) { return l->options.settings; }
+
+/* From the configuration; `value` is what stands there. NULL: `why` says what is wrong with the settings. */
+struct conduit *conduit_new(enum conduit_role role, const char *type, const char *name, const struct conf_value *value,
+                            struct conf *conf, const char *node, struct buffer *why);
+/* run() returns when `stopping` is set. */
+MUST_USE bool conduit_start(struct conduit *l, void (*run)(struct conduit *l), void *owner);
+/* All of them are told before the first is waited for. */
+void conduit_tell_to_stop(struct conduit *l);
+/* False: its thread did not end in time (a library that waits, a name that is looked up), and still runs. */
+MUST_USE bool conduit_join(struct conduit *l, uint64_t deadline_ms);
+void conduit_free(struct conduit *l);    /* waits for its thread; NULL does nothing */
+/* Nobody is left who could post a letter. */
+void conduits_end(void);
+
+/* Copies the reason, "" when all is well. */
+enum conduit_state conduit_status(struct conduit *l, char *reason, size_t size);
+const char     *conduit_state_word(enum conduit_state state);
+
+/* Whatever the back-off says, it is tried now. Thread: main. */
+void conduit_hurry(struct conduit *l);
+
+/* ---- its thread ---- */
+
+/* Opens letters; waits for one until `until_ms` at most, or for the node to stop. */
+void conduit_wait(struct conduit *l, uint64_t until_ms);
+/* False: not connected; conduit_rest() waits until it may be tried again. */
+MUST_USE bool conduit_up(struct conduit *l);
+void          conduit_rest(struct conduit *l);
+/* The server answered: the back-off begins anew, unless it owes more (connector_type.is_ready). */
+void conduit_worked(struct conduit *l);
+/* It did, but nothing is to be sent for so long. */
+void conduit_pause(struct conduit *l, uint64_t ms);
+/* It did not. The handle is closed when `lost`; not before wait_ms it is tried again (0: as the back-off says). */
+void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *why);
+/* Asks an idle server, as often as the settings say. */
+void conduit_check(struct conduit *l);
+/* The life of a connector by itself: it is there, or not. */
+void conduit_watch(struct conduit *l);
+/* Connects once and says how that went: for probes, which end early once *given_up is true. Thread: any that may wait. */
+MUST_USE enum status conduit_probe(struct conduit *l, const atomic_bool *given_up, char *error, size_t size);

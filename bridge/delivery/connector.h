@@ -1,0 +1,113 @@
+#pragma once
+/*
+ * connector.h - how one kind of server is spoken to. Each is a file connector_TYPE.c with a struct connector_type of the
+ * name connector_TYPE; the build finds it, and nobody else names it.
+ *
+ *      open ──► link ──► send, send, ...          of an action
+ *                   └──► receive, receive, ...    of a source
+ *                   └──► check                    while neither says anything
+ *             close ◄── as soon as one of them says that the link is lost
+ *
+ * All of it runs on a thread of the action, source or connector, and may wait: with
+ * server_wait() (broker/lib/client/server.h), which ends early when the node stops.
+ *
+ * Ownership  a link is its type's from open() to close(). What `place` points to outlives it.
+ */
+#include "bridge/sql/sql.h"
+#include "broker/lib/expr/template.h"
+#include "conf/section.h"
+
+/* Behind the end of an exchange: a server that always has something to say, but never the answer, is not heard any longer. */
+enum { BABBLE_MS = 10000 };
+
+/* Where a link is made from. */
+struct connector_place {
+    const struct conf  *conf;          /* for conf_expand_path() */
+    const char         *id;            /* "pgsql:plant", of the action, the source or the connector */
+    const char         *node;
+    const void         *server;        /* the struct of connector_type.server */
+    const void         *parameters;    /* of .action or .source; NULL: it is only to be seen whether the server is there */
+    bool                is_source;
+    uint32_t            inflight;      /* most records on their way at once */
+    uint64_t            timeout_ms;    /* what one exchange may take */
+    const atomic_bool  *stopping;
+};
+
+/* How it went for one record. What nobody decided is tried again; AGAIN without a `why` says that it was not tried yet. */
+enum delivery_outcome {
+    DELIVERY_AGAIN,       /* nobody knows, or not now: again, for as long as it takes */
+    DELIVERY_DONE,
+    DELIVERY_DOUBTED,     /* the server does not want this one: again, but not for ever */
+    DELIVERY_REFUSED,     /* ... and never will */
+};
+
+struct delivery_item {
+    uint64_t              n;           /* in its queue: greater than that of all before */
+    uint64_t              time_ms;     /* when it was queued, UTC */
+    struct view           key;         /* records of equal keys arrive in order */
+    struct value          selected;
+    enum delivery_outcome outcome;
+    const char           *why;         /* in the evaluation's arena, or constant; NULL where there is nothing to say */
+};
+
+struct batch {
+    const char           *rule_id;     /* for the log */
+    struct eval          *eval;
+    struct delivery_item *items;
+    size_t                count;
+    char                  error[200];  /* of all that have no `why` */
+    uint64_t              wait_ms;     /* the server asks not to be tried before; 0: it does not */
+};
+
+/* What the item's template says; a name that is not there reads "undefined", as in EMQX. */
+void delivery_text(struct batch *d, const struct delivery_item *item, const struct text_template *t,
+                   struct buffer *out);
+/* The same behind a URL; false: a value leads to another place (url_template.h). */
+MUST_USE bool delivery_url(struct batch *d, const struct delivery_item *item, const struct text_template *t,
+                           struct buffer *out);
+/* The value of a template's i-th name; false: undefined. */
+MUST_USE bool delivery_value(struct batch *d, const struct delivery_item *item, const struct text_template *t, size_t i,
+                             struct value *out);
+/* The values of all names of a statement's template, as text with a NUL behind it; p NULL: undefined, or null. They lie in the
+ * arena. False: the item was judged. */
+MUST_USE bool delivery_parameters(struct batch *d, struct delivery_item *item, const struct text_template *t,
+                                  struct view *values);
+/* "NODE:ACTION:TIME:N", the same whenever it is sent. */
+void delivery_identity(const struct connector_place *p, const struct delivery_item *item, char *out, size_t size);
+void delivery_judge(struct batch *d, struct delivery_item *item, enum delivery_outcome outcome, const char *fmt, ...)
+    PRINTF_LIKE(4, 5);
+
+/* Messages from a source, on their way to the rules that select them: each a map of columns, copied. */
+struct inflow;
+void inflow_take(struct inflow *to, const struct member *columns, size_t count);
+/* So many bytes were taken that they are to be settled first, whatever their number. */
+MUST_USE bool inflow_is_full(const struct inflow *to);
+/* True: all that was taken before is ours; what rules made of it is on disk. False: it is to come again. */
+MUST_USE bool inflow_settle(struct inflow *to);
+
+struct connector_type {
+    const char     *name;
+    const char     *title;       /* for people */
+    conf_schema_fn *server;      /* settings of connectors.TYPE.NAME */
+    conf_schema_fn *action;      /* of actions.TYPE.NAME.parameters; NULL: it takes nothing */
+    conf_schema_fn *source;      /* of sources.TYPE.NAME.parameters; NULL: it gives nothing */
+    uint32_t        inflight;    /* resource_opts.inflight_window where nobody says anything */
+
+    /* ST_INVALID: the settings cannot work. Else a server that cannot be reached, or does not let us in. */
+    enum status (*open)(const struct connector_place *p, void **link, char *error, size_t error_size);
+    void (*close)(void *link);
+    /* All that open() asked for is there: until then it does not count as connected. NULL: it is there at once. */
+    bool (*is_ready)(const void *link);
+    /* False: the link is lost. */
+    bool (*check)(void *link, char *error, size_t error_size);
+    /* Judges the items; false: the link is lost, or the server does not take the batch as a whole, with d->error. Fewer go the
+     * next time. */
+    bool (*send)(void *link, struct batch *d);
+    /* Waits for a second at most. False: the link is lost. */
+    bool (*receive)(void *link, struct inflow *to, char *error, size_t error_size);
+};
+
+/* NULL: there is none of that name. */
+const struct connector_type *connector_type_find(struct view name);
+/* All, by name; the last is NULL. */
+extern const struct connector_type *const connector_types[];

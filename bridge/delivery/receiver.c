@@ -1,0 +1,127 @@
+/* receiver.c - see receiver.h. */
+#include "bridge/delivery/receiver.h"
+
+#include "bridge/delivery/conduit.h"
+#include "bridge/sql/record.h"
+#include "bridge/rules/rule.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/core/broker.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
+
+#define INFLOW_FULL (4 * MIB)    /* one record may be larger */
+
+/* Of one source. */
+struct inflow {
+    struct letter  letter;      /* there and back */
+    struct conduit   *link;
+    struct worker *worker;
+    struct buffer  records;     /* { len4 record } not settled yet */
+    bool           away;
+    bool           stored;
+};
+
+void inflow_take(struct inflow *to, const struct member *columns, size_t count)
+{
+    const struct value map = { .type = VALUE_MAP, .members = (struct member *)(uintptr_t)columns, .count = count };
+    size_t             before = buffer_len(&to->records);
+
+    put_le(&to->records, 0, 4);
+    if (!record_put(&to->records, VIEW(""), &map)) {
+        to->records.end = to->records.start + before;
+        return;
+    }
+    (void)le_put((uint8_t *)to->records.data + to->records.start + before, buffer_len(&to->records) - before - 4, 4);
+}
+
+bool inflow_is_full(const struct inflow *to)
+{
+    return buffer_len(&to->records) >= INFLOW_FULL;
+}
+
+/* ---- on the worker ---- */
+
+static void open_back(struct letter *l, void *owner)
+{
+    (void)owner;
+    CONTAINER_OF(l, struct inflow, letter)->away = false;
+}
+
+static void on_held(void *arg, bool stored)
+{
+    struct inflow *f = arg;
+
+    f->stored = stored;
+    f->letter.open = open_back;
+    mailbox_post(f->link->mailbox, &f->letter);
+}
+
+static void run_rules(struct worker *w, struct inflow *f)
+{
+    struct cursor c = cursor_of(buffer_view(&f->records));
+
+    while (cursor_left(&c) > 0) {
+        struct rule_event event = { .type = EVENT_SOURCE,
+                                    .node = w->broker->node_name,
+                                    .source = view_of(f->link->id),
+                                    .record = read_le_view(&c, 4) };
+
+        rules_run(w, &event);
+    }
+}
+
+static void open_on_worker(struct letter *l, void *owner)
+{
+    struct inflow *f = CONTAINER_OF(l, struct inflow, letter);
+    struct worker *w = owner;
+    struct hold   *h;
+
+    hold_open(w);
+    if (rules_want(EVENT_SOURCE))
+        run_rules(w, f);
+    h = hold_close(w);
+    if (h)
+        hold_then(h, on_held, f);
+    else
+        on_held(f, true);
+}
+
+/* ---- on the link's thread ---- */
+
+bool inflow_settle(struct inflow *to)
+{
+    if (buffer_len(&to->records) == 0)
+        return true;
+    to->away = true;
+    to->letter.open = open_on_worker;
+    mailbox_post(&to->worker->mailbox, &to->letter);
+    while (to->away)
+        conduit_wait(to->link, clock_monotonic_ms() + 1000);
+    buffer_clear(&to->records);
+    return to->stored;
+}
+
+void receiver_run(struct conduit *l)
+{
+    struct broker *b = l->owner;
+    struct inflow  f = { .link = l, .worker = b->workers[hash_view(view_of(l->id)) % b->worker_count] };
+    char           error[200];
+
+    buffer_init(&f.records);
+    while (!atomic_load(&l->stopping)) {
+        if (!conduit_up(l)) {
+            conduit_rest(l);
+            continue;
+        }
+        error[0] = '\0';
+        if (l->type->receive(l->handle, &f, error, sizeof(error)))
+            conduit_worked(l);
+        else if (!atomic_load(&l->stopping))
+            conduit_failed(l, true, 0, error);
+        conduit_wait(l, 0);
+        buffer_clear(&f.records);    /* what was not settled comes again */
+    }
+    buffer_fini(&f.records);
+}

@@ -1,0 +1,15 @@
+#pragma once
+/*
+ * errand.h - a command to the queues' group, for a thread that may wait.
+ *
+ * Threads    any but workers and main.
+ */
+#include "storage/queue/queues.h"
+
+struct broker;
+
+/* One of queue_put_*(). */
+typedef void errand_fn(struct buffer *out, const struct queue *q, uint64_t n);
+/* As proposals end (cluster/raft/proposal.h). *value: the answer's; may be NULL. */
+MUST_USE enum status errand_run(const struct broker *b, errand_fn *put, const struct queue *q, uint64_t n,
+                                uint64_t *value);

@@ -1,0 +1,166 @@
+/* sink.c - sinks by name, and whether they are full. */
+#include "bridge/queue/sink.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_state.h"
+
+static struct {
+    pthread_mutex_t lock;
+    struct sink    *first;      /* GUARDED_BY(lock) */
+    struct broker  *broker;
+    struct queues  *queues;
+    struct cluster *cluster;
+    atomic_uint     holding;    /* sinks that are full */
+    atomic_uint     relieved;
+    struct durable_store *disk;
+} all = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+static struct sink *first(void)
+{
+    struct sink *s;
+
+    (void)pthread_mutex_lock(&all.lock);
+    s = all.first;
+    (void)pthread_mutex_unlock(&all.lock);
+    return s;    /* they stay, and new ones come first */
+}
+
+struct sink *sink_find(struct view id)
+{
+    struct sink *s = first();
+
+    while (s && !view_eq_str(id, s->id))
+        s = s->next;
+    return s;
+}
+
+void sinks_sample(void)
+{
+    for (struct sink *s = first(); s; s = s->next) {
+        pace_sample(&s->pace, atomic_load_explicit(&s->matched, memory_order_relaxed));
+        sink_weigh(s);    /* also one that nobody empties any more */
+    }
+}
+
+struct sink *sink_of(struct view id)
+{
+    struct sink *s;
+
+    (void)pthread_mutex_lock(&all.lock);
+    for (s = all.first; s && !view_eq_str(id, s->id); s = s->next) {}
+    if (!s) {
+        s = mem_zalloc(sizeof(*s));
+        s->id = mem_strndup(id);
+        s->queue = all.queues ? queues_get(all.queues, id) : NULL;
+        s->next = all.first;
+        all.first = s;
+    }
+    (void)pthread_mutex_unlock(&all.lock);
+    return s;
+}
+
+void sinks_attach(struct broker *b)
+{
+    all.broker = b;
+    all.queues = b->state->queues;
+    all.cluster = b->state->cluster;
+    all.disk = b->state->disk;
+    for (struct sink *s = all.first; s; s = s->next)
+        s->queue = queues_get(all.queues, view_of(s->id));
+}
+
+struct broker *sinks_broker(void)
+{
+    return all.broker;
+}
+
+struct cluster *sinks_cluster(void)
+{
+    return all.cluster;
+}
+
+struct queues *sinks_queues(void)
+{
+    return all.queues;
+}
+
+void sinks_each(void (*fn)(void *arg, struct sink *s), void *arg)
+{
+    for (struct sink *s = first(); s; s = s->next)
+        fn(arg, s);
+}
+
+void sinks_free(void)
+{
+    while (all.first) {
+        struct sink *s = all.first;
+
+        all.first = s->next;
+        free((char *)(uintptr_t)s->id);
+        free(s);
+    }
+    all.broker = NULL;
+    all.queues = NULL;
+    all.cluster = NULL;
+    all.disk = NULL;
+}
+
+/* ---- room ---- */
+
+static bool is_near(uint64_t n, uint64_t limit, unsigned percent)
+{
+    return limit != UINT64_MAX && n >= limit - limit / 100 * (100 - percent);
+}
+
+static bool is_above(const struct sink *s, unsigned percent)
+{
+    return is_near(atomic_load_explicit(&s->queue->waiting, memory_order_relaxed),
+                   atomic_load_explicit(&s->max_records, memory_order_relaxed), percent) ||
+           is_near(atomic_load_explicit(&s->queue->bytes, memory_order_relaxed),
+                   atomic_load_explicit(&s->max_bytes, memory_order_relaxed), percent);
+}
+
+bool sinks_disk_is_full(void)
+{
+    return all.disk && durable_store_is_full(all.disk);
+}
+
+void sink_weigh(struct sink *s)
+{
+    bool was = atomic_load(&s->full);
+    bool is =
+        atomic_load(&s->in_service) && (sinks_disk_is_full() || is_above(s, was ? 90 : 100)); /* it does not flap */
+
+    if (was == is || !atomic_compare_exchange_strong(&s->full, &was, is))
+        return;
+    if (is) {
+        (void)atomic_fetch_add(&all.holding, 1);
+    } else {
+        (void)atomic_fetch_sub(&all.holding, 1);
+        (void)atomic_fetch_add(&all.relieved, 1);
+    }
+}
+
+unsigned sinks_relieved(void)
+{
+    return atomic_load_explicit(&all.relieved, memory_order_relaxed);
+}
+
+bool sinks_hold_back(void)
+{
+    return atomic_load_explicit(&all.holding, memory_order_relaxed) > 0;
+}
+
+bool sink_holds_back(struct sink *s)
+{
+    if (!atomic_load_explicit(&s->full, memory_order_relaxed) ||
+        atomic_load_explicit(&s->overflow, memory_order_relaxed) != SINK_BACKPRESSURE)
+        return false;
+    sink_count(&s->held_back, 1);
+    return true;
+}

@@ -1,0 +1,93 @@
+#pragma once
+/*
+ * sink.h - an action of the configuration, as rules and workers see it: somewhere to put records.
+ *
+ *   worker                                   the queues' group               sender.c
+ *   sink_put ─► outbox ── end of the turn ─► on disk ── queue of the sink ─► server
+ *                  └── holds (broker/core/hold.h) ◄──┘  then the publisher is told
+ *
+ * A sink is there as soon as a rule or the configuration names it, and stays: a
+ * rule that is being replaced may still hold it. Without settings it is out of service.
+ *
+ * Threads    as the functions say. Fields: any, but for those of main.
+ */
+#include "bridge/sql/sql.h"
+#include "broker/lib/base/pace.h"
+#include "broker/lib/base/status.h"
+#include "storage/queue/queues.h"
+
+struct broker;
+struct cluster;
+struct worker;
+
+enum sink_overflow { SINK_BACKPRESSURE, SINK_DROP_OLDEST, SINK_DROP_NEW };
+
+/* EMQX's names: dots are underscores here. Ours: publishes that the full queue held back, and records that another node got. */
+/* clang-format off */
+#define SINK_COUNTERS(C)                                                                                            \
+    C(matched) C(received) C(success) C(failed) C(dropped) C(dropped_queue_full) C(dropped_expired)                 \
+    C(dropped_other) C(dropped_resource_not_found) C(dropped_resource_stopped) C(retried) C(retried_success)        \
+    C(retried_failed) C(late_reply) C(held_back) C(handed_over)
+/* clang-format on */
+
+struct sink {
+    struct sink   *next;
+    const char    *id;            /* "http:plant" */
+    struct queue  *queue;         /* NULL until the store is open */
+    atomic_bool    in_service;    /* it has settings, and they are not disabled */
+    atomic_bool    is_known;      /* it has settings */
+    atomic_uint    overflow;      /* enum sink_overflow */
+    atomic_ullong  max_records, max_bytes;    /* UINT64_MAX: no limit */
+    atomic_bool    full;
+    atomic_uint    inflight;      /* records being sent */
+    atomic_bool    sending;       /* a sender reads the queue: handover.h */
+#define COUNTER(name) atomic_ullong name;
+    SINK_COUNTERS(COUNTER)
+#undef COUNTER
+    struct pace    pace;          /* of `matched` */
+};
+
+static inline void sink_count(atomic_ullong *counter, uint64_t n)
+{
+    (void)atomic_fetch_add_explicit(counter, n, memory_order_relaxed);
+}
+
+/* Made when there is none of that name. Thread: any. */
+struct sink *sink_of(struct view id);
+struct sink *sink_find(struct view id);    /* NULL: there is none */
+/* The volume of the store has no room for more than it must keep. */
+bool sinks_disk_is_full(void);
+/* Once a second, by one thread: rates, and who is full. */
+void sinks_sample(void);
+/* The store is open. Thread: main, before the workers run. */
+void sinks_attach(struct broker *b);
+struct broker  *sinks_broker(void);
+struct cluster *sinks_cluster(void);
+struct queues  *sinks_queues(void);
+/* Thread: any. */
+void sinks_each(void (*fn)(void *arg, struct sink *s), void *arg);
+/* Nobody names any. Thread: main, at the end. */
+void sinks_free(void);
+
+/* ---- workers ---- */
+
+enum sink_outcome { SINK_TAKEN, SINK_OUT_OF_SERVICE, SINK_FULL, SINK_TOO_LARGE };
+/* Whoever waits for the message also waits for this to be on disk. */
+enum sink_outcome sink_put(struct worker *w, struct sink *s, struct view key, const struct value *selected);
+/* A record of another node's queue, or one that lies aside there: whoever waits, waits for it. */
+void sink_take(struct worker *w, struct sink *s, struct view record);
+void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failure *f);
+/* Some sink that holds publishers back has no room. Costs one look. */
+bool sinks_hold_back(void);
+/* Another number when one of them has room again. */
+unsigned sinks_relieved(void);
+bool sink_holds_back(struct sink *s);    /* counts it */
+
+/* Proposes what the turn has put. */
+void outbox_flush(struct worker *w);
+/* Once a second: what found no leader goes again. */
+void outbox_tick(struct worker *w);
+void outbox_stop(struct worker *w);
+
+/* Looks whether it is full; what its sender and workers call when that may have changed. */
+void sink_weigh(struct sink *s);

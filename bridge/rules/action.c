@@ -1,0 +1,155 @@
+/* action.c - the kinds of actions, and templates over what was selected. */
+#include "bridge/rules/action.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/rules/action_parts.h"
+#include "bridge/sql/sql_parts.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/url_template.h"
+#include "conf/conf.h"
+
+static const struct action_kind *const kinds[] = { &action_republish, &action_console };
+
+struct action {
+    const struct action_kind *kind;    /* NULL: out of service */
+    void                     *state;
+};
+
+static const struct action_kind *kind_find(const struct conf_value *args)
+{
+    const struct conf_value *function = conf_value_get(args, VIEW("function"));
+
+    function = function ? function : conf_value_get(args, VIEW("kind"));    /* as fallback_actions say it */
+    for (size_t i = 0; conf_value_is_scalar(function) && i < ARRAY_LEN(kinds); i++)
+        if (strcmp(kinds[i]->function, function->text) == 0)
+            return kinds[i];
+    return NULL;
+}
+
+struct action *action_new(const struct conf_value *args, char *error, size_t error_size)
+{
+    struct action *a = mem_zalloc(sizeof(*a));
+
+    error[0] = '\0';
+    if (conf_value_is_scalar(args)) {    /* "TYPE:NAME" */
+        a->kind = &action_sink;
+        a->state = a->kind->create(args, error, error_size);
+        return a;
+    }
+    a->kind = kind_find(args);
+    if (!a->kind) {
+        (void)snprintf(error, error_size, "this function is not built in");
+        return a;
+    }
+    a->state = a->kind->create(conf_value_get(args, VIEW("args")), error, error_size);
+    if (!a->state)
+        a->kind = NULL;
+    return a;
+}
+
+void action_free(struct action *a)
+{
+    if (!a)
+        return;
+    if (a->kind)
+        a->kind->destroy(a->state);
+    free(a);
+}
+
+bool action_holds_back(const struct action *a)
+{
+    return a->kind && a->kind->holds_back && a->kind->holds_back(a->state);
+}
+
+enum action_outcome action_run(const struct action *a, const struct action_call *call)
+{
+    if (!a->kind) {
+        (void)eval_fail(call->eval, "an action is out of service");
+        return ACTION_OUT_OF_SERVICE;
+    }
+    return a->kind->run(a->state, call);
+}
+
+/* ---- templates ---- */
+
+/* "." is everything; a name without a dot is no path. */
+static bool find(const struct action_call *call, struct view name, struct value *out)
+{
+    const struct value *found = call->selected;
+
+    if (!view_eq(name, VIEW(".")) && view_find(name, '.') < name.len)
+        return value_find_path(call->eval, call->selected, name, out);
+    if (!view_eq(name, VIEW(".")))
+        found = map_find(call->selected, name);
+    *out = found ? *found : (struct value){ .type = VALUE_UNDEFINED };
+    return true;
+}
+
+static bool put(void *arg, struct view name, struct buffer *out)
+{
+    const struct action_call *call = arg;
+    struct value              v;
+
+    if (!find(call, name, &v))
+        return false;
+    if (v.type == VALUE_STRING) {    /* a payload: of any size, and not copied twice */
+        buffer_append_view(out, v.string);
+        return true;
+    }
+    text_begin(call->eval);
+    if (!text_add_value(call->eval, &v))
+        return false;
+    buffer_append_view(out, buffer_view(&call->eval->text));
+    return true;
+}
+
+void action_render(const struct text_template *t, const struct action_call *call, struct buffer *out)
+{
+    if (!template_render(t, put, (void *)call, TEMPLATE_EMPTY, out))
+        buffer_clear(out);
+}
+
+bool action_render_url(const struct text_template *t, const struct action_call *call, struct buffer *out)
+{
+    return url_render(t, put, (void *)call, out);
+}
+
+/* Straight into the evaluation's text. */
+static bool put_text(void *arg, struct view name, struct buffer *out)
+{
+    const struct action_call *call = arg;
+    struct value              v;
+
+    (void)out;
+    return find(call, name, &v) && text_add_value(call->eval, &v);
+}
+
+bool action_value(const struct text_template *t, const struct action_call *call, struct value *out)
+{
+    struct view text = template_text(t);
+
+    if (view_find(text, '$') == text.len)
+        return give_string(text, out);
+    if (template_name_count(t) == 1 && view_starts_with(text, VIEW("${")) && view_find(text, '}') == text.len - 1)
+        return find(call, template_name(t, 0), out);
+    text_begin(call->eval);
+    return template_render(t, put_text, (void *)(uintptr_t)call, TEMPLATE_FAIL, &call->eval->text) &&
+           text_keep(call->eval, out);
+}
+
+bool action_text(const struct text_template *t, const struct action_call *call, struct view *out)
+{
+    struct value v;
+
+    if (!action_value(t, call, &v))
+        return false;
+    if (v.type != VALUE_STRING) {
+        text_begin(call->eval);
+        if (!text_add_value(call->eval, &v) || !text_keep(call->eval, &v))
+            return false;
+    }
+    *out = v.string;
+    return true;
+}

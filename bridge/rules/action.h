@@ -1,0 +1,42 @@
+#pragma once
+/*
+ * action.h - what a rule does with a result.
+ *
+ * An action is a row in action.c: it reads its arguments once, when the
+ * configuration is read, and runs for each result on the worker that publishes.
+ * It does not wait there.
+ *
+ * Ownership  action_new() returns it, action_free() ends it.
+ * Threads    an action is immutable: any worker may run it.
+ */
+#include "bridge/sql/sql.h"
+
+struct conf_value;
+struct worker;
+
+struct action;
+
+enum action_outcome {
+    ACTION_DONE,
+    ACTION_FAILED,            /* the evaluation's error says why */
+    ACTION_OUT_OF_SERVICE,    /* what it needs is not there */
+    ACTION_DISCARDED,         /* it is disabled, or nobody has made it */
+};
+
+struct action_call {
+    struct worker      *worker;
+    struct eval        *eval;         /* what was selected lies there */
+    const struct value *selected;
+    const char         *rule_id;
+    struct view         key;          /* whose order counts: the publisher, else the topic */
+    bool                recursive;    /* the rule made the message itself that it sees */
+};
+
+/* From an item of `actions`. Never NULL: one that cannot work is out of service, and `error` says why; else it is "". */
+struct action *action_new(const struct conf_value *args, char *error, size_t error_size);
+void           action_free(struct action *a);
+
+/* It has no room, and says that whoever publishes is to wait. */
+bool action_holds_back(const struct action *a);
+
+enum action_outcome action_run(const struct action *a, const struct action_call *call);

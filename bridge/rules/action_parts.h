@@ -1,0 +1,24 @@
+#pragma once
+/* action_parts.h - a kind of action, for action.c and the files of each; nobody else includes it. */
+#include "bridge/rules/action.h"
+#include "broker/lib/expr/template.h"
+
+struct action_kind {
+    const char *function;
+    /* NULL: `error` says what is wrong with the arguments. */
+    void *(*create)(const struct conf_value *args, char *error, size_t error_size);
+    enum action_outcome (*run)(const void *state, const struct action_call *call);
+    void (*destroy)(void *state);
+    bool (*holds_back)(const void *state);    /* NULL: never */
+};
+
+extern const struct action_kind action_republish, action_console, action_sink;
+
+/* Appends the text with ${names} taken from what was selected; one that is not there reads "undefined", as in EMQX. */
+void action_render(const struct text_template *t, const struct action_call *call, struct buffer *out);
+/* The same behind a URL; false: a value leads to another place (url_template.h). */
+MUST_USE bool action_render_url(const struct text_template *t, const struct action_call *call, struct buffer *out);
+/* The value of a template that is one name alone, else its text. It lies in the evaluation, or in the template. */
+bool action_value(const struct text_template *t, const struct action_call *call, struct value *out);
+/* The same as text, as action_render() writes it; false: the evaluation has no room for it. */
+bool action_text(const struct text_template *t, const struct action_call *call, struct view *out);

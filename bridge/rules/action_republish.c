@@ -1,0 +1,182 @@
+/*
+ * action_republish.c - a new message from what was selected.
+ *
+ * A message that a rule made never makes the same rule publish again, at any
+ * distance: EMQX stops only the shortest such circle.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/rules/action_parts.h"
+#include "bridge/rules/rule_watch.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+#include "conf/conf.h"
+
+static const struct {
+    const char      *name;
+    enum property_id id;
+} properties[] = {
+    { "Payload-Format-Indicator", PROP_PAYLOAD_FORMAT }, { "Content-Type", PROP_CONTENT_TYPE },
+    { "Response-Topic", PROP_RESPONSE_TOPIC },           { "Correlation-Data", PROP_CORRELATION_DATA },
+    { "Message-Expiry-Interval", PROP_MESSAGE_EXPIRY },
+};
+
+struct republish {
+    struct text_template *topic, *payload, *qos, *retain, *user_properties, *direct_dispatch;
+    struct text_template *properties[ARRAY_LEN(properties)];    /* NULL: not set */
+};
+
+static void destroy(void *state)
+{
+    struct republish *r = state;
+
+    template_free(r->topic);
+    template_free(r->payload);
+    template_free(r->qos);
+    template_free(r->retain);
+    template_free(r->user_properties);
+    template_free(r->direct_dispatch);
+    for (size_t i = 0; i < ARRAY_LEN(r->properties); i++)
+        template_free(r->properties[i]);
+    free(r);
+}
+
+static struct text_template *argument(const struct conf_value *args, const char *name, const char *otherwise)
+{
+    const struct conf_value *v = conf_value_get(args, view_of(name));
+
+    if (conf_value_is_scalar(v))
+        return template_new(view_of(v->text));
+    return otherwise ? template_new(view_of(otherwise)) : NULL;
+}
+
+static void *create(const struct conf_value *args, char *error, size_t error_size)
+{
+    const struct conf_value *set = conf_value_get(args, VIEW("mqtt_properties"));
+    struct republish        *r = mem_zalloc(sizeof(*r));
+
+    r->topic = argument(args, "topic", "");
+    r->payload = argument(args, "payload", "${payload}");
+    if (template_text(r->payload).len == 0) {
+        template_free(r->payload);
+        r->payload = template_new(VIEW("${.}"));
+    }
+    r->qos = argument(args, "qos", "${qos}");
+    r->retain = argument(args, "retain", "${retain}");
+    r->user_properties = argument(args, "user_properties", "${user_properties}");
+    r->direct_dispatch = argument(args, "direct_dispatch", "false");
+    for (size_t i = 0; i < ARRAY_LEN(properties); i++)
+        r->properties[i] = argument(set, properties[i].name, NULL);
+    if (template_text(r->topic).len)
+        return r;
+    (void)snprintf(error, error_size, "republish needs a topic");
+    destroy(r);
+    return NULL;
+}
+
+/* ---- running ---- */
+
+static bool is_true(const struct value *v)
+{
+    return v->type == VALUE_STRING ? view_eq(v->string, VIEW("true")) : v->type == VALUE_BOOL && v->truth;
+}
+
+static uint8_t qos_of(const struct value *v)
+{
+    double n = v->type == VALUE_INT ? (double)v->number : 0;
+
+    if (v->type == VALUE_STRING && !text_is_number(v->string, &n))
+        n = 0;
+    return n == 1 || n == 2 ? (uint8_t)n : 0;
+}
+
+static void add_user_properties(const struct value *v, struct buffer *out)
+{
+    for (size_t i = 0; v->type == VALUE_MAP && i < v->count; i++)
+        if (v->members[i].value.type == VALUE_STRING)
+            props_put_pair(out, v->members[i].key, v->members[i].value.string);
+    for (size_t i = 0; v->type == VALUE_LIST && i < v->count; i++) {    /* 'User-Property-Pairs' */
+        const struct value *pair = &v->items[i];
+
+        if (pair->type == VALUE_MAP && pair->count == 2 && pair->members[0].value.type == VALUE_STRING &&
+            pair->members[1].value.type == VALUE_STRING)
+            props_put_pair(out, pair->members[0].value.string, pair->members[1].value.string);
+    }
+}
+
+static bool add_properties(const struct republish *r, const struct action_call *call, struct message_parts *parts,
+                           struct buffer *out)
+{
+    struct value v;
+    double       n;
+
+    for (size_t i = 0; i < ARRAY_LEN(properties); i++) {
+        struct view text;
+
+        if (!r->properties[i])
+            continue;
+        if (!action_value(r->properties[i], call, &v) || !value_to_string(call->eval, &v, &text))
+            return false;
+        if (properties[i].id != PROP_MESSAGE_EXPIRY && properties[i].id != PROP_PAYLOAD_FORMAT) {
+            props_put_view(out, properties[i].id, (struct view){ text.p, min_size(text.len, UINT16_MAX) });
+            continue;
+        }
+        if (!text_is_number(text, &n) || n < 0 || n > UINT32_MAX)
+            return eval_fail(call->eval, "%s is not a number", properties[i].name);
+        if (properties[i].id == PROP_PAYLOAD_FORMAT) {
+            props_put_u8(out, PROP_PAYLOAD_FORMAT, n > 0);
+        } else {
+            parts->flags |= MESSAGE_EXPIRES;
+            parts->expiry_s = (uint32_t)n;
+        }
+    }
+    if (!action_value(r->user_properties, call, &v))
+        return false;
+    add_user_properties(&v, out);
+    return true;
+}
+
+static enum action_outcome publish(const struct republish *r, const struct action_call *call, struct buffer *props)
+{
+    struct message_parts parts = { .now_ms = call->worker->now_ms };
+    struct value         qos, retain, direct;
+
+    if (!action_text(r->topic, call, &parts.topic) || !action_text(r->payload, call, &parts.payload) ||
+        !action_value(r->qos, call, &qos) || !action_value(r->retain, call, &retain) ||
+        !action_value(r->direct_dispatch, call, &direct) || !add_properties(r, call, &parts, props))
+        return ACTION_FAILED;
+    parts.props = buffer_view(props);
+    parts.qos = qos_of(&qos);
+    parts.flags |= is_true(&retain) ? MESSAGE_RETAIN : 0;
+    if (parts.topic.len > UINT16_MAX || !topic_name_valid(parts.topic)) {
+        (void)eval_fail(call->eval, "\"%.*s\" is no topic to publish to", (int)min_size(parts.topic.len, 80),
+                        parts.topic.p);
+        return ACTION_FAILED;
+    }
+    rule_watch_mark(&parts);
+    (void)(is_true(&direct) ? publish_to_subscribers : publish_parts)(call->worker, &parts);
+    return ACTION_DONE;
+}
+
+static enum action_outcome run(const void *state, const struct action_call *call)
+{
+    struct buffer       props;
+    enum action_outcome outcome;
+
+    if (call->recursive) {
+        log_limited(LOG_WARN, NULL, "recursive_republish_detected rule=%s", call->rule_id);
+        (void)eval_fail(call->eval, "the message is its own");
+        return ACTION_FAILED;
+    }
+    buffer_init(&props);
+    outcome = publish(state, call, &props);
+    buffer_fini(&props);
+    return outcome;
+}
+
+const struct action_kind action_republish = { "republish", create, run, destroy, NULL };

@@ -1,0 +1,43 @@
+/* action_sink.c - "TYPE:NAME": a result goes to an action of the configuration, by way of its queue. */
+#include <stdio.h>
+
+#include "bridge/rules/action_parts.h"
+#include "bridge/queue/sink.h"
+#include "conf/conf.h"
+
+/* Never NULL: the configuration may yet name it. */
+static void *create(const struct conf_value *args, char *error, size_t error_size)
+{
+    struct sink *s = sink_of(view_of(args->text));
+
+    if (!atomic_load(&s->in_service))
+        (void)snprintf(error, error_size, "there is no action %s that can be used", args->text);
+    return s;
+}
+
+static enum action_outcome run(const void *state, const struct action_call *call)
+{
+    struct sink *s = (struct sink *)(uintptr_t)state;
+
+    switch (sink_put(call->worker, s, call->key, call->selected)) {
+    case SINK_TAKEN: return ACTION_DONE;
+    case SINK_OUT_OF_SERVICE: (void)eval_fail(call->eval, "the action %s is disabled, or there is none", s->id); return ACTION_DISCARDED;
+    case SINK_FULL: (void)eval_fail(call->eval, "the queue of %s is full", s->id); return ACTION_FAILED;
+    case SINK_TOO_LARGE: break;
+    }
+    (void)eval_fail(call->eval, "larger than the queue of %s takes", s->id);
+    return ACTION_FAILED;
+}
+
+/* The sink stays. */
+static void destroy(void *state)
+{
+    (void)state;
+}
+
+static bool holds_back(const void *state)
+{
+    return sink_holds_back((struct sink *)(uintptr_t)state);
+}
+
+const struct action_kind action_sink = { NULL, create, run, destroy, holds_back };

@@ -1,0 +1,273 @@
+/* rule.c - compiling rules, and finding those an event is for. */
+#include <stdlib.h>
+
+#include "bridge/rules/action.h"
+#include "bridge/sql/jq_pool.h"
+#include "bridge/rules/rule_index.h"
+#include "bridge/rules/rule_memo.h"
+#include "bridge/rules/rule_parts.h"
+#include "bridge/rules/rule_slow.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/qsbr.h"
+#include "broker/lib/mqtt/message.h"
+#include "conf/conf.h"
+
+static _Atomic(struct rule_set *) current;
+static uint64_t                   sets_made;    /* thread: main */
+
+/* Those of the rule that had this identifier before, so that a reload does not lose them. */
+static struct rule_counters *counters_of(const char *id)
+{
+    const struct rule_set *before = atomic_load_explicit(&current, memory_order_relaxed);
+
+    for (size_t i = 0; before && i < before->count; i++)
+        if (strcmp(before->rules[i].id, id) == 0)
+            return rule_counters_ref(before->rules[i].counters);
+    return rule_counters_new();
+}
+
+/* So do its windows, if the statement is the same. */
+static struct windows *windows_of(const struct conf *conf, const struct conf_rule *c, const struct sql *sql)
+{
+    const struct rule_set *before = atomic_load_explicit(&current, memory_order_relaxed);
+
+    if (!sql_has_windows(sql))
+        return NULL;
+    for (size_t i = 0; before && i < before->count; i++)
+        if (before->rules[i].windows && strcmp(before->rules[i].id, c->id) == 0 &&
+            windows_are_of(before->rules[i].windows, view_of(c->sql)))
+            return windows_ref(before->rules[i].windows);
+    return windows_new(sql, view_of(c->sql), conf->rule_engine.max_window_memory, (int64_t)clock_unix_ms());
+}
+
+/* ---- loading ---- */
+
+static void load_actions(struct rule *r, const struct conf_value *list)
+{
+    char error[200];
+
+    r->action_count = list && list->type == CONF_V_ARRAY ? list->count : 0;
+    r->actions = mem_zalloc(max_size(r->action_count, 1) * sizeof(*r->actions));
+    for (size_t i = 0; i < r->action_count; i++) {
+        r->actions[i] = action_new(list->items[i], error, sizeof(error));
+        if (error[0])
+            log_error(NULL, "rule_action_out_of_service rule=%s line=%u reason=\"%s\"", r->id, list->items[i]->line,
+                      error);
+    }
+}
+
+/* Where a rule looks: topics into the index, events into a flag. */
+static void select_from(struct rule_set *set, struct rule *r)
+{
+    for (size_t i = 0; i < sql_from_count(r->sql); i++) {
+        struct view from = sql_from(r->sql, i);
+        bool        known = false;
+
+        if (rule_from_is_topic(from)) {
+            if (topic_filter_valid(from))
+                rule_index_add(set->topics, from, r);
+            else
+                log_error(NULL, "rule_topic_invalid rule=%s topic=\"%.*s\"", r->id, VIEW_ARG(from));
+            set->wants[EVENT_MESSAGE_PUBLISH] = true;
+            continue;
+        }
+        for (int type = EVENT_MESSAGE_PUBLISH + 1; type < EVENT_TYPES; type++) {
+            if (rule_event_is_selected((enum event_type)type, VIEW_NONE, from))
+                known = set->wants[type] = true;
+        }
+        if (!known)
+            log_error(NULL, "rule_event_unknown rule=%s event=\"%.*s\"", r->id, VIEW_ARG(from));
+    }
+}
+
+static void set_free(struct rule_set *set)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        struct rule *r = &set->rules[i];
+
+        for (size_t k = 0; k < r->action_count; k++)
+            action_free(r->actions[k]);
+        free(r->actions);
+        windows_unref(r->windows);
+        sql_free(r->sql);
+        rule_counters_unref(r->counters);
+    }
+    rule_index_free(set->topics);
+    conf_unref(set->conf);
+    free(set->rules);
+    free(set);
+}
+
+struct rule_set *rule_set_ref(const struct rule_set *set)
+{
+    struct rule_set *s = (struct rule_set *)(uintptr_t)set;
+
+    (void)atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
+    return s;
+}
+
+void rule_set_unref(struct rule_set *set)
+{
+    if (atomic_fetch_sub_explicit(&set->refs, 1, memory_order_acq_rel) == 1)
+        set_free(set);
+}
+
+const struct rule_set *rules_in_force(void)
+{
+    return atomic_load_explicit(&current, memory_order_acquire);
+}
+
+static void free_gone(struct qsbr_item *item)
+{
+    rule_set_unref(CONTAINER_OF(item, struct rule_set, gone));
+}
+
+static void publish_set(struct rule_set *set)
+{
+    set = atomic_exchange_explicit(&current, set, memory_order_acq_rel);
+    if (set)
+        qsbr_defer(&set->gone, free_gone);
+}
+
+void rules_load(const struct conf *conf)
+{
+    struct rule_set *set = mem_zalloc(sizeof(*set));
+    char             error[300];
+
+    atomic_init(&set->refs, 1);
+    set->number = ++sets_made;
+    set->conf = conf_ref((struct conf *)conf);
+    set->topics = rule_index_new();
+    jq_pool_set_timeout(conf->rule_engine.jq_function_default_timeout);
+    set->sees_sys = !conf->rule_engine.ignore_sys_message;
+    set->rules = mem_zalloc(max_size(conf->rule_engine.rules_count, 1) * sizeof(*set->rules));
+    for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
+        const struct conf_rule *c = &conf->rule_engine.rules[i];
+        struct rule            *r = &set->rules[set->count];
+
+        if (!c->enable)
+            continue;
+        if (sql_parse(view_of(c->sql), error, sizeof(error), &r->sql) != ST_OK) {
+            log_error(NULL, "rule_invalid rule=%s reason=\"%s\"", c->id, error);
+            continue;
+        }
+        if (sql_is_slow(r->sql))
+            slow_rules_open();
+        r->id = c->id;
+        r->counters = counters_of(c->id);
+        r->windows = windows_of(conf, c, r->sql);
+        load_actions(r, c->actions);
+        select_from(set, r);
+        set->count++;
+    }
+    publish_set(set);
+}
+
+void rules_unload(void)
+{
+    publish_set(NULL);
+}
+
+void rules_sample(void)
+{
+    const struct rule_set *set = atomic_load_explicit(&current, memory_order_acquire);
+
+    for (size_t i = 0; set && i < set->count; i++)
+        rule_counters_sample(set->rules[i].counters);
+}
+
+void rules_each(void (*fn)(void *arg, const char *id, struct rule_counters *c), void *arg)
+{
+    const struct rule_set *set;
+
+    qsbr_register();    /* holds the set */
+    set = atomic_load_explicit(&current, memory_order_acquire);
+    for (size_t i = 0; set && i < set->count; i++)
+        fn(arg, set->rules[i].id, set->rules[i].counters);
+    qsbr_unregister();
+}
+
+/* ---- finding ---- */
+
+static void note(void *arg, struct rule *r)
+{
+    struct rules_found *f = arg;
+
+    for (size_t i = 0; i < f->count; i++)
+        if (f->rules[i] == r)
+            return;
+    if (f->count < RULE_FOUND)
+        f->rules[f->count++] = r;
+    else
+        f->left_off = true;
+}
+
+static void find_for_event(const struct rule_set *set, const struct rule_event *event, struct rules_found *f)
+{
+    for (size_t i = 0; i < set->count; i++) {
+        struct rule *r = &set->rules[i];
+
+        for (size_t k = 0; k < sql_from_count(r->sql); k++)
+            if (rule_event_is_selected(event->type, event->source, sql_from(r->sql, k)))
+                note(f, r);
+    }
+}
+
+static void find_for_message(const struct rule_set *set, const struct message *m, struct rules_found *f)
+{
+    struct view topic = message_topic(m);
+    int         known = rule_memo_find(set->number, topic, m->topic_hash, f->rules);
+
+    if (known >= 0) {
+        f->count = (size_t)known;
+        return;
+    }
+    rule_index_match(set->topics, topic, note, f);
+    rule_memo_keep(set->number, topic, m->topic_hash, f->rules, f->count);
+}
+
+void rules_find(const struct rule_set *set, const struct rule_event *event, struct rules_found *f)
+{
+    f->count = 0;    /* the rest stays as it is: it is 2 kB */
+    f->left_off = false;
+    if (event->type != EVENT_MESSAGE_PUBLISH)
+        find_for_event(set, event, f);
+    else if (!(event->message->flags & MESSAGE_SYS) || set->sees_sys)
+        find_for_message(set, event->message, f);
+    if (f->left_off)
+        log_limited(LOG_ERROR, NULL, "rules_left_off reason=\"more than %d rules for one event\"", RULE_FOUND);
+}
+
+bool rules_want(enum event_type type)
+{
+    const struct rule_set *set = atomic_load_explicit(&current, memory_order_acquire);
+
+    return set && set->wants[type];
+}
+
+static bool holds_back(const struct rule *r)
+{
+    if (sql_is_slow(r->sql) && slow_rules_are_full())
+        return true;
+    for (size_t k = 0; k < r->action_count; k++)
+        if (action_holds_back(r->actions[k]))
+            return true;
+    return false;
+}
+
+bool rules_hold_back(struct view topic)
+{
+    const struct rule_set *set = atomic_load_explicit(&current, memory_order_acquire);
+    struct rules_found     f;
+
+    if (!set)
+        return false;
+    f.count = 0;
+    rule_index_match(set->topics, topic, note, &f);
+    for (size_t i = 0; i < f.count; i++)
+        if (holds_back(f.rules[i]))
+            return true;
+    return false;
+}

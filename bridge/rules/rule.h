@@ -1,0 +1,39 @@
+#pragma once
+/*
+ * rule.h - the rules of the configuration, and running them.
+ *
+ *   rule_engine.rules ──compiled──► struct rule_set ──published──► workers read it without a lock
+ *                                    rules, index by topic          (qsbr.h: the old one goes when all have moved on)
+ *
+ * Counters belong to a rule's identifier and outlive a reload.
+ *
+ * Threads    rules_load, rules_unload: main. rules_run: a worker.
+ */
+#include "bridge/rules/rule_counters.h"
+#include "bridge/rules/rule_event.h"
+#include "broker/lib/base/status.h"
+
+struct conf;
+struct worker;
+
+/* Takes the place of the rules before. A rule that cannot be read is logged and left out. */
+void rules_load(const struct conf *conf);
+void rules_unload(void);
+
+/* Any rule for such an event? Costs one look. */
+bool rules_want(enum event_type type);
+/* Has an action of a rule on this topic no room, and wants publishers to wait? */
+bool rules_hold_back(struct view topic);
+/* Runs all rules that select it. */
+void rules_run(struct worker *w, struct rule_event *event);
+
+/* Ends windows that are over. Thread: worker 0, once a second. */
+void rules_close_windows(struct worker *w);
+
+/* Frees what a worker's thread kept for running. */
+void rules_worker_stopped(void);
+
+/* Calls fn for each rule in force. Thread: any but a worker. */
+void rules_each(void (*fn)(void *arg, const char *id, struct rule_counters *c), void *arg);
+/* Once a second. Thread: worker 0. */
+void rules_sample(void);

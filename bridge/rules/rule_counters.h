@@ -1,0 +1,64 @@
+#pragma once
+/*
+ * rule_counters.h - what EMQX counts for a rule, and how often it matched each second.
+ *
+ * Ownership  by references: the counters of an identifier outlive a reload of the rules.
+ * Threads    counting: any. rule_counters_sample(): worker 0.
+ */
+#include <jansson.h>
+
+#include "bridge/rules/rule_failures.h"
+#include "broker/lib/base/pace.h"
+
+enum rule_counter {
+    RULE_MATCHED,
+    RULE_PASSED,
+    RULE_FAILED_EXCEPTION,
+    RULE_FAILED_NO_RESULT,
+    RULE_ACTIONS_SUCCESS,
+    RULE_ACTIONS_FAILED,
+    RULE_ACTIONS_OUT_OF_SERVICE,
+    RULE_ACTIONS_DISCARDED,
+    RULE_WINDOWS_LATE,    /* messages that windows left out (window.h) */
+    RULE_WINDOWS_FULL,
+    RULE_COUNTERS
+};
+
+#define RULE_SLOTS 8u    /* workers do not count in each other's cache lines; the last is for all that came too late */
+
+struct rule_slot {
+    _Alignas(64) atomic_ullong value[RULE_COUNTERS];
+};
+
+struct rule_counters {
+    struct rule_slot slots[RULE_SLOTS];
+    atomic_ullong    forgotten[RULE_COUNTERS];       /* what the slots had at the last reset: only their thread writes there */
+    atomic_uint      refs;
+    struct pace      matched;
+    struct rule_failures failures;
+};
+
+struct rule_counters *rule_counters_new(void);
+struct rule_counters *rule_counters_ref(struct rule_counters *c);
+void                  rule_counters_unref(struct rule_counters *c);
+
+/* This thread's slot, counted from 1; 0: it has none yet. */
+extern _Thread_local unsigned rule_own_slot;
+unsigned rule_take_slot(void);
+
+static inline void rule_count(struct rule_counters *c, enum rule_counter which)
+{
+    unsigned       slot = LIKELY(rule_own_slot) ? rule_own_slot : rule_take_slot();
+    atomic_ullong *value = &c->slots[slot - 1].value[which];
+
+    if (LIKELY(slot < RULE_SLOTS))    /* nobody else writes there */
+        atomic_store_explicit(value, atomic_load_explicit(value, memory_order_relaxed) + 1, memory_order_relaxed);
+    else
+        (void)atomic_fetch_add_explicit(value, 1, memory_order_relaxed);
+}
+
+/* Once a second. */
+void rule_counters_sample(struct rule_counters *c);
+void rule_counters_reset(struct rule_counters *c);
+/* By EMQX's names. */
+MUST_USE json_t *rule_counters_json(const struct rule_counters *c);

@@ -1,0 +1,71 @@
+#pragma once
+/*
+ * rule_event.h - what rules may select from: messages and events, column by column.
+ *
+ * rule_events.def has a row for each event; the columns of all are one table in
+ * rule_event.c. A column is computed when a statement asks for it, so a rule that
+ * reads a topic costs no more than that.
+ *
+ * Ownership  borrows everything it is filled with.
+ * Threads    the worker on which it happens.
+ */
+#include "bridge/sql/sql.h"
+#include "broker/lib/mqtt/reason_code.h"
+#include "broker/lib/mqtt/topic.h"
+
+struct client_info;
+struct connection;
+struct message;
+struct session;
+
+enum event_type {
+#define EVENT(name, topic, old_topic, text, what) EVENT_##name,
+#include "bridge/rules/rule_events.def"
+#undef EVENT
+    EVENT_TYPES
+};
+
+struct rule_event {
+    enum event_type           type;
+    const char               *node;
+    const struct client_info *client;        /* whose it is; NULL: the broker's own */
+    const struct message     *message;       /* MESSAGE_..., DELIVERY_DROPPED, ..._FAILED */
+    struct connection        *connection;    /* CLIENT_... */
+    const struct session     *session;       /* NULL: the client has none yet */
+    const char               *reason;        /* CLIENT_DISCONNECTED, ..._DROPPED */
+    const char               *action;        /* CLIENT_AUTHORIZED: "publish", "subscribe" */
+    enum mqtt_reason          reason_code;   /* CLIENT_CONNACK, CLIENT_AUTHENTICATED; AUTHORIZED: RC_SUCCESS is "allow" */
+    struct view               topic;         /* SESSION_..., CLIENT_AUTHORIZED: as the client wrote it */
+    uint8_t                   qos;           /* SESSION_SUBSCRIBED, MESSAGE_DELIVERED: as sent */
+    bool                      dup;
+    struct view               name;          /* ..._FAILED: of the validation or transformation */
+    struct view               source;        /* SOURCE: "mqtt:plant" */
+    struct view               record;        /* the columns, as record.h has them: of a source, or of an event that is past */
+    struct value              columns;       /* ... read when first asked for; of an alarm: what its document says */
+    const char               *rule_id;       /* of the rule that asks */
+    char                      id[33];        /* made when first asked for */
+};
+
+/* One row of rule_events.def. */
+struct event_info {
+    const char *topic, *old_topic, *name, *text;
+};
+extern const struct event_info rule_event_table[EVENT_TYPES];
+/* Column i of such an event, in the order of "*"; p NULL: there are no more. */
+struct view rule_event_column_name(enum event_type type, size_t i);
+
+/* Does a name behind FROM mean this event? Wildcards may: "$events/client/+". Of SOURCE: "$bridges/mqtt:plant" or
+ * "$sources/mqtt:plant"; source VIEW_NONE: any. */
+bool rule_event_is_selected(enum event_type type, struct view source, struct view from);
+/* A topic of messages, not of events or of what other parts of the node give. */
+bool rule_from_is_topic(struct view from);
+
+/* For struct sql_input; the source is a struct rule_event. */
+bool rule_event_column(struct eval *e, void *event, struct view name, struct value *out);
+bool rule_event_all(struct eval *e, void *event, struct value *out);
+
+/* Encoded properties of MQTT 5.0 as rules see them, a map with room for one member more. */
+MUST_USE bool rule_event_properties(struct eval *e, struct view encoded, struct value *out);
+
+/* Appends all its columns as a record (record.h), for when it is past: what a later struct rule_event has as `record`. */
+MUST_USE bool rule_event_keep(struct eval *e, struct rule_event *event, struct view key, struct buffer *out);

@@ -1,0 +1,77 @@
+#pragma once
+/*
+ * rule_parts.h - compiled rules, for the rule*.c; nobody else includes it.
+ *
+ *   rule.c        reads them, and finds those an event is for
+ *   rule_run.c    evaluates them on the worker, and gives what they select to their actions
+ *   rule_slow.c   evaluates those that wait for others on threads of its own
+ */
+#include "bridge/rules/rule.h"
+#include "bridge/rules/window.h"
+#include "broker/lib/base/qsbr.h"
+
+#define RULE_DEPTH 8      /* rules that cause one another by what they publish */
+#define RULE_FOUND 256    /* rules for one event */
+
+struct rule {
+    const char           *id;         /* in the configuration */
+    struct sql           *sql;
+    struct action       **actions;
+    size_t                action_count;
+    struct rule_counters *counters;
+    struct windows       *windows;    /* GROUP BY; or NULL */
+};
+
+struct rule_set {
+    struct qsbr_item   gone;
+    atomic_uint        refs;          /* one while it is in force, one for each evaluation of rule_slow.c */
+    uint64_t           number;        /* no other set has had it */
+    struct conf       *conf;          /* one reference: identifiers lie there */
+    struct rule       *rules;
+    size_t             count;
+    bool               sees_sys;
+    bool               wants[EVENT_TYPES];
+    struct rule_index *topics;
+};
+
+/* Good until the thread is next quiescent, or as long as it has a reference. NULL: there are none. */
+const struct rule_set *rules_in_force(void);
+struct rule_set       *rule_set_ref(const struct rule_set *set);
+void                   rule_set_unref(struct rule_set *set);
+
+/* Each rule once, however many of its filters match. */
+struct rules_found {
+    struct rule *rules[RULE_FOUND];
+    size_t       count;
+    bool         left_off;
+};
+
+void rules_find(const struct rule_set *set, const struct rule_event *event, struct rules_found *f);
+
+/* ---- rule_run.c; thread: the worker ---- */
+
+/* A rule, and what it runs for. */
+struct rule_pass {
+    struct worker     *worker;
+    const struct rule *rule;
+    struct rule_event *event;
+};
+
+/* Whose order counts: the publisher, else the topic or the source. */
+struct view rule_event_key(const struct rule_event *event);
+/* What was selected goes to the rule's actions: sql_result_fn, of a struct rule_pass. */
+void rule_act(void *pass, struct eval *e, const struct value *selected);
+/* Counts what came of it, and tells who traces it; `why`: of a failure. */
+void rule_settle(const struct rule_pass *p, enum sql_outcome outcome, const char *why);
+/* A message for a window has no result yet; results pass when it closes. */
+void rule_settle_gathered(const struct rule_pass *p, enum window_outcome outcome, const char *why);
+
+/* Rules that are at work, each because of what the one before it published. */
+struct rule_causes {
+    const char *ids[RULE_DEPTH];
+    unsigned    count;
+};
+
+/* Goes on behind them, with an evaluation of so many bytes; ends with rule_rest(). */
+struct eval *rule_resume(const struct rule_causes *causes, size_t allowed);
+void         rule_rest(void);

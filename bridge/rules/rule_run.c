@@ -1,0 +1,271 @@
+/* rule_run.c - rules at work on a worker: SQL, actions, counters. */
+#include <stdio.h>
+
+#include "auth/client_info.h"
+#include "bridge/rules/action.h"
+#include "bridge/rules/rule_memo.h"
+#include "bridge/rules/rule_parts.h"
+#include "bridge/rules/rule_slow.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/worker.h"
+
+/* A worker's evaluations: rules may publish what makes others run. */
+static _Thread_local struct {
+    struct eval        evals[RULE_DEPTH];
+    char               error[200];
+    struct rule_causes at_work;    /* the last one runs now */
+    unsigned           ready;      /* evals that have memory */
+} running;
+
+static struct eval *eval_take(size_t allowed)
+{
+    struct eval *e = &running.evals[running.at_work.count];
+
+    for (; running.ready <= running.at_work.count; running.ready++)
+        eval_begin(&running.evals[running.ready], running.error, sizeof(running.error));
+    eval_again(e);
+    e->allowed = allowed;
+    running.at_work.count++;
+    return e;
+}
+
+struct eval *rule_resume(const struct rule_causes *causes, size_t allowed)
+{
+    struct eval *e;
+
+    assert(running.at_work.count == 0 && causes->count > 0);
+    running.at_work = *causes;
+    running.at_work.count--;    /* the last one is the rule itself */
+    e = eval_take(allowed);
+    return e;
+}
+
+void rule_rest(void)
+{
+    running.at_work.count = 0;
+}
+
+void rules_worker_stopped(void)
+{
+    slow_rules_worker_stopped();
+    rule_memo_end();
+    while (running.ready > 0)
+        eval_end(&running.evals[--running.ready]);
+}
+
+static bool is_recursive(const char *id)
+{
+    for (unsigned i = 0; i + 1 < running.at_work.count; i++)
+        if (strcmp(running.at_work.ids[i], id) == 0)
+            return true;
+    return false;
+}
+
+/* ---- what fails ---- */
+
+/* In memory of its own: that of the evaluation may be what has run out. */
+static void show_example(const struct rule_pass *p, const char *why, const struct value *selected)
+{
+    struct rule_event event = *p->event;    /* what it remembers must not lie here */
+    char              unused[8];
+    struct eval       e;
+    struct value      columns;
+
+    eval_begin(&e, unused, sizeof(unused));
+    if (!selected && rule_event_all(&e, &event, &columns))
+        selected = &columns;
+    text_begin(&e);
+    if (selected)
+        (void)text_add_json(&e, selected);    /* what there was room for */
+    rule_failures_show(&p->rule->counters->failures, why, buffer_view(&e.text));
+    eval_end(&e);
+}
+
+/* `selected`: what an action got; NULL: it is the event that was too much. */
+static void complain(const struct rule_pass *p, const char *event, const char *why, const struct value *selected)
+{
+    char reason[FAILURE_REASON];
+
+    log_limited(LOG_WARN, NULL, "%s rule=%s reason=\"%s\"", event, p->rule->id, why);
+    if (!rule_failures_count(&p->rule->counters->failures, why))
+        return;
+    (void)snprintf(reason, sizeof(reason), "%s", why);    /* `why` is of an evaluation that may go on */
+    show_example(p, reason, selected);
+}
+
+/* ---- results ---- */
+
+/* For a trace of the rule. */
+static void trace_result(const struct rule_pass *p, struct eval *e, const struct value *selected)
+{
+    if (!hook_rule_traced_is_watched())
+        return;
+    text_begin(e);
+    if (text_add_json(e, selected))
+        hook_rule_traced(p->worker, p->rule->id, "sql_yielded_result", buffer_view(&e->text));
+}
+
+struct view rule_event_key(const struct rule_event *event)
+{
+    if (event->client)
+        return event->client->client_id;
+    return event->message ? message_topic(event->message) : event->source;
+}
+
+void rule_act(void *arg, struct eval *e, const struct value *selected)
+{
+    const struct rule_pass *p = arg;
+    struct rule_counters   *counters = p->rule->counters;
+    struct action_call      call;
+
+    trace_result(p, e, selected);
+    if (p->rule->action_count == 0)
+        return;
+    call = (struct action_call){ .worker = p->worker,
+                                 .eval = e,
+                                 .selected = selected,
+                                 .rule_id = p->rule->id,
+                                 .key = rule_event_key(p->event),
+                                 .recursive = is_recursive(p->rule->id) };
+    for (size_t i = 0; i < p->rule->action_count; i++) {
+        switch (action_run(p->rule->actions[i], &call)) {
+        case ACTION_DONE:
+            rule_count(counters, RULE_ACTIONS_SUCCESS);
+            hook_rule_traced(p->worker, p->rule->id, "action_success", VIEW_NONE);
+            continue;
+        case ACTION_FAILED:         rule_count(counters, RULE_ACTIONS_FAILED); break;
+        case ACTION_OUT_OF_SERVICE: rule_count(counters, RULE_ACTIONS_OUT_OF_SERVICE); break;
+        case ACTION_DISCARDED:      rule_count(counters, RULE_ACTIONS_DISCARDED); break;
+        }
+        hook_rule_traced(p->worker, p->rule->id, "action_failed", view_of(e->error));
+        complain(p, "rule_action_failed", e->error, selected);
+        (void)eval_recover(e);    /* the next action, or the next result, may work */
+    }
+}
+
+void rule_settle(const struct rule_pass *p, enum sql_outcome outcome, const char *why)
+{
+    struct rule_counters *counters = p->rule->counters;
+
+    switch (outcome) {
+    case SQL_PASSED: rule_count(counters, RULE_PASSED); break;
+    case SQL_NO_RESULT:
+        rule_count(counters, RULE_FAILED_NO_RESULT);
+        hook_rule_traced(p->worker, p->rule->id, "sql_yielded_no_result", VIEW_NONE);
+        break;
+    case SQL_FAILED:
+        rule_count(counters, RULE_FAILED_EXCEPTION);
+        hook_rule_traced(p->worker, p->rule->id, "sql_failed", view_of(why));
+        complain(p, "rule_failed", why, NULL);
+        break;
+    }
+}
+
+void rule_settle_gathered(const struct rule_pass *p, enum window_outcome outcome, const char *why)
+{
+    switch (outcome) {
+    case WINDOW_TAKEN:      break;
+    case WINDOW_NOT_WANTED: rule_count(p->rule->counters, RULE_FAILED_NO_RESULT); break;
+    case WINDOW_LATE:       rule_count(p->rule->counters, RULE_WINDOWS_LATE); break;
+    case WINDOW_FULL:
+        rule_count(p->rule->counters, RULE_WINDOWS_FULL);
+        complain(p, "rule_window_full", "max_window_memory", NULL);
+        break;
+    case WINDOW_FAILED: rule_settle(p, SQL_FAILED, why); break;
+    }
+}
+
+/* ---- an event ---- */
+
+static void run_rule(const struct rule_set *set, const struct rule_pass *p, struct sql_input *in, struct eval *e)
+{
+    const struct rule *r = p->rule;
+
+    running.at_work.ids[running.at_work.count - 1] = p->event->rule_id = r->id;
+    e->spent = 0;    /* the arena goes on: the payload's JSON lies there */
+    rule_count(r->counters, RULE_MATCHED);
+    metric_inc(METRIC_RULES_MATCHED);
+    if (UNLIKELY(sql_is_slow(r->sql)))
+        rule_run_aside(set, p, e, &running.at_work);
+    else if (r->windows)
+        rule_settle_gathered(p, windows_add(r->windows, r->sql, e, in, (int64_t)clock_unix_ms()), e->error);
+    else
+        rule_settle(p, sql_run(r->sql, e, in, rule_act, (void *)(uintptr_t)p), e->error);
+}
+
+void rules_run(struct worker *w, struct rule_event *event)
+{
+    const struct rule_set *set = rules_in_force();
+    struct rules_found     found;
+    struct sql_input       in = { rule_event_column, rule_event_all, event, { .type = VALUE_UNDEFINED } };
+    struct eval           *e;
+
+    if (!set)
+        return;
+    rules_find(set, event, &found);
+    if (found.count == 0)
+        return;
+    if (running.at_work.count == RULE_DEPTH) {
+        log_limited(LOG_ERROR, NULL, "rules_stopped reason=\"%d rules cause one another\"", RULE_DEPTH);
+        return;
+    }
+    e = eval_take(EVAL_BYTES + (event->message ? 16 * (size_t)event->message->payload_len : 0));
+    for (size_t i = 0; i < found.count; i++)
+        run_rule(set, &(struct rule_pass){ w, found.rules[i], event }, &in, e);
+    running.at_work.count--;
+}
+
+/* ---- windows that are over ---- */
+
+#define CLOSED_AT_ONCE 200    /* groups; then others have their turn */
+
+static void conclude(struct worker *w, const struct rule_set *set, const struct rule *r, struct eval *e,
+                     const struct sql_window *window)
+{
+    struct rule_event event = { .type = EVENT_WINDOW_CLOSED, .node = w->broker->node_name, .rule_id = r->id, .source = view_of(r->id) };
+    struct sql_input  in = { rule_event_column, rule_event_all, &event, { .type = VALUE_UNDEFINED } };
+    struct rule_pass  p = { w, r, &event };
+
+    running.at_work.ids[running.at_work.count - 1] = r->id;
+    if (sql_is_slow(r->sql))
+        rule_conclude_aside(set, &p, window, &running.at_work);
+    else
+        rule_settle(&p, sql_conclude(r->sql, e, &in, window, rule_act, &p), e->error);
+}
+
+static void close_more(struct worker *w, void *arg)
+{
+    (void)arg;
+    rules_close_windows(w);
+}
+
+void rules_close_windows(struct worker *w)
+{
+    const struct rule_set *set = rules_in_force();
+    int64_t                now_ms = (int64_t)clock_unix_ms();
+    unsigned               left = CLOSED_AT_ONCE;
+    struct sql_window      window;
+
+    for (size_t i = 0; set && i < set->count && left > 0; i++) {
+        const struct rule *r = &set->rules[i];
+
+        while (r->windows && left > 0) {
+            struct eval *e = eval_take(EVAL_BYTES);
+            bool         any = windows_close(r->windows, r->sql, e, now_ms, &window);
+
+            if (any)
+                conclude(w, set, r, e, &window);
+            running.at_work.count--;
+            if (!any)
+                break;
+            left--;
+        }
+    }
+    if (left == 0 && !w->stopping)
+        worker_call(w, close_more, NULL);
+}

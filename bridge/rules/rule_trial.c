@@ -1,0 +1,244 @@
+/* rule_trial.c - a statement tried on an event that somebody describes, without any effect; and other questions of operators. */
+#include "bridge/rules/action.h"
+#include "bridge/bridge.h"
+#include "bridge/sql/completion.h"
+#include "bridge/rules/rule_samples.h"
+#include "bridge/sql/schema/schema.h"
+#include "bridge/sql/sql_parts.h"
+#include "bridge/rules/trial.h"
+#include "broker/lib/base/qsbr.h"
+#include "broker/lib/client/server.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/topic.h"
+#include "conf/conf.h"
+
+atomic_bool trials_have_ended;
+
+void bridge_end_trials(void)
+{
+    atomic_store(&trials_have_ended, true);
+}
+
+struct trial {
+    struct value   context;    /* what was described, over what an ordinary event has */
+    struct buffer *out;
+    unsigned       results;
+};
+
+static bool column(struct eval *e, void *source, struct view name, struct value *out)
+{
+    const struct trial *t = source;
+    const struct value *found = map_find(&t->context, name);
+
+    (void)e;
+    *out = found ? *found : (struct value){ .type = VALUE_UNDEFINED };
+    return true;
+}
+
+static bool all_columns(struct eval *e, void *source, struct value *out)
+{
+    (void)e;
+    *out = ((const struct trial *)source)->context;
+    return true;
+}
+
+static void keep(void *arg, struct eval *e, const struct value *selected)
+{
+    struct trial *t = arg;
+
+    text_begin(e);
+    if (!text_add_json(e, selected))
+        return;
+    if (t->results++)
+        buffer_append_view(t->out, VIEW(","));
+    buffer_append_view(t->out, buffer_view(&e->text));
+}
+
+/* What such an event has that nobody described. */
+static bool add_samples(struct eval *e, struct value *context)
+{
+    const struct value *named = map_find(context, VIEW("event_type"));
+    enum event_type     type = rule_sample_type(named && named->type == VALUE_STRING ? named->string : VIEW_NONE);
+    struct view         name;
+    struct value        v;
+
+    for (size_t i = 0; (name = rule_event_column_name(type, i)).p; i++)
+        if (!map_find(context, name) && rule_sample(type, name, &v) && !map_with(e, context, name, &v, context))
+            return false;
+    return true;
+}
+
+/* A topic that was described is one the statement selects from; events are not told apart. */
+static bool is_selected(const struct sql *s, const struct value *context)
+{
+    const struct value *topic = map_find(context, VIEW("topic"));
+
+    if (!topic || topic->type != VALUE_STRING)
+        return true;
+    for (size_t i = 0; i < sql_from_count(s); i++)
+        if (!rule_from_is_topic(sql_from(s, i)) || topic_matches(sql_from(s, i), topic->string))
+            return true;
+    return false;
+}
+
+static enum bridge_trial try(struct view text, struct view context, struct trial *t, char *error, size_t size)
+{
+    struct sql_input  in = { column, all_columns, t, { .type = VALUE_UNDEFINED } };
+    enum bridge_trial outcome = TRIAL_INVALID;
+    struct sql       *sql;
+    struct eval       e;
+
+    if (sql_parse(text, error, size, &sql) != ST_OK)
+        return TRIAL_INVALID;
+    eval_begin(&e, error, size);
+    if (json_read(&e, context, &t->context) != ST_OK || t->context.type != VALUE_MAP) {
+        (void)eval_fail(&e, "the context is no JSON object");
+    } else if (!is_selected(sql, &t->context)) {
+        outcome = TRIAL_NO_RESULT;
+    } else if (add_samples(&e, &t->context)) {
+        enum sql_outcome ran = sql_run(sql, &e, &in, keep, t);
+
+        outcome = ran == SQL_PASSED ? TRIAL_PASSED : ran == SQL_NO_RESULT ? TRIAL_NO_RESULT : TRIAL_INVALID;
+    }
+    eval_end(&e);
+    sql_free(sql);
+    return outcome;
+}
+
+enum bridge_trial bridge_try_sql(struct view text, struct view context, struct buffer *result, char *error, size_t size)
+{
+    struct trial      t = { .out = result };
+    enum bridge_trial outcome;
+
+    buffer_append_view(result, VIEW("["));
+    qsbr_register();
+    schemas_hold();
+    server_wait_unless(&trials_have_ended);
+    outcome = try(text, context, &t, error, size);
+    server_wait_unless(NULL);
+    schemas_release();
+    qsbr_unregister();
+    buffer_append_view(result, VIEW("]"));
+    return outcome;
+}
+
+json_t *bridge_models(struct view provider, char *error, size_t size)
+{
+    struct eval e;
+    json_t     *names;
+
+    qsbr_register();
+    eval_begin(&e, error, size);
+    server_wait_unless(&trials_have_ended);
+    names = completion_models(&e, provider);
+    server_wait_unless(NULL);
+    eval_end(&e);
+    qsbr_unregister();
+    return names;
+}
+
+/* The rule's actions, made for this once. */
+static void act(struct worker *w, const struct conf_rule *r, struct eval *e, const struct value *selected)
+{
+    const struct conf_value *list = r->actions;
+    struct action_call       call = { .worker = w, .eval = e, .selected = selected, .rule_id = r->id };
+
+    for (uint32_t i = 0; list && list->type == CONF_V_ARRAY && i < list->count; i++) {
+        char           error[200];
+        struct action *a = action_new(list->items[i], error, sizeof(error));
+        bool           done = action_run(a, &call) == ACTION_DONE;
+
+        hook_rule_traced(w, r->id, done ? "action_success" : "action_failed", done ? VIEW_NONE : view_of(e->error));
+        if (!done)
+            (void)eval_recover(e);
+        action_free(a);
+    }
+}
+
+static void follow_results(struct worker *w, const struct conf_rule *r, struct view result, bool with_actions)
+{
+    struct value list;
+    struct eval  e;
+    char         error[200];
+
+    eval_begin(&e, error, sizeof(error));
+    e.allowed = EVAL_BYTES + 16 * result.len;
+    e.says_undefined = true;
+    if (json_read(&e, result, &list) != ST_OK)
+        list.count = 0;
+    for (size_t i = 0; i < list.count; i++) {
+        text_begin(&e);
+        if (text_add_json(&e, &list.items[i]))
+            hook_rule_traced(w, r->id, "sql_yielded_result", buffer_view(&e.text));
+        if (with_actions)
+            act(w, r, &e, &list.items[i]);
+    }
+    eval_end(&e);
+}
+
+void bridge_follow_trial(struct worker *w, const struct conf_rule *r, enum bridge_trial outcome, struct view result,
+                         const char *error, bool with_actions)
+{
+    switch (outcome) {
+    case TRIAL_PASSED:    follow_results(w, r, result, with_actions); break;
+    case TRIAL_NO_RESULT: hook_rule_traced(w, r->id, "sql_yielded_no_result", VIEW_NONE); break;
+    case TRIAL_INVALID:   hook_rule_traced(w, r->id, "sql_failed", view_of(error)); break;
+    }
+}
+
+json_t *bridge_sql_topics(struct view text)
+{
+    struct sql *sql;
+    char        error[8];
+    json_t     *topics;
+
+    if (sql_parse(text, error, sizeof(error), &sql) != ST_OK)
+        return NULL;
+    topics = json_array();
+    for (size_t i = 0; i < sql_from_count(sql); i++)
+        (void)json_array_append_new(topics, json_stringn(sql_from(sql, i).p, sql_from(sql, i).len));
+    sql_free(sql);
+    return topics;
+}
+
+/* ---- a rule that somebody wants to add ---- */
+
+static bool is_known(struct view from)
+{
+    if (rule_from_is_topic(from))
+        return topic_filter_valid(from);
+    for (int type = EVENT_MESSAGE_PUBLISH + 1; type < EVENT_TYPES; type++) {
+        if (rule_event_is_selected((enum event_type)type, VIEW_NONE, from))
+            return true;
+    }
+    return !view_starts_with(from, VIEW("$events/"));    /* of a source that may be made later */
+}
+
+static enum status check_actions(const struct conf_value *list, char *error, size_t size)
+{
+    error[0] = '\0';
+    if (list && list->type != CONF_V_ARRAY)
+        (void)snprintf(error, size, "actions should be a list");
+    for (uint32_t i = 0; list && list->type == CONF_V_ARRAY && i < list->count && !error[0]; i++) {
+        if (list->items[i]->type == CONF_V_OBJECT)
+            action_free(action_new(list->items[i], error, size));
+    }
+    return error[0] ? ST_INVALID : ST_OK;
+}
+
+enum status bridge_rule_check(const struct conf_rule *r, char *error, size_t size)
+{
+    struct sql *sql;
+    enum status st = sql_parse(view_of(r->sql), error, size, &sql);
+
+    if (st != ST_OK)
+        return st;
+    for (size_t i = 0; i < sql_from_count(sql) && st == ST_OK; i++) {
+        if (is_known(sql_from(sql, i)))
+            continue;
+        (void)snprintf(error, size, "FROM \"%.*s\": no such event, or not a topic filter", VIEW_ARG(sql_from(sql, i)));
+        st = ST_INVALID;
+    }
+    sql_free(sql);
+    return st == ST_OK ? check_actions(r->actions, error, size) : st;
+}

@@ -1,0 +1,110 @@
+/* record.c - see record.h. */
+#include "bridge/sql/record.h"
+
+#include "broker/lib/base/little_endian.h"
+
+enum { RECORD_VERSION = 1, DEPTH_MAX = 512 };
+
+static void put_bytes(struct buffer *out, struct view v)
+{
+    put_le_varint(out, v.len);
+    buffer_append_view(out, v);
+}
+
+static bool put_value(struct buffer *out, const struct value *v, unsigned depth)
+{
+    if (depth == DEPTH_MAX)
+        return false;
+    put_le(out, v->type, 1);
+    switch (v->type) {
+    case VALUE_UNDEFINED:
+    case VALUE_NULL: return true;
+    case VALUE_BOOL: put_le(out, v->truth, 1); return true;
+    case VALUE_INT:
+    case VALUE_FLOAT: buffer_append(out, &v->number, 8); return true;    /* one of a union */
+    case VALUE_STRING: put_bytes(out, v->string); return true;
+    case VALUE_LIST:
+        put_le_varint(out, v->count);
+        for (size_t i = 0; i < v->count; i++)
+            if (!put_value(out, &v->items[i], depth + 1))
+                return false;
+        return true;
+    case VALUE_MAP: break;
+    }
+    put_le_varint(out, v->count);
+    for (size_t i = 0; i < v->count; i++) {
+        put_bytes(out, v->members[i].key);
+        if (!put_value(out, &v->members[i].value, depth + 1))
+            return false;
+    }
+    return true;
+}
+
+bool record_put(struct buffer *out, struct view key, const struct value *v)
+{
+    put_le(out, RECORD_VERSION, 1);
+    put_le_view(out, (struct view){ key.p, min_size(key.len, UINT16_MAX) }, 2);
+    return put_value(out, v, 0);
+}
+
+static struct view get_bytes(struct cursor *c)
+{
+    return read_bytes(c, (size_t)read_le_varint(c));
+}
+
+static bool get_value(struct eval *e, struct cursor *c, struct value *out, unsigned depth)
+{
+    enum value_type type = (enum value_type)read_u8(c);
+
+    *out = (struct value){ .type = type };
+    if (depth == DEPTH_MAX || type > VALUE_MAP || cursor_failed(c))
+        return false;
+    switch (type) {
+    case VALUE_UNDEFINED:
+    case VALUE_NULL: break;
+    case VALUE_BOOL: out->truth = read_u8(c) != 0; break;
+    case VALUE_INT:
+    case VALUE_FLOAT: out->number = (int64_t)read_le(c, 8); break;
+    case VALUE_STRING: out->string = get_bytes(c); break;
+    case VALUE_LIST:
+        out->count = (size_t)read_le_varint(c);
+        if (out->count > cursor_left(c))    /* each takes a byte at least */
+            return false;
+        out->items = eval_alloc(e, (out->count + 1) * sizeof(*out->items));
+        for (size_t i = 0; i < out->count; i++)
+            if (!out->items || !get_value(e, c, &out->items[i], depth + 1))
+                return false;
+        break;
+    case VALUE_MAP:
+        out->count = (size_t)read_le_varint(c);
+        if (out->count > cursor_left(c))
+            return false;
+        out->members = eval_alloc(e, (out->count + 1) * sizeof(*out->members));
+        for (size_t i = 0; i < out->count; i++) {
+            if (!out->members)
+                return false;
+            out->members[i].key = get_bytes(c);
+            if (!get_value(e, c, &out->members[i].value, depth + 1))
+                return false;
+        }
+        break;
+    }
+    return !cursor_failed(c);
+}
+
+bool record_get(struct eval *e, struct view record, struct view *key, struct value *out)
+{
+    struct cursor c = cursor_of(record);
+
+    if (read_u8(&c) != RECORD_VERSION)
+        return false;
+    *key = read_le_view(&c, 2);
+    return get_value(e, &c, out, 0) && cursor_left(&c) == 0;
+}
+
+struct view record_key(struct view record)
+{
+    struct cursor c = cursor_of(record);
+
+    return read_u8(&c) == RECORD_VERSION ? read_le_view(&c, 2) : VIEW_NONE;
+}

@@ -1,0 +1,20 @@
+#pragma once
+/*
+ * record.h - what a rule selected, as bytes in a queue.
+ *
+ *   version1  key len2 bytes    value      whose order counts: the publisher's client identifier, else the topic
+ *
+ *   value: type1, then  bool 1 | int 8 | float 8 | string varint bytes | list varint items | map varint { varint key, value }
+ *
+ * Unlike JSON it keeps payloads that are no text, and integers of 64 bits.
+ *
+ * Threads    any, each with its own evaluation.
+ */
+#include "broker/lib/expr/expression.h"
+
+/* False: the value is nested deeper than JSON may be here. */
+MUST_USE bool record_put(struct buffer *out, struct view key, const struct value *v);
+/* What is read lies in the evaluation's arena, and strings in `record` itself. False: damaged, or too large for the evaluation. */
+MUST_USE bool record_get(struct eval *e, struct view record, struct view *key, struct value *out);
+/* The key alone; empty where the record is damaged. It lies in `record`. */
+struct view record_key(struct view record);

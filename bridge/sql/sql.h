@@ -1,0 +1,76 @@
+#pragma once
+/*
+ * sql.h - the SQL of rules, as EMQX has it: one message or event in, a map out.
+ *
+ *   SELECT payload.temp AS t, clientid FROM "plant/+/state" WHERE t > 30
+ *   FOREACH payload.sensors AS s DO s.name, s.value INCASE s.value > 0 FROM "plant/#"
+ *
+ * Parsed once, run often: a statement is a tree that reads columns from an
+ * sql_input and writes a map. Where EMQX raises an exception for what a user
+ * plainly meant (NOT (a AND b), a NOT IN list, a bare boolean as a condition),
+ * it works here. Integers have 64 bits; what does not fit becomes a float.
+ *
+ * Ownership  sql_parse() copies the text and returns the statement, sql_free() ends it.
+ * Threads    a statement is immutable: any number of threads may run it at once,
+ *            each with a struct eval of its own.
+ */
+#include "broker/lib/expr/expression.h"
+
+#define SQL_DEPTH 64      /* expressions within each other */
+#define SQL_NODES 4000    /* parts of one statement */
+#define SQL_CPU_MS 200    /* one evaluation; then it fails */
+
+struct sql;
+
+/* What a statement reads. `column` answers VALUE_UNDEFINED for a name it does not know; `all` gives the map that "*"
+ * stands for. Both false when memory ran out. The payload's JSON is kept here between rules on the same message. */
+struct sql_input {
+    bool (*column)(struct eval *e, void *source, struct view name, struct value *out);
+    bool (*all)(struct eval *e, void *source, struct value *out);
+    void        *source;
+    struct value decoded;         /* of the payload; undefined: not yet */
+};
+
+/* ST_INVALID: `error` says what is wrong and where. */
+MUST_USE enum status sql_parse(struct view text, char *error, size_t error_size, struct sql **out);
+/* The same where FROM may be left out: for who knows which messages are meant, and has them wait. It may not be slow. */
+MUST_USE enum status sql_parse_check(struct view text, char *error, size_t error_size, struct sql **out);
+void sql_free(struct sql *s);
+
+/* It calls a function that waits for others: jq(), a schema registry. Not for workers; the thread is known to qsbr.h. */
+bool sql_is_slow(const struct sql *s);
+
+/* The topic filters and event names behind FROM. */
+size_t      sql_from_count(const struct sql *s);
+struct view sql_from(const struct sql *s, size_t i);
+
+enum sql_outcome { SQL_PASSED, SQL_NO_RESULT, SQL_FAILED };
+
+/* Called for each map selected; it lies in the evaluation's arena. */
+typedef void sql_result_fn(void *arg, struct eval *e, const struct value *selected);
+
+/* SQL_FAILED: the evaluation's error says why. Results may have been given before that only by FOREACH. */
+enum sql_outcome sql_run(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg);
+
+/* ---- statements with GROUP BY: window.h ---- */
+
+/* One group of a window that is over. */
+struct sql_window {
+    int64_t       start_ms, end_ms;
+    struct value *keys;       /* as GROUP BY has them */
+    struct value *results;    /* of the aggregates, in the order of the text */
+};
+
+bool sql_has_windows(const struct sql *s);
+/* What a message gives: *time_ms is written where TIMESTAMP BY is; keys is a list; arguments has room for all aggregates, and
+ * gets nothing for those that have no number there. SQL_NO_RESULT: WHERE does not want it. */
+enum sql_outcome sql_gather(const struct sql *s, struct eval *e, struct sql_input *in, int64_t *time_ms,
+                            struct value *keys, struct value *arguments);
+/* SELECT and HAVING for a group. Columns of `in` are what there is besides. */
+enum sql_outcome sql_conclude(const struct sql *s, struct eval *e, struct sql_input *in,
+                              const struct sql_window *window, sql_result_fn *result, void *arg);
+
+/* ---- paths into values: a.b[1] in templates and functions ---- */
+
+/* The value under a dotted path; text on the way is read as JSON. UNDEFINED when it is not there. */
+bool value_find_path(struct eval *e, const struct value *root, struct view path, struct value *out);

@@ -1,0 +1,540 @@
+/* sql_eval.c - a node of the tree to a value; comparing values. */
+#include <math.h>
+#include <stdlib.h>
+
+#include "bridge/sql/sql_parts.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+
+#define RANGE_MAX 100000    /* integers one [m..n] may make */
+
+static const struct value undefined = { .type = VALUE_UNDEFINED };
+
+/* ---- comparing ---- */
+
+static int order_of_views(struct view a, struct view b)
+{
+    size_t shorter = min_size(a.len, b.len);
+    int    order = shorter ? memcmp(a.p, b.p, shorter) : 0;
+
+    if (order)
+        return order < 0 ? -1 : 1;
+    return (a.len > b.len) - (a.len < b.len);
+}
+
+static int order_of_numbers(const struct value *a, const struct value *b)
+{
+    if (a->type == VALUE_INT && b->type == VALUE_INT)
+        return (a->number > b->number) - (a->number < b->number);
+    return (real_of(a) > real_of(b)) - (real_of(a) < real_of(b));
+}
+
+/* Numbers < booleans < maps < lists < text, as Erlang orders its terms. */
+static int rank(const struct value *v)
+{
+    static const uint8_t ranks[] = {
+        [VALUE_UNDEFINED] = 1, [VALUE_NULL] = 1,   [VALUE_BOOL] = 1, [VALUE_INT] = 0,
+        [VALUE_FLOAT] = 0,     [VALUE_STRING] = 4, [VALUE_LIST] = 3, [VALUE_MAP] = 2,
+    };
+
+    return ranks[v->type];
+}
+
+static int order_of_lists(const struct value *a, const struct value *b);
+
+/* Any two values have an order; nothing is converted. */
+static int order_of_values(const struct value *a, const struct value *b)
+{
+    if (value_is_number(a) && value_is_number(b))
+        return order_of_numbers(a, b);
+    if (rank(a) != rank(b) || a->type != b->type)
+        return rank(a) != rank(b) ? (rank(a) > rank(b)) - (rank(a) < rank(b))
+                                  : (a->type > b->type) - (a->type < b->type);
+    switch (a->type) {
+    case VALUE_BOOL:   return a->truth - b->truth;
+    case VALUE_STRING: return order_of_views(a->string, b->string);
+    case VALUE_LIST:   return order_of_lists(a, b);
+    case VALUE_MAP:    return value_same(a, b) ? 0 : a->count < b->count ? -1 : 1;
+    default:           return 0;
+    }
+}
+
+static int order_of_lists(const struct value *a, const struct value *b)
+{
+    for (size_t i = 0; i < a->count && i < b->count; i++) {
+        int order = order_of_values(&a->items[i], &b->items[i]);
+
+        if (order)
+            return order;
+    }
+    return (a->count > b->count) - (a->count < b->count);
+}
+
+static int order_of_members(const void *a, const void *b)
+{
+    const struct member *const *l = a;
+    const struct member *const *r = b;
+
+    return order_of_views((*l)->key, (*r)->key);
+}
+
+static void sort_members(const struct member *members, size_t count, const struct member **out)
+{
+    for (size_t i = 0; i < count; i++)
+        out[i] = &members[i];
+    qsort(out, count, sizeof(*out), order_of_members);
+}
+
+static bool same_member(const struct member *a, const struct member *b)
+{
+    return view_eq(a->key, b->key) && value_same(&a->value, &b->value);
+}
+
+/* Mostly they are written in the same order; from where they are not, both are sorted. */
+static bool same_members(const struct member *a, const struct member *b, size_t count)
+{
+    const struct member **sorted;
+    bool                  same = true;
+
+    while (count > 0 && view_eq(a->key, b->key)) {
+        if (!value_same(&a->value, &b->value))
+            return false;
+        a++, b++, count--;
+    }
+    if (count == 0)
+        return true;
+    sorted = mem_alloc(2 * count * sizeof(*sorted));
+    sort_members(a, count, sorted);
+    sort_members(b, count, sorted + count);
+    for (size_t i = 0; i < count && same; i++)
+        same = same_member(sorted[i], sorted[count + i]);
+    free(sorted);
+    return same;
+}
+
+bool value_same(const struct value *a, const struct value *b)
+{
+    if (a->type != b->type)
+        return false;
+    if (a->type != VALUE_MAP)
+        return order_of_values(a, b) == 0;
+    return a->count == b->count && same_members(a->members, b->members, a->count);
+}
+
+static struct view word_of(const struct value *v)
+{
+    return v->type == VALUE_STRING ? v->string : v->truth ? VIEW("true") : VIEW("false");
+}
+
+/* Text beside a number is read as one. */
+static bool number_of(struct eval *e, const struct value *v, struct value *out)
+{
+    double real;
+
+    *out = *v;
+    if (v->type != VALUE_STRING)
+        return true;
+    if (!text_is_number(v->string, &real))
+        return eval_fail(e, "\"%.*s\" is compared with a number and is none", (int)min_size(v->string.len, 40),
+                         v->string.p);
+    *out = value_float(real);
+    return true;
+}
+
+bool value_compare(struct eval *e, const struct value *a, const struct value *b, int *order)
+{
+    struct value x, y;
+
+    if ((value_is_number(a) && b->type == VALUE_STRING) || (a->type == VALUE_STRING && value_is_number(b))) {
+        if (!number_of(e, a, &x) || !number_of(e, b, &y))
+            return false;
+        *order = order_of_numbers(&x, &y);
+        return true;
+    }
+    if ((a->type == VALUE_BOOL && b->type == VALUE_STRING) || (a->type == VALUE_STRING && b->type == VALUE_BOOL)) {
+        *order = order_of_views(word_of(a), word_of(b));
+        return true;
+    }
+    *order = order_of_values(a, b);
+    return true;
+}
+
+static bool compare(struct eval *e, enum comparison how, const struct value *a, const struct value *b, bool *truth)
+{
+    int order;
+
+    if (how == CMP_TOPIC) {
+        struct view topic, filter;
+
+        if (!value_to_string(e, a, &topic) || !value_to_string(e, b, &filter))
+            return false;
+        *truth = topic_matches(filter, topic);
+        return true;
+    }
+    if (value_is_none(a) != value_is_none(b)) {    /* nothing is neither equal to something, nor unequal */
+        *truth = false;
+        return true;
+    }
+    if (!value_compare(e, a, b, &order))
+        return false;
+    switch (how) {
+    case CMP_EQ: *truth = order == 0; break;
+    case CMP_NE: *truth = order != 0; break;
+    case CMP_LT: *truth = order < 0; break;
+    case CMP_LE: *truth = order <= 0; break;
+    case CMP_GT: *truth = order > 0; break;
+    default:     *truth = order >= 0; break;
+    }
+    return true;
+}
+
+/* ---- arithmetic ---- */
+
+static bool join_texts(struct eval *e, const struct value *a, const struct value *b, struct value *out)
+{
+    text_begin(e);
+    return text_add_value(e, a) && text_add_value(e, b) && text_keep(e, out);
+}
+
+static bool calculate_int(enum node_type type, int64_t a, int64_t b, int64_t *out)
+{
+    switch (type) {
+    case NODE_ADD:      return !__builtin_add_overflow(a, b, out);
+    case NODE_SUBTRACT: return !__builtin_sub_overflow(a, b, out);
+    default:            return !__builtin_mul_overflow(a, b, out);
+    }
+}
+
+static bool give_finite(struct eval *e, double d, struct value *out)
+{
+    return isfinite(d) ? give_float(d, out) : eval_fail(e, "a number out of range");
+}
+
+static bool divide(struct eval *e, enum node_type type, const struct value *a, const struct value *b, struct value *out)
+{
+    if (real_of(b) == 0)
+        return eval_fail(e, "division by zero");
+    if (type == NODE_DIVIDE)
+        return give_finite(e, real_of(a) / real_of(b), out);
+    if (a->type != VALUE_INT || b->type != VALUE_INT)
+        return eval_fail(e, "div wants whole numbers");
+    return b->number == -1 ? give_int((int64_t)(0 - (uint64_t)a->number), out) : give_int(a->number / b->number, out);
+}
+
+static bool calculate(struct eval *e, enum node_type type, const struct value *a, const struct value *b,
+                      struct value *out)
+{
+    double x, y;
+
+    if (type == NODE_ADD && (a->type == VALUE_STRING || b->type == VALUE_STRING))
+        return join_texts(e, a, b, out);
+    if (!value_is_number(a) || !value_is_number(b))
+        return eval_fail(e, "arithmetic with something that is no number");
+    if (type == NODE_DIVIDE || type == NODE_DIV)
+        return divide(e, type, a, b, out);
+    if (a->type == VALUE_INT && b->type == VALUE_INT && calculate_int(type, a->number, b->number, &out->number)) {
+        out->type = VALUE_INT;
+        return true;
+    }
+    x = real_of(a);
+    y = real_of(b);
+    return give_finite(e, type == NODE_ADD ? x + y : type == NODE_SUBTRACT ? x - y : x * y, out);
+}
+
+static bool negate(struct eval *e, struct value *v)
+{
+    if (v->type == VALUE_INT && v->number != INT64_MIN)
+        v->number = -v->number;
+    else if (value_is_number(v))
+        *v = value_float(-real_of(v));
+    else
+        return eval_fail(e, "a minus before something that is no number");
+    return true;
+}
+
+/* ---- names ---- */
+
+/* The payload of the message as values, kept between rules. */
+static bool decoded_payload(struct eval *e, const struct value *payload, struct value *out)
+{
+    struct sql_input *in = run_of(e)->in;
+
+    if (payload->type != VALUE_STRING) {
+        *out = *payload;
+        return true;
+    }
+    if (in->decoded.type == VALUE_UNDEFINED && json_read(e, payload->string, &in->decoded) != ST_OK) {
+        in->decoded = undefined;
+        return e->status != ST_OK ? false : eval_fail(e, "the payload is not JSON");
+    }
+    *out = in->decoded;
+    return true;
+}
+
+static bool read_column(struct eval *e, const struct step *path, struct value *out)
+{
+    struct run         *run = run_of(e);
+    const struct value *scope = run->scope;
+    struct value        column, payload;
+    bool                ok;
+
+    if (!run->in->column(e, run->in->source, path->key, out))
+        return false;
+    if (!path->next || out->type == VALUE_UNDEFINED)
+        return true;
+    column = *out;
+    if (!view_eq(path->key, VIEW("payload")))
+        return path_read(e, &column, path->next, false, out);
+    if (!decoded_payload(e, &column, &payload))
+        return false;
+    run->scope = &payload;    /* payload.a[i]: i is the payload's */
+    ok = path_read(e, &payload, path->next, false, out);
+    run->scope = scope;
+    return ok;
+}
+
+/* What one step may take is bounded by the payload; how many there are, by the items of FOREACH. */
+static bool is_in_time(struct eval *e)
+{
+    struct run *run = run_of(e);
+    uint64_t    now_ms;
+
+    if (LIKELY(++run->steps % 64 != 0))
+        return true;
+    now_ms = clock_thread_ms();
+    if (run->until_ms == 0)
+        run->until_ms = now_ms + SQL_CPU_MS;
+    if (now_ms <= run->until_ms)
+        return true;
+    e->status = ST_LIMIT;
+    return eval_fail(e, "takes more than %d ms", SQL_CPU_MS);
+}
+
+/* What was selected before goes first, then what FOREACH added, then the input. */
+static bool eval_path(struct eval *e, const struct step *path, struct value *out)
+{
+    struct run         *run = run_of(e);
+    const struct value *places[] = { run->scope, &run->selected, &run->extra };
+
+    if (!is_in_time(e))
+        return false;
+    for (size_t i = 0; i < ARRAY_LEN(places); i++) {
+        bool                any = places[i] && places[i]->type == VALUE_MAP && places[i]->count > 0;
+        const struct value *found = any ? map_find(places[i], path->key) : NULL;
+
+        if (!found)
+            continue;
+        if (!path_read(e, found, path->next, false, out))
+            return false;
+        if (out->type != VALUE_UNDEFINED)
+            return true;
+    }
+    return read_column(e, path, out);
+}
+
+bool run_variable(struct eval *e, struct view name, struct value *out)
+{
+    struct step s = { .key = name };
+
+    return eval_path(e, &s, out);
+}
+
+/* ---- lists ---- */
+
+static bool eval_range(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    struct value list;
+    int64_t      from = n->from, to = n->to;
+
+    if (n->count == 0) {
+        if (from > to || to - from >= RANGE_MAX)
+            return from > to ? new_list(e, 0, out) : eval_fail(e, "a range of more than %d numbers", RANGE_MAX);
+        if (!new_list(e, (size_t)(to - from + 1), out))
+            return false;
+        for (size_t i = 0; i < out->count; i++)
+            out->items[i] = value_int(from + (int64_t)i);
+        return true;
+    }
+    if (!node_eval(e, n->args, &list))
+        return false;
+    if (list.type != VALUE_LIST)
+        return eval_fail(e, "a range of something that is no list");
+    if (from == 0 || to == 0)
+        return eval_fail(e, "a range of a list counts from 1");
+    from = from < 0 ? from + (int64_t)list.count + 1 : from;
+    to = to < 0 ? to + (int64_t)list.count + 1 : to;
+    from = from < 1 ? 1 : from;
+    to = to > (int64_t)list.count ? (int64_t)list.count : to;
+    *out = (struct value){ .type = VALUE_LIST };
+    if (from <= to) {
+        out->items = list.items + from - 1;
+        out->count = (size_t)(to - from + 1);
+    }
+    return true;
+}
+
+static bool eval_arguments(struct eval *e, const struct sql_node *n, struct value **out)
+{
+    struct value *items = eval_alloc(e, max_size(n->count, 1) * sizeof(*items));
+    size_t        i = 0;
+
+    if (!items)
+        return false;
+    for (const struct sql_node *arg = n->args; arg; arg = arg->next)
+        if (!node_eval(e, arg, &items[i++]))
+            return false;
+    *out = items;
+    return true;
+}
+
+static bool eval_in(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    struct value what, other;
+    bool         truth = false;
+
+    if (!node_eval(e, n->args, &what))
+        return false;
+    for (const struct sql_node *arg = n->args->next; arg && !truth; arg = arg->next)
+        if (!node_eval(e, arg, &other) || !compare(e, CMP_EQ, &what, &other, &truth))
+            return false;
+    return give_bool(truth, out);
+}
+
+/* ---- calls ---- */
+
+static bool lazy_argument(struct eval *e, const struct call *c, size_t i, struct value *out)
+{
+    const struct sql_node *arg = ((const struct sql_node *)c->expr)->args;
+
+    assert(i < c->count);
+    while (i-- > 0)
+        arg = arg->next;
+    return node_eval(e, arg, out);
+}
+
+static bool eval_call(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    struct call c = { .count = n->count, .regex = n->regex, .argument = lazy_argument, .expr = n };
+
+    if (!is_in_time(e) || (!n->function->lazy && !eval_arguments(e, n, &c.args)))
+        return false;
+    return n->function->fn(e, &c, out);
+}
+
+/* ---- conditions ---- */
+
+static bool eval_case(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    const struct sql_node *arg = n->args;
+    const struct sql_node *last = n->args;
+    struct value           operand = undefined, when;
+    size_t                 pairs = (n->count - n->has_operand - n->has_else) / 2;
+    bool                   truth;
+
+    if (n->has_operand) {
+        if (!node_eval(e, arg, &operand))
+            return false;
+        arg = arg->next;
+    }
+    for (; pairs > 0; pairs--, arg = arg->next->next) {
+        if (n->has_operand) {
+            if (!node_eval(e, arg, &when))
+                return false;
+            truth = value_same(&operand, &when);
+        } else if (!node_test(e, arg, &truth)) {
+            return false;
+        }
+        if (truth)
+            return node_eval(e, arg->next, out);
+        last = arg->next;
+    }
+    *out = undefined;
+    return n->has_else ? node_eval(e, last->next, out) : true;
+}
+
+bool node_test(struct eval *e, const struct sql_node *n, bool *truth)
+{
+    struct value v;
+
+    if (!node_eval(e, n, &v))
+        return false;
+    *truth = v.type == VALUE_BOOL && v.truth;
+    if (v.type == VALUE_BOOL || value_is_none(&v))
+        return true;
+    return eval_fail(e, "a condition that is neither true nor false");
+}
+
+static bool eval_not(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    if (!node_eval(e, n->args, out))
+        return false;
+    return give_bool(out->type == VALUE_BOOL && !out->truth, out);    /* what is no boolean has no opposite */
+}
+
+static bool eval_both(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    bool truth;
+
+    if (!node_test(e, n->args, &truth))
+        return false;
+    if (truth == (n->type == NODE_AND) && !node_test(e, n->args->next, &truth))
+        return false;
+    return give_bool(truth, out);
+}
+
+static bool eval_two(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    struct value a, b;
+    bool         truth;
+
+    if (!node_eval(e, n->args, &a) || !node_eval(e, n->args->next, &b))
+        return false;
+    if (n->type == NODE_COMPARE)
+        return compare(e, n->compare, &a, &b, &truth) && give_bool(truth, out);
+    return calculate(e, n->type, &a, &b, out);
+}
+
+/* No deeper than the parser let it be, but for chains of operators, which lean to the left. */
+bool node_eval(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    switch (n->type) {
+    case NODE_CONSTANT:
+        *out = n->constant;
+        return true;
+    case NODE_PATH:
+        return eval_path(e, n->path, out);
+    case NODE_RANGE:
+        return eval_range(e, n, out);
+    case NODE_LIST:
+        *out = (struct value){ .type = VALUE_LIST, .count = n->count };
+        return eval_arguments(e, n, &out->items);
+    case NODE_CALL:
+        return eval_call(e, n, out);
+    case NODE_NEGATE:
+        return node_eval(e, n->args, out) && negate(e, out);
+    case NODE_ADD:
+    case NODE_SUBTRACT:
+    case NODE_MULTIPLY:
+    case NODE_DIVIDE:
+    case NODE_DIV:
+    case NODE_COMPARE:
+        return eval_two(e, n, out);
+    case NODE_AND:
+    case NODE_OR:
+        return eval_both(e, n, out);
+    case NODE_NOT:
+        return eval_not(e, n, out);
+    case NODE_IN:
+        return eval_in(e, n, out);
+    case NODE_AGGREGATE:
+        *out = run_of(e)->window->results[n->from];
+        return true;
+    case NODE_KEY:
+        *out = run_of(e)->window->keys[n->from];
+        return true;
+    case NODE_CASE:
+        return eval_case(e, n, out);
+    }
+    return false;
+}

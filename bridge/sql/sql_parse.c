@@ -1,0 +1,509 @@
+/*
+ * sql_parse.c - tokens to the tree of an expression, by descent. From loosest to tightest:
+ *
+ *      condition   = conjunction { OR conjunction }
+ *      conjunction = negation { AND negation }
+ *      negation    = [NOT] comparison
+ *      comparison  = sum [ (= != < ...) sum | [NOT] IN ( list ) ]
+ *      sum         = product { (+ -) product }
+ *      product     = sign { (* / div) sign }
+ *      sign        = { + - } primary
+ *      primary     = constant | CASE | ( condition ) | [ list ] | [m..n] | name path | name ( arguments )
+ *
+ * This takes more than EMQX's grammar does (conditions as fields, for one), and nothing differently.
+ */
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
+
+#include "bridge/sql/sql_parser.h"
+#include "broker/lib/base/mem.h"
+
+/* ---- tokens ---- */
+
+void parser_complain(struct parser *p, const char *fmt, ...)
+{
+    va_list args;
+    int     n;
+
+    if (p->failed)
+        return;
+    p->failed = true;
+    va_start(args, fmt);
+    n = vsnprintf(p->error, p->error_size, fmt, args);
+    va_end(args);
+    if (n >= 0 && (size_t)n < p->error_size)
+        (void)snprintf(p->error + n, p->error_size - (size_t)n, " at \"%.*s\" (byte %zu)",
+                       (int)min_size(20, p->text.len - p->token.at), p->text.p + p->token.at, p->token.at);
+}
+
+void parser_advance(struct parser *p)
+{
+    bool        after_dot = p->token.type == TOKEN_SYMBOL && p->token.symbol == '.';
+    const char *why;
+
+    if (sql_next_token(p->text, p->next, after_dot, &p->token, &p->next, &why))
+        return;
+    parser_complain(p, "%s", why);
+    p->token.type = TOKEN_END;
+}
+
+static bool is_symbol(const struct parser *p, char c)
+{
+    return p->token.type == TOKEN_SYMBOL && p->token.symbol == c;
+}
+
+bool parser_accept(struct parser *p, char c)
+{
+    if (!is_symbol(p, c))
+        return false;
+    parser_advance(p);
+    return true;
+}
+
+bool parser_accept_word(struct parser *p, const char *word)
+{
+    if (p->token.type != TOKEN_NAME || p->token.quoted || p->token.text.len != strlen(word) ||
+        strncasecmp(p->token.text.p, word, p->token.text.len) != 0)
+        return false;
+    parser_advance(p);
+    return true;
+}
+
+bool parser_accept_keyword(struct parser *p, enum keyword k)
+{
+    if (p->token.type != TOKEN_KEYWORD || p->token.keyword != k)
+        return false;
+    parser_advance(p);
+    return true;
+}
+
+void parser_expect(struct parser *p, char c)
+{
+    if (!parser_accept(p, c))
+        parser_complain(p, "expected \"%c\"", c);
+}
+
+void parser_expect_keyword(struct parser *p, enum keyword k, const char *name)
+{
+    if (!parser_accept_keyword(p, k))
+        parser_complain(p, "expected %s", name);
+}
+
+/* ---- nodes ---- */
+
+/* Never NULL, so that callers need not look: a parser that failed reads on to the end without effect. */
+struct sql_node *parser_node(struct parser *p, enum node_type type)
+{
+    struct sql_node *n = arena_alloc(&p->sql->arena, sizeof(*n));
+
+    if (++p->nodes > SQL_NODES) {
+        parser_complain(p, "more than %d parts", SQL_NODES);
+        p->token.type = TOKEN_END;
+    }
+    *n = (struct sql_node){ .type = type, .older = p->sql->newest };
+    p->sql->newest = n;
+    return n;
+}
+
+void parser_add(struct sql_node *owner, struct sql_node *arg)
+{
+    struct sql_node **end = &owner->args;
+
+    while (*end)
+        end = &(*end)->next;
+    *end = arg;
+    owner->count++;
+}
+
+static struct sql_node *node_of_two(struct parser *p, enum node_type type, struct sql_node *a, struct sql_node *b)
+{
+    struct sql_node *n = parser_node(p, type);
+
+    parser_add(n, a);
+    parser_add(n, b);
+    return n;
+}
+
+static struct sql_node *constant(struct parser *p, struct value v)
+{
+    struct sql_node *n = parser_node(p, NODE_CONSTANT);
+
+    n->constant = v;
+    return n;
+}
+
+static struct sql_node *parse_sum(struct parser *p);
+
+/* ---- names and paths ---- */
+
+/* A doubled quote is one. */
+static struct view unquote(struct parser *p, struct view v)
+{
+    char  *copy;
+    size_t len = 0;
+
+    if (!memmem(v.p, v.len, "''", 2))
+        return v;
+    copy = arena_alloc(&p->sql->arena, v.len + 1);
+    for (size_t i = 0; i < v.len; i++) {
+        copy[len++] = v.p[i];
+        if (v.p[i] == '\'' && i + 1 < v.len && v.p[i + 1] == '\'')
+            i++;
+    }
+    return (struct view){ copy, len };
+}
+
+static struct step *parse_index(struct parser *p)
+{
+    struct step *s = arena_alloc(&p->sql->arena, sizeof(*s));
+    bool         negative = is_symbol(p, '-');
+
+    *s = (struct step){ 0 };
+    s->index = parse_sum(p);
+    if (s->index->type == NODE_CONSTANT && s->index->constant.type == VALUE_INT && s->index->constant.number == 0)
+        s->end = negative ? 1 : -1;
+    else if (s->index->type == NODE_NEGATE && s->index->args->type == NODE_CONSTANT &&
+             s->index->args->constant.type == VALUE_INT && s->index->args->constant.number == 0)
+        s->end = 1;
+    parser_expect(p, ']');
+    return s;
+}
+
+static struct step *parse_key(struct parser *p)
+{
+    struct step *s = arena_alloc(&p->sql->arena, sizeof(*s));
+    size_t       start = p->token.at;
+
+    *s = (struct step){ .key = VIEW("") };
+    if (p->token.type == TOKEN_NAME)
+        s->key = p->token.text;
+    else if (p->token.type == TOKEN_STRING)
+        s->key = unquote(p, p->token.text);
+    else if (p->token.type == TOKEN_INT)
+        s->key = (struct view){ p->text.p + start, p->next - start };
+    else
+        parser_complain(p, "expected a name");
+    parser_advance(p);
+    return s;
+}
+
+/* What follows the first name: .key and [index], until something else comes or a range. */
+static struct step *parse_path(struct parser *p, struct view first)
+{
+    struct step  *path = arena_alloc(&p->sql->arena, sizeof(*path));
+    struct step **end = &path->next;
+
+    *path = (struct step){ .key = first };
+    while (!p->failed) {
+        if (parser_accept(p, '.'))
+            *end = parse_key(p);
+        else if (parser_accept(p, '['))
+            *end = parse_index(p);
+        else
+            break;
+        end = &(*end)->next;
+    }
+    return path;
+}
+
+struct step *parser_reference(struct parser *p)
+{
+    struct view name = p->token.text;
+
+    if (p->token.type != TOKEN_NAME) {
+        parser_complain(p, "expected a name");
+        return NULL;
+    }
+    parser_advance(p);
+    return parse_path(p, name);
+}
+
+/* ---- calls ---- */
+
+static void compile_regex(struct parser *p, struct sql_node *call)
+{
+    const struct sql_node *x = call->args;
+    char                   why[160];
+
+    for (unsigned i = 1; x && i < call->function->regex_arg; i++)
+        x = x->next;
+    if (!x || x->type != NODE_CONSTANT || x->constant.type != VALUE_STRING)
+        return;    /* compiled when its value is known */
+    if (regex_compile(x->constant.string, why, sizeof(why), &call->regex) != ST_OK)
+        parser_complain(p, "%s: bad regular expression: %s", call->function->name, why);
+}
+
+static struct sql_node *parse_call(struct parser *p, struct view name)
+{
+    struct sql_node *call = parse_aggregate(p, name);
+
+    if (call)
+        return call;
+    call = parser_node(p, NODE_CALL);
+    call->function = sql_function_find(name);
+    if (!call->function) {
+        parser_complain(p, "unknown function \"%.*s\"", (int)min_size(name.len, 60), name.p);
+        return call;
+    }
+    p->sql->is_slow |= function_find_in(sql_slow_functions, name) != NULL;
+    parser_advance(p);    /* the parenthesis */
+    if (!is_symbol(p, ')')) {
+        do
+            parser_add(call, parser_expression(p));
+        while (parser_accept(p, ',') && !p->failed);
+    }
+    parser_expect(p, ')');
+    if (p->failed)
+        return call;
+    if (call->count < call->function->min_args || call->count > call->function->max_args)
+        parser_complain(p, "%s: wrong number of arguments, %zu,", call->function->name, call->count);
+    else if (call->function->regex_arg)
+        compile_regex(p, call);
+    return call;
+}
+
+/* ---- primaries ---- */
+
+static struct sql_node *parse_name(struct parser *p)
+{
+    struct token     name = p->token;
+    struct sql_node *n;
+
+    parser_advance(p);
+    if (!name.quoted && is_symbol(p, '('))
+        return parse_call(p, name.text);
+    if (!name.quoted && (view_eq(name.text, VIEW("true")) || view_eq(name.text, VIEW("false"))))
+        return constant(p, value_bool(name.text.p[0] == 't'));
+    n = parser_node(p, NODE_PATH);
+    n->path = parse_path(p, name.text);
+    if (p->token.type == TOKEN_RANGE) {    /* a[2..3] */
+        struct sql_node *range = parser_node(p, NODE_RANGE);
+
+        range->from = p->token.number;
+        range->to = p->token.to;
+        parser_add(range, n);
+        parser_advance(p);
+        return range;
+    }
+    return n;
+}
+
+/* CASE [operand] {WHEN condition THEN value} [ELSE value] END */
+static struct sql_node *parse_case(struct parser *p)
+{
+    struct sql_node *n = parser_node(p, NODE_CASE);
+
+    if (p->token.type != TOKEN_KEYWORD || p->token.keyword != KW_WHEN) {
+        n->has_operand = true;
+        parser_add(n, parser_expression(p));
+    }
+    while (!p->failed && parser_accept_keyword(p, KW_WHEN)) {
+        parser_add(n, parser_expression(p));
+        parser_expect_keyword(p, KW_THEN, "THEN");
+        parser_add(n, parser_expression(p));
+    }
+    if (n->count < 2)
+        parser_complain(p, "expected WHEN");
+    if (parser_accept_keyword(p, KW_ELSE)) {
+        n->has_else = true;
+        parser_add(n, parser_expression(p));
+    }
+    parser_expect_keyword(p, KW_END, "END");
+    return n;
+}
+
+static struct sql_node *parse_list(struct parser *p, char close)
+{
+    struct sql_node *n = parser_node(p, NODE_LIST);
+
+    if (parser_accept(p, close))
+        return n;
+    do
+        parser_add(n, parser_expression(p));
+    while (parser_accept(p, ',') && !p->failed);
+    parser_expect(p, close);
+    return n;
+}
+
+static struct sql_node *parse_literal(struct parser *p)
+{
+    struct token     t = p->token;
+    struct sql_node *n;
+
+    parser_advance(p);
+    switch (t.type) {
+    case TOKEN_STRING:
+        return constant(p, value_string(unquote(p, t.text)));
+    case TOKEN_INT:
+        return constant(p, value_int(t.number));
+    case TOKEN_FLOAT:
+        return constant(p, value_float(t.real));
+    default:    /* TOKEN_RANGE */
+        n = parser_node(p, NODE_RANGE);
+        n->from = t.number;
+        n->to = t.to;
+        return n;
+    }
+}
+
+static struct sql_node *parse_primary(struct parser *p)
+{
+    struct sql_node *n;
+
+    switch (p->token.type) {
+    case TOKEN_NAME:
+        return parse_name(p);
+    case TOKEN_STRING:
+    case TOKEN_INT:
+    case TOKEN_FLOAT:
+    case TOKEN_RANGE:
+        return parse_literal(p);
+    case TOKEN_KEYWORD:
+        if (parser_accept_keyword(p, KW_CASE))
+            return parse_case(p);
+        break;
+    case TOKEN_SYMBOL:
+        if (parser_accept(p, '[')) {
+            return parse_list(p, ']');
+        }
+        if (parser_accept(p, '(')) {
+            n = parser_expression(p);
+            parser_expect(p, ')');
+            return n;
+        }
+        break;
+    default:
+        break;
+    }
+    parser_complain(p, "expected a value");
+    return parser_node(p, NODE_CONSTANT);
+}
+
+/* ---- operators ---- */
+
+static struct sql_node *parse_sign(struct parser *p)
+{
+    struct sql_node *n;
+
+    while (parser_accept(p, '+'))
+        continue;
+    if (!parser_accept(p, '-'))
+        return parse_primary(p);
+    if (++p->depth > SQL_DEPTH) {
+        parser_complain(p, "nested deeper than %d", SQL_DEPTH);
+        return parser_node(p, NODE_CONSTANT);
+    }
+    n = parser_node(p, NODE_NEGATE);
+    parser_add(n, parse_sign(p));
+    p->depth--;
+    return n;
+}
+
+static struct sql_node *parse_product(struct parser *p)
+{
+    struct sql_node *n = parse_sign(p);
+
+    while (!p->failed) {
+        if (parser_accept(p, '*'))
+            n = node_of_two(p, NODE_MULTIPLY, n, parse_sign(p));
+        else if (parser_accept(p, '/'))
+            n = node_of_two(p, NODE_DIVIDE, n, parse_sign(p));
+        else if (parser_accept(p, 'd'))
+            n = node_of_two(p, NODE_DIV, n, parse_sign(p));
+        else
+            break;
+    }
+    return n;
+}
+
+static struct sql_node *parse_sum(struct parser *p)
+{
+    struct sql_node *n = parse_product(p);
+
+    while (!p->failed) {
+        if (parser_accept(p, '+'))
+            n = node_of_two(p, NODE_ADD, n, parse_product(p));
+        else if (parser_accept(p, '-'))
+            n = node_of_two(p, NODE_SUBTRACT, n, parse_product(p));
+        else
+            break;
+    }
+    return n;
+}
+
+static struct sql_node *parse_in(struct parser *p, struct sql_node *what)
+{
+    struct sql_node *n = parser_node(p, NODE_IN);
+
+    parser_add(n, what);
+    parser_expect(p, '(');
+    do
+        parser_add(n, parser_expression(p));
+    while (parser_accept(p, ',') && !p->failed);
+    parser_expect(p, ')');
+    return n;
+}
+
+static struct sql_node *negated(struct parser *p, struct sql_node *what)
+{
+    struct sql_node *n = parser_node(p, NODE_NOT);
+
+    parser_add(n, what);
+    return n;
+}
+
+static struct sql_node *parse_comparison(struct parser *p)
+{
+    struct sql_node *n = parse_sum(p);
+
+    if (p->token.type == TOKEN_COMPARE) {
+        enum comparison compare = p->token.compare;
+
+        parser_advance(p);
+        n = node_of_two(p, NODE_COMPARE, n, parse_sum(p));
+        n->compare = compare;
+    } else if (parser_accept_keyword(p, KW_IN)) {
+        n = parse_in(p, n);
+    } else if (parser_accept_keyword(p, KW_NOT)) {
+        parser_expect_keyword(p, KW_IN, "IN");
+        n = negated(p, parse_in(p, n));
+    }
+    return n;
+}
+
+static struct sql_node *parse_negation(struct parser *p)
+{
+    unsigned         nots = 0;
+    struct sql_node *n;
+
+    while (parser_accept_keyword(p, KW_NOT))
+        nots++;
+    n = parse_comparison(p);
+    return nots & 1u ? negated(p, n) : n;
+}
+
+static struct sql_node *parse_conjunction(struct parser *p)
+{
+    struct sql_node *n = parse_negation(p);
+
+    while (!p->failed && parser_accept_keyword(p, KW_AND))
+        n = node_of_two(p, NODE_AND, n, parse_negation(p));
+    return n;
+}
+
+struct sql_node *parser_expression(struct parser *p)
+{
+    struct sql_node *n;
+
+    if (++p->depth > SQL_DEPTH) {
+        parser_complain(p, "nested deeper than %d", SQL_DEPTH);
+        return parser_node(p, NODE_CONSTANT);
+    }
+    n = parse_conjunction(p);
+    while (!p->failed && parser_accept_keyword(p, KW_OR))
+        n = node_of_two(p, NODE_OR, n, parse_conjunction(p));
+    p->depth--;
+    return n;
+}

@@ -1,0 +1,243 @@
+#pragma once
+/*
+ * sql_parts.h - what the sql_*.c share; nobody else includes it.
+ *
+ *   sql_lex.c        text to tokens
+ *   sql_parse.c      tokens of an expression to a tree of struct sql_node
+ *   sql_statement.c  ... of a statement to a struct sql
+ *   sql_eval.c       a node to a value
+ *   sql_select.c     a statement over an input: fields, conditions, FOREACH
+ *   sql_group.c      ... over a window of inputs: GROUP BY, aggregates
+ *   sql_path.c       a.b[1]: reading and writing inside values
+ *   sql_fn_*.c       functions, a row and a few lines each
+ */
+#include "bridge/sql/aggregate.h"
+#include "bridge/sql/sql.h"
+
+/* ---- tokens ---- */
+
+enum token_type {
+    TOKEN_END,
+    TOKEN_NAME,
+    TOKEN_STRING,
+    TOKEN_INT,
+    TOKEN_FLOAT,
+    TOKEN_RANGE,
+    TOKEN_COMPARE,
+    TOKEN_SYMBOL,
+    TOKEN_KEYWORD,
+};
+
+enum keyword {
+    KW_NONE,
+    KW_AND,
+    KW_AS,
+    KW_CASE,
+    KW_DO,
+    KW_ELSE,
+    KW_ELSIF,
+    KW_END,
+    KW_FOREACH,
+    KW_FROM,
+    KW_IF,
+    KW_IN,
+    KW_INCASE,
+    KW_NOT,
+    KW_OR,
+    KW_SELECT,
+    KW_THEN,
+    KW_WHEN,
+    KW_WHERE,
+};
+
+enum comparison { CMP_EQ, CMP_NE, CMP_LT, CMP_LE, CMP_GT, CMP_GE, CMP_TOPIC };
+
+struct token {
+    enum token_type type;
+    size_t          at;        /* where it begins */
+    struct view     text;      /* NAME without its quotes; STRING likewise */
+    bool            quoted;    /* NAME in double quotes: never a constant or a function */
+    int64_t         number;    /* INT; RANGE: from */
+    int64_t         to;        /* RANGE */
+    double          real;
+    char            symbol;    /* SYMBOL: one of + - * / ( ) [ ] , . and 'd' for div */
+    enum comparison compare;
+    enum keyword    keyword;
+};
+
+/* The token at `at`; `after_dot`: digits are an index, never a float. False: `why` says what is wrong. */
+bool sql_next_token(struct view text, size_t at, bool after_dot, struct token *out, size_t *next, const char **why);
+
+/* ---- the tree ---- */
+
+enum node_type {
+    NODE_CONSTANT,
+    NODE_PATH,       /* a reference: steps; the first is a key */
+    NODE_RANGE,      /* `number`..`to` of args[0], or of nothing: the integers */
+    NODE_LIST,
+    NODE_CALL,
+    NODE_ADD,
+    NODE_SUBTRACT,
+    NODE_MULTIPLY,
+    NODE_DIVIDE,
+    NODE_DIV,
+    NODE_NEGATE,
+    NODE_COMPARE,
+    NODE_AND,
+    NODE_OR,
+    NODE_NOT,
+    NODE_IN,         /* args[0] in one of the others */
+    NODE_CASE,       /* [operand] (when then)* [else]; which are there say the flags */
+    NODE_AGGREGATE,  /* the result `from` of a window */
+    NODE_KEY,        /* the key `from` of its group */
+};
+
+/* One step of a path: .key, or [index]. */
+struct step {
+    struct view      key;    /* p NULL: an index */
+    struct sql_node *index;
+    int              end;    /* [0] and [-0] when writing: before the first, behind the last: -1, 1; else 0 */
+    struct step     *next;
+};
+
+struct sql_node {
+    enum node_type         type;
+    enum comparison        compare;
+    bool                   has_operand;    /* NODE_CASE */
+    bool                   has_else;
+    struct value           constant;
+    int64_t                from, to;    /* NODE_RANGE, NODE_AGGREGATE, NODE_KEY */
+    struct step           *path;
+    const struct function *function;
+    struct regex          *regex;    /* of a call, when constant */
+    struct sql_node       *args;     /* a list, by next */
+    size_t                 count;
+    struct sql_node       *next;
+    struct sql_node       *older;    /* made before it: how all are found again */
+};
+
+struct field {
+    struct sql_node *value;    /* NULL: * */
+    struct step     *name;     /* AS, or made from the value */
+    bool             named;    /* it was AS */
+    struct field    *next;
+};
+
+struct topic {
+    struct view   filter;
+    struct topic *next;
+};
+
+/* count(payload.x) */
+struct aggregate_call {
+    enum aggregate         kind;
+    double                 percent;     /* percentile(x, 95) */
+    struct sql_node       *argument;    /* NULL: * */
+    struct aggregate_call *next;
+};
+
+/* GROUP BY */
+struct grouping {
+    struct sql_node *keys;    /* by next */
+    size_t           key_count;
+    struct sql_node *time;    /* TIMESTAMP BY; NULL: when the message came */
+    struct sql_node *having;
+    int64_t          length_ms, hop_ms, late_ms;
+};
+
+struct sql {
+    struct arena           arena;    /* the text and every node */
+    struct sql_node       *newest;
+    bool                   foreach;
+    bool                   is_slow;
+    struct field          *fields;    /* SELECT; FOREACH: the last is the collection */
+    struct field          *output;    /* DO, or NULL: everything and the item */
+    struct sql_node       *incase;
+    struct sql_node       *where;
+    struct topic          *from;
+    size_t                 from_count;
+    struct grouping       *group;         /* NULL: every message by itself */
+    struct aggregate_call *aggregates;    /* in the order of the text */
+    size_t                 aggregate_count;
+};
+
+/* ---- running ---- */
+
+/* What struct eval's context is while a statement runs. */
+struct run {
+    struct sql_input        *in;
+    const struct value      *scope;       /* while an index of payload.a[i] is read: the payload; or NULL */
+    struct value             selected;    /* so far; looked at first */
+    struct value             extra;       /* FOREACH: its other fields and the item */
+    const struct sql_window *window;      /* that closes; or NULL */
+    unsigned                 steps;       /* calls and names so far */
+    uint64_t                 until_ms;    /* of the thread's processor time; 0: not asked yet */
+};
+
+static inline struct run *run_of(struct eval *e) { return e->context; }
+
+bool node_eval(struct eval *e, const struct sql_node *n, struct value *out);
+/* A condition. False when it could not be told; *truth otherwise. */
+bool node_test(struct eval *e, const struct sql_node *n, bool *truth);
+/* Into run->selected, so that the next field sees it. */
+bool select_fields(struct eval *e, const struct field *fields);
+/* For trying a statement with GROUP BY: a window with this message alone. */
+enum sql_outcome run_window_of_one(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result,
+                                   void *arg);
+/* A name: selected before, an extra of FOREACH, or a column. */
+bool run_variable(struct eval *e, struct view name, struct value *out);
+
+/* ---- paths (sql_path.c) ---- */
+
+struct value *map_find(const struct value *map, struct view key);
+/* A map with room for `capacity` members and none in it. */
+bool new_map(struct eval *e, size_t capacity, struct value *out);
+/* A copy of `map` (or a new one, if it is none) in which key has this value. */
+bool map_with(struct eval *e, const struct value *map, struct view key, const struct value *v, struct value *out);
+bool map_without(struct eval *e, const struct value *map, struct view key, struct value *out);
+
+/* Room for one more of `size` bytes behind the `count` that a list or map has; doubles. */
+bool grow_items(struct eval *e, void **items, size_t count, size_t size);
+/* Drops members whose key comes again later, so that none stands twice. */
+bool map_drop_repeated(struct eval *e, struct value *map);
+
+/* Follows the steps from `from`. `strict`: text that should be JSON and is none fails. */
+bool path_read(struct eval *e, const struct value *from, const struct step *path, bool strict, struct value *out);
+/* A copy of `into` in which the place has this value; maps and lists on the way are made. */
+bool path_write(struct eval *e, const struct value *into, const struct step *path, const struct value *v,
+                struct value *out);
+/* a.b.c as steps; the text must outlive them. */
+struct step *path_of_text(struct eval *e, struct view path);
+
+/* ---- values ---- */
+
+/* -1, 0, 1 in *order. Numbers and text that reads as one compare as numbers; false: they cannot be compared. */
+bool value_compare(struct eval *e, const struct value *a, const struct value *b, int *order);
+bool value_same(const struct value *a, const struct value *b);    /* exactly: 1 is not 1.0 */
+/* ST_OK, ST_INVALID (no JSON), or a bound of the evaluation was reached (its status says so). Strings without escapes
+ * point into the text. */
+enum status json_read(struct eval *e, struct view text, struct value *out);
+/* Text that is JSON stands for what it says; anything else for itself. */
+bool value_from_json(struct eval *e, const struct value *v, struct value *out);
+static inline bool value_is_none(const struct value *v) { return v->type <= VALUE_NULL; }
+static inline bool value_is_number(const struct value *v) { return v->type == VALUE_INT || v->type == VALUE_FLOAT; }
+/* Of a number. */
+static inline double real_of(const struct value *v) { return v->type == VALUE_INT ? (double)v->number : v->real; }
+
+/* ---- functions: first ours, then those of functions_text.c and functions_data.c ---- */
+
+extern const struct function sql_math_functions[];
+extern const struct function sql_convert_functions[];
+extern const struct function sql_collection_functions[];
+extern const struct function sql_codec_functions[];
+extern const struct function sql_text_functions[];
+extern const struct function sql_time_functions[];
+extern const struct function sql_message_functions[];
+extern const struct function sql_outside_functions[];
+extern const struct function sql_term_functions[];
+extern const struct function sql_schema_functions[];
+extern const struct function sql_slow_functions[];    /* those that wait for others */
+
+const struct function *sql_function_find(struct view name);
+/* All of them, table by table; NULL: there are no more. */
+const struct function *sql_function_table(size_t i);

@@ -1,0 +1,171 @@
+/*
+ * sql_select.c - a statement over an input.
+ *
+ *   SELECT    fields one after another into a map, each seeing those before it; then WHERE sees them, too
+ *   FOREACH   its fields and WHERE once, then for each item INCASE and DO
+ */
+#include "bridge/sql/sql_parts.h"
+
+/* Everything "*" stands for: the input, and what FOREACH added. */
+static bool add_all(struct eval *e, struct value *map)
+{
+    struct run         *run = run_of(e);
+    struct value        columns, merged;
+    const struct value *sources[] = { map, &columns, &run->extra };
+
+    if (!run->in->all(e, run->in->source, &columns) ||
+        !new_map(e, map->count + columns.count + run->extra.count, &merged))
+        return false;
+    for (size_t i = 0; i < ARRAY_LEN(sources); i++) {
+        for (size_t k = 0; sources[i]->type == VALUE_MAP && k < sources[i]->count; k++) {
+            const struct member *m = &sources[i]->members[k];
+            struct value        *there = i ? map_find(&merged, m->key) : NULL;
+
+            if (there)
+                *there = m->value;
+            else
+                merged.members[merged.count++] = *m;
+        }
+    }
+    *map = merged;
+    return true;
+}
+
+/* What was selected so far. There is room for so many members, and nobody else holds the map: a new one just goes behind. */
+struct selection {
+    struct value *map;
+    size_t        room;
+};
+
+static bool put_field(struct eval *e, struct selection *s, const struct step *name, const struct value *v)
+{
+    if (s->map->count < s->room && !name->next && name->key.p && !map_find(s->map, name->key)) {
+        s->map->members[s->map->count++] = (struct member){ name->key, *v };
+        return true;
+    }
+    if (!path_write(e, s->map, name, v, s->map))
+        return false;
+    s->room = s->map->count;    /* it is a copy, without room */
+    return true;
+}
+
+bool select_fields(struct eval *e, const struct field *fields)
+{
+    struct selection s = { .map = &run_of(e)->selected };
+    struct value     v;
+
+    for (const struct field *f = fields; f; f = f->next)
+        s.room++;
+    if (!new_map(e, s.room, s.map))
+        return false;
+    for (const struct field *f = fields; f; f = f->next) {
+        if (!f->value) {
+            if (!add_all(e, s.map))
+                return false;
+            s.room = s.map->count;
+        } else if (!node_eval(e, f->value, &v) || !put_field(e, &s, f->name, &v)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static enum sql_outcome run_select(const struct sql *s, struct eval *e, sql_result_fn *result, void *arg)
+{
+    bool wanted = true;
+
+    if (!select_fields(e, s->fields) || (s->where && !node_test(e, s->where, &wanted)))
+        return SQL_FAILED;
+    if (!wanted)
+        return SQL_NO_RESULT;
+    result(arg, e, &run_of(e)->selected);
+    return SQL_PASSED;
+}
+
+/* ---- FOREACH ---- */
+
+/* All fields but the last become variables; the last is the list. */
+static bool gather(const struct sql *s, struct eval *e, struct value *list, struct view *item)
+{
+    static const struct value nothing = { .type = VALUE_MAP };
+    struct run               *run = run_of(e);
+    struct value              v, opened;
+    const struct field       *f = s->fields;
+
+    for (; f->next; f = f->next) {
+        if (f->value ? !node_eval(e, f->value, &v) || !path_write(e, &run->extra, f->name, &v, &run->extra)
+                     : !add_all(e, &run->extra))
+            return false;
+    }
+    if (!node_eval(e, f->value, list))
+        return false;
+    *item = f->named ? f->name->key : VIEW("item");
+    if (list->type == VALUE_STRING && json_read(e, list->string, &opened) == ST_OK)
+        *list = opened;
+    run->selected = nothing;
+    return e->status == ST_OK;
+}
+
+static enum sql_outcome run_item(const struct sql *s, struct eval *e, sql_result_fn *result, void *arg)
+{
+    struct run  *run = run_of(e);
+    struct value everything = { .type = VALUE_MAP };
+    bool         wanted = true;
+
+    run->selected = (struct value){ .type = VALUE_MAP };
+    if (s->incase && !node_test(e, s->incase, &wanted))
+        return SQL_FAILED;
+    if (!wanted)
+        return SQL_NO_RESULT;
+    if (s->output ? !select_fields(e, s->output) : !add_all(e, &everything))
+        return SQL_FAILED;
+    result(arg, e, s->output ? &run->selected : &everything);
+    return SQL_PASSED;
+}
+
+static enum sql_outcome run_foreach(const struct sql *s, struct eval *e, sql_result_fn *result, void *arg)
+{
+    struct run      *run = run_of(e);
+    enum sql_outcome outcome = SQL_NO_RESULT, one;
+    struct value     list, extra;
+    struct view      item;
+    bool             wanted = true;
+
+    if (!gather(s, e, &list, &item) || (s->where && !node_test(e, s->where, &wanted)))
+        return SQL_FAILED;
+    if (!wanted || list.type != VALUE_LIST)
+        return SQL_NO_RESULT;
+    extra = run->extra;
+    for (size_t i = 0; i < list.count; i++) {
+        if (!map_with(e, &extra, item, &list.items[i], &run->extra))
+            return SQL_FAILED;
+        one = run_item(s, e, result, arg);
+        if (one == SQL_FAILED)
+            return SQL_FAILED;
+        if (one == SQL_PASSED)
+            outcome = SQL_PASSED;
+    }
+    return outcome;
+}
+
+enum sql_outcome sql_run(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg)
+{
+    struct run run = { .in = in, .selected = { .type = VALUE_MAP }, .extra = { .type = VALUE_MAP } };
+
+    e->context = &run;
+    e->says_undefined = true;
+    e->status = ST_OK;
+    if (s->group)
+        return run_window_of_one(s, e, in, result, arg);
+    return s->foreach ? run_foreach(s, e, result, arg) : run_select(s, e, result, arg);
+}
+
+bool sql_is_slow(const struct sql *s)
+{
+    return s->is_slow;
+}
+
+bool sql_has_windows(const struct sql *s)
+{
+    return s->group != NULL;
+}

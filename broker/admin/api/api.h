@@ -1,0 +1,30 @@
+#pragma once
+/* api.h - the functions of routes.def, one file per subject, and what they share. Threads: handlers. */
+#include "broker/admin/admin.h"
+#include "broker/admin/route.h"
+#include "broker/lib/base/pace.h"
+
+struct admin;
+
+#define ROUTE(method, path, access, query, body, result, status, answer, tag, text) route_fn answer;
+#define LATER(path, feature)
+#include "broker/admin/routes.def"
+#undef ROUTE
+#undef LATER
+
+/* One command of `mainspring ctl`. */
+void admin_command(struct admin *a, struct view words, struct buffer *text, int *exit_code);
+/* On main's thread: the files of the configuration again. */
+enum status admin_reload(struct admin *a);
+
+/* The query parameters of a row as OpenAPI has them. */
+json_t *route_describe_query(const struct route *r);
+
+/* 503: a worker is too busy. */
+void api_no_answer(struct call *c);
+/* What one client subscribes to, as a list. */
+void api_reply_subscriptions_of(struct call *c, struct view client_id);
+/* As EMQX has it among metrics: rate, rate_max, rate_last5m. */
+void api_set_pace(json_t *metrics, struct pace_seen pace);
+/* Milliseconds since 1970, or RFC 3339. */
+MUST_USE bool api_time_parse(const char *text, uint64_t *unix_ms);

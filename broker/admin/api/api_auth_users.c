@@ -1,0 +1,213 @@
+/* api_auth_users.c - users of the databases that are built in, of any chain. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "auth/authn/users.h"
+#include "broker/admin/api/api.h"
+#include "broker/admin/api/chain_path.h"
+#include "broker/admin/api/upload.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+
+static json_t *user_json(struct view id, bool is_superuser)
+{
+    json_t *o = json_object();
+
+    (void)json_object_set_new(o, "user_id", json_text(id));
+    (void)json_object_set_new(o, "is_superuser", json_boolean(is_superuser));
+    return o;
+}
+
+static void reply_failed(struct call *c, enum status st)
+{
+    if (st == ST_NOT_FOUND)
+        reply_error(c, 404, "NOT_FOUND", "There is no such user, or no such authenticator with users");
+    else if (st == ST_EXISTS)
+        reply_error(c, 409, "ALREADY_EXISTS", "User already exists");
+    else
+        reply_status(c, st, "user");
+}
+
+struct listing {
+    const struct call *call;
+    json_t            *rows;
+};
+
+static void list_user(void *arg, struct view id, bool is_superuser)
+{
+    struct listing *l = arg;
+    struct view     like = call_query(l->call, "like_user_id"), super = call_query(l->call, "is_superuser");
+
+    if ((like.p && like.len && !memmem(id.p, id.len, like.p, like.len)) ||
+        (super.p && view_eq_str(super, "true") != is_superuser))
+        return;
+    (void)json_array_append_new(l->rows, user_json(id, is_superuser));
+}
+
+static int by_id(const void *a, const void *b)
+{
+    return strcmp(json_string_value(json_object_get(*(json_t *const *)a, "user_id")),
+                  json_string_value(json_object_get(*(json_t *const *)b, "user_id")));
+}
+
+static json_t *sorted(json_t *rows)
+{
+    size_t   count = json_array_size(rows);
+    json_t **all = mem_alloc(max_size(count, 1) * sizeof(json_t *)), *out = json_array();
+
+    for (size_t i = 0; i < count; i++)
+        all[i] = json_array_get(rows, i);
+    qsort(all, count, sizeof(json_t *), by_id);
+    for (size_t i = 0; i < count; i++)
+        (void)json_array_append(out, all[i]);
+    free(all);
+    json_decref(rows);
+    return out;
+}
+
+void api_auth_users(struct call *c)
+{
+    struct listing l = { c, NULL };
+    struct chain   ch;
+    enum status    st;
+
+    if (!chain_of(c, &ch))
+        return;
+    l.rows = json_array();
+    st = auth_users_each(ch.name, c->path[ch.next].p, list_user, &l);
+    l.rows = sorted(l.rows);
+    if (st == ST_OK) {
+        reply_page_of(c, l.rows);
+        return;
+    }
+    json_decref(l.rows);
+    reply_failed(c, st);
+}
+
+static void set_user(struct call *c, const struct chain *ch, struct view id, bool create)
+{
+    const char             *authenticator = c->path[ch->next].p;
+    const json_t           *super = json_object_get(c->body, "is_superuser");
+    bool                    is_superuser = json_is_true(super);
+    struct auth_user_change change = { create, call_string(c, "password", NULL), super ? &is_superuser : NULL };
+    enum status             st = auth_user_set(ch->name, authenticator, id, &change);
+
+    if (st == ST_OK)
+        st = auth_user_get(ch->name, authenticator, id, &is_superuser);
+    if (st == ST_OK)
+        reply_json(c, c->route->status, user_json(id, is_superuser));
+    else
+        reply_failed(c, st);
+}
+
+void api_auth_users_add(struct call *c)
+{
+    const char  *id = call_string(c, "user_id", "");
+    struct chain ch;
+
+    if (!chain_of(c, &ch))
+        return;
+    if (*id)
+        set_user(c, &ch, view_of(id), true);
+    else
+        reply_error(c, 400, "BAD_REQUEST", "user_id is empty");
+}
+
+void api_auth_user_change(struct call *c)
+{
+    struct chain ch;
+
+    if (chain_of(c, &ch))
+        set_user(c, &ch, c->path[ch.next + 1], false);
+}
+
+void api_auth_user(struct call *c)
+{
+    struct chain ch;
+    bool         is_superuser;
+    enum status  st;
+
+    if (!chain_of(c, &ch))
+        return;
+    st = auth_user_get(ch.name, c->path[ch.next].p, c->path[ch.next + 1], &is_superuser);
+    if (st == ST_OK)
+        reply_json(c, 200, user_json(c->path[ch.next + 1], is_superuser));
+    else
+        reply_failed(c, st);
+}
+
+void api_auth_user_delete(struct call *c)
+{
+    struct chain ch;
+    enum status  st;
+
+    if (!chain_of(c, &ch))
+        return;
+    st = auth_user_delete(ch.name, c->path[ch.next].p, c->path[ch.next + 1]);
+    if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_failed(c, st);
+}
+
+/* ---- many at once ---- */
+
+/* A file only we can read, ended by what it holds: .csv or .json. To be freed and removed; NULL: errno. */
+static char *keep_file(const struct call *c, struct view content, bool is_json)
+{
+    char *path = NULL;
+    int   suffix = is_json ? 5 : 4;
+    int   fd;
+    bool  ok;
+
+    if (asprintf(&path, "%s/users-XXXXXX%s", c->broker->data_dir, is_json ? ".json" : ".csv") < 0)
+        abort();
+    fd = mkostemps(path, suffix, O_CLOEXEC);
+    ok = fd >= 0 && write(fd, content.p, content.len) == (ssize_t)content.len;
+    if (fd >= 0)
+        (void)close(fd);
+    if (ok)
+        return path;
+    if (fd >= 0)
+        (void)unlink(path);
+    free(path);
+    return NULL;
+}
+
+/* A file as curl -F sends it, or its JSON as the body. */
+void api_auth_users_import(struct call *c)
+{
+    struct chain       ch;
+    struct auth_import n;
+    struct view        name = VIEW(".json"), content = c->request->body;
+    struct view        type = http_header_get(&c->request->head, "content-type");
+    char               error[200] = "", *path;
+    enum status        st;
+
+    if (!chain_of(c, &ch))
+        return;
+    if (!view_starts_with(type, VIEW("application/json")) && !upload_find(c->request, &name, &content)) {
+        reply_error(c, 400, "BAD_REQUEST", "Missing required parameter: filename");
+        return;
+    }
+    path = keep_file(c, content, name.len >= 5 && memcmp(name.p + name.len - 5, ".json", 5) == 0);
+    if (!path) {
+        reply_error(c, 500, "INTERNAL_ERROR", "%s", strerror(errno));
+        return;
+    }
+    st = auth_users_import(ch.name, c->path[ch.next].p, path, !view_eq_str(call_query(c, "type"), "plain"), &n, error,
+                           sizeof(error));
+    (void)unlink(path);
+    free(path);
+    if (st == ST_OK)
+        reply_json(c, 200,
+                   json_pack("{s:I, s:I, s:I, s:i, s:I}", "total", (json_int_t)n.total, "success", (json_int_t)n.success,
+                             "override", (json_int_t)n.override, "skipped", 0, "failed", (json_int_t)n.failed));
+    else if (st == ST_INVALID)
+        reply_error(c, 400, "BAD_REQUEST", "%s", error);
+    else
+        reply_failed(c, st);
+}

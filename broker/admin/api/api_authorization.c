@@ -1,0 +1,288 @@
+/* api_authorization.c - where access rules come from, and what holds where none matches. Rules themselves: api_security.c. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "auth/auth.h"
+#include "broker/admin/api/api.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/admin/api/ordered.h"
+#include "broker/admin/settings.h"
+#include "broker/admin/together.h"
+
+#define DEFAULT_FILE "${EMQX_ETC_DIR}/acl.conf"
+#define RULES_MAX    (4 * 1024 * KIB)    /* of a file that is shown */
+
+/* ---- sources, as they were written ---- */
+
+/* Without a word about sources it is EMQX's file, if it is there. */
+static json_t *default_sources(const struct conf *conf)
+{
+    char   *path = conf_expand_path(conf, DEFAULT_FILE);
+    json_t *list = json_array();
+
+    if (access(path, F_OK) == 0)
+        (void)json_array_append_new(list, json_pack("{s:s, s:b, s:s}", "type", "file", "enable", 1, "path", DEFAULT_FILE));
+    free(path);
+    return list;
+}
+
+static json_t *sources_read(const struct conf *conf, bool hide_secrets)
+{
+    json_t *list = settings_json(conf_value_at(conf->_tree, "authorization.sources"), hide_secrets), *item;
+    size_t  i;
+
+    if (json_is_object(list)) {    /* written by index */
+        json_t     *by_index = list;
+        const char *key;
+
+        list = json_array();
+        json_object_foreach(by_index, key, item)
+            (void)json_array_append(list, item);
+        json_decref(by_index);
+    }
+    json_array_foreach(list, i, item) {
+        if (!json_object_get(item, "enable"))
+            (void)json_object_set_new(item, "enable", json_true());
+    }
+    return list ? list : default_sources(conf);
+}
+
+/* Takes the list over; false after an answer. */
+static bool sources_write(struct call *c, json_t *list)
+{
+    const struct view place[] = { VIEW("authorization"), VIEW("sources") };
+
+    return settings_set(c, place, ARRAY_LEN(place), list);
+}
+
+static json_t *file_text(const struct conf *conf, const char *where)
+{
+    char         *path = conf_expand_path(conf, where);
+    FILE         *f = fopen(path, "re");
+    struct buffer text;
+    json_t       *v;
+    size_t        n;
+
+    buffer_init(&text);
+    while (f && buffer_len(&text) < RULES_MAX && (n = fread(buffer_reserve(&text, 64 * KIB), 1, 64 * KIB, f)) > 0)
+        buffer_commit(&text, n);
+    v = f ? json_text(buffer_view(&text)) : json_sprintf("%%%% %s: %s\n", path, strerror(errno));
+    if (f)
+        (void)fclose(f);
+    buffer_fini(&text);
+    free(path);
+    return v;
+}
+
+/* A file is shown by what is in it: rules, or they could not be in force. Any other file is only named. */
+static void show_rules(const struct conf *conf, json_t *source)
+{
+    const char *type = json_string_value(json_object_get(source, "type"));
+    const char *path = json_string_value(json_object_get(source, "path"));
+
+    if (!type || strcmp(type, "file") != 0 || json_object_get(source, "rules"))
+        return;
+    if (path && strcmp(path, DEFAULT_FILE) != 0 && !json_is_true(json_object_get(source, "enable")))
+        return;
+    (void)json_object_set_new(source, "rules", file_text(conf, path ? path : DEFAULT_FILE));
+    (void)json_object_del(source, "path");
+}
+
+/* Its place in the list; -1 after an answer. */
+static long find(struct call *c, const json_t *list)
+{
+    long at = ordered_find(list, "type", c->path[0]);
+
+    if (at < 0)
+        reply_error(c, 404, "NOT_FOUND", "Not found: %s", c->path[0].p);
+    return at;
+}
+
+/* ---- reading ---- */
+
+void api_authorization_sources(struct call *c)
+{
+    json_t *list = sources_read(c->conf, true), *item;
+    size_t  i;
+
+    json_array_foreach(list, i, item)
+        show_rules(c->conf, item);
+    reply_json(c, 200, json_pack("{s:o}", "sources", list));
+}
+
+void api_authorization_source(struct call *c)
+{
+    json_t *list = sources_read(c->conf, true);
+    long    at = find(c, list);
+
+    if (at >= 0) {
+        show_rules(c->conf, json_array_get(list, (size_t)at));
+        reply_json(c, 200, json_incref(json_array_get(list, (size_t)at)));
+    }
+    json_decref(list);
+}
+
+void api_authorization_source_status(struct call *c)
+{
+    struct authorization_counts n = { 0 };
+    json_t                     *list = sources_read(c->conf, true), *metrics;
+    long                        at = find(c, list);
+    const char                 *status;
+
+    if (at >= 0) {
+        status =
+            json_is_true(json_object_get(json_array_get(list, (size_t)at), "enable")) ? "connected" : "disconnected";
+        (void)!authorization_counts(c->path[0].p, &n);
+        metrics = json_pack("{s:I, s:I, s:I, s:I}", "total", (json_int_t)(n.allow + n.deny + n.nomatch), "allow",
+                            (json_int_t)n.allow, "deny", (json_int_t)n.deny, "nomatch", (json_int_t)n.nomatch);
+        api_set_pace(metrics, n.pace);
+        reply_json(c, 200,
+                   json_pack("{s:s, s:O, s:[{s:s, s:s}], s:[{s:s, s:o}], s:[]}", "status", status, "metrics", metrics,
+                             "node_status", "node", c->conf->node.name, "status", status, "node_metrics", "node",
+                             c->conf->node.name, "metrics", metrics, "node_error"));
+        together_parts(c);
+    }
+    json_decref(list);
+}
+
+/* ---- changing; on main ---- */
+
+/* Rules that are sent take the place of a file. */
+static json_t *sent_source(const struct call *c)
+{
+    json_t *sent = json_copy(c->body);
+
+    if (json_object_get(sent, "rules"))
+        (void)json_object_del(sent, "path");
+    return sent;
+}
+
+static void add(struct call *c)
+{
+    const char *type = call_string(c, "type", "");
+    json_t     *list = sources_read(c->conf, false);
+
+    if (ordered_find(list, "type", view_of(type)) >= 0) {
+        reply_error(c, 400, "ALREADY_EXISTS", "There is a source of type %s already", type);
+    } else {
+        (void)json_array_insert_new(list, 0, sent_source(c));    /* as EMQX: asked first */
+        if (sources_write(c, json_incref(list)))
+            reply_nothing(c);
+    }
+    json_decref(list);
+}
+
+static void change(struct call *c)
+{
+    json_t *list = sources_read(c->conf, false), *sent = sent_source(c);
+    long    at = find(c, list);
+
+    if (at >= 0 && !view_eq_str(c->path[0], call_string(c, "type", ""))) {
+        reply_error(c, 400, "BAD_REQUEST", "Type mismatch");
+        at = -1;
+    }
+    if (at >= 0) {
+        settings_restore_secrets(sent, json_array_get(list, (size_t)at));
+        (void)json_array_set(list, (size_t)at, sent);
+        if (sources_write(c, json_incref(list)))
+            reply_nothing(c);
+    }
+    json_decref(sent);
+    json_decref(list);
+}
+
+static void remove_one(struct call *c)
+{
+    json_t *list = sources_read(c->conf, false);
+    long    at = find(c, list);
+
+    if (at >= 0) {
+        (void)json_array_remove(list, (size_t)at);
+        if (sources_write(c, json_incref(list)))
+            reply_nothing(c);
+    }
+    json_decref(list);
+}
+
+static void move(struct call *c)
+{
+    struct view to = view_of(call_string(c, "position", ""));
+    json_t     *list = sources_read(c->conf, false);
+    long        at = find(c, list);
+
+    if (at >= 0) {
+        enum status st = ordered_move(list, "type", (size_t)at, to);
+
+        if (st == ST_INVALID)
+            reply_error(c, 400, "BAD_REQUEST", "Invalid parameter. Unknown position");
+        else if (st == ST_NOT_FOUND)
+            reply_error(c, 404, "NOT_FOUND", "source %s not found", to.p + view_find(to, ':') + 1);
+        else if (sources_write(c, json_incref(list)))
+            reply_nothing(c);
+    }
+    json_decref(list);
+}
+
+static void arrange(struct call *c)
+{
+    json_t       *list = sources_read(c->conf, false), *ordered;
+    struct buffer why;
+
+    buffer_init(&why);
+    ordered = ordered_arrange(list, "type", c->body, "authorization source", &why);
+    if (!ordered)
+        reply_error(c, 400, "BAD_REQUEST", "%.*s", (int)buffer_len(&why), buffer_view(&why).p);
+    else if (sources_write(c, ordered))
+        reply_nothing(c);
+    buffer_fini(&why);
+    json_decref(list);
+}
+
+void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
+void api_authorization_source_change(struct call *c) { settings_change(c, change); }
+void api_authorization_source_delete(struct call *c) { settings_change(c, remove_one); }
+void api_authorization_source_move(struct call *c) { settings_change(c, move); }
+void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }
+
+/* ---- what holds besides sources ---- */
+
+/* All but the sources, which have rows of their own. */
+void api_authorization(struct call *c)
+{
+    json_t *o = settings_shown(c, &VIEW("authorization"), 1);
+
+    (void)json_object_del(o, "sources");
+    reply_json(c, 200, o);
+}
+
+static void set_settings(struct call *c)
+{
+    const struct view place[] = { VIEW("authorization") };
+    json_t           *sent = json_copy(c->body), *shown = settings_shown(c, place, 1), *less;
+
+    (void)json_object_del(sent, "sources");
+    less = settings_less_unchanged(sent, shown, NULL);
+    json_decref(sent);
+    json_decref(shown);
+    if (settings_merge(c, place, 1, less))
+        api_authorization(c);
+}
+
+void api_authorization_put(struct call *c) { settings_change(c, set_settings); }
+
+/* A policy that is made anew forgets what clients remember of the one before. */
+static void forget_decisions(struct call *c)
+{
+    if (authorization_reload(c->conf) == ST_OK)
+        reply_nothing(c);
+    else
+        reply_error(c, 500, "INTERNAL_ERROR", "The rules cannot be read again; the log says why");
+}
+
+void api_authorization_cache_clear(struct call *c)
+{
+    settings_change(c, forget_decisions);
+    elsewhere_too(c);
+}

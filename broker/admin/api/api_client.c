@@ -1,0 +1,339 @@
+/* api_client.c - one client: shown, kicked, subscribed. */
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/api/api_client.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/client_row.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/inspect/session_seek.h"
+#include "broker/core/protocol/subscribe.h"
+#include "broker/core/worker.h"
+
+/* ---- where it is ---- */
+
+static void free_client_question(struct question *question)
+{
+    struct client_question *q = (struct client_question *)question;
+
+    if (q->fini)
+        q->fini(q);
+    free((char *)(uintptr_t)q->id.p);
+    free(q);
+}
+
+/* Each worker looks whether the session is its own. */
+static void look_for_client(struct worker *w, struct question *question)
+{
+    struct client_question *q = (struct client_question *)question;
+    struct session         *s = registry_session_on(w->broker->registry, q->id, w);
+
+    if (!s)
+        return;
+    q->act(s, q);
+    atomic_store(&q->found, true);
+}
+
+static bool is_here(enum session_place place)
+{
+    return place == PLACE_MEMORY || place == PLACE_DISK;
+}
+
+struct asking {
+    struct broker          *broker;
+    struct client_question *question;
+};
+
+static enum session_place ask_workers(void *arg)
+{
+    struct asking *a = arg;
+
+    if (!question_ask(&a->question->question, a->broker, ASK_ALL))
+        return PLACE_UNKNOWN;
+    return atomic_load(&a->question->found) ? PLACE_MEMORY : PLACE_NOWHERE;
+}
+
+/* *away is what the disk has, or NULL. */
+static enum session_place ask_everywhere(const struct call *c, struct client_question *q, struct view client_id,
+                                         struct session_list **away)
+{
+    question_init(&q->question, look_for_client, free_client_question);
+    q->id = (struct view){ mem_strndup(client_id), client_id.len };
+    return session_seek(c->broker, &(struct session_wish){ .client_id = q->id, .max = 1 }, ASK_WAIT_S, ask_workers,
+                        &(struct asking){ c->broker, q }, away);
+}
+
+/* For a client that this node has not got: as one that has it says. */
+static void answer_from_elsewhere(struct call *c, enum session_place place)
+{
+    if (elsewhere_has(c))
+        return;
+    if (place == PLACE_UNKNOWN)
+        api_no_answer(c);
+    else
+        reply_error(c, 404, "CLIENTID_NOT_FOUND", "Client ID not found");
+}
+
+bool client_ask(struct call *c, struct client_question *q, struct view client_id)
+{
+    struct session_list *away;
+    enum session_place   place = ask_everywhere(c, q, client_id, &away);
+
+    session_list_free(away);
+    if (place == PLACE_MEMORY)
+        return true;
+    if (place == PLACE_DISK)
+        reply_error(c, 501, "NOT_IMPLEMENTED", "The client is away, and its session on disk");
+    else
+        answer_from_elsewhere(c, place);
+    question_unref(&q->question);
+    return false;
+}
+
+void client_question_done(struct client_question *q)
+{
+    question_unref(&q->question);
+}
+
+/* A copy of the session, or something done to its subscriptions. */
+struct session_question {
+    struct client_question client;       /* first */
+    struct client_row     *row;
+    json_t                *request;      /* filters: [{ topic, qos, ... }] */
+    json_t                *result;
+};
+
+static void free_session_question(struct client_question *question)
+{
+    struct session_question *q = (struct session_question *)question;
+
+    client_rows_free(q->row);
+    json_decref(q->request);
+    json_decref(q->result);
+}
+
+/* Takes `request` over. */
+static struct session_question *session_question_new(json_t *request,
+                                                     void (*act)(struct session *s, struct client_question *q))
+{
+    struct session_question *q = mem_zalloc(sizeof(*q));
+
+    q->client.act = act;
+    q->client.fini = free_session_question;
+    q->request = request;
+    return q;
+}
+
+/* The same. NULL: it was answered already. */
+static struct session_question *ask_client(struct call *c, struct view id, json_t *request,
+                                           void (*act)(struct session *s, struct client_question *q))
+{
+    struct session_question *q = session_question_new(request, act);
+
+    return client_ask(c, &q->client, id) ? q : NULL;
+}
+
+static void done(struct session_question *q) { client_question_done(&q->client); }
+
+static void act_copy(struct session *s, struct client_question *q)
+{
+    ((struct session_question *)q)->row = client_row_copy(s);
+}
+
+void api_client(struct call *c)
+{
+    struct session_question *q = session_question_new(NULL, act_copy);
+    struct session_list     *away;
+    enum session_place       place = ask_everywhere(c, &q->client, c->path[0], &away);
+
+    if (place == PLACE_DISK)
+        q->row = client_row_away(c, away->first);
+    if (is_here(place))
+        reply_json(c, 200, client_row_json(c, q->row));
+    else
+        answer_from_elsewhere(c, place);
+    session_list_free(away);
+    done(q);
+}
+
+static void act_nothing(struct session *s, struct client_question *q)
+{
+    (void)s, (void)q;
+}
+
+/* In memory or on disk; false after an answer. */
+static bool exists(struct call *c)
+{
+    struct session_question *q = session_question_new(NULL, act_nothing);
+    struct session_list     *away;
+    enum session_place       place = ask_everywhere(c, &q->client, c->path[0], &away);
+
+    if (!is_here(place))
+        answer_from_elsewhere(c, place);
+    session_list_free(away);
+    done(q);
+    return is_here(place);
+}
+
+void api_client_kick(struct call *c)
+{
+    if (!exists(c))
+        return;
+    log_warn(NULL, "client_kicked clientid=%.*s by=%s", VIEW_ARG(c->path[0]), c->who.name);
+    broker_kick(c->broker, c->path[0]);
+    reply_nothing(c);
+}
+
+void api_clients_kick(struct call *c)
+{
+    size_t  i;
+    json_t *id;
+
+    json_array_foreach(c->body, i, id)
+        broker_kick(c->broker, (struct view){ json_string_value(id), json_string_length(id) });
+    log_warn(NULL, "clients_kicked count=%zu by=%s", json_array_size(c->body), c->who.name);
+    elsewhere_too(c);
+    reply_nothing(c);
+}
+
+/* ---- its subscriptions ---- */
+
+void api_client_subscriptions(struct call *c)
+{
+    if (exists(c))
+        api_reply_subscriptions_of(c, c->path[0]);
+}
+
+static int option(const json_t *o, const char *name)
+{
+    return (int)json_integer_value(json_object_get(o, name));
+}
+
+/* Who is away has no connection whose limits and hooks would apply. */
+static void act_subscribe(struct session *s, struct client_question *question)
+{
+    struct session_question *q = (struct session_question *)question;
+    size_t  i;
+    json_t *wish;
+
+    q->result = json_array();
+    if (!s->connection)
+        return;
+    json_array_foreach(q->request, i, wish) {
+        struct sub_options o = { .qos = (uint8_t)option(wish, "qos"),
+                                 .no_local = option(wish, "nl") != 0,
+                                 .retain_as_published = option(wish, "rap") != 0,
+                                 .retain_handling = (uint8_t)option(wish, "rh") };
+        const char        *topic = json_string_value(json_object_get(wish, "topic"));
+
+        (void)json_array_append_new(q->result,
+                                    json_integer(subscribe_on_behalf(s, s->connection->client, view_of(topic), &o)));
+    }
+}
+
+static bool options_are_valid(const json_t *wish)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(view_of(json_string_value(json_object_get(wish, "topic"))), &f) &&
+           option(wish, "qos") >= 0 && option(wish, "qos") <= 2 && option(wish, "rh") >= 0 && option(wish, "rh") <= 2;
+}
+
+static json_t *subscribed_row(const struct call *c, const json_t *wish)
+{
+    return json_pack("{s:s, s:o, s:O, s:i, s:i, s:i, s:i, s:b}", "node", c->broker->node_name, "clientid",
+                     json_text(c->path[0]), "topic", json_object_get(wish, "topic"), "qos", option(wish, "qos"), "nl",
+                     option(wish, "nl"), "rap", option(wish, "rap"), "rh", option(wish, "rh"), "durable", 0);
+}
+
+/* Takes the list over; rows of what was subscribed, or NULL after an answer. */
+static json_t *subscribe(struct call *c, json_t *wishes)
+{
+    struct session_question *q;
+    json_t                 *rows;
+    size_t                  i;
+    json_t                 *wish;
+
+    json_array_foreach(wishes, i, wish) {
+        if (options_are_valid(wish))
+            continue;
+        json_decref(wishes);
+        reply_error(c, 400, "BAD_REQUEST", "topic is not a filter, or qos or rh is not 0, 1 or 2");
+        return NULL;
+    }
+    q = ask_client(c, c->path[0], json_deep_copy(wishes), act_subscribe);
+    if (!q) {
+        json_decref(wishes);
+        return NULL;
+    }
+    rows = json_array();
+    json_array_foreach(wishes, i, wish) {
+        if (json_array_size(q->result) > i && json_integer_value(json_array_get(q->result, i)) == RC_SUCCESS)
+            (void)json_array_append_new(rows, subscribed_row(c, wish));
+    }
+    if (json_array_size(rows) < json_array_size(wishes)) {
+        bool away = json_array_size(q->result) == 0;
+
+        reply_error(c, away ? 404 : 400, away ? "CLIENTID_NOT_FOUND" : "BAD_REQUEST",
+                    away ? "The client is not connected" : "A subscription was refused");
+        json_decref(rows);
+        rows = NULL;
+    }
+    json_decref(wishes);
+    done(q);
+    return rows;
+}
+
+void api_client_subscribe(struct call *c)
+{
+    json_t *rows = subscribe(c, json_pack("[O]", c->body));
+
+    if (!rows)
+        return;
+    reply_json(c, 200, json_incref(json_array_get(rows, 0)));
+    json_decref(rows);
+}
+
+void api_client_subscribe_bulk(struct call *c)
+{
+    json_t *rows = subscribe(c, json_incref(c->body));
+
+    if (rows)
+        reply_json(c, 200, rows);
+}
+
+static void act_unsubscribe(struct session *s, struct client_question *question)
+{
+    struct session_question  *q = (struct session_question *)question;
+    const struct client_info *ci = s->connection ? s->connection->client : NULL;
+    size_t                    i;
+    json_t                   *wish;
+
+    json_array_foreach(q->request, i, wish)
+        (void)unsubscribe_on_behalf(s, ci, view_of(json_string_value(json_object_get(wish, "topic"))));
+}
+
+static void unsubscribe(struct call *c, json_t *wishes)
+{
+    struct session_question *q = ask_client(c, c->path[0], wishes, act_unsubscribe);
+
+    if (!q)
+        return;
+    done(q);
+    reply_nothing(c);
+}
+
+void api_client_unsubscribe(struct call *c)
+{
+    unsubscribe(c, json_pack("[o]", json_deep_copy(c->body)));
+}
+
+void api_client_unsubscribe_bulk(struct call *c)
+{
+    unsubscribe(c, json_deep_copy(c->body));
+}

@@ -1,0 +1,216 @@
+/* api_clients.c - sessions, connected or not, as a list. */
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/client_filter.h"
+#include "broker/admin/client_row.h"
+#include "broker/admin/disk_rows.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/worker.h"
+
+/* ---- on a worker ---- */
+
+struct clients_look {
+    struct question      question;    /* first */
+    struct client_filter filter;
+    uint32_t             at;          /* in the worker's table; if clients are named: which name */
+    uint64_t             skip;
+    uint64_t             want;
+    bool                 ended;
+    struct client_row   *rows;
+    struct client_row  **end;
+};
+
+static void free_look(struct question *question)
+{
+    struct clients_look *q = (struct clients_look *)question;
+
+    client_rows_free(q->rows);
+    client_filter_fini(&q->filter);
+    free(q);
+}
+
+/* False: there are no more. *s may be NULL all the same: a name that is not here. */
+static bool next_session(struct worker *w, struct clients_look *q, const struct session **s)
+{
+    if (q->filter.id_count == 0) {
+        *s = session_table_next(&w->sessions, &q->at);
+        return *s != NULL;
+    }
+    if (q->at >= q->filter.id_count)
+        return false;
+    *s = registry_session_on(w->broker->registry, q->filter.ids[q->at++], w);
+    return true;
+}
+
+static void look_at_clients(struct worker *w, struct question *question)
+{
+    struct clients_look  *q = (struct clients_look *)question;
+    struct share          share = share_begin();
+    const struct session *s;
+
+    if (q->filter.takes_all)
+        q->skip -= session_table_skip(&w->sessions, &q->at, q->skip);
+    while ((q->skip > 0 || q->want > 0) && !share_is_over(&share)) {
+        if (!next_session(w, q, &s)) {
+            q->ended = true;
+            return;
+        }
+        if (!s || !client_filter_takes(&q->filter, s))
+            continue;
+        if (q->skip > 0) {
+            q->skip--;
+            continue;
+        }
+        *q->end = client_row_copy(s);
+        q->end = &(*q->end)->next;
+        q->want--;
+    }
+}
+
+/* ---- as JSON ---- */
+
+/* fields=clientid,username: the others go. */
+static void keep_fields(json_t *o, struct view fields)
+{
+    json_t *kept = json_object();
+
+    while (fields.len > 0) {
+        size_t  len = view_find(fields, ',');
+        json_t *v = json_object_getn(o, fields.p, len);
+
+        if (v)
+            (void)json_object_setn_new(kept, fields.p, len, json_incref(v));
+        fields = view_skip(fields, len < fields.len ? len + 1 : len);
+    }
+    (void)json_object_clear(o);
+    (void)json_object_update(o, kept);
+    json_decref(kept);
+}
+
+static json_t *shown(const struct call *c, const struct client_row *r)
+{
+    json_t     *o = client_row_json(c, r);
+    struct view fields = call_query(c, "fields");
+
+    if (fields.p && !view_eq_str(fields, "all"))
+        keep_fields(o, fields);
+    return o;
+}
+
+/* ---- the list: workers, then the disk ---- */
+
+struct clients_gather {
+    struct gather        gather;    /* first */
+    struct call         *call;
+    struct clients_look *look;
+};
+
+static bool look_at_worker(struct clients_gather *g, struct standing *at, struct portion *p, bool *ended)
+{
+    struct clients_look *q = g->look;
+    struct view          place = buffer_view(&at->place);
+
+    q->at = 0;
+    if (place.len == sizeof(q->at))
+        memcpy(&q->at, place.p, sizeof(q->at));
+    q->skip = p->skip;
+    q->want = p->want;
+    q->ended = false;
+    q->end = &q->rows;
+    if (!question_ask(&q->question, g->call->broker, (int)at->source))
+        return false;
+    for (const struct client_row *r = q->rows; r; r = r->next)
+        (void)json_array_append_new(p->rows, shown(g->call, r));
+    client_rows_free(q->rows);
+    q->rows = NULL;
+    p->skip = q->skip;
+    p->want = q->want;
+    *ended = q->ended;
+    buffer_clear(&at->place);
+    buffer_append(&at->place, &q->at, sizeof(q->at));
+    return true;
+}
+
+static bool takes_away(const void *filter, const struct listed_session *s, const struct listed_subscription *sub)
+{
+    (void)sub;
+    return client_filter_takes_away(filter, s);
+}
+
+static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
+{
+    struct client_row *r = client_row_away(c, s);
+    json_t            *o = shown(c, r);
+
+    (void)sub;
+    client_rows_free(r);
+    return o;
+}
+
+/* Named ones are sources of their own: the store finds a session by its name. */
+static bool look(struct gather *gather, struct standing *at, struct portion *p, bool *ended)
+{
+    struct clients_gather      *g = (struct clients_gather *)gather;
+    const struct client_filter *f = &g->look->filter;
+    unsigned                    workers = g->call->broker->worker_count;
+
+    if (at->source < workers)
+        return look_at_worker(g, at, p, ended);
+    return disk_rows_look(g->call,
+                          &(struct disk_rows){ .client_id = f->id_count ? f->ids[at->source - workers] : VIEW_NONE,
+                                               .takes_all = f->takes_all,
+                                               .takes = takes_away,
+                                               .row = away_json,
+                                               .arg = f },
+                          at, p, ended);
+}
+
+static void begin(struct clients_gather *g, struct call *c)
+{
+    struct clients_look *q = mem_zalloc(sizeof(*q));
+
+    question_init(&q->question, look_at_clients, free_look);
+    client_filter_init(&q->filter, c);
+    *g = (struct clients_gather){ .gather = { .sources = c->broker->worker_count +
+                                                         (q->filter.id_count ? q->filter.id_count : 1),
+                                              .own = c->broker->worker_count,
+                                              .alike = (uint64_t)metric_get(METRIC_DURABLE_SESSIONS_COUNT),
+                                              .look = look },
+                                  .call = c,
+                                  .look = q };
+}
+
+void api_no_answer(struct call *c)
+{
+    reply_error(c, 503, "SERVICE_UNAVAILABLE", "The node did not answer in time");
+}
+
+void api_clients(struct call *c)
+{
+    struct clients_gather g;
+
+    if (elsewhere_by_query(c))
+        return;
+    begin(&g, c);
+    gather_reply_page(c, &g.gather,
+                      g.look->filter.takes_all ? (uint64_t)metric_get(METRIC_SESSIONS_COUNT) : GATHER_COUNT);
+    question_unref(&g.look->question);
+}
+
+void api_clients_v2(struct call *c)
+{
+    struct clients_gather g;
+
+    if (elsewhere_by_query(c))
+        return;
+    begin(&g, c);
+    gather_reply_cursor(c, &g.gather);
+    question_unref(&g.look->question);
+}

@@ -1,0 +1,260 @@
+/*
+ * api_conf.c - settings, by root or all of them.
+ *
+ * What is put lies in <data>/configs/cluster.hocon, below the file of the configuration: what that file sets cannot be
+ * changed here, and is refused rather than kept without effect.
+ */
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/admin/settings.h"
+#include "conf/as_json.h"
+
+/* ---- reading ---- */
+
+/* The value at "a.b.c"; a borrowed reference. NULL: nothing is set there. */
+static json_t *value_at(json_t *o, struct view path)
+{
+    while (o && path.len > 0) {
+        size_t len = view_find(path, '.');
+
+        o = json_object_getn(o, path.p, len);
+        path = view_skip(path, len < path.len ? len + 1 : len);
+    }
+    return o;
+}
+
+/* The same for who asks; a new reference. NULL: there is no such setting. */
+static json_t *shown_at(json_t *o, struct view path)
+{
+    json_t *v = value_at(o, path);
+
+    return v ? json_incref(v) : conf_root_when_empty(path);
+}
+
+static void reply_no_such(struct call *c, struct view path)
+{
+    if (conf_root_is_later(path))
+        reply_error(c, 501, "NOT_IMPLEMENTED", "%.*s is not built yet", VIEW_ARG(path));
+    else
+        reply_error(c, 404, "NOT_FOUND", "No such setting: %.*s", VIEW_ARG(path));
+}
+
+/* Everything, one value, or a root with its name: that can be put back. */
+static void reply_configs(struct call *c)
+{
+    struct view accept = http_header_get(&c->request->head, "accept"), key = call_query(c, "key");
+    json_t     *all = conf_as_json(c->conf), *v = shown_at(all, key);
+    char       *text;
+
+    if (!v) {
+        reply_no_such(c, key);
+        json_decref(all);
+        return;
+    }
+    if (key.len > 0 && view_find(key, '.') == key.len && json_is_object(v))
+        v = json_pack("{s:o}", key.p, v);
+    if (view_eq_str(accept, "application/json")) {
+        reply_json(c, 200, json_incref(v));
+    } else {    /* JSON is HOCON */
+        text = json_dumps(v, JSON_INDENT(2) | JSON_ENCODE_ANY);
+        reply_text(c, 200, "%s\n", text);
+        free(text);
+    }
+    json_decref(v);
+    json_decref(all);
+}
+
+void api_configs(struct call *c)
+{
+    if (!elsewhere_by_query(c))
+        reply_configs(c);
+}
+
+/* The settings of a zone, node-wide: zones.default. */
+static const char *path_of(const char *root)
+{
+    return strcmp(root, "global_zone") == 0 ? "zones.default" : root;
+}
+
+static void reply_root(struct call *c, const char *root)
+{
+    json_t *all = conf_as_json(c->conf), *v = shown_at(all, view_of(path_of(root)));
+
+    if (v)
+        reply_json(c, 200, v);
+    else
+        reply_no_such(c, view_of(root));
+    json_decref(all);
+}
+
+void api_config_root(struct call *c)
+{
+    reply_root(c, c->path[0].p);
+}
+
+/* ---- all at once, as HOCON ---- */
+
+static void put_text(struct call *c)
+{
+    json_t            *errors = json_object();
+    struct conf_change change = { .text = c->request->body,
+                                  .by_root = view_eq_str(call_query(c, "mode"), "replace"),
+                                  .pass_over = view_eq_str(call_query(c, "ignore_readonly"), "true") };
+    enum status        st = settings_apply(c->admin, &change, errors);
+
+    if (st == ST_INVALID)
+        reply_json(c, 400, json_pack("{s:s, s:O, s:O}", "code", "BAD_REQUEST", "message", errors, "errors", errors));
+    else if (st != ST_OK)
+        reply_status(c, st, "settings");
+    json_decref(errors);
+}
+
+void api_configs_put(struct call *c) { settings_change(c, put_text); }
+
+/* ---- one root, as JSON ---- */
+
+/* In place of all there was; what comes back as it was shown stays as it is. False: it was refused. */
+static bool set_root(struct call *c, const char *root, const json_t *value)
+{
+    const struct view place = view_of(root);
+    json_t           *all, *kept, *less;
+    bool              done;
+
+    if (!json_is_object(value))
+        return settings_set(c, &place, 1, json_incref((json_t *)(uintptr_t)value));
+    all = conf_as_json(c->conf);
+    kept = settings_kept(c, &place, 1);
+    less = settings_less_unchanged(value, json_object_get(all, root), kept);
+    done = settings_set(c, &place, 1, less);
+    json_decref(kept);
+    json_decref(all);
+    return done;
+}
+
+static void put_root(struct call *c, const char *root)
+{
+    json_t *all = conf_as_json(c->conf);
+
+    if (!json_object_get(all, root) && conf_root_is_later(view_of(root)))
+        reply_no_such(c, view_of(root));
+    else if (set_root(c, root, c->body))
+        reply_root(c, root);
+    json_decref(all);
+}
+
+static void put_global_zone(struct call *c)
+{
+    json_t     *all = conf_as_json(c->conf), *value;
+    const char *root;
+    bool        done = true;
+
+    json_object_foreach(c->body, root, value)
+        done = done && (json_equal(value, json_object_get(all, root)) || set_root(c, root, value));
+    json_decref(all);
+    if (done)
+        reply_root(c, "global_zone");
+}
+
+static void put_named_root(struct call *c)
+{
+    if (strcmp(c->path[0].p, "global_zone") == 0)
+        put_global_zone(c);
+    else
+        put_root(c, c->path[0].p);
+}
+
+void api_config_root_put(struct call *c) { settings_change(c, put_named_root); }
+
+/* ---- back to the default ---- */
+
+static void reset(struct call *c)
+{
+    struct view place[16] = { c->path[0] }, rest = call_query(c, "conf_path");
+    unsigned    depth = 1;
+    json_t     *kept;
+
+    while (rest.len > 0 && depth < ARRAY_LEN(place)) {
+        size_t len = view_find(rest, '.');
+
+        place[depth++] = (struct view){ rest.p, len };
+        rest = view_skip(rest, len < rest.len ? len + 1 : len);
+    }
+    kept = settings_kept(c, place, depth);
+    if (kept ? settings_set(c, place, depth, NULL) : true)    /* nothing was changed: it has its default */
+        c->response->status = 200;
+    json_decref(kept);
+}
+
+void api_config_reset(struct call *c)
+{
+    json_t *all = conf_as_json(c->conf);
+    json_t *v = json_object_get(all, c->path[0].p);
+
+    for (struct view rest = call_query(c, "conf_path"); v && rest.len > 0;) {
+        size_t len = view_find(rest, '.');
+
+        v = json_object_getn(v, rest.p, len);
+        rest = view_skip(rest, len < rest.len ? len + 1 : len);
+    }
+    if (v)
+        settings_change(c, reset);
+    else
+        reply_error(c, 400, "NO_DEFAULT_VALUE", "No such setting");
+    json_decref(all);
+}
+
+/* ---- features with a row of their own ---- */
+
+static void put_retainer(struct call *c) { put_root(c, "retainer"); }
+static void put_delayed(struct call *c) { put_root(c, "delayed"); }
+static void put_slow_subs(struct call *c) { put_root(c, "slow_subs"); }
+
+void api_retainer_conf(struct call *c) { reply_root(c, "retainer"); }
+void api_retainer_conf_put(struct call *c) { settings_change(c, put_retainer); }
+void api_delayed_conf(struct call *c) { reply_root(c, "delayed"); }
+void api_delayed_conf_put(struct call *c) { settings_change(c, put_delayed); }
+void api_slow_subs_conf(struct call *c) { reply_root(c, "slow_subs"); }
+void api_slow_subs_conf_put(struct call *c) { settings_change(c, put_slow_subs); }
+
+static void put_opentelemetry(struct call *c) { put_root(c, "opentelemetry"); }
+static void put_prometheus(struct call *c) { put_root(c, "prometheus"); }
+static void put_tracing(struct call *c) { put_root(c, "trace"); }
+
+void api_opentelemetry_conf(struct call *c) { reply_root(c, "opentelemetry"); }
+void api_opentelemetry_conf_put(struct call *c) { settings_change(c, put_opentelemetry); }
+void api_prometheus_conf(struct call *c) { reply_root(c, "prometheus"); }
+void api_prometheus_conf_put(struct call *c) { settings_change(c, put_prometheus); }
+void api_tracing_conf(struct call *c) { reply_root(c, "trace"); }
+void api_tracing_conf_put(struct call *c) { settings_change(c, put_tracing); }
+
+/* Lists that may be empty: then there is no such setting. */
+static void reply_list(struct call *c, const char *path)
+{
+    json_t *all = conf_as_json(c->conf);
+    json_t *list = value_at(all, view_of(path));
+
+    reply_json(c, 200, list ? json_incref(list) : json_array());
+    json_decref(all);
+}
+
+static void put_rewrite(struct call *c)
+{
+    if (set_root(c, "rewrite", c->body))
+        reply_list(c, "rewrite");
+}
+
+void api_rewrite_conf(struct call *c) { reply_list(c, "rewrite"); }
+void api_rewrite_conf_put(struct call *c) { settings_change(c, put_rewrite); }
+void api_auto_subscribe_conf(struct call *c) { reply_list(c, "auto_subscribe.topics"); }
+
+static void put_auto_subscribe(struct call *c)
+{
+    const struct view place[] = { VIEW("auto_subscribe"), VIEW("topics") };
+
+    if (settings_set(c, place, ARRAY_LEN(place), json_incref(c->body)))
+        reply_list(c, "auto_subscribe.topics");
+}
+
+void api_auto_subscribe_conf_put(struct call *c) { settings_change(c, put_auto_subscribe); }

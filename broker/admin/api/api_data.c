@@ -1,0 +1,176 @@
+/* api_data.c - archives of the node's data, below <data>/backup. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/archive/archive.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/admin/together.h"
+#include "broker/admin/api/upload.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+
+enum { EXPORT_WAIT_MS = 10 * 60 * 1000 };
+
+/* To be freed; NULL: a name that would leave the folder. */
+static char *path_of(const struct call *c, const char *name)
+{
+    char *path = NULL;
+
+    if (!*name || name[0] == '.' || strchr(name, '/'))
+        return NULL;
+    if (asprintf(&path, "%s/backup", c->broker->data_dir) < 0)
+        abort();
+    (void)mkdir(path, 0750);
+    free(path);
+    if (asprintf(&path, "%s/backup/%s", c->broker->data_dir, name) < 0)
+        abort();
+    return path;
+}
+
+static json_t *file_row(const struct call *c, const char *name, const struct stat *st)
+{
+    return json_pack("{s:s, s:s, s:o, s:I, s:I}", "filename", name, "node", c->broker->node_name, "created_at",
+                     json_time((uint64_t)st->st_mtime * 1000), "created_at_sec", (json_int_t)st->st_mtime, "size",
+                     (json_int_t)st->st_size);
+}
+
+void api_data_export(struct call *c)
+{
+    uint64_t              now_ms = clock_unix_ms();
+    time_t                now_s = (time_t)(now_ms / 1000);
+    struct tm             utc;
+    char                  date[32];
+    char                  name[80];
+    char                 *path;
+    struct archive_counts counts;
+    struct stat           st;
+    enum status           result;
+
+    if (elsewhere_by_core(c, EXPORT_WAIT_MS))    /* the file is there, as its row says */
+        return;
+    (void)gmtime_r(&now_s, &utc);
+    (void)strftime(date, sizeof(date), "%Y-%m-%d-%H-%M-%S", &utc);
+    (void)snprintf(name, sizeof(name), "mainspring-export-%s.%03u.jsonl", date, (unsigned)(now_ms % 1000));
+    path = path_of(c, name);
+    result = archive_export(c->broker, path, &counts);
+    if (result == ST_OK && stat(path, &st) == 0)
+        reply_json(c, 200, file_row(c, name, &st));
+    else
+        reply_status(c, result == ST_OK ? ST_IO : result, "export");
+    free(path);
+}
+
+static json_t *files(const struct call *c)
+{
+    char          *folder = NULL;
+    DIR           *d;
+    struct dirent *entry;
+    json_t        *list = json_array();
+
+    if (asprintf(&folder, "%s/backup", c->broker->data_dir) < 0)
+        abort();
+    d = opendir(folder);
+    while (d && (entry = readdir(d)) != NULL) {
+        struct stat st;
+
+        if (entry->d_name[0] != '.' && fstatat(dirfd(d), entry->d_name, &st, 0) == 0 && S_ISREG(st.st_mode))
+            (void)json_array_append_new(list, file_row(c, entry->d_name, &st));
+    }
+    if (d)
+        (void)closedir(d);
+    free(folder);
+    return list;
+}
+
+void api_data_files(struct call *c)
+{
+    together_reply_page(c, files(c), "created_at");
+}
+
+void api_data_file(struct call *c)
+{
+    char  *path;
+    FILE  *f;
+    size_t n;
+
+    if (elsewhere_by_query(c))
+        return;
+    path = path_of(c, c->path[0].p);
+    f = path ? fopen(path, "re") : NULL;
+    free(path);
+    if (!f) {
+        reply_error(c, 404, "NOT_FOUND", "File not found");
+        return;
+    }
+    c->response->content_type = "application/octet-stream";
+    while ((n = fread(buffer_reserve(&c->response->body, 64 * KIB), 1, 64 * KIB, f)) > 0)
+        buffer_commit(&c->response->body, n);
+    (void)fclose(f);
+}
+
+void api_data_file_delete(struct call *c)
+{
+    char *path;
+
+    if (elsewhere_by_query(c))
+        return;
+    path = path_of(c, c->path[0].p);
+    if (path && unlink(path) == 0)
+        reply_nothing(c);
+    else
+        reply_error(c, 404, "NOT_FOUND", "File not found");
+    free(path);
+}
+
+void api_data_upload(struct call *c)
+{
+    struct view name;
+    struct view content;
+    char       *text;
+    char       *path;
+    int         fd = -1;
+
+    if (!upload_find(c->request, &name, &content)) {
+        reply_error(c, 400, "BAD_REQUEST", "multipart/form-data with a file is wanted");
+        return;
+    }
+    text = mem_strndup(name);
+    path = path_of(c, text);
+    if (path)
+        fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd >= 0 && write(fd, content.p, content.len) == (ssize_t)content.len)
+        reply_nothing(c);
+    else
+        reply_error(c, path ? 500 : 400, path ? "INTERNAL_ERROR" : "BAD_REQUEST", "%s: %s", text,
+                    path ? strerror(errno) : "not a name for a file");
+    if (fd >= 0)
+        (void)close(fd);
+    free(path);
+    free(text);
+}
+
+void api_data_import(struct call *c)
+{
+    char                 *path = path_of(c, call_string(c, "filename", ""));
+    struct archive_counts n;
+    enum status           st = path ? archive_import(c->broker, path, &n) : ST_NOT_FOUND;
+
+    free(path);
+    if (st == ST_OK)
+        reply_nothing(c);
+    else if (st == ST_CORRUPT)
+        reply_error(c, 400, "BAD_REQUEST",
+                    "It is damaged, of another format, or has settings that cannot be used here; the log has the line");
+    else if (st == ST_IO)
+        reply_error(c, 500, "INTERNAL_ERROR", "This node could not read or write a file; the log says which");
+    else
+        reply_status(c, st, "import");
+}

@@ -1,0 +1,153 @@
+/* api_decisions.c - what authorization says of one client: as far as it is remembered, and why. */
+#include "auth/auth.h"
+#include "broker/admin/api/api.h"
+#include "broker/admin/api/api_client.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/inspect/explain.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+
+struct decisions_question {
+    struct client_question client;    /* first */
+    uint64_t               ttl_ms;    /* authorization.cache.ttl */
+    json_t                *rows;
+};
+
+static void free_rows(struct client_question *question)
+{
+    json_decref(((struct decisions_question *)question)->rows);
+}
+
+static void add_row(void *arg, const struct auth_decision *d)
+{
+    struct decisions_question *q = arg;
+    uint64_t                   made_ms = clock_unix_ms() - (q->ttl_ms - min_u64(d->left_ms, q->ttl_ms));
+
+    (void)json_array_append_new(q->rows, json_pack("{s:s, s:o, s:s, s:I}", "access",
+                                                   d->action == AUTH_PUBLISH ? "publish" : "subscribe", "topic",
+                                                   json_text(d->topic), "result", d->allowed ? "allow" : "deny",
+                                                   "updated_time", (json_int_t)made_ms));
+}
+
+static void act_list(struct session *s, struct client_question *question)
+{
+    struct decisions_question *q = (struct decisions_question *)question;
+
+    q->rows = json_array();
+    if (s->connection)
+        auth_decisions_each(s->connection->client, s->worker->now_ms, add_row, q);
+}
+
+static void act_forget(struct session *s, struct client_question *question)
+{
+    (void)question;
+    if (s->connection)
+        auth_decisions_forget(s->connection->client);
+}
+
+/* NULL after an answer. */
+static struct decisions_question *ask(struct call *c, void (*act)(struct session *s, struct client_question *q))
+{
+    struct decisions_question *q = mem_zalloc(sizeof(*q));
+
+    q->client.act = act;
+    q->client.fini = free_rows;
+    q->ttl_ms = c->conf->authorization.cache.ttl;
+    return client_ask(c, &q->client, c->path[0]) ? q : NULL;
+}
+
+void api_client_decisions(struct call *c)
+{
+    struct decisions_question *q = ask(c, act_list);
+
+    if (!q)
+        return;
+    reply_json(c, 200, json_incref(q->rows));
+    client_question_done(&q->client);
+}
+
+void api_client_decisions_forget(struct call *c)
+{
+    struct decisions_question *q = ask(c, act_forget);
+
+    if (!q)
+        return;
+    reply_nothing(c);
+    client_question_done(&q->client);
+}
+
+/* ---- why it may ---- */
+
+struct explanation {
+    struct broker *broker;
+    const char    *words[12];
+    size_t         count;
+    struct buffer  text;
+    enum status    st;
+};
+
+static void say(struct explanation *e, const char *word, const char *value)
+{
+    if (!value || !*value)
+        return;
+    e->words[e->count++] = word;
+    e->words[e->count++] = value;
+}
+
+static void explain(void *arg)
+{
+    struct explanation *e = arg;
+
+    e->st = explain_access(e->broker, e->words, e->count, &e->text);
+}
+
+/* The last line is the verdict, the others lead to it. */
+static void reply_explanation(struct call *c, const struct explanation *e)
+{
+    struct view text = buffer_view(&e->text);
+    bool        allowed;
+
+    while (text.len > 0 && text.p[text.len - 1] == '\n')
+        text.len--;
+    if (e->st != ST_OK) {
+        reply_error(c, 400, "BAD_REQUEST", "%.*s", VIEW_ARG(text));
+        return;
+    }
+    allowed = text.len >= 5 && memcmp(text.p + text.len - 5, "allow", 5) == 0;
+    while (text.len > 0 && text.p[text.len - 1] != '\n')
+        text.len--;
+    reply_json(c, 200, json_pack("{s:s, s:o}", "result", allowed ? "allow" : "deny", "reason", json_text(text)));
+}
+
+/* A client that is connected is asked about where it is. */
+void api_authorization_explain(struct call *c)
+{
+    char               qos[2] = { (char)('0' + json_integer_value(json_object_get(c->body, "qos")) % 10), '\0' };
+    const char        *client = call_string(c, "clientid", "");
+    struct explanation e = { .broker = c->broker };
+
+    if (*client && !registry_knows(c->broker->registry, view_of(client))) {
+        if (elsewhere_has(c))
+            return;
+        if (c->request->relayed) {
+            reply_error(c, 404, "CLIENTID_NOT_FOUND", "Client ID not found");
+            return;
+        }
+    }
+    buffer_init(&e.text);
+    say(&e, "--client", client);
+    say(&e, "--username", call_string(c, "username", ""));
+    say(&e, "--ip", call_string(c, "ip_address", ""));
+    say(&e, "--qos", qos);
+    say(&e, call_string(c, "action", "publish"), call_string(c, "topic", ""));
+    if (admin_on_main(c->admin, explain, &e))
+        reply_explanation(c, &e);
+    else
+        api_no_answer(c);
+    buffer_fini(&e.text);
+}

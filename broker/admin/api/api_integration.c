@@ -1,0 +1,427 @@
+/*
+ * api_integration.c - connectors, actions and sources: shown, made, changed, tried, and records that failed.
+ *
+ * The three are alike: a function serves the same path below each of /connectors, /actions and /sources.
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/bridge.h"
+#include "broker/admin/api/api.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/admin/settings.h"
+#include "broker/admin/together.h"
+#include "broker/lib/base/clock.h"
+#include "broker/core/broker.h"
+
+static const char *const roots[] = { "connectors", "actions", "sources" };
+static const char *const words[] = { "Connector", "Action", "Source" };
+
+#define OF_NODE "/nodes/{node}"    /* before the paths that start one on a single node */
+
+static bool is_of_node(const struct call *c) { return strncmp(c->route->path, OF_NODE, strlen(OF_NODE)) == 0; }
+
+static enum bridge_part part_of(const struct call *c)
+{
+    const char *path = c->route->path + (is_of_node(c) ? strlen(OF_NODE) : 0);
+
+    for (unsigned i = 0; i < ARRAY_LEN(roots) - 1; i++)
+        if (strncmp(path + 1, roots[i], strlen(roots[i]) - 1) == 0)
+            return (enum bridge_part)i;
+    return BRIDGE_SOURCES;
+}
+
+/* ---- showing ---- */
+
+/* On main: integration.h is its. */
+static json_t *found(struct call *c, enum bridge_part part, struct view id)
+{
+    json_t *list = bridge_parts(c->broker, part, id), *one = json_incref(json_array_get(list, 0));
+
+    json_decref(list);
+    if (!one)
+        reply_error(c, 404, "NOT_FOUND", "%s not found: %s", words[part], id.p);
+    return one;
+}
+
+static void list_all(struct call *c) { reply_json(c, 200, bridge_parts(c->broker, part_of(c), VIEW_NONE)); }
+
+static void show_one(struct call *c)
+{
+    json_t *one = found(c, part_of(c), c->path[0]);
+
+    if (one)
+        reply_json(c, 200, one);
+}
+
+/* Each node has its own connections. */
+static void show(struct call *c, void (*own)(struct call *c))
+{
+    settings_change(c, own);
+    together_parts(c);
+}
+
+void api_parts(struct call *c) { show(c, list_all); }
+void api_part(struct call *c) { show(c, show_one); }
+
+void api_part_types(struct call *c)
+{
+    json_t *all = bridge_part_types(part_of(c)), *names = json_array(), *type;
+    size_t  i;
+
+    if (part_of(c) == BRIDGE_CONNECTORS) {
+        reply_json(c, 200, all);
+        json_decref(names);
+        return;
+    }
+    json_array_foreach(all, i, type)
+        (void)json_array_append(names, json_object_get(type, "type"));
+    json_decref(all);
+    reply_json(c, 200, names);
+}
+
+/* Rules that name an action, or select from a source. */
+static json_t *rules_on(const struct call *c, enum bridge_part part, const char *id)
+{
+    json_t *names = json_array();
+
+    for (size_t i = 0; i < c->conf->rule_engine.rules_count; i++) {
+        const struct conf_rule *r = &c->conf->rule_engine.rules[i];
+        json_t                 *actions = settings_json(r->actions, true), *item;
+        bool                    names_it = false;
+        size_t                  k;
+
+        json_array_foreach(actions, k, item)
+            names_it |= part == BRIDGE_ACTIONS && json_is_string(item) && strcmp(json_string_value(item), id) == 0;
+        names_it |= part == BRIDGE_SOURCES && strstr(r->sql, id) != NULL;
+        if (names_it)
+            (void)json_array_append_new(names, json_string(r->id));
+        json_decref(actions);
+    }
+    return names;
+}
+
+static void summarize(struct call *c)
+{
+    static const char *const kept[] = { "type",          "name",       "enable",           "description",
+                                        "tags",          "created_at", "last_modified_at", "status",
+                                        "status_reason", "node_status" };
+    json_t *all = bridge_parts(c->broker, part_of(c), VIEW_NONE), *list = json_array(), *one;
+    size_t  i;
+
+    json_array_foreach(all, i, one) {
+        json_t *row = json_object();
+        char    id[600];
+
+        for (size_t k = 0; k < ARRAY_LEN(kept); k++)
+            if (json_object_get(one, kept[k]))
+                (void)json_object_set(row, kept[k], json_object_get(one, kept[k]));
+        (void)snprintf(id, sizeof(id), "%s:%s", json_string_value(json_object_get(one, "type")),
+                       json_string_value(json_object_get(one, "name")));
+        (void)json_object_set_new(row, "rules", rules_on(c, part_of(c), id));
+        (void)json_array_append_new(list, row);
+    }
+    json_decref(all);
+    reply_json(c, 200, list);
+}
+
+void api_parts_summary(struct call *c) { show(c, summarize); }
+
+/* ---- making and changing; on main ---- */
+
+static bool is_name(const char *name)
+{
+    size_t len = strlen(name);
+
+    if (len == 0 || len > 255 || name[0] == '_' || name[0] == '-')
+        return false;
+    for (size_t i = 0; i < len; i++)
+        if (!((name[i] | 0x20) >= 'a' && (name[i] | 0x20) <= 'z') && !(name[i] >= '0' && name[i] <= '9') &&
+            name[i] != '_' && name[i] != '-')
+            return false;
+    return true;
+}
+
+/* What somebody sends, without what only an answer has. */
+static json_t *sent_settings(const struct call *c)
+{
+    static const char *const shown[] = { "type",        "name",         "status",     "status_reason",
+                                         "node_status", "actions",      "sources",    "rules",
+                                         "metrics",     "node_metrics", "created_at", "last_modified_at" };
+    json_t                  *o = json_copy(c->body);
+
+    for (size_t i = 0; i < ARRAY_LEN(shown); i++)
+        (void)json_object_del(o, shown[i]);
+    return o;
+}
+
+static bool write_part(struct call *c, enum bridge_part part, struct view type, struct view name, json_t *value)
+{
+    const struct view place[] = { view_of(roots[part]), type, name };
+
+    return settings_set(c, place, ARRAY_LEN(place), value);
+}
+
+static json_t *now(void) { return json_integer((json_int_t)clock_unix_ms()); }
+
+static void create(struct call *c)
+{
+    enum bridge_part part = part_of(c);
+    const char      *type = call_string(c, "type", ""), *name = call_string(c, "name", "");
+    char             id[600];
+    json_t          *there, *value;
+
+    (void)snprintf(id, sizeof(id), "%s:%s", type, name);
+    there = bridge_parts(c->broker, part, view_of(id));
+    if (!is_name(name) || !*type) {
+        reply_error(c, 400, "BAD_REQUEST", "type and name are needed; a name has letters, digits, _ and -");
+    } else if (json_array_size(there) > 0) {
+        reply_error(c, 400, "ALREADY_EXISTS", "%s already exists", words[part]);
+    } else {
+        value = sent_settings(c);
+        (void)json_object_set_new(value, "created_at", now());
+        (void)json_object_set_new(value, "last_modified_at", now());
+        if (write_part(c, part, view_of(type), view_of(name), value))
+            reply_json(c, 201, found(c, part, view_of(id)));
+    }
+    json_decref(there);
+}
+
+/* The parts of an id in the path. */
+static struct view type_in(struct view id) { return (struct view){ id.p, view_find(id, ':') }; }
+static struct view name_in(struct view id) { return view_skip(id, min_size(view_find(id, ':') + 1, id.len)); }
+
+static json_t *kept_settings(const struct call *c, enum bridge_part part)
+{
+    const struct view place[] = { view_of(roots[part]), type_in(c->path[0]), name_in(c->path[0]) };
+    json_t           *kept = settings_kept(c, place, ARRAY_LEN(place));
+
+    return json_is_object(kept) ? kept : json_object();
+}
+
+static void change(struct call *c)
+{
+    enum bridge_part part = part_of(c);
+    json_t          *before = found(c, part, c->path[0]), *value;
+
+    if (!before)
+        return;
+    value = sent_settings(c);
+    (void)json_object_set(value, "created_at", json_object_get(before, "created_at"));
+    (void)json_object_set_new(value, "last_modified_at", now());
+    if (write_part(c, part, type_in(c->path[0]), name_in(c->path[0]), value))
+        reply_json(c, 200, found(c, part, c->path[0]));
+    json_decref(before);
+}
+
+static void enable(struct call *c)
+{
+    enum bridge_part part = part_of(c);
+    json_t          *before = found(c, part, c->path[0]), *value;
+    bool             on = view_eq(c->path[1], VIEW("true"));
+
+    if (!before)
+        return;
+    json_decref(before);
+    if (!on && !view_eq(c->path[1], VIEW("false"))) {
+        reply_error(c, 400, "BAD_REQUEST", "true or false");
+        return;
+    }
+    value = kept_settings(c, part);
+    (void)json_object_set_new(value, "enable", json_boolean(on));
+    if (write_part(c, part, type_in(c->path[0]), name_in(c->path[0]), value))
+        reply_nothing(c);
+}
+
+/* ---- removing; on main ---- */
+
+/* False after an answer. */
+static bool take_from_rules(struct call *c, const json_t *names)
+{
+    size_t  i, k;
+    json_t *name, *item;
+
+    json_array_foreach((json_t *)(uintptr_t)names, i, name) {
+        const struct view place[] = { VIEW("rule_engine"), VIEW("rules"), view_of(json_string_value(name)), VIEW("actions") };
+        json_t           *left = json_array(), *actions = settings_kept(c, place, ARRAY_LEN(place));
+
+        json_array_foreach(actions, k, item) {
+            if (!json_is_string(item) || !view_eq_str(c->path[0], json_string_value(item)))
+                (void)json_array_append(left, item);
+        }
+        json_decref(actions);
+        if (!settings_set(c, place, ARRAY_LEN(place), left))
+            return false;
+    }
+    return true;
+}
+
+static bool is_in_use(struct call *c, enum bridge_part part, const json_t *one)
+{
+    const json_t *actions = json_object_get(one, "actions"), *sources = json_object_get(one, "sources");
+    json_t       *rules;
+    bool          in_use;
+
+    if (part == BRIDGE_CONNECTORS) {
+        in_use = json_array_size(actions) + json_array_size(sources) > 0;
+        if (in_use)
+            reply_json(c, 400, json_pack("{s:s, s:s, s:O, s:O}", "code", "BAD_REQUEST", "message",
+                                         "Cannot delete connector while there are active channels defined for this connector",
+                                         "actions", actions, "sources", sources));
+        return in_use;
+    }
+    rules = rules_on(c, part, c->path[0].p);
+    in_use = json_array_size(rules) > 0;
+    if (in_use && part == BRIDGE_ACTIONS && view_eq(call_query(c, "also_delete_dep_actions"), VIEW("true")))
+        in_use = !take_from_rules(c, rules);
+    else if (in_use)
+        reply_json(c, 400, json_pack("{s:s, s:{s:s, s:O}}", "code", "BAD_REQUEST", "message", "reason",
+                                     "Cannot delete while active rules are depending on it", "rules", rules));
+    json_decref(rules);
+    return in_use;
+}
+
+static void remove_one(struct call *c)
+{
+    enum bridge_part part = part_of(c);
+    json_t          *one = found(c, part, c->path[0]);
+
+    if (one && !is_in_use(c, part, one) && write_part(c, part, type_in(c->path[0]), name_in(c->path[0]), NULL))
+        reply_nothing(c);
+    json_decref(one);
+}
+
+void api_parts_add(struct call *c) { settings_change(c, create); }
+void api_part_change(struct call *c) { settings_change(c, change); }
+void api_part_enable(struct call *c) { settings_change(c, enable); }
+
+void api_part_delete(struct call *c)
+{
+    if (c->request->relayed)    /* its settings have gone everywhere; each node has a queue of its own */
+        reply_nothing(c);
+    else
+        settings_change(c, remove_one);
+    if (c->response->status != 204 || part_of(c) != BRIDGE_ACTIONS)
+        return;
+    bridge_forget_action(c->broker, c->path[0]);
+    elsewhere_too(c);
+}
+
+/* ---- starting and trying ---- */
+
+static void begin(struct call *c)
+{
+    struct view id = c->path[is_of_node(c)];
+
+    if (bridge_start_part(part_of(c), id))
+        reply_nothing(c);
+    else
+        reply_error(c, 404, "NOT_FOUND", "%s not found: %s", words[part_of(c)], id.p);
+}
+
+void api_part_start(struct call *c)
+{
+    if (is_of_node(c) && elsewhere_by_path(c))
+        return;
+    settings_change(c, begin);
+    if (!is_of_node(c) && c->response->status == 204)
+        elsewhere_too(c);
+}
+
+static void load_trial(struct call *c)
+{
+    char *text = json_dumps(c->body, JSON_COMPACT), *setting = NULL;
+
+    if (asprintf(&setting, "%s.%s.probe_of_api=%s", roots[part_of(c)], call_string(c, "type", ""), text) < 0)
+        abort();
+    settings_try(c, setting);
+    free(setting);
+    free(text);
+}
+
+void api_parts_probe(struct call *c)
+{
+    char        error[300] = "";
+    enum status st;
+
+    if (!is_name(call_string(c, "type", ""))) {
+        reply_error(c, 400, "BAD_REQUEST", "type is needed");
+        return;
+    }
+    settings_change(c, load_trial);
+    if (c->response->status >= 400)
+        return;
+    st = bridge_probe(c->conf, c->broker->node_name, part_of(c), call_string(c, "type", ""), "probe_of_api", error,
+                      sizeof(error));
+    if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_error(c, 400, "TEST_FAILED", "%s", error);
+}
+
+/* ---- counters, and records that failed ---- */
+
+void api_action_metrics(struct call *c)
+{
+    json_t *metrics = bridge_action_metrics(c->path[0]);
+
+    if (metrics)
+        reply_json(c, 200, json_pack("{s:o, s:[{s:s, s:O}]}", "metrics", metrics, "node_metrics", "node",
+                                     c->broker->node_name, "metrics", metrics));
+    else
+        reply_error(c, 404, "NOT_FOUND", "Action not found: %s", c->path[0].p);
+    together_parts(c);
+}
+
+void api_action_metrics_reset(struct call *c)
+{
+    if (!bridge_reset_action(c->path[0])) {
+        reply_error(c, 404, "NOT_FOUND", "Action not found: %s", c->path[0].p);
+        return;
+    }
+    elsewhere_too(c);
+    reply_nothing(c);
+}
+
+/* Each node has its own. */
+void api_action_failed(struct call *c)
+{
+    json_t *rows, *others, *row;
+    size_t  i;
+
+    if (elsewhere_by_query(c))
+        return;
+    rows = bridge_failed_records(c->path[0], call_query_number(c, "after", 0) + 1,
+                                 (unsigned)min_u64(call_query_number(c, "limit", 100), 1000));
+    if (!rows) {
+        reply_error(c, 404, "NOT_FOUND", "Action not found: %s", c->path[0].p);
+        return;
+    }
+    json_array_foreach(rows, i, row)
+        (void)json_object_set_new(row, "node", json_string(c->broker->node_name));
+    others = call_query(c, "node").p ? NULL : elsewhere_documents(c, NULL, NULL);
+    json_array_foreach(others, i, row)
+        (void)json_array_extend(rows, json_object_get(json_object_get(row, "document"), "data"));
+    json_decref(others);
+    reply_json(c, 200, json_pack("{s:o}", "data", rows));
+}
+
+/* One of the node that is asked or named, or all there are. */
+static void treat_failed(struct call *c, uint64_t (*treat)(const struct broker *b, struct view action, uint64_t n))
+{
+    uint64_t id = call_query_number(c, "id", 0), count;
+    json_t  *others, *one;
+    size_t   i;
+
+    if (elsewhere_by_query(c))
+        return;
+    count = treat(c->broker, c->path[0], id);
+    others = id || call_query(c, "node").p ? NULL : elsewhere_documents(c, NULL, NULL);
+    json_array_foreach(others, i, one)
+        count += (uint64_t)json_integer_value(json_object_get(json_object_get(one, "document"), "count"));
+    json_decref(others);
+    reply_json(c, 200, json_pack("{s:I}", "count", (json_int_t)count));
+}
+
+void api_action_failed_retry(struct call *c) { treat_failed(c, bridge_retry_failed); }
+void api_action_failed_purge(struct call *c) { treat_failed(c, bridge_purge_failed); }

@@ -1,0 +1,425 @@
+/* api_messages.c - publishing, and the retained messages. */
+#include <stdlib.h>
+#include <time.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/base64_json.h"
+#include "broker/admin/gather.h"
+#include "broker/admin/token.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/feature/retainer/retained_search.h"
+#include "broker/feature/retainer/retained_topics.h"
+#include "broker/feature/retainer/retainer.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/worker.h"
+
+enum { STORED_MS = 5000 };    /* for the log to take a message */
+
+/* ---- publishing ---- */
+
+struct publication {
+    struct buffer        topic;
+    struct buffer        payload;
+    struct buffer        props;
+    uint8_t              qos;
+    bool                 retain;
+    bool                 expires;
+    uint32_t             expiry_s;
+    const char          *wrong;       /* why it is not published; static */
+    enum mqtt_reason     reason;
+    uint64_t             batch;       /* of the log; 0: it need not wait for one */
+};
+
+struct publish_question {
+    struct question    question;    /* first */
+    atomic_bool        stored;
+    size_t             count;
+    struct publication items[];
+};
+
+static void free_publish_question(struct question *question)
+{
+    struct publish_question *q = (struct publish_question *)question;
+
+    for (size_t i = 0; i < q->count; i++) {
+        buffer_fini(&q->items[i].topic);
+        buffer_fini(&q->items[i].payload);
+        buffer_fini(&q->items[i].props);
+    }
+    free(q);
+}
+
+/* Where the log has it: a delayed message lies with its real topic. */
+static struct log_channel *channel_of(struct worker *w, const struct publication *p)
+{
+    struct view topic = buffer_view(&p->topic);
+
+    if (view_starts_with(topic, VIEW("$delayed/")))
+        topic = view_skip(topic, delayed_prefix_len(topic));
+    return durable_channel(w, topic);
+}
+
+static void publish_here(struct worker *w, struct question *question)
+{
+    struct publish_question *q = (struct publish_question *)question;
+
+    for (size_t i = 0; i < q->count; i++) {
+        struct publication    *p = &q->items[i];
+        struct publish_request r = { .parts = { .topic = buffer_view(&p->topic),
+                                                .payload = buffer_view(&p->payload),
+                                                .props = buffer_view(&p->props),
+                                                .qos = p->qos,
+                                                .flags = (uint8_t)((p->retain ? MESSAGE_RETAIN : 0) |
+                                                                   (p->expires ? MESSAGE_EXPIRES : 0)),
+                                                .expiry_s = p->expiry_s,
+                                                .now_ms = w->now_ms } };
+
+        if (p->wrong)
+            continue;
+        p->reason = publish_request(w, &r).reason;
+        if (r.handled && p->reason == RC_NO_MATCHING_SUBSCRIBERS)    /* delayed: it is too early to say */
+            p->reason = RC_SUCCESS;
+        if (p->qos > 0 && w->broker->durable)
+            p->batch = log_channel_newest(channel_of(w, p));
+    }
+    worker_post_batches(w);    /* the answer means that every worker has them: the next request may go to another */
+}
+
+static void look_at_log(struct worker *w, struct question *question)
+{
+    struct publish_question *q = (struct publish_question *)question;
+    bool                     stored = true;
+
+    for (size_t i = 0; i < q->count && stored; i++)
+        stored = !q->items[i].batch || log_channel_is_stored(channel_of(w, &q->items[i]), q->items[i].batch);
+    atomic_store(&q->stored, stored);
+}
+
+/* What QoS 1 promises holds here, too: an answer comes after the disk, for whoever is owed the message from there. */
+static bool wait_until_stored(struct publish_question *q, struct broker *b, int worker)
+{
+    uint64_t until_ms = clock_monotonic_ms() + STORED_MS;
+
+    q->question.look = look_at_log;
+    while (question_ask(&q->question, b, worker)) {
+        if (atomic_load(&q->stored))
+            return true;
+        if (clock_monotonic_ms() > until_ms)
+            break;
+        (void)nanosleep(&(struct timespec){ 0, 300000 }, NULL);
+    }
+    return false;
+}
+
+static bool must_wait(const struct publish_question *q)
+{
+    for (size_t i = 0; i < q->count; i++) {
+        if (q->items[i].batch)
+            return true;
+    }
+    return false;
+}
+
+static void put_string(struct buffer *out, enum property_id id, const json_t *properties, const char *field)
+{
+    const json_t *v = json_object_get(properties, field);
+
+    if (v && json_string_length(v) <= UINT16_MAX)
+        props_put_view(out, id, (struct view){ json_string_value(v), json_string_length(v) });
+}
+
+static void read_properties(struct publication *p, json_t *properties)
+{
+    const json_t *format = json_object_get(properties, "payload_format_indicator");
+    const json_t *expiry = json_object_get(properties, "message_expiry_interval");
+    const char   *name;
+    json_t       *value;
+
+    if (format)
+        props_put_u8(&p->props, PROP_PAYLOAD_FORMAT, json_integer_value(format) != 0);
+    if (expiry) {
+        p->expires = true;
+        p->expiry_s = (uint32_t)json_integer_value(expiry);
+    }
+    put_string(&p->props, PROP_RESPONSE_TOPIC, properties, "response_topic");
+    put_string(&p->props, PROP_CORRELATION_DATA, properties, "correlation_data");
+    put_string(&p->props, PROP_CONTENT_TYPE, properties, "content_type");
+    json_object_foreach(json_object_get(properties, "user_properties"), name, value) {
+        if (json_is_string(value) && strlen(name) <= UINT16_MAX && json_string_length(value) <= UINT16_MAX)
+            props_put_pair(&p->props, view_of(name), (struct view){ json_string_value(value), json_string_length(value) });
+    }
+}
+
+static bool is_base64(const json_t *body)
+{
+    const char *encoding = json_string_value(json_object_get(body, "payload_encoding"));
+
+    if (!encoding)
+        encoding = json_string_value(json_object_get(body, "encoding"));
+    return encoding && strcmp(encoding, "base64") == 0;
+}
+
+static void read_publication(struct publication *p, json_t *body, uint64_t max_bytes)
+{
+    const json_t *payload = json_object_get(body, "payload");
+    const json_t *topic = json_object_get(body, "topic");
+    struct view   text = { json_string_value(payload), json_string_length(payload) };
+    json_int_t    qos = json_integer_value(json_object_get(body, "qos"));
+
+    buffer_init(&p->topic);
+    buffer_init(&p->payload);
+    buffer_init(&p->props);
+    buffer_append(&p->topic, json_string_value(topic), json_string_length(topic));
+    p->qos = (uint8_t)qos;
+    p->retain = json_is_true(json_object_get(body, "retain"));
+    p->reason = RC_UNSPECIFIED_ERROR;
+    read_properties(p, json_object_get(body, "properties"));
+    if (!is_base64(body))
+        buffer_append_view(&p->payload, text);
+    else if (!base64_read(text, &p->payload))
+        p->wrong = "payload: not base64";
+    if (qos < 0 || qos > 2)
+        p->wrong = "qos: 0, 1 or 2";
+    if (buffer_len(&p->payload) + buffer_len(&p->topic) + buffer_len(&p->props) > max_bytes) {
+        p->wrong = "packet_too_large";
+        p->reason = RC_QUOTA_EXCEEDED;
+    }
+    if (!topic_name_valid(buffer_view(&p->topic))) {
+        p->wrong = "topic_name_invalid";
+        p->reason = RC_TOPIC_NAME_INVALID;
+    }
+}
+
+/* The answer for one message, and its status. */
+static json_t *outcome(const struct publication *p, int *status)
+{
+    char id[33];
+
+    if (p->wrong || p->reason >= RC_UNSPECIFIED_ERROR) {
+        *status = 400;
+        return json_pack("{s:i, s:s}", "reason_code", (int)p->reason, "message",
+                         p->wrong ? p->wrong : reason_name((uint8_t)p->reason));
+    }
+    if (p->reason == RC_NO_MATCHING_SUBSCRIBERS) {
+        *status = 202;
+        return json_pack("{s:i, s:s}", "reason_code", (int)p->reason, "message", "no_matching_subscribers");
+    }
+    *status = 200;
+    random_text(id, 16);
+    return json_pack("{s:s}", "id", id);
+}
+
+/* Takes the list over; a list of outcomes, or NULL after an answer. */
+static json_t *publish(struct call *c, json_t *bodies, int *worst)
+{
+    size_t                   count = json_array_size(bodies);
+    struct publish_question *q = mem_zalloc(sizeof(*q) + count * sizeof(q->items[0]));
+    int                      worker = 0;
+    json_t                  *all = json_array();
+
+    question_init(&q->question, publish_here, free_publish_question);
+    q->count = count;
+    for (size_t i = 0; i < count; i++)
+        read_publication(&q->items[i], json_array_get(bodies, i), c->conf->mqtt.max_packet_size);
+    json_decref(bodies);
+    if (count > 0)    /* messages of a topic keep their order */
+        worker = (int)(hash_view(buffer_view(&q->items[0].topic)) % c->broker->worker_count);
+    *worst = 200;
+    if (!question_ask(&q->question, c->broker, worker) || (must_wait(q) && !wait_until_stored(q, c->broker, worker))) {
+        json_decref(all);
+        question_unref(&q->question);
+        reply_json(c, 503, json_pack("{s:i, s:s}", "reason_code", (int)RC_IMPLEMENTATION_SPECIFIC_ERROR, "message",
+                                     "failed_to_dispatch"));
+        return NULL;
+    }
+    for (size_t i = 0; i < count; i++) {
+        int status;
+
+        (void)json_array_append_new(all, outcome(&q->items[i], &status));
+        *worst = status > *worst ? status : *worst;
+    }
+    question_unref(&q->question);
+    return all;
+}
+
+void api_publish(struct call *c)
+{
+    int     status;
+    json_t *all = publish(c, json_pack("[O]", c->body), &status);
+
+    if (!all)
+        return;
+    reply_json(c, status, json_incref(json_array_get(all, 0)));
+    json_decref(all);
+}
+
+void api_publish_bulk(struct call *c)
+{
+    int     status;
+    json_t *all = publish(c, json_incref(c->body), &status);
+
+    if (all)
+        reply_json(c, status, all);
+}
+
+/* ---- retained messages ---- */
+
+static json_t *retained_row(const struct message *m, bool with_payload)
+{
+    uint64_t age_ms = clock_monotonic_ms() - m->received_ms;
+    json_t  *o = json_pack("{s:o, s:o, s:i, s:o, s:s, s:s}", "msgid", json_sprintf("%016llx", (unsigned long long)m->topic_hash),
+                           "topic", json_text(message_topic(m)), "qos", (int)m->qos, "publish_at",
+                           json_time(clock_unix_ms() - age_ms), "from_clientid", "", "from_username", "");
+
+    if (with_payload)
+        (void)json_object_set_new(o, "payload", base64_json(message_payload(m)));
+    return o;
+}
+
+enum { LOOK_MAX = 512, ROWS_MAX = 256 };    /* with a shard of the store locked */
+
+struct retained_gather {
+    struct gather           gather;  /* first */
+    struct retained_search *search;  /* of a filter, or on disk; NULL: all there are, in memory */
+};
+
+/* Those are found one after the other: there is no way back to a place among them. False: another node did not answer. */
+static bool take_found(struct retained_search *s, struct portion *p, struct message **out, size_t room, size_t *count,
+                       bool *ended)
+{
+    unsigned         nodes = LOOK_MAX;
+    size_t           n;
+    enum search_step step = retained_search_next(s, &nodes, out, room, &n);
+    size_t           passed = (size_t)min_u64(n, p->skip);
+
+    *ended = step == SEARCH_END;
+    for (size_t i = 0; i < passed; i++)
+        message_unref(out[i]);
+    p->skip -= passed;
+    memmove(out, out + passed, (n - passed) * sizeof(out[0]));
+    *count = n - passed;
+    return step != SEARCH_DISK || retained_search_wait(s);
+}
+
+static bool look_at_retained(struct gather *gather, struct standing *at, struct portion *p, bool *ended)
+{
+    const struct retained_gather *g = (const struct retained_gather *)gather;
+    struct message               *found[ROWS_MAX];
+    size_t                        room = (size_t)min_u64(p->want, ROWS_MAX);
+    struct view                   before = buffer_view(&at->place);
+    uint64_t                      place = 0;
+    size_t                        n;
+    bool                          answered = true;
+
+    if (before.len == sizeof(place))
+        memcpy(&place, before.p, sizeof(place));
+    if (g->search)
+        answered = take_found(g->search, p, found, p->skip > 0 ? (size_t)min_u64(p->skip, ROWS_MAX) : room, &n, ended);
+    else
+        n = retained_some(retainer_store(), &place, LOOK_MAX, &p->skip, found, room, ended);
+    for (size_t i = 0; i < n; i++) {
+        (void)json_array_append_new(p->rows, retained_row(found[i], false));
+        message_unref(found[i]);
+    }
+    p->want -= n;
+    buffer_clear(&at->place);
+    if (!g->search)
+        buffer_append(&at->place, &place, sizeof(place));
+    return answered;
+}
+
+void api_retained(struct call *c)
+{
+    struct view            filter = call_query(c, "topic");
+    bool                   searches = filter.len > 0 || retainer_topics();
+    bool                   counts = filter.len > 0 || retained_topics_are_elsewhere(retainer_topics());
+    struct retained_gather g = { .gather = { .sources = 1, .look = look_at_retained, .no_marks = searches || filter.p } };
+
+    if (searches)
+        g.search = retained_search_new(retainer_store(), filter);
+    gather_reply_page(c, &g.gather, counts ? GATHER_COUNT : retainer_count());
+    retained_search_free(g.search);
+}
+
+/* A reference, or NULL after an answer. */
+static struct message *find_retained(struct call *c)
+{
+    struct message *m = NULL;
+    enum status     st = retainer_find(c->path[0], &m);
+
+    if (st == ST_NOT_FOUND)
+        reply_error(c, 404, "NOT_FOUND", "Viewed message doesn't exist");
+    else if (st != ST_OK)
+        api_no_answer(c);
+    return m;
+}
+
+void api_retained_one(struct call *c)
+{
+    struct message *m = find_retained(c);
+
+    if (m)
+        reply_json(c, 200, retained_row(m, true));
+    message_unref(m);
+}
+
+/* As a client does it, by an empty retained message: so the log forgets it, too [MQTT-3.3.1-6]. */
+static bool forget_retained(struct call *c, json_t *topics)
+{
+    json_t *bodies = json_array();
+    json_t *done;
+    size_t  i;
+    json_t *topic;
+    int     status;
+
+    json_array_foreach(topics, i, topic)
+        (void)json_array_append_new(
+            bodies, json_pack("{s:O, s:s, s:b, s:i}", "topic", topic, "payload", "", "retain", 1, "qos", 1));
+    json_decref(topics);
+    done = publish(c, bodies, &status);
+    json_decref(done);
+    return done != NULL;
+}
+
+void api_retained_delete(struct call *c)
+{
+    struct message *m = find_retained(c);
+
+    message_unref(m);
+    if (m && forget_retained(c, json_pack("[o]", json_text(c->path[0]))))
+        reply_nothing(c);
+}
+
+static bool add_topic(struct message *m, void *arg)
+{
+    (void)json_array_append_new(arg, json_text(message_topic(m)));
+    return json_array_size(arg) < 1000;
+}
+
+void api_retained_clear(struct call *c)
+{
+    for (;;) {
+        json_t *topics = json_array();
+        bool    answered = retainer_each(add_topic, topics);
+
+        if (json_array_size(topics) == 0) {
+            json_decref(topics);
+            if (answered)
+                reply_nothing(c);
+            else
+                api_no_answer(c);
+            return;
+        }
+        if (!forget_retained(c, topics))
+            return;
+    }
+}

@@ -1,0 +1,81 @@
+/* api_monitor.c - how the node does now, and how it did. */
+#include "broker/admin/api/api.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/admin/metrics/monitor.h"
+#include "broker/admin/together.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+
+/* All nodes together, unless the path names one. */
+static bool is_of_one(const struct call *c)
+{
+    return c->path[0].p != NULL;
+}
+
+void api_monitor(struct call *c)
+{
+    json_t *samples;
+
+    if (elsewhere_by_path(c))
+        return;
+    samples = monitor_history(call_query_number(c, "latest", 0));
+    reply_json(c, 200, is_of_one(c) ? samples : together_samples(c, samples));
+}
+
+void api_monitor_clear(struct call *c)
+{
+    monitor_clear();
+    elsewhere_too(c);
+    reply_nothing(c);
+}
+
+void api_monitor_current(struct call *c)
+{
+    static const struct {
+        const char *field;
+        enum metric gauge;
+    } gauges[] = {
+        { "connections", METRIC_SESSIONS_COUNT },
+        { "live_connections", METRIC_LIVE_CONNECTIONS_COUNT },
+        { "cluster_sessions", METRIC_SESSIONS_COUNT },
+        { "durable_sessions", METRIC_DURABLE_SESSIONS_COUNT },
+        { "topics", METRIC_TOPICS_COUNT },
+        { "subscriptions", METRIC_SUBSCRIPTIONS_COUNT },
+        { "subscriptions_durable", METRIC_DURABLE_SUBSCRIPTIONS_COUNT },
+        { "shared_subscriptions", METRIC_SUBSCRIPTIONS_SHARED_COUNT },
+        { "retained_msg_count", METRIC_RETAINED_COUNT },
+        { "durable_kept_bytes", METRIC_DURABLE_KEPT_BYTES },
+    };
+    static const struct {
+        const char         *field;
+        enum monitor_figure figure;
+    } figures[] = {
+        { "disconnected_durable_sessions", MONITOR_disconnected_durable_sessions },
+        { "received_msg_rate", MONITOR_received },
+        { "sent_msg_rate", MONITOR_sent },
+        { "dropped_msg_rate", MONITOR_dropped },
+        { "persisted_rate", MONITOR_persisted },
+        { "validation_succeeded_rate", MONITOR_validation_succeeded },
+        { "validation_failed_rate", MONITOR_validation_failed },
+        { "transformation_succeeded_rate", MONITOR_transformation_succeeded },
+        { "transformation_failed_rate", MONITOR_transformation_failed },
+        { "rules_matched_rate", MONITOR_rules_matched },
+        { "actions_executed_rate", MONITOR_actions_executed },
+        { "actions_messages_rate", MONITOR_actions_messages },
+        { "memory_bytes", MONITOR_memory_bytes },
+    };
+    long long syncs = monitor_now(MONITOR_durable_syncs);
+    json_t   *o;
+
+    if (elsewhere_by_path(c))
+        return;
+    o = json_pack("{s:I, s:f, s:I}", "node_uptime", (json_int_t)(clock_monotonic_ms() - c->broker->started_ms), "cpu_use",
+                  (double)monitor_now(MONITOR_cpu_ms) / 10, "durable_sync_us",
+                  (json_int_t)(syncs ? monitor_now(MONITOR_durable_sync_us) / syncs : 0));
+    for (size_t i = 0; i < ARRAY_LEN(gauges); i++)
+        (void)json_object_set_new(o, gauges[i].field, json_integer(metric_get(gauges[i].gauge)));
+    for (size_t i = 0; i < ARRAY_LEN(figures); i++)
+        (void)json_object_set_new(o, figures[i].field, json_integer(monitor_now(figures[i].figure)));
+    reply_json(c, 200, is_of_one(c) ? o : together_numbers(c, o));
+}

@@ -1,0 +1,351 @@
+/* api_security.c - who may not connect, and the rules an operator makes for topics. */
+#include <stdlib.h>
+
+#include "auth/authz/acl_builtin.h"
+#include "broker/admin/api/api.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/feature/banned.h"
+
+/* ---- banned ---- */
+
+static bool contains(const json_t *row, const char *field, struct view part)
+{
+    const char *text = json_string_value(json_object_get(row, field));
+
+    return !part.p || (text && memmem(text, strlen(text), part.p, part.len));
+}
+
+/* "clientid" and "like_clientid" name both the kind and the value. */
+static bool ban_is_wanted(const struct call *c, const json_t *row)
+{
+    static const char *const kinds[] = { "clientid", "username", "peerhost" };
+    const char              *as = json_string_value(json_object_get(row, "as"));
+    const char              *who = json_string_value(json_object_get(row, "who"));
+    char                     like[32];
+
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+        struct view exact = call_query(c, kinds[i]);
+        struct view part;
+
+        (void)snprintf(like, sizeof(like), "like_%s", kinds[i]);
+        part = call_query(c, like);
+        if ((exact.p || part.p) && strcmp(as, kinds[i]) != 0)
+            return false;
+        if ((exact.p && !view_eq_str(exact, who)) || !contains(row, "who", part))
+            return false;
+    }
+    return !call_query(c, "like_peerhost_net").p ||
+           (strcmp(as, "peerhost_net") == 0 && contains(row, "who", call_query(c, "like_peerhost_net")));
+}
+
+void api_banned(struct call *c)
+{
+    json_t *document = banned_document(c->broker);
+    json_t *wanted = json_array();
+    size_t  i;
+    json_t *row;
+
+    json_array_foreach(json_object_get(document, "data"), i, row) {
+        if (ban_is_wanted(c, row))
+            (void)json_array_append(wanted, row);
+    }
+    json_decref(document);
+    reply_page_of(c, wanted);
+}
+
+static bool read_time(const json_t *v, uint64_t otherwise_s, uint64_t *out_s)
+{
+    const char *text = json_string_value(v);
+    uint64_t    ms;
+
+    *out_s = v ? (uint64_t)json_integer_value(v) : otherwise_s;    /* seconds, as EMQX takes them, too */
+    if (!text)
+        return true;
+    if (strcmp(text, "infinity") == 0) {
+        *out_s = BAN_FOR_EVER;
+        return true;
+    }
+    if (!api_time_parse(text, &ms))
+        return false;
+    *out_s = ms / 1000;
+    return true;
+}
+
+static json_t *ban_json(const struct ban *b)
+{
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "as", ban_as_name(b->as), "who", json_text(b->who), "by",
+                     json_text(b->by), "reason", json_text(b->reason), "at", json_time(b->at_s * 1000), "until",
+                     b->until_s == BAN_FOR_EVER ? json_string("infinity") : json_time(b->until_s * 1000));
+}
+
+void api_banned_add(struct call *c)
+{
+    struct ban  b = { .who = view_of(call_string(c, "who", "")),
+                      .by = view_of(call_string(c, "by", "mgmt_api")),
+                      .reason = view_of(call_string(c, "reason", "")) };
+    enum status st;
+
+    if (!ban_as_parse(view_of(call_string(c, "as", "")), &b.as) ||
+        !read_time(json_object_get(c->body, "at"), clock_unix_ms() / 1000, &b.at_s) ||
+        !read_time(json_object_get(c->body, "until"), BAN_FOR_EVER, &b.until_s)) {
+        reply_error(c, 400, "BAD_REQUEST", "as, at or until cannot be read");
+        return;
+    }
+    st = banned_put(c->broker, &b);
+    if (st == ST_OK)
+        reply_json(c, 200, ban_json(&b));
+    else if (st == ST_INVALID)
+        reply_error(c, 400, "BAD_REQUEST", "who: not a value of that kind");
+    else
+        reply_status(c, st, "ban");
+}
+
+void api_banned_delete(struct call *c)
+{
+    enum ban_as as;
+    enum status st = ban_as_parse(c->path[0], &as) ? banned_remove(c->broker, as, c->path[1]) : ST_NOT_FOUND;
+
+    if (st == ST_OK)
+        reply_nothing(c);
+    else if (st == ST_NOT_FOUND)
+        reply_error(c, 404, "NOT_FOUND", "NOT_FOUND");
+    else
+        reply_status(c, st, "ban");
+}
+
+void api_banned_clear(struct call *c)
+{
+    json_t *document = banned_document(c->broker);
+    size_t  i;
+    json_t *row;
+
+    json_array_foreach(json_object_get(document, "data"), i, row) {
+        enum status st = banned_unsay(c->broker, json_string_value(json_object_get(row, "as")),
+                                      json_string_value(json_object_get(row, "who")));
+
+        if (st != ST_OK && st != ST_NOT_FOUND) {
+            json_decref(document);
+            reply_status(c, st, "ban");
+            return;
+        }
+    }
+    json_decref(document);
+    reply_nothing(c);
+}
+
+/* ---- rules of the built-in database ---- */
+
+/* Nobody reads them otherwise, neither clients nor we. */
+static bool has_no_source(struct call *c)
+{
+    const struct conf_authorization *a = &c->conf->authorization;
+
+    for (size_t i = 0; i < a->sources_count; i++) {
+        if (strcmp(a->sources[i].type, "built_in_database") == 0)
+            return false;
+    }
+    reply_error(c, 404, "NOT_FOUND", "authorization.sources has no built_in_database");
+    return true;
+}
+
+struct rules_walk {
+    const char *name;    /* of the field that says whose they are */
+    struct view like;
+    json_t     *list;
+};
+
+static void add_rules(void *arg, struct view who, const json_t *rules)
+{
+    const struct rules_walk *w = arg;
+
+    if (!w->like.p || memmem(who.p, who.len, w->like.p, w->like.len))
+        (void)json_array_append_new(w->list, json_pack("{s:o, s:o}", w->name, json_text(who), "rules", json_deep_copy(rules)));
+}
+
+static void list_rules(struct call *c, enum acl_for whom, const char *name, const char *like)
+{
+    struct rules_walk w = { name, call_query(c, like), json_array() };
+
+    acl_builtin_each(whom, add_rules, &w);
+    reply_page_of(c, w.list);
+}
+
+static bool put_rules(struct call *c, enum acl_for whom, struct view who, const json_t *rules)
+{
+    char        error[256] = "";
+    enum status st = acl_builtin_put(whom, who, rules, error, sizeof(error));
+
+    if (st == ST_OK)
+        return true;
+    if (st == ST_INVALID || st == ST_LIMIT)
+        reply_error(c, 400, "BAD_REQUEST", "%s", error);
+    else
+        reply_status(c, st, "rules");
+    return false;
+}
+
+/* [{ username, rules }]: none of them may be there. */
+static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
+{
+    size_t  i;
+    json_t *row;
+
+    json_array_foreach(c->body, i, row) {
+        json_t *there = acl_builtin_get(whom, view_of(json_string_value(json_object_get(row, name))));
+
+        json_decref(there);
+        if (there) {
+            reply_error(c, 409, "ALREADY_EXISTS", "%s has rules already",
+                        json_string_value(json_object_get(row, name)));
+            return;
+        }
+    }
+    json_array_foreach(c->body, i, row) {
+        if (!put_rules(c, whom, view_of(json_string_value(json_object_get(row, name))), json_object_get(row, "rules")))
+            return;
+    }
+    reply_nothing(c);
+}
+
+static void show_rules(struct call *c, enum acl_for whom, const char *name)
+{
+    json_t *rules = acl_builtin_get(whom, c->path[0]);
+
+    if (rules)
+        reply_json(c, 200, json_pack("{s:o, s:o}", name, json_text(c->path[0]), "rules", rules));
+    else
+        reply_error(c, 404, "NOT_FOUND", "Not Found");
+}
+
+static void change_rules(struct call *c, enum acl_for whom)
+{
+    if (put_rules(c, whom, c->path[0], json_object_get(c->body, "rules")))
+        reply_nothing(c);
+}
+
+static void remove_rules(struct call *c, enum acl_for whom, struct view who)
+{
+    enum status st = acl_builtin_remove(whom, who);
+
+    if (st == ST_OK || (st == ST_NOT_FOUND && whom == ACL_FOR_ALL))
+        reply_nothing(c);
+    else if (st == ST_NOT_FOUND)
+        reply_error(c, 404, "NOT_FOUND", "Not Found");
+    else
+        reply_status(c, st, "rules");
+}
+
+static void note_name(void *arg, struct view who, const json_t *rules)
+{
+    (void)rules;
+    (void)json_array_append_new(arg, json_text(who));
+}
+
+/* All rules of the database, which must not be in use. */
+void api_rules_purge(struct call *c)
+{
+    const struct conf_authorization *a = &c->conf->authorization;
+    json_t                          *names, *name;
+    size_t                           i;
+
+    for (i = 0; i < a->sources_count; i++) {
+        if (strcmp(a->sources[i].type, "built_in_database") != 0 || !a->sources[i].enable)
+            continue;
+        reply_error(c, 400, "BAD_REQUEST", "'built_in_database' type source must be disabled before purge.");
+        return;
+    }
+    if (has_no_source(c))
+        return;
+    for (enum acl_for whom = ACL_FOR_CLIENTID; whom <= ACL_FOR_USERNAME; whom++) {
+        names = json_array();
+        acl_builtin_each(whom, note_name, names);
+        json_array_foreach(names, i, name)
+            (void)!acl_builtin_remove(whom, view_of(json_string_value(name)));
+        json_decref(names);
+    }
+    remove_rules(c, ACL_FOR_ALL, VIEW(""));
+}
+
+void api_rules_users(struct call *c)
+{
+    if (!has_no_source(c))
+        list_rules(c, ACL_FOR_USERNAME, "username", "like_username");
+}
+
+void api_rules_users_add(struct call *c)
+{
+    if (!has_no_source(c))
+        add_all_rules(c, ACL_FOR_USERNAME, "username");
+}
+
+void api_rules_user(struct call *c)
+{
+    if (!has_no_source(c))
+        show_rules(c, ACL_FOR_USERNAME, "username");
+}
+
+void api_rules_user_put(struct call *c)
+{
+    if (!has_no_source(c))
+        change_rules(c, ACL_FOR_USERNAME);
+}
+
+void api_rules_user_delete(struct call *c)
+{
+    if (!has_no_source(c))
+        remove_rules(c, ACL_FOR_USERNAME, c->path[0]);
+}
+
+void api_rules_clients(struct call *c)
+{
+    if (!has_no_source(c))
+        list_rules(c, ACL_FOR_CLIENTID, "clientid", "like_clientid");
+}
+
+void api_rules_clients_add(struct call *c)
+{
+    if (!has_no_source(c))
+        add_all_rules(c, ACL_FOR_CLIENTID, "clientid");
+}
+
+void api_rules_client(struct call *c)
+{
+    if (!has_no_source(c))
+        show_rules(c, ACL_FOR_CLIENTID, "clientid");
+}
+
+void api_rules_client_put(struct call *c)
+{
+    if (!has_no_source(c))
+        change_rules(c, ACL_FOR_CLIENTID);
+}
+
+void api_rules_client_delete(struct call *c)
+{
+    if (!has_no_source(c))
+        remove_rules(c, ACL_FOR_CLIENTID, c->path[0]);
+}
+
+void api_rules_all(struct call *c)
+{
+    json_t *rules;
+
+    if (has_no_source(c))
+        return;
+    rules = acl_builtin_get(ACL_FOR_ALL, VIEW(""));
+    reply_json(c, 200, json_pack("{s:o}", "rules", rules ? rules : json_array()));
+}
+
+void api_rules_all_put(struct call *c)
+{
+    if (!has_no_source(c) && put_rules(c, ACL_FOR_ALL, VIEW(""), json_object_get(c->body, "rules")))
+        reply_nothing(c);
+}
+
+void api_rules_all_delete(struct call *c)
+{
+    if (!has_no_source(c))
+        remove_rules(c, ACL_FOR_ALL, VIEW(""));
+}

@@ -1,0 +1,268 @@
+/* api_session.c - what waits for a client, and its keep alive. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/api/api_client.h"
+#include "broker/admin/base64_json.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/session/durable_list.h"
+#include "broker/core/session/session.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/worker.h"
+
+enum { SESSIONS_AT_ONCE = 2048 };    /* of the disk */
+
+/* ---- messages ---- */
+
+/* References of what lies between two places of a queue; JSON is made of them by the handler. */
+struct messages_look {
+    struct client_question question;    /* first */
+    bool                   inflight;
+    bool                   durable;
+    uint64_t               skip;
+    uint64_t               limit;
+    uint64_t               seen;
+    struct message       **found;
+    uint8_t               *qos;
+    size_t                 count;
+};
+
+static void free_messages(struct client_question *question)
+{
+    struct messages_look *q = (struct messages_look *)question;
+
+    for (size_t i = 0; i < q->count; i++)
+        message_unref(q->found[i]);
+    free(q->found);
+    free(q->qos);
+}
+
+static void take(struct messages_look *q, struct message *m, uint8_t qos)
+{
+    if (q->seen++ < q->skip || q->count >= q->limit)
+        return;
+    q->found[q->count] = message_ref(m);
+    q->qos[q->count++] = qos;
+}
+
+static void take_queued(const struct queued *item, void *arg)
+{
+    if (item->message)
+        take(arg, item->message, item->qos);
+}
+
+static void look_at_messages(struct session *s, struct client_question *question)
+{
+    struct messages_look *q = (struct messages_look *)question;
+
+    q->durable = s->durable != NULL;
+    for (uint32_t i = 0; q->inflight && i < s->inflight.span; i++) {
+        uint16_t                    packet_id;
+        const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (slot->state != INFLIGHT_FREE && slot->message)
+            take(q, slot->message, slot->state == INFLIGHT_QOS1_SENT ? 1 : 2);
+    }
+    if (!q->inflight && s->mqueue)
+        mqueue_each(s->mqueue, take_queued, q);
+}
+
+enum payload_form { PAYLOAD_BASE64, PAYLOAD_PLAIN, PAYLOAD_NONE };
+
+static json_t *message_row(const struct message *m, uint8_t qos, enum payload_form form, uint64_t *left)
+{
+    uint64_t at_ms = clock_unix_ms() - (clock_monotonic_ms() - m->received_ms);
+    json_t  *o = json_pack("{s:o, s:o, s:i, s:I, s:s, s:s, s:o}", "msgid",
+                           json_sprintf("%016llx", (unsigned long long)(m->topic_hash ^ m->received_ms)), "topic",
+                           json_text(message_topic(m)), "qos", (int)qos, "publish_at", (json_int_t)at_ms, "from_clientid", "",
+                           "from_username", "", "inserted_at", json_sprintf("%llu000000", (unsigned long long)at_ms));
+
+    if (form == PAYLOAD_NONE || m->payload_len > *left)
+        return o;
+    *left -= m->payload_len;
+    (void)json_object_set_new(o, "payload",
+                              form == PAYLOAD_PLAIN ? json_text(message_payload(m)) : base64_json(message_payload(m)));
+    return o;
+}
+
+static void list_messages(struct call *c, bool inflight)
+{
+    struct view           position = call_query(c, "position");
+    struct view           form = call_query(c, "payload");
+    uint64_t              payload_bytes = 1024 * 1024;
+    struct messages_look *q = mem_zalloc(sizeof(*q));
+    json_t               *rows;
+    uint64_t              next;
+
+    q->inflight = inflight;
+    q->skip = position.p ? strtoull(position.p, NULL, 10) : 0;
+    q->limit = call_query_number(c, "limit", 100);
+    q->found = mem_zalloc(q->limit * sizeof(struct message *));
+    q->qos = mem_zalloc(q->limit);
+    q->question.act = look_at_messages;
+    q->question.fini = free_messages;
+    if (!client_ask(c, &q->question, c->path[0]))
+        return;
+    if (q->durable && !inflight) {    /* its messages lie in the log; EMQX answers the same */
+        client_question_done(&q->question);
+        reply_error(c, 501, "NOT_IMPLEMENTED", "The messages of a durable session are not listed");
+        return;
+    }
+    rows = json_array();
+    for (size_t i = 0; i < q->count; i++)
+        (void)json_array_append_new(rows, message_row(q->found[i], q->qos[i],
+                                                      view_eq_str(form, "none")    ? PAYLOAD_NONE
+                                                      : view_eq_str(form, "plain") ? PAYLOAD_PLAIN
+                                                                                   : PAYLOAD_BASE64,
+                                                      &payload_bytes));
+    next = q->skip + q->count;
+    reply_json(c, 200, json_pack("{s:o, s:{s:o, s:o}}", "data", rows, "meta", "start",
+                                 q->seen ? json_string("0") : json_string("none"), "position",
+                                 next < q->seen ? json_sprintf("%llu", (unsigned long long)next) : json_string("end_of_data")));
+    client_question_done(&q->question);
+}
+
+void api_client_mqueue(struct call *c) { list_messages(c, false); }
+
+void api_client_inflight(struct call *c) { list_messages(c, true); }
+
+/* ---- keep alive ---- */
+
+struct keep_alive {
+    struct client_question question;    /* first */
+    uint16_t               seconds;
+    bool                   connected;
+};
+
+static void set_keep_alive(struct session *s, struct client_question *question)
+{
+    struct keep_alive *q = (struct keep_alive *)question;
+
+    q->connected = s->connection != NULL;
+    if (!q->connected)
+        return;
+    s->connection->keep_alive_s = q->seconds;
+    connection_start_keep_alive(s->connection);
+}
+
+void api_client_keepalive(struct call *c)
+{
+    json_int_t         interval = json_integer_value(json_object_get(c->body, "interval"));
+    struct keep_alive *q;
+    bool               connected;
+
+    if (interval < 0 || interval > 65535) {
+        reply_error(c, 400, "BAD_REQUEST", "interval: 0 to 65535");
+        return;
+    }
+    q = mem_zalloc(sizeof(*q));
+    q->seconds = (uint16_t)interval;
+    q->question.act = set_keep_alive;
+    if (!client_ask(c, &q->question, c->path[0]))
+        return;
+    connected = q->connected;
+    client_question_done(&q->question);
+    if (connected)
+        api_client(c);
+    else
+        reply_error(c, 404, "CLIENTID_NOT_FOUND", "The client is not connected");
+}
+
+/* ---- how many ---- */
+
+struct count_question {
+    struct question question;    /* first */
+    uint64_t        since_ms;    /* UTC */
+    atomic_ullong   count;
+    uint32_t        at;          /* in the worker's table; it is asked again until that ends */
+    bool            ended;
+};
+
+static void free_count(struct question *q) { free(q); }
+
+static void count_sessions(struct worker *w, struct question *question)
+{
+    struct count_question *q = (struct count_question *)question;
+    uint64_t               away_ms = clock_unix_ms() > q->since_ms ? clock_unix_ms() - q->since_ms : 0;
+    struct share           share = share_begin();
+    unsigned long long     n = 0;
+
+    while (!q->ended && !share_is_over(&share)) {
+        const struct session *s = session_table_next(&w->sessions, &q->at);
+
+        q->ended = s == NULL;
+        n += s && !s->dead && (s->connection || w->now_ms - s->detached_ms <= away_ms);
+    }
+    atomic_fetch_add(&q->count, n);
+}
+
+static bool count_on_all(struct count_question *q, struct broker *b)
+{
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        q->at = 0;
+        for (q->ended = false; !q->ended;) {
+            if (!question_ask(&q->question, b, (int)i))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* On disk alone, and gone since then. */
+static unsigned long long count_away(const struct call *c, uint64_t since_ms)
+{
+    struct session_wish wish = { .max = SESSIONS_AT_ONCE };
+    unsigned long long  n = 0;
+    struct buffer       from;
+    bool                more = c->broker->durable != NULL;
+
+    buffer_init(&from);
+    while (more) {
+        struct session_list *l = durable_list(c->broker->durable, &wish, ASK_WAIT_S);
+
+        more = l && l->more;
+        for (const struct listed_session *s = l ? l->first : NULL; s; s = s->next)
+            n += s->detached_ms >= since_ms;
+        buffer_clear(&from);
+        if (more)
+            buffer_append_view(&from, buffer_view(&l->next));
+        wish.from = buffer_view(&from);
+        session_list_free(l);
+    }
+    buffer_fini(&from);
+    return n;
+}
+
+/* In the memory of the others. */
+static unsigned long long count_elsewhere(struct call *c)
+{
+    json_t            *counts = elsewhere_documents(c, NULL, NULL);
+    unsigned long long n = 0;
+    size_t             i;
+    const json_t      *one;
+
+    json_array_foreach(counts, i, one)
+        n += strtoull(json_string_value(json_object_get(one, "document")), NULL, 10);
+    json_decref(counts);
+    return n;
+}
+
+void api_sessions_count(struct call *c)
+{
+    struct count_question *q = mem_zalloc(sizeof(*q));
+
+    question_init(&q->question, count_sessions, free_count);
+    q->since_ms = call_query_number(c, "since", 0) * 1000;
+    if (!count_on_all(q, c->broker))
+        api_no_answer(c);
+    else if (c->request->relayed)    /* who asks has the same disk */
+        reply_text(c, 200, "%llu", atomic_load(&q->count));
+    else
+        reply_text(c, 200, "%llu", atomic_load(&q->count) + count_away(c, q->since_ms) + count_elsewhere(c));
+    question_unref(&q->question);
+}

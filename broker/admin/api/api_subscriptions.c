@@ -1,0 +1,322 @@
+/* api_subscriptions.c - subscriptions of all clients, as a list. */
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/disk_rows.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/durable_list.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/worker.h"
+
+#define SHARED (1u << 31)    /* in subs_place.inside: the n-th membership of a shared group */
+
+/* ---- which ---- */
+
+struct subs_filter {
+    struct buffer text;           /* what the views point into */
+    struct view   client_id;
+    struct view   topic;          /* as subscribed, or without $share/group/ */
+    struct view   match;          /* a topic, or a filter, that it covers */
+    struct view   group;
+    int           qos;            /* -1: any */
+    int           durable;
+    bool          takes_all;
+};
+
+static struct view keep(struct subs_filter *f, struct view v)
+{
+    size_t at = buffer_len(&f->text);
+
+    if (!v.p)
+        return v;
+    buffer_append_view(&f->text, v);
+    return (struct view){ buffer_view(&f->text).p + at, v.len };
+}
+
+static void filter_init(struct subs_filter *f, const struct call *c, struct view client_id)
+{
+    struct view durable = call_query(c, "durable");
+
+    *f = (struct subs_filter){ .durable = !durable.p ? -1 : view_eq_str(durable, "true"),
+                               .qos = call_query(c, "qos").p ? (int)call_query_number(c, "qos", 0) : -1 };
+    (void)buffer_reserve(&f->text, c->request->head.query.len + client_id.len + 1);    /* views stay good */
+    f->client_id = keep(f, client_id);
+    f->topic = keep(f, call_query(c, "topic"));
+    f->match = keep(f, call_query(c, "match_topic"));
+    f->group = keep(f, call_query(c, "share_group"));
+    f->takes_all = !f->topic.p && !f->match.p && !f->group.p && f->qos < 0 && f->durable < 0;
+}
+
+/* `whole`: with $share/group/, where there is a group. */
+static bool takes(const struct subs_filter *f, struct view filter, struct view group, struct view whole, unsigned qos,
+                  bool durable)
+{
+    return f->takes_all ||
+           ((f->qos < 0 || (unsigned)f->qos == qos) && (f->durable < 0 || f->durable == durable) &&
+            (!f->topic.p || view_eq(f->topic, filter) || view_eq(f->topic, whole)) &&
+            (!f->match.p || topic_filter_covers(filter, f->match)) && (!f->group.p || view_eq(f->group, group)));
+}
+
+static json_t *row_json(const struct call *c, struct view client_id, struct view topic, struct sub_options o,
+                        bool durable)
+{
+    return json_pack("{s:s, s:o, s:o, s:i, s:i, s:i, s:i, s:b}", "node", c->broker->node_name, "clientid",
+                     json_text(client_id), "topic", json_text(topic), "qos", (int)o.qos, "nl", (int)o.no_local, "rap",
+                     (int)o.retain_as_published, "rh", (int)o.retain_handling, "durable", (int)durable);
+}
+
+/* ---- on a worker ---- */
+
+struct subs_row {
+    struct subs_row   *next;
+    struct sub_options options;
+    bool               durable;
+    size_t             client_id_len;
+    size_t             topic_len;
+    char               text[];         /* client id, topic */
+};
+
+/* Where it stands: before the `inside`th subscription of the session `serial`, which lies at `at`. */
+struct subs_place {
+    uint64_t serial;
+    uint32_t at;
+    uint32_t inside;
+};
+
+struct subs_look {
+    struct question    question;    /* first */
+    struct subs_filter filter;
+    struct subs_place  place;
+    uint64_t           skip;
+    uint64_t           want;
+    bool               ended;
+    struct share       share;       /* of this turn */
+    struct subs_row   *rows;
+    struct subs_row  **end;
+};
+
+static void free_rows(struct subs_look *q)
+{
+    while (q->rows) {
+        struct subs_row *r = q->rows;
+
+        q->rows = r->next;
+        free(r);
+    }
+}
+
+static void free_look(struct question *question)
+{
+    struct subs_look *q = (struct subs_look *)question;
+
+    free_rows(q);
+    buffer_fini(&q->filter.text);
+    free(q);
+}
+
+static bool may_go_on(struct subs_look *q)
+{
+    return (q->skip > 0 || q->want > 0) && !share_is_over(&q->share);
+}
+
+static void add_row(struct subs_look *q, const struct session *s, struct view topic, struct sub_options o)
+{
+    struct view      id = session_client_id(s);
+    struct subs_row *r;
+
+    if (q->skip > 0) {
+        q->skip--;
+        return;
+    }
+    r = mem_zalloc(sizeof(*r) + id.len + topic.len);
+    r->options = o;
+    r->durable = s->durable != NULL;
+    r->client_id_len = id.len;
+    r->topic_len = topic.len;
+    memcpy(r->text, id.p, id.len);
+    memcpy(r->text + id.len, topic.p, topic.len);
+    *q->end = r;
+    q->end = &r->next;
+    q->want--;
+}
+
+static void look_at_shared(struct subs_look *q, const struct session *s, const struct shared_member *m)
+{
+    const struct shared_group *g = m->group;
+    struct view                name = g->queue ? VIEW("") : g->name;
+    struct buffer              whole;
+
+    buffer_init(&whole);
+    buffer_printf(&whole, g->queue ? "$queue/" : "$share/%.*s/", VIEW_ARG(name));
+    buffer_append_view(&whole, g->filter);
+    if (takes(&q->filter, g->filter, name, buffer_view(&whole), m->options.qos, s->durable != NULL))
+        add_row(q, s, buffer_view(&whole), m->options);
+    buffer_fini(&whole);
+}
+
+/* True: all of this session's were looked at. */
+static bool look_at_session(struct subs_look *q, const struct session *s)
+{
+    const struct shared_member *m = s->shared;
+
+    if (q->place.inside == 0 && q->filter.takes_all && session_subscription_count(s) <= q->skip) {
+        q->skip -= session_subscription_count(s);
+        return true;
+    }
+    for (; q->place.inside < s->subscriptions.capacity && may_go_on(q); q->place.inside++) {
+        const struct subscription *sub = s->subscriptions.slots[q->place.inside];
+        struct view                filter = sub ? filter_entry_filter(sub->member.entry) : VIEW_NONE;
+
+        if (sub && !durable_is_import(filter) &&    /* nobody asked for those */
+            takes(&q->filter, filter, VIEW(""), filter, subscription_options(sub).qos, s->durable != NULL))
+            add_row(q, s, filter, subscription_options(sub));
+    }
+    if (q->place.inside < SHARED && q->place.inside >= s->subscriptions.capacity)
+        q->place.inside = SHARED;
+    for (uint32_t n = SHARED; m && n < q->place.inside; n++)
+        m = m->next;
+    for (; m && may_go_on(q); m = m->next, q->place.inside++)
+        look_at_shared(q, s, m);
+    return q->place.inside >= SHARED && !m;
+}
+
+static void look_at_subscriptions(struct worker *w, struct question *question)
+{
+    struct subs_look *q = (struct subs_look *)question;
+
+    q->share = share_begin();
+    while (may_go_on(q)) {
+        uint32_t              behind = q->place.at;
+        const struct session *s;
+
+        if (!q->filter.client_id.p)
+            s = session_table_next(&w->sessions, &behind);
+        else
+            s = q->place.at == 0 ? registry_session_on(w->broker->registry, q->filter.client_id, w) : NULL;
+        if (!s) {
+            q->ended = true;
+            return;
+        }
+        if (s->serial != q->place.serial)
+            q->place = (struct subs_place){ .serial = s->serial, .at = q->place.at };
+        if (!s->dead && !look_at_session(q, s))
+            return;
+        q->place = (struct subs_place){ .at = q->filter.client_id.p ? 1 : behind };
+    }
+}
+
+/* ---- the list: workers, then the disk ---- */
+
+struct subs_gather {
+    struct gather     gather;    /* first */
+    struct call      *call;
+    struct subs_look *look;
+};
+
+static bool look_at_worker(struct subs_gather *g, struct standing *at, struct portion *p, bool *ended)
+{
+    struct subs_look *q = g->look;
+    struct view       place = buffer_view(&at->place);
+
+    q->place = (struct subs_place){ 0 };
+    if (place.len == sizeof(q->place))
+        memcpy(&q->place, place.p, sizeof(q->place));
+    q->skip = p->skip;
+    q->want = p->want;
+    q->ended = false;
+    q->end = &q->rows;
+    if (!question_ask(&q->question, g->call->broker, (int)at->source))
+        return false;
+    for (const struct subs_row *r = q->rows; r; r = r->next)
+        (void)json_array_append_new(p->rows, row_json(g->call, (struct view){ r->text, r->client_id_len },
+                                                      (struct view){ r->text + r->client_id_len, r->topic_len },
+                                                      r->options, r->durable));
+    free_rows(q);
+    p->skip = q->skip;
+    p->want = q->want;
+    *ended = q->ended;
+    buffer_clear(&at->place);
+    buffer_append(&at->place, &q->place, sizeof(q->place));
+    return true;
+}
+
+static bool takes_away(const void *filter, const struct listed_session *s, const struct listed_subscription *sub)
+{
+    struct view         whole = { sub->filter, sub->filter_len };
+    struct topic_filter f;
+
+    (void)s;
+    return topic_filter_parse(whole, &f) &&
+           takes(filter, f.filter, f.group, whole, sub_options_unpack(sub->options).qos, true);
+}
+
+static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
+{
+    return row_json(c, (struct view){ s->text, s->client_id_len }, (struct view){ sub->filter, sub->filter_len },
+                    sub_options_unpack(sub->options), true);
+}
+
+static bool look(struct gather *gather, struct standing *at, struct portion *p, bool *ended)
+{
+    struct subs_gather       *g = (struct subs_gather *)gather;
+    const struct subs_filter *f = &g->look->filter;
+
+    if (at->source < g->call->broker->worker_count)
+        return look_at_worker(g, at, p, ended);
+    return disk_rows_look(g->call,
+                          &(struct disk_rows){ .client_id = f->client_id,
+                                               .subscriptions = true,
+                                               .takes_all = f->takes_all,
+                                               .takes = takes_away,
+                                               .row = away_json,
+                                               .arg = f },
+                          at, p, ended);
+}
+
+static void begin(struct subs_gather *g, struct call *c, struct view client_id)
+{
+    struct subs_look *q = mem_zalloc(sizeof(*q));
+
+    question_init(&q->question, look_at_subscriptions, free_look);
+    filter_init(&q->filter, c, client_id);
+    *g = (struct subs_gather){ .gather = { .sources = c->broker->worker_count + 1,
+                                           .alike = (uint64_t)metric_get(METRIC_DURABLE_SUBSCRIPTIONS_COUNT),
+                                           .look = look },
+                               .call = c,
+                               .look = q };
+}
+
+void api_subscriptions(struct call *c)
+{
+    struct view        client_id = call_query(c, "clientid");
+    struct subs_gather g;
+
+    if (elsewhere_by_query(c))
+        return;
+    begin(&g, c, client_id);
+    g.gather.own = c->broker->worker_count;
+    gather_reply_page(c, &g.gather,
+                      g.look->filter.takes_all && !client_id.p ? (uint64_t)metric_get(METRIC_SUBSCRIPTIONS_COUNT)
+                                                               : GATHER_COUNT);
+    question_unref(&g.look->question);
+}
+
+void api_reply_subscriptions_of(struct call *c, struct view client_id)
+{
+    struct subs_gather g;
+    json_t            *rows;
+
+    begin(&g, c, client_id);
+    rows = gather_all(c, &g.gather);
+    if (rows)
+        reply_json(c, 200, rows);
+    question_unref(&g.look->question);
+}

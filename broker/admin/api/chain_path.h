@@ -1,0 +1,13 @@
+#pragma once
+/* chain_path.h - which chain of authenticators a path is about: /authentication/... or /listeners/{id}/authentication/... */
+#include "broker/admin/route.h"
+
+struct chain {
+    const char *name;        /* "mqtt:global", "tcp:default": as auth/authn/users.h has it */
+    struct view place[4];    /* of its setting */
+    unsigned    depth;
+    unsigned    next;        /* the path parameter behind the listener's */
+};
+
+/* False after an answer: there is no such listener. */
+MUST_USE bool chain_of(struct call *c, struct chain *out);

@@ -1,0 +1,400 @@
+/* archive_write.c - the export of archive.h. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/archive/archive.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/base64_json.h"
+#include "broker/admin/shared_settings.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/shutdown.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/session_copy.h"
+#include "broker/feature/retainer/retainer.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/tables/tables.h"
+
+enum { IDS_AT_ONCE = 64 };    /* sessions copied by a worker in one go */
+
+struct writer {
+    struct broker         *broker;
+    FILE                  *file;
+    struct archive_counts *counts;
+    bool                   failed;
+    bool                   is_incomplete;    /* a shard could not be read: nobody has it at the moment */
+    bool                   is_cut;           /* the node stops */
+};
+
+static bool goes_on(struct writer *w)
+{
+    w->is_cut |= shutdown_is_asked();
+    return !w->failed && !w->is_incomplete && !w->is_cut;
+}
+
+/* Takes the line over. */
+static void put_line(struct writer *w, json_t *line)
+{
+    w->failed |= !line || json_dumpf(line, w->file, JSON_COMPACT) != 0 || fputc('\n', w->file) == EOF;
+    json_decref(line);
+}
+
+/* ---- rows ---- */
+
+struct row_list {
+    json_t     *rows;
+    enum tables_id table;
+    struct buffer last;
+};
+
+static bool add_row(void *arg, struct view key, struct view value)
+{
+    struct row_list *l = arg;
+
+    (void)json_array_append_new(l->rows, json_pack("{s:{s:i, s:o, s:o}}", "row", "table", (int)l->table, "key", base64_json(key),
+                                                   "value", base64_json(value)));
+    buffer_clear(&l->last);
+    buffer_append_view(&l->last, key);
+    return json_array_size(l->rows) < 1000;    /* a lock is held */
+}
+
+static void write_table(struct writer *w, enum tables_id table)
+{
+    struct row_list l = { .table = table };
+    size_t          count;
+
+    buffer_init(&l.last);
+    do {
+        struct view after = buffer_view(&l.last);
+        size_t      i;
+        json_t     *row;
+
+        l.rows = json_array();
+        tables_each(w->broker->state->tables, table, VIEW(""), after.len ? &after : NULL, add_row, &l);
+        count = json_array_size(l.rows);
+        json_array_foreach(l.rows, i, row)
+            put_line(w, json_incref(row));
+        json_decref(l.rows);
+        w->counts->rows += count;
+    } while (count > 0 && goes_on(w));
+    buffer_fini(&l.last);
+}
+
+static void write_tables(struct writer *w)
+{
+#define TABLE(name, number, key, value) \
+    if (archive_has_table(number)) \
+        write_table(w, TABLES_##name);
+#include "cluster/tables/tables.def"
+#undef TABLE
+}
+
+static void write_settings(struct writer *w)
+{
+    struct buffer text;
+
+    buffer_init(&text);
+    shared_settings_text(w->broker, &text);
+    if (buffer_len(&text) > 0)
+        put_line(w, json_pack("{s:o}", "settings", json_text(buffer_view(&text))));
+    buffer_fini(&text);
+}
+
+/* ---- messages ---- */
+
+/* Topic, payload and properties; NULL: its time is over. */
+static json_t *message_fields(const struct message *m, uint8_t qos)
+{
+    uint32_t left_s;
+    json_t  *o;
+
+    if ((m->flags & MESSAGE_EXPIRES) && !message_remaining(m, clock_monotonic_ms(), &left_s))
+        return NULL;
+    o = json_pack("{s:o, s:o, s:o, s:i}", "topic", json_text(message_topic(m)), "payload", base64_json(message_payload(m)),
+                  "props", base64_json(message_props(m)), "qos", (int)qos);
+    if (m->flags & MESSAGE_EXPIRES)
+        (void)json_object_set_new(o, "expires_in", json_integer(left_s));
+    return o;
+}
+
+static bool write_retained_one(struct message *m, void *arg)
+{
+    struct writer *w = arg;
+    json_t        *o = message_fields(m, m->qos);
+
+    if (!o)
+        return true;
+    put_line(w, json_pack("{s:o}", "retained", o));
+    w->counts->retained++;
+    return goes_on(w);
+}
+
+/* ---- sessions ---- */
+
+/* Those in memory alone: first the names of all that outlive their connection, then the sessions in small numbers. */
+struct names_question {
+    struct question question;    /* first */
+    struct names {
+        struct buffer list;      /* length u32, bytes */
+        uint32_t      at;        /* in the worker's table */
+        bool          ended;
+    } of[TOPIC_WORKERS_MAX];
+};
+
+static void free_names(struct question *question)
+{
+    struct names_question *q = (struct names_question *)question;
+
+    for (unsigned i = 0; i < TOPIC_WORKERS_MAX; i++)
+        buffer_fini(&q->of[i].list);
+    free(q);
+}
+
+static void look_for_names(struct worker *w, struct question *question)
+{
+    struct names *n = &((struct names_question *)question)->of[w->index];
+    struct share  share = share_begin();
+
+    while (!n->ended && !share_is_over(&share)) {
+        const struct session *s = session_table_next(&w->sessions, &n->at);
+        struct view           id;
+        uint32_t              len;
+
+        n->ended = !s;
+        if (!s || s->dead || s->durable || !session_is_persistent(s))
+            continue;
+        id = session_client_id(s);
+        len = (uint32_t)id.len;
+        buffer_append(&n->list, &len, sizeof(len));
+        buffer_append_view(&n->list, id);
+    }
+}
+
+static bool have_ended(const struct names_question *q, unsigned workers)
+{
+    bool ended = true;
+
+    for (unsigned i = 0; i < workers; i++)
+        ended &= q->of[i].ended;
+    return ended;
+}
+
+struct copy_question {
+    struct question      question;    /* first */
+    struct view          ids[IDS_AT_ONCE];    /* owned */
+    unsigned             count;
+    struct session_copy *copies[IDS_AT_ONCE];
+};
+
+static void free_copies(struct question *question)
+{
+    struct copy_question *q = (struct copy_question *)question;
+
+    for (unsigned i = 0; i < q->count; i++) {
+        session_copy_free(q->copies[i]);
+        free((char *)(uintptr_t)q->ids[i].p);
+    }
+    free(q);
+}
+
+static void copy_sessions(struct worker *w, struct question *question)
+{
+    struct copy_question *q = (struct copy_question *)question;
+
+    for (unsigned i = 0; i < q->count; i++) {
+        struct session *s = registry_session_on(w->broker->registry, q->ids[i], w);
+
+        if (s)
+            q->copies[i] = session_copy_new(s);
+    }
+}
+
+static void write_messages(struct writer *w, struct session_copy *c)
+{
+    for (size_t i = 0; i < c->message_count; i++) {
+        const struct copied_message *m = &c->messages[i];
+        json_t                      *o = message_fields(m->message, m->qos);
+
+        if (!o)
+            continue;
+        (void)json_object_set_new(o, "clientid", json_text(c->client_id));
+        (void)json_object_set_new(o, "retain", json_boolean(m->retain));
+        (void)json_object_set_new(o, "id", json_integer(m->subscription_id));
+        put_line(w, json_pack("{s:o}", "message", o));
+        w->counts->messages++;
+    }
+    session_copy_free_messages(c);
+}
+
+static void write_session(struct writer *w, struct session_copy *c)
+{
+    json_t  *subscriptions = json_array();
+    uint64_t away_s = c->away_ms / 1000;
+    uint32_t left_s = c->expiry_s == SESSION_NEVER_EXPIRES ? c->expiry_s
+                      : away_s < c->expiry_s               ? c->expiry_s - (uint32_t)away_s
+                                                           : 0;
+
+    for (size_t i = 0; i < c->subscription_count; i++) {
+        const struct sub_options *o = &c->subscriptions[i].options;
+
+        (void)json_array_append_new(subscriptions, json_pack("{s:o, s:i, s:i, s:i, s:i, s:I}", "topic",
+                                                             json_text(c->subscriptions[i].filter), "qos", (int)o->qos,
+                                                             "nl", (int)o->no_local, "rap", (int)o->retain_as_published,
+                                                             "rh", (int)o->retain_handling, "id", (json_int_t)o->id));
+    }
+    put_line(w, json_pack("{s:{s:o, s:i, s:I, s:o}}", "session", "clientid", json_text(c->client_id), "version",
+                          (int)c->version, "expiry", (json_int_t)left_s, "subscriptions", subscriptions));
+    w->counts->sessions++;
+    write_messages(w, c);
+}
+
+static void write_stored(struct writer *w, struct session_copy *c)
+{
+    struct durable *d = w->broker->durable;
+    enum status     st = session_copy_open(c, d) ? ST_OK : ST_AGAIN;
+
+    if (st == ST_OK)
+        write_session(w, c);
+    while (st == ST_OK && goes_on(w)) {
+        st = session_copy_read(c, d);
+        write_messages(w, c);
+    }
+    w->is_incomplete |= st == ST_AGAIN;
+}
+
+/* Those that live on disk, here or on other nodes, a shard at a time. */
+static void write_shard(struct writer *w, uint16_t shard)
+{
+    struct durable *d = w->broker->durable;
+    enum status     st = durable_has(d, shard) || cluster_leader(d->cluster, shard) ? ST_OK : ST_AGAIN;
+    struct buffer   place;
+
+    buffer_init(&place);
+    while (st == ST_OK && goes_on(w)) {
+        struct session_copy *c, *next;
+
+        st = session_copies_stored(d, shard, &place, &c);
+        for (; c; c = next) {
+            next = c->next;
+            if (goes_on(w))
+                write_stored(w, c);
+            session_copy_free(c);
+        }
+    }
+    w->is_incomplete |= st == ST_AGAIN || st == ST_CLOSED;
+    buffer_fini(&place);
+}
+
+/* The next names of the list; false: none. */
+static bool take_names(struct buffer *names, struct copy_question *q)
+{
+    while (q->count < IDS_AT_ONCE && buffer_len(names) > 0) {
+        uint32_t    len;
+        struct view id;
+
+        memcpy(&len, buffer_view(names).p, sizeof(len));
+        id = (struct view){ buffer_view(names).p + sizeof(len), len };
+        q->ids[q->count++] = (struct view){ mem_strndup(id), len };
+        buffer_consume(names, sizeof(len) + len);
+    }
+    return q->count > 0;
+}
+
+/* False: a worker did not answer. */
+static bool write_named(struct writer *w, struct buffer *names)
+{
+    bool answered = true;
+    bool more = true;
+
+    while (answered && more && goes_on(w)) {
+        struct copy_question *q = mem_zalloc(sizeof(*q));
+
+        question_init(&q->question, copy_sessions, free_copies);
+        more = take_names(names, q);
+        answered = !more || question_ask(&q->question, w->broker, ASK_ALL);
+        for (unsigned i = 0; answered && i < q->count; i++) {
+            if (q->copies[i])    /* it may have ended meanwhile */
+                write_session(w, q->copies[i]);
+        }
+        question_unref(&q->question);
+    }
+    return answered;
+}
+
+static bool write_sessions(struct writer *w)
+{
+    struct names_question *q = mem_zalloc(sizeof(*q));
+    bool                   answered;
+
+    question_init(&q->question, look_for_names, free_names);
+    do
+        answered = question_ask(&q->question, w->broker, ASK_ALL);
+    while (answered && !have_ended(q, w->broker->worker_count) && goes_on(w));
+    for (unsigned i = 0; answered && i < w->broker->worker_count; i++)
+        answered = write_named(w, &q->of[i].list);
+    question_unref(&q->question);
+    return answered;
+}
+
+/* ---- the file ---- */
+
+static enum status write_all(struct writer *w)
+{
+    bool answered = true;
+
+    put_line(w, json_pack("{s:s, s:i, s:s, s:s, s:I}", "archive", "mainspring", "format", 1, "node", w->broker->node_name,
+                          "version", broker_version, "created_at", (json_int_t)clock_unix_ms()));
+    write_settings(w);
+    write_tables(w);
+    w->is_incomplete = !retainer_each(write_retained_one, w);
+    for (uint16_t i = 0; w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w); i++)
+        write_shard(w, i);
+    if (goes_on(w))
+        answered = write_sessions(w);
+    put_line(w, json_pack("{s:{s:I, s:I, s:I, s:I}}", "end", "rows", (json_int_t)w->counts->rows, "retained",
+                          (json_int_t)w->counts->retained, "sessions", (json_int_t)w->counts->sessions, "messages",
+                          (json_int_t)w->counts->messages));
+    if (fflush(w->file) != 0 || fsync(fileno(w->file)) != 0)
+        w->failed = true;
+    return w->failed ? ST_IO : w->is_cut ? ST_CLOSED : answered && !w->is_incomplete ? ST_OK : ST_AGAIN;
+}
+
+enum status archive_export(struct broker *b, const char *path, struct archive_counts *out)
+{
+    struct writer w = { .broker = b, .counts = out };
+    enum status   st = ST_IO;
+    int           fd;
+
+    *out = (struct archive_counts){ 0 };
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (fd < 0 && errno == EEXIST)
+        return ST_EXISTS;
+    w.file = fd < 0 ? NULL : fdopen(fd, "w");
+    if (w.file) {
+        st = write_all(&w);
+        if (fclose(w.file) != 0 && st == ST_OK)
+            st = ST_IO;
+    }
+    if (st == ST_OK) {
+        log_info(NULL, "data_exported path=%s rows=%lu retained=%lu sessions=%lu messages=%lu", path, out->rows,
+                 out->retained, out->sessions, out->messages);
+        return st;
+    }
+    log_error(NULL, "export_failed path=%s reason=\"%s\"", path,
+              st == ST_IO      ? strerror(errno)
+              : st == ST_AGAIN ? "another node has a part of it, or a worker, and did not answer in time"
+                               : "the node stops");
+    if (fd >= 0)
+        (void)unlink(path);
+    return st;
+}

@@ -1,0 +1,278 @@
+/* inside_client.c - see inside_client.h. */
+#include "broker/admin/archive/inside_client.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "broker/admin/ask.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/worker.h"
+
+enum { ANSWER_S = 10 };
+
+struct inside_client {
+    struct broker   *broker;
+    struct conf     *conf;         /* the broker's, with one listener more */
+    struct listener *listener;
+    int              accepting;    /* on loopback, any port */
+    unsigned         next_worker;
+    int              fd;           /* our end of the session that is being made; -1: none */
+};
+
+/* ---- life ---- */
+
+/* What the node runs on, and a listener that asks nobody who he is and that nobody can reach. */
+static struct conf *load_conf(const struct broker *b)
+{
+    static const char *const more[] = { "listeners.tcp.inside.bind=\"127.0.0.1:0\"",
+                                        "listeners.tcp.inside.enable_authn=false" };
+    struct conf_source source = b->source;
+    const char       **overrides = mem_alloc((source.override_count + ARRAY_LEN(more)) * sizeof(*overrides));
+    struct conf_report report;
+    struct conf       *conf = NULL;
+
+    for (size_t i = 0; i < source.override_count; i++)
+        overrides[i] = source.overrides[i];
+    for (size_t i = 0; i < ARRAY_LEN(more); i++)
+        overrides[source.override_count++] = more[i];
+    source.overrides = overrides;
+    conf_report_init(&report);
+    if (conf_load(&source, &conf, &report) != ST_OK)
+        log_error(NULL, "inside_client_failed reason=\"the configuration file has errors now\"");
+    conf_report_fini(&report);
+    free(overrides);
+    return conf;
+}
+
+static int open_loopback(void)
+{
+    struct sockaddr_in any = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int                fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    if (fd >= 0 && bind(fd, (struct sockaddr *)&any, sizeof(any)) == 0 && listen(fd, 4) == 0)
+        return fd;
+    log_error(NULL, "inside_client_failed reason=\"%s\"", strerror(errno));
+    if (fd >= 0)
+        (void)close(fd);
+    return -1;
+}
+
+struct inside_client *inside_client_new(struct broker *b)
+{
+    struct inside_client *c = mem_zalloc(sizeof(*c));
+
+    c->broker = b;
+    c->fd = -1;
+    c->accepting = open_loopback();
+    c->conf = load_conf(b);
+    if (c->accepting >= 0 && c->conf &&
+        listener_start_inside(b, conf_listener_find(c->conf, CONF_TCP, "inside"), c->conf, &c->listener) == ST_OK)
+        return c;
+    inside_client_free(c);
+    return NULL;
+}
+
+void inside_client_free(struct inside_client *c)
+{
+    if (!c)
+        return;
+    inside_client_leave(c);
+    if (c->accepting >= 0)
+        (void)close(c->accepting);
+    listener_unref(c->listener);
+    conf_unref(c->conf);
+    free(c);
+}
+
+/* ---- questions to workers ---- */
+
+struct session_question {
+    struct question  question;    /* first */
+    struct view      client_id;   /* owned */
+    atomic_bool      exists;
+    struct listener *listener;    /* one reference, or NULL */
+    int              fd;
+};
+
+static void free_question(struct question *question)
+{
+    struct session_question *q = (struct session_question *)question;
+
+    listener_unref(q->listener);
+    free((char *)(uintptr_t)q->client_id.p);
+    free(q);
+}
+
+static void look_for_session(struct worker *w, struct question *question)
+{
+    struct session_question *q = (struct session_question *)question;
+
+    if (registry_session_on(w->broker->registry, q->client_id, w))
+        atomic_store(&q->exists, true);
+}
+
+static enum status is_new(struct inside_client *c, struct view client_id)
+{
+    struct session_question *q = mem_zalloc(sizeof(*q));
+    enum status              st;
+
+    question_init(&q->question, look_for_session, free_question);
+    q->client_id = (struct view){ mem_strndup(client_id), client_id.len };
+    st = !question_ask(&q->question, c->broker, ASK_ALL) ? ST_AGAIN : atomic_load(&q->exists) ? ST_EXISTS : ST_OK;
+    question_unref(&q->question);
+    return st;
+}
+
+static void adopt(struct worker *w, struct question *question)
+{
+    const struct session_question *q = (const struct session_question *)question;
+
+    listener_adopt(q->listener, w, q->fd);
+}
+
+/* The worker owns fd from now on, whether or not it answers in time. */
+static void give_to_worker(struct inside_client *c, int fd)
+{
+    struct session_question *q = mem_zalloc(sizeof(*q));
+
+    question_init(&q->question, adopt, free_question);
+    q->listener = listener_ref(c->listener);
+    q->fd = fd;
+    (void)!question_ask(&q->question, c->broker, (int)(c->next_worker++ % c->broker->worker_count));
+    question_unref(&q->question);
+}
+
+/* ---- MQTT ---- */
+
+/* One end; the other is at a worker. Somebody else may knock at the port: he is sent away. */
+static int open_pair(struct inside_client *c)
+{
+    struct timeval     limit = { ANSWER_S, 0 };
+    struct sockaddr_in ours;
+    struct sockaddr_in theirs;
+    struct sockaddr_in to;
+    socklen_t          len = sizeof(to);
+    int                near = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    int                far = -1;
+
+    if (near < 0 || getsockname(c->accepting, (struct sockaddr *)&to, &len) != 0 ||
+        connect(near, (struct sockaddr *)&to, sizeof(to)) != 0)
+        goto failed;
+    len = sizeof(ours);
+    if (getsockname(near, (struct sockaddr *)&ours, &len) != 0)
+        goto failed;
+    do {
+        if (far >= 0)
+            (void)close(far);
+        len = sizeof(theirs);
+        far = accept4(c->accepting, (struct sockaddr *)&theirs, &len, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    } while (far >= 0 && (theirs.sin_port != ours.sin_port || theirs.sin_addr.s_addr != ours.sin_addr.s_addr));
+    if (far < 0)
+        goto failed;
+    (void)setsockopt(near, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+    give_to_worker(c, far);
+    return near;
+failed:
+    log_error(NULL, "inside_client_failed reason=\"%s\"", strerror(errno));
+    if (near >= 0)
+        (void)close(near);
+    return -1;
+}
+
+static void put_u16(struct buffer *b, size_t v)
+{
+    char bytes[2] = { (char)(v >> 8), (char)v };
+
+    buffer_append(b, bytes, 2);
+}
+
+/* MQTT 5.0, no clean start, no keep alive, Session Expiry Interval. */
+static bool send_connect(int fd, struct view client_id, uint32_t expiry_s)
+{
+    size_t        left = 10 + 1 + 5 + 2 + client_id.len;
+    struct buffer b;
+    bool          ok;
+
+    buffer_init(&b);
+    buffer_append(&b, "\x10", 1);
+    do {
+        char byte = (char)((left & 0x7f) | (left > 0x7f ? 0x80 : 0));
+
+        buffer_append(&b, &byte, 1);
+        left >>= 7;
+    } while (left > 0);
+    buffer_append(&b, "\0\4MQTT\5\0\0\0\5\x11", 12);
+    put_u16(&b, expiry_s >> 16);
+    put_u16(&b, expiry_s & 0xffff);
+    put_u16(&b, client_id.len);
+    buffer_append_view(&b, client_id);
+    ok = send(fd, buffer_view(&b).p, buffer_len(&b), MSG_NOSIGNAL) == (ssize_t)buffer_len(&b);
+    buffer_fini(&b);
+    return ok;
+}
+
+/* CONNACK's flags and reason code. Its properties may follow in their own time: nobody reads them. */
+static bool read_connack(int fd, bool *present, int *code)
+{
+    unsigned char head[4];
+    size_t        got = 0;
+
+    while (got < sizeof(head)) {
+        ssize_t n = recv(fd, head + got, sizeof(head) - got, 0);
+
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n <= 0)
+            return false;
+        got += (size_t)n;
+    }
+    *present = head[2] & 1;
+    *code = head[3];
+    return head[0] == 0x20 && head[1] < 0x80;
+}
+
+void inside_client_leave(struct inside_client *c)
+{
+    char bytes[4096];
+
+    if (c->fd < 0)
+        return;
+    (void)send(c->fd, "\xe0\0", 2, MSG_NOSIGNAL);
+    while (recv(c->fd, bytes, sizeof(bytes), 0) > 0) {}
+    (void)close(c->fd);
+    c->fd = -1;
+}
+
+enum status inside_client_make(struct inside_client *c, struct view client_id, uint32_t expiry_s)
+{
+    enum status st = is_new(c, client_id);
+    bool        present = false;
+    int         code = -1;
+
+    assert(c->fd < 0);
+    if (st != ST_OK)
+        return st;
+    c->fd = open_pair(c);
+    if (c->fd < 0)
+        return ST_IO;
+    if (!send_connect(c->fd, client_id, expiry_s) || !read_connack(c->fd, &present, &code))
+        st = ST_AGAIN;
+    else if (code != 0)
+        st = ST_DENIED;
+    else if (present)    /* its client is away, and it is on disk alone */
+        st = ST_EXISTS;
+    if (st == ST_OK)
+        return st;
+    if (st != ST_EXISTS)
+        log_error(NULL, "inside_client_refused clientid=\"%.*s\" code=%d", VIEW_ARG(client_id), code);
+    inside_client_leave(c);
+    return st;
+}

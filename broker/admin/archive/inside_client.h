@@ -1,0 +1,23 @@
+#pragma once
+/*
+ * inside_client.h - makes sessions as a client would, without asking who it is: by MQTT over a pair of loopback sockets
+ * whose far end is given to a worker. So a session of an archive comes to be on the same road as any other.
+ *
+ * Ownership  the maker owns its sockets and its listener, which is in no list.
+ * Threads    one that may wait.
+ */
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
+
+struct broker;
+struct inside_client;
+
+/* NULL: no socket, or the configuration cannot be read any more; logged. */
+struct inside_client *inside_client_new(struct broker *b);
+void                  inside_client_free(struct inside_client *c);    /* NULL does nothing */
+
+/* Connects. Until inside_client_leave() the session is attached and may be given what it needs. ST_EXISTS: there was one
+ * of that client id, which was left alone. ST_AGAIN, ST_IO, ST_DENIED: there is none; logged. */
+MUST_USE enum status inside_client_make(struct inside_client *c, struct view client_id, uint32_t expiry_s);
+/* Disconnects, and waits until the broker has done so, too. Twice, or without a session, does nothing. */
+void inside_client_leave(struct inside_client *c);

@@ -1,0 +1,233 @@
+/* http.c - heads of requests, percent-encoding, names of status codes. */
+#include "broker/admin/http/http.h"
+
+#include <strings.h>
+
+#include "broker/lib/base/decimal.h"
+
+static const char *const methods[HTTP_METHODS] = { "GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS" };
+
+const char *http_method_name(enum http_method m)
+{
+    return methods[m];
+}
+
+const char *http_status_text(int status)
+{
+    static const struct {
+        int         status;
+        const char *text;
+    } texts[] = {
+        { 200, "OK" },
+        { 201, "Created" },
+        { 202, "Accepted" },
+        { 204, "No Content" },
+        { 302, "Found" },
+        { 400, "Bad Request" },
+        { 401, "Unauthorized" },
+        { 403, "Forbidden" },
+        { 404, "Not Found" },
+        { 405, "Method Not Allowed" },
+        { 406, "Not Acceptable" },
+        { 408, "Request Timeout" },
+        { 409, "Conflict" },
+        { 411, "Length Required" },
+        { 412, "Precondition Failed" },
+        { 413, "Content Too Large" },
+        { 415, "Unsupported Media Type" },
+        { 429, "Too Many Requests" },
+        { 431, "Request Header Fields Too Large" },
+        { 500, "Internal Server Error" },
+        { 501, "Not Implemented" },
+        { 503, "Service Unavailable" },
+        { 505, "HTTP Version Not Supported" },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        if (texts[i].status == status)
+            return texts[i].text;
+    }
+    return "Unknown";
+}
+
+void http_response_header(struct http_response *r, const char *name, const char *value)
+{
+    assert(!strpbrk(value, "\r\n"));
+    buffer_printf(&r->headers, "%s: %s\r\n", name, value);
+}
+
+/* ---- heads ---- */
+
+size_t http_head_end(struct view bytes)
+{
+    const char *end = bytes.len ? memmem(bytes.p, bytes.len, "\r\n\r\n", 4) : NULL;
+
+    return end ? (size_t)(end - bytes.p) + 4 : 0;
+}
+
+static bool same(struct view a, const char *b)
+{
+    return a.len == strlen(b) && strncasecmp(a.p, b, a.len) == 0;
+}
+
+struct view http_header_get(const struct http_head *h, const char *name)
+{
+    for (unsigned i = 0; i < h->header_count; i++) {
+        if (same(h->headers[i].name, name))
+            return h->headers[i].value;
+    }
+    return VIEW_NONE;
+}
+
+struct view http_header_last(const struct http_head *h, const char *name)
+{
+    for (unsigned i = h->header_count; i > 0; i--) {
+        if (same(h->headers[i - 1].name, name))
+            return h->headers[i - 1].value;
+    }
+    return VIEW_NONE;
+}
+
+/* The next line without its end; *rest goes on behind it. Lines end with CR LF, all of them: the head was found so. */
+static struct view take_line(struct view *rest)
+{
+    const char *end = memmem(rest->p, rest->len, "\r\n", 2);
+    struct view line = { rest->p, end ? (size_t)(end - rest->p) : rest->len };
+
+    *rest = view_skip(*rest, end ? line.len + 2 : line.len);
+    return line;
+}
+
+static struct view trimmed(struct view v)
+{
+    while (v.len > 0 && (v.p[0] == ' ' || v.p[0] == '\t'))
+        v = view_skip(v, 1);
+    while (v.len > 0 && (v.p[v.len - 1] == ' ' || v.p[v.len - 1] == '\t'))
+        v.len--;
+    return v;
+}
+
+static bool is_printable(struct view v)
+{
+    for (size_t i = 0; i < v.len; i++) {
+        if ((unsigned char)v.p[i] <= ' ' || (unsigned char)v.p[i] >= 0x7f)
+            return false;
+    }
+    return v.len > 0;
+}
+
+/* "GET /path?query HTTP/1.1"; the absolute form loses its scheme and host. */
+static int parse_request_line(struct view line, struct http_head *out, bool *is_11)
+{
+    size_t      space = view_find(line, ' ');
+    struct view method = { line.p, space };
+    struct view target;
+    struct view version;
+    size_t      m = 0;
+
+    if (space == line.len)
+        return 400;
+    target = view_skip(line, space + 1);
+    space = view_find(target, ' ');
+    if (space == target.len)
+        return 400;
+    version = view_skip(target, space + 1);
+    target.len = space;
+    if (!view_starts_with(version, VIEW("HTTP/")) || !is_printable(target))
+        return 400;
+    *is_11 = view_eq_str(version, "HTTP/1.1");
+    if (!*is_11 && !view_eq_str(version, "HTTP/1.0"))
+        return 505;
+    while (m < HTTP_METHODS && !view_eq_str(method, methods[m]))
+        m++;
+    if (m == HTTP_METHODS)
+        return 501;
+    if (view_starts_with(target, VIEW("http://")) || view_starts_with(target, VIEW("https://"))) {
+        target = view_skip(target, view_find(target, '/') + 2);
+        target = view_skip(target, view_find(target, '/'));
+    }
+    if (target.len == 0 || target.p[0] != '/')
+        return 400;
+    out->method = (enum http_method)m;
+    out->path = (struct view){ target.p, view_find(target, '?') };
+    out->query = out->path.len < target.len ? view_skip(target, out->path.len + 1) : VIEW("");
+    return 0;
+}
+
+/* Two different lengths are how requests are smuggled past a proxy. */
+static int parse_headers(struct view rest, struct http_head *out)
+{
+    bool has_length = false;
+
+    while (rest.len > 0) {
+        struct view line = take_line(&rest);
+        size_t      colon = view_find(line, ':');
+        struct http_header h;
+
+        if (line.len == 0)
+            return 0;
+        if (colon == line.len || !is_printable((struct view){ line.p, colon }))
+            return 400;    /* also a line that continues the one before, which is obsolete */
+        if (out->header_count == HTTP_HEADERS_MAX)
+            return 431;
+        h = (struct http_header){ { line.p, colon }, trimmed(view_skip(line, colon + 1)) };
+        out->headers[out->header_count++] = h;
+        if (same(h.name, "transfer-encoding"))
+            return 411;
+        if (same(h.name, "content-length")) {
+            if (has_length || !decimal_read(h.value, 15, &out->content_length))
+                return 400;
+            has_length = true;
+        }
+    }
+    return 0;
+}
+
+int http_head_parse(struct view bytes, struct http_head *out)
+{
+    struct view rest = bytes;
+    struct view connection;
+    bool        is_11 = false;
+    int         refused;
+
+    *out = (struct http_head){ .method = HTTP_GET };
+    refused = parse_request_line(take_line(&rest), out, &is_11);
+    if (refused == 0)
+        refused = parse_headers(rest, out);
+    if (refused != 0)
+        return refused;
+    connection = http_header_get(out, "connection");
+    out->keep_alive = is_11 ? !same(connection, "close") : same(connection, "keep-alive");
+    out->expects_continue = is_11 && same(http_header_get(out, "expect"), "100-continue");
+    return 0;
+}
+
+/* ---- percent-encoding ---- */
+
+static int hex(char c)
+{
+    if (c >= '0' && c <= '9')
+        return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+bool http_decode(struct view v, bool plus_is_space, struct buffer *out)
+{
+    for (size_t i = 0; i < v.len; i++) {
+        char c = v.p[i];
+
+        if (c == '%') {
+            if (v.len - i < 3 || hex(v.p[i + 1]) < 0 || hex(v.p[i + 2]) < 0)
+                return false;
+            c = (char)(hex(v.p[i + 1]) << 4 | hex(v.p[i + 2]));
+            if (c == '\0')
+                return false;
+            i += 2;
+        } else if (c == '+' && plus_is_space) {
+            c = ' ';
+        }
+        buffer_append(out, &c, 1);
+    }
+    return true;
+}

@@ -1,0 +1,574 @@
+/*
+ * http_server.c - see http_server.h.
+ *
+ *   READING ──► WORKING ──► WRITING ──► READING (keep-alive), or LEAVING ──► closed
+ *      └── refused ────────────┘
+ *
+ * Each state has its deadline, so a client that trickles bytes holds a place for as long as an honest one may.
+ */
+#include "broker/admin/http/http_server.h"
+
+#include <event2/buffer.h>
+#include <event2/bufferevent_ssl.h>
+#include <event2/event.h>
+#include <event2/listener.h>
+#include <netinet/tcp.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/admin/http/crew.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mailbox.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/tls_context.h"
+
+enum {
+    LISTENERS_MAX = 4,
+    IDLE_S = 60,                       /* between two requests */
+    TRANSFER_S = 20,                   /* for a request or an answer, and besides: */
+    SLOWEST_BYTES_S = 32 * 1024,       /* a second for each so many bytes */
+    LEAVING_S = 2,
+    BODIES_MAX = 128 * 1024 * 1024,    /* bytes of all requests being read */
+};
+
+static const struct {
+    const char *name;
+    unsigned    handlers;
+} lanes[LANES] = {
+    [LANE_ORDINARY] = { "admin-handler", 4 },
+    [LANE_LOGIN] = { "admin-login", 2 },    /* so many slow hashes at once */
+    [LANE_FIGURES] = { "admin-figures", 2 },
+};
+
+enum http_state { HTTP_READING, HTTP_WORKING, HTTP_WRITING, HTTP_LEAVING };
+
+struct http_listener {
+    struct http_listen     options;
+    struct http_server    *server;
+    struct evconnlistener *socket;
+    unsigned               connections;
+};
+
+struct http_connection {
+    struct node           link;
+    struct http_listener *listener;
+    struct bufferevent   *bev;
+    struct event         *deadline;
+    enum http_state       state;
+    size_t                wanted;          /* bytes of the request being read, head and body; 0: not known yet */
+    bool                  begun;           /* some of it has come */
+    bool                  keep_alive;
+    bool                  lost;          /* while WORKING: it goes when its answer comes */
+    char                  peer[64];
+};
+
+struct http_server {
+    http_handle_fn      *handle;
+    void                *arg;
+    struct event_base   *base;
+    struct event        *mail;
+    struct event        *tick;
+    struct mailbox       mailbox;
+    struct crew         *crews[LANES];
+    enum http_lane     (*lane_of)(const struct http_head *h);    /* NULL: all are ordinary */
+    pthread_t            thread;
+    struct list          connections;
+    struct http_listener listeners[LISTENERS_MAX];
+    unsigned             listener_count;
+    size_t               reading_bytes;    /* sum of `wanted` */
+    unsigned             working;          /* requests with the crews */
+    struct crew_job     *(*due)(void *arg);
+    struct letter        stop;
+    bool                 started;
+    bool                 stopping;
+};
+
+/* One request with its answer, from the admin thread to a handler and back. */
+struct http_job {
+    struct crew_job         job;
+    struct letter           letter;
+    struct http_connection *connection;    /* stays while its request is WORKING */
+    struct http_request     request;
+    struct http_response    response;
+};
+
+static void on_read(struct bufferevent *bev, void *arg);
+
+static void limit_state(struct http_connection *c, enum http_state state, size_t seconds)
+{
+    struct timeval tv = { (time_t)seconds, 0 };
+
+    c->state = state;
+    if (state == HTTP_WORKING)
+        (void)event_del(c->deadline);
+    else
+        (void)event_add(c->deadline, &tv);
+}
+
+static size_t transfer_s(size_t bytes)
+{
+    return TRANSFER_S + bytes / SLOWEST_BYTES_S;
+}
+
+/* ---- end of a connection ---- */
+
+static void forget_request(struct http_connection *c)
+{
+    c->listener->server->reading_bytes -= c->wanted;
+    c->wanted = 0;
+    c->begun = false;
+}
+
+static void connection_drop(struct http_connection *c)
+{
+    struct http_listener *l = c->listener;
+
+    forget_request(c);
+    list_remove(&c->link);
+    bufferevent_free(c->bev);
+    event_free(c->deadline);
+    free(c);
+    l->connections--;
+    if (!l->server->stopping)
+        (void)evconnlistener_enable(l->socket);
+}
+
+/* To close with bytes unread would take the answer from the client: it hears the end, and we read on for a moment. */
+static void leave(struct http_connection *c)
+{
+    if (c->listener->options.tls || shutdown(bufferevent_getfd(c->bev), SHUT_WR) != 0) {
+        connection_drop(c);
+        return;
+    }
+    limit_state(c, HTTP_LEAVING, LEAVING_S);
+    bufferevent_setwatermark(c->bev, EV_READ, 0, 0);
+    (void)bufferevent_enable(c->bev, EV_READ);
+}
+
+static void on_deadline(evutil_socket_t fd, short events, void *arg)
+{
+    struct http_connection *c = arg;
+
+    (void)fd, (void)events;
+    if (c->state == HTTP_WRITING || c->begun)
+        log_limited(LOG_WARN, NULL, "http_client_too_slow peer=%s state=%s", c->peer,
+                    c->state == HTTP_WRITING ? "writing" : "reading");
+    connection_drop(c);
+}
+
+/* While a request is handled nothing is read, but a "100 Continue" may still be on its way out, and fail. */
+static void on_event(struct bufferevent *bev, short events, void *arg)
+{
+    struct http_connection *c = arg;
+
+    (void)bev;
+    if (!(events & (BEV_EVENT_EOF | BEV_EVENT_ERROR)))
+        return;
+    if (c->state == HTTP_WORKING)
+        c->lost = true;
+    else
+        connection_drop(c);
+}
+
+/* ---- answers ---- */
+
+static void next_request(struct http_connection *c)
+{
+    limit_state(c, HTTP_READING, IDLE_S);
+    bufferevent_setwatermark(c->bev, EV_READ, 0, HTTP_HEAD_MAX);
+    (void)bufferevent_enable(c->bev, EV_READ);
+    if (evbuffer_get_length(bufferevent_get_input(c->bev)) > 0)
+        on_read(c->bev, c);
+}
+
+static void on_written(struct bufferevent *bev, void *arg)
+{
+    struct http_connection *c = arg;
+
+    if (c->state != HTTP_WRITING || evbuffer_get_length(bufferevent_get_output(bev)) > 0)
+        return;
+    if (c->keep_alive && !c->listener->server->stopping)
+        next_request(c);
+    else
+        leave(c);
+}
+
+static void free_bytes(const void *data, size_t len, void *extra)
+{
+    (void)data, (void)len;
+    free(extra);
+}
+
+/* Takes over the body's memory. */
+static void write_response(struct http_connection *c, struct http_response *r, bool with_body)
+{
+    struct evbuffer *out = bufferevent_get_output(c->bev);
+    size_t           len = buffer_len(&r->body);
+
+    (void)evbuffer_add_printf(out, "HTTP/1.1 %d %s\r\n", r->status, http_status_text(r->status));
+    if (len > 0)
+        (void)evbuffer_add_printf(out, "Content-Type: %s\r\n", r->content_type ? r->content_type : "application/json");
+    if (r->status != 204)
+        (void)evbuffer_add_printf(out, "Content-Length: %zu\r\n", len);
+    (void)evbuffer_add(out, buffer_view(&r->headers).p, buffer_len(&r->headers));
+    (void)evbuffer_add_printf(out,
+                              "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nConnection: %s\r\n\r\n",
+                              c->keep_alive ? "keep-alive" : "close");
+    limit_state(c, HTTP_WRITING, transfer_s(len));
+    if (with_body && len > 0 &&
+        evbuffer_add_reference(out, buffer_view(&r->body).p, len, free_bytes, r->body.data) == 0)
+        buffer_init(&r->body);    /* now the output's */
+    buffer_fini(&r->body);
+    buffer_fini(&r->headers);
+}
+
+static void refuse(struct http_connection *c, int status)
+{
+    struct http_response r = { .status = status };
+
+    log_limited(LOG_WARN, NULL, "http_request_refused peer=%s status=%d", c->peer, status);
+    forget_request(c);
+    c->keep_alive = false;
+    (void)bufferevent_disable(c->bev, EV_READ);
+    buffer_init(&r.headers);
+    buffer_init(&r.body);
+    buffer_printf(&r.body, "{\"code\":\"BAD_REQUEST\",\"message\":\"%s\"}", http_status_text(status));
+    write_response(c, &r, true);
+}
+
+static void open_answered(struct letter *l, void *owner)
+{
+    struct http_job        *j = CONTAINER_OF(l, struct http_job, letter);
+    struct http_connection *c = j->connection;
+
+    ((struct http_server *)owner)->working--;
+    write_response(c, &j->response, j->request.head.method != HTTP_HEAD);
+    buffer_fini(&j->request._bytes);
+    free(j);
+    if (c->lost)
+        connection_drop(c);
+}
+
+/* ---- requests ---- */
+
+static void run_job(struct crew_job *job)
+{
+    struct http_job    *j = CONTAINER_OF(job, struct http_job, job);
+    struct http_server *s = j->connection->listener->server;
+
+    s->handle(s->arg, &j->request, &j->response);
+    mailbox_post(&s->mailbox, &j->letter);
+}
+
+static struct crew *crew_for(const struct http_server *s, const struct http_request *q)
+{
+    return s->crews[s->lane_of && !q->local ? s->lane_of(&q->head) : LANE_ORDINARY];
+}
+
+static void name_peer(const struct http_connection *c, struct http_request *q)
+{
+    struct sockaddr_storage client;
+
+    if (c->listener->options.behind_proxy &&
+        peer_parse_last_hop(http_header_last(&q->head, "x-forwarded-for"), &client))
+        peer_host_to_text(&client, q->peer, sizeof(q->peer));
+    else
+        memcpy(q->peer, c->peer, sizeof(c->peer));
+}
+
+static void hand_over(struct http_connection *c, size_t head_len)
+{
+    struct http_server *s = c->listener->server;
+    struct http_job    *j = mem_zalloc(sizeof(*j));
+    struct view         bytes;
+    int                 refused;
+
+    buffer_init(&j->request._bytes);
+    buffer_init(&j->response.headers);
+    buffer_init(&j->response.body);
+    (void)evbuffer_remove(bufferevent_get_input(c->bev), buffer_reserve(&j->request._bytes, c->wanted), c->wanted);
+    buffer_commit(&j->request._bytes, c->wanted);
+    bytes = buffer_view(&j->request._bytes);
+    refused = http_head_parse((struct view){ bytes.p, head_len }, &j->request.head);
+    assert(refused == 0);    /* it was parsed before */
+    (void)refused;
+    j->request.body = view_skip(bytes, head_len);
+    j->request.local = c->listener->options.local;
+    name_peer(c, &j->request);
+    j->response.status = 200;
+    j->connection = c;
+    j->letter.open = open_answered;
+    j->job.run = run_job;
+    c->keep_alive = j->request.head.keep_alive;
+    forget_request(c);
+    (void)bufferevent_disable(c->bev, EV_READ);
+    limit_state(c, HTTP_WORKING, 0);
+    s->working++;
+    crew_add(crew_for(s, &j->request), &j->job);
+}
+
+/* The head is whole: how much is to come, and may it? */
+static int admit(struct http_connection *c, const struct http_head *head, size_t head_len)
+{
+    struct http_server *s = c->listener->server;
+
+    if (head->content_length > c->listener->options.max_body)
+        return 413;
+    if (s->reading_bytes + head->content_length > BODIES_MAX)
+        return 503;
+    c->wanted = head_len + head->content_length;
+    s->reading_bytes += c->wanted;
+    limit_state(c, HTTP_READING, transfer_s(c->wanted));
+    bufferevent_setwatermark(c->bev, EV_READ, c->wanted, c->wanted);
+    if (head->expects_continue && head->content_length > 0)
+        (void)bufferevent_write(c->bev, "HTTP/1.1 100 Continue\r\n\r\n", 25);
+    return 0;
+}
+
+static void read_request(struct http_connection *c)
+{
+    struct evbuffer *in = bufferevent_get_input(c->bev);
+    size_t           len = evbuffer_get_length(in);
+    ev_ssize_t       room = (ev_ssize_t)min_size(len, HTTP_HEAD_MAX);
+    struct view      bytes = { (const char *)evbuffer_pullup(in, room), (size_t)room };
+    size_t           head_len = http_head_end(bytes);
+    struct http_head head;
+    int              refused = 0;
+
+    if (!c->begun && len > 0) {
+        c->begun = true;
+        limit_state(c, HTTP_READING, TRANSFER_S);
+    }
+    if (head_len == 0) {
+        if (len >= HTTP_HEAD_MAX)
+            refuse(c, 431);
+        return;
+    }
+    if (c->wanted == 0) {
+        refused = http_head_parse((struct view){ bytes.p, head_len }, &head);
+        if (refused == 0)
+            refused = admit(c, &head, head_len);
+    }
+    if (refused == 0 && c->listener->server->stopping)
+        refused = 503;
+    if (refused != 0)
+        refuse(c, refused);
+    else if (len >= c->wanted)
+        hand_over(c, head_len);
+}
+
+static void on_read(struct bufferevent *bev, void *arg)
+{
+    struct http_connection *c = arg;
+
+    if (c->state == HTTP_READING)
+        read_request(c);
+    else if (c->state == HTTP_LEAVING)
+        (void)evbuffer_drain(bufferevent_get_input(bev), SIZE_MAX);
+}
+
+/* ---- connections ---- */
+
+static struct bufferevent *make_bev(struct http_listener *l, evutil_socket_t fd)
+{
+    struct bufferevent *bev;
+    SSL                *ssl;
+
+    if (!l->options.tls)
+        return bufferevent_socket_new(l->server->base, fd, BEV_OPT_CLOSE_ON_FREE);
+    ssl = SSL_new(tls_context_ssl(l->options.tls));
+    bev =
+        ssl ? bufferevent_openssl_socket_new(l->server->base, fd, ssl, BUFFEREVENT_SSL_ACCEPTING, BEV_OPT_CLOSE_ON_FREE)
+            : NULL;
+    if (bev)
+        bufferevent_openssl_set_allow_dirty_shutdown(bev, 1);
+    else if (ssl)
+        SSL_free(ssl);
+    return bev;
+}
+
+static void on_accept(struct evconnlistener *socket, evutil_socket_t fd, struct sockaddr *address, int len, void *arg)
+{
+    struct http_listener   *l = arg;
+    struct bufferevent     *bev = make_bev(l, fd);
+    struct http_connection *c;
+    struct sockaddr_storage peer = { 0 };
+    int                     one = 1;
+
+    if (!bev) {
+        (void)close(fd);
+        return;
+    }
+    c = mem_zalloc(sizeof(*c));
+    c->listener = l;
+    c->bev = bev;
+    c->deadline = event_new(l->server->base, -1, 0, on_deadline, c);
+    if (!l->options.local) {
+        memcpy(&peer, address, min_size((size_t)len, sizeof(peer)));
+        peer_unmap(&peer);
+        peer_host_to_text(&peer, c->peer, sizeof(c->peer));
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
+    }
+    list_push_back(&l->server->connections, &c->link);
+    if (++l->connections >= l->options.max_connections)
+        (void)evconnlistener_disable(socket);
+    bufferevent_setcb(bev, on_read, on_written, on_event, c);
+    next_request(c);
+}
+
+/* Out of descriptors: the socket would stay readable and the thread spin. The tick lets it try again. */
+static void on_accept_failed(struct evconnlistener *socket, void *arg)
+{
+    const struct http_listener *l = arg;
+
+    log_limited(LOG_ERROR, NULL, "http_accept_failed name=%s reason=\"%s\"", l->options.name, strerror(errno));
+    (void)evconnlistener_disable(socket);
+}
+
+static void on_tick(evutil_socket_t fd, short events, void *arg)
+{
+    struct http_server *s = arg;
+    struct crew_job    *job = s->due && !s->stopping ? s->due(s->arg) : NULL;
+
+    (void)fd, (void)events;
+    for (unsigned i = 0; i < s->listener_count && !s->stopping; i++) {
+        if (s->listeners[i].connections < s->listeners[i].options.max_connections)
+            (void)evconnlistener_enable(s->listeners[i].socket);
+    }
+    if (job)
+        crew_add(s->crews[LANE_ORDINARY], job);
+}
+
+/* ---- the thread ---- */
+
+static void on_mail(evutil_socket_t fd, short events, void *arg)
+{
+    struct http_server *s = arg;
+
+    (void)fd, (void)events;
+    mailbox_clear_event(&s->mailbox);
+}
+
+static void *http_main(void *arg)
+{
+    struct http_server *s = arg;
+
+    while (!s->stopping || s->working > 0) {
+        bool sleep = mailbox_may_sleep(&s->mailbox);
+
+        (void)event_base_loop(s->base, sleep ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+        if (sleep)
+            mailbox_woken(&s->mailbox);
+        (void)mailbox_drain(&s->mailbox, s);
+    }
+    (void)event_base_loop(s->base, EVLOOP_NONBLOCK);    /* last answers, as far as sockets take them */
+    return NULL;
+}
+
+static void open_stop(struct letter *l, void *owner)
+{
+    struct http_server *s = owner;
+
+    (void)l;
+    s->stopping = true;
+    for (unsigned i = 0; i < s->listener_count; i++)
+        (void)evconnlistener_disable(s->listeners[i].socket);
+}
+
+/* ---- life ---- */
+
+struct http_server *http_server_new(http_handle_fn *handle, void *arg)
+{
+    struct http_server *s = mem_zalloc(sizeof(*s));
+
+    s->handle = handle;
+    s->arg = arg;
+    list_init(&s->connections);
+    s->base = event_base_new();
+    if (!s->base || !mailbox_init(&s->mailbox)) {
+        if (s->base)
+            event_base_free(s->base);
+        free(s);
+        return NULL;
+    }
+    s->mail = event_new(s->base, s->mailbox.event_fd, EV_READ | EV_PERSIST, on_mail, s);
+    s->tick = event_new(s->base, -1, EV_PERSIST, on_tick, s);
+    for (unsigned i = 0; i < LANES; i++)
+        s->crews[i] = crew_new(lanes[i].handlers, lanes[i].name);
+    return s;
+}
+
+bool http_server_listen(struct http_server *s, const struct http_listen *options)
+{
+    struct http_listener *l;
+
+    assert(!s->started);
+    if (s->listener_count == LISTENERS_MAX || evutil_make_socket_nonblocking(options->fd) != 0) {
+        (void)close(options->fd);
+        return false;
+    }
+    l = &s->listeners[s->listener_count];
+    l->socket =
+        evconnlistener_new(s->base, on_accept, l, LEV_OPT_CLOSE_ON_FREE | LEV_OPT_CLOSE_ON_EXEC, 0, options->fd);
+    if (!l->socket) {
+        (void)close(options->fd);
+        return false;
+    }
+    l->server = s;
+    l->options = *options;
+    if (options->tls)
+        (void)tls_context_ref(options->tls);
+    evconnlistener_set_error_cb(l->socket, on_accept_failed);
+    s->listener_count++;
+    return true;
+}
+
+void http_server_lanes(struct http_server *s, enum http_lane (*lane_of)(const struct http_head *h))
+{
+    s->lane_of = lane_of;
+}
+
+void http_server_every_second(struct http_server *s, struct crew_job *(*due)(void *arg))
+{
+    s->due = due;
+}
+
+bool http_server_start(struct http_server *s)
+{
+    struct timeval second = { 1, 0 };
+
+    (void)event_add(s->mail, NULL);
+    (void)event_add(s->tick, &second);
+    s->started = pthread_create(&s->thread, NULL, http_main, s) == 0;
+    if (s->started)
+        (void)pthread_setname_np(s->thread, "admin");
+    return s->started;
+}
+
+void http_server_stop(struct http_server *s)
+{
+    if (!s)
+        return;
+    if (s->started) {
+        s->stop.open = open_stop;
+        mailbox_post(&s->mailbox, &s->stop);
+        (void)pthread_join(s->thread, NULL);
+    }
+    for (unsigned i = 0; i < LANES; i++)
+        crew_stop(s->crews[i]);
+    s->stopping = true;
+    while (!list_empty(&s->connections))
+        connection_drop(NODE_OWNER(list_first(&s->connections), struct http_connection, link));
+    for (unsigned i = 0; i < s->listener_count; i++) {
+        evconnlistener_free(s->listeners[i].socket);
+        tls_context_unref(s->listeners[i].options.tls);
+    }
+    event_free(s->mail);
+    event_free(s->tick);
+    event_base_free(s->base);
+    mailbox_fini(&s->mailbox);
+    free(s);
+}

@@ -1,0 +1,44 @@
+#pragma once
+/*
+ * http_server.h - one thread for the sockets, a few that answer.
+ *
+ *   client ──► admin thread: head, body, limits, deadlines ──► handler threads: may wait for workers, disk, main
+ *          ◄── written whole, slow readers closed ◄── letter ─────┘
+ *
+ * What strangers may ask for and takes long has a lane: handlers of its own, so that the others stay free for the rest.
+ *
+ * libevent's sockets and a parser of our own, not libwebsockets: that one decodes a path and merges its slashes before
+ * anybody sees it, and then the retained message of "/plant//oven" cannot be named (http.h).
+ *
+ * Ownership  http_server_new() returns it, http_server_stop() frees it and closes the sockets.
+ * Threads    new, listen, start, stop: main.
+ */
+#include "broker/admin/http/http.h"
+
+struct crew_job;
+struct http_server;
+struct tls_context;
+
+/* On a handler thread. Fills the response; the request is freed afterwards. */
+typedef void http_handle_fn(void *arg, struct http_request *q, struct http_response *r);
+
+struct http_listen {
+    const char         *name;               /* for log lines; static */
+    int                 fd;                 /* listening; closed by the server from now on, also after a failure */
+    bool                local;              /* the Unix socket */
+    bool                behind_proxy;       /* which says in X-Forwarded-For who asks; nobody else can come */
+    struct tls_context *tls;                /* NULL: none; the server takes a reference */
+    unsigned            max_connections;    /* more wait in the kernel's queue */
+    size_t              max_body;           /* bytes; more is refused with 413 before it is read */
+};
+
+MUST_USE struct http_server *http_server_new(http_handle_fn *handle, void *arg);
+MUST_USE bool http_server_listen(struct http_server *s, const struct http_listen *l);
+enum http_lane { LANE_ORDINARY, LANE_LOGIN, LANE_FIGURES, LANES };
+/* Before the start: asked for each request that does not come over the Unix socket, on the server's thread. */
+void http_server_lanes(struct http_server *s, enum http_lane (*lane_of)(const struct http_head *h));
+/* Before the start: asked once a second, on the server's thread; what it gives is done by a handler. */
+void http_server_every_second(struct http_server *s, struct crew_job *(*due)(void *arg));
+MUST_USE bool http_server_start(struct http_server *s);
+/* Answers what is being handled, as far as clients take it at once. NULL does nothing. */
+void http_server_stop(struct http_server *s);

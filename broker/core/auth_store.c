@@ -1,0 +1,32 @@
+/* auth_store.c - auth_tables.h on cluster/tables/tables.h. */
+#include "broker/core/auth_store.h"
+
+#include "auth/auth_tables.h"
+#include "cluster/tables/tables.h"
+
+static enum tables_id id_of(enum auth_table table)
+{
+    return table == AUTH_TABLE_USERS ? TABLES_AUTH_USERS : TABLES_AUTH_RULES;
+}
+
+static void watch(void *tables, enum auth_table table, auth_row_fn *changed, void *arg)
+{
+    tables_watch(tables, id_of(table), changed, arg);
+}
+
+static enum status put(void *tables, enum auth_table table, struct view key, struct view value)
+{
+    return tables_put_wait(tables, id_of(table), key, value);
+}
+
+static enum status take_out(void *tables, enum auth_table table, struct view key)
+{
+    return tables_delete_wait(tables, id_of(table), key);
+}
+
+static const struct auth_tables_ops ops = { watch, put, take_out };
+
+void auth_store_attach(struct tables *t)
+{
+    auth_tables_set(&ops, t);
+}

@@ -1,0 +1,379 @@
+/* broker.c - start, reload and stop of the node. */
+#include "broker/core/broker.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "auth/auth.h"
+#include "auth/authn/users.h"
+#include "broker/core/auth_store.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/qsbr.h"
+#include "broker/core/broker_listeners.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/data_dir.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_backup.h"
+#include "broker/core/node_state.h"
+#include "broker/core/routing/exclusive_rows.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
+#include "broker/core/protocol/login_guard.h"
+#include "broker/core/peers/node_ask.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/worker.h"
+#include "cluster/membership/membership.h"
+
+const char *const broker_version = MAINSPRING_VERSION;
+
+static unsigned workers_wanted(const struct conf *conf)
+{
+    long cores = sysconf(_SC_NPROCESSORS_ONLN);
+    long n = conf->node.workers ? (long)conf->node.workers : cores;
+
+    return (unsigned)(n < 1 ? 1 : n > (long)TOPIC_WORKERS_MAX ? (long)TOPIC_WORKERS_MAX : n);
+}
+
+struct broker *broker_new(struct conf *conf, const struct conf_source *source)
+{
+    struct broker *b = mem_zalloc(sizeof(*b));
+
+    b->conf = conf;
+    b->source = *source;
+    b->worker_count = workers_wanted(conf);
+    b->lock_fd = -1;
+    b->node_name = mem_strdup(conf->node.name);
+    b->data_dir = mem_strdup(conf->data_dir);
+    b->started_ms = clock_monotonic_ms();
+    b->started_unix_ms = clock_unix_ms();
+    b->registry = registry_new();
+    b->index = topic_index_new(b->worker_count);
+    b->zone_limits = zone_limits_new(conf);
+    auth_start(conf);
+    return b;
+}
+
+static bool write_pid(const struct broker *b)
+{
+    struct buffer text;
+    bool          ok;
+
+    buffer_init(&text);
+    buffer_printf(&text, "%d\n", (int)getpid());
+    ok = data_dir_write(b->data_dir, "pid", &text);
+    buffer_fini(&text);
+    return ok;
+}
+
+/* The store is there whether or not sessions are kept in it: the tables are. */
+static bool open_state(struct broker *b)
+{
+    b->state = node_state_open(b->data_dir, b->conf);
+    if (!b->state || (conf_keeps_sessions(b->conf) && !(b->durable = durable_open(b))))
+        return false;
+    if (b->state->membership) {
+        b->nodes = nodes_new(b, membership_links(b->state->membership));
+        b->asks = node_asks_new(membership_links(b->state->membership), LINK_QUESTION, LINK_ANSWER);
+        b->record_asks = node_asks_new(membership_links(b->state->membership), LINK_RECORDS, LINK_RECORDED);
+    }
+    if (node_state_start(b->state) != ST_OK)
+        return false;
+    if (b->durable && durable_ready(b->durable) != ST_OK)
+        return false;
+    auth_store_attach(b->state->tables);
+    auth_users_watch();
+    exclusive_rows_start(b);
+    authorization_start(b->conf);    /* before a client is there; sources may want the tables */
+    hook_store_ready(b);
+    return true;
+}
+
+enum status broker_start(struct broker *b)
+{
+    if (!data_dir_make(b->data_dir))
+        return ST_IO;
+    b->lock_fd = data_dir_lock(b->data_dir);
+    if (b->lock_fd < 0)
+        return ST_BUSY;
+    data_dir_remove(b->data_dir, "listeners");
+    if (!write_pid(b))
+        return ST_IO;
+    if (!open_state(b))
+        return ST_IO;
+    b->workers = mem_zalloc(b->worker_count * sizeof(struct worker *));
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        b->workers[i] = worker_new(b, i);
+        if (!b->workers[i])
+            return ST_IO;
+    }
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        if (!worker_start(b->workers[i]))
+            return ST_IO;
+    }
+    if (b->nodes)
+        nodes_serve(b->nodes);
+    if (b->durable)
+        durable_find_sessions(b->durable);
+    return broker_listeners_start(b);
+}
+
+/* ---- reload ---- */
+
+static void log_change(void *arg, const char *key, const char *before, const char *after, enum conf_applies applies)
+{
+    static const char *const when[] = {
+        [AT_ONCE] = "now",
+        [AT_CONNECT] = "for new connections",
+        [AT_LISTENER_RESTART] = "when the listener is restarted",
+        [AT_RESTART] = "after a restart of the node",
+    };
+
+    (void)arg;
+    if (applies == AT_RESTART)
+        log_warn(NULL, "setting_needs_restart key=%s before=\"%s\" after=\"%s\"", key, before ? before : "",
+                 after ? after : "");
+    else
+        log_info(NULL, "setting_changed key=%s before=\"%s\" after=\"%s\" applies=\"%s\"", key, before ? before : "",
+                 after ? after : "", when[applies]);
+}
+
+/* Of broker.conf; main, who alone changes it, reads without. */
+static pthread_mutex_t conf_lock = PTHREAD_MUTEX_INITIALIZER;
+
+/* On each worker: the snapshot it reads from now on. */
+static void take_conf(struct worker *w, void *arg)
+{
+    conf_unref(w->conf);
+    w->conf = arg;
+}
+
+enum status broker_reload(struct broker *b)
+{
+    struct conf_report report;
+    struct conf       *conf = NULL;
+    struct conf       *old = b->conf;
+    enum status        st;
+
+    conf_report_init(&report);
+    st = conf_load(&b->source, &conf, &report);
+    for (size_t i = 0; i < report.count; i++) {
+        const struct conf_issue *it = &report.items[i];
+
+        log_at(it->severity == CONF_ERROR     ? LOG_ERROR
+               : it->severity == CONF_WARNING ? LOG_WARN
+                                              : LOG_INFO,
+               NULL, "configuration file=%s line=%u key=%s %s", it->file, it->line, it->key, it->message);
+    }
+    conf_report_fini(&report);
+    if (st != ST_OK) {
+        log_error(NULL, "reload_failed reason=\"%s\" in_force=\"the configuration of before\"", status_text(st));
+        return st;
+    }
+    size_t changes = conf_diff(old, conf, log_change, NULL);
+
+    (void)pthread_mutex_lock(&conf_lock);
+    b->conf = conf;
+    (void)pthread_mutex_unlock(&conf_lock);
+    for (unsigned i = 0; i < b->worker_count; i++)
+        worker_call(b->workers[i], take_conf, conf_ref(conf));
+    zone_limits_change(b->zone_limits, conf);
+    auth_reload(old, conf);
+    (void)authorization_reload(conf);
+    broker_listeners_reload(b, old, conf);
+    durable_store_reload(b->state->disk, &conf->durable);
+    hook_conf_changed(b, old, conf);
+    conf_unref(old);
+    log_warn(NULL, "reloaded changes=%zu", changes);
+    return ST_OK;
+}
+
+struct conf *broker_conf(struct broker *b)
+{
+    struct conf *conf;
+
+    if (this_worker)
+        return conf_ref(this_worker->conf);
+    (void)pthread_mutex_lock(&conf_lock);    /* a reload may let go of it between our look and our reference */
+    conf = conf_ref(b->conf);
+    (void)pthread_mutex_unlock(&conf_lock);
+    return conf;
+}
+
+/* ---- stop ---- */
+
+#define CUT_MS 2000u                                       /* for what is cut off to be gone everywhere */
+#define STORE_MS 5000u                                     /* for the last progress of sessions to be on disk */
+#define END_MS (MEM_FREED_AT_EXIT ? 60000u : 2000u)        /* for the workers to end */
+
+static unsigned connections_left(const struct broker *b)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < b->worker_count; i++)
+        n += b->workers[i] ? __atomic_load_n(&b->workers[i]->connection_count, __ATOMIC_RELAXED) : 0;
+    return n;
+}
+
+/* Until no worker has connections or a session on its way to another. */
+static void wait_until_quiet(const struct broker *b, uint64_t deadline_ms)
+{
+    while ((connections_left(b) > 0 || registry_pending(b->registry) > 0) && clock_monotonic_ms() < deadline_ms)
+        (void)nanosleep(&(struct timespec){ 0, 5000000 }, NULL);
+}
+
+/* What sessions say at their detaching is on disk. */
+static void wait_until_stored(const struct broker *b, uint64_t deadline_ms)
+{
+    while (b->durable && !durable_drained(b->durable) && clock_monotonic_ms() < deadline_ms)
+        (void)nanosleep(&(struct timespec){ 0, 1000000 }, NULL);
+}
+
+static void each_worker(const struct broker *b, void (*fn)(struct worker *w))
+{
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        if (b->workers[i])
+            fn(b->workers[i]);
+    }
+}
+
+static void remove_run_files(const struct broker *b)
+{
+    data_dir_remove(b->data_dir, "listeners");
+    data_dir_remove(b->data_dir, "pid");
+}
+
+/* A worker that does not end, in the middle of something that takes minutes, must not keep the node from stopping. */
+static void join_workers(const struct broker *b)
+{
+    uint64_t deadline_ms = clock_monotonic_ms() + END_MS;
+
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        struct worker *w = b->workers[i];
+
+        if (!w || !w->thread || worker_join(w, deadline_ms))
+            continue;
+        log_error(NULL, "worker_does_not_end worker=%u", i);
+        remove_run_files(b);
+        log_close();
+        _exit(EXIT_SUCCESS);
+    }
+}
+
+void broker_stop(struct broker *b, unsigned drain_ms)
+{
+    uint64_t deadline = clock_monotonic_ms() + drain_ms;
+
+    if (!b->workers)
+        return;
+    broker_listeners_stop(b);
+    each_worker(b, worker_stop);
+    wait_until_quiet(b, deadline);
+    each_worker(b, worker_cut);
+    wait_until_quiet(b, max_u64(deadline, clock_monotonic_ms()) + CUT_MS);
+    wait_until_stored(b, clock_monotonic_ms() + STORE_MS);
+    nodes_rest(b->nodes);
+    each_worker(b, worker_end);
+    join_workers(b);
+    authorization_stop();
+    node_state_stop(b->state);
+    durable_stop(b->durable);
+    auth_stop();
+    hook_workers_ended(b);
+    b->stopped = true;
+    remove_run_files(b);
+    if (MEM_FREED_AT_EXIT)
+        each_worker(b, worker_sweep);
+}
+
+void broker_free(struct broker *b)
+{
+    if (!b)
+        return;
+    node_state_stop(b->state);
+    durable_close(b->durable);
+    node_state_close(b->state);
+    if (b->stopped && !MEM_FREED_AT_EXIT) {    /* tens of millions of queued messages are seconds of walking for nothing */
+        if (b->lock_fd >= 0)
+            (void)close(b->lock_fd);
+        return;
+    }
+    for (unsigned i = 0; b->workers && i < b->worker_count; i++)
+        worker_free(b->workers[i]);
+    nodes_free(b->nodes);
+    node_asks_free(b->asks);
+    node_asks_free(b->record_asks);
+    free(b->workers);
+    if (b->lock_fd >= 0)
+        (void)close(b->lock_fd);
+    broker_listeners_free(b);
+    authorization_stop();
+    login_guard_forget();
+    auth_stop();
+    qsbr_barrier();
+    topic_index_free(b->index);
+    registry_free(b->registry);
+    zone_limits_free(b->zone_limits);
+    conf_unref(b->conf);
+    free((char *)(uintptr_t)b->node_name);
+    free(b->data_dir);
+    free(b);
+}
+
+/* ---- the store ---- */
+
+enum status broker_backup(struct broker *b, const char *path)
+{
+    return node_backup(b->state, path);
+}
+
+enum status broker_rotate_key(struct broker *b, unsigned *newest)
+{
+    return durable_store_rotate_key(b->state->disk, newest);
+}
+
+enum status broker_restore(const char *data_dir, const char *path)
+{
+    enum status st;
+    int         lock_fd;
+
+    if (!data_dir_make(data_dir))
+        return ST_IO;
+    lock_fd = data_dir_lock(data_dir);
+    if (lock_fd < 0)
+        return ST_BUSY;
+    st = durable_store_restore(data_dir, path);
+    (void)close(lock_fd);
+    return st;
+}
+
+/* ---- kick ---- */
+
+static void begin_kick(struct worker *w, void *arg)
+{
+    struct claim *claim = arg;
+
+    claim->worker = w;
+    if (w->broker->durable) {    /* it may be on disk only */
+        registry_claim(w->broker->registry, claim->kick_id, claim);
+    } else if (!registry_claim_existing(w->broker->registry, claim->kick_id, claim)) {
+        free((char *)(uintptr_t)claim->kick_id.p);
+        free(claim);
+    }
+}
+
+void broker_kick(struct broker *b, struct view client_id)
+{
+    struct claim *claim = mem_zalloc(sizeof(*claim));
+
+    claim->kick = true;
+    claim->kick_id = (struct view){ mem_strndup(client_id), client_id.len };
+    worker_call(b->workers[0], begin_kick, claim);
+}

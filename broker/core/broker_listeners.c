@@ -1,0 +1,209 @@
+/* broker_listeners.c - which listeners are up: after a start, a reload, and what operators say. */
+#include "broker/core/broker_listeners.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/data_dir.h"
+
+/* One line per listener that is up: whoever started us reads the ports there. */
+static bool write_listeners(const struct broker *b)
+{
+    struct buffer text;
+    bool          ok;
+
+    buffer_init(&text);
+    for (size_t i = 0; i < b->listener_count; i++) {
+        char address[128];
+
+        listener_address(b->listeners[i], address, sizeof(address));
+        buffer_printf(&text, "%s %s\n", listener_id(b->listeners[i]), address);
+    }
+    ok = data_dir_write(b->data_dir, "listeners", &text);
+    buffer_fini(&text);
+    return ok;
+}
+
+static void listener_add(struct broker *b, struct listener *l)
+{
+    b->listeners = mem_realloc(b->listeners, (b->listener_count + 1) * sizeof(struct listener *));
+    b->listeners[b->listener_count++] = l;
+}
+
+static void listener_remove(struct broker *b, size_t i, bool disconnect)
+{
+    log_info(NULL, "listener_stopped name=%s", listener_id(b->listeners[i]));
+    listener_stop(b->listeners[i], disconnect);
+    b->listeners[i] = b->listeners[--b->listener_count];
+}
+
+/* ST_INVALID (no usable certificate) leaves the listener down and goes on. */
+static enum status listener_open(struct broker *b, struct conf *snapshot, const struct conf_listener *conf)
+{
+    struct listener *l;
+    enum status      st = listener_start(b, conf, snapshot, &l);
+    char             address[128];
+
+    if (st != ST_OK)
+        return st == ST_INVALID ? ST_OK : st;
+    listener_add(b, l);
+    listener_address(l, address, sizeof(address));
+    log_info(NULL, "listener_started name=%s bind=%s", listener_id(l), address);
+    return ST_OK;
+}
+
+enum status broker_listeners_start(struct broker *b)
+{
+    for (size_t i = 0; i < b->conf->listeners_count; i++) {
+        enum status st;
+
+        if (!b->conf->listeners[i].enable)
+            continue;
+        st = listener_open(b, b->conf, &b->conf->listeners[i]);
+        if (st != ST_OK)
+            return st;
+    }
+    if (b->listener_count == 0)
+        log_warn(NULL, "no_listener_is_up");
+    return write_listeners(b) ? ST_OK : ST_IO;
+}
+
+void broker_listeners_stop(struct broker *b)
+{
+    while (b->listener_count > 0)
+        listener_remove(b, b->listener_count - 1, false);
+}
+
+/* ---- those an operator has stopped ---- */
+
+static size_t find_held(const struct broker *b, const struct conf_listener *conf)
+{
+    char   id[300];
+    size_t i = 0;
+
+    (void)snprintf(id, sizeof(id), "%s:%s", conf_listener_type_name(conf->type), conf->name);
+    while (i < b->held_count && strcmp(b->held[i], id) != 0)
+        i++;
+    return i;
+}
+
+static void hold(struct broker *b, const struct listener *l)
+{
+    b->held = mem_realloc(b->held, (b->held_count + 1) * sizeof(char *));
+    b->held[b->held_count++] = mem_strdup(listener_id(l));
+}
+
+static void let_go(struct broker *b, size_t i)
+{
+    if (i == b->held_count)
+        return;
+    free(b->held[i]);
+    b->held[i] = b->held[--b->held_count];
+}
+
+/* One that is no longer to be up may be made again. */
+static void forget_held(struct broker *b, const struct conf *before, const struct conf *after)
+{
+    for (size_t i = 0; i < before->listeners_count; i++) {
+        const struct conf_listener *was = &before->listeners[i];
+        const struct conf_listener *is = conf_listener_find(after, was->type, was->name);
+
+        if (!is || !is->enable)
+            let_go(b, find_held(b, was));
+    }
+}
+
+/* ---- changes ---- */
+
+static const struct conf_listener *still_wanted(const struct conf *conf, const struct listener *l)
+{
+    const struct conf_listener *old = listener_conf(l);
+    const struct conf_listener *c = conf_listener_find(conf, old->type, old->name);
+
+    return c && c->enable ? c : NULL;
+}
+
+static bool is_up(const struct broker *b, const struct conf_listener *conf)
+{
+    for (size_t i = 0; i < b->listener_count; i++) {
+        const struct conf_listener *c = listener_conf(b->listeners[i]);
+
+        if (c->type == conf->type && strcmp(c->name, conf->name) == 0)
+            return true;
+    }
+    return false;
+}
+
+void broker_listeners_reload(struct broker *b, const struct conf *before, struct conf *conf)
+{
+    forget_held(b, before, conf);
+    for (size_t i = b->listener_count; i-- > 0;) {
+        const struct conf_listener *wanted = still_wanted(conf, b->listeners[i]);
+
+        if (!wanted)
+            listener_remove(b, i, true);
+        else if (!listener_reload(b->listeners[i], wanted, conf))
+            listener_remove(b, i, false);    /* its clients stay; it comes up again below */
+    }
+    for (size_t i = 0; i < conf->listeners_count; i++) {
+        if (conf->listeners[i].enable && !is_up(b, &conf->listeners[i]) &&
+            find_held(b, &conf->listeners[i]) == b->held_count && listener_open(b, conf, &conf->listeners[i]) != ST_OK)
+            log_error(NULL, "listener_failed name=%s:%s", conf_listener_type_name(conf->listeners[i].type),
+                      conf->listeners[i].name);
+    }
+    (void)write_listeners(b);
+}
+
+enum status broker_listener_start(struct broker *b, enum conf_listener_type type, const char *name)
+{
+    const struct conf_listener *conf = conf_listener_find(b->conf, type, name);
+    enum status                 st;
+
+    if (!conf)
+        return ST_NOT_FOUND;
+    if (is_up(b, conf))
+        return ST_EXISTS;
+    let_go(b, find_held(b, conf));
+    st = listener_open(b, b->conf, conf);
+    if (st == ST_OK && !is_up(b, conf))
+        st = ST_INVALID;
+    (void)write_listeners(b);
+    return st;
+}
+
+enum status broker_listener_stop(struct broker *b, enum conf_listener_type type, const char *name)
+{
+    for (size_t i = 0; i < b->listener_count; i++) {
+        const struct conf_listener *c = listener_conf(b->listeners[i]);
+
+        if (c->type != type || strcmp(c->name, name) != 0)
+            continue;
+        hold(b, b->listeners[i]);
+        listener_remove(b, i, false);
+        (void)write_listeners(b);
+        return ST_OK;
+    }
+    return ST_NOT_FOUND;
+}
+
+enum status broker_listener_restart(struct broker *b, enum conf_listener_type type, const char *name)
+{
+    for (size_t i = b->listener_count; i-- > 0;) {
+        const struct conf_listener *c = listener_conf(b->listeners[i]);
+
+        if (c->type == type && strcmp(c->name, name) == 0)
+            listener_remove(b, i, true);
+    }
+    return broker_listener_start(b, type, name);
+}
+
+void broker_listeners_free(struct broker *b)
+{
+    free(b->listeners);
+    while (b->held_count > 0)
+        let_go(b, b->held_count - 1);
+    free(b->held);
+}

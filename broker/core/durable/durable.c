@@ -1,0 +1,464 @@
+/* durable.c - the shards of the node, and what its workers keep for them. */
+#include "broker/core/durable/durable.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/durable_limits.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/durable/feed/feed_reader.h"
+#include "broker/core/durable/feed/log_upload.h"
+#include "broker/core/durable/group/group_desk.h"
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/interest/interest_far.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/session/window_messages.h"
+#include "broker/core/durable/shard_far.h"
+#include "broker/core/durable/shard_moves.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+#include "cluster/membership/membership.h"
+#include "storage/shard/shard.h"
+
+enum {
+    PROGRESS_BYTES = 4 * MIB,    /* delivered by a worker, and its sessions' progress is committed before its time */
+    CUT_OFF_MS = 3000,           /* without a lease: it is no election */
+};
+
+void durable_post_state(struct durable *d, struct letter *l)
+{
+    cluster_post_state(d->cluster, l);
+}
+
+/* ---- workers ---- */
+
+void durable_worker_start(struct worker *w)
+{
+    if (!w->broker->durable)
+        return;
+    w->durable = mem_zalloc(sizeof(*w->durable));
+    w->durable->channels = mem_zalloc(w->broker->durable->placement.shards * sizeof(struct log_channel *));
+    log_channels_init(&w->durable->all_channels);
+    list_init(&w->durable->dirty);
+    list_init(&w->durable->catching_up);
+    list_init(&w->durable->finding_later);
+    list_init(&w->durable->uploads);
+    list_init(&w->durable->reading_later);
+}
+
+static void forget_place(struct table_item *item)
+{
+    (void)item;    /* the group's */
+}
+
+static void free_filter(struct table_item *item)
+{
+    free(CONTAINER_OF(item, struct feed_filter, item));
+}
+
+void durable_worker_stop(struct worker *w)
+{
+    if (!w->durable)
+        return;
+    if (w->index == 0 && w->broker->durable->desks)
+        group_desks_close(w->broker->durable->desks);
+    durable_requests_stop(w);
+    window_messages_stop(w);
+    log_uploads_stop(w);
+    while (list_pop_front(&w->durable->catching_up))    /* their answers are still to come */
+        ;
+    for (unsigned i = 0; i < w->broker->durable->placement.shards; i++)
+        log_channel_free(w->durable->channels[i]);
+    free(w->durable->channels);
+    table_drain(&w->durable->filters, free_filter);
+    table_drain(&w->durable->groups, forget_place);
+    group_progress_stop(w);
+    buffer_fini(&w->durable->served);
+    free(w->durable);
+    w->durable = NULL;
+}
+
+/* A record has two bytes for their length. Who subscribes thousands of groups to one topic may see a message twice there,
+ * in the moment in which a group comes into the log. */
+void durable_note_served(struct worker *w, uint64_t group)
+{
+    if (w->durable && buffer_len(&w->durable->served) + 8 <= UINT16_MAX)
+        put_le(&w->durable->served, group, 8);
+}
+
+struct view durable_take_served(struct worker *w)
+{
+    struct view served = w->durable ? buffer_view(&w->durable->served) : VIEW_NONE;
+
+    if (served.len)
+        buffer_clear(&w->durable->served);
+    return served;
+}
+
+struct log_channel *durable_channel(struct worker *w, struct view topic)
+{
+    uint16_t shard = placement_topic(&w->broker->durable->placement, topic);
+
+    if (!w->durable->channels[shard])
+        w->durable->channels[shard] = log_channel_new(w, &w->durable->all_channels, shard);
+    return w->durable->channels[shard];
+}
+
+/* Without a replica there may be no lease because the filters are not mirrored yet: then somebody leads, and takes proposals. */
+bool durable_is_cut_off(const struct durable *d, uint16_t shard)
+{
+    return cluster_lease_lapsed_ms(d->cluster, shard) > CUT_OFF_MS &&
+           (durable_has(d, shard) || cluster_leader(d->cluster, shard) == 0);
+}
+
+enum certainty durable_certainty(const struct worker *w, uint16_t shard)
+{
+    const struct durable *d = w->broker->durable;
+
+    if (cluster_lease_lapsed_ms(d->cluster, shard) ==
+        0) /* a node of an older build does not wait for us to know its filters */
+        return node_state_all_know(w->broker->state, LINK_FEATURE_LEASES) ? CERTAIN : UNSURE;
+    return w->conf->durable_sessions.unsure == CONF_UNSURE_ACCEPT && durable_is_cut_off(d, shard) ? UNSURE_ACCEPTED
+                                                                                                  : UNSURE;
+}
+
+/* Who published before the node knew that it is cut off is not told later than the others. */
+static void accept_unsure(struct worker *w)
+{
+    for (uint16_t i = 0; i < w->broker->durable->placement.shards; i++) {
+        if (w->durable->channels[i] && durable_certainty(w, i) == UNSURE_ACCEPTED)
+            log_channel_accept(w->durable->channels[i]);
+    }
+}
+
+void durable_turn_end(struct worker *w)
+{
+    struct durable_worker *dw = w->durable;
+
+    if (!dw)
+        return;
+    if (dw->fed_bytes >= PROGRESS_BYTES)    /* what is acknowledged leaves memory before a checkpoint writes it */
+        durable_commit_progress(w);
+    log_channels_flush(&dw->all_channels);
+}
+
+bool durable_is_behind(const struct worker *w)
+{
+    return w->parked_bytes > DURABLE_PARKED_MAX || (w->durable && w->durable->all_channels.bytes > DURABLE_PARKED_MAX);
+}
+
+/* Before too much waits, and nobody is read: a node that is cut off goes on to serve QoS 0. */
+static void shed(struct worker *w)
+{
+    if (LIKELY(!w->sent_away) || w->durable->all_channels.bytes <= DURABLE_PARKED_MAX / 2)
+        return;
+    w->sent_away = false;
+    for (uint16_t i = 0; i < w->broker->durable->placement.shards; i++) {
+        if (w->durable->channels[i])
+            log_channel_shed(w->durable->channels[i]);
+    }
+}
+
+/* ---- delayed messages (sessions.md §7.11) ---- */
+
+static void fire_due(struct worker *w)
+{
+    struct durable *d = w->broker->durable;
+    uint64_t        now_ms = clock_unix_ms();
+
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        struct durable_request *r;
+
+        if (atomic_load_explicit(&d->next_due_ms[t], memory_order_relaxed) > now_ms || !cluster_leads(d->cluster, t))
+            continue;
+        atomic_store_explicit(&d->next_due_ms[t], UINT64_MAX, memory_order_relaxed);    /* applying tells the next */
+        r = durable_request_new(t, NULL);
+        fire_put(durable_command(r), now_ms);
+        durable_propose(w, r);
+    }
+}
+
+/* ---- a volume that is nearly full ---- */
+
+bool durable_is_full(struct worker *w)
+{
+    if (LIKELY(!w->durable || !durable_store_is_full(w->broker->durable->disk)))
+        return false;
+    w->durable->was_full = true;
+    return true;
+}
+
+/* There is room again: what waited for it goes on. */
+static void resume_publishers(struct worker *w)
+{
+    if (!w->durable->was_full || durable_is_full(w))
+        return;
+    w->durable->was_full = false;
+    LIST_FOREACH(n, &w->connections) {
+        connection_disk_has_room(NODE_OWNER(n, struct connection, link));
+    }
+}
+
+/* Big messages that clients had no room for together. */
+static void read_later(struct worker *w)
+{
+    struct list sessions;
+
+    list_init(&sessions);
+    list_splice_back(&sessions, &w->durable->reading_later);
+    while (!list_empty(&sessions))
+        durable_pump(NODE_OWNER(list_pop_front(&sessions), struct durable_session, later)->session);
+}
+
+void durable_tick(struct worker *w)
+{
+    if (!w->durable)
+        return;
+    durable_requests_retry(w);
+    resume_publishers(w);
+    durable_commit_progress(w);
+    shed(w);
+    read_later(w);
+    if (w->broker->durable->membership) {
+        durable_claims_tick(w);
+        accept_unsure(w);
+    }
+    log_groups_tick(w);
+    group_progress_tick(w);
+    if (w->index != 0)
+        return;
+    durable_begin_floors(w);
+    fire_due(w);
+    durable_limits_tick(w);
+    durable_away_tick(w);
+    durable_audit_tick(w->broker->durable->audit, w);
+    if (w->broker->durable->membership) {
+        far_tick(w->broker->durable->far);
+        log_feed_tick(w->broker->durable->feed);
+        durable_nodes_tick(w);
+        durable_counts_tick(w);
+        shard_moves_tick(w->broker->durable->moves);
+        group_desks_tick(w->broker->durable->desks, w);
+    }
+}
+
+static void on_leading(void *context, uint16_t group, bool leads)
+{
+    struct durable *d = context;
+    (void)leads;
+
+    if (d->desks && group < d->placement.shards)
+        group_desks_leading(d->desks, group);
+}
+
+static void propose_clock(struct worker *w, void *shard)
+{
+    struct durable_request *r = durable_request_new((uint16_t)(uintptr_t)shard, NULL);
+
+    clock_put(durable_command(r));
+    durable_propose(w, r);
+}
+
+static void on_idle(void *context, uint16_t group)
+{
+    struct durable *d = context;
+
+    if (atomic_load_explicit(&d->serving, memory_order_acquire) && group < d->placement.shards)
+        worker_call(d->broker->workers[0], propose_clock, (void *)(uintptr_t)group);    /* asked again, if need be */
+}
+
+static void on_wanted(void *context, uint16_t group)
+{
+    struct durable *d = context;
+
+    if (d->moves && group < d->placement.shards)
+        shard_moves_wanted(d->moves, group);
+}
+
+static void on_caught_up(void *context, uint16_t group)
+{
+    struct durable *d = context;
+
+    shard_moves_caught_up(d->moves, group);
+}
+
+static void on_applied(void *context)
+{
+    struct durable *d = context;
+
+    far_turn_end(d->far);
+    log_feed_turn_end(d->feed);
+    interest_far_turn_end(d->interest);
+}
+
+static void on_beat(void *context)
+{
+    struct durable *d = context;
+
+    interest_far_beat(d->interest);
+}
+
+static void on_stopping(void *context)
+{
+    struct durable *d = context;
+
+    far_stop(d->far);
+}
+
+/* ---- start ---- */
+
+static bool open_shards(struct durable *d)
+{
+    d->shards = mem_zalloc(d->placement.shards * sizeof(struct shard *));
+    d->compared_with = mem_zalloc(d->placement.shards * sizeof(*d->compared_with));
+    d->counts = mem_zalloc(d->placement.shards * sizeof(*d->counts));
+    d->subscribing = mem_zalloc(d->placement.shards * sizeof(*d->subscribing));
+    d->next_due_ms = mem_alloc(d->placement.shards * sizeof(*d->next_due_ms));
+    d->next_session_ms = mem_alloc(d->placement.shards * sizeof(*d->next_session_ms));
+    for (uint16_t i = 0; i < d->placement.shards; i++) {
+        atomic_init(&d->next_due_ms[i], UINT64_MAX);
+        atomic_init(&d->next_session_ms[i], UINT64_MAX);
+    }
+    for (uint16_t i = 0; i < d->placement.shards; i++) {
+        struct shard_options o = { .group = i,
+                                   .placement = d->placement,
+                                   .events = &durable_shard_events,
+                                   .client_events = &durable_client_events,
+                                   .owner = d,
+                                   .reply = cluster_state_mailbox(d->cluster) };
+
+        if (!node_state_has_shard(d->broker->state, i))
+            continue;
+        d->shards[i] = shard_open(d->disk->state, &o);
+        if (!d->shards[i])
+            return false;
+    }
+    return true;
+}
+
+/* Retained messages are found on disk: a thread may wait for it. */
+static bool start_retained_reader(struct durable *d)
+{
+    const struct conf_retainer_backend *conf = &d->broker->conf->retainer.backend;
+
+    if (conf->storage_type == CONF_RETAINER_RAM || (conf->ram_copies && !d->broker->state->partial) ||
+        d->retained_reader)
+        return true;
+    d->retained_reader = feed_reader_new();
+    return d->retained_reader != NULL;
+}
+
+/* A node that is new in its cluster hears only now which shards it has. They are empty. */
+static void on_formed(void *context)
+{
+    struct durable    *d = context;
+    struct node_state *n = d->broker->state;
+
+    for (uint16_t i = 0; i < d->placement.shards; i++) {
+        if (!durable_has(d, i) || node_state_has_shard(n, i))
+            continue;
+        shard_close(d->shards[i]);
+        d->shards[i] = NULL;
+        n->machines[i] = NULL;
+        interest_far_want(d->interest, i);
+    }
+    if (!start_retained_reader(d))
+        log_error(NULL, "retained_reader_failed");
+    if (n->partial && !n->replicant)
+        d->moves = shard_moves_new(d);
+}
+
+struct durable *durable_open(struct broker *b)
+{
+    struct node_state *n = b->state;
+    struct durable    *d = mem_zalloc(sizeof(*d));
+
+    d->broker = b;
+    d->audit = durable_audit_new(d);
+    d->incarnation = n->incarnation;
+    d->membership = n->membership;
+    d->cluster = n->cluster;
+    d->disk = n->disk;
+    d->site = d->disk->node.site;
+    d->placement = (struct placement){ .shards = d->disk->node.shards, .levels = d->disk->node.levels };
+    d->far = far_asks_new(d, d->membership ? membership_links(d->membership) : NULL);
+    d->feed = log_feed_new(d);
+    if (d->membership) {
+        d->desks = group_desks_new(d);
+        session_far_listen(d);
+    }
+    if (!d->feed || !start_retained_reader(d) || !open_shards(d)) {
+        durable_close(d);
+        return NULL;
+    }
+    if (d->membership)
+        d->interest = interest_far_new(d, membership_links(d->membership));
+    for (unsigned i = 0; i < d->placement.shards; i++)
+        n->machines[i] = durable_has(d, (uint16_t)i) ? shard_machine(d->shards[i]) : NULL;
+    n->applied = on_applied;
+    n->leading = on_leading;
+    n->idle = on_idle;
+    n->stopping = on_stopping;
+    n->beat = on_beat;
+    n->formed = on_formed;
+    n->wanted = on_wanted;
+    n->caught_up = on_caught_up;
+    n->context = d;
+    return d;
+}
+
+enum status durable_ready(struct durable *d)
+{
+    return durable_begin_running(d);
+}
+
+/* ---- stop ---- */
+
+bool durable_drained(const struct durable *d)
+{
+    return atomic_load_explicit(&d->outstanding, memory_order_relaxed) == 0;
+}
+
+void durable_stop(struct durable *d)
+{
+    if (!d)
+        return;
+    feed_reader_free(d->retained_reader);
+    d->retained_reader = NULL;
+    log_feed_stop(d->feed);
+}
+
+void durable_close(struct durable *d)
+{
+    if (!d)
+        return;
+    shard_moves_free(d->moves);
+    for (unsigned i = 0; d->shards && i < d->placement.shards; i++) {
+        if (!d->shards[i])
+            continue;
+        if (MEM_FREED_AT_EXIT)
+            shard_forget_filters(d->shards[i]);
+        shard_close(d->shards[i]);
+    }
+    free(d->shards);
+    free(d->next_due_ms);
+    free(d->subscribing);
+    free(d->counts);
+    free(d->next_session_ms);
+    durable_nodes_free(d);
+    durable_audit_free(d->audit);
+    feed_reader_free(d->retained_reader);
+    interest_far_free(d->interest);    /* tells the desks of groups that go with it */
+    group_desks_free(d->desks);
+    log_feed_free(d->feed);
+    far_asks_free(d->far);
+    free(d);
+}

@@ -1,0 +1,160 @@
+#pragma once
+/*
+ * durable.h - the node's durable side: what is acknowledged is on disk.
+ *
+ *   worker                     consensus, storage thread           state thread
+ *   log_channel    PUB    ───► one synced write for all   ───────► shards: index per filter,
+ *   durable_session ...   ───►                                     sessions, cursors
+ *        ▲                                                            │
+ *        └────────────── answers, pushes and reads (log_feed) ◄───────┘
+ *
+ * A durable session (expiry above zero) lives in memory while its client is
+ * connected, and its S, U, V and W rows follow it; the messages it is owed lie in
+ * the log only. While its client is away it is these rows and nothing else.
+ *
+ * Ownership  the broker's; NULL where durable_sessions.enable is false in every zone. Store and consensus are
+ *            node_state.h's.
+ * Threads    start and stop: main. The rest: a worker, for itself.
+ */
+#include "broker/lib/base/buffer.h"
+#include "cluster/raft/proposal.h"
+#include "storage/shard/placement.h"
+
+struct audit;
+struct broker;
+struct cluster;
+struct durable_store;
+struct durable_worker;
+struct far_asks;
+struct feed_reader;
+struct group_desks;
+struct interest_far;
+struct log_channel;
+struct log_feed;
+struct membership;
+struct session;
+struct shard;
+struct shard_moves;
+struct worker;
+
+#define DURABLE_PARKED_MAX ((size_t)16 * MIB)    /* bytes a worker may have in channels before publishers are held */
+
+/* Of one client shard. Thread: state, but for `asked`. */
+struct shard_counts {
+    long long   sessions;
+    long long   subscriptions;
+    long long   delayed;      /* messages that wait for their time */
+    atomic_bool asked;        /* another node, which has not answered yet */
+};
+
+struct durable {
+    struct broker         *broker;
+    struct cluster        *cluster;        /* these two are broker->state's */
+    struct durable_store  *disk;
+    struct shard         **shards;         /* [placement.shards]; NULL: its rows are on other nodes (durable_has()) */
+    struct shard_moves    *moves;          /* shards that come, and what is left of those that went; else NULL */
+    struct placement       placement;
+    struct log_feed       *feed;
+    struct far_asks       *far;            /* questions about shards that other nodes have */
+    struct feed_reader    *retained_reader;    /* retained_reader.c's thread; NULL: memory has them all */
+    struct audit          *audit;
+    uint64_t               site;           /* this node, for good */
+    uint32_t               incarnation;    /* of this process */
+    struct membership     *membership;     /* the other nodes; NULL: there are none */
+    struct group_desks    *desks;          /* of shared groups, with them (group_desk.h); else NULL */
+    struct interest_far   *interest;       /* who wants what on their shards, and on ours; else NULL */
+    unsigned               quota_percent;  /* worker 0's: how full durable.storage_quota was a second ago */
+    atomic_bool            running;        /* the log has been replayed */
+    atomic_bool            serving;        /* workers run */
+    atomic_ullong         *next_due_ms;    /* [shards]: of delayed messages, UTC; UINT64_MAX: none waits */
+    atomic_ullong         *next_session_ms;    /* [shards]: a session that is away ends, or its will is due; as above */
+    atomic_uint           *subscribing;    /* [shards]: clients of that shard between their IADD and their SUBC */
+    atomic_ullong          outstanding;    /* requests not answered */
+    struct lost_node      *lost_nodes;     /* durable_nodes.c, worker 0's: nodes whose sessions count as away, or soon will */
+    size_t                 lost_node_count;
+    uint64_t
+        *compared_with; /* [shards], likewise: who led each that is elsewhere when our clients were compared with it */
+    struct shard_counts   *counts;         /* [shards] */
+    long long              retained;       /* messages in all shards, as somebody who has them said last; the state thread's */
+    atomic_bool            peer_came;      /* ... and a link to another node came since */
+};
+
+/* Whether this node has the rows of the shard: on a replicant never, and where durable.replicas says so, not always. It may come while
+ * the node runs (shard_moves.h), and stays. Thread: any. */
+static inline bool durable_has(const struct durable *d, uint16_t shard)
+{
+    return __atomic_load_n(&d->shards[shard], __ATOMIC_ACQUIRE) != NULL;
+}
+
+/* Opens the shards in the store of b->state, which runs them from its start on. NULL with the reason logged: damaged. */
+struct durable *durable_open(struct broker *b);
+/* b->state was started: the log has been replayed. ST_CLOSED: the process was asked to end meanwhile, and b->state has stopped. */
+MUST_USE enum status durable_ready(struct durable *d);
+/* Begins to look at the sessions there are (durable_away.c); workers run, listeners do not yet. */
+void durable_find_sessions(struct durable *d);
+/* Nothing that was proposed waits for an answer. */
+bool durable_drained(const struct durable *d);
+/* The node's state has stopped: what workers had asked for is in their mailboxes when it returns. NULL does nothing. */
+void durable_stop(struct durable *d);
+/* After node_state_stop(). NULL does nothing. */
+void durable_close(struct durable *d);
+
+/* Sets up and frees w->durable on the worker's own thread. */
+void durable_worker_start(struct worker *w);
+void durable_worker_stop(struct worker *w);
+/* End of a turn: proposes what was gathered. */
+void durable_turn_end(struct worker *w);
+/* Once a second: progress of sessions. */
+void durable_tick(struct worker *w);
+/* More waits for the disk than should: publishers are not read. */
+bool durable_is_behind(const struct worker *w);
+/* The disk has no room for more than sessions and subscriptions: what would go to the log is refused. */
+bool durable_is_full(struct worker *w);
+/* A message that may go to the log is served to a shared group from memory: its record will say so (log_group.h). */
+void durable_note_served(struct worker *w, uint64_t group);
+/* All that were noted since the last call, as in struct pub_item; good until the next is noted. */
+struct view durable_take_served(struct worker *w);
+/* Whether this node knows what durable sessions want of a topic shard (cluster/consensus/leases.h); if not, what durable_sessions.unsure
+ * says. */
+enum certainty { CERTAIN, UNSURE, UNSURE_ACCEPTED };
+enum certainty durable_certainty(const struct worker *w, uint16_t shard);
+/* The channel of the shard that owns a topic. */
+struct log_channel *durable_channel(struct worker *w, struct view topic);
+
+/* This node leads the client's shard, which has no such session. Thread: the state thread. */
+bool durable_session_is_gone(const struct durable *d, struct view client_id, uint64_t sid);
+/* Opens the letter on the state thread, in order with what is applied there. Thread: any. */
+void durable_post_state(struct durable *d, struct letter *l);
+
+/* ---- proposing from a worker ---- */
+
+/*
+ * Commands for one group and what is to happen when they were applied.
+ *
+ *     struct durable_request *r = durable_request_new(group, done);
+ *     claim_put(durable_command(r), &c);
+ *     durable_propose(w, r);
+ *
+ * done() runs on the worker with r->proposal.status; it frees what embeds r.
+ * ST_OK: r->answers and, for longer ones, r->more. ST_CLOSED: the node stops.
+ */
+struct durable_request {
+    struct proposal proposal;
+    struct answer   answer;         /* of the last command */
+    struct buffer   commands;
+    struct buffer   more;
+    size_t          begun;          /* where the command being written starts */
+    void (*done)(struct durable_request *r, struct worker *w);
+};
+
+void durable_request_init(struct durable_request *r, uint16_t group,
+                          void (*done)(struct durable_request *r, struct worker *w));
+void durable_request_fini(struct durable_request *r);
+/* Where the request's command is written. */
+struct buffer *durable_command(struct durable_request *r);
+/* Takes over r until done(). */
+void durable_propose(struct worker *w, struct durable_request *r);
+/* Of a request that ended with ST_OK: done() again when every node knows what it did (cluster_wait_known()). False: there is
+ * no other node, and nothing to wait for. */
+MUST_USE bool durable_wait_known(struct worker *w, struct durable_request *r,
+                                 void (*done)(struct durable_request *r, struct worker *w));

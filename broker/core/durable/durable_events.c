@@ -1,0 +1,458 @@
+/* durable_events.c - what the shards tell the node: who reads, what is retained, what is due. On the state thread. */
+#include <pthread.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/shutdown.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_limits.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/big_message.h"
+#include "broker/core/durable/group/group_desk.h"
+#include "broker/core/durable/interest/interest_far.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/shard_moves.h"
+#include "broker/core/durable/stored.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/session/takeover.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+#include "storage/shard/client/client_shard.h"
+#include "storage/shard/filters.h"
+#include "storage/shard/placement.h"
+#include "storage/shard/shard.h"
+
+/* Where publishes find the interest of a filter. False: they do not ask for it. */
+struct interest_name {
+    uint64_t    group;    /* 0: none */
+    struct view filter;
+};
+static bool interest_name_of(struct filter_name name, struct interest_name *out)
+{
+    struct topic_filter f;
+
+    *out = (struct interest_name){ .filter = name.text };
+    if (name.kind != KIND_SHARED)
+        return name.kind == KIND_PLAIN;
+    if (!topic_filter_parse(name.text, &f))
+        return false;
+    *out = (struct interest_name){ stable_hash(name.text), f.filter };
+    return true;
+}
+
+struct log_interest *durable_interest_added(struct durable *d, uint16_t shard, const struct told_filter *f)
+{
+    struct log_interest *interest = NULL;
+    struct interest_name x;
+
+    if (interest_name_of((struct filter_name){ .text = f->text, .kind = f->kind }, &x))
+        interest = log_interest_new(d->broker->index, shard, f->wants, x.group, x.filter);
+    if (f->kind == KIND_SHARED && d->desks)
+        group_desks_added(d->desks, shard, f->fid, f->text);
+    return interest;
+}
+
+void durable_interest_removed(struct durable *d, uint16_t shard, uint64_t fid, struct log_interest *interest)
+{
+    if (!interest)
+        return;
+    if (d->desks && log_interest_group_name(interest))
+        group_desks_removed(d->desks, shard, fid, log_interest_group_name(interest));
+    log_interest_free(d->broker->index, interest);
+}
+
+/* Sessions of client shards elsewhere are not counted here: some of them may always be away. */
+enum { UNCOUNTED = 1 << 20 };
+
+/* Where the shard comes here while the node runs, another one has told of its filters: they are in the topic index, and stay. Their
+ * readers are counted anew. */
+static bool take_told(struct durable *d, uint16_t shard, const struct told_filter *f, struct log_interest **interest)
+{
+    if (!interest_far_take(d->interest, shard, f->fid, interest))
+        return false;
+    if (*interest) {
+        log_interest_change(*interest, f->wants);
+        log_interest_read(*interest, -(int)log_interest_readers(*interest));
+    }
+    return true;
+}
+
+static void on_filter_added(void *owner, struct shard *s, uint64_t fid, uint8_t wants, struct filter_name name)
+{
+    struct durable      *d = owner;
+    struct told_filter   f = { .fid = fid, .kind = name.kind, .wants = wants, .text = name.text };
+    struct log_interest *interest;
+    bool                 was_told = take_told(d, shard_group(s), &f, &interest);
+
+    f.readers = d->broker->state->partial ? UNCOUNTED : 0;
+    if (!was_told)
+        interest = durable_interest_added(d, shard_group(s), &f);
+    if (interest && f.readers)
+        log_interest_read(interest, UNCOUNTED);
+    log_feed_added(d->feed, s, fid, !was_told);
+    interest_far_tell(d->interest, shard_group(s), ITEM_ADDED, &f);
+}
+
+static struct log_interest *interest_of(const struct durable *d, const struct shard *s, struct filter_name name)
+{
+    struct interest_name x;
+
+    return interest_name_of(name, &x) ? log_interest_find(d->broker->index, shard_group(s), x.group, x.filter) : NULL;
+}
+
+struct log_interest *durable_interest_here(const struct durable *d, uint16_t t, uint64_t fid)
+{
+    struct filter_name name;
+    uint8_t            wants;
+
+    return shard_find_filter(d->shards[t], fid, &wants, &name) ? interest_of(d, d->shards[t], name) : NULL;
+}
+
+void durable_settle_interest(const struct durable *d, uint16_t t, uint64_t fid)
+{
+    struct filter_name   name;
+    struct interest_name x;
+    uint8_t              wants;
+
+    if (shard_find_filter(d->shards[t], fid, &wants, &name) && interest_name_of(name, &x))
+        log_interest_settle(d->broker->index, x.filter, name.wide);
+}
+
+uint32_t durable_interest_readers(const struct durable *d, uint16_t t, struct filter_name name)
+{
+    struct interest_name x;
+
+    return interest_name_of(name, &x) ? log_interest_readers_of(d->broker->index, t, x.group, x.filter) : 0;
+}
+
+static void on_filter_changed(void *owner, struct shard *s, uint64_t fid, uint8_t wants, struct filter_name name)
+{
+    struct durable      *d = owner;
+    struct log_interest *interest = interest_of(d, s, name);
+
+    if (interest)
+        log_interest_change(interest, wants);
+    interest_far_tell(d->interest, shard_group(s), ITEM_CHANGED, &(struct told_filter){ .fid = fid, .wants = wants });
+}
+
+static void on_filter_removed(void *owner, struct shard *s, uint64_t fid, struct filter_name name)
+{
+    struct durable *d = owner;
+
+    durable_interest_removed(d, shard_group(s), fid, interest_of(d, s, name));
+    interest_far_tell(d->interest, shard_group(s), ITEM_REMOVED, &(struct told_filter){ .fid = fid });
+}
+
+static void on_reads(void *owner, uint16_t t, uint64_t fid, int by)
+{
+    struct durable      *d = owner;
+    struct log_interest *interest = NULL;
+
+    if (atomic_load_explicit(&d->running, memory_order_relaxed) && t < d->placement.shards && durable_has(d, t))
+        interest = durable_interest_here(d, t, fid);    /* else: count_readers(), or another node tells */
+    if (!interest)
+        return;
+    log_interest_read(interest, by);
+    interest_far_tell(d->interest, t, ITEM_READ,
+                      &(struct told_filter){ .fid = fid, .readers = log_interest_readers(interest) });
+}
+
+static void on_counted(void *owner, uint16_t c, long long sessions, long long subscriptions)
+{
+    durable_counted(owner, c, sessions, subscriptions);
+}
+
+/* `next` falls to due_ms, unless it is lower. */
+static void fall_to(atomic_ullong *next, uint64_t due_ms)
+{
+    unsigned long long now = atomic_load_explicit(next, memory_order_relaxed);
+
+    while (due_ms < now &&
+           !atomic_compare_exchange_weak_explicit(next, &now, due_ms, memory_order_relaxed, memory_order_relaxed))
+        ;
+}
+
+static void on_session_waits(void *owner, uint16_t c, uint64_t due_ms)
+{
+    struct durable *d = owner;
+
+    fall_to(&d->next_session_ms[c], due_ms);
+}
+
+static void on_session_taken(void *owner, struct view client_id, const struct session_row *before)
+{
+    struct durable *d = owner;
+
+    if (d->membership && before->owner_site == d->site && before->owner_incarnation == d->incarnation &&
+        atomic_load_explicit(&d->serving, memory_order_acquire))
+        takeover_elsewhere(d->broker, client_id, before->sid, before->epoch);
+    else if (d->membership && before->owner_site != d->site)
+        session_far_taken(d, client_id, before);
+}
+
+static void on_appended(void *owner, struct shard *s, uint64_t fid, uint64_t n, struct message *m, uint64_t deadline_ms)
+{
+    struct durable *d = owner;
+
+    (void)deadline_ms;
+    log_feed_appended(d->feed, s, fid, n, m);
+}
+
+/* A reference to what clients are to get; NULL for NULL, and for what cannot be read. */
+static struct message *whole(struct durable *d, const struct shard *s, struct message *m)
+{
+    if (!m || !(m->flags & MESSAGE_IN_PARTS))
+        return m ? message_ref(m) : NULL;
+    return big_message_now(log_feed_big(d->feed), s, m);
+}
+
+static void on_retained(void *owner, struct shard *s, struct view topic, struct message *m, uint64_t time_ms)
+{
+    struct durable *d = owner;
+    bool            running = atomic_load_explicit(&d->running, memory_order_acquire);
+    bool            is_news = d->membership || !running;    /* else it was stored when it was published */
+
+    if (!is_news && !hook_retained_applied_is_watched())
+        return;
+    m = d->retained_reader && m ? message_ref(m) : whole(d, s, m);    /* found on disk, nobody gets it from here */
+    if (m && !running)    /* else sessions may have it already */
+        message_date_back(m, time_ms);
+    if (is_news)
+        hook_retained_restored(topic, m);
+    else
+        hook_retained_applied(topic, m);
+    message_unref(m);
+}
+
+static void on_delayed_waits(void *owner, struct shard *s, uint64_t due_ms)
+{
+    struct durable *d = owner;
+
+    fall_to(&d->next_due_ms[shard_group(s)], due_ms);
+}
+
+static void route_fired(struct worker *w, void *message)
+{
+    publish_fired(w, message);
+    message_unref(message);
+}
+
+static void on_delayed_fired(void *owner, struct shard *s, struct message *m, uint64_t deadline_ms)
+{
+    struct durable *d = owner;
+
+    (void)deadline_ms;
+    if (!atomic_load_explicit(&d->serving, memory_order_acquire) ||    /* a replay: transient subscribers are gone */
+        !cluster_leads(d->cluster, shard_group(s)))                    /* its leader routes it, to all nodes */
+        return;
+    m = whole(d, s, m);
+    if (!m)
+        return;
+    if (!d->membership && m->flags & MESSAGE_RETAINED)    /* else on_retained() said so */
+        hook_retained_restored(message_topic(m), m->payload_len ? m : NULL);
+    worker_call(d->broker->workers[0], route_fired, m);
+}
+
+static void on_delayed_counted(void *owner, struct shard *s, long long by)
+{
+    durable_counted_delayed(owner, shard_group(s), by);
+}
+
+static void on_dropped(void *owner, struct shard *s, enum trim_reason why, uint64_t count)
+{
+    (void)s;
+    durable_limits_trimmed(owner, why, count);
+}
+
+static void count_again(void *arg, const struct freed_interest *x, uint32_t readers)
+{
+    on_reads(arg, x->t, x->fid, (int)readers);
+}
+
+/* Who reads a filter of topic shard t counts again. Its own sessions have: client_tell_readers(). */
+static void recount_readers(struct durable *d, uint16_t t)
+{
+    if (!atomic_load_explicit(&d->running, memory_order_relaxed))
+        return;
+    for (uint16_t c = 0; c < d->placement.shards; c++) {
+        if (c != t && durable_has(d, c))
+            client_each_interest_in(shard_client(d->shards[c]), t, count_again, d);
+    }
+}
+
+/* This replica was so far behind that it got a snapshot, while clients stayed connected here. */
+static void on_replaced(void *owner, struct shard *s)
+{
+    struct durable *d = owner;
+
+    interest_far_replaced(d->interest, shard_group(s));
+    recount_readers(d, shard_group(s));
+    if (atomic_load_explicit(&d->serving, memory_order_acquire))
+        durable_check_owners(d, shard_group(s));
+}
+
+const struct client_events durable_client_events = {
+    .reads = on_reads,
+    .counted = on_counted,
+    .waits = on_session_waits,
+    .taken = on_session_taken,
+};
+
+const struct shard_events durable_shard_events = {
+    .filter_added = on_filter_added,
+    .filter_changed = on_filter_changed,
+    .filter_removed = on_filter_removed,
+    .appended = on_appended,
+    .retained = on_retained,
+    .delayed_waits = on_delayed_waits,
+    .delayed_fired = on_delayed_fired,
+    .delayed_counted = on_delayed_counted,
+    .dropped = on_dropped,
+    .replaced = on_replaced,
+};
+
+/* ---- who reads: groups are replayed each for itself, so it is counted when all are there ---- */
+
+struct start {
+    struct letter        letter;
+    struct durable      *durable;
+    struct lost_request *lost;       /* [shards] */
+    unsigned             waiting;    /* for their answers */
+    atomic_bool          is_over;    /* the process is to end first: what comes back now was refused for that */
+    pthread_mutex_t lock;
+    pthread_cond_t  done;
+    bool            counted GUARDED_BY(lock);
+};
+
+enum { TELL_EVERY = 10 };    /* seconds */
+
+static void count_readers(void *arg, const struct freed_interest *x, uint32_t readers)
+{
+    struct durable      *d = arg;
+    bool                 is_here = x->t < d->placement.shards && durable_has(d, x->t);
+    struct log_interest *interest = is_here ? durable_interest_here(d, x->t, x->fid) : NULL;
+
+    if (interest)
+        log_interest_read(interest, (int)readers);
+}
+
+/* Every session this site had attached is away since its process ended: the first that each group hears (lost.c). */
+struct lost_request {
+    struct proposal proposal;
+    struct answer   answer;
+    struct buffer   command;
+    struct start   *start;
+};
+
+static void count_all(struct start *start)
+{
+    for (uint16_t c = 0; c < start->durable->placement.shards; c++) {
+        if (durable_has(start->durable, c))
+            client_each_interest(shard_client(start->durable->shards[c]), count_readers, start->durable);
+    }
+    atomic_store_explicit(&start->durable->running, true, memory_order_release);
+    shard_moves_begin(start->durable->moves);
+    (void)pthread_mutex_lock(&start->lock);
+    start->counted = true;
+    (void)pthread_cond_signal(&start->done);
+    (void)pthread_mutex_unlock(&start->lock);
+}
+
+static void open_said_lost(struct letter *l, void *owner)
+{
+    struct lost_request *r = CONTAINER_OF(proposal_of(l), struct lost_request, proposal);
+
+    (void)owner;
+    if (atomic_load_explicit(&r->start->is_over, memory_order_acquire))
+        return;
+    if (r->proposal.status != ST_OK)
+        log_warn(NULL, "start_not_recorded shard=%u reason=\"%s\"", r->proposal.group, status_text(r->proposal.status));
+    if (--r->start->waiting == 0)
+        count_all(r->start);
+}
+
+static void open_start(struct letter *l, void *owner)
+{
+    struct start   *start = CONTAINER_OF(l, struct start, letter);
+    struct durable *d = start->durable;
+
+    (void)owner;
+    start->waiting = d->placement.shards;
+    for (uint16_t c = 0; c < d->placement.shards; c++) {
+        struct lost_request *r = &start->lost[c];
+        size_t               len;
+
+        put_le(&r->command, 0, COMMAND_HEAD);
+        lost_put(&r->command, d->site, d->incarnation);
+        len = buffer_len(&r->command) - COMMAND_HEAD;
+        for (unsigned i = 0; i < COMMAND_HEAD; i++)
+            r->command.data[r->command.start + i] = (char)(len >> (8 * i));
+        r->start = start;
+        r->proposal = (struct proposal){ .group = c,
+                                         .count = 1,
+                                         .commands = buffer_view(&r->command),
+                                         .answers = &r->answer,
+                                         .again = true,
+                                         .reply_to = cluster_state_mailbox(d->cluster),
+                                         .answered = open_said_lost };
+        cluster_propose(d->cluster, &r->proposal);
+    }
+}
+
+/* The nodes that have taken part so far may be gone by now. False: the process is to end first. */
+static bool wait_for_start(struct start *start)
+{
+    struct timespec until;
+    bool            counted;
+
+    (void)clock_gettime(CLOCK_MONOTONIC, &until);
+    (void)pthread_mutex_lock(&start->lock);
+    for (unsigned i = 1; !start->counted && !shutdown_is_asked(); i++) {
+        until.tv_sec++;
+        (void)pthread_cond_clockwait(&start->done, &start->lock, CLOCK_MONOTONIC, &until);
+        if (i % TELL_EVERY == 0)
+            log_warn(NULL, "start_not_answered for_s=%u hint=\"a majority of the nodes must be there\"", i);
+    }
+    counted = start->counted;
+    (void)pthread_mutex_unlock(&start->lock);
+    return counted;
+}
+
+/* Nobody has `start` any more when its threads have ended. */
+static void give_up(struct start *start)
+{
+    log_warn(NULL, "start_given_up reason=\"the process is to end\"");
+    atomic_store_explicit(&start->is_over, true, memory_order_release);
+    node_state_stop(start->durable->broker->state);
+}
+
+/* Everything has been replayed: from here on events are news. */
+enum status durable_begin_running(struct durable *d)
+{
+    struct start start = { .letter.open = open_start, .durable = d };
+    enum status  st = ST_OK;
+
+    start.lost = mem_zalloc(d->placement.shards * sizeof(*start.lost));
+    (void)pthread_mutex_init(&start.lock, NULL);
+    (void)pthread_cond_init(&start.done, NULL);
+    durable_post_state(d, &start.letter);
+    if (!wait_for_start(&start)) {
+        give_up(&start);
+        st = ST_CLOSED;
+    }
+    (void)pthread_cond_destroy(&start.done);
+    (void)pthread_mutex_destroy(&start.lock);
+    for (unsigned c = 0; c < d->placement.shards; c++)
+        buffer_fini(&start.lost[c].command);
+    free(start.lost);
+    return st;
+}

@@ -1,0 +1,214 @@
+/* durable_limits.c - retention and quota of the log. */
+#include "broker/core/durable/durable_limits.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+#include "storage/shard/limits.h"
+#include "storage/shard/shard.h"
+
+enum {
+    QUOTA_OF_VOLUME = 80,     /* percent, where none is configured */
+    WARN_AT = 70,             /* percent of the quota */
+    TRIM_BYTES = 256 * KIB,   /* of one command; the rest comes a second later */
+    CLOCK_EVERY_S = 60,
+};
+
+/* ---- configuration ---- */
+
+uint32_t durable_max_queue_len(const struct conf_zone *zone)
+{
+    enum { MQUEUE_DEFAULT = 1000 };
+
+    if (zone->durable_sessions.max_queue_len != CONF_INFINITY_U32)
+        return zone->durable_sessions.max_queue_len;
+    if (zone->mqtt.max_mqueue_len != MQUEUE_DEFAULT && zone->mqtt.max_mqueue_len != CONF_INFINITY_U32)
+        return zone->mqtt.max_mqueue_len;
+    return 0;    /* dropping what was acknowledged is no default */
+}
+
+/* An index is shared by sessions of all zones. UTC; 0: nothing is too old. */
+static uint64_t oldest_kept_ms(const struct conf *conf)
+{
+    uint64_t period_ms = 0;
+    uint64_t now_ms = clock_unix_ms();
+
+    for (size_t i = 0; i < conf->zones_count; i++)
+        period_ms = max_u64(period_ms, conf->zones[i].durable_sessions.message_retention_period);
+    return period_ms < now_ms ? now_ms - period_ms : 0;
+}
+
+static uint64_t quota_of(const struct durable *d, const struct conf_durable *conf)
+{
+    struct disk_space space;
+    uint64_t          reserve;
+
+    if (conf->storage_quota)
+        return conf->storage_quota;
+    if (!disk_space_of(d->disk->folder, &space))
+        return UINT64_MAX;
+    reserve = max_u64(conf->disk_reserve, space.total_bytes / 100 * conf->disk_reserve_percent);
+    return (space.total_bytes - min_u64(reserve, space.total_bytes)) / 100 * QUOTA_OF_VOLUME;
+}
+
+/* ---- a round ---- */
+
+struct shard_round {
+    struct buffer trims;         /* items of TRIM */
+    bool          waits;         /* for entry time to go on */
+};
+
+struct limits_round {
+    struct letter       letter;
+    struct durable     *durable;
+    struct worker      *worker;
+    struct conf_durable conf;    /* its numbers */
+    uint64_t            before_ms;
+    uint64_t            quota;
+    uint64_t            kept;    /* bytes, of all shards */
+    struct shard_round  shards[];
+};
+
+static void put_trim(void *arg, const struct trim_item *item)
+{
+    struct buffer *b = arg;
+
+    if (buffer_len(b) < TRIM_BYTES)
+        trim_add(b, item);
+}
+
+/* Each filter is charged for itself, and may have the same messages as others: as much less is kept as files are smaller than
+ * what was written for all. */
+static uint64_t once(const struct durable *d, uint64_t charged)
+{
+    struct sharing s = { .taken = durable_store_message_bytes(d->disk) };
+
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        if (durable_has(d, t))
+            shard_add_sharing(d->shards[t], &s);
+    }
+    return s.taken < s.charged ? (uint64_t)((double)charged * (double)s.taken / (double)s.charged) : charged;
+}
+
+/* The oldest backlog of the largest filter, in the shard that keeps most. */
+static void look_at_quota(struct limits_round *r)
+{
+    const struct durable *d = r->durable;
+    uint64_t              charged = 0, most = 0;
+    uint16_t              largest = 0;
+
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        uint64_t bytes = durable_has(d, t) ? shard_kept_bytes(d->shards[t]) : 0;
+
+        charged += bytes;
+        if (bytes > most && cluster_leads(d->cluster, t)) {
+            most = bytes;
+            largest = t;
+        }
+    }
+    r->kept = once(d, charged);
+    if (r->kept > r->quota && most > 0)
+        limits_find_largest(d->shards[largest], r->kept - r->quota, put_trim, &r->shards[largest].trims);
+}
+
+static void propose_trims(struct worker *w, struct limits_round *r, uint16_t t)
+{
+    struct durable_request *request;
+
+    if (buffer_len(&r->shards[t].trims) == 0)
+        return;
+    request = durable_request_new(t, NULL);
+    trim_begin(durable_command(request));
+    buffer_append_view(&request->commands, buffer_view(&r->shards[t].trims));
+    durable_propose(w, request);
+}
+
+static void propose_clock(struct worker *w, uint16_t t)
+{
+    struct durable_request *request = durable_request_new(t, NULL);
+
+    clock_put(durable_command(request));
+    durable_propose(w, request);
+}
+
+static void warn_of_quota(const struct limits_round *r)
+{
+    unsigned percent = (unsigned)(r->kept / (r->quota / 100 + 1));
+
+    if (percent >= WARN_AT && r->durable->quota_percent < WARN_AT)
+        log_warn(NULL,
+                 "storage_quota_near kept_bytes=%llu quota_bytes=%llu effect=\"at 100 %% the oldest are dropped\"",
+                 (unsigned long long)r->kept, (unsigned long long)r->quota);
+    r->durable->quota_percent = percent;
+}
+
+static void open_found(struct letter *l, void *owner)
+{
+    struct limits_round *r = CONTAINER_OF(l, struct limits_round, letter);
+    struct worker       *w = owner;
+
+    for (uint16_t t = 0; t < r->durable->placement.shards; t++) {
+        propose_trims(w, r, t);
+        if (r->shards[t].waits && w->now_s % CLOCK_EVERY_S == 0)
+            propose_clock(w, t);
+        buffer_fini(&r->shards[t].trims);
+    }
+    metric_add(METRIC_DURABLE_KEPT_BYTES, (long long)r->kept - metric_get(METRIC_DURABLE_KEPT_BYTES));
+    warn_of_quota(r);
+    free(r);
+}
+
+static void open_look(struct letter *l, void *owner)
+{
+    struct limits_round  *r = CONTAINER_OF(l, struct limits_round, letter);
+    const struct durable *d = r->durable;
+
+    (void)owner;
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        if (!cluster_leads(d->cluster, t))
+            continue;
+        limits_find_old(d->shards[t], r->before_ms, put_trim, &r->shards[t].trims);
+        r->shards[t].waits = shard_waits_for_time(d->shards[t]);
+    }
+    r->quota = quota_of(d, &r->conf);
+    look_at_quota(r);
+    r->letter.open = open_found;
+    mailbox_post(&r->worker->mailbox, &r->letter);
+}
+
+void durable_limits_tick(struct worker *w)
+{
+    struct durable      *d = w->broker->durable;
+    struct limits_round *r = mem_zalloc(sizeof(*r) + d->placement.shards * sizeof(r->shards[0]));
+
+    r->durable = d;
+    r->worker = w;
+    r->before_ms = oldest_kept_ms(w->conf);
+    r->conf = w->conf->durable;
+    r->letter.open = open_look;
+    durable_post_state(d, &r->letter);
+}
+
+void durable_limits_trimmed(const struct durable *d, enum trim_reason why, uint64_t count)
+{
+    static const enum metric metrics[TRIM_REASONS] = {
+        [TRIM_RETENTION] = METRIC_DURABLE_TRIMMED_RETENTION,
+        [TRIM_QUOTA] = METRIC_DURABLE_TRIMMED_QUOTA,
+        [TRIM_QUEUE_FULL] = METRIC_DURABLE_TRIMMED_QUEUE_FULL,
+    };
+
+    if (!atomic_load_explicit(&d->running, memory_order_acquire))    /* replayed: it was counted when it happened */
+        return;
+    metric_add(metrics[why], (long long)count);
+    if (why != TRIM_RETENTION)
+        log_limited(LOG_WARN, NULL, "messages_dropped reason=%s count=%llu",
+                    why == TRIM_QUOTA ? "storage_quota" : "queue_full", (unsigned long long)count);
+}

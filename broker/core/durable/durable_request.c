@@ -1,0 +1,139 @@
+/* durable_request.c - commands of a worker on their way into a group, and back with the answer. */
+#include <stdlib.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+
+void durable_request_init(struct durable_request *r, uint16_t group,
+                          void (*done)(struct durable_request *r, struct worker *w))
+{
+    *r = (struct durable_request){ .done = done };
+    r->proposal.group = group;
+    buffer_init(&r->commands);
+    buffer_init(&r->more);
+}
+
+void durable_request_fini(struct durable_request *r)
+{
+    buffer_fini(&r->commands);
+    buffer_fini(&r->more);
+}
+
+/* One command: its length is written when it is proposed. */
+struct buffer *durable_command(struct durable_request *r)
+{
+    put_le(&r->commands, 0, COMMAND_HEAD);
+    return &r->commands;
+}
+
+/* No leader, at a start or between two; or nobody knows whether it was applied, and its number says so if it was (H5). */
+static bool wants_retry(const struct durable_request *r)
+{
+    if (r->proposal.status == ST_IN_DOUBT) {
+        uint8_t kind = (uint8_t)buffer_view(&r->commands).p[COMMAND_HEAD];
+
+        return kind == CMD_PUB || kind == CMD_GASSIGN || kind == CMD_GDONE;    /* the latter may be applied twice */
+    }
+    return r->proposal.status == ST_AGAIN || r->proposal.status == ST_BUSY;
+}
+
+static void open_answered(struct letter *l, void *owner)
+{
+    struct durable_request *r = CONTAINER_OF(proposal_of(l), struct durable_request, proposal);
+    struct worker          *w = owner;
+
+    if (w->durable && wants_retry(r)) {
+        l->next = w->durable->retries;
+        w->durable->retries = l;
+        return;
+    }
+    atomic_fetch_sub_explicit(&w->broker->durable->outstanding, 1, memory_order_relaxed);
+    r->done(r, w);
+}
+
+void durable_requests_retry(struct worker *w)
+{
+    struct letter *next = letters_oldest_first(w->durable->retries);
+
+    w->durable->retries = NULL;
+    while (next) {
+        struct durable_request *r = CONTAINER_OF(proposal_of(next), struct durable_request, proposal);
+
+        next = next->next;
+        atomic_fetch_sub_explicit(&w->broker->durable->outstanding, 1, memory_order_relaxed);
+        durable_propose(w, r);
+    }
+}
+
+void durable_requests_stop(struct worker *w)
+{
+    while (w->durable->retries) {
+        struct durable_request *r = CONTAINER_OF(proposal_of(w->durable->retries), struct durable_request, proposal);
+
+        w->durable->retries = r->proposal.letter.next;
+        r->proposal.status = ST_CLOSED;
+        atomic_fetch_sub_explicit(&w->broker->durable->outstanding, 1, memory_order_relaxed);
+        r->done(r, w);
+    }
+}
+
+void durable_propose(struct worker *w, struct durable_request *r)
+{
+    struct durable *d = w->broker->durable;
+    size_t          len = buffer_len(&r->commands) - COMMAND_HEAD;
+    char           *head = r->commands.data + r->commands.start;
+
+    for (unsigned i = 0; i < COMMAND_HEAD; i++)
+        head[i] = (char)(len >> (8 * i));
+    buffer_clear(&r->more);
+    r->answer = (struct answer){ .more = &r->more };
+    r->proposal.count = 1;
+    r->proposal.commands = buffer_view(&r->commands);
+    r->proposal.answers = &r->answer;
+    r->proposal.reply_to = &w->mailbox;
+    r->proposal.answered = open_answered;
+    r->proposal.again = true;    /* each command says what it means; that of a former owner is refused */
+    atomic_fetch_add_explicit(&d->outstanding, 1, memory_order_relaxed);
+    cluster_propose(d->cluster, &r->proposal);
+}
+
+bool durable_wait_known(struct worker *w, struct durable_request *r,
+                        void (*done)(struct durable_request *r, struct worker *w))
+{
+    struct durable *d = w->broker->durable;
+
+    if (!d->membership)
+        return false;
+    r->done = done;
+    atomic_fetch_add_explicit(&d->outstanding, 1, memory_order_relaxed);
+    cluster_wait_known(d->cluster, &r->proposal);
+    return true;
+}
+
+struct lone_request {
+    struct durable_request request;
+    void (*then)(struct durable_request *r, struct worker *w);
+};
+
+static void lone_done(struct durable_request *request, struct worker *w)
+{
+    struct lone_request *r = CONTAINER_OF(request, struct lone_request, request);
+
+    if (r->then)
+        r->then(request, w);
+    durable_request_fini(request);
+    free(r);
+}
+
+struct durable_request *durable_request_new(uint16_t group, void (*then)(struct durable_request *r, struct worker *w))
+{
+    struct lone_request *r = mem_zalloc(sizeof(*r));
+
+    durable_request_init(&r->request, group, lone_done);
+    r->then = then;
+    return &r->request;
+}

@@ -1,0 +1,567 @@
+/* log_channel.c - batches of messages into a shard's log. */
+#include "broker/core/durable/feed/log_channel.h"
+
+#include <stdlib.h>
+
+#include "broker/core/protocol/ack_queue.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/histogram.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_upload.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/durable/session/durable_will.h"
+#include "broker/core/durable/stored.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/routing/router.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+#include "cluster/link/links.h"
+#include "storage/shard/command.h"
+
+enum {
+    BATCH_BYTES = 256 * KIB,    /* a batch that has so many is full */
+    BATCH_ITEMS = 4096,
+};
+
+struct batch_item {
+    struct pending_ack *ack;
+    bool                matched;
+    bool                delayed;    /* nobody has it yet */
+    bool                again;      /* DUP was set */
+    bool                in_parts;   /* its payload went ahead */
+    uint32_t            len;        /* in the command */
+    struct message     *unrouted;   /* one reference: to be routed when it is new; NULL: has been */
+    bool                asks;       /* ... and the log says to which shared groups not: PUB_ASKS_GROUPS */
+    bool                to_groups;  /* ... to them alone: the others have it */
+    struct message     *retained;   /* one reference: hook_retained_logged() is told; or NULL */
+};
+
+struct batch {
+    struct durable_request request;
+    struct batch          *next;
+    struct log_channel    *channel;
+    struct batch_item     *items;
+    uint64_t               number;
+    unsigned               count;      /* 0: it only takes the number of one that was refused */
+    unsigned               capacity;
+    size_t                 bytes;      /* of its items */
+    uint64_t               begun_ns;
+    uint64_t               proposed_ns;
+};
+
+struct log_channel {
+    struct worker       *worker;
+    struct log_channels *all;
+    struct node          filled;       /* log_channels.filled */
+    uint16_t             shard;
+    uint64_t             number;       /* of the last batch that was begun */
+    uint64_t             stored;       /* of the last that is on disk, */
+    uint64_t             refused;      /* and of the last that the shard did not take */
+    struct batch        *under_way;
+    struct batch        *waiting;      /* oldest first; the last is being filled */
+    struct batch        *last;
+};
+
+void log_channels_init(struct log_channels *all)
+{
+    *all = (struct log_channels){ 0 };
+    list_init(&all->filled);
+}
+
+struct log_channel *log_channel_new(struct worker *w, struct log_channels *all, uint16_t shard)
+{
+    struct log_channel *ch = mem_zalloc(sizeof(*ch));
+
+    ch->worker = w;
+    ch->all = all;
+    ch->shard = shard;
+    node_init(&ch->filled);
+    return ch;
+}
+
+static void batch_free(struct batch *b)
+{
+    for (unsigned i = 0; i < b->count; i++) {
+        message_unref(b->items[i].unrouted);
+        message_unref(b->items[i].retained);
+    }
+    durable_request_fini(&b->request);
+    free(b->items);
+    free(b);
+}
+
+/* The node stops: what was not proposed is nobody's, its publishers were not told anything. */
+void log_channel_free(struct log_channel *ch)
+{
+    if (!ch)
+        return;
+    list_remove(&ch->filled);
+    if (ch->under_way)
+        ch->under_way->channel = NULL;
+    while (ch->waiting) {
+        struct batch *b = ch->waiting;
+
+        ch->waiting = b->next;
+        for (unsigned i = 0; i < b->count; i++)
+            ack_abandon(b->items[i].ack);
+        batch_free(b);
+    }
+    free(ch);
+}
+
+uint16_t log_channel_shard(const struct log_channel *ch)
+{
+    return ch->shard;
+}
+
+/* ---- answers ---- */
+
+static enum mqtt_reason reason_of(const struct batch_item *item, enum pub_result result)
+{
+    if (result == PUB_DUPLICATE && !item->again && item->ack && item->ack->connection &&
+        item->ack->connection->version == MQTT_5_0)
+        return RC_PACKET_IDENTIFIER_INUSE;
+    return item->delayed || (result == PUB_NOBODY && !item->matched) ? RC_NO_MATCHING_SUBSCRIBERS : RC_SUCCESS;
+}
+
+/* The log has it already: what it gives to shared groups is not theirs from memory as well, whether this node knows their
+ * filters or has just begun. */
+static unsigned route_logged(struct batch *b, unsigned i)
+{
+    struct worker           *w = b->channel->worker;
+    const struct batch_item *item = &b->items[i];
+    struct buffer            groups;
+    unsigned                 matched = 0;
+
+    buffer_init(&groups);
+    pub_groups_told(buffer_view(&b->request.more), b->count, i, &groups);
+    if (item->to_groups)
+        router_publish_to_groups(w, item->unrouted, buffer_view(&groups));
+    else
+        matched = router_publish_logged(w, item->unrouted, buffer_view(&groups));
+    buffer_fini(&groups);
+    return matched;
+}
+
+static void route_new(struct batch *b, unsigned i, enum pub_result result)
+{
+    struct batch_item *item = &b->items[i];
+
+    if (!item->unrouted || !b->channel || (result != PUB_STORED && result != PUB_NOBODY))
+        return;
+    item->matched |= (item->asks ? route_logged(b, i) : router_publish(b->channel->worker, item->unrouted)) > 0;
+    (void)durable_take_served(b->channel->worker);    /* too late to say */
+}
+
+static void tell_retained(const struct batch_item *item, bool is_kept)
+{
+    if (item->retained)
+        hook_retained_logged(item->retained, is_kept);
+}
+
+static enum pub_result result_of(const struct batch *b, unsigned i)
+{
+    struct view results = buffer_view(&b->request.more);
+    uint8_t     said = i < results.len ? (uint8_t)results.p[i] : PUB_STORED;
+
+    if (UNLIKELY(said & PUB_UNRETAINED)) {
+        metric_inc(METRIC_RETAINED_DROPPED_TABLE_FULL);
+        log_limited(LOG_WARN, NULL, "retained_not_stored reason=max_retained_messages shard=%u",
+                    b->request.proposal.group);
+    }
+    return (enum pub_result)(said & ~PUB_UNRETAINED);
+}
+
+static void answer_items(struct batch *b)
+{
+    for (unsigned i = 0; i < b->count; i++) {
+        enum pub_result result = result_of(b, i);
+
+        tell_retained(&b->items[i], result == PUB_STORED || result == PUB_NOBODY);
+        route_new(b, i, result);
+        if (result == PUB_FENCED)
+            ack_abandon(b->items[i].ack);    /* another connection has the session: it sends again */
+        else
+            ack_answer(b->items[i].ack, reason_of(&b->items[i], result));
+    }
+}
+
+static void propose(struct log_channel *ch, struct batch *b)
+{
+    ch->under_way = b;
+    b->proposed_ns = clock_monotonic_ns();
+    durable_propose(ch->worker, &b->request);
+}
+
+/* Proposes the oldest batch if none is under way. */
+static void flush(struct log_channel *ch)
+{
+    struct batch *b = ch->waiting;
+
+    if (ch->under_way || !b)
+        return;
+    ch->waiting = b->next;
+    if (!ch->waiting)
+        ch->last = NULL;
+    b->next = NULL;
+    propose(ch, b);
+}
+
+static bool is_stored(const struct durable_request *r)
+{
+    return r->proposal.status == ST_OK && r->answer.status == ST_OK && r->answer.value != PUB_GAP;
+}
+
+/* ---- a batch that the shard refuses: only a bug makes one ---- */
+
+static void tell_refused(const struct durable_request *r, unsigned count)
+{
+    metric_add(METRIC_MESSAGES_DROPPED, count);
+    metric_add(METRIC_MESSAGES_DROPPED_LOG_REFUSED, count);
+    log_limited(LOG_ERROR, NULL, "publishes_refused_by_log shard=%u messages=%u bytes=%zu reason=\"%s\"",
+                r->proposal.group, count, buffer_len(&r->commands),
+                r->proposal.status != ST_OK ? status_text(r->proposal.status)
+                : r->answer.status != ST_OK ? status_text(r->answer.status)
+                                            : "one before it is missing");
+}
+
+static void begin_command(struct batch *b)
+{
+    const struct worker  *w = b->channel->worker;
+    const struct durable *d = w->broker->durable;
+
+    pub_begin(durable_command(&b->request),
+              (struct producer){ .site = d->site, .incarnation = d->incarnation, .lane = w->index }, b->number);
+}
+
+/* Without its number all that follows would be refused, too, for the gap. */
+static void propose_empty(struct log_channel *ch, struct batch *b)
+{
+    for (unsigned i = 0; i < b->count; i++) {
+        ack_refuse(b->items[i].ack);
+        message_unref(b->items[i].unrouted);
+        tell_retained(&b->items[i], false);
+        message_unref(b->items[i].retained);
+    }
+    b->count = 0;
+    b->bytes = 0;
+    ch->refused = b->number;
+    buffer_clear(&b->request.commands);
+    begin_command(b);
+    propose(ch, b);
+}
+
+/* ---- a batch is done ---- */
+
+static void count_stored(const struct batch *b)
+{
+    uint64_t now_ns = clock_monotonic_ns();
+
+    histogram_add(HISTOGRAM_DURABLE_COMMIT, now_ns - b->proposed_ns);
+    histogram_add(HISTOGRAM_DURABLE_APPEND, now_ns - b->begun_ns);
+    if (b->channel)
+        b->channel->stored = b->number;
+}
+
+static void batch_done(struct durable_request *r, struct worker *w)
+{
+    struct batch       *b = CONTAINER_OF(r, struct batch, request);
+    struct log_channel *ch = b->channel;
+    bool                refused = !is_stored(r) && (r->proposal.status == ST_OK || r->proposal.status == ST_LIMIT);
+
+    (void)w;
+    if (ch) {
+        ch->under_way = NULL;
+        ch->all->bytes -= b->bytes;
+    }
+    if (UNLIKELY(refused))
+        tell_refused(r, b->count);
+    if (UNLIKELY(refused) && ch && b->count > 0) {
+        propose_empty(ch, b);
+        return;
+    }
+    if (is_stored(r)) {
+        count_stored(b);
+        answer_items(b);
+    } else {    /* the node stops: nobody is told, so nobody believes it was stored */
+        for (unsigned i = 0; i < b->count; i++)
+            ack_abandon(b->items[i].ack);
+    }
+    batch_free(b);
+    if (ch)
+        flush(ch);
+}
+
+/* Which of them the log has it for is not known yet: some may get it again. */
+static void give_to_groups(struct batch *b, struct batch_item *item)
+{
+    if (!item->to_groups || !item->unrouted)
+        return;
+    router_publish_to_groups(b->channel->worker, item->unrouted, VIEW_NONE);
+    (void)durable_take_served(b->channel->worker);
+    message_unref(item->unrouted);
+    item->unrouted = NULL;
+}
+
+/* Publishers that wait are told that all is well; the messages go on to the log. */
+static void accept_batch(struct batch *b)
+{
+    for (unsigned i = 0; b && i < b->count; i++) {
+        struct batch_item  *item = &b->items[i];
+        struct pending_ack *ack = item->ack;
+
+        give_to_groups(b, item);
+        if (!ack || ack->told)    /* it is no acknowledgement */
+            continue;
+        item->ack = NULL;
+        ack_answer(ack, RC_SUCCESS);
+    }
+}
+
+void log_channel_accept(struct log_channel *ch)
+{
+    accept_batch(ch->under_way);
+    for (struct batch *b = ch->waiting; b; b = b->next)
+        accept_batch(b);
+}
+
+/* ---- too much waits ---- */
+
+static bool may_go(const struct batch_item *item)
+{
+    return item->ack && item->ack->comes_again && !item->in_parts && !item->retained;
+}
+
+static void drop_item(struct log_channel *ch, struct batch *b, const struct batch_item *item)
+{
+    b->bytes -= item->len;
+    ch->all->bytes -= item->len;
+    tell_retained(item, false);
+    message_unref(item->retained);
+    message_unref(item->unrouted);
+    ack_abandon(item->ack);
+}
+
+/* The batch keeps its number, even when nothing is left in it. */
+static void shed_batch(struct log_channel *ch, struct batch *b)
+{
+    struct buffer all = b->request.commands;
+    struct view   rest = view_skip(buffer_view(&all), buffer_len(&all) - b->bytes);
+    unsigned      kept = 0;
+
+    buffer_init(&b->request.commands);
+    begin_command(b);
+    for (unsigned i = 0; i < b->count; i++) {
+        struct batch_item item = b->items[i];
+
+        if (may_go(&item)) {
+            drop_item(ch, b, &item);
+        } else {
+            buffer_append(&b->request.commands, rest.p, item.len);
+            b->items[kept++] = item;
+        }
+        rest = view_skip(rest, item.len);
+    }
+    b->count = kept;
+    buffer_fini(&all);
+}
+
+void log_channel_shed(struct log_channel *ch)
+{
+    for (struct batch *b = ch->waiting; b; b = b->next)
+        shed_batch(ch, b);
+}
+
+/* ---- filling ---- */
+
+static void batch_begin(struct log_channel *ch)
+{
+    struct batch *b = mem_zalloc(sizeof(*b));
+
+    b->channel = ch;
+    b->number = ++ch->number;    /* in the order of batches, and none is dropped once begun */
+    b->begun_ns = clock_monotonic_ns();
+    durable_request_init(&b->request, ch->shard, batch_done);
+    begin_command(b);
+    if (ch->last)
+        ch->last->next = b;
+    else
+        ch->waiting = b;
+    ch->last = b;
+}
+
+static struct batch *batch_with_room(struct log_channel *ch, size_t bytes)
+{
+    struct batch *b = ch->last;
+
+    if (!b || b->count == BATCH_ITEMS || (b->count > 0 && buffer_len(&b->request.commands) + bytes > BATCH_BYTES))
+        batch_begin(ch);
+    return ch->last;
+}
+
+/* All but the payload. */
+static size_t size_around(const struct message *m)
+{
+    enum { AROUND = 512 };    /* receipt, heads, and the row it may become in a window */
+
+    return STORED_MESSAGE_HEAD + (size_t)m->topic_len + m->props_len + m->sender_len + AROUND + UINT16_MAX;
+}
+
+/* No entry of the log is large enough for its properties. */
+static bool props_go_along(const struct message *m)
+{
+    return size_around(m) + BLOB_REF_MAX > PROPOSAL_MAX;
+}
+
+bool log_channel_splits(const struct message *m)
+{
+    return m->payload_len > BLOB_PART_MAX || size_around(m) + m->payload_len > PROPOSAL_MAX;
+}
+
+static void add_item(struct log_channel *ch, const struct pub_item *item, struct batch_item entry)
+{
+    size_t        bytes = stored_size(&item->message);
+    struct batch *b = batch_with_room(ch, bytes);
+    size_t        before = buffer_len(&b->request.commands);
+
+    pub_add(&b->request.commands, item);
+    entry.len = (uint32_t)(buffer_len(&b->request.commands) - before);
+    b->bytes += entry.len;
+    ch->all->bytes += entry.len;
+    if (b->count == b->capacity) {
+        b->capacity = b->capacity ? b->capacity * 2 : 4;
+        b->items = mem_realloc(b->items, b->capacity * sizeof(*b->items));
+    }
+    b->items[b->count++] = entry;
+    if (!node_linked(&ch->filled))
+        list_push_back(&ch->all->filled, &ch->filled);
+}
+
+/* ---- payloads that go ahead in parts ---- */
+
+struct split_message {
+    struct log_channel *channel;
+    struct message     *message;
+    struct pub_item     item;       /* points into it, */
+    struct view         groups;     /* and here; owned */
+    uint32_t            props_len;  /* of properties among the parts */
+    struct batch_item   entry;
+};
+
+static void add_uploaded(void *arg, struct worker *w, struct blob_ref blob)
+{
+    struct split_message *split = arg;
+    char                  room[BLOB_REF_MAX];
+    (void)w;
+
+    if (blob.size > 0) {
+        blob.props_len = split->props_len;
+        split->item.message.payload = blob_ref_put(blob, room);
+        split->item.message.flags |= STORED_BLOB;
+        split->entry.in_parts = true;
+        add_item(split->channel, &split->item, split->entry);
+    } else {
+        ack_abandon(split->entry.ack);
+        tell_retained(&split->entry, false);
+        message_unref(split->entry.unrouted);
+        message_unref(split->entry.retained);
+    }
+    message_unref(split->message);
+    free((char *)(uintptr_t)split->groups.p);
+    free(split);
+}
+
+static void upload(struct log_channel *ch, struct message *m, const struct log_publish *p, const struct pub_item *item,
+                   struct batch_item entry)
+{
+    struct split_message *split = mem_alloc(sizeof(*split));
+    struct view           bytes = message_payload(m);
+
+    *split = (struct split_message){ .channel = ch,
+                                     .message = message_ref(m),
+                                     .item = *item,
+                                     .groups = { mem_strndup(item->groups), item->groups.len },
+                                     .entry = entry };
+    split->item.groups = split->groups;
+    if (props_go_along(m)) {    /* they lie behind the payload */
+        split->props_len = m->props_len;
+        split->item.message.props = VIEW_NONE;
+        bytes.len += m->props_len;
+    }
+    log_upload_start(ch->worker, &(struct upload_options){ .shard = ch->shard,
+                                                           .sent_again = p->ack != NULL,
+                                                           .payload = bytes,
+                                                           .publisher = p->session ? p->session->connection : NULL,
+                                                           .done = add_uploaded,
+                                                           .arg = split });
+}
+
+/* ---- a message ---- */
+
+void log_channel_add(struct log_channel *ch, struct message *m, const struct log_publish *p)
+{
+    struct pub_item item = {
+        .message = stored_of(ch->worker, m),
+        .due_ms = p->due_ms,
+        .flags = (uint8_t)((p->packet_id || p->will ? PUB_RECEIPT : 0) | (p->receipt_only ? PUB_RECEIPT_ONLY : 0) |
+                           (p->due_ms ? PUB_DUE : 0) | (p->served.len ? PUB_GROUPS : 0)),
+        .groups = p->served,
+    };
+    struct batch_item entry = { .ack = p->ack, .matched = p->matched, .delayed = p->due_ms != 0, .again = p->again };
+
+    if (p->unretained && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))
+        item.message.flags |= STORED_UNRETAINED;
+    if (p->replaces && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))
+        item.flags |= PUB_REPLACES;
+    item.message.publisher = p->session ? stable_hash(session_client_id(p->session)) : 0;
+    if (p->due_ms > item.message.time_ms && item.message.deadline_ms)
+        item.message.deadline_ms += p->due_ms - item.message.time_ms;    /* its life begins when it is published */
+    if (p->receipt_only)
+        item.message.props = item.message.payload = item.message.sender = VIEW_NONE;
+    if (p->will) {
+        item.message.publisher = p->will->publisher;
+        item.sid = p->will->sid;
+        item.epoch = p->will->epoch;
+    } else if (p->packet_id) {
+        item.sid = durable_sid(p->session);
+        item.epoch = durable_epoch(p->session);
+        item.packet_id = p->packet_id;
+    }
+    if (p->route_after || p->groups_after) {
+        entry.unrouted = message_ref(m);
+        entry.to_groups = p->groups_after;
+        entry.asks = node_state_all_know(ch->worker->broker->state, LINK_FEATURE_TELLS_GROUPS);
+        item.flags |= entry.asks ? PUB_ASKS_GROUPS : 0;
+    }
+    if (p->retained)
+        entry.retained = message_ref(p->retained);
+    if (UNLIKELY(!p->receipt_only && log_channel_splits(m)))
+        upload(ch, m, p, &item, entry);
+    else
+        add_item(ch, &item, entry);
+}
+
+void log_channels_flush(struct log_channels *all)
+{
+    struct node *n;
+
+    while ((n = list_pop_front(&all->filled)) != NULL)
+        flush(NODE_OWNER(n, struct log_channel, filled));
+}
+
+uint64_t log_channel_newest(const struct log_channel *ch)
+{
+    return ch->number;
+}
+
+bool log_channel_is_stored(const struct log_channel *ch, uint64_t number)
+{
+    return ch->stored >= number && ch->refused != number;
+}

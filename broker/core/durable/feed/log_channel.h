@@ -1,0 +1,66 @@
+#pragma once
+/*
+ * log_channel.h - messages of one worker on their way into one shard's log (sessions.md §5.1, §7.1).
+ *
+ *   publish ──► batch being filled ──► batch under way ──‖──► answers: PUBACK, PUBREC
+ *                                      (one at a time, numbered)
+ *
+ * Group commit: what arrives while a batch is being written is the next batch.
+ *
+ * Threads    the worker's.
+ */
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/view.h"
+
+struct log_channel;
+struct message;
+struct pending_ack;
+struct session;
+struct will_receipt;
+struct worker;
+
+/* What a publish adds to the message. */
+struct log_publish {
+    struct session     *session;       /* the publisher's, or NULL */
+    uint16_t            packet_id;     /* of a QoS 2 PUBLISH of a durable session: a receipt is wanted; else 0 */
+    bool                receipt_only;
+    bool                matched;       /* somebody took it already: never 0x10 */
+    bool                again;         /* DUP was set */
+    bool                route_after;   /* to the others only when the log has not had it before */
+    bool                groups_after;  /* to shared groups only when the log has said which of them it has it for */
+    bool                unretained;    /* its RETAIN is for subscribers alone */
+    bool                replaces;      /* ... or to be retained only in place of another: PUB_REPLACES */
+    struct message     *retained;      /* hook_retained_logged() is told of it; or NULL */
+    uint64_t            due_ms;        /* UTC; delayed; 0: now */
+    const struct will_receipt *will;   /* it is one: the log takes it once (will.h) */
+    struct view         served;        /* shared groups that have it, as in struct pub_item */
+    struct pending_ack *ack;           /* answered when it is on disk; NULL: nobody waits */
+};
+
+/* Of all channels of a worker, which owns it. */
+struct log_channels {
+    struct list filled;    /* those with a batch that nobody has looked at since */
+    size_t      bytes;     /* not answered yet: publishers are held above a limit */
+};
+void log_channels_init(struct log_channels *all);
+/* Proposes what was gathered, where nothing is under way. */
+void log_channels_flush(struct log_channels *all);
+
+struct log_channel *log_channel_new(struct worker *w, struct log_channels *all, uint16_t shard);
+/* A batch under way is answered without it. */
+void log_channel_free(struct log_channel *ch);
+
+/* Does its payload go ahead in parts (log_upload.h)? With properties that no entry has room for. */
+bool log_channel_splits(const struct message *m);
+/* It is on its way from here on; its publisher may be held until then. */
+void log_channel_add(struct log_channel *ch, struct message *m, const struct log_publish *p);
+uint16_t log_channel_shard(const struct log_channel *ch);
+/* Publishers are told now what they would be told when their messages are on disk (durable_sessions.unsure = accept). */
+void log_channel_accept(struct log_channel *ch);
+/* What was not proposed yet, and whose clients were sent away with it (durable_sessions.ack_timeout), goes: it comes again, each time one
+ * more copy. */
+void log_channel_shed(struct log_channel *ch);
+/* For who adds without an acknowledgement and wants to know: what was added so far is on disk when the batch of this
+ * number is. A payload that goes in parts comes later. */
+uint64_t      log_channel_newest(const struct log_channel *ch);
+MUST_USE bool log_channel_is_stored(const struct log_channel *ch, uint64_t number);

@@ -1,0 +1,17 @@
+#pragma once
+/*
+ * retained_ended.h - retained messages whose life is over leave the disk.
+ *
+ * Whoever meets one forgets it in memory and notes its topic. A second or two later the log is told (TEND), whose clock
+ * decides for all replicas: a message that the topic has got since stays.
+ */
+#include "broker/lib/base/view.h"
+
+struct worker;
+
+/* While very many wait, more are not noted: the next start finds them. Thread: any. */
+void retained_ended_note(struct view topic);
+/* Once a second. Thread: worker 0. */
+void retained_ended_tick(struct worker *w);
+/* Thread: main, at the end. */
+void retained_ended_forget(void);

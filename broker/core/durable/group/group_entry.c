@@ -1,0 +1,121 @@
+/* group_entry.c - messages of a shared group that are not done yet: found by message, and by their places in the log. */
+#include <stdlib.h>
+
+#include "broker/lib/base/hash.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/group/log_group_parts.h"
+#include "broker/lib/mqtt/message.h"
+#include "storage/shard/placement.h"
+
+static uint64_t entry_hash(const struct message *m)
+{
+    return hash_mix((uintptr_t)m, 0x9e3779b97f4a7c15u);
+}
+
+static bool is_entry_of(const struct table_item *item, const void *message)
+{
+    return CONTAINER_OF(item, const struct group_entry, item)->message == message;
+}
+
+struct group_entry *log_group_entry(struct shared_group *g, const struct message *m)
+{
+    struct log_group  *lg = shared_log(g);
+    struct table_item *found = lg ? table_find(&lg->entries, entry_hash(m), is_entry_of, m) : NULL;
+
+    return found ? CONTAINER_OF(found, struct group_entry, item) : NULL;
+}
+
+static uint64_t number_hash(const struct group_number *at)
+{
+    return hash_mix(at->n, filter_key_hash(at->shard, at->fid) | 1u);
+}
+
+static bool is_numbered(const struct table_item *item, const void *number)
+{
+    const struct group_entry  *e = CONTAINER_OF(item, const struct group_entry, number_item);
+    const struct group_number *at = number;
+
+    return e->n == at->n && e->fid == at->fid && e->shard == at->shard;
+}
+
+struct group_entry *group_entry_numbered(const struct log_group *lg, const struct group_number *at)
+{
+    struct table_item *found = table_find(&lg->numbers, number_hash(at), is_numbered, at);
+
+    return found ? CONTAINER_OF(found, struct group_entry, number_item) : NULL;
+}
+
+void group_entry_add(struct log_group *lg, struct group_entry *e)
+{
+    if (e->message)
+        table_add(&lg->entries, &e->item, entry_hash(e->message));
+    if (lg->kind != GROUP_ALONE)
+        table_add(&lg->numbers, &e->number_item, number_hash(&(struct group_number){ e->shard, e->fid, e->n }));
+}
+
+void group_entry_read(struct log_group *lg, struct group_entry *e, struct message *m)
+{
+    e->message = m;
+    table_add(&lg->entries, &e->item, entry_hash(m));
+}
+
+void group_entry_wait(struct log_group *lg, struct group_entry *e)
+{
+    struct node *at = lg->waiting.head.next;
+
+    while (at != &lg->waiting.head && NODE_OWNER(at, struct group_entry, link)->order < e->order)
+        at = at->next;
+    node_insert_before(&e->link, at);
+    lg->waiting_count++;
+    e->member = 0;
+    e->assigning = false;
+}
+
+void group_entry_forget(struct log_group *lg, struct group_entry *e)
+{
+    if (e->member == 0 && e->message) {
+        list_remove(&e->link);
+        lg->waiting_count--;
+    }
+    if (e->message)
+        table_remove(&lg->entries, &e->item);
+    if (lg->kind != GROUP_ALONE)
+        table_remove(&lg->numbers, &e->number_item);
+    message_unref(e->message);
+    free(e);
+}
+
+void group_entry_release(struct shared_group *g, const struct group_entry *e, bool full)
+{
+    struct shared_member *member = e->member ? shared_member_find(g, e->member) : NULL;
+
+    if (!member)
+        return;
+    member->given--;
+    member->full |= full;
+}
+
+/* One whose message was still to be read; the others go with `entries`. */
+static void drop_number(struct table_item *item)
+{
+    struct group_entry *e = CONTAINER_OF(item, struct group_entry, number_item);
+
+    if (!e->message)
+        free(e);
+}
+
+static void drop_entry(struct table_item *item)
+{
+    struct group_entry *e = CONTAINER_OF(item, struct group_entry, item);
+
+    message_unref(e->message);
+    free(e);
+}
+
+void group_entries_drop(struct log_group *lg)
+{
+    table_drain(&lg->numbers, drop_number);
+    table_drain(&lg->entries, drop_entry);
+    list_init(&lg->waiting);
+    lg->waiting_count = 0;
+}

@@ -1,0 +1,546 @@
+/* group_member.c - messages of shared groups that are in the log, sent to one member. */
+#include "broker/core/durable/group/group_member.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/stored.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/session/session.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/worker.h"
+#include "cluster/link/links.h"
+#include "storage/shard/client/client_shard.h"
+#include "storage/shard/shard.h"
+
+/* ---- QoS 2: whose is it? ---- */
+
+/* A message on its way to be this member's for good; its PUBLISH waits for the answer. */
+struct assignment {
+    struct durable_request  request;
+    struct durable_session *ds;           /* NULL: the session is in memory only */
+    struct shared_group    *group;        /* one reference */
+    struct message         *message;      /* one reference */
+    uint64_t                member;
+    struct gassign          wish;
+    uint16_t                shard;
+    uint16_t                packet_id;
+    struct far_question     question;     /* refused: does its owner still want it? */
+    uint64_t                owner;        /* ... whose it is */
+    bool                    caught_up;    /* who is asked has all its rows */
+    bool                    wanted;
+};
+
+/* Sids of durable sessions begin with their client shard; FFFF is none. Serials are of a process, and others have them, too. */
+static uint64_t member_sid(const struct session *s)
+{
+    const struct durable *d = s->worker->broker->durable;
+
+    return s->durable
+               ? durable_sid(s)
+               : (uint64_t)CLIENT_SHARD_GROUP << 48 | hash_mix(hash_mix(d->site, d->incarnation | 1u), s->serial) >> 16;
+}
+
+static void assignment_end(struct assignment *a, struct worker *w)
+{
+    struct durable_session *ds = a->ds;
+
+    log_group_pump(w, a->group);
+    shared_group_unref(a->group);
+    message_unref(a->message);
+    free(a);
+    if (ds)
+        durable_pending_done(ds);
+}
+
+/* The session that was to have it, if it is still here and waits for it. */
+static struct session *waiting_session(const struct assignment *a, struct worker *w)
+{
+    struct session       *s = a->ds ? a->ds->session : NULL;
+    struct inflight_slot *slot;
+
+    if (!a->ds) {
+        struct shared_member *member;
+
+        (void)pthread_mutex_lock(&a->group->lock);
+        member = shared_member_find(a->group, a->member);
+        s = member && member->worker == w ? member->session : NULL;
+        (void)pthread_mutex_unlock(&a->group->lock);
+    }
+    slot = s ? inflight_find(&s->inflight, a->packet_id) : NULL;
+    return slot && slot->state == INFLIGHT_QOS2_PREPARED && slot->message == a->message ? s : NULL;
+}
+
+static void is_ours(struct assignment *a, struct worker *w, struct session *s)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, a->packet_id);
+    struct origin        *o = a->ds ? origins_find(&a->ds->origins, a->packet_id) : NULL;
+
+    if (o)
+        o->assigned = true;    /* until the client has completed it */
+    else
+        group_progress_add(w, a->shard, a->wish.fid, a->wish.n, true);    /* this session does not outlive the process */
+    log_group_settled(w, a->group, a->message);
+    shared_group_unref(slot->group);    /* nobody else gets it, whatever becomes of this session [MQTT-4.8.2-5] */
+    slot->group = NULL;
+    session_send_prepared(s, a->packet_id, false);
+}
+
+/* The log gave it to a session that has ended since: whoever gets it next names that one. */
+static void give_on(struct assignment *a, struct worker *w)
+{
+    struct group_entry *e;
+
+    (void)pthread_mutex_lock(&a->group->lock);
+    e = log_group_entry(a->group, a->message);
+    if (e)
+        e->assigned = a->wish.sid;
+    (void)pthread_mutex_unlock(&a->group->lock);
+    (void)log_group_back(w, a->group, a->message, false);
+}
+
+/* ---- refused: it is another member's ---- */
+
+static void owner_known(struct assignment *a, struct worker *w)
+{
+    if (a->wanted)
+        log_group_settled(w, a->group, a->message);
+    else
+        (void)log_group_done(w, a->group, a->message);
+    assignment_end(a, w);
+}
+
+static void ask_owner(struct assignment *a, struct worker *w);
+
+static void caught_up(struct durable_request *request, struct worker *w)
+{
+    struct assignment *a = CONTAINER_OF(request, struct assignment, request);
+
+    a->wanted = request->proposal.status != ST_OK;    /* the node stops */
+    a->caught_up = true;
+    durable_request_fini(request);
+    if (a->wanted)
+        owner_known(a, w);
+    else
+        ask_owner(a, w);
+}
+
+/* An entry of its group, applied where its rows are read: so is all that was committed before. */
+static void catch_up(struct assignment *a, struct worker *w)
+{
+    durable_request_init(&a->request, (uint16_t)(a->owner >> 48), caught_up);
+    clock_put(durable_command(&a->request));
+    durable_propose(w, &a->request);
+}
+
+/* With other nodes the owner's row may be committed, and not applied there. */
+static void window_told(struct far_question *q, struct worker *w)
+{
+    struct assignment *a = CONTAINER_OF(q, struct assignment, question);
+    struct cursor      c = cursor_of(far_answered(q));
+    bool               stops = q->status != ST_OK;
+
+    a->wanted = stops || read_le(&c, 1) != 0;
+    buffer_fini(&q->bytes);
+    if (!a->wanted && w->broker->durable->membership && !a->caught_up)
+        catch_up(a, w);
+    else
+        owner_known(a, w);
+}
+
+static void owner_told(struct far_question *q, struct worker *w)
+{
+    struct assignment *a = CONTAINER_OF(q, struct assignment, question);
+    struct cursor      c = cursor_of(far_answered(q));
+
+    a->owner = read_le(&c, 8);
+    a->wanted = q->status != ST_OK;
+    buffer_fini(&q->bytes);
+    if (a->owner == 0 || a->owner >> 48 >= w->broker->durable->placement.shards) {
+        owner_known(a, w);
+        return;
+    }
+    session_ask_begin(q, (uint16_t)(a->owner >> 48), ASK_WINDOW, window_told);
+    put_le(&q->bytes, a->owner, 8);
+    put_le(&q->bytes, a->shard, 2);
+    put_le(&q->bytes, a->wish.fid, 8);
+    put_le(&q->bytes, a->wish.n, 8);
+    far_ask(w, q);
+}
+
+static void ask_owner(struct assignment *a, struct worker *w)
+{
+    session_ask_begin(&a->question, a->shard, ASK_OWNER, owner_told);
+    put_le(&a->question.bytes, a->wish.fid, 8);
+    put_le(&a->question.bytes, a->wish.n, 8);
+    far_ask(w, &a->question);
+}
+
+/* On the state thread, as the next. */
+void session_answer_owner(struct far_asked *a, struct cursor *c)
+{
+    uint64_t fid = read_le(c, 8);
+    uint64_t n = read_le(c, 8);
+
+    put_le(&a->answer, shard_assigned_to(a->durable->shards[a->shard], fid, n), 8);
+}
+
+struct sought_window {
+    uint16_t t;
+    uint64_t fid;
+    uint64_t n;
+    bool     found;
+};
+
+static void look_at_window(void *arg, const struct window_row *row)
+{
+    struct sought_window *s = arg;
+
+    s->found |= row->cursor.fid == s->fid && row->cursor.t == s->t && row->n == s->n;
+}
+
+void session_answer_window(struct far_asked *a, struct cursor *c)
+{
+    uint64_t             sid = read_le(c, 8);
+    struct sought_window s = { .t = (uint16_t)read_le(c, 2) };
+
+    s.fid = read_le(c, 8);
+    s.n = read_le(c, 8);
+    client_each_window(shard_client(a->durable->shards[a->shard]), sid, look_at_window, &s);
+    put_le(&a->answer, s.found, 1);
+}
+
+/* What lies in the index alone must stay there until its owner has had it; everything else its window has. */
+static void leave_to_owner(struct assignment *a, struct worker *w)
+{
+    if (!log_channel_splits(a->message)) {
+        (void)log_group_done(w, a->group, a->message);
+        assignment_end(a, w);
+        return;
+    }
+    ask_owner(a, w);
+}
+
+/* The session has ended, or is another node's: the message is for another member. */
+static void not_taken(struct assignment *a, struct worker *w)
+{
+    struct session *s = waiting_session(a, w);
+
+    (void)log_group_back(w, a->group, a->message, true);
+    if (s)
+        session_unsend(s, a->packet_id);
+    assignment_end(a, w);
+}
+
+static void gassign_answered(struct durable_request *request, struct worker *w)
+{
+    struct assignment *a = CONTAINER_OF(request, struct assignment, request);
+    struct session    *s = waiting_session(a, w);
+    bool               answered = request->proposal.status == ST_OK && request->answer.status == ST_OK;
+    bool               ours = answered && request->answer.value;
+    bool               ended = request->proposal.status == ST_OK && request->answer.status == ST_DENIED;
+
+    durable_request_fini(request);
+    if (ended) {
+        not_taken(a, w);
+        return;
+    }
+    if (ours && s) {
+        is_ours(a, w, s);
+    } else if (ours && a->ds && a->ds->moved) {    /* with the message in its rows: group_member_ask_again() */
+        log_group_settled(w, a->group, a->message);
+    } else if (ours) {
+        give_on(a, w);
+    } else if (answered) {
+        if (s)
+            session_unsend(s, a->packet_id);
+        leave_to_owner(a, w);
+        return;
+    }
+    assignment_end(a, w);
+}
+
+/* Older nodes do not understand it. */
+static uint16_t said_identifier(const struct worker *w, uint16_t packet_id)
+{
+    return node_state_all_know(w->broker->state, LINK_FEATURE_GIVEN_ONCE) ? packet_id : 0;
+}
+
+static void propose_gassign(struct worker *w, struct assignment *a)
+{
+    durable_request_init(&a->request, a->shard, gassign_answered);
+    gassign_put(durable_command(&a->request), &a->wish);
+    durable_propose(w, &a->request);
+}
+
+static void wput_answered(struct durable_request *request, struct worker *w)
+{
+    struct assignment *a = CONTAINER_OF(request, struct assignment, request);
+    bool               ok = durable_has_identifier(request, w);
+
+    durable_request_fini(request);
+    if (ok)
+        propose_gassign(w, a);
+    else
+        not_taken(a, w);
+}
+
+/* With the message, if a row has room for it: the group's index need not keep it for a client that stays away. */
+static void propose_wput(struct worker *w, struct assignment *a, uint32_t subscription_id)
+{
+    struct session_ref    ref = durable_ref(a->ds);
+    struct stored_message stored = stored_of(w, a->message);
+    struct window_row     row = { .packet_id = a->packet_id,
+                                  .kind = WINDOW_QOS2_SENT,
+                                  .qos = 2,
+                                  .is_inline = !a->wish.stays,
+                                  .n = a->wish.n,
+                                  .subscription_id = subscription_id };
+    struct buffer         b;
+
+    buffer_init(&b);
+    if (row.is_inline)
+        stored_message_put(&b, &stored);
+    row.cursor.t = a->shard;
+    row.cursor.fid = a->wish.fid;
+    row.message = buffer_view(&b);
+    durable_request_init(&a->request, a->ds->shard, wput_answered);
+    wput_put(durable_command(&a->request), &ref, &row);
+    buffer_fini(&b);
+    durable_propose(w, &a->request);
+}
+
+static void assign(struct session *s, struct shared_group *g, const struct group_entry *e, uint16_t packet_id,
+                   uint32_t subscription_id)
+{
+    struct assignment *a = mem_zalloc(sizeof(*a));
+    struct origin     *o;
+
+    a->ds = s->durable;
+    a->group = shared_group_ref(g);
+    a->message = message_ref(e->message);
+    a->member = e->member;
+    a->wish = (struct gassign){ .fid = e->fid, .n = e->n, .sid = member_sid(s), .from = e->assigned };
+    a->shard = e->shard;
+    a->packet_id = packet_id;
+    a->wish.packet_id = said_identifier(s->worker, packet_id);
+    a->wish.stays = a->ds && log_channel_splits(e->message);
+    if (!a->ds) {
+        propose_gassign(s->worker, a);
+        return;
+    }
+    o = origins_add(&a->ds->origins, packet_id);
+    o->noted = true;
+    o->shard = e->shard;
+    o->fid = e->fid;
+    o->n = e->n;
+    a->ds->pending++;
+    propose_wput(s->worker, a, subscription_id);
+}
+
+/* ---- a session that comes from its rows, with a message that may be another's ---- */
+
+static void asked_again(struct session_request *r, struct worker *w)
+{
+    struct session *s = r->ds->session;
+    struct origin  *o = s ? origins_find(&r->ds->origins, r->packet_id) : NULL;
+    (void)w;
+
+    if (!o || r->request.proposal.status != ST_OK)
+        return;
+    if (r->request.answer.status == ST_OK && r->request.answer.value) {
+        o->assigned = true;
+        session_send_prepared(s, r->packet_id, r->request.answer.value == GASSIGN_AGAIN);
+    } else {
+        session_unsend(s, r->packet_id);
+    }
+}
+
+void group_member_ask_again(struct session *s, uint16_t packet_id, bool stays)
+{
+    const struct origin    *o = origins_find(&s->durable->origins, packet_id);
+    struct session_request *r = session_request_new(s->durable, asked_again);
+
+    r->packet_id = packet_id;
+    r->request.proposal.group = o->shard;
+    gassign_put(durable_command(&r->request), &(struct gassign){ .fid = o->fid,
+                                                                 .n = o->n,
+                                                                 .sid = durable_sid(s),
+                                                                 .packet_id = said_identifier(s->worker, packet_id),
+                                                                 .stays = stays });
+    session_request_send(r);
+}
+
+/* ---- taking ---- */
+
+/* The member's session, if its client is here; *e is what the dispatcher knows of the message. */
+static struct session *find_taker(struct worker *w, struct shared_group *g, uint64_t member_id, const struct message *m,
+                                  struct group_entry *e, struct sub_options *o)
+{
+    struct session             *s = NULL;
+    const struct shared_member *member;
+    struct group_entry         *found;
+
+    (void)pthread_mutex_lock(&g->lock);
+    found = log_group_entry(g, m);
+    member = found && found->member == member_id ? shared_member_find(g, member_id) : NULL;
+    if (member && member->worker == w && member->session->connection) {
+        s = member->session;
+        *o = member->options;
+        found->assigning = m->qos == 2;
+        *e = *found;
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    return s;
+}
+
+/* Since before a restart, or another node's end, which the dispatcher does not know: its window sends it again, under its old
+ * identifier. On a lone node what has room in a row is done then, and never comes here. */
+static bool has_it(const struct session *s, const struct message *m, const struct group_entry *e)
+{
+    const struct origins *o = s->durable ? &s->durable->origins : NULL;
+
+    if (m->qos < 2 || !(log_channel_splits(m) || s->worker->broker->durable->membership))
+        return false;
+    for (uint32_t i = 0; o && i < o->capacity; i++) {
+        if (o->slots[i].packet_id && o->slots[i].fid == e->fid && o->slots[i].shard == e->shard &&
+            o->slots[i].n == e->n)
+            return true;
+    }
+    return false;
+}
+
+void group_member_take(struct worker *w, struct shared_group *g, uint64_t member_id, struct message *m)
+{
+    struct group_entry e;
+    struct sub_options o;
+    struct session    *s = find_taker(w, g, member_id, m, &e, &o);
+    struct delivery    d;
+    uint16_t           packet_id = 0;
+    enum log_send      sent = LOG_NO_ROOM;
+
+    if (s && has_it(s, m, &e)) {
+        log_group_settled(w, g, m);
+        message_unref(m);
+        return;
+    }
+    if (s) {
+        d = shared_delivery(s, &o, m);
+        sent = session_send_logged(s, &d, false, &packet_id);
+    }
+    if (sent == LOG_NO_ROOM) {
+        if (s)
+            s->group_waits = true;
+        (void)log_group_back(w, g, m, s != NULL);
+        message_unref(m);
+    } else if (sent == LOG_DROPPED || d.qos == 0) {
+        (void)log_group_done(w, g, m);
+    } else {
+        inflight_find(&s->inflight, packet_id)->group = shared_group_ref(g);
+        if (d.qos == 2)
+            assign(s, g, &e, packet_id, o.id);
+    }
+}
+
+/* ---- room ---- */
+
+static void has_room(struct session *s, bool is_new)
+{
+    s->group_waits = false;
+    for (struct shared_member *member = s->shared; member; member = member->next) {
+        struct shared_group *g = member->group;
+        bool                 was_full;
+
+        (void)pthread_mutex_lock(&g->lock);
+        was_full = member->full;
+        member->room = s->send_quota;
+        member->full = false;
+        (void)pthread_mutex_unlock(&g->lock);
+        if (!shared_log(g))
+            continue;
+        if (is_new || was_full)
+            log_group_member_changed(s->worker, g, member);
+        else
+            log_group_pump(s->worker, g);
+    }
+}
+
+void group_member_attached(struct session *s)
+{
+    has_room(s, true);
+}
+
+void group_member_has_room(struct session *s)
+{
+    has_room(s, false);
+}
+
+/* ---- going ---- */
+
+/* Calls fn for each message in flight that came through a group in the log; fn may free the slot. */
+static void each_given(struct session *s, void (*fn)(struct session *s, struct inflight_slot *slot, uint16_t packet_id))
+{
+    uint16_t packet_id = s->inflight.first;
+
+    for (uint32_t left = s->inflight.span; left > 0; left--) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+        if (slot && slot->group && shared_log(slot->group))
+            fn(s, slot, packet_id);
+        packet_id = packet_id == UINT16_MAX ? 1 : (uint16_t)(packet_id + 1);
+    }
+}
+
+/* It was not sent yet, and this session is not on disk: the log's answer finds nobody, and gives it on. */
+static void drop_prepared(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+{
+    if (slot->state == INFLIGHT_QOS2_PREPARED && !s->durable)
+        session_unsend(s, packet_id);
+}
+
+static void give_back(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+{
+    struct shared_group *g = shared_group_ref(slot->group);
+
+    if (slot->state == INFLIGHT_QOS1_SENT && log_group_back(s->worker, g, slot->message, false)) {
+        session_unsend(s, packet_id);
+        metric_inc(METRIC_SHARED_REDISPATCHED);
+        log_group_pump(s->worker, g);
+    }
+    shared_group_unref(g);
+}
+
+/* With several nodes its client may come back to any of them. What is QoS 1 does not wait for that. */
+static void give_all_back(struct session *s)
+{
+    each_given(s, give_back);
+    for (struct shared_member *member = s->shared; member; member = member->next) {
+        if (shared_log(member->group))
+            log_group_member_changed(s->worker, member->group, member);
+    }
+}
+
+void group_member_detached(struct session *s)
+{
+    each_given(s, drop_prepared);
+    if (!s->worker->durable)    /* the node stops */
+        return;
+    if (s->worker->broker->durable->membership)
+        give_all_back(s);
+    if (s->shared)
+        group_progress_commit(s->worker);    /* the node may stop, or others begin where this one ends */
+}
+
+void group_member_ended(struct session *s)
+{
+    each_given(s, give_back);
+}

@@ -1,0 +1,143 @@
+/* group_place.c - what the log says of a shared group's index in one shard: how far it is when its dispatcher begins. */
+#include <stdlib.h>
+
+#include "broker/core/durable/group/group_place.h"
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/group/log_group_parts.h"
+#include "broker/core/durable/shard_far.h"
+#include "broker/core/worker.h"
+
+struct state_question {
+    struct far_question    question;
+    struct durable_request catch_up;    /* of a desk */
+    struct group_place    *place;       /* with a reference of its group */
+    struct group_state    *state;
+};
+
+void group_place_remove(struct worker *w, const struct group_place *p)
+{
+    struct durable_request *r = durable_request_new(p->shard, NULL);
+
+    idel_put(durable_command(r),
+             &(struct idel){ .fid = p->fid, .client_shard = CLIENT_SHARD_GROUP, .token = p->token });
+    durable_propose(w, r);
+}
+
+/* On the state thread of a node that has the shard. */
+void group_place_serve(struct far_asked *a)
+{
+    struct cursor      c = cursor_of(a->question);
+    struct group_state state;
+
+    if (shard_group_state(a->durable->shards[a->shard], read_le(&c, 8), &state)) {
+        put_le(&a->answer, state.token, 8);
+        put_le(&a->answer, state.is_empty, 1);
+        put_le(&a->answer, state.base, 8);
+        buffer_append(&a->answer, state.bits, sizeof(state.bits));
+    }
+    far_answer(a);
+}
+
+bool group_place_read_head(struct cursor *answer, uint64_t *token, bool *is_empty)
+{
+    *token = read_le(answer, 8);
+    *is_empty = read_le(answer, 1) != 0;
+    return !cursor_failed(answer);
+}
+
+static bool read_state(struct view answer, struct group_state *out)
+{
+    struct cursor c = cursor_of(answer);
+    struct view   bits;
+
+    if (!group_place_read_head(&c, &out->token, &out->is_empty))
+        return false;
+    out->base = read_le(&c, 8);
+    bits = read_bytes(&c, sizeof(out->bits));
+    if (cursor_failed(&c))
+        return false;
+    memcpy(out->bits, bits.p, sizeof(out->bits));
+    return true;
+}
+
+static void state_told(struct far_question *question, struct worker *w)
+{
+    struct state_question *q = CONTAINER_OF(question, struct state_question, question);
+    struct group_place    *p = q->place;
+    struct shared_group   *g = p->group;
+    struct log_group      *lg = shared_log(g);
+    bool                   stops = question->status != ST_OK;
+    bool                   found = !stops && read_state(buffer_view(&question->bytes), q->state);
+    bool                   closed;
+
+    buffer_fini(&question->bytes);
+    (void)pthread_mutex_lock(&g->lock);
+    p->asking = false;
+    closed = lg->closed;
+    if (found) {
+        p->token = q->state->token;
+        p->oldest = p->next = q->state->base + 1;
+        p->before = q->state;
+    } else {
+        free(q->state);
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    if (!found && !stops)
+        log_warn(NULL, "shared_group_not_in_log group=\"%.*s\" shard=%u", VIEW_ARG(g->name), p->shard);
+    else if (found && closed && lg->for_good && w->durable)
+        group_place_remove(w, p);
+    free(q);
+    if (!closed)
+        log_group_pump(w, g);
+    shared_group_unref(g);
+}
+
+static struct state_question *new_question(struct group_place *p)
+{
+    struct state_question *q = mem_zalloc(sizeof(*q));
+
+    q->question = (struct far_question){ .shard = p->shard, .kind = FAR_GROUP_STATE, .done = state_told };
+    buffer_init(&q->question.bytes);
+    put_le(&q->question.bytes, p->fid, 8);
+    q->place = p;
+    q->state = mem_alloc(sizeof(*q->state));
+    (void)shared_group_ref(p->group);
+    return q;
+}
+
+static void caught_up(struct durable_request *request, struct worker *w)
+{
+    struct state_question *q = CONTAINER_OF(request, struct state_question, catch_up);
+    bool                   stops = request->proposal.status != ST_OK;
+
+    durable_request_fini(request);
+    if (!stops) {
+        far_ask(w, &q->question);
+        return;
+    }
+    buffer_fini(&q->question.bytes);
+    shared_group_unref(q->place->group);
+    free(q->state);
+    free(q);
+}
+
+/* A desk that begins: what nodes have just told the log to be done is not to be given again. An entry of that group, applied
+ * here, has it behind it. */
+void group_place_ask(struct worker *w, struct group_place *p)
+{
+    struct state_question *q = new_question(p);
+
+    p->asking = true;
+    if (shared_log(p->group)->kind != GROUP_DESK) {
+        far_ask(w, &q->question);
+        return;
+    }
+    durable_request_init(&q->catch_up, p->shard, caught_up);
+    clock_put(durable_command(&q->catch_up));
+    durable_propose(w, &q->catch_up);
+}

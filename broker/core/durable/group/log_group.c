@@ -1,0 +1,534 @@
+/* log_group.c - from the indexes of a shared group's filter to members with room. */
+#include "broker/core/durable/group/log_group_parts.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/group/group_far.h"
+#include "broker/core/durable/group/group_member.h"
+#include "broker/core/durable/group/group_served.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/worker.h"
+#include "storage/shard/placement.h"
+
+enum {
+    WAITING_MAX = 256,            /* messages in memory that no member has; the rest waits in the log */
+    WAITING_LOW = 32,             /* fewer: more are read */
+    REACH = GROUP_AHEAD / 2,      /* given out beyond the oldest that is not done */
+};
+
+/* ---- entries; under the group's lock ---- */
+
+static bool was_done(const struct group_place *p, uint64_t n)
+{
+    uint64_t i = p->before ? n - p->before->base - 1 : 0;
+
+    return p->before && i < GROUP_AHEAD && (p->before->bits[i / 8] >> i % 8 & 1);
+}
+
+/* Members had it before this dispatcher began: the message was still missing. */
+static bool is_held(struct log_group *lg, const struct group_place *p, uint64_t n, struct message *m)
+{
+    struct group_entry *e =
+        lg->kind == GROUP_DESK ? group_entry_numbered(lg, &(struct group_number){ p->shard, p->fid, n }) : NULL;
+
+    if (!e)
+        return false;
+    if (e->message || e->over) {
+        message_unref(m);
+        if (e->over)
+            group_entry_forget(lg, e);
+        return true;
+    }
+    e->order = lg->next_order++;
+    group_entry_read(lg, e, m);
+    return true;
+}
+
+/* Takes over the reference. */
+static void add_entry(struct log_group *lg, struct group_place *p, uint64_t n, struct message *m)
+{
+    struct group_entry *e;
+
+    if (n < p->next || was_done(p, n)) {
+        message_unref(m);
+        return;
+    }
+    if (is_held(lg, p, n, m))
+        return;
+    e = mem_zalloc(sizeof(*e));
+    *e = (struct group_entry){ .message = m, .order = lg->next_order++, .fid = p->fid, .n = n, .shard = p->shard };
+    group_entry_add(lg, e);
+    list_push_back(&lg->waiting, &e->link);
+    lg->waiting_count++;
+}
+
+/* ---- how far ahead ---- */
+
+static uint64_t oldest_open(const struct log_group *lg, const struct group_place *p)
+{
+    uint64_t oldest = p->next;
+
+    for (size_t i = 0; i < lg->entries.bucket_count; i++) {
+        for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
+            const struct group_entry *e = CONTAINER_OF(it, const struct group_entry, item);
+
+            if (e->fid == p->fid && e->shard == p->shard)
+                oldest = min_u64(oldest, e->n);
+        }
+    }
+    return oldest;
+}
+
+static bool in_reach(const struct log_group *lg, struct group_place *p)
+{
+    if (p->next > p->oldest + REACH)
+        p->oldest = oldest_open(lg, p);
+    return p->next <= p->oldest + REACH;
+}
+
+static bool is_behind(const struct log_group *lg, struct group_place *p)
+{
+    return p->next && p->next <= p->head && !p->reading && !p->later && in_reach(lg, p);
+}
+
+/* ---- reading; on `home` ---- */
+
+struct group_read {
+    struct feed_read    read;
+    struct group_place *place;    /* with a reference of its group */
+};
+
+static void read_done(struct feed_read *read, struct worker *w)
+{
+    struct group_read   *r = CONTAINER_OF(read, struct group_read, read);
+    struct group_place  *p = r->place;
+    struct shared_group *g = p->group;
+    struct log_group    *lg = shared_log(g);
+
+    (void)pthread_mutex_lock(&g->lock);
+    p->reading = false;
+    p->later = read->big == FEED_BIG_LATER;
+    p->head = max_u64(p->head, read->head);
+    if (!p->later && read->count == 0 && read->next == read->from)
+        p->head = read->from - 1;    /* the filter has gone */
+    for (unsigned i = 0; i < read->count; i++) {
+        if (lg->closed)
+            message_unref(read->messages[i].message);
+        else
+            add_entry(lg, p, read->messages[i].n, read->messages[i].message);
+        p->next = max_u64(p->next, read->messages[i].n + 1);
+    }
+    p->next = max_u64(p->next, read->next);    /* what lies between has gone */
+    if (p->before && p->next > p->before->base + GROUP_AHEAD) {
+        free(p->before);
+        p->before = NULL;
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    free(read->messages);
+    free(r);
+    log_group_pump(w, g);
+    shared_group_unref(g);
+}
+
+static void read_more(struct worker *w, struct group_place *p)
+{
+    struct group_read *r = mem_zalloc(sizeof(*r));
+
+    p->reading = true;
+    r->place = p;
+    r->read = (struct feed_read){ .feed = w->broker->durable->feed,
+                                  .worker = w,
+                                  .shard = p->shard,
+                                  .fid = p->fid,
+                                  .from = p->next,
+                                  .max_bytes = READ_BYTES,
+                                  .max_count = READ_COUNT,
+                                  .done = read_done };
+    (void)shared_group_ref(p->group);
+    log_feed_read(&r->read);
+}
+
+/* ---- giving ---- */
+
+/* Under the lock. */
+static void read_if_wanted(struct worker *w, struct shared_group *g, struct log_group *lg)
+{
+    if (lg->closed || !w->durable || lg->waiting_count >= WAITING_LOW || !shared_has_room(g))
+        return;
+    for (unsigned i = 0; i < lg->place_count; i++) {
+        if (is_behind(lg, &lg->places[i]))
+            read_more(w, &lg->places[i]);
+    }
+}
+
+/* What goes to whom: to a session of worker `to`, or to `far`. */
+struct gift {
+    struct worker    *to;
+    struct route_item item;
+    struct far_gift   far;
+};
+
+/* The oldest that waits. False: nothing does, or nobody has room. */
+static bool give_one(struct worker *w, struct shared_group *g, struct gift *gift)
+{
+    struct log_group     *lg = shared_log(g);
+    struct group_entry   *e;
+    struct shared_member *member;
+
+    if (list_empty(&lg->waiting))
+        return false;
+    e = NODE_OWNER(list_first(&lg->waiting), struct group_entry, link);
+    member = shared_pick_with_room(w, g, e->message);
+    if (!member)
+        return false;
+    list_remove(&e->link);
+    lg->waiting_count--;
+    e->member = member->id;
+    member->given++;
+    gift->to = member->worker;
+    gift->item = (struct route_item){ .message = message_ref(e->message), .group = g, .number = member->id };
+    if (lg->kind == GROUP_DESK)
+        gift->far = group_far_gift(e, member);
+    return true;
+}
+
+/* Takes over the message's reference. */
+static void hand_over(struct worker *w, struct shared_group *g, const struct gift *gift)
+{
+    if (!gift->to) {
+        group_far_give(w, g, &gift->far, gift->item.message);
+    } else if (gift->to == w) {
+        group_member_take(w, g, gift->item.number, gift->item.message);
+    } else {
+        (void)shared_group_ref(g);
+        worker_route(w, gift->to, gift->item);
+    }
+}
+
+/* On `home` alone, so that a member gets what it gets in order. */
+static void pump_here(struct worker *w, struct shared_group *g)
+{
+    struct log_group *lg = shared_log(g);
+    struct gift       gift;
+    bool              more = true;
+
+    while (more && !(lg->kind == GROUP_DESK && nodes_are_behind(w))) {    /* else the tick goes on */
+        (void)pthread_mutex_lock(&g->lock);
+        more = give_one(w, g, &gift);
+        if (!more)
+            read_if_wanted(w, g, lg);
+        (void)pthread_mutex_unlock(&g->lock);
+        if (more)
+            hand_over(w, g, &gift);
+    }
+}
+
+/* Takes over the reference. */
+static void pump_asked(struct worker *w, void *group)
+{
+    atomic_store_explicit(&shared_log(group)->asked, false, memory_order_seq_cst);
+    pump_here(w, group);
+    shared_group_unref(group);
+}
+
+void log_group_pump_soon(struct shared_group *g)
+{
+    struct log_group *lg = shared_log(g);
+
+    if (!atomic_exchange_explicit(&lg->asked, true, memory_order_seq_cst))
+        worker_call(lg->home, pump_asked, shared_group_ref(g));
+}
+
+void log_group_pump(struct worker *w, struct shared_group *g)
+{
+    struct log_group *lg = shared_log(g);
+
+    if (lg->kind == GROUP_SERVED)    /* its desk sees to it */
+        return;
+    if (w == lg->home)
+        pump_here(w, g);
+    else
+        log_group_pump_soon(g);
+}
+
+static bool is_in_log_elsewhere(const struct worker *w, const struct shared_group *g)
+{
+    const struct durable *d = w->broker->durable;
+
+    return d && d->membership && log_interest_has_group(w->broker->index, g->filter, g->log_name);
+}
+
+void log_group_joined(struct worker *w, struct shared_group *g, const struct shared_member *member)
+{
+    if (!shared_log(g) && is_in_log_elsewhere(w, g))
+        log_group_serve(w, g);
+    if (shared_log(g))
+        log_group_member_changed(w, g, member);
+}
+
+void log_group_member_changed(struct worker *w, struct shared_group *g, const struct shared_member *member)
+{
+    if (shared_log(g)->kind == GROUP_SERVED)
+        group_served_tell(w, g, member);
+    else
+        log_group_pump(w, g);
+}
+
+void log_group_member_left(struct worker *w, struct shared_group *g, const struct shared_member *member)
+{
+    if (shared_log(g)->kind == GROUP_SERVED)
+        group_served_tell_left(w, g, member);
+}
+
+/* ---- what members say ---- */
+
+/* The dispatcher is through with it, here or where it is. */
+static void let_go(struct worker *w, struct shared_group *g, struct group_entry *e, bool is_over)
+{
+    struct log_group *lg = shared_log(g);
+
+    group_entry_release(g, e, false);
+    if (lg->kind == GROUP_SERVED)
+        group_served_tell_done(w, g, e, is_over);
+    group_entry_forget(lg, e);
+}
+
+bool log_group_done(struct worker *w, struct shared_group *g, const struct message *m)
+{
+    struct group_entry *e, was = { 0 };
+
+    (void)pthread_mutex_lock(&g->lock);
+    e = log_group_entry(g, m);
+    if (e) {
+        was = *e;
+        let_go(w, g, e, true);
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    if (e)
+        group_progress_add(w, was.shard, was.fid, was.n, was.assigned != 0);
+    return e != NULL;
+}
+
+bool log_group_back(struct worker *w, struct shared_group *g, const struct message *m, bool full)
+{
+    struct log_group   *lg = shared_log(g);
+    struct group_entry *e;
+
+    (void)pthread_mutex_lock(&g->lock);
+    e = log_group_entry(g, m);
+    if (e && e->member) {
+        group_entry_release(g, e, full);
+        if (lg->kind == GROUP_SERVED) {
+            group_served_tell_back(w, g, e, full);
+            group_entry_forget(lg, e);
+        } else {
+            group_entry_wait(lg, e);
+        }
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    return e != NULL;
+}
+
+void log_group_settled(struct worker *w, struct shared_group *g, const struct message *m)
+{
+    struct group_entry *e;
+
+    (void)pthread_mutex_lock(&g->lock);
+    e = log_group_entry(g, m);
+    if (e)
+        let_go(w, g, e, false);
+    (void)pthread_mutex_unlock(&g->lock);
+}
+
+/* ---- being fed; on `home` ---- */
+
+struct place_key {
+    uint16_t shard;
+    uint64_t fid;
+};
+
+static bool is_place(const struct table_item *item, const void *key)
+{
+    const struct group_place *p = CONTAINER_OF(item, const struct group_place, item);
+    const struct place_key   *k = key;
+
+    return p->shard == k->shard && p->fid == k->fid;
+}
+
+void log_group_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n, struct message *m)
+{
+    struct place_key    key = { shard, fid };
+    struct table_item  *found = table_find(&w->durable->groups, filter_key_hash(shard, fid), is_place, &key);
+    struct group_place *p = found ? CONTAINER_OF(found, struct group_place, item) : NULL;
+    struct log_group   *lg;
+
+    if (!p)
+        return;
+    lg = shared_log(p->group);
+    (void)pthread_mutex_lock(&p->group->lock);
+    p->head = max_u64(p->head, n);
+    if (m && n == p->next && !p->reading && lg->waiting_count < WAITING_MAX && in_reach(lg, p) &&
+        shared_has_room(p->group)) {    /* else it is read when there is */
+        add_entry(lg, p, n, message_ref(m));
+        p->next++;
+    }
+    (void)pthread_mutex_unlock(&p->group->lock);
+    log_group_pump(w, p->group);
+}
+
+static bool holds_up(const struct shared_group *g, const struct group_entry *e, const struct group_place *p)
+{
+    const struct shared_member *member = e->member ? shared_member_find(g, e->member) : NULL;
+
+    if (e->fid != p->fid || e->shard != p->shard || !e->member || e->assigning)
+        return false;
+    return e->n == p->oldest || !member || !shared_is_here(member);
+}
+
+/* The group can go no further: others get what members have that are away, and the oldest if its member neither
+ * acknowledges nor goes. */
+static void take_back(struct shared_group *g, struct log_group *lg, struct group_place *p)
+{
+    for (size_t i = 0; i < lg->entries.bucket_count; i++) {
+        for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
+            struct group_entry *e = CONTAINER_OF(it, struct group_entry, item);
+
+            if (!holds_up(g, e, p))
+                continue;
+            group_entry_release(g, e, false);
+            group_entry_wait(lg, e);
+        }
+    }
+}
+
+void log_groups_tick(struct worker *w)
+{
+    struct table *places = &w->durable->groups;
+
+    for (size_t i = 0; i < places->bucket_count; i++) {
+        for (struct table_item *it = places->buckets[i]; it; it = it->next) {
+            struct group_place *p = CONTAINER_OF(it, struct group_place, item);
+            struct log_group   *lg = shared_log(p->group);
+
+            (void)pthread_mutex_lock(&p->group->lock);
+            p->later = false;
+            if (p->next == 0 && !p->asking && lg->kind == GROUP_DESK)    /* its own row may have come after the members' */
+                group_place_ask(w, p);
+            if (p->next && p->next <= p->head && !in_reach(lg, p))
+                take_back(p->group, lg, p);
+            (void)pthread_mutex_unlock(&p->group->lock);
+            log_group_pump(w, p->group);
+        }
+    }
+}
+
+/* ---- begin and end; on `home` ---- */
+
+/* The reference stays until end(). */
+static void begin(struct worker *w, void *group)
+{
+    struct log_group *lg = shared_log(group);
+
+    for (unsigned i = 0; i < lg->place_count && w->durable; i++) {
+        struct group_place *p = &lg->places[i];
+
+        table_add(&w->durable->groups, &p->item, filter_key_hash(p->shard, p->fid));
+        log_feed_watch(w->broker->durable->feed, w, p->shard, p->fid, true);
+        group_place_ask(w, p);
+    }
+}
+
+static void end(struct worker *w, void *group)
+{
+    struct log_group *lg = shared_log(group);
+
+    for (unsigned i = 0; i < lg->place_count && w->durable; i++) {
+        struct group_place *p = &lg->places[i];
+
+        table_remove(&w->durable->groups, &p->item);
+        log_feed_watch(w->broker->durable->feed, w, p->shard, p->fid, false);
+        if (lg->for_good && p->token)    /* without: open_answer() does */
+            group_place_remove(w, p);
+    }
+    shared_group_unref(group);
+}
+
+/* ---- open, close ---- */
+
+static struct log_group *new_log_group(struct worker *w, struct shared_group *g, const struct sub_place *places,
+                                       unsigned count, enum log_group_kind kind)
+{
+    struct log_group *lg = mem_zalloc(sizeof(*lg) + count * sizeof(lg->places[0]));
+
+    lg->kind = kind;
+    lg->home = w->broker->workers[g->log_name % w->broker->worker_count];
+    list_init(&lg->waiting);
+    lg->place_count = count;
+    for (unsigned i = 0; i < count; i++)
+        lg->places[i] = (struct group_place){ .group = g, .shard = places[i].t, .fid = places[i].fid };
+    return lg;
+}
+
+/* False: it has one. */
+static bool set_log(struct worker *w, struct shared_group *g, const struct sub_place *places, unsigned count,
+                    enum log_group_kind kind)
+{
+    bool is_new;
+
+    (void)pthread_mutex_lock(&g->lock);
+    is_new = !shared_log(g);
+    if (is_new)
+        atomic_store_explicit(&g->log, new_log_group(w, g, places, count, kind), memory_order_release);
+    (void)pthread_mutex_unlock(&g->lock);
+    return is_new;
+}
+
+/* From here on publishes that go to the log leave the group to it. Those that saw it in memory say so in their record,
+ * although its filter is there already (durable_note_served()). With several nodes they know by the filter (router.c). */
+void log_group_open(struct worker *w, struct shared_group *g, const struct sub_place *places, unsigned count)
+{
+    if (w->broker->durable->membership)
+        group_served_open(w, g);
+    else if (set_log(w, g, places, count, GROUP_ALONE))
+        worker_call(shared_log(g)->home, begin, shared_group_ref(g));
+}
+
+void log_group_serve(struct worker *w, struct shared_group *g)
+{
+    (void)set_log(w, g, NULL, 0, GROUP_SERVED);
+}
+
+void log_group_dispatch(struct worker *w, struct shared_group *g, const struct sub_place *places, unsigned count)
+{
+    if (set_log(w, g, places, count, GROUP_DESK))
+        worker_call(shared_log(g)->home, begin, shared_group_ref(g));
+}
+
+void log_group_close(struct shared_group *g, bool for_good)
+{
+    struct log_group *lg = shared_log(g);
+
+    if (!lg || lg->kind == GROUP_SERVED)    /* who has a message of it still says what became of that */
+        return;
+    (void)pthread_mutex_lock(&g->lock);
+    lg->closed = true;
+    lg->for_good = for_good;
+    group_entries_drop(lg);
+    (void)pthread_mutex_unlock(&g->lock);
+    worker_call(lg->home, end, g);    /* with the reference of begin() */
+}
+
+void log_group_free(struct log_group *lg)
+{
+    if (!lg)
+        return;
+    for (unsigned i = 0; i < lg->place_count; i++)
+        free(lg->places[i].before);
+    group_entries_drop(lg);
+    free(lg);
+}

@@ -1,0 +1,86 @@
+#pragma once
+/*
+ * log_group_parts.h - the dispatcher of a shared group, log_group.c, and its parts to one another: group_entry.c,
+ * group_place.c, and between nodes group_desk.c, group_leave.c, group_far.c, group_served.c. Nobody else includes it.
+ *
+ * Threads    under the group's lock, but for what says otherwise.
+ */
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/routing/shared_sub.h"
+#include "storage/shard/shard.h"
+
+enum log_group_kind {
+    GROUP_ALONE,     /* one node: messages go from the log to its sessions */
+    GROUP_DESK,      /* several nodes: ... to members on all of them (struct far_member) */
+    GROUP_SERVED,    /* several nodes: the sessions here, and what a desk gave them */
+};
+
+/* The group's index in one shard. Under the group's lock, but for what never changes. */
+struct group_place {
+    struct table_item    item;          /* durable_worker.groups of `home` */
+    struct shared_group *group;
+    struct group_state  *before;        /* what was done before this process began; NULL: all read beyond it */
+    uint64_t             fid;
+    uint64_t             token;
+    uint64_t             next;          /* to be taken next; 0: not known yet how far the group is */
+    uint64_t             head;
+    uint64_t             oldest;        /* all before it are done; it may be, too */
+    uint16_t             shard;
+    bool                 asking;        /* ... how far the group is */
+    bool                 reading;
+    bool                 later;         /* its next message is big, and clients have too many: the tick asks again */
+};
+
+struct log_group {
+    enum log_group_kind kind;
+    struct worker      *home;
+    struct table        entries;         /* by message */
+    struct table        numbers;         /* with several nodes: the same, and those whose message is still to be read */
+    struct list         waiting;
+    unsigned            waiting_count;
+    uint64_t            next_order;
+    uint64_t            done;            /* GROUP_DESK: how often a member was through with a message */
+    atomic_bool         asked;           /* `home` is about to look whether there is something to do */
+    _Atomic uint64_t    desk;            /* GROUP_SERVED: the site that asked last who is here; 0: none has */
+    uint64_t            desk_term;       /*   and the term in which it leads: who asks with an older one is no desk any more */
+    bool                closed;
+    bool                for_good;
+    unsigned            place_count;
+    struct group_place  places[];
+};
+
+/* ---- group_entry.c ---- */
+
+/* Where a message lies in the log. */
+struct group_number {
+    uint16_t shard;
+    uint64_t fid;
+    uint64_t n;
+};
+struct group_entry *group_entry_numbered(const struct log_group *lg, const struct group_number *at);
+/* Into the tables; it waits for nobody. */
+void group_entry_add(struct log_group *lg, struct group_entry *e);
+void group_entry_forget(struct log_group *lg, struct group_entry *e);
+/* One that had no message; takes over the reference. */
+void group_entry_read(struct log_group *lg, struct group_entry *e, struct message *m);
+/* Whom it was given to does not have it any more: in its old place, behind those that came before it. */
+void group_entry_wait(struct log_group *lg, struct group_entry *e);
+/* ... or has completed it, or refused it. */
+void group_entry_release(struct shared_group *g, const struct group_entry *e, bool full);
+void group_entries_drop(struct log_group *lg);
+
+/* ---- group_place.c ---- */
+
+/* How far is the group? The pump follows. */
+void group_place_ask(struct worker *w, struct group_place *p);
+/* The group's own row goes from the log (IDEL). Not under the lock. */
+void group_place_remove(struct worker *w, const struct group_place *p);
+
+/* ---- log_group.c ---- */
+
+/* Its sessions here are served by a desk from now on. Not under the lock. */
+void log_group_serve(struct worker *w, struct shared_group *g);
+/* From the log to far members. Not under the lock. */
+void log_group_dispatch(struct worker *w, struct shared_group *g, const struct sub_place *places, unsigned count);
+/* log_group_pump() in a later turn. Under the lock or not. */
+void log_group_pump_soon(struct shared_group *g);

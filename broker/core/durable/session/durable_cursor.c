@@ -1,0 +1,528 @@
+/* durable_cursor.c - from a filter's index to a session's window. */
+#include "broker/core/durable/session/durable_cursor.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+#include "storage/shard/placement.h"
+
+/* ---- what is done ---- */
+
+void cursor_init(struct durable_cursor *c, struct durable_sub *sub, uint16_t place, uint16_t shard, uint64_t fid,
+                 uint64_t base)
+{
+    *c = (struct durable_cursor){
+        .sub = sub, .place = place, .shard = shard, .fid = fid, .base = base, .next = base + 1, .head = base
+    };
+    node_init(&c->of_filter);
+    node_init(&c->ready);
+}
+
+/* May n be sent? What was done before a restart may reach far beyond `next`: the base is above it then. */
+bool cursor_in_reach(const struct durable_cursor *c, uint64_t n)
+{
+    return n <= c->base + LOOK_AHEAD;
+}
+
+bool cursor_is_done(const struct durable_cursor *c, uint64_t n)
+{
+    uint64_t i = n - c->base - 1;
+
+    if (n <= c->base)
+        return true;
+    return c->done && i < LOOK_AHEAD && (c->done[i / 8] >> i % 8 & 1);
+}
+
+/* The base goes up by `by`; a bit's place is its distance from the base. */
+static void shift_done(struct durable_cursor *c, uint64_t by)
+{
+    uint8_t old[CURSOR_BITMAP_MAX];
+    bool    any = false;
+
+    if (!c->done)
+        return;
+    memcpy(old, c->done, sizeof(old));
+    memset(c->done, 0, sizeof(old));
+    for (uint64_t i = by; i < LOOK_AHEAD; i++) {
+        if (!(old[i / 8] >> i % 8 & 1))
+            continue;
+        c->done[(i - by) / 8] |= (uint8_t)(1u << (i - by) % 8);
+        any = true;
+    }
+    if (any)
+        return;
+    free(c->done);
+    c->done = NULL;
+}
+
+static void settle(struct durable_cursor *c)
+{
+    uint64_t done = 0;
+
+    while (c->done && cursor_is_done(c, c->base + done + 1))
+        done++;
+    if (done == 0)
+        return;
+    c->base += done;
+    shift_done(c, done);
+}
+
+void cursor_set_done(struct durable_cursor *c, const uint8_t *bitmap, size_t len)
+{
+    if (len == 0)
+        return;
+    c->done = mem_zalloc(CURSOR_BITMAP_MAX);
+    memcpy(c->done, bitmap, min_size(len, CURSOR_BITMAP_MAX));
+    settle(c);
+    c->next = c->base + 1;
+}
+
+void cursor_mark(struct durable_cursor *c, uint64_t n)
+{
+    uint64_t i = n - c->base - 1;
+
+    if (n <= c->base || i >= LOOK_AHEAD)
+        return;
+    if (i == 0) {
+        c->base++;
+        shift_done(c, 1);
+        settle(c);
+    } else {
+        if (!c->done)
+            c->done = mem_zalloc(CURSOR_BITMAP_MAX);
+        c->done[i / 8] |= (uint8_t)(1u << i % 8);
+    }
+    c->dirty = true;
+    durable_sub_changed(c->sub);
+}
+
+struct cursor_state cursor_state_of(const struct durable_cursor *c)
+{
+    size_t len = c->done ? CURSOR_BITMAP_MAX : 0;
+
+    while (len && c->done[len - 1] == 0)
+        len--;
+    return (struct cursor_state){ c->base, { (const char *)c->done, len } };
+}
+
+/* ---- being fed ---- */
+
+struct filter_key {
+    uint16_t shard;
+    uint64_t fid;
+};
+
+static bool filter_equal(const struct table_item *item, const void *key)
+{
+    const struct feed_filter *f = CONTAINER_OF(item, const struct feed_filter, item);
+    const struct filter_key  *k = key;
+
+    return f->shard == k->shard && f->fid == k->fid;
+}
+
+static struct feed_filter *filter_find(struct worker *w, uint16_t shard, uint64_t fid)
+{
+    struct filter_key  key = { shard, fid };
+    struct table_item *found = table_find(&w->durable->filters, filter_key_hash(shard, fid), filter_equal, &key);
+
+    return found ? CONTAINER_OF(found, struct feed_filter, item) : NULL;
+}
+
+static void set_ready(struct durable_cursor *c)
+{
+    if (!node_linked(&c->ready) && (c->held_count || c->next <= c->head))
+        list_push_back(&c->sub->owner->ready, &c->ready);
+}
+
+static void count_here(struct worker *w, const struct durable_cursor *c)
+{
+    log_interest_here(w->broker->index, c->shard, (struct view){ c->sub->filter, c->sub->filter_len });
+}
+
+void durable_count_here(struct worker *w, uint16_t shard, uint64_t fid)
+{
+    struct feed_filter *f = w->durable ? filter_find(w, shard, fid) : NULL;
+
+    if (!f)    /* a group's, or nobody is here any more */
+        return;
+    LIST_FOREACH(it, &f->cursors)
+        count_here(w, NODE_OWNER(it, struct durable_cursor, of_filter));
+}
+
+void cursor_feed(struct durable_cursor *c)
+{
+    struct worker      *w = c->sub->owner->worker;
+    struct feed_filter *f = c->filter ? c->filter : filter_find(w, c->shard, c->fid);
+
+    if (c->filter) {    /* its client came back before it was not fed any more */
+        c->head = max_u64(c->head, f->head);
+        set_ready(c);
+        return;
+    }
+    if (!f) {
+        f = mem_zalloc(sizeof(*f));
+        f->shard = c->shard;
+        f->fid = c->fid;
+        list_init(&f->cursors);
+        table_add(&w->durable->filters, &f->item, filter_key_hash(c->shard, c->fid));
+        log_feed_watch(w->broker->durable->feed, w, c->shard, c->fid, true);
+    }
+    c->filter = f;
+    c->head = max_u64(c->head, f->head);
+    c->away_until = f->known ? f->head : UINT64_MAX;
+    count_here(w, c);
+    list_push_back(&f->cursors, &c->of_filter);
+    set_ready(c);
+}
+
+static void drop_held(struct durable_cursor *c)
+{
+    for (uint32_t i = 0; i < c->held_count; i++)
+        message_unref(c->held[c->held_first + i].message);
+    free(c->held);
+    c->held = NULL;
+    c->held_first = c->held_count = c->held_capacity = 0;
+}
+
+void cursor_unfeed(struct durable_cursor *c)
+{
+    struct worker      *w = c->sub->owner->worker;
+    struct feed_filter *f = c->filter;
+
+    drop_held(c);
+    list_remove(&c->ready);
+    if (!f)
+        return;
+    c->filter = NULL;
+    list_remove(&c->of_filter);
+    log_feed_leave(w->broker->durable->feed, w, f->shard, f->fid, list_empty(&f->cursors));
+    if (!list_empty(&f->cursors))
+        return;
+    table_remove(&w->durable->filters, &f->item);
+    free(f);
+}
+
+void cursor_fini(struct durable_cursor *c)
+{
+    cursor_unfeed(c);
+    free(c->done);
+    c->done = NULL;
+}
+
+static void hold(struct durable_cursor *c, struct feed_message fm)
+{
+    if (UNLIKELY(c->sub->is_import))
+        fm.message = durable_import_unwrap(fm.message);
+    if (c->held_count == 0)
+        c->held_first = 0;
+    if (c->held_first + c->held_count == c->held_capacity) {
+        if (c->held_first > 0) {
+            memmove(c->held, c->held + c->held_first, c->held_count * sizeof(*c->held));
+            c->held_first = 0;
+        } else {
+            c->held_capacity = c->held_capacity ? c->held_capacity * 2 : 4;
+            c->held = mem_realloc(c->held, c->held_capacity * sizeof(*c->held));
+        }
+    }
+    c->held[c->held_first + c->held_count++] = fm;
+}
+
+/* The ordinal a push must have to fit. */
+static uint64_t expected(const struct durable_cursor *c)
+{
+    return c->held_count ? c->held[c->held_first + c->held_count - 1].n + 1 : c->next;
+}
+
+void durable_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n, struct message *m)
+{
+    struct feed_filter *f = w->durable ? filter_find(w, shard, fid) : NULL;
+
+    if (!w->durable)    /* the node stops */
+        return;
+    if (!f) {
+        log_group_pushed(w, shard, fid, n, m);
+        return;
+    }
+    f->head = max_u64(f->head, n);
+    f->known = true;
+    w->durable->fed_bytes += m ? m->payload_len : 0;
+    LIST_FOREACH(it, &f->cursors) {
+        struct durable_cursor        *c = NODE_OWNER(it, struct durable_cursor, of_filter);
+        const struct durable_session *ds = c->sub->owner;
+
+        if (!ds->session || !ds->attached)    /* it is about not to be fed any more: durable_subs_settle() */
+            continue;
+        c->head = max_u64(c->head, n);
+        c->away_until = min_u64(c->away_until, n);    /* the first that is told is the newest there was */
+        if (m && !c->reading && n == expected(c) && c->held_count < HELD_MAX)
+            hold(c, (struct feed_message){ .n = n, .message = message_ref(m) });
+        set_ready(c);
+        durable_pump(ds->session);
+    }
+}
+
+/* ---- sending ---- */
+
+uint8_t cursor_qos(const struct session *s, const struct message *m, uint8_t granted)
+{
+    if (s->zone->mqtt.upgrade_qos)
+        return granted;
+    return m->qos < granted ? m->qos : granted;
+}
+
+bool durable_has_identifier(const struct durable_request *wput, const struct worker *w)
+{
+    bool told_twice = wput->answer.status == ST_EXISTS && w->broker->durable->membership;
+
+    return wput->proposal.status == ST_OK && (wput->answer.status == ST_OK || told_twice);
+}
+
+void durable_identifier_stored(struct session_request *r, struct worker *w)
+{
+    if (r->ds->session && durable_has_identifier(&r->request, w))
+        session_send_prepared(r->ds->session, r->packet_id, false);
+}
+
+static struct window_row window_of(const struct durable_cursor *c, uint16_t packet_id, uint8_t kind, uint8_t qos,
+                                   uint64_t n)
+{
+    struct window_row row = { .packet_id = packet_id, .kind = kind, .qos = qos, .n = n, .cursor = c->sub->name };
+
+    row.cursor.place = c->place;
+    row.cursor.t = c->shard;
+    row.cursor.fid = c->fid;
+    return row;
+}
+
+/* ‖ before PUBLISH: the identifier stands for this message whatever happens to us (H3). */
+static void commit_identifier(struct durable_cursor *c, struct origin *o)
+{
+    struct durable_session *ds = c->sub->owner;
+    struct session_request *r = session_request_new(ds, durable_identifier_stored);
+    struct session_ref      ref = durable_ref(ds);
+    struct window_row       row = window_of(c, o->packet_id, WINDOW_QOS2_SENT, 2, o->n);
+
+    o->noted = true;
+    r->packet_id = o->packet_id;
+    wput_put(durable_command(&r->request), &ref, &row);
+    session_request_send(r);
+}
+
+static void drop(struct durable_cursor *c, const struct feed_message *fm, enum metric why)
+{
+    struct session *s = c->sub->owner->session;
+
+    hook_delivery_dropped(s, fm->message, metric_table[why].name + sizeof("delivery.dropped.") - 1);
+    s->dropped++;
+    metric_inc(METRIC_DELIVERY_DROPPED);
+    metric_inc(why);
+    message_unref(fm->message);
+    cursor_mark(c, fm->n);
+}
+
+/* False: no room now. */
+bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
+{
+    struct durable_session *ds = c->sub->owner;
+    struct session         *s = ds->session;
+    struct sub_options      o = subscription_options(c->sub->sub);
+    struct message         *m = fm->message;
+    struct delivery         d = { .message = m,
+                                  .subscription_id = o.id,
+                                  .qos = cursor_qos(s, m, o.qos),
+                                  .retain = o.retain_as_published && (m->flags & MESSAGE_RETAIN) };
+    struct origin          *origin;
+    uint16_t                packet_id = 0;
+
+    if (o.no_local && m->publisher == stable_hash(session_client_id(s))) {    /* [MQTT-3.8.3-3] */
+        drop(c, fm, METRIC_DELIVERY_DROPPED_NO_LOCAL);
+        return true;
+    }
+    if (UNLIKELY(!subscription_takes(c->sub->sub, m))) {
+        drop(c, fm, METRIC_DELIVERY_DROPPED_FILTER);
+        return true;
+    }
+    if (d.qos == 0 && fm->n <= c->away_until && !s->zone->mqtt.mqueue_store_qos0) {    /* the log has it for others */
+        drop(c, fm, METRIC_DELIVERY_DROPPED_QOS0_MSG);
+        return true;
+    }
+    switch (session_send_logged(s, &d, fm->n <= c->again_until, &packet_id)) {
+    case LOG_NO_ROOM:
+        return false;
+    case LOG_DROPPED:
+        cursor_mark(c, fm->n);
+        return true;
+    case LOG_SENT:
+        break;
+    }
+    if (d.qos == 0) {
+        cursor_mark(c, fm->n);
+        return true;
+    }
+    origin = origins_add(&ds->origins, packet_id);
+    origin->cursor = c;
+    origin->n = fm->n;
+    if (m->payload_len > BLOB_PART_MAX)
+        ds->big_id = packet_id;
+    if (d.qos == 2)
+        commit_identifier(c, origin);
+    return true;
+}
+
+/* Ordinals between were dropped by a limit. Ends early where what is not acknowledged bounds the way ahead. */
+void cursor_skip_to(struct durable_cursor *c, uint64_t n)
+{
+    static const enum session_drop why[TRIM_REASONS] = {
+        [TRIM_RETENTION] = DROP_RETENTION, [TRIM_QUOTA] = DROP_QUOTA, [TRIM_QUEUE_FULL] = DROP_QUEUE_FULL
+    };
+
+    for (; c->next < n && cursor_in_reach(c, c->next); c->next++) {
+        if (cursor_is_done(c, c->next) || origins_name(&c->sub->owner->origins, c, c->next))
+            continue;
+        c->gaps -= c->gaps > 0;
+        session_count_drops(c->sub->owner->session, why[c->trimmed_by], 1);
+        cursor_mark(c, c->next);
+    }
+}
+
+/* It was sent before the restart under an identifier of table W: the window sends it again, not the cursor (H3). */
+bool cursor_is_in_window(const struct durable_cursor *c, uint64_t n)
+{
+    return n <= c->noted_until && origins_name(&c->sub->owner->origins, c, n);
+}
+
+static void send_held(struct durable_cursor *c)
+{
+    while (c->held_count) {
+        struct feed_message fm = c->held[c->held_first];
+
+        if (fm.n < c->next) {
+            message_unref(fm.message);
+        } else {
+            cursor_skip_to(c, fm.n);
+            if (cursor_is_done(c, fm.n) || cursor_is_in_window(c, fm.n))    /* acknowledged, or sent, before a restart */
+                message_unref(fm.message);
+            else if (!cursor_in_reach(c, fm.n) || !cursor_send(c, &fm))
+                return;
+            c->next = fm.n + 1;
+        }
+        c->held_first++;
+        c->held_count--;
+    }
+}
+
+static void read_done(struct feed_read *read, struct worker *w);
+
+struct cursor_read {
+    struct feed_read        read;
+    struct durable_session *ds;
+    struct cursor_name      name;
+};
+
+/* The client has a big message and has not acknowledged it: the next one waits on disk, not in memory. */
+static bool has_big(const struct durable_session *ds)
+{
+    return ds->big_id && origins_find(&ds->origins, ds->big_id);
+}
+
+bool cursor_may_read(const struct durable_cursor *c)
+{
+    const struct durable_session *ds = c->sub->owner;
+
+    if (c->reading || !cursor_in_reach(c, c->next))
+        return false;
+    return c->big == FEED_BIG_NONE || (c->big == FEED_BIG_NEXT ? !has_big(ds) : !node_linked(&ds->later));
+}
+
+void cursor_read_more(struct durable_cursor *c)
+{
+    struct durable_session *ds = c->sub->owner;
+    struct log_feed        *feed = ds->worker->broker->durable->feed;
+    struct cursor_read     *r = mem_zalloc(sizeof(*r));
+
+    c->next = max_u64(c->next, c->base + 1);
+    r->ds = ds;
+    r->name = c->sub->name;
+    r->name.place = c->place;
+    r->read = (struct feed_read){ .feed = feed,
+                                  .worker = ds->worker,
+                                  .shard = c->shard,
+                                  .fid = c->fid,
+                                  .from = c->next,
+                                  .max_bytes = READ_BYTES,
+                                  .max_count = READ_COUNT,
+                                  .no_big = has_big(ds),
+                                  .done = read_done };
+    c->reading = true;
+    ds->pending++;
+    log_feed_read(&r->read);
+}
+
+void cursor_pump(struct durable_cursor *c)
+{
+    send_held(c);
+    if (c->held_count == 0 && c->next > c->head)
+        list_remove(&c->ready);
+    else if (c->held_count == 0 && cursor_may_read(c))
+        cursor_read_more(c);
+}
+
+void cursor_read_done(struct durable_cursor *c, struct feed_read *r)
+{
+    struct durable_session *ds = c->sub->owner;
+
+    c->reading = false;
+    c->big = (uint8_t)r->big;
+    c->trimmed_by = (uint8_t)r->trimmed_by;
+    if (r->big == FEED_BIG_LATER && !node_linked(&ds->later))
+        list_push_back(&ds->worker->durable->reading_later, &ds->later);
+    c->head = max_u64(c->head, r->head);
+    c->gaps = 0;
+    cursor_skip_to(c, r->first);
+    c->gaps = r->dropped;
+    for (unsigned i = 0; i < r->count; i++)
+        hold(c, r->messages[i]);
+    r->count = 0;    /* the references are the cursor's now */
+    if (c->held_count == 0)
+        cursor_skip_to(c, r->next);
+    set_ready(c);
+}
+
+/* The cursor that asked, if it is still there. */
+static struct durable_cursor *cursor_named(struct durable_session *ds, const struct cursor_read *r)
+{
+    struct durable_sub    *sub = durable_sub_named(ds, &r->name);
+    struct durable_cursor *c = sub && r->name.place < sub->cursor_count ? &sub->cursors[r->name.place] : NULL;
+
+    return c && c->fid == r->read.fid && c->reading ? c : NULL;
+}
+
+static void read_done(struct feed_read *read, struct worker *w)
+{
+    struct cursor_read     *r = CONTAINER_OF(read, struct cursor_read, read);
+    struct durable_session *ds = r->ds;
+    struct durable_cursor  *c = ds->session ? cursor_named(ds, r) : NULL;
+
+    (void)w;
+    if (c && c->filter)
+        cursor_read_done(c, read);
+    else if (c)
+        c->reading = false;
+    for (unsigned i = 0; i < read->count; i++)
+        message_unref(read->messages[i].message);
+    free(read->messages);
+    free(r);
+    if (c)
+        durable_pump(ds->session);
+    durable_pending_done(ds);
+}

@@ -1,0 +1,125 @@
+#pragma once
+/*
+ * durable_cursor.h - one subscription's way through one filter index of the log.
+ *
+ * See the picture in durable_session.h. A worker has one struct feed_filter for
+ * each filter that some cursor of it reads: it watches while there are any.
+ *
+ * Ownership  cursors lie in their durable_sub; feed filters belong to the worker.
+ * Threads    the session's worker.
+ */
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
+#include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/session/origins.h"
+#include "storage/shard/client/client_command.h"
+
+struct durable_session;
+struct durable_sub;
+struct durable_worker;
+struct session;
+struct subscription;
+
+enum {
+    HELD_MAX = 64,                 /* pushed messages that wait for room, per cursor */
+    READ_COUNT = 128,
+    READ_BYTES = 32 * KIB,
+    LOOK_AHEAD = CURSOR_BITMAP_MAX * 8,    /* sent beyond the oldest that is not acknowledged */
+};
+
+struct durable_cursor {
+    struct node           of_filter;     /* feed_filter.cursors */
+    struct node           ready;         /* durable_session.ready: something may be sent */
+    struct durable_sub   *sub;
+    struct feed_filter   *filter;        /* NULL while it is not fed */
+    uint64_t              fid;
+    uint64_t              base;          /* all up to here are done */
+    uint64_t              next;          /* to be sent next */
+    uint64_t              head;          /* newest that is known of */
+    uint64_t              gaps;          /* of next ... head, those that a limit took from between others; of the last read */
+    uint64_t              noted_until;   /* up to here identifiers of before a restart may stand for it */
+    uint64_t              away_until;    /* came before its client did; UINT64_MAX: not known yet */
+    uint64_t              again_until;   /* may have been sent before the process ended: DUP */
+    uint8_t              *done;          /* CURSOR_BITMAP_MAX bytes: base + 1 + i; NULL while none */
+    struct feed_message  *held;          /* next, next + 1 ... in order */
+    uint32_t              held_first;
+    uint32_t              held_count;
+    uint32_t              held_capacity;
+    uint16_t              shard;
+    uint16_t              place;
+    bool                  reading;
+    uint8_t               trimmed_by;    /* enum trim_reason, of the last read */
+    uint8_t               big;           /* enum feed_big: a big message is next, and waits */
+    bool                  dirty;         /* has moved since its last PROG */
+};
+
+/* Subscription and cursors, one per shard the filter lies in. */
+struct durable_sub {
+    struct table_item       item;        /* durable_session.subs, by filter */
+    struct node             changed;     /* durable_session.changed */
+    struct durable_session *owner;
+    struct subscription    *sub;         /* options; NULL while the session is between workers */
+    struct cursor_name      name;        /* hash and collision */
+    bool                    is_import;   /* durable_import.h */
+    bool                    retained;    /* its row says that it is owed retained messages: */
+    bool                    retained_over;    /* they have all been sent; the row does not know yet */
+    uint64_t                retained_at;      /* they have been sent up to here, durable_retained_order() */
+    uint64_t                retained_told;    /* ... as the row says */
+    uint64_t                retained_since_ms;    /* monotonic; what was retained later comes from the log */
+    struct retained_walk   *walk;        /* on its way through them; NULL: nobody is */
+    unsigned                cursor_count;
+    struct durable_cursor  *cursors;
+    size_t                  filter_len;
+    char                    filter[];
+};
+
+struct feed_filter {
+    struct table_item item;              /* durable_worker.filters */
+    struct list       cursors;
+    uint64_t          fid;
+    uint64_t          head;
+    uint16_t          shard;
+    bool              known;            /* the newest ordinal has been told */
+};
+
+void cursor_init(struct durable_cursor *c, struct durable_sub *sub, uint16_t place, uint16_t shard, uint64_t fid,
+                 uint64_t base);
+/* Bits as in a V row. */
+void cursor_set_done(struct durable_cursor *c, const uint8_t *bitmap, size_t len);
+/* Stops feeding and gives back what it holds. */
+void cursor_fini(struct durable_cursor *c);
+
+/* Again: what came meanwhile is known of. */
+void cursor_feed(struct durable_cursor *c);
+void cursor_unfeed(struct durable_cursor *c);
+
+/* Ordinal n is done with: acknowledged, or dropped on purpose. */
+void cursor_mark(struct durable_cursor *c, uint64_t n);
+/* For PROG and DETACH. The view lives as long as the cursor does not change. */
+struct cursor_state cursor_state_of(const struct durable_cursor *c);
+
+/* Sends what may be sent; then reads if it is behind. */
+void cursor_pump(struct durable_cursor *c);
+/* No more than `limit` messages wait for the session, over all its cursors: the oldest are dropped. False: which those
+ * are is not known yet, and nothing is sent meanwhile. */
+MUST_USE bool cursors_keep_length(struct durable_session *ds, uint32_t limit);
+/* Where mqtt.mqueue_priorities is set: what each cursor has next is compared. Each is read as far as it holds messages,
+ * so a priority counts within that look-ahead and not beyond (sessions.md §7.6). */
+void cursors_pump_by_priority(struct durable_session *ds);
+/* A read was answered. */
+void cursor_read_done(struct durable_cursor *c, struct feed_read *r);
+
+/* ---- between durable_cursor.c and durable_queue.c ---- */
+
+/* May n be sent, so far ahead of what is not acknowledged? */
+bool cursor_in_reach(const struct durable_cursor *c, uint64_t n);
+bool cursor_is_done(const struct durable_cursor *c, uint64_t n);
+/* It was sent before a restart, and the window sends it again. */
+bool cursor_is_in_window(const struct durable_cursor *c, uint64_t n);
+/* Ordinals before n that are not here were dropped by a limit: counts them. */
+void cursor_skip_to(struct durable_cursor *c, uint64_t n);
+uint8_t cursor_qos(const struct session *s, const struct message *m, uint8_t granted);
+/* False: no room now. */
+MUST_USE bool cursor_send(struct durable_cursor *c, const struct feed_message *fm);
+MUST_USE bool cursor_may_read(const struct durable_cursor *c);
+void cursor_read_more(struct durable_cursor *c);

@@ -1,0 +1,129 @@
+/* durable_import.c - see durable_import.h. */
+#include "broker/core/durable/session/durable_import.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/random.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+
+enum { FILTER_MAX = sizeof(IMPORT_PREFIX) + 16 + 2 };
+
+static struct topic_filter filter_of(uint64_t name, char text[FILTER_MAX])
+{
+    struct topic_filter f;
+    int                 len = snprintf(text, FILTER_MAX, IMPORT_PREFIX "%016" PRIx64 "/#", name);
+
+    if (!topic_filter_parse((struct view){ text, (size_t)len }, &f))
+        abort();
+    return f;
+}
+
+static void begin(struct session *s)
+{
+    struct durable_session *ds = s->durable;
+    struct sub_options      o = { .qos = 2, .retain_as_published = true, .retain_handling = 2 };
+    struct topic_filter     f;
+    char                    text[FILTER_MAX];
+
+    while (ds->import == 0)
+        if (getrandom(&ds->import, sizeof(ds->import), 0) < 0)
+            abort();
+    f = filter_of(ds->import, text);
+    (void)session_subscribe(s, &f, &o);
+    durable_subscribe(s, &(struct durable_wish){ .filter = &f, .options = &o }, 1, NULL, NULL);
+}
+
+void durable_import(struct session *s, const struct queued *item)
+{
+    struct message      *m = item->message;
+    struct message_parts parts = { .payload = message_payload(m),
+                                   .props = message_props(m),
+                                   .qos = item->qos,
+                                   .flags = (uint8_t)((m->flags & MESSAGE_EXPIRES) | MESSAGE_STORED),
+                                   .expiry_s = m->expiry_s,
+                                   .now_ms = m->received_ms };
+
+    if (!s->durable->import)
+        begin(s);    /* what is proposed next comes behind it */
+    parts.topic =
+        arena_printf(&s->worker->arena, IMPORT_PREFIX "%016" PRIx64 "/%u%u%" PRIu32 "/%.*s", s->durable->import,
+                     item->qos, item->retain, item->subscription_id, VIEW_ARG(message_topic(m)));
+    if (parts.topic.len > UINT16_MAX) {
+        session_count_drops(s, DROP_TOO_LARGE, 1);
+        log_limited(LOG_WARN, NULL, "message_not_imported reason=topic_too_long clientid=\"%.*s\"",
+                    VIEW_ARG(session_client_id(s)));
+        return;
+    }
+    m = message_new(&parts);
+    log_channel_add(durable_channel(s->worker, parts.topic), m, &(struct log_publish){ 0 });
+    message_unref(m);
+}
+
+/* The level behind NAME: digits. */
+static uint32_t number_in(struct view level)
+{
+    uint32_t n = 0;
+
+    for (size_t i = 0; i < level.len; i++)
+        n = n * 10 + (uint32_t)(level.p[i] - '0');
+    return n;
+}
+
+struct message *durable_import_unwrap(struct message *m)
+{
+    struct view          rest = view_skip(message_topic(m), FILTER_MAX - 2);
+    size_t               slash = view_find(rest, '/');
+    struct message_parts parts = { .topic = view_skip(rest, slash + 1),
+                                   .payload = message_payload(m),
+                                   .qos = m->qos,
+                                   .flags = m->flags,
+                                   .expiry_s = m->expiry_s,
+                                   .now_ms = m->received_ms };
+    struct message      *own;
+    struct buffer        props;
+    uint32_t             id;
+
+    if (slash < 3 || slash >= rest.len - 1)
+        return m;    /* not one of ours */
+    if (rest.p[1] == '1')
+        parts.flags |= MESSAGE_RETAIN;
+    id = number_in((struct view){ rest.p + 2, slash - 2 });
+    buffer_init(&props);
+    buffer_append_view(&props, message_props(m));
+    if (id)
+        props_put_varint(&props, PROP_SUBSCRIPTION_ID, id);
+    parts.props = buffer_view(&props);
+    own = message_new(&parts);
+    buffer_fini(&props);
+    message_unref(m);
+    return own;
+}
+
+void durable_import_end(struct durable_session *ds)
+{
+    char                text[FILTER_MAX];
+    struct topic_filter f = filter_of(ds->import, text);
+    struct durable_sub *sub = durable_sub_find(ds, f.filter);
+
+    for (unsigned i = 0; sub && i < sub->cursor_count; i++) {
+        const struct durable_cursor *c = &sub->cursors[i];
+
+        if (!c->filter || !c->filter->known || c->base < max_u64(c->head, c->filter->head))
+            return;
+    }
+    if (!sub)
+        return;    /* it is being made */
+    durable_unsubscribe(ds->session, &f, NULL, NULL);
+    if (session_unsubscribe(ds->session, &f) != ST_OK)
+        log_error(NULL, "import_without_subscription clientid=\"%.*s\"", VIEW_ARG(session_client_id(ds->session)));
+    ds->import = 0;
+}

@@ -1,0 +1,32 @@
+#pragma once
+/*
+ * durable_import.h - messages that another node kept for one session, in the log of this one.
+ *
+ * An index of the log has readers, not a recipient. So the session gets a
+ * subscription that nobody else can name, and the messages lie below it:
+ *
+ *   $import/NAME/#                             until it has had them all
+ *   $import/NAME/QOS RETAIN IDENTIFIER/TOPIC   each; 1017/a/b: QoS 1, not retained, subscription identifier 17, a/b
+ *
+ * Threads    the session's worker; unwrap: any.
+ */
+#include "broker/lib/base/view.h"
+
+struct durable_session;
+struct message;
+struct queued;
+struct session;
+
+#define IMPORT_PREFIX "$import/"
+
+/* Puts it into the log for this session, which is durable; takes no reference. */
+void durable_import(struct session *s, const struct queued *item);
+/* The message as its publisher made it. Takes over the reference, returns one. */
+struct message *durable_import_unwrap(struct message *m);
+/* The subscription goes when its client has had them all. */
+void durable_import_end(struct durable_session *ds);
+
+static inline bool durable_is_import(struct view filter)
+{
+    return view_starts_with(filter, VIEW(IMPORT_PREFIX));
+}

@@ -1,0 +1,144 @@
+#pragma once
+/*
+ * durable_session.h - what a session has that outlives the process: cursors into
+ * the log instead of a queue (sessions.md §7.3-§7.7).
+ *
+ *   struct session ──► durable_session ──► durable_sub (U) ──► cursor per shard (V) ──► filter index of the shard
+ *                            └► origins: packet identifier -> cursor and ordinal (W)
+ *
+ *   base          next                 head
+ *    │ done, holes │ not sent yet       │
+ *    ▼             ▼                    ▼
+ *   ─┴─x──xx───────┴────────────────────┘      x: acknowledged out of order
+ *
+ * A caught-up cursor is fed by pushes (n == next). One that is behind reads when
+ * there is room in the window; nothing waits in memory beyond a few messages.
+ *
+ * What a client was told is on disk before: the session (CLAIM) before CONNACK,
+ * subscriptions (SUBC) before SUBACK, a QoS 2 packet identifier (WPUT) before its
+ * PUBLISH, its release (WREL) before PUBREL. Progress of QoS 1 follows lazily (PROG).
+ *
+ * Ownership  of the session, but for its requests under way: they keep it until they are answered.
+ * Threads    the session's worker.
+ */
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
+#include "broker/lib/base/view.h"
+#include "broker/core/routing/topic_index.h"
+#include "storage/shard/client/client_command.h"
+
+struct claim;
+struct connect;
+struct conf_zone;
+struct delivery;
+struct durable_session;
+struct message;
+struct session;
+struct sub_options;
+struct subscription;
+struct topic_filter;
+struct worker;
+
+/* Does a session with this expiry live on disk, too? */
+bool durable_wanted(const struct worker *w, const struct conf_zone *zone, uint32_t expiry_s);
+
+/* ---- the session's life; all do nothing for a session that is not durable ---- */
+
+/* For the connection that was granted the client id, or a kick: whatever the disk has of the session, or is to have.
+ * connect_claimed(claim) follows. */
+void durable_claim(struct claim *claim);
+/* The session of a claim that was answered: it is durable from now on, or of a new epoch. */
+void durable_attach(struct session *s, const struct claim *claim);
+/* The claim was answered, but the connection has gone. */
+void durable_unclaimed(struct claim *claim);
+/* Another node has it: nothing is said about its rows any more. */
+void durable_fenced(struct session *s);
+/* Some are not answered. */
+bool durable_has_requests(const struct session *s);
+/* Is it the session `sid` as it was in `epoch` or before? */
+bool durable_was(const struct session *s, uint64_t sid, uint32_t epoch);
+void durable_detached(struct session *s);
+/* It ends for good, or with the process. */
+void durable_ended(struct session *s, bool for_good);
+/* The claim waits until everything the session had to say is on disk: let_go is repeated then. It was ended for good. */
+void durable_follow(struct durable_session *ds, struct claim *claim);
+/* It leaves its worker with its cursors, and arrives on another. May it leave now? False: claim is kept and let_go
+ * repeated when its requests are answered. */
+MUST_USE bool durable_may_leave(struct session *s, struct claim *claim);
+void durable_leave(struct session *s);
+void durable_arrive(struct session *s);
+
+uint64_t durable_sid(const struct session *s);
+uint32_t durable_epoch(const struct session *s);
+/* [SESSION_DROPS], what it missed since the node started; NULL: not durable. */
+uint32_t *durable_drops(const struct session *s);
+
+/* ---- subscriptions ---- */
+
+typedef void durable_subscribed_fn(void *arg, struct worker *w, bool ok);
+
+struct durable_wish {
+    const struct topic_filter *filter;    /* mounted */
+    const struct sub_options  *options;
+    bool                       retained;    /* it is to have retained messages */
+};
+/* They are in the topic index already. done() comes when they are on disk, and in the log's interest; maybe at once. */
+void durable_subscribe(struct session *s, const struct durable_wish *wishes, unsigned count,
+                       durable_subscribed_fn *done, void *arg);
+/* Is about to leave the topic index. */
+void durable_unsubscribe(struct session *s, const struct topic_filter *filter, durable_subscribed_fn *done, void *arg);
+
+/* ---- retained messages for a new subscription (durable_retained.c) ---- */
+
+/*
+ * A feature's way through them. They come by ascending durable_retained_order() of their topics, so that a number says
+ * how far the subscription has got, whichever process goes on.
+ */
+struct retained_walk {
+    struct node         link;          /* of the session's walks */
+    struct durable_sub *sub;           /* while it is on that list */
+    uint64_t            after;         /* begin: above this one */
+    uint64_t            since_ms;      /* monotonic: what was retained later is in the log for it, if it has a QoS */
+    void              (*room)(struct retained_walk *walk);    /* called when the session can take more; may end the walk */
+};
+
+uint64_t durable_retained_order(struct view topic);
+/* Did the session's client publish it? What came out of the log names its publisher by another number. */
+bool durable_is_publisher(const struct session *s, const struct message *m);
+/* Does the log keep how far retained messages for this subscription have got? */
+bool durable_keeps_retained(const struct session *s, const struct sub_options *o);
+/* False: it is owed none, or SUBACK is still to come: session_owed_retained follows then. */
+MUST_USE bool durable_walk_begin(struct session *s, const struct topic_filter *f, struct retained_walk *walk);
+/* Does the subscription still want it? Else the walk is over. */
+static inline bool durable_walk_goes_on(const struct retained_walk *walk)
+{
+    return node_linked(&walk->link);
+}
+/* The next one. False: no room; the reference stays with the caller. */
+MUST_USE bool durable_walk_send(struct retained_walk *walk, const struct delivery *d);
+/* It has had them all. */
+void durable_walk_over(struct retained_walk *walk);
+/* Whoever walks goes, and the subscription is still owed the rest. Nothing happens when the walk is over. */
+void durable_walk_leave(struct retained_walk *walk);
+/* The client is here: tells features which subscriptions are owed retained messages that nobody walks through. */
+void durable_resume_retained(struct session *s);
+
+/* ---- delivery ---- */
+
+/* A push from the log: to all cursors of this filter on the worker. m NULL: n is the newest ordinal. Borrowed. */
+void durable_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n, struct message *m);
+/* The filter's log_interest is a new one: it hears of the clients here that read it. */
+void durable_count_here(struct worker *w, uint16_t shard, uint64_t fid);
+/* Room in the window. */
+void durable_pump(struct session *s);
+/* The client has completed this identifier. */
+void durable_completed(struct session *s, uint16_t packet_id);
+/* PUBREC came: true when PUBREL waits for the disk and is sent later. */
+MUST_USE bool durable_release(struct session *s, uint16_t packet_id);
+
+/* ---- QoS 2 in ---- */
+
+/* PUBREL of a durable publisher: the receipt goes from the disk, then PUBCOMP is sent (H4). shard: the one that has
+ * it, or RECEIPT_ANYWHERE when the session has not got it in memory. */
+void durable_release_receipt(struct session *s, uint16_t packet_id, uint32_t shard);
+#define RECEIPT_ANYWHERE UINT32_MAX

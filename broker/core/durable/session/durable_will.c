@@ -1,0 +1,169 @@
+/* durable_will.c - commands and receipts of a will that is on disk. */
+#include "broker/core/durable/session/durable_will.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/lib/mqtt/packet.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/session/session.h"
+#include "broker/core/session/will.h"
+#include "broker/core/worker.h"
+#include "storage/shard/client/client_shard.h"
+
+void will_put_stored(struct buffer *b, const struct connect_will *from)
+{
+    struct buffer props;
+
+    buffer_init(&props);
+    props_forwardable(from->props.raw, &props);
+    stored_message_put(
+        b, &(struct stored_message){
+               .flags = (uint8_t)(from->qos | (from->retain ? STORED_RETAIN : 0) | STORED_WILL),
+               .deadline_ms = props_has(&from->props, PROP_MESSAGE_EXPIRY) ? from->props.message_expiry_s + 1ull : 0,
+               .topic = from->topic,
+               .props = buffer_view(&props),
+               .payload = from->payload });
+    buffer_fini(&props);
+}
+
+/* ---- receipts ---- */
+
+static struct view receipt_client_id(const struct will_receipt *r)
+{
+    return (struct view){ r->client_id, r->client_id_len };
+}
+
+/* It is in the log, so the row need not have it; or the row was there for nothing else. */
+static void forget_row(struct will_receipt *r)
+{
+    struct session_ref      ref = { receipt_client_id(r), r->sid, r->epoch };
+    struct durable_request *request = durable_request_new(r->shard, r->alone ? durable_ended_done : NULL);
+
+    if (r->alone)
+        expire_put(durable_command(request), &ref, true);
+    else
+        wdone_put(durable_command(request), &ref);
+    durable_propose(r->worker, request);
+}
+
+/* Not stored: the node stops, and the next start publishes it; or the client is back. */
+static void on_told(struct pending_ack *a, bool stored)
+{
+    struct will_receipt *r = CONTAINER_OF(a, struct will_receipt, ack);
+
+    if (stored)
+        forget_row(r);
+    if (r->ds)
+        durable_pending_done(r->ds);
+    if (r->then)
+        r->then(r->arg);
+    free(r);
+}
+
+struct pending_ack *will_receipt_wait(struct will_receipt *r, struct log_publish *p)
+{
+    p->will = r;
+    r->taken = true;
+    return &r->ack;
+}
+
+static struct will_receipt *receipt_new(struct worker *w, uint16_t shard, struct view client_id, uint64_t sid,
+                                        uint32_t epoch)
+{
+    struct will_receipt *r = mem_zalloc(sizeof(*r) + client_id.len);
+
+    r->ack.told = on_told;
+    r->worker = w;
+    r->sid = sid;
+    r->epoch = epoch;
+    r->shard = shard;
+    r->publisher = stable_hash(client_id);
+    r->client_id_len = client_id.len;
+    memcpy(r->client_id, client_id.p, client_id.len);
+    return r;
+}
+
+void will_receipt_done(struct will_receipt *r)
+{
+    on_told(&r->ack, true);
+}
+
+void will_receipt_publish(struct will_receipt *r, struct publish_request *request)
+{
+    request->will = r;
+    (void)publish_request(r->worker, request);
+    if (!r->taken)    /* a hook has taken it, or refused it */
+        will_receipt_done(r);
+}
+
+struct will_receipt *will_receipt_of(struct session *s)
+{
+    struct will         *w = s->will;
+    struct view          client_id = session_client_id(s);
+    struct will_receipt *r;
+
+    if (!w->sid)
+        return NULL;
+    r = receipt_new(s->worker, placement_client(&s->worker->broker->durable->placement, client_id), client_id, w->sid,
+                    w->epoch);
+    r->alone = w->alone;
+    r->ds = w->alone ? NULL : s->durable;
+    if (r->ds) {
+        r->ds->pending++;
+        r->ds->will_leaves = true;
+    }
+    return r;
+}
+
+/* ---- of a session that is rows only ---- */
+
+struct row_will {
+    struct will_receipt *receipt;
+    struct buffer        stored;        /* a struct stored_message */
+    struct buffer        attributes;
+};
+
+struct row_will *row_will_new(uint16_t shard, struct view client_id, const struct session_row *row)
+{
+    struct row_will *w = mem_zalloc(sizeof(*w));
+
+    w->receipt = receipt_new(NULL, shard, client_id, row->sid, row->epoch);
+    buffer_append_view(&w->stored, row->will);
+    buffer_append_view(&w->attributes, row->attributes);
+    return w;
+}
+
+void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(void *arg), void *arg)
+{
+    struct cursor              c = cursor_of(buffer_view(&w->stored));
+    struct session_attributes  attributes = session_attributes_get(buffer_view(&w->attributes));
+    struct stored_message      m;
+    struct publish_request     r;
+
+    w->receipt->worker = worker;
+    w->receipt->then = then;
+    w->receipt->arg = arg;
+    if (stored_message_get(&c, &m)) {
+        r = (struct publish_request){
+            .mountpoint = attributes.mountpoint,
+            .parts = { .topic = m.topic,
+                       .payload = m.payload,
+                       .props = m.props,
+                       .qos = m.flags & STORED_QOS,
+                       .flags = (uint8_t)(MESSAGE_WILL | (m.flags & STORED_RETAIN ? MESSAGE_RETAIN : 0) |
+                                          (m.deadline_ms ? MESSAGE_EXPIRES : 0)),
+                       .expiry_s = m.deadline_ms ? (uint32_t)(m.deadline_ms - 1) : 0,
+                       .now_ms = worker->now_ms },
+        };
+        will_receipt_publish(w->receipt, &r);
+    } else {
+        will_receipt_done(w->receipt);
+    }
+    buffer_fini(&w->stored);
+    buffer_fini(&w->attributes);
+    free(w);
+}

@@ -1,0 +1,485 @@
+/* session_copy.c - see session_copy.h. */
+#include "broker/core/durable/session/session_copy.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/shutdown.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/feed/retained_reader.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/session/session_rows.h"
+#include "broker/core/routing/filter_entry.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/worker.h"
+#include "storage/shard/client/client_shard.h"
+#include "storage/shard/shard.h"
+
+enum {
+    READ_AT_ONCE = 1024 * 1024,    /* bytes, */
+    READ_MESSAGES = 1024,          /*   or so many */
+    LISTED_AT_ONCE = 45,           /* sessions: FAR_ANSWER_MAX has room for the longest client identifiers */
+    TRIES_MAX = 30,                /* seconds */
+};
+
+/* One subscription in one shard: what lies at or behind `from` and is not done. */
+struct copied_cursor {
+    uint64_t           fid;
+    uint64_t           base;
+    uint64_t           from;
+    uint16_t           shard;
+    uint8_t            done[CURSOR_BITMAP_MAX];
+    struct sub_options options;
+    struct view        conditions;    /* in the text of the copied subscription */
+};
+
+static struct view copy(struct view v)
+{
+    return (struct view){ mem_strndup(v), v.len };
+}
+
+/* Room for one more, twice as much when a power of two is full. */
+static void *grown(void *list, size_t count, size_t size)
+{
+    return (count & (count - 1)) == 0 ? mem_realloc(list, (count ? 2 * count : 1) * size) : list;
+}
+
+/* As a client asks for it; owned by the caller. */
+static struct view asked_for(const char *prefix, struct view filter, struct view conditions)
+{
+    char *text = NULL;
+    int   len =
+        asprintf(&text, "%s%.*s%s%.*s", prefix, VIEW_ARG(filter), conditions.len ? "?" : "", VIEW_ARG(conditions));
+
+    if (len < 0)
+        abort();
+    return (struct view){ text, (size_t)len };
+}
+
+/* Takes the text over. */
+static void add_subscription(struct session_copy *c, struct view filter, struct sub_options options)
+{
+    c->subscriptions = grown(c->subscriptions, c->subscription_count, sizeof(*c->subscriptions));
+    c->subscriptions[c->subscription_count++] = (struct copied_subscription){ filter, options };
+}
+
+/* Takes over the reference. */
+static void add_message(struct session_copy *c, struct copied_message m)
+{
+    c->messages = grown(c->messages, c->message_count, sizeof(*c->messages));
+    c->messages[c->message_count++] = m;
+}
+
+/* ---- in memory; on the worker ---- */
+
+static void copy_plain(struct session *s, struct subscription *sub, void *arg)
+{
+    struct sub_options o = subscription_options(sub);
+    struct view        filter = filter_entry_filter(sub->member.entry);
+
+    (void)s;
+    if (!durable_is_import(filter))    /* its messages are carried, and get another */
+        add_subscription(arg, asked_for(o.exclusive ? "$exclusive/" : "", filter, subscription_conditions(sub)), o);
+}
+
+static void copy_shared(struct session_copy *c, const struct shared_member *m)
+{
+    const struct shared_group *g = m->group;
+    char                      *text = NULL;
+    int                        len = g->queue ? asprintf(&text, "$queue/%.*s", VIEW_ARG(g->filter))
+                                              : asprintf(&text, "$share/%.*s/%.*s", VIEW_ARG(g->name), VIEW_ARG(g->filter));
+
+    if (len < 0)
+        abort();
+    add_subscription(c, (struct view){ text, (size_t)len }, m->options);
+}
+
+static void copy_queued(const struct queued *q, void *arg)
+{
+    if (q->message)
+        add_message(arg, (struct copied_message){ message_ref(q->message), q->qos, q->retain, q->subscription_id });
+}
+
+static void copy_inflight(struct session_copy *c, struct session *s)
+{
+    for (uint32_t i = 0; i < s->inflight.span; i++) {
+        uint16_t                    packet_id;
+        const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (slot->state != INFLIGHT_FREE && slot->message)
+            add_message(c,
+                        (struct copied_message){ message_ref(slot->message), slot->state == INFLIGHT_QOS1_SENT ? 1 : 2,
+                                                 slot->retain, slot->subscription_id });
+    }
+}
+
+struct session_copy *session_copy_new(struct session *s)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+
+    assert_on_worker(s->worker);
+    c->client_id = copy(session_client_id(s));
+    c->version = s->version;
+    c->expiry_s = s->expiry_s;
+    c->away_ms = s->connection ? 0 : s->worker->now_ms - s->detached_ms;
+    session_each_subscription(s, copy_plain, c);
+    for (const struct shared_member *m = s->shared; m; m = m->next)
+        copy_shared(c, m);
+    copy_inflight(c, s);
+    if (s->mqueue)
+        mqueue_each(s->mqueue, copy_queued, c);
+    return c;
+}
+
+/* ---- on disk, here or on another node ---- */
+
+struct awaited_answer {
+    struct far_question question;
+    struct awaited      awaited;
+};
+
+static void on_answer(struct far_question *q, struct worker *w)
+{
+    (void)w;
+    (void)awaited_answer(&CONTAINER_OF(q, struct awaited_answer, question)->awaited);    /* who asked waits for it */
+}
+
+static void ask_begin(struct awaited_answer *a, uint16_t shard, enum session_ask what)
+{
+    *a = (struct awaited_answer){ 0 };
+    awaited_init(&a->awaited, "stored session");
+    session_ask_begin(&a->question, shard, what, on_answer);
+}
+
+/* Good until ask_end(). */
+static struct cursor ask_and_wait(struct awaited_answer *a, struct durable *d)
+{
+    far_ask_from_state(d, &a->question);
+    if (!awaited_in_time(&a->awaited)) {
+        far_give_up(d->far, &a->question);
+        awaited_wait(&a->awaited);
+    }
+    return cursor_of(far_answered(&a->question));
+}
+
+static void ask_end(struct awaited_answer *a)
+{
+    buffer_fini(&a->question.bytes);
+}
+
+/* more1 len2 place | sid8 version1 expiry4 away8 len2 client id ...; a question is a place. */
+static void put_session(void *arg, struct view client_id, const struct session_row *row)
+{
+    struct buffer *b = arg;
+    uint64_t       now_ms = clock_unix_ms();
+    bool           is_away = session_row_is_away(row) && now_ms > row->detached_ms;
+
+    if (row->expiry_s == 0)    /* there for its will alone, or about to end */
+        return;
+    put_le(b, row->sid, 8);
+    put_le(b, row->version, 1);
+    put_le(b, row->expiry_s, 4);
+    put_le(b, is_away ? now_ms - row->detached_ms : 0, 8);
+    put_le_view(b, client_id, 2);
+}
+
+void session_answer_copies(struct far_asked *a, struct cursor *c)
+{
+    struct session_mark at;
+    struct buffer       found;
+    bool                more;
+
+    buffer_init(&found);
+    buffer_init(&at.client_id);
+    buffer_append_view(&at.client_id, read_bytes(c, cursor_left(c)));
+    more = client_some_sessions(shard_client(a->durable->shards[a->shard]), &at, LISTED_AT_ONCE, put_session, &found);
+    put_le(&a->answer, more, 1);
+    put_le_view(&a->answer, buffer_view(&at.client_id), 2);
+    buffer_append_view(&a->answer, buffer_view(&found));
+    buffer_fini(&at.client_id);
+    buffer_fini(&found);
+}
+
+static struct session_copy *read_listed(struct cursor *c, uint16_t shard)
+{
+    struct session_copy *copied = mem_zalloc(sizeof(*copied));
+
+    copied->_shard = shard;
+    copied->_sid = read_le(c, 8);
+    copied->version = (uint8_t)read_le(c, 1);
+    copied->expiry_s = (uint32_t)read_le(c, 4);
+    copied->away_ms = read_le(c, 8);
+    copied->client_id = copy(read_le_view(c, 2));
+    return copied;
+}
+
+enum status session_copies_stored(struct durable *d, uint16_t shard, struct buffer *place, struct session_copy **out)
+{
+    struct awaited_answer a;
+    struct cursor         c;
+    enum status           st;
+
+    ask_begin(&a, shard, ASK_COPIES);
+    buffer_append_view(&a.question.bytes, buffer_view(place));
+    c = ask_and_wait(&a, d);
+    st = read_le(&c, 1) ? ST_OK : cursor_failed(&c) ? ST_CLOSED : ST_NOT_FOUND;
+    buffer_clear(place);
+    buffer_append_view(place, read_le_view(&c, 2));
+    *out = NULL;
+    while (cursor_left(&c) > 0) {
+        struct session_copy *next = read_listed(&c, shard);
+
+        next->next = *out;
+        *out = next;
+    }
+    ask_end(&a);
+    return st;
+}
+
+static void open_subscription(struct session_copy *c, struct subscription_row *row)
+{
+    struct sub_options o = sub_options_unpack(row->options);
+    struct view        text = VIEW_NONE;
+
+    o.id = row->subscription_id;
+    if (!durable_is_import(row->filter)) {
+        text = asked_for("", row->filter, row->conditions);
+        add_subscription(c, text, o);
+    }
+    for (unsigned i = 0; i < row->place_count; i++) {
+        struct copied_cursor *to;
+        struct cursor_state   state = { 0 };
+        uint16_t              t;
+        uint64_t              fid;
+
+        place_get(&row->places, &t, &fid);
+        if (!cursor_state_get(&row->cursors, &state))
+            continue;
+        c->_cursors = grown(c->_cursors, c->_cursor_count, sizeof(*c->_cursors));
+        to = &c->_cursors[c->_cursor_count++];
+        *to = (struct copied_cursor){ .fid = fid,
+                                      .base = state.base,
+                                      .from = state.base + 1,
+                                      .shard = t,
+                                      .options = o,
+                                      .conditions = view_skip(text, text.len - row->conditions.len) };
+        if (state.bitmap.len)
+            memcpy(to->done, state.bitmap.p, min_size(state.bitmap.len, sizeof(to->done)));
+    }
+}
+
+/* The client has said PUBREC: to send it again would be once too often. */
+static void leave_out(struct session_copy *c, const struct window_row *row)
+{
+    for (size_t i = 0; i < c->_cursor_count; i++) {
+        struct copied_cursor *k = &c->_cursors[i];
+        uint64_t              at = row->n - k->base - 1;
+
+        if (k->fid == row->cursor.fid && k->shard == row->cursor.t && row->n > k->base && at < CURSOR_BITMAP_MAX * 8)
+            k->done[at / 8] |= (uint8_t)(1u << (at % 8));
+    }
+}
+
+/* The retained message that a row names; its topic may have another one by now. */
+static struct message *find_named(struct session_copy *c, struct durable *d, const struct message *stub)
+{
+    struct retained_read *r;
+    struct message       *m, *found = NULL;
+
+    if (!d->retained_reader)
+        return durable_retained_named(stub);    /* all are in memory */
+    r = retained_read_new(d, message_topic(stub), 1);
+    do {
+        if (!retained_read_wait(r)) {
+            c->_lacks_some = true;
+            break;
+        }
+        while ((m = retained_read_take(r)) != NULL) {
+            if (!found && durable_is_named(stub, m))
+                found = m;
+            else
+                message_unref(m);
+        }
+    } while (!retained_read_has_ended(r));
+    retained_read_free(r);
+    return found;
+}
+
+static struct message *whole_message(struct session_copy *c, struct durable *d, const struct window_row *row)
+{
+    struct message *m = durable_row_message(row), *whole;
+
+    if (!m || !(m->flags & MESSAGE_IN_PARTS))
+        return m;
+    whole = find_named(c, d, m);
+    message_unref(m);
+    return whole;
+}
+
+static void open_window(struct session_copy *c, struct durable *d, const struct window_row *row)
+{
+    struct message *m;
+
+    if (row->kind == WINDOW_QOS2_RELEASED) {
+        if (!row->is_inline)
+            leave_out(c, row);
+    } else if (row->is_inline && (m = whole_message(c, d, row)) != NULL) {
+        add_message(c, (struct copied_message){ m, row->kind == WINDOW_QOS1 ? 1 : 2, false, row->subscription_id });
+    }
+}
+
+/* A portion of its rows. False: it is damaged, or the node stops. */
+static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *rows, struct session_rows_item *item)
+{
+    while (session_rows_next(rows, item)) {
+        if (item->kind == SESSION_HAS_SUBSCRIPTION)
+            open_subscription(c, &item->subscription);
+        else if (item->kind == SESSION_HAS_WINDOW)
+            open_window(c, d, &item->window);
+        else
+            return true;
+    }
+    return false;
+}
+
+bool session_copy_open(struct session_copy *c, struct durable *d)
+{
+    struct session_rows_item item = { 0 };
+    bool                     good;
+
+    do {
+        struct awaited_answer a;
+        struct cursor         rows;
+
+        ask_begin(&a, c->_shard, ASK_ROWS);
+        session_rows_ask(&a.question.bytes, c->_sid, &item.next);
+        rows = ask_and_wait(&a, d);
+        good = open_rows(c, d, &rows, &item);
+        ask_end(&a);
+    } while (good && item.kind == SESSION_GOES_ON);
+    return good && !c->_lacks_some;
+}
+
+/* ---- what it is owed ---- */
+
+struct awaited_read {
+    struct feed_read read;
+    struct awaited   awaited;
+};
+
+static void on_read(struct feed_read *r, struct worker *w)
+{
+    struct awaited_read *a = CONTAINER_OF(r, struct awaited_read, read);
+
+    (void)w;
+    if (!awaited_answer(&a->awaited))
+        return;
+    for (unsigned i = 0; i < r->count; i++)
+        message_unref(r->messages[i].message);
+    free(r->messages);
+    free(a);
+}
+
+/* Takes over the reference. */
+static void take(struct session_copy *c, const struct copied_cursor *from, uint64_t n, struct message *m)
+{
+    uint64_t i = n - from->base - 1;
+    bool     is_done = i < CURSOR_BITMAP_MAX * 8 && (from->done[i / 8] & 1u << (i % 8));
+
+    if (!is_done && durable_is_import(message_topic(m)))
+        m = durable_import_unwrap(m);
+    if (is_done || !m || !message_filter_passes(from->conditions, message_props(m))) {
+        message_unref(m);
+        return;
+    }
+    add_message(c, (struct copied_message){ m, m->qos < from->options.qos ? m->qos : from->options.qos,
+                                            from->options.retain_as_published && (m->flags & MESSAGE_RETAIN),
+                                            from->options.id });
+}
+
+/* What was read behind `from`; how far it is by then. */
+static enum status take_read(struct session_copy *c, struct copied_cursor *from, const struct feed_read *r)
+{
+    enum status st = r->next > from->from                               ? ST_OK
+                     : r->big == FEED_BIG_LATER && from->from <= r->head ? ST_BUSY
+                                                                         : ST_NOT_FOUND;
+
+    for (unsigned i = 0; i < r->count; i++)
+        take(c, from, r->messages[i].n, r->messages[i].message);
+    from->from = max_u64(from->from, r->next);
+    return st;
+}
+
+/* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
+static enum status read_some(struct session_copy *c, struct copied_cursor *from, struct durable *d)
+{
+    struct awaited_read *a = mem_zalloc(sizeof(*a));
+    enum status          st;
+
+    a->read = (struct feed_read){ .feed = d->feed,
+                                  .worker = d->broker->workers[0],
+                                  .shard = from->shard,
+                                  .fid = from->fid,
+                                  .from = from->from,
+                                  .max_bytes = READ_AT_ONCE,
+                                  .max_count = READ_MESSAGES,
+                                  .done = on_read };
+    awaited_init(&a->awaited, "messages of a session");
+    log_feed_read(&a->read);
+    if (!awaited_in_time(&a->awaited) && awaited_leave(&a->awaited))
+        return ST_AGAIN;    /* a is the answer's now */
+    st = take_read(c, from, &a->read);
+    free(a->read.messages);
+    free(a);
+    return st;
+}
+
+enum status session_copy_read(struct session_copy *c, struct durable *d)
+{
+    while (c->_cursor_count > 0) {
+        struct copied_cursor *from = &c->_cursors[c->_cursor_count - 1];
+        enum status           st = read_some(c, from, d);
+
+        for (unsigned tries = 0; st == ST_BUSY && tries < TRIES_MAX && !shutdown_is_asked(); tries++) {
+            (void)sleep(1);
+            st = read_some(c, from, d);
+        }
+        if (st != ST_NOT_FOUND)
+            return st == ST_BUSY ? ST_AGAIN : st;
+        c->_cursor_count--;
+    }
+    return ST_NOT_FOUND;
+}
+
+/* ---- life ---- */
+
+void session_copy_free_messages(struct session_copy *c)
+{
+    for (size_t i = 0; i < c->message_count; i++)
+        message_unref(c->messages[i].message);
+    free(c->messages);
+    c->messages = NULL;
+    c->message_count = 0;
+}
+
+void session_copy_free(struct session_copy *c)
+{
+    if (!c)
+        return;
+    for (size_t i = 0; i < c->subscription_count; i++)
+        free((char *)(uintptr_t)c->subscriptions[i].filter.p);
+    session_copy_free_messages(c);
+    free(c->subscriptions);
+    free(c->_cursors);
+    free((char *)(uintptr_t)c->client_id.p);
+    free(c);
+}

@@ -1,0 +1,67 @@
+#pragma once
+/*
+ * session_copy.h - a session as it can be carried to another node: what it subscribes to, and what it is still owed.
+ *
+ * One that lives in memory alone is copied on its worker; one that lives on disk is read there, whether or not its
+ * client is connected, and on whichever node its rows and its messages are:
+ *
+ *   session_copies_stored() ──► each: session_copy_open() ──► session_copy_read(), until there is no more
+ *   some of a shard's, by name        subscriptions           its messages, a megabyte at a time
+ *
+ * What was acknowledged within the last second may be in it: progress is recorded once a second.
+ *
+ * Ownership  whoever holds it; it keeps references of messages and nothing of the session.
+ * Threads    as said; reading its fields: its holder.
+ */
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/session/session.h"
+
+struct durable;
+
+struct copied_subscription {
+    struct view        filter;      /* whole: "$share/g/a/b", "$exclusive/a"; with the mountpoint; owned */
+    struct sub_options options;
+};
+
+struct copied_message {
+    struct message *message;        /* one reference */
+    uint8_t         qos;            /* as it would have been sent */
+    bool            retain;
+    uint32_t        subscription_id;
+};
+
+struct copied_cursor;
+
+struct session_copy {
+    struct session_copy        *next;         /* of a list, its holder's */
+    struct view                 client_id;    /* owned */
+    uint8_t                     version;
+    uint32_t                    expiry_s;
+    uint64_t                    away_ms;      /* 0: connected */
+    struct copied_subscription *subscriptions;
+    size_t                      subscription_count;
+    struct copied_message      *messages;     /* freed by the holder between two reads */
+    size_t                      message_count;
+    uint64_t                    _sid;
+    uint16_t                    _shard;
+    struct copied_cursor       *_cursors;
+    size_t                      _cursor_count;
+    bool                        _lacks_some;
+};
+
+/* Of a session that is not durable. Thread: its worker. */
+struct session_copy *session_copy_new(struct session *s);
+
+/* The next three: any thread that may wait; not a worker, nor the state thread. */
+
+/* Names, expiry and no more, of some in one client shard. `place` says from where on: empty for the first, and then as it was left.
+ * ST_NOT_FOUND: these were the last. ST_CLOSED: there was no answer in time, or the node stops. */
+MUST_USE enum status session_copies_stored(struct durable *d, uint16_t shard, struct buffer *place,
+                                           struct session_copy **out);
+/* Adds subscriptions. False: the same. */
+MUST_USE bool session_copy_open(struct session_copy *c, struct durable *d);
+/* Adds messages from the log. ST_NOT_FOUND: there are no more. ST_AGAIN: neither this node nor another could read them in time. */
+MUST_USE enum status session_copy_read(struct session_copy *c, struct durable *d);
+
+void session_copy_free_messages(struct session_copy *c);
+void session_copy_free(struct session_copy *c);    /* this one, not the list */

@@ -1,0 +1,85 @@
+/* session_far.c - see session_far.h. */
+#include "broker/core/durable/session/session_far.h"
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/node_state.h"
+#include "broker/core/session/takeover.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+#include "cluster/membership/membership.h"
+#include "storage/shard/client/client_shard.h"
+
+static session_answer_fn *const answers[SESSION_ASKS] = {
+    [ASK_IS_THERE] = session_answer_is_there, [ASK_ROWS] = session_answer_rows,
+    [ASK_ASSIGNED] = session_answer_assigned, [ASK_OWNERS] = session_answer_owners,
+    [ASK_FOUND] = session_answer_found,       [ASK_OWNER] = session_answer_owner,
+    [ASK_WINDOW] = session_answer_window,     [ASK_COUNTS] = session_answer_counts,
+    [ASK_DELAYED] = session_answer_delayed,   [ASK_COPIES] = session_answer_copies,
+    [ASK_READERS] = session_answer_readers,
+};
+
+void session_ask_begin(struct far_question *q, uint16_t shard, enum session_ask what,
+                       void (*done)(struct far_question *q, struct worker *w))
+{
+    q->shard = shard;
+    q->kind = FAR_SESSION;
+    q->done = done;
+    buffer_init(&q->bytes);
+    put_le(&q->bytes, what, 1);
+}
+
+void session_far_serve(struct far_asked *a)
+{
+    struct cursor c = cursor_of(a->question);
+    uint64_t      what = read_le(&c, 1);
+
+    if (what == ASK_LIST) {
+        session_answer_list(a, &c);
+        return;
+    }
+    if (what < SESSION_ASKS && answers[what])
+        answers[what](a, &c);
+    far_answer(a);
+}
+
+/* ---- told without being asked ---- */
+
+/* sid8 epoch4 | client id. On the state thread. */
+static void hear_taken(struct durable *d, uint64_t from, struct view message)
+{
+    struct cursor c = cursor_of(message);
+    uint64_t      sid = read_le(&c, 8);
+    uint32_t      epoch = (uint32_t)read_le(&c, 4);
+
+    (void)from;
+    if (!cursor_failed(&c) && atomic_load_explicit(&d->serving, memory_order_acquire))
+        takeover_elsewhere(d->broker, view_skip(message, 12), sid, epoch);
+}
+
+void session_far_listen(struct durable *d)
+{
+    far_hear(d->far, LINK_SESSION_TAKEN, hear_taken);
+}
+
+void session_far_peer(struct durable *d)
+{
+    atomic_store_explicit(&d->peer_came, true, memory_order_relaxed);
+}
+
+void session_far_taken(struct durable *d, struct view client_id, const struct session_row *before)
+{
+    struct buffer b;
+
+    if (!cluster_leads(d->cluster, placement_client(&d->placement, client_id)) ||
+        !node_state_all_know(d->broker->state, LINK_FEATURE_REPLICANTS))
+        return;
+    buffer_init(&b);
+    put_le(&b, before->sid, 8);
+    put_le(&b, before->epoch, 4);
+    buffer_append_view(&b, client_id);
+    (void)links_send_owed(membership_links(d->membership), before->owner_site, LANE_FORWARD, LINK_SESSION_TAKEN,
+                          buffer_view(&b));    /* as long as the link is up nobody compares */
+    buffer_fini(&b);
+}

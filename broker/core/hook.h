@@ -1,0 +1,111 @@
+#pragma once
+/*
+ * hook.h - how features and bridges take part without being called by name.
+ *
+ * hooks.def lists the points. A feature adds its function at start; functions
+ * run in the order of adding. Adding is for start-up only, before workers run,
+ * so running needs no lock.
+ *
+ * HOOK_WATCHED points lie where every packet or message passes. They run only
+ * while somebody watches, and cost the others a load and a branch:
+ *
+ *      hook_add_message_delivered(on_delivered);     at start, as for any hook
+ *      hook_watch_message_delivered(true);           from now on; false when it is not needed any more
+ *
+ * They run in the middle of a delivery: nothing may be published or closed from them but by worker_call().
+ * Watchers are counted, so that each function is also called when another one
+ * watches. Thread of hook_watch_...: any.
+ */
+#include "broker/lib/base/view.h"
+#include "broker/core/session/session.h"
+
+struct broker;
+struct client_info;
+struct conf;
+struct connection;
+struct frame;
+struct output_entry;
+struct will_receipt;
+
+/* What a client (or the broker: client NULL) wants to publish. Views live until the packet is done. */
+struct publish_request {
+    const struct client_info *client;
+    struct session           *session;     /* NULL: the broker, or a will */
+    struct message_parts      parts;
+    struct view               mountpoint;  /* to be put before the topic */
+    bool                      handled;     /* message_arriving answered false: it took the message over */
+    bool                      matched;     /* ... and somebody will get it */
+    bool                      again;       /* a QoS 2 message that was routed before: only its receipt is wanted */
+    bool                      disk_full;   /* ... because the log would have to take it, and the disk has no room */
+    bool                      dup;         /* DUP was set: only the log knows whether it was routed before a restart */
+    uint16_t                  packet_id;   /* of the client's PUBLISH; 0 at QoS 0 */
+    uint8_t                   client_qos;  /* of that PUBLISH; parts.qos may be another (topic_policy.h) */
+    enum mqtt_reason          refused;     /* ... or what the publisher is told */
+    bool                      deferred;    /* ... later, when it is on disk */
+    uint16_t                  shard;       /* ... of this shard */
+    bool                      replaces;    /* message_published: the retained store is full, and takes it only in place of its topic's */
+    struct hold              *hold;        /* message_published: its acknowledgement waits for this, too (hold.h); or NULL */
+    bool                      direct;      /* to its subscribers and nowhere else: message_published is not asked */
+    bool                      queue_full;  /* message_arriving: no room in a queue that it has to go to; nobody has it */
+    struct will_receipt      *will;        /* a will that is on disk: the log takes it once, and tells */
+};
+
+#define HOOKS_MAX 16
+
+/* How many watch each HOOK_WATCHED point: one cache line for all of them. */
+#define HOOK(name, params, args)
+#define HOOK_ASK(name, params, args)
+#define HOOK_WATCHED(name, params, args) atomic_uint name;
+struct hook_watchers {
+#include "broker/core/hooks.def"
+};
+#undef HOOK
+#undef HOOK_ASK
+#undef HOOK_WATCHED
+extern struct hook_watchers hook_watchers;
+_Static_assert(sizeof(struct hook_watchers) <= 64, "one cache line");
+
+#define HOOK(name, params, args)                                              \
+    typedef void hook_##name##_fn params;                                     \
+    extern hook_##name##_fn *hook_##name##_list[HOOKS_MAX];                   \
+    extern unsigned          hook_##name##_count;                             \
+    void                     hook_add_##name(hook_##name##_fn *fn);           \
+    static inline void       hook_##name params                               \
+    {                                                                         \
+        for (unsigned i_ = 0; i_ < hook_##name##_count; i_++)                 \
+            hook_##name##_list[i_] args;                                      \
+    }
+#define HOOK_ASK(name, params, args)                                          \
+    typedef bool hook_##name##_fn params;                                     \
+    extern hook_##name##_fn *hook_##name##_list[HOOKS_MAX];                   \
+    extern unsigned          hook_##name##_count;                             \
+    void                     hook_add_##name(hook_##name##_fn *fn);           \
+    static inline bool       hook_##name params                               \
+    {                                                                         \
+        for (unsigned i_ = 0; i_ < hook_##name##_count; i_++) {               \
+            if (!hook_##name##_list[i_] args)                                 \
+                return false;                                                 \
+        }                                                                     \
+        return true;                                                          \
+    }
+#define HOOK_WATCHED(name, params, args)                                                                  \
+    typedef void hook_##name##_fn params;                                                                 \
+    extern hook_##name##_fn *hook_##name##_list[HOOKS_MAX];                                               \
+    extern unsigned          hook_##name##_count;                                                         \
+    void                     hook_add_##name(hook_##name##_fn *fn);                                       \
+    void                     hook_watch_##name(bool on);                                                  \
+    static inline bool       hook_##name##_is_watched(void)                                               \
+    {                                                                                                     \
+        return UNLIKELY(atomic_load_explicit(&hook_watchers.name, memory_order_relaxed) != 0);            \
+    }                                                                                                     \
+    static inline void       hook_##name params                                                           \
+    {                                                                                                     \
+        if (!hook_##name##_is_watched())                                                                  \
+            return;                                                                                       \
+        for (unsigned i_ = 0; i_ < hook_##name##_count; i_++)                                             \
+            hook_##name##_list[i_] args;                                                                  \
+    }
+#include "broker/core/hooks.def"
+#undef HOOK
+#undef HOOK_ASK
+#undef HOOK_WATCHED

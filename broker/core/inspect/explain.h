@@ -1,0 +1,21 @@
+#pragma once
+/*
+ * explain.h - `mainspring ctl acl explain`: may this client do it, and which rule says so?
+ *
+ *      acl explain --client plc7 publish renata/hall/press/l1/s7/plc7/temperature
+ *      acl explain --client plc7 --username joe --ip 10.0.0.7 subscribe 'renata/#' --qos 1
+ *      acl explain --client plc7 publish a/b --file /etc/mainspring/acl.conf.new
+ *
+ * A client that is connected is asked about as it is, unless something else is
+ * said of it. With --file only that file's rules are looked at, which need not
+ * be in force: a dry run.
+ *
+ * Threads    main.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
+
+struct broker;
+
+/* ST_OK: `out` has the deciding rule and, as its last line, allow or deny. Else it says what is wrong. */
+enum status explain_access(struct broker *b, const char *const *words, size_t count, struct buffer *out);

@@ -1,0 +1,91 @@
+/* inspect_nodes.c - the nodes of the cluster, as this one sees them. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_state.h"
+#include "broker/core/inspect/inspect.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+#include "cluster/membership/membership.h"
+
+static json_int_t groups_led(const struct node_state *n, uint64_t site)
+{
+    json_int_t led = 0;
+
+    for (unsigned g = 0; g <= n->disk->node.shards; g++)
+        led += cluster_leader(n->cluster, (uint16_t)g) == site;
+    return led;
+}
+
+static json_int_t groups_voted_in(const struct node_state *n, uint64_t site)
+{
+    json_int_t votes = 0;
+
+    for (unsigned g = 0; g <= n->disk->node.shards; g++)
+        votes += cluster_votes(n->cluster, (uint16_t)g, site);
+    return votes;
+}
+
+struct list_of_nodes {
+    struct node_state *state;
+    json_t            *rows;
+};
+
+static void add_number(json_t *row, const char *key, json_int_t value)
+{
+    (void)json_object_set_new(row, key, json_integer(value));
+}
+
+static void add_node(void *context, const struct member_node *node)
+{
+    struct list_of_nodes *list = context;
+    json_t               *row;
+    char                  site[17];
+
+    if (node->leaves && !node->up)    /* gone for good */
+        return;
+    (void)snprintf(site, sizeof(site), "%016" PRIx64, node->site);
+    row = json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b}", "node", node->name, "site", site, "address", node->address, "running",
+                    node->up, "self", node->is_self, "leaves", node->leaves, "drains", node->drains);
+    (void)json_object_set_new(row, "role", json_string(node->replicant ? "replicant" : "core"));
+    add_number(row, "leads", groups_led(list->state, node->site));
+    add_number(row, "votes", groups_voted_in(list->state, node->site));
+    add_number(row, "round_trip_us", node->round_trip_us);
+    add_number(row, "clock_ms", node->clock_ms);
+    add_number(row, "clients", node->is_self ? metric_get(METRIC_LIVE_CONNECTIONS_COUNT) : node->clients);
+    add_number(row, "applied", (json_int_t)(node->is_self ? cluster_applied(list->state->cluster) : node->applied));
+    add_number(row, "feature", node->feature);
+    (void)json_array_append_new(list->rows, row);
+}
+
+json_t *inspect_nodes(struct broker *b)
+{
+    struct list_of_nodes list = { b->state, json_array() };
+    uint64_t             site = b->state->disk->node.site;
+
+    if (b->state->membership)
+        membership_each(b->state->membership, add_node, &list);
+    if (json_array_size(list.rows) == 0)    /* alone, or not registered yet */
+        add_node(&list, &(struct member_node){ .site = site, .name = b->node_name, .address = "", .is_self = true, .up = true });
+    return json_pack("{s:o, s:i, s:I}", "data", list.rows, "left_off", 0, "leaderless", groups_led(b->state, 0));
+}
+
+static void count_member(void *all, const struct member_node *node)
+{
+    *(unsigned *)all += !node->leaves;
+}
+
+unsigned inspect_sharing_nodes(struct broker *b)
+{
+    struct membership *m = b->state->membership;
+    unsigned           up, all = 0;
+
+    if (!m)
+        return 1;
+    up = links_each_up(membership_links(m), NULL, NULL) + 1;
+    membership_each(m, count_member, &all);
+    return 2 * up > all ? up : all;
+}

@@ -1,0 +1,26 @@
+#pragma once
+/*
+ * node_backup.h - a copy of the store from which a new node begins, or a new cluster.
+ *
+ * Each shard has a log of its own, and a node that follows does not have the newest of all of them at one instant. A copy could say
+ * that a client has read up to message 1000 of a shard that ends with 990 there: its next ten messages would pass for read. So:
+ *
+ *   settle ─────────► cut: entries applied here, by shard ─────────► settle ─────────► backup_write(): state, then log
+ *     all that was acknowledged before is here          all that stands before the cut
+ *                                                       rests on is here, too
+ *
+ * The copy has the file `cut`. Behind it, what publishers did counts, and what clients did that read is forgotten: before the restored
+ * node starts for the first time its log says so (commands_forget_readers()). A client may get again what it acknowledged meanwhile.
+ *
+ * The copy of a node that has others also has the order to `recover` (cluster/membership/orders.h): it becomes a cluster of its own, which the
+ * old one refuses and others may join.
+ */
+#include "broker/lib/base/status.h"
+
+struct node_state;
+
+/* ST_IN_DOUBT: no majority answers, so nobody knows what it has beyond this node. ST_UNSUPPORTED: this node has not all shards.
+ * Else as backup_write(). Thread: any that may wait. */
+MUST_USE enum status node_backup(struct node_state *n, const char *path);
+/* Does what the file `cut` says, if there is one. Errors are logged. Thread: main, before the links start. */
+MUST_USE enum status node_backup_cut(struct node_state *n);

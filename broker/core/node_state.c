@@ -1,0 +1,238 @@
+/* node_state.c - store, consensus, tables and the other nodes: opened, started, stopped. */
+#include "broker/core/node_state.h"
+
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/base/shutdown.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_backup.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/membership/membership.h"
+#include "cluster/tables/tables.h"
+#include "storage/log/log_store.h"
+#include "storage/queue/queues.h"
+#include "storage/state/state_store.h"
+
+enum {
+    READY_MS = 60000,        /* replay of the log at start */
+    LOOK_MS = 1000,          /* with other nodes: between two looks whether the process is to end */
+    TELL_EVERY = 10,
+};
+
+static enum status find_others(struct node_state *n, const struct conf *conf)
+{
+    struct membership_config config = { .folder = n->disk->folder,
+                                        .conf = conf,
+                                        .site = n->disk->node.site,
+                                        .incarnation = n->incarnation,
+                                        .shards = n->disk->node.shards,
+                                        .levels = n->disk->node.levels,
+                                        .cluster = n->cluster,
+                                        .restart = broker_restart };
+    enum status              st = membership_open(&config, &n->membership);
+
+    if (n->membership && !cluster_listen(n->cluster, membership_links(n->membership)))
+        return ST_IO;
+    return st;
+}
+
+static bool prepare_store(const char *data_dir, const struct conf *conf)
+{
+    char       *folder = NULL;
+    enum status st;
+
+    if (asprintf(&folder, "%s/store", data_dir) < 0)
+        abort();
+    st = membership_prepare(folder, conf);
+    free(folder);
+    return st == ST_OK;
+}
+
+bool node_state_has_shard(const struct node_state *n, uint16_t shard)
+{
+    return !n->membership || membership_has_shard(n->membership, shard);
+}
+
+static void see_what_is_missing(struct node_state *n)
+{
+    n->partial = false;
+    for (uint16_t i = 0; i < n->disk->node.shards; i++)
+        n->partial |= !node_state_has_shard(n, i);
+}
+
+/* Those that had the other shards are lost. What this node was about to give up it still has; the rest begins anew. */
+static enum status take_lost_shards(struct node_state *n)
+{
+    unsigned lost = 0;
+
+    for (uint16_t i = 0; i < n->disk->node.shards; i++) {
+        if (node_state_has_shard(n, i) || durable_store_has(n->disk, i))
+            continue;
+        durable_store_remove_now(n->disk, i);
+        lost++;
+    }
+    if (lost > 0)
+        log_warn(NULL,
+                 "cluster_shards_lost count=%u of=%u effect=\"sessions and messages in them are lost: this node had no "
+                 "replica\"",
+                 lost, n->disk->node.shards);
+    return membership_take_all_shards(n->membership);
+}
+
+struct node_state *node_state_open(const char *data_dir, const struct conf *conf)
+{
+    struct node_state *n = mem_zalloc(sizeof(*n));
+    uint16_t           metadata;
+
+    n->incarnation = (uint32_t)random_u64();
+    n->fetch_rate = conf->cluster.link.catch_up_rate;
+    n->cluster = cluster_new();
+    if (n->cluster && prepare_store(data_dir, conf))
+        n->disk = durable_store_open(data_dir, &conf->durable, cluster_mailbox(n->cluster));
+    if (!n->disk || find_others(n, conf) != ST_OK)
+        goto failed;
+    if (n->membership && membership_recovers(n->membership) && take_lost_shards(n) != ST_OK)
+        goto failed;
+    n->replicant = n->membership && membership_is_replicant(n->membership);
+    n->replicas = conf->durable.replicas;
+    see_what_is_missing(n);
+    metadata = n->disk->node.shards;
+    n->tables = tables_open(n->disk->state, metadata, n->cluster);
+    if (!n->tables)
+        goto failed;
+    n->queues = queues_open(n->disk->state, (uint16_t)(metadata + 1), cluster_state_mailbox(n->cluster));
+    if (!n->queues)
+        goto failed;
+    n->machines = mem_zalloc((metadata + 2u) * sizeof(struct state_machine *));
+    n->joined = mem_zalloc((metadata + 2u) * sizeof(bool));
+    n->machines[metadata] = tables_machine(n->tables);
+    n->machines[metadata + 1] = queues_machine(n->queues);
+    return n;
+failed:
+    node_state_close(n);
+    return NULL;
+}
+
+/* A majority may be long in coming: that is no failure of this node. */
+static enum status wait_with_others(struct node_state *n)
+{
+    enum status st = cluster_wait_ready(n->cluster, LOOK_MS);
+
+    for (unsigned i = 1; st == ST_AGAIN; i++) {
+        if (shutdown_is_asked())
+            return ST_CLOSED;
+        if (i % TELL_EVERY == 0)
+            log_warn(NULL, "cluster_not_ready hint=\"a majority of the nodes must be there, and this one up to date\"");
+        st = cluster_wait_ready(n->cluster, LOOK_MS);
+    }
+    return st;
+}
+
+enum status node_state_start(struct node_state *n)
+{
+    const struct node_file *node = &n->disk->node;
+    struct cluster_config   config = { .site = node->site,
+                                       .groups = (uint16_t)(node->shards + 2),
+                                       .own_groups = 1,     /* the queues: another node has its own */
+                                       .wide_groups = 1,    /* the tables */
+                                       .machines = n->machines,
+                                       .log = log_store_log(n->disk->log),
+                                       .applied = n->applied,
+                                       .leading = n->leading,
+                                       .idle = n->idle,
+                                       .replicas = n->replicas,
+                                       .beat = n->beat,
+                                       .wanted = n->wanted,
+                                       .caught_up = n->caught_up,
+                                       .joined = n->joined,
+                                       .context = n->context };
+    enum status             st = node_backup_cut(n);
+
+    if (st == ST_OK && n->membership)
+        st = membership_form(n->membership);
+    if (st != ST_OK)
+        return st;
+    see_what_is_missing(n);
+    for (uint16_t i = 0; n->membership && i < node->shards; i++)
+        n->joined[i] = membership_joined_shard(n->membership, i);
+    if (n->formed)
+        n->formed(n->context);
+    config.far = n->partial && n->context;    /* with durable sessions */
+    if (n->membership) {
+        config.folder = n->disk->folder;
+        config.db = state_store_db(n->disk->state);
+        config.fetch_rate = n->fetch_rate;
+        config.recovers = membership_recovers(n->membership);
+        config.links = membership_links(n->membership);
+        config.voters = membership_voters(n->membership, &config.voter_count);
+    }
+    st = cluster_start(n->cluster, &config);
+    if (st != ST_OK)
+        return st;
+    n->started = true;
+    st = n->membership ? wait_with_others(n) : cluster_wait_ready(n->cluster, READY_MS);
+    if (st != ST_OK) {
+        log_error(NULL, "store_not_ready path=%s reason=\"%s\"", n->disk->folder,
+                  st == ST_CLOSED ? "the process is to end" : "the log was not replayed in time");
+        return st;
+    }
+    log_info(NULL, "store_opened path=%s site=%016llx role=%s shards=%u shard_levels=%u", n->disk->folder,
+             (unsigned long long)node->site, conf_node_role_word(n->replicant ? CONF_ROLE_REPLICANT : CONF_ROLE_CORE),
+             node->shards, node->levels);
+    if (n->membership)
+        membership_run(n->membership, n->tables);
+    return ST_OK;
+}
+
+static void add_queued(void *arg, struct queue *q)
+{
+    *(uint64_t *)arg += atomic_load(&q->waiting) + atomic_load(&q->failed);
+}
+
+uint64_t node_state_queued(const struct node_state *n)
+{
+    uint64_t count = 0;
+
+    queues_each(n->queues, add_queued, &count);
+    return count;
+}
+
+bool node_state_all_know(const struct node_state *n, uint16_t feature)
+{
+    return !n->membership || membership_level(n->membership) >= feature;
+}
+
+void node_state_stop(struct node_state *n)
+{
+    if (!n)
+        return;
+    if (n->stopping)
+        n->stopping(n->context);
+    if (n->started && n->membership)
+        membership_stop(n->membership);
+    if (n->started)
+        cluster_stop(n->cluster);
+    n->started = false;
+    membership_free(n->membership);    /* the others see at once that this node is gone */
+    n->membership = NULL;
+}
+
+void node_state_close(struct node_state *n)
+{
+    if (!n)
+        return;
+    membership_free(n->membership);
+    queues_close(n->queues);
+    tables_close(n->tables);
+    durable_store_close(n->disk);
+    cluster_free(n->cluster);
+    free(n->machines);
+    free(n->joined);
+    free(n);
+}

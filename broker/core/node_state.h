@@ -1,0 +1,62 @@
+#pragma once
+/*
+ * node_state.h - what this node keeps on disk and will replicate: its store, its consensus, its tables.
+ *
+ *      node_state_open ──► durable_open adds the shards, where sessions are durable ──► node_state_start
+ *
+ * Groups: one for each shard, and behind them two that always run: the metadata
+ * group, which has the tables (cluster/tables/tables.h), and the queues' (storage/queue/queues.h).
+ *
+ * Ownership  the broker's. What machines and context point to outlives node_state_stop().
+ * Threads    main. What it points to says for itself.
+ */
+#include "broker/lib/base/status.h"
+
+struct cluster;
+struct conf;
+struct durable_store;
+struct membership;
+struct queues;
+struct state_machine;
+struct tables;
+
+struct node_state {
+    struct durable_store  *disk;
+    struct cluster        *cluster;
+    struct tables         *tables;
+    struct membership     *membership;           /* NULL: this node is alone */
+    uint32_t               incarnation;          /* of this process */
+    struct queues         *queues;               /* storage/queue/queues.h: what others are to get */
+    struct state_machine **machines;             /* by group; NULL: not run */
+    bool                  *joined;               /* by group: cluster_config.joined */
+    void                 (*applied)(void *context);    /* of cluster_config; optional, set before the start */
+    void                 (*leading)(void *context, uint16_t group, bool leads);    /* likewise */
+    void                 (*idle)(void *context, uint16_t group);                   /* likewise */
+    void                 (*stopping)(void *context);    /* the other nodes are about to be out of reach; perhaps twice */
+    void                 (*beat)(void *context);       /* likewise */
+    void                 (*wanted)(void *context, uint16_t group);                 /* likewise */
+    void                 (*caught_up)(void *context, uint16_t group);              /* likewise */
+    void                 (*formed)(void *context);     /* likewise; which shards it has is settled now, and nothing runs yet */
+    void                  *context;
+    unsigned               replicas;             /* durable.replicas */
+    uint64_t               fetch_rate;           /* cluster.link.catch_up_rate */
+    bool                   replicant;            /* it has the tables, and no shard; set by the open */
+    bool                   partial;              /* it lacks some shards, or all; set by the open, or when it joins a cluster */
+    bool                   started;
+};
+
+/* NULL with the reason logged: damaged, newer than we are, not ours. */
+struct node_state *node_state_open(const char *data_dir, const struct conf *conf);
+/* Returns when the log has been replayed; in a cluster, when this node has found the others and is up to date. ST_AGAIN: not
+ * in time; ST_CLOSED: the process was asked to end meanwhile; ST_CORRUPT, ST_INVALID, ST_IO. Logged. */
+MUST_USE enum status node_state_start(struct node_state *n);
+/* This node runs the shard. After the open; of a node that is new in its cluster, from formed() on. Thread: main. */
+bool node_state_has_shard(const struct node_state *n, uint16_t shard);
+/* Records that wait in queues for servers, or lie aside. Thread: any. */
+uint64_t node_state_queued(const struct node_state *n);
+/* Every node of the cluster can do what this feature level says (cluster/link/links.h); a lone node can. Thread: any. */
+bool node_state_all_know(const struct node_state *n, uint16_t feature);
+/* Who proposes has ended: everything is answered when it returns. Twice, or NULL, does nothing. */
+void node_state_stop(struct node_state *n);
+/* After node_state_stop(), and after the shards were closed. NULL does nothing. */
+void node_state_close(struct node_state *n);

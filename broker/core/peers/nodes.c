@@ -1,0 +1,461 @@
+/* nodes.c - messages on their way to other nodes, and from them. */
+#include <stdlib.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/durable/group/group_word.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/stored.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/peers/nodes_parts.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/routing/router.h"
+#include "broker/core/session/takeover.h"
+#include "broker/core/worker.h"
+
+/*
+ * LINK_PUBLISH: lane1, then messages, little-endian
+ *   what1 [group8 [publisher8]] qos1 flags1 expiry4 tlen2 topic plen4 properties len4 payload [slen2 sender]
+ *   CONNECTED time8 len2 client_id
+ *   ASK_RETAINED         RETAINED_END         RETAINED qos1 ... as above
+ *   OF_GROUP len2 word   GIVEN len2 word qos1 ... as above
+ */
+enum what { PLAIN, FOR_GROUP, CONNECTED, ASK_RETAINED, RETAINED, RETAINED_END, OF_GROUP, GIVEN, FOR_GROUP_BY };
+enum {
+    BOX_BYTES = 256 * 1024,
+    BEHIND_BYTES = 16 * 1024 * 1024,
+    CARRIED_FLAGS = MESSAGE_RETAIN | MESSAGE_EXPIRES | MESSAGE_SYS | MESSAGE_WILL | MESSAGE_STORED | MESSAGE_RETAINED,
+    HAS_SENDER = 1 << 7,    /* beside those */
+};
+
+/* ---- going ---- */
+
+static struct nodes_worker *own_of(struct worker *w)
+{
+    struct nodes_worker **own = &w->broker->nodes->workers[w->index];
+
+    if (UNLIKELY(!*own)) {
+        *own = mem_zalloc(sizeof(**own));
+        for (unsigned i = 0; i < NODES_MAX; i++) {
+            buffer_init(&(*own)->boxes[i]);
+            buffer_init(&(*own)->words[i]);
+        }
+    }
+    return *own;
+}
+
+typedef bool links_send_fn(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind,
+                           struct view message);
+
+/* Counted when it could not go. */
+static void post_box(struct nodes *n, unsigned i, struct buffer *box, links_send_fn *send)
+{
+    uint64_t       site = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
+    enum link_lane lane = buffer_len(box) > LINK_MESSAGE_MAX ? LANE_BULK : LANE_FORWARD;
+
+    (void)send(n->links, site, lane, LINK_PUBLISH, buffer_view(box));
+    buffer_clear(box);
+    buffer_release_if_empty(box);
+}
+
+static void send_box(struct nodes *n, struct nodes_worker *own, unsigned i)
+{
+    own->filled &= ~(UINT64_C(1) << i);
+    post_box(n, i, &own->boxes[i], links_send);
+}
+
+/* A word that got lost while the link is up would leave a message with a member that does not have it. Of what is given, no more
+ * is on its way than members have room for, and nothing is while nodes_are_behind(). */
+static void send_words(struct nodes *n, struct nodes_worker *own, unsigned i)
+{
+    own->worded &= ~(UINT64_C(1) << i);
+    post_box(n, i, &own->words[i], links_send_owed);
+}
+
+static void put_parts(const struct worker *w, struct buffer *b, const struct message *m, uint32_t left_s)
+{
+    struct view sender = sender_told(w, m);
+
+    put_le(b, m->qos, 1);
+    put_le(b, (m->flags & CARRIED_FLAGS) | (sender.len ? HAS_SENDER : 0), 1);
+    put_le(b, left_s, 4);
+    put_le_view(b, message_topic(m), 2);
+    put_le_view(b, message_props(m), 4);
+    put_le_view(b, message_payload(m), 4);
+    if (sender.len)
+        put_le_view(b, sender, 2);
+}
+
+/* False: it has expired. */
+static bool put_message(const struct worker *w, struct buffer *b, const struct message *m, enum what what,
+                        uint64_t group)
+{
+    uint32_t left_s = 0;
+
+    if (!message_remaining(m, w->now_ms, &left_s))
+        return false;
+    put_le(b, what, 1);
+    if (what == FOR_GROUP || what == FOR_GROUP_BY)
+        put_le(b, group, 8);
+    if (what == FOR_GROUP_BY)
+        put_le(b, m->publisher, 8);
+    put_parts(w, b, m, left_s);
+    return true;
+}
+
+static struct buffer *begun(const struct worker *w, struct buffer *box)
+{
+    if (buffer_len(box) == 0)
+        put_le(box, w->index, 1);
+    return box;
+}
+
+static struct buffer *box_for(struct worker *w, struct nodes_worker *own, unsigned i)
+{
+    return begun(w, &own->boxes[i]);
+}
+
+static void put_into_boxes(struct worker *w, struct message *m, uint64_t to, enum what what, uint64_t group)
+{
+    struct nodes        *n = w->broker->nodes;
+    struct nodes_worker *own = own_of(w);
+
+    for (; to; to &= to - 1) {
+        unsigned       i = (unsigned)__builtin_ctzll(to);
+        struct buffer *box = box_for(w, own, i);
+
+        if (!put_message(w, box, m, what, group))
+            continue;
+        own->filled |= UINT64_C(1) << i;
+        metric_inc(METRIC_MESSAGES_FORWARD);
+        if (buffer_len(box) >= BOX_BYTES)
+            send_box(n, own, i);
+    }
+}
+
+unsigned nodes_publish(struct worker *w, struct message *m)
+{
+    struct nodes *n = w->broker->nodes;
+    uint64_t      wanting = routes_wanting(n, own_of(w), m);
+    uint64_t      to = wanting;
+
+    if (m->flags & MESSAGE_RETAIN && !publish_is_retained_by_log(w, m) && w->conf->retainer.enable)
+        to = atomic_load_explicit(&n->up, memory_order_acquire);    /* every node keeps it in memory */
+    if (to)
+        put_into_boxes(w, m, to, PLAIN, 0);
+    return (unsigned)__builtin_popcountll(wanting);
+}
+
+void nodes_send_to_group(struct worker *w, struct message *m, unsigned node, uint64_t name)
+{
+    bool counts = atomic_load_explicit(&w->broker->nodes->counts_members, memory_order_relaxed);
+
+    put_into_boxes(w, m, UINT64_C(1) << node, counts ? FOR_GROUP_BY : FOR_GROUP, name);
+}
+
+/* ---- groups in the log ---- */
+
+/* NODES_MAX: not there. */
+static unsigned number_up(const struct nodes *n, uint64_t site)
+{
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        if (atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed) == site)
+            return atomic_load_explicit(&n->remotes[i].connection, memory_order_acquire) ? i : NODES_MAX;
+    }
+    return NODES_MAX;
+}
+
+uint64_t nodes_connection(const struct worker *w, uint64_t site)
+{
+    const struct nodes *n = w->broker->nodes;
+    unsigned            i = number_up(n, site);
+
+    return i == NODES_MAX ? 0 : atomic_load_explicit(&n->remotes[i].connection, memory_order_acquire);
+}
+
+void nodes_with_group(struct worker *w, struct view filter, uint64_t name, node_with_group_fn *fn, void *arg)
+{
+    struct nodes        *n = w->broker->nodes;
+    struct filter_entry *e = topic_index_find(w->broker->index, filter);
+    uint32_t             count = 0;
+    struct topic_member *const *members = e ? filter_entry_members(e, TOPIC_SLOT_GLOBAL, &count) : NULL;
+    const struct remote_group  *g = router_remote_group(members, count, name);
+
+    for (uint64_t left = g ? atomic_load_explicit(&g->nodes, memory_order_relaxed) : 0; left; left &= left - 1) {
+        const struct remote *r = &n->remotes[__builtin_ctzll(left)];
+        uint64_t             connection = atomic_load_explicit(&r->connection, memory_order_acquire);
+
+        if (connection)
+            fn(arg, atomic_load_explicit(&r->site, memory_order_relaxed), connection);
+    }
+}
+
+void nodes_tell_of_group(struct worker *w, uint64_t site, struct view word, const struct message *m)
+{
+    struct nodes        *n = w->broker->nodes;
+    struct nodes_worker *own = own_of(w);
+    unsigned             i = number_up(n, site);
+    struct buffer       *box;
+    uint32_t             left_s = 0;
+
+    if (i == NODES_MAX || (m && !message_remaining(m, w->now_ms, &left_s)))
+        return;
+    if (m && message_size(m) >= BOX_BYTES && buffer_len(&own->words[i]))
+        send_words(n, own, i);    /* words do not wait with what may be bulk */
+    box = begun(w, &own->words[i]);
+    put_le(box, m ? GIVEN : OF_GROUP, 1);
+    put_le_view(box, word, 2);
+    if (m)
+        put_parts(w, box, m, left_s);
+    own->worded |= UINT64_C(1) << i;
+    if (buffer_len(box) >= BOX_BYTES)
+        send_words(n, own, i);
+}
+
+void nodes_client_connected(struct worker *w, struct view client_id, uint64_t connected_unix_ms)
+{
+    struct nodes        *n = w->broker->nodes;
+    struct nodes_worker *own = n ? own_of(w) : NULL;
+
+    for (uint64_t to = n ? atomic_load_explicit(&n->up, memory_order_acquire) : 0; to; to &= to - 1) {
+        unsigned       i = (unsigned)__builtin_ctzll(to);
+        struct buffer *box = box_for(w, own, i);
+
+        put_le(box, CONNECTED, 1);
+        put_le(box, connected_unix_ms, 8);
+        put_le_view(box, client_id, 2);
+        own->filled |= UINT64_C(1) << i;
+    }
+}
+
+/* ---- retained messages for a node that begins ---- */
+
+bool nodes_is_up(const struct worker *w, unsigned node)
+{
+    return atomic_load_explicit(&w->broker->nodes->up, memory_order_acquire) >> node & 1;
+}
+
+int nodes_next_up(const struct worker *w, int after)
+{
+    for (int i = after + 1; i < NODES_MAX; i++) {
+        if (nodes_is_up(w, (unsigned)i))
+            return i;
+    }
+    return -1;
+}
+
+static void put_word(struct worker *w, unsigned node, enum what what)
+{
+    struct nodes_worker *own = own_of(w);
+
+    put_le(box_for(w, own, node), what, 1);
+    own->filled |= UINT64_C(1) << node;
+}
+
+void nodes_ask_retained(struct worker *w, unsigned node)
+{
+    put_word(w, node, ASK_RETAINED);
+}
+
+void nodes_tell_retained(struct worker *w, unsigned node, struct message *m)
+{
+    if (m)
+        put_into_boxes(w, m, UINT64_C(1) << node, RETAINED, 0);
+    else
+        put_word(w, node, RETAINED_END);
+}
+
+void nodes_turn_end(struct worker *w)
+{
+    struct nodes        *n = w->broker->nodes;
+    struct nodes_worker *own = n ? n->workers[w->index] : NULL;
+
+    if (!n)
+        return;
+    routes_flush(n);
+    while (own && own->worded)
+        send_words(n, own, (unsigned)__builtin_ctzll(own->worded));
+    while (own && own->filled)
+        send_box(n, own, (unsigned)__builtin_ctzll(own->filled));
+}
+
+void nodes_tick(struct worker *w)
+{
+    if (w->broker->nodes && w->index == 0)
+        routes_see_level(w->broker->nodes);
+}
+
+bool nodes_are_behind(const struct worker *w)
+{
+    const struct nodes *n = w->broker->nodes;
+
+    return n && atomic_load_explicit(&n->serving, memory_order_relaxed) && links_waiting(n->links) > BEHIND_BYTES;
+}
+
+/* ---- coming ---- */
+
+struct parcel {
+    struct letter letter;
+    uint64_t      from;
+    size_t        len;
+    char          bytes[];
+};
+
+static bool read_connected(struct worker *w, uint64_t from, struct cursor *c)
+{
+    uint64_t    unix_ms = read_le(c, 8);
+    struct view client_id = read_le_view(c, 2);
+
+    if (cursor_failed(c))
+        return false;
+    if (registry_knows(w->broker->registry, client_id))
+        takeover_by_newer(w->broker, client_id, unix_ms - (uint64_t)links_clock_ms(w->broker->nodes->links, from));
+    return true;
+}
+
+static unsigned number_of(const struct nodes *n, uint64_t site)
+{
+    unsigned i = 0;
+
+    while (i < NODES_MAX - 1 && atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed) != site)
+        i++;
+    return i;
+}
+
+static bool read_message(struct worker *w, uint64_t from, struct cursor *c, enum what what)
+{
+    bool                 for_group = what == FOR_GROUP || what == FOR_GROUP_BY;
+    uint64_t             group = for_group ? read_le(c, 8) : 0;
+    uint64_t             publisher = what == FOR_GROUP_BY ? read_le(c, 8) : 0;
+    struct view          word = what == GIVEN ? read_le_view(c, 2) : VIEW_NONE;
+    struct message_parts p = { .qos = (uint8_t)read_le(c, 1), .publisher = publisher };
+    struct message      *m;
+    uint8_t              flags = (uint8_t)read_le(c, 1);
+    bool                 good = true;
+
+    p.flags = flags & CARRIED_FLAGS;
+    p.expiry_s = (uint32_t)read_le(c, 4);
+    p.topic = read_le_view(c, 2);
+    p.props = read_le_view(c, 4);
+    p.payload = read_le_view(c, 4);
+    p.sender = flags & HAS_SENDER ? read_le_view(c, 2) : VIEW_NONE;
+    p.now_ms = w->now_ms;
+    if (cursor_failed(c) || p.qos > 2 || p.topic.len == 0)
+        return false;
+    m = message_new(&p);
+    if (for_group) {
+        router_deliver_to_group(w, m, group);
+    } else if (what == RETAINED) {
+        hook_retained_told(w, number_of(w->broker->nodes, from), m);
+    } else if (what == GIVEN) {
+        good = group_heard(w, from, word, m);
+    } else {
+        if (p.flags & MESSAGE_RETAIN && !publish_is_retained_by_log(w, m))
+            hook_retained_restored(message_topic(m), m->payload_len ? m : NULL);
+        (void)router_deliver(w, m);
+    }
+    message_unref(m);
+    return good;
+}
+
+static bool read_record(struct worker *w, uint64_t from, struct cursor *c)
+{
+    enum what what = (enum what)read_le(c, 1);
+
+    switch (what) {
+    case PLAIN:
+    case FOR_GROUP:
+    case FOR_GROUP_BY:
+    case RETAINED:
+    case GIVEN:
+        return read_message(w, from, c, what);
+    case CONNECTED:
+        return read_connected(w, from, c);
+    case OF_GROUP:
+        return group_heard(w, from, read_le_view(c, 2), NULL);
+    case ASK_RETAINED:
+        hook_retained_asked(w, number_of(w->broker->nodes, from));
+        return true;
+    case RETAINED_END:
+        hook_retained_told(w, number_of(w->broker->nodes, from), NULL);
+        return true;
+    }
+    return false;
+}
+
+static void open_parcel(struct letter *l, void *owner)
+{
+    struct parcel *p = CONTAINER_OF(l, struct parcel, letter);
+    struct cursor  c = cursor_of((struct view){ p->bytes, p->len });
+    bool           good = true;
+
+    (void)read_le(&c, 1);
+    while (good && cursor_left(&c) > 0)
+        good = read_record(owner, p->from, &c);
+    if (!good)
+        log_limited(LOG_ERROR, NULL, "cluster_messages_malformed bytes=%zu", p->len);
+    free(p);
+}
+
+/* Those of one worker there go to one worker here: they stay in order. */
+static void on_publish(void *context, uint64_t from, struct view message)
+{
+    struct nodes  *n = context;
+    struct parcel *p;
+
+    if (message.len == 0 || !atomic_load_explicit(&n->serving, memory_order_acquire))
+        return;
+    p = mem_alloc(sizeof(*p) + message.len);
+    *p = (struct parcel){ .letter.open = open_parcel, .from = from, .len = message.len };
+    memcpy(p->bytes, message.p, message.len);
+    mailbox_post(&n->broker->workers[(uint8_t)message.p[0] % n->broker->worker_count]->mailbox, &p->letter);
+}
+
+/* ---- life ---- */
+
+struct nodes *nodes_new(struct broker *b, struct links *links)
+{
+    struct nodes *n = mem_zalloc(sizeof(*n));
+
+    n->broker = b;
+    n->links = links;
+    n->site = b->state ? b->state->disk->node.site : 0;
+    n->workers = mem_zalloc(b->worker_count * sizeof(struct nodes_worker *));
+    routes_init(n);
+    links_on(links, LINK_PUBLISH, on_publish, n);
+    return n;
+}
+
+void nodes_serve(struct nodes *n)
+{
+    routes_see_level(n);
+    atomic_store_explicit(&n->serving, true, memory_order_release);
+}
+
+void nodes_rest(struct nodes *n)
+{
+    if (n)
+        atomic_store_explicit(&n->serving, false, memory_order_release);
+}
+
+void nodes_free(struct nodes *n)
+{
+    if (!n)
+        return;
+    for (unsigned i = 0; i < n->broker->worker_count; i++) {
+        for (unsigned k = 0; n->workers[i] && k < NODES_MAX; k++) {
+            buffer_fini(&n->workers[i]->boxes[k]);
+            buffer_fini(&n->workers[i]->words[k]);
+        }
+        free(n->workers[i]);
+    }
+    free(n->workers);
+    routes_fini(n);
+    free(n);
+}

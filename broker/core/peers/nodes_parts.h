@@ -1,0 +1,85 @@
+#pragma once
+/*
+ * nodes_parts.h - what nodes.c (messages), nodes_routes.c (who wants which) and nodes_groups.c (whose turn it is) are to one
+ * another. Nobody else includes it.
+ */
+#include <pthread.h>
+
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/peers/route_keys.h"
+#include "broker/core/routing/shared_sub.h"
+#include "cluster/link/links.h"
+
+enum {
+    NODES_MAX = 64,           /* other nodes; a bit for each */
+    CACHED_ROUTES = 1024,     /* of a worker; a power of two */
+};
+
+struct remote {
+    _Atomic uint64_t site;    /* 0: free. For good */
+    _Atomic uint64_t connection;    /* 0: none now */
+    struct key_set   keys;    /* written on the thread "links" */
+};
+
+struct cached_route {
+    uint64_t topic_hash;
+    uint64_t nodes;
+    uint32_t version;         /* of struct nodes; 0: empty */
+    bool     qos0;
+};
+
+/* A worker's own. */
+struct nodes_worker {
+    uint64_t            filled;               /* boxes with something in them */
+    struct buffer       boxes[NODES_MAX];     /* messages on their way, by node */
+    uint64_t            worded;               /* the same for words about groups in the log, and messages given with them */
+    struct buffer       words[NODES_MAX];
+    struct cached_route cache[CACHED_ROUTES];
+};
+
+/* A shared group with members on other nodes. */
+struct remote_group_item {
+    struct table_item     item;
+    struct remote_group   group;
+    _Atomic(const char *) name;                             /* $share/<name>/; NULL: not said. Its own */
+    atomic_uint           members[NODES_MAX];               /* 0: not said */
+    atomic_uint           turn;                             /* round_robin_per_group */
+    atomic_ushort         publishers[SHARED_PUBLISHERS];    /* round_robin: whose turn it is; sticky: 1 + where it stays */
+};
+
+struct nodes {
+    struct broker       *broker;
+    struct links        *links;
+    atomic_bool          serving;
+    uint64_t             site;                /* this node's */
+    struct nodes_worker **workers;            /* [workers], made on first use */
+    struct remote        remotes[NODES_MAX];
+    _Atomic uint64_t     up;                  /* a bit for each that is connected */
+    atomic_uint          version;             /* moves when somebody wants something else */
+    struct table         groups;              /* struct remote_group_item; of the thread "links" */
+    atomic_bool          counts_members;      /* every node understands it: LINK_FEATURE_MEMBERS */
+
+    atomic_bool          changed;             /* there is something in `changes` */
+    pthread_mutex_t      lock;                /* taken before that of the links */
+    struct key_counts    counts;              /* under the lock, as the rest */
+    uint64_t             depths;
+    struct buffer        changes;             /* not sent yet */
+    struct table         own_groups;          /* struct own_group */
+    uint64_t             stale;               /* nodes that missed changes: they get everything */
+};
+
+/* ---- nodes.c ---- */
+
+/* To one of the members that the node has. */
+void nodes_send_to_group(struct worker *w, struct message *m, unsigned node, uint64_t name);
+
+/* ---- nodes_routes.c ---- */
+
+void     routes_init(struct nodes *n);
+void     routes_fini(struct nodes *n);
+void     routes_flush(struct nodes *n);
+void     routes_see_level(struct nodes *n);    /* tells of groups again when all nodes understand more */
+uint64_t routes_wanting(struct nodes *n, struct nodes_worker *own, const struct message *m);

@@ -1,0 +1,435 @@
+/* nodes_routes.c - who wants what: this node's side, and what the others said. */
+#include <stdlib.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/node_state.h"
+#include "broker/core/routing/filter_entry.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/peers/nodes_parts.h"
+#include "broker/core/worker.h"
+
+/*
+ * LINK_ROUTES: records, little-endian
+ *   RESET                     forget what I said
+ *   DEPTHS depths8            some keys have these depths
+ *   ADD key4    DEL key4
+ *   GROUP name8 len2 filter   a shared group has members here    NO_GROUP name8
+ *   MEMBERS name8 len2 filter members4 len2 group    the same, and how many, since LINK_FEATURE_MEMBERS
+ */
+enum word { RESET = 1, DEPTHS, ADD, DEL, GROUP, NO_GROUP, MEMBERS };
+enum { FRAME_BYTES = 1024 * 1024 };
+
+struct own_group {
+    struct table_item item;
+    uint64_t          name;
+    uint32_t          members;
+    size_t            filter_len;
+    size_t            group_len;
+    char              text[];    /* filter, group */
+};
+
+/* ---- what this node wants; under the lock ---- */
+
+static void put_group(const struct nodes *n, struct buffer *b, const struct own_group *g)
+{
+    bool counts = atomic_load_explicit(&n->counts_members, memory_order_relaxed);
+
+    put_le(b, counts ? MEMBERS : GROUP, 1);
+    put_le(b, g->name, 8);
+    put_le_view(b, (struct view){ g->text, g->filter_len }, 2);
+    if (!counts)
+        return;
+    put_le(b, g->members, 4);
+    put_le_view(b, (struct view){ g->text + g->filter_len, g->group_len }, 2);
+}
+
+static bool send_to(struct nodes *n, unsigned i, struct buffer *b)
+{
+    uint64_t site = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
+    bool     sent = links_send(n->links, site, LANE_FORWARD, LINK_ROUTES, buffer_view(b));
+
+    buffer_clear(b);
+    return sent;
+}
+
+static bool send_groups(struct nodes *n, unsigned i, struct buffer *b)
+{
+    bool sent = true;
+
+    for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
+        for (const struct table_item *it = n->own_groups.buckets[k]; it && sent; it = it->next) {
+            put_group(n, b, CONTAINER_OF(it, const struct own_group, item));
+            if (buffer_len(b) >= FRAME_BYTES)
+                sent = send_to(n, i, b);
+        }
+    }
+    return sent;
+}
+
+static bool send_everything(struct nodes *n, unsigned i)
+{
+    struct buffer b;
+    bool          sent = true;
+
+    buffer_init(&b);
+    put_le(&b, RESET, 1);
+    put_le(&b, DEPTHS, 1);
+    put_le(&b, n->depths, 8);
+    for (uint32_t k = 0; k < n->counts.capacity && sent; k++) {
+        if (n->counts.slots[k].count == 0)
+            continue;
+        put_le(&b, ADD, 1);
+        put_le(&b, n->counts.slots[k].key, 4);
+        if (buffer_len(&b) >= FRAME_BYTES)
+            sent = send_to(n, i, &b);
+    }
+    sent = sent && send_groups(n, i, &b) && send_to(n, i, &b);
+    buffer_fini(&b);
+    return sent;
+}
+
+static void note_change(struct nodes *n)
+{
+    atomic_store_explicit(&n->changed, true, memory_order_release);
+}
+
+void nodes_subscribed(struct worker *w, struct view filter, bool durable, int by)
+{
+    struct nodes *n = w->broker->nodes;
+    unsigned      depth;
+    uint32_t      key = route_key_of(filter, durable, &depth);
+    uint64_t      bit = UINT64_C(1) << depth;
+
+    (void)pthread_mutex_lock(&n->lock);
+    if (!(n->depths & bit)) {
+        n->depths |= bit;
+        put_le(&n->changes, DEPTHS, 1);
+        put_le(&n->changes, bit, 8);
+    }
+    if (by > 0 ? key_counts_add(&n->counts, key) : key_counts_remove(&n->counts, key)) {
+        put_le(&n->changes, by > 0 ? ADD : DEL, 1);
+        put_le(&n->changes, key, 4);
+        note_change(n);
+    }
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
+static bool is_own_group(const struct table_item *item, const void *name)
+{
+    return CONTAINER_OF(item, const struct own_group, item)->name == *(const uint64_t *)name;
+}
+
+static struct own_group *own_group_of(struct nodes *n, const struct shared_group *from)
+{
+    struct table_item *found = table_find(&n->own_groups, from->log_name, is_own_group, &from->log_name);
+    struct own_group  *g = found ? CONTAINER_OF(found, struct own_group, item) : NULL;
+
+    if (g)
+        return g;
+    g = mem_zalloc(sizeof(*g) + from->filter.len + from->name.len);
+    g->name = from->log_name;
+    g->filter_len = from->filter.len;
+    g->group_len = from->name.len;
+    memcpy(g->text, from->filter.p, from->filter.len);
+    memcpy(g->text + from->filter.len, from->name.p, from->name.len);
+    table_add(&n->own_groups, &g->item, g->name);
+    return g;
+}
+
+void nodes_group(struct worker *w, const struct shared_group *from, uint32_t members)
+{
+    struct nodes     *n = w->broker->nodes;
+    struct own_group *g;
+
+    (void)pthread_mutex_lock(&n->lock);
+    g = own_group_of(n, from);
+    if (members == 0) {
+        put_le(&n->changes, NO_GROUP, 1);
+        put_le(&n->changes, g->name, 8);
+        table_remove(&n->own_groups, &g->item);
+        free(g);
+        note_change(n);
+    } else if (g->members == 0 || atomic_load_explicit(&n->counts_members, memory_order_relaxed)) {
+        g->members = members;
+        put_group(n, &n->changes, g);
+        note_change(n);
+    } else {
+        g->members = members;    /* said when all nodes understand it */
+    }
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
+/* Nothing else: what others know of topics is not forgotten for a moment, in which they would keep messages from us. */
+static void tell_groups_again(struct nodes *n)
+{
+    for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
+        for (const struct table_item *it = n->own_groups.buckets[k]; it; it = it->next)
+            put_group(n, &n->changes, CONTAINER_OF(it, const struct own_group, item));
+    }
+    if (n->own_groups.count > 0)
+        note_change(n);
+}
+
+void routes_see_level(struct nodes *n)
+{
+    if (atomic_load_explicit(&n->counts_members, memory_order_relaxed) ||
+        !node_state_all_know(n->broker->state, LINK_FEATURE_MEMBERS))
+        return;
+    (void)pthread_mutex_lock(&n->lock);
+    atomic_store_explicit(&n->counts_members, true, memory_order_relaxed);
+    tell_groups_again(n);
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
+/* In the order of the changes, whoever calls. */
+void routes_flush(struct nodes *n)
+{
+    uint64_t up = atomic_load_explicit(&n->up, memory_order_acquire);
+
+    if (!atomic_load_explicit(&n->changed, memory_order_acquire))
+        return;
+    (void)pthread_mutex_lock(&n->lock);
+    atomic_store_explicit(&n->changed, false, memory_order_relaxed);
+    for (uint64_t left = up; left; left &= left - 1) {
+        unsigned i = (unsigned)__builtin_ctzll(left);
+        uint64_t bit = UINT64_C(1) << i;
+        uint64_t site = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
+        bool     sent = buffer_len(&n->changes) <= LINK_MESSAGE_MAX && !(n->stale & bit) &&
+                    links_send(n->links, site, LANE_FORWARD, LINK_ROUTES, buffer_view(&n->changes));
+
+        if (sent || send_everything(n, i))
+            n->stale &= ~bit;
+        else
+            n->stale |= bit;
+    }
+    if (n->stale & up)
+        note_change(n);    /* again in the next turn */
+    buffer_clear(&n->changes);
+    buffer_release_if_empty(&n->changes);
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
+/* ---- what the others want; on the thread "links" ---- */
+
+/* A place for good; NODES_MAX: there is none left. */
+static unsigned place_of(struct nodes *n, uint64_t site)
+{
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        uint64_t there = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
+
+        if (there == site)
+            return i;
+        if (there == 0) {
+            atomic_store_explicit(&n->remotes[i].site, site, memory_order_release);
+            return i;
+        }
+    }
+    return NODES_MAX;
+}
+
+static bool is_group(const struct table_item *item, const void *name)
+{
+    return CONTAINER_OF(item, const struct remote_group_item, item)->group.name == *(const uint64_t *)name;
+}
+
+static struct remote_group_item *group_of(struct nodes *n, uint64_t name)
+{
+    struct table_item *found = table_find(&n->groups, name, is_group, &name);
+
+    return found ? CONTAINER_OF(found, struct remote_group_item, item) : NULL;
+}
+
+static struct remote_group_item *group_new(uint64_t name)
+{
+    struct remote_group_item *g = mem_zalloc(sizeof(*g));
+
+    g->group.name = name;
+    g->group.member.spare[0] = GLOBAL_REMOTE_GROUP;
+    return g;
+}
+
+/* `group`: its name in filters, or none. `members` 0: not said. */
+static void add_group(struct nodes *n, unsigned i, uint64_t name, struct view filter, struct view group,
+                      uint32_t members)
+{
+    struct remote_group_item *g = group_of(n, name);
+    bool                      is_new = !g;
+
+    if (is_new)
+        g = group_new(name);
+    atomic_store_explicit(&g->members[i], members, memory_order_relaxed);
+    atomic_fetch_or_explicit(&g->group.nodes, UINT64_C(1) << i, memory_order_relaxed);
+    if (group.p && !atomic_load_explicit(&g->name, memory_order_relaxed))
+        atomic_store_explicit(&g->name, mem_strndup(group), memory_order_release);
+    if (!is_new)
+        return;
+    table_add(&n->groups, &g->item, name);
+    (void)topic_index_add(n->broker->index, filter, TOPIC_SLOT_GLOBAL, &g->group.member);
+}
+
+static void drop_group(struct nodes *n, uint64_t bit, struct remote_group_item *g)
+{
+    if (atomic_fetch_and_explicit(&g->group.nodes, ~bit, memory_order_relaxed) != bit)
+        return;
+    table_remove(&n->groups, &g->item);
+    (void)topic_index_remove(n->broker->index, &g->group.member);
+    free_later((char *)(uintptr_t)atomic_load_explicit(&g->name, memory_order_relaxed));
+    free_later(g);
+}
+
+static void drop_groups(struct nodes *n, uint64_t bit)
+{
+    for (size_t i = 0; i < n->groups.bucket_count; i++) {
+        for (struct table_item *it = n->groups.buckets[i], *next; it; it = next) {
+            struct remote_group_item *g = CONTAINER_OF(it, struct remote_group_item, item);
+
+            next = it->next;
+            if (atomic_load_explicit(&g->group.nodes, memory_order_relaxed) & bit)
+                drop_group(n, bit, g);
+        }
+    }
+}
+
+static void forget(struct nodes *n, unsigned i)
+{
+    key_set_clear(&n->remotes[i].keys);
+    drop_groups(n, UINT64_C(1) << i);
+}
+
+static void read_group(struct nodes *n, unsigned i, struct cursor *c, bool counts)
+{
+    uint64_t    name = read_le(c, 8);
+    struct view filter = read_le_view(c, 2);
+    uint32_t    members = counts ? (uint32_t)read_le(c, 4) : 0;
+    struct view group = counts ? read_le_view(c, 2) : VIEW_NONE;
+
+    if (!cursor_failed(c) && filter.len > 0)
+        add_group(n, i, name, filter, group, members);
+}
+
+/* *groups_only stays true when no topic is wanted elsewhere than before. */
+static bool read_word(struct nodes *n, unsigned i, struct cursor *c, bool *groups_only)
+{
+    struct key_set           *keys = &n->remotes[i].keys;
+    struct remote_group_item *g;
+    enum word                 word = (enum word)read_le(c, 1);
+
+    *groups_only &= word == GROUP || word == MEMBERS || word == NO_GROUP;
+    switch (word) {
+    case RESET:  forget(n, i); return true;
+    case DEPTHS: key_set_look_at(keys, read_le(c, 8)); return true;
+    case ADD:    key_set_add(keys, (uint32_t)read_le(c, 4)); return true;
+    case DEL:    key_set_remove(keys, (uint32_t)read_le(c, 4)); return true;
+    case GROUP:
+    case MEMBERS: read_group(n, i, c, word == MEMBERS); return true;
+    case NO_GROUP:
+        g = group_of(n, read_le(c, 8));
+        if (g)
+            drop_group(n, UINT64_C(1) << i, g);
+        return true;
+    }
+    return false;
+}
+
+static void on_routes(void *context, uint64_t from, struct view message)
+{
+    struct nodes *n = context;
+    unsigned      i = place_of(n, from);
+    struct cursor c = cursor_of(message);
+    bool          good = i < NODES_MAX;
+    bool          groups_only = true;
+
+    while (good && cursor_left(&c) > 0)
+        good = read_word(n, i, &c, &groups_only) && !cursor_failed(&c);
+    if (!good)
+        log_limited(LOG_ERROR, NULL, "cluster_routes_malformed from=%016llx", (unsigned long long)from);
+    if (!groups_only)
+        atomic_fetch_add_explicit(&n->version, 2, memory_order_release);    /* never 0 */
+}
+
+static void on_peer(void *context, const struct link_peer *peer, bool up)
+{
+    struct nodes *n = context;
+    unsigned      i = place_of(n, peer->site);
+
+    if (i == NODES_MAX) {
+        log_error(NULL, "cluster_too_many_nodes limit=%u", NODES_MAX);
+        return;
+    }
+    atomic_store_explicit(&n->remotes[i].connection, up ? peer->connection : 0, memory_order_release);
+    if (!up) {
+        atomic_fetch_and_explicit(&n->up, ~(UINT64_C(1) << i), memory_order_release);
+        forget(n, i);
+    } else {
+        (void)pthread_mutex_lock(&n->lock);
+        if (!send_everything(n, i))
+            n->stale |= UINT64_C(1) << i;
+        atomic_fetch_or_explicit(&n->up, UINT64_C(1) << i, memory_order_release);
+        (void)pthread_mutex_unlock(&n->lock);
+    }
+    atomic_fetch_add_explicit(&n->version, 2, memory_order_release);
+}
+
+/* ---- asking ---- */
+
+static uint64_t look_up(const struct nodes *n, const struct message *m, uint64_t up)
+{
+    struct topic_keys keys;
+    uint64_t          wanting = 0;
+
+    keys.topic = message_topic(m);
+    keys.qos0 = m->qos == 0;
+    keys.known = 0;
+    for (uint64_t left = up; left; left &= left - 1)
+        key_set_fetch(&n->remotes[__builtin_ctzll(left)].keys, &keys);
+    for (uint64_t left = up; left; left &= left - 1) {
+        unsigned i = (unsigned)__builtin_ctzll(left);
+
+        if (key_set_wants(&n->remotes[i].keys, &keys))
+            wanting |= UINT64_C(1) << i;
+    }
+    return wanting;
+}
+
+uint64_t routes_wanting(struct nodes *n, struct nodes_worker *own, const struct message *m)
+{
+    uint64_t             up = atomic_load_explicit(&n->up, memory_order_acquire);
+    uint32_t             version = atomic_load_explicit(&n->version, memory_order_acquire);
+    struct cached_route *c = &own->cache[m->topic_hash & (CACHED_ROUTES - 1)];
+
+    if (up == 0)
+        return 0;
+    if (c->topic_hash != m->topic_hash || c->version != version || c->qos0 != (m->qos == 0))
+        *c = (struct cached_route){ m->topic_hash, look_up(n, m, up), version, m->qos == 0 };
+    return c->nodes;
+}
+
+/* ---- life ---- */
+
+void routes_init(struct nodes *n)
+{
+    atomic_init(&n->version, 1);
+    buffer_init(&n->changes);
+    (void)pthread_mutex_init(&n->lock, NULL);
+    links_on(n->links, LINK_ROUTES, on_routes, n);
+    links_watch(n->links, on_peer, n);
+}
+
+static void free_own_group(struct table_item *item)
+{
+    free(CONTAINER_OF(item, struct own_group, item));
+}
+
+void routes_fini(struct nodes *n)
+{
+    table_drain(&n->own_groups, free_own_group);
+    for (unsigned i = 0; i < NODES_MAX; i++)
+        key_set_clear(&n->remotes[i].keys);
+    key_counts_free(&n->counts);
+    buffer_fini(&n->changes);
+    (void)pthread_mutex_destroy(&n->lock);
+}

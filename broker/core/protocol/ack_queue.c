@@ -1,0 +1,170 @@
+/* ack_queue.c - acknowledgements in order. */
+#include "broker/core/protocol/ack_queue.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/session/receipts.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+
+static struct ack_queue *queue_of(const struct connection *c)
+{
+    return c->extra && c->extra->waits ? &c->extra->waits->acks : NULL;
+}
+
+static struct pending_ack *append(struct connection *c, enum packet_type type, uint16_t packet_id)
+{
+    struct ack_queue   *q = &connection_waits(c)->acks;
+    struct pending_ack *a = mem_alloc(sizeof(*a));
+
+    *a = (struct pending_ack){ .connection = c, .packet_id = packet_id, .type = (uint8_t)type };
+    if (q->tail)
+        q->tail->next = a;
+    else
+        q->head = a;
+    q->tail = a;
+    if (q->count++ == 0) {
+        q->since_s = c->worker->now_s;
+        connection_hurry_timer(c, ack_queue_left_s(c));
+    }
+    return a;
+}
+
+uint32_t ack_queue_left_s(const struct connection *c)
+{
+    const struct ack_queue *q = queue_of(c);
+    uint64_t                allowed_s;
+    uint32_t                passed_s;
+
+    if (LIKELY(!q || !q->head) || c->zone->durable_sessions.ack_timeout == CONF_INFINITY)
+        return UINT32_MAX;
+    allowed_s = (c->zone->durable_sessions.ack_timeout + 999) / 1000;
+    passed_s = c->worker->now_s - q->since_s;
+    return passed_s > allowed_s ? 0 : (uint32_t)min_u64(allowed_s - passed_s + 1, UINT32_MAX / 2);
+}
+
+struct pending_ack *ack_defer(struct connection *c, enum packet_type type, uint16_t packet_id)
+{
+    return append(c, type, packet_id);
+}
+
+static void send_done(struct connection *c)
+{
+    struct ack_queue *q = &c->extra->waits->acks;
+
+    while (q->head && q->head->done) {
+        struct pending_ack *a = q->head;
+
+        q->head = a->next;
+        if (!q->head)
+            q->tail = NULL;
+        q->count--;
+        connection_send_ack(c, a->type, a->packet_id, a->reason);
+        free(a);
+        q->since_s = c->worker->now_s;
+    }
+    if (!q->head)
+        connection_waits_trim(c);
+}
+
+/* Everybody it waits for has spoken. */
+static void settle(struct pending_ack *a)
+{
+    if (!a->answered || a->holds > 0)
+        return;
+    if (a->told) {
+        a->told(a, !a->lost);
+    } else if (!a->connection) {
+        free(a);
+    } else if (a->lost) {
+        a->abandoned = true;    /* it keeps its place: nothing behind it overtakes */
+    } else {
+        a->done = true;
+        send_done(a->connection);
+    }
+}
+
+void ack_answer(struct pending_ack *a, enum mqtt_reason reason)
+{
+    if (!a)
+        return;
+    a->reason = (uint8_t)reason;
+    a->answered = true;
+    settle(a);
+}
+
+void ack_hold(struct pending_ack *a)
+{
+    a->holds++;
+}
+
+void ack_release(struct pending_ack *a, bool stored)
+{
+    assert(a->holds > 0);
+    a->holds--;
+    a->lost |= !stored;
+    settle(a);
+}
+
+void ack_now(struct connection *c, enum packet_type type, uint16_t packet_id, enum mqtt_reason reason)
+{
+    struct ack_queue *q = queue_of(c);
+
+    if (LIKELY(!q || !q->head)) {
+        connection_send_ack(c, type, packet_id, (uint8_t)reason);
+        return;
+    }
+    ack_answer(append(c, type, packet_id), reason);
+}
+
+/* A QoS 2 message of a durable session is known by its receipt when it comes again, and would not be routed anew. */
+void ack_queue_send_away(const struct ack_queue *q, bool durable)
+{
+    for (struct pending_ack *a = q->head; a; a = a->next)
+        a->comes_again = a->type == PACKET_PUBACK || !durable;
+}
+
+void ack_queue_abandon(struct ack_queue *q)
+{
+    while (q->head) {
+        struct pending_ack *a = q->head;
+
+        q->head = a->next;
+        if (a->done || a->abandoned)
+            free(a);
+        else
+            a->connection = NULL;    /* whoever answers it frees it */
+    }
+    *q = (struct ack_queue){ 0 };
+}
+
+void ack_queue_forget_receipts(const struct ack_queue *q, struct receipts *r)
+{
+    for (const struct pending_ack *a = q->head; a; a = a->next) {
+        if (a->type == PACKET_PUBREC && !a->done)
+            (void)receipts_remove(r, a->packet_id);
+    }
+}
+
+void ack_abandon(struct pending_ack *a)
+{
+    if (!a)
+        return;
+    a->lost = a->answered = true;
+    settle(a);
+}
+
+void ack_refuse(struct pending_ack *a)
+{
+    const struct connection *c = a ? a->connection : NULL;
+
+    if (c && a->type == PACKET_PUBREC && c->session)
+        (void)receipts_remove(c->session->receipts, a->packet_id);
+    if (c && c->version == MQTT_5_0)
+        ack_answer(a, RC_QUOTA_EXCEEDED);
+    else
+        ack_abandon(a);
+}

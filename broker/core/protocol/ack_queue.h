@@ -1,0 +1,66 @@
+#pragma once
+/*
+ * ack_queue.h - PUBACKs and PUBRECs of a connection, in the order of the
+ * PUBLISHes they answer [MQTT-4.6.0-2], [MQTT-4.6.0-3].
+ *
+ *   head                                   tail
+ *   [PUBACK 7: waits for the log] [PUBREC 8: done] [PUBACK 9: waits]
+ *
+ * While nobody waits for the log there is no queue and acknowledgements go out
+ * at once. What comes behind one that waits waits, too, refusals as well.
+ *
+ * Ownership  of the connection; an entry that waits outlives it until it is answered.
+ * Threads    the connection's worker.
+ */
+#include "broker/lib/mqtt/packet.h"
+
+struct connection;
+struct receipts;
+
+struct pending_ack {
+    struct pending_ack *next;
+    struct connection  *connection;    /* NULL: it has gone */
+    uint16_t            packet_id;
+    uint8_t             type;          /* PACKET_PUBACK, PACKET_PUBREC */
+    uint8_t             reason;
+    bool                answered;      /* by the log, or whoever asked for it; ack_hold() may keep it all the same */
+    bool                lost;          /* ... and one of them said: never */
+    bool                done;
+    bool                abandoned;     /* nobody will answer it */
+    uint16_t            holds;
+    bool                comes_again;   /* its client was sent away, and has the message still */
+    /* Not an acknowledgement: what is to happen when the log has the message, or (stored false) nobody will know. It frees
+     * what embeds a. NULL for those of connections. */
+    void (*told)(struct pending_ack *a, bool stored);
+};
+
+struct ack_queue {
+    struct pending_ack *head;
+    struct pending_ack *tail;
+    unsigned            count;
+    uint32_t            since_s;    /* none of them was answered */
+};
+
+/* The acknowledgement of this PUBLISH will be told later, by ack_answer(). */
+struct pending_ack *ack_defer(struct connection *c, enum packet_type type, uint16_t packet_id);
+/* Sends it, and what waited behind it. The entry is gone then. NULL does nothing. */
+void ack_answer(struct pending_ack *a, enum mqtt_reason reason);
+/* An acknowledgement that is known now: goes out at once, or behind those that wait. */
+void ack_now(struct connection *c, enum packet_type type, uint16_t packet_id, enum mqtt_reason reason);
+/* Seconds its client may still wait until one is answered (durable_sessions.ack_timeout); UINT32_MAX: nothing waits, or it may as long
+ * as it likes. */
+uint32_t ack_queue_left_s(const struct connection *c);
+/* Before the next, for a client that has waited too long. durable: the log has its receipts. */
+void ack_queue_send_away(const struct ack_queue *q, bool durable);
+/* The connection ends: nobody is answered any more. */
+void ack_queue_abandon(struct ack_queue *q);
+/* Before that, of a session that is in memory only: what the log may never have had is new when its client sends it again. */
+void ack_queue_forget_receipts(const struct ack_queue *q, struct receipts *r);
+/* It also waits for ack_release(), before and after it is answered. */
+void ack_hold(struct pending_ack *a);
+void ack_release(struct pending_ack *a, bool stored);
+/* It will never be answered: the node stops, or the message was not taken. NULL does nothing. */
+void ack_abandon(struct pending_ack *a);
+/* The log does not take the message. 3.x has no word for that: there it is not answered, so the client sends it again when it
+ * has come back. NULL does nothing. */
+void ack_refuse(struct pending_ack *a);

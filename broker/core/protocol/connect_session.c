@@ -1,0 +1,264 @@
+/*
+ * connect_session.c - the client may come in: its session, and CONNACK. See pending_connect.h.
+ *
+ *   claim of the client id -> session made, resumed or taken over -> CONNACK -> delivery
+ */
+#include <poll.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+
+#include "auth/client_info.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/hook.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/protocol/pending_connect.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/protocol/topic_policy.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/session/will.h"
+#include "broker/core/worker.h"
+
+/* ---- CONNACK ---- */
+
+static void put_capabilities(struct buffer *b, const struct conf_mqtt *m)
+{
+    if (m->max_qos_allowed < 2)
+        props_put_u8(b, PROP_MAXIMUM_QOS, (uint8_t)m->max_qos_allowed);
+    props_put_u8(b, PROP_RETAIN_AVAILABLE, m->retain_available);
+    props_put_u32(b, PROP_MAXIMUM_PACKET_SIZE, (uint32_t)min_u64(m->max_packet_size, PACKET_REMAINING_MAX));
+    props_put_u16(b, PROP_TOPIC_ALIAS_MAXIMUM, (uint16_t)m->max_topic_alias);
+    props_put_u8(b, PROP_WILDCARD_AVAILABLE, m->wildcard_subscription);
+    props_put_u8(b, PROP_SUBSCRIPTION_ID_AVAILABLE, 1);
+    props_put_u8(b, PROP_SHARED_AVAILABLE, m->shared_subscription);
+}
+
+static void send_connack(struct connection *c, const struct pending_connect *pending, bool session_present,
+                         uint32_t expiry_s)
+{
+    const struct conf_mqtt *m = &c->zone->mqtt;
+    const struct connect   *p = &pending->packet;
+    struct buffer           props;
+    struct buffer           b;
+
+    buffer_init(&props);
+    buffer_init(&b);
+    if (c->version == MQTT_5_0) {
+        put_capabilities(&props, m);
+        props_put_u16(&props, PROP_RECEIVE_MAXIMUM, c->extra->receive_maximum);
+        if (m->server_keepalive)
+            props_put_u16(&props, PROP_SERVER_KEEP_ALIVE, c->keep_alive_s);    /* [MQTT-3.1.2-21] */
+        if (pending->assigned)
+            props_put_view(&props, PROP_ASSIGNED_CLIENT_ID, c->client->client_id);
+        if (p->props.request_response_info && m->response_information[0])
+            props_put_view(&props, PROP_RESPONSE_INFO, view_of(m->response_information));
+        if (expiry_s != c->extra->expiry_s)
+            props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
+        if (props_has(&p->props, PROP_AUTH_METHOD)) {
+            props_put_view(&props, PROP_AUTH_METHOD, p->props.auth_method);
+            if (buffer_len(&pending->auth_data))
+                props_put_view(&props, PROP_AUTH_DATA, buffer_view(&pending->auth_data));
+        }
+    }
+    encode_connack(&b, c->version, session_present, RC_SUCCESS, buffer_view(&props));
+    connection_send_raw(c, buffer_view(&b), PACKET_CONNACK);
+    buffer_fini(&b);
+    buffer_fini(&props);
+}
+
+/* ---- the session ---- */
+
+static uint32_t granted_expiry_s(const struct connection *c, const struct connect *p)
+{
+    const struct conf_mqtt *m = &c->zone->mqtt;
+    uint32_t                asked;
+
+    if (p->version != MQTT_5_0)
+        return p->clean_start ? 0 : (uint32_t)min_u64(m->session_expiry_interval / 1000, SESSION_NEVER_EXPIRES);
+    asked = props_has(&p->props, PROP_SESSION_EXPIRY) ? p->props.session_expiry_s : 0;
+    if (m->max_session_expiry_interval == CONF_INFINITY)
+        return asked;
+    return (uint32_t)min_u64(asked, m->max_session_expiry_interval / 1000);
+}
+
+static void replace_will(struct session *s, const struct connect *p)
+{
+    will_free(s->will);    /* a delay that was running is over: the client is back [MQTT-3.1.3-9] */
+    s->will = p->will.present ? will_new(s, &p->will) : NULL;
+}
+
+static void set_session(struct session *s, struct connection *c, const struct pending_connect *pending)
+{
+    const struct connect *p = &pending->packet;
+    uint32_t              window = c->zone->mqtt.max_inflight;
+
+    if (p->version == MQTT_5_0)
+        window = min_u32(window, p->props.receive_maximum);    /* [MQTT-3.3.4-9] */
+    s->send_quota = (uint16_t)window;
+    s->expiry_s = granted_expiry_s(c, p);
+    s->clean_start = p->clean_start;
+    if (!view_eq(session_mountpoint(s), client_info_mountpoint(c->client))) {
+        free(s->mountpoint);
+        s->mountpoint = client_info_mountpoint(c->client).len ? mem_strndup(client_info_mountpoint(c->client)) : NULL;
+    }
+    session_attach(s, c);
+    replace_will(s, p);
+}
+
+/* Nobody is there to take it: it waits for its expiry like any detached session. */
+static void settle_unclaimed(struct claim *claim)
+{
+    struct session *s = claim->session;
+
+    if (s) {
+        session_park(s);
+        if (s->will && !timer_running(&s->will->timer))    /* stopped when the session moved */
+            will_start(s, s->expiry_s);
+    }
+    registry_settle(claim->worker->broker->registry, claim, s);
+}
+
+/* Nothing of a session that is being claimed ends by itself: settle_unclaimed() starts its timers again. */
+static void stop_timers(struct worker *w, struct session *s)
+{
+    timer_stop(&w->wheel, &s->timer);
+    if (s->will)
+        timer_stop(&w->wheel, &s->will->timer);
+}
+
+/* A will that was accepted at QoS 1 or 2, or is to be retained, survives the node (sessions.md §7.10). */
+static bool keeps_will(const struct connection *c, const struct connect_will *will)
+{
+    return c->worker->broker->durable && c->zone->durable_sessions.enable && c->conf->durable.keep_wills &&
+           will->present && (will->qos > 0 || will->retain);
+}
+
+void connect_abandoned(struct claim *claim)
+{
+    metric_inc(METRIC_CLIENT_CONNECT_ABANDONED);
+    if (claim->connection)    /* else it has noticed by itself */
+        connection_close_silently(claim->connection, RC_UNSPECIFIED_ERROR, "abandoned");
+    assert(!claim->connection);
+}
+
+void connect_granted(struct claim *claim)
+{
+    struct connection *c;
+
+    assert_on_worker(claim->worker);
+    if (UNLIKELY(claim->abandoned) && claim->connection && !claim->connection->partial)
+        connect_abandoned(claim);
+    c = claim->connection;
+    if (c) {
+        const struct connect *p = &c->extra->connect->packet;
+
+        claim->expiry_s = granted_expiry_s(c, p);
+        claim->stays = durable_wanted(claim->worker, c->zone, claim->expiry_s);
+        claim->keeps_will = keeps_will(c, &p->will);
+    }
+    if (claim->worker->broker->durable && (c || claim->kick)) {
+        if (claim->session)
+            stop_timers(claim->worker, claim->session);
+        durable_claim(claim);    /* ‖ before CONNACK */
+    } else {
+        connect_claimed(claim);
+    }
+}
+
+/* In memory it was there, but not on disk any more: entry time says that it has expired. */
+static struct session *drop_expired(struct claim *claim)
+{
+    struct session *s = claim->session;
+
+    if (!s || !s->durable || !claim->durable_ok || claim->present)
+        return s;
+    claim->session = NULL;
+    session_end(s, SESSION_EXPIRED);
+    return NULL;
+}
+
+void connect_claimed(struct claim *claim)
+{
+    struct connection      *c = claim->connection;
+    struct worker          *w = claim->worker;
+    struct session         *s;
+    struct pending_connect *pending;
+    bool                    present;
+
+    if (!c) {
+        durable_unclaimed(claim);
+        settle_unclaimed(claim);
+        return;
+    }
+    pending = c->extra->connect;
+    if (claim->durable_failed) {
+        connect_refuse(c, RC_SERVER_UNAVAILABLE, "store_unavailable");
+        settle_unclaimed(claim);
+        return;
+    }
+    s = drop_expired(claim);
+    present = s != NULL;
+    if (!s)
+        s = session_new(w, claim->entry, c->conf, c->zone);
+    else
+        metric_inc(METRIC_SESSION_RESUMED);
+    c->claim = NULL;
+    connection_move(c, CONN_CONNECTED);
+    if (topic_policy_exists(&listener_conf(c->listener)->topic_policy))
+        c->flags |= CONN_TOPIC_POLICY;
+    set_session(s, c, pending);
+    if (claim->durable_ok && claim->stays)
+        durable_attach(s, claim);
+    if (claim->durable_ok && s->will) {
+        s->will->sid = claim->sid;
+        s->will->epoch = claim->epoch;
+        s->will->alone = !claim->stays;
+    }
+    send_connack(c, pending, present, s->expiry_s);
+    hook_connect_answered(c, RC_SUCCESS);
+    metric_inc(METRIC_CLIENT_CONNACK);
+    metric_inc(METRIC_CLIENT_CONNECTED);
+    metric_inc(METRIC_LIVE_CONNECTIONS_COUNT);
+    registry_settle(w->broker->registry, claim, s);
+    connection_start_keep_alive(c);
+    hook_client_connected(c);    /* may read the packet */
+    nodes_client_connected(w, c->client->client_id, c->client->connected_unix_ms);
+    connect_pending_free(c);
+    connection_extra_trim(c);
+    if (present) {
+        session_resume_delivery(s);
+        durable_resume_retained(s);
+    }
+    connection_try_again(c);    /* what it sent ahead */
+}
+
+/* The client has closed its end, and nothing but the CONNECT came from it. What follows one that is encrypted cannot be
+ * seen from here. */
+static bool is_abandoned(const struct connection *c)
+{
+    struct pollfd p = { .fd = c->transport.fd, .events = POLLRDHUP };
+    char          next;
+
+    if (p.fd < 0 || poll(&p, 1, 0) != 1 || !(p.revents & (POLLRDHUP | POLLHUP | POLLERR)))
+        return false;
+    return c->kind != CONF_TCP || recv(p.fd, &next, 1, MSG_PEEK | MSG_DONTWAIT) <= 0;
+}
+
+void connect_claim(struct connection *c)
+{
+    struct claim *claim = mem_zalloc(sizeof(*claim));
+
+    claim->worker = c->worker;
+    claim->connection = c;
+    claim->clean_start = c->extra->connect->packet.clean_start;
+    claim->abandoned = is_abandoned(c);
+    connection_move(c, CONN_CLAIMING);
+    c->claim = claim;
+    registry_claim(c->worker->broker->registry, c->client->client_id, claim);
+}

@@ -1,0 +1,46 @@
+#pragma once
+/*
+ * handle.h - one function per packet type a client may send.
+ *
+ * RC_SUCCESS: done (also when the packet was answered with an error code of its
+ * own). Anything else: the connection is closed with that reason.
+ * Threads    the connection's worker.
+ */
+#include "broker/lib/mqtt/packet.h"
+
+struct connection;
+struct claim;
+
+typedef enum mqtt_reason handle_fn(struct connection *c, const struct frame *f, struct view body);
+
+handle_fn handle_connect;
+handle_fn handle_publish;
+handle_fn handle_puback;
+handle_fn handle_pubrec;
+handle_fn handle_pubrel;
+handle_fn handle_pubcomp;
+handle_fn handle_subscribe;
+handle_fn handle_unsubscribe;
+handle_fn handle_pingreq;
+handle_fn handle_disconnect;
+handle_fn handle_auth;
+
+/* Looks the type up, checks that it is legal in the connection's state and runs it. */
+enum mqtt_reason handle_packet(struct connection *c, const struct frame *f, struct view body);
+
+/* The registry gave the client id to this claim's connection. Thread: claim->worker. */
+void connect_granted(struct claim *claim);
+/* Its client had gone before the CONNECT was read: the connection goes, and nothing else happens. */
+void connect_abandoned(struct claim *claim);
+/* The session is on disk, too, or need not be. Thread: claim->worker. */
+void connect_claimed(struct claim *claim);
+/* In state AUTHENTICATING: goes on with who the client is, once its certificate is known to be good. */
+void connect_prove(struct connection *c);
+/* Answers a CONNECT with a refusal and closes. */
+void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *why);
+/* The CONNECT, until hook client_connected has run; then NULL. */
+const struct connect *connect_packet(const struct connection *c);
+/* The DISCONNECT the client sent, while hook client_disconnected runs; NULL when it went without one. */
+const struct disconnect *disconnect_packet(const struct connection *c);
+/* Frees what a CONNECT left on the connection while it was being answered. */
+void connect_pending_free(struct connection *c);

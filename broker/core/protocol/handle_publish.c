@@ -1,0 +1,352 @@
+/*
+ * handle_publish.c - PUBLISH from a client: may it be published, and what its sender is told.
+ *
+ *   handle_publish() ─► take_if_authorized() ─► take() ─► publish() ─► publish.c ─► answer(), or the log answers later
+ *                        └─ somebody has to be asked: on_verdict() goes on with take()
+ */
+#include "auth/auth.h"
+#include "auth/client_info.h"
+#include "broker/core/protocol/ack_queue.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/protocol/held_packet.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/session/session.h"
+#include "broker/core/protocol/topic_policy.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/worker.h"
+
+/* PUBACK [MQTT-4.3.2-4], PUBREC [MQTT-4.3.3-8]: the message is ours, or why not. */
+static void answer(struct connection *c, const struct publish *p, enum mqtt_reason reason)
+{
+    if (p->qos == 1)
+        ack_now(c, PACKET_PUBACK, p->packet_id, reason);
+    else if (p->qos == 2)
+        ack_now(c, PACKET_PUBREC, p->packet_id, reason);
+}
+
+/* ---- quota ---- */
+
+static bool client_allows(struct connection *c, struct client_limits *l, size_t bytes)
+{
+    uint64_t now = c->worker->now_ms;
+
+    return bucket_allows(&l->messages, 1, now) && bucket_allows(&l->bytes, (double)bytes, now);
+}
+
+static void charge_client(struct connection *c, struct client_limits *l, size_t bytes)
+{
+    uint64_t now = c->worker->now_ms;
+
+    bucket_charge(&l->messages, 1, now);
+    bucket_charge(&l->bytes, (double)bytes, now);
+}
+
+/* EMQX 5.8 held the socket back rather than refuse: this one still passes, and what follows waits for it too. */
+static void hold_back(struct connection *c, struct client_limits *l)
+{
+    uint64_t wait_ms = max_u64(bucket_wait_ms(&l->messages, 0), bucket_wait_ms(&l->bytes, 0));
+
+    if (wait_ms == 0)
+        return;
+    connection_pause(c);
+    connection_resume_later(c, wait_ms);
+}
+
+/* The client's own rates and its zone's: all are asked before any is charged. */
+static bool within_quota(struct connection *c, size_t bytes)
+{
+    struct client_limits *l = c->extra ? c->extra->limits : NULL;
+    bool                  holds_back = c->conf->compat == CONF_COMPAT_5_8;
+
+    if (UNLIKELY(l != NULL) && !holds_back && !client_allows(c, l, bytes))
+        return false;
+    if (!zone_limits_publish(c->worker->broker->zone_limits, c->zone->name, bytes, c->worker->now_ms))
+        return false;
+    if (UNLIKELY(l != NULL)) {
+        charge_client(c, l, bytes);
+        if (holds_back)
+            hold_back(c, l);
+    }
+    return true;
+}
+
+static void refuse_quota(struct connection *c, const struct publish *p)
+{
+    struct log_context ctx = connection_log(c);
+
+    metric_inc(METRIC_MESSAGES_DROPPED);
+    metric_inc(METRIC_MESSAGES_DROPPED_QUOTA_EXCEEDED);
+    metric_inc(METRIC_PACKETS_PUBLISH_QUOTA_EXCEEDED);
+    log_limited(LOG_WARN, &ctx, "publish_refused reason=quota_exceeded topic=\"%.*s\"", VIEW_ARG(p->topic));
+    answer(c, p, RC_QUOTA_EXCEEDED);
+}
+
+/* ---- checks; RC_SUCCESS or why the connection is closed ---- */
+
+static enum mqtt_reason resolve_alias(struct connection *c, struct publish *p)
+{
+    if (!props_has(&p->props, PROP_TOPIC_ALIAS))
+        return RC_SUCCESS;
+    if (p->props.topic_alias > c->zone->mqtt.max_topic_alias)
+        return RC_TOPIC_ALIAS_INVALID;    /* [MQTT-3.3.2-9] */
+    return connection_alias_in(c, p->props.topic_alias, &p->topic) ? RC_SUCCESS : RC_PROTOCOL_ERROR;
+}
+
+static enum mqtt_reason check_capabilities(const struct connection *c, const struct publish *p)
+{
+    const struct conf_mqtt *m = &c->zone->mqtt;
+
+    if (p->qos > m->max_qos_allowed)
+        return RC_QOS_NOT_SUPPORTED;       /* [MQTT-3.2.2-11] */
+    if (p->retain && !m->retain_available)
+        return RC_RETAIN_NOT_SUPPORTED;    /* [MQTT-3.2.2-14] */
+    return RC_SUCCESS;
+}
+
+static enum mqtt_reason refuse_unauthorized(struct connection *c, const struct publish *p)
+{
+    struct log_context ctx = connection_log(c);
+
+    metric_inc(METRIC_PACKETS_PUBLISH_AUTH_ERROR);
+    hook_client_authorized(c, "publish", p->topic, false);
+    log_limited(LOG_WARN, &ctx, "publish_refused reason=not_authorized topic=\"%.*s\"", VIEW_ARG(p->topic));
+    if (c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT)
+        return RC_NOT_AUTHORIZED;
+    answer(c, p, RC_NOT_AUTHORIZED);
+    return RC_SUCCESS;
+}
+
+/* ---- QoS 2: is it new? ---- */
+
+enum receipt_check { RECEIPT_NEW, RECEIPT_DUPLICATE, RECEIPT_IN_USE, RECEIPT_TOO_MANY };
+
+static enum receipt_check check_receipt(struct connection *c, const struct publish *p)
+{
+    struct session *s = c->session;
+    uint32_t        waiting = s->receipts ? s->receipts->count : 0;
+
+    if (receipts_has(s->receipts, p->packet_id))
+        return p->dup || c->version != MQTT_5_0 ? RECEIPT_DUPLICATE : RECEIPT_IN_USE;
+    if (waiting >= c->zone->mqtt.max_awaiting_rel)
+        return RECEIPT_TOO_MANY;
+    if (c->version == MQTT_5_0 && waiting >= c->extra->receive_maximum)
+        return RECEIPT_TOO_MANY;    /* [MQTT-3.3.4-9] */
+    return RECEIPT_NEW;
+}
+
+/* One that is refused for its packet identifier. */
+static void tell_dropped(struct connection *c, const struct publish *p, const char *reason)
+{
+    struct message *m;
+
+    if (!hook_message_dropped_is_watched())
+        return;
+    m = message_new(&(struct message_parts){ .topic = p->topic,
+                                             .payload = p->payload,
+                                             .qos = p->qos,
+                                             .publisher = session_publisher(c->session),
+                                             .now_ms = c->worker->now_ms });
+    hook_message_dropped(c->worker, c->client, m, reason);
+    message_unref(m);
+}
+
+/* ---- the message ---- */
+
+static struct view forwarded_props(struct connection *c, const struct publish *p)
+{
+    struct buffer b;
+    struct view   kept;
+
+    if (p->props.seen == 0)
+        return VIEW_NONE;
+    if (props_all_forwardable(&p->props))
+        return p->props.raw;
+    buffer_init(&b);
+    props_forwardable(p->props.raw, &b);
+    kept = arena_copy(&c->worker->arena, buffer_view(&b));
+    buffer_fini(&b);
+    return kept;
+}
+
+static struct publish_outcome publish(struct connection *c, const struct publish *p, bool again)
+{
+    struct session        *s = c->session;
+    bool                   expires = props_has(&p->props, PROP_MESSAGE_EXPIRY);
+    bool                   policed = c->flags & CONN_TOPIC_POLICY;
+    struct publish_request r = {
+        .client = c->client,
+        .session = s,
+        .mountpoint = session_mountpoint(s),
+        .again = again,
+        .dup = p->dup,
+        .packet_id = p->qos ? p->packet_id : 0,
+        .client_qos = p->qos,
+        .parts = { .topic = p->topic,
+                   .payload = p->payload,
+                   .props = forwarded_props(c, p),
+                   .qos = UNLIKELY(policed) ? topic_policy_qos(c, p->topic, p->qos) : p->qos,
+                   .flags = (uint8_t)((p->retain ? MESSAGE_RETAIN : 0) | (expires ? MESSAGE_EXPIRES : 0)),
+                   .expiry_s = expires ? p->props.message_expiry_s : 0,
+                   .publisher = session_publisher(s),
+                   .now_ms = c->worker->now_ms },
+    };
+
+    return publish_request(c->worker, &r);
+}
+
+/* The disk, or a queue it has to go to, has no room for it. 5.0 is told so; 3.x has no word for that, so the packet waits,
+ * unanswered. */
+static enum mqtt_reason refuse_full(struct connection *c, const struct publish *p, bool queue)
+{
+    struct log_context ctx = connection_log(c);
+
+    if (p->qos > 0 && c->version != MQTT_5_0) {
+        connection_await_disk(c);
+        return RC_SUCCESS;
+    }
+    metric_inc(METRIC_MESSAGES_DROPPED);
+    metric_inc(queue ? METRIC_MESSAGES_DROPPED_ACTION_QUEUE_FULL : METRIC_MESSAGES_DROPPED_DISK_RESERVE);
+    log_limited(LOG_WARN, &ctx, "publish_refused reason=%s topic=\"%.*s\"",
+                queue ? "action_queue_full" : "disk_reserve", VIEW_ARG(p->topic));
+    answer(c, p, RC_QUOTA_EXCEEDED);
+    return RC_SUCCESS;
+}
+
+static enum mqtt_reason publish_exactly_once(struct connection *c, const struct publish *p)
+{
+    struct publish_outcome outcome;
+
+    switch (check_receipt(c, p)) {
+    case RECEIPT_DUPLICATE:    /* [MQTT-4.3.3-10]: acknowledged, not routed again */
+        metric_inc(METRIC_PACKETS_PUBLISH_INUSE);
+        outcome.deferred = c->session->durable && publish(c, p, true).deferred;    /* the first may not be on disk yet */
+        if (!outcome.deferred)
+            answer(c, p, RC_SUCCESS);
+        return RC_SUCCESS;
+    case RECEIPT_IN_USE:
+        metric_inc(METRIC_PACKETS_PUBLISH_INUSE);
+        tell_dropped(c, p, "packet_identifier_inuse");
+        answer(c, p, RC_PACKET_IDENTIFIER_INUSE);
+        return RC_SUCCESS;
+    case RECEIPT_TOO_MANY:
+        metric_inc(METRIC_MESSAGES_DROPPED);
+        metric_inc(METRIC_MESSAGES_DROPPED_RECEIVE_MAXIMUM);
+        tell_dropped(c, p, "receive_maximum_exceeded");
+        return RC_RECEIVE_MAXIMUM_EXCEEDED;
+    case RECEIPT_NEW:
+        break;
+    }
+    outcome = publish(c, p, false);
+    if (UNLIKELY(outcome.disk_full))
+        return refuse_full(c, p, outcome.queue_full);
+    if (outcome.reason < RC_UNSPECIFIED_ERROR)
+        session_await_release(c->session, p->packet_id, outcome.shard);
+    if (!outcome.deferred)
+        answer(c, p, outcome.reason);
+    return RC_SUCCESS;
+}
+
+/* It may be published. */
+static enum mqtt_reason take(struct connection *c, struct publish *p)
+{
+    struct publish_outcome outcome;
+    enum mqtt_reason       reason = check_capabilities(c, p);
+
+    hook_client_authorized(c, "publish", p->topic, true);
+    if (UNLIKELY(reason != RC_SUCCESS)) {
+        metric_inc(METRIC_PACKETS_PUBLISH_ERROR);
+        return reason;
+    }
+    if (UNLIKELY(c->flags & CONN_TOPIC_POLICY) && !topic_policy_apply(c, p)) {
+        answer(c, p, RC_TOPIC_NAME_INVALID);
+        return RC_SUCCESS;
+    }
+    if (p->qos == 2)
+        return publish_exactly_once(c, p);
+    outcome = publish(c, p, false);
+    if (UNLIKELY(outcome.disk_full))
+        return refuse_full(c, p, outcome.queue_full);
+    if (!outcome.deferred)
+        answer(c, p, outcome.reason);
+    return RC_SUCCESS;
+}
+
+/* ---- may the client do it? ---- */
+
+/* The packet that waited goes on, as if it had just been read. */
+static void on_verdict(void *arg, bool allowed)
+{
+    struct connection  *c = arg;
+    struct held_packet *h = packet_release(c);
+    struct publish      p;
+    enum mqtt_reason    reason;
+
+    if (!h)
+        return;
+    reason = decode_publish(h->body, h->flags, c->version, c->zone->mqtt.strict_mode, &p);
+    assert(reason == RC_SUCCESS);    /* it was, before */
+    p.topic = h->topic;
+    reason = allowed ? take(c, &p) : refuse_unauthorized(c, &p);
+    held_packet_free(h);
+    /* Nobody has the packet any more: its client sends it again when it is back. */
+    if (UNLIKELY(c->flags & CONN_AWAITS_DISK))
+        reason = RC_QUOTA_EXCEEDED;
+    if (reason != RC_SUCCESS)
+        connection_close(c, reason, reason_name((uint8_t)reason));
+}
+
+static enum mqtt_reason take_if_authorized(struct connection *c, const struct frame *f, struct view body,
+                                           struct publish *p)
+{
+    struct view           topic = c->conf->delayed.enable ? delayed_real_topic(p->topic) : p->topic;
+    struct auth_access    a = { AUTH_PUBLISH, topic, p->qos, p->retain, c->worker->now_ms, &c->worker->mailbox };
+    struct auth_question *question;
+
+    switch (auth_authorize(c->client, &a, on_verdict, c, &question)) {
+    case AUTH_ALLOWED:
+        return take(c, p);
+    case AUTH_ASKING:
+        packet_hold(c, question, f->flags, body, p->topic);
+        return RC_SUCCESS;
+    case AUTH_DENIED:
+    default:
+        return refuse_unauthorized(c, p);
+    }
+}
+
+static void count_received(const struct publish *p)
+{
+    metric_inc(METRIC_MESSAGES_RECEIVED);
+    metric_inc(p->qos == 0   ? METRIC_MESSAGES_QOS0_RECEIVED
+               : p->qos == 1 ? METRIC_MESSAGES_QOS1_RECEIVED
+                             : METRIC_MESSAGES_QOS2_RECEIVED);
+}
+
+enum mqtt_reason handle_publish(struct connection *c, const struct frame *f, struct view body)
+{
+    struct publish   p;
+    enum mqtt_reason reason;
+
+    metric_inc(METRIC_PACKETS_PUBLISH_RECEIVED);
+    reason = decode_publish(body, f->flags, c->version, c->zone->mqtt.strict_mode, &p);
+    if (UNLIKELY(reason != RC_SUCCESS))
+        return reason;
+    count_received(&p);
+    if (UNLIKELY(!within_quota(c, body.len))) {
+        refuse_quota(c, &p);
+        return RC_SUCCESS;
+    }
+    if (p.props.seen && (reason = resolve_alias(c, &p)) != RC_SUCCESS)
+        return reason;
+    if (UNLIKELY(topic_levels(p.topic) > c->zone->mqtt.max_topic_levels))
+        return RC_TOPIC_NAME_INVALID;
+    return take_if_authorized(c, f, body, &p);
+}

@@ -1,0 +1,406 @@
+/*
+ * handle_subscribe.c - SUBSCRIBE.
+ *
+ *   valid, all of it ──► may the client? ──► exclusive topics: ‖ other nodes ──► in force ──► ‖ ──► SUBACK
+ *                                                                     └──► retained messages and events
+ *
+ * From the first question on it is a subscribe_job.h, whose codes say what became of each filter.
+ */
+#include "auth/auth.h"
+#include "auth/client_info.h"
+#include "broker/core/protocol/asked_filter.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/hook.h"
+#include "broker/core/session/session.h"
+#include "broker/core/protocol/subscribe.h"
+#include "broker/core/protocol/subscribe_job.h"
+#include "broker/core/worker.h"
+#include "cluster/link/links.h"
+
+/* subscribe_job.codes: granted ones are a QoS, and whether there was no such subscription before. */
+enum { CODE_QOS = 3, CODE_IS_NEW = 64 };
+
+/* One filter of a SUBSCRIBE on its way through the checks. */
+struct wanted {
+    struct topic_filter filter;     /* as asked for, then rewritten */
+    struct topic_filter mounted;
+    struct sub_options  options;
+    bool                is_new;
+};
+
+static bool is_granted(uint8_t code)
+{
+    return code < RC_UNSPECIFIED_ERROR;
+}
+
+/* ---- checks that close the connection ---- */
+
+static enum mqtt_reason read_wanted(const struct connection *c, const struct subscription_request *r,
+                                    uint32_t subscription_id, struct wanted *w)
+{
+    bool is_shared;
+
+    if (!asked_filter_parse(c->zone, c->version, r->filter, &w->filter))
+        return RC_TOPIC_FILTER_INVALID;
+    is_shared = topic_filter_is_shared(&w->filter);
+    if (is_shared && r->no_local)
+        return RC_PROTOCOL_ERROR;    /* [MQTT-3.8.3-4] */
+    if (is_shared && !c->zone->mqtt.shared_subscription)
+        return RC_SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;
+    w->options = (struct sub_options){ .qos = r->qos,
+                                       .no_local = r->no_local,
+                                       .retain_as_published = r->retain_as_published,
+                                       .retain_handling = r->retain_handling,
+                                       .id = subscription_id };
+    if (c->version != MQTT_5_0) {
+        w->options.retain_as_published = (c->flags & CONN_BRIDGE) != 0;
+        w->options.no_local = c->zone->mqtt.ignore_loop_deliver && !is_shared;
+    }
+    return RC_SUCCESS;
+}
+
+/* The next filter of the packet; its code is job->codes[job->at - 1] from now on. */
+static void take_next(struct subscribe_job *job, struct wanted *w)
+{
+    struct subscription_request r;
+    bool                        is_valid =
+        subscribe_next(&job->rest, &r) && read_wanted(job->connection, &r, job->subscription_id, w) == RC_SUCCESS;
+
+    assert(is_valid);    /* it was, before */
+    (void)is_valid;
+    job->at++;
+}
+
+/* ---- checks of one filter; a SUBACK code ---- */
+
+static uint8_t check_capabilities(const struct connection *c, const struct wanted *w)
+{
+    const struct conf_mqtt *m = &c->zone->mqtt;
+
+    if (topic_levels(w->filter.filter) > m->max_topic_levels)
+        return RC_TOPIC_FILTER_INVALID;
+    if (w->filter.has_wildcard && !m->wildcard_subscription)
+        return RC_WILDCARD_SUBSCRIPTIONS_NOT_SUPPORTED;
+    if (w->filter.kind == FILTER_EXCLUSIVE && !m->exclusive_subscription)
+        return RC_TOPIC_FILTER_INVALID;
+    if (topic_filter_is_shared(&w->filter) && c->session->durable &&
+        !node_state_all_know(c->worker->broker->state, LINK_FEATURE_GROUPS))
+        return RC_SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;    /* its members may be on several nodes, of which one cannot do that yet */
+    if (w->filter.conditions.len && c->session->durable &&
+        !node_state_all_know(c->worker->broker->state, LINK_FEATURE_CONDITIONS))
+        return RC_TOPIC_FILTER_INVALID;    /* replicas of an older build would read its row differently */
+    if (UNLIKELY(durable_is_import(w->filter.filter)))    /* another session's */
+        return RC_TOPIC_FILTER_INVALID;
+    return RC_SUCCESS;
+}
+
+static uint8_t granted_qos(const struct conf_zone *zone, const struct wanted *w)
+{
+    uint32_t qos = min_u32(w->options.qos, zone->mqtt.max_qos_allowed);
+
+    for (size_t i = 0; i < zone->mqtt.subscription_max_qos_rules_count; i++) {
+        const struct conf_max_qos_rule *rule = &zone->mqtt.subscription_max_qos_rules[i];
+        bool                            hit = rule->topic.equals[0] ? view_eq_str(w->filter.filter, rule->topic.equals)
+                                                                    : topic_filter_covers(view_of(rule->topic.matches), w->filter.filter);
+
+        if (hit)
+            return (uint8_t)min_u32(qos, rule->qos);
+    }
+    return (uint8_t)qos;
+}
+
+/* ---- may the client do it? ---- */
+
+static void take_verdict(struct subscribe_job *job, struct view filter, bool allowed)
+{
+    struct connection *c = job->connection;
+    struct log_context ctx;
+
+    hook_client_authorized(c, "subscribe", filter, allowed);
+    if (allowed)
+        return;
+    ctx = connection_log(c);
+    metric_inc(METRIC_PACKETS_SUBSCRIBE_AUTH_ERROR);
+    log_limited(LOG_WARN, &ctx, "subscribe_refused reason=not_authorized filter=\"%.*s\"", VIEW_ARG(filter));
+    job->codes[job->at - 1] = RC_NOT_AUTHORIZED;
+}
+
+static void on_verdict(void *arg, bool allowed)
+{
+    struct subscribe_job *job = arg;
+
+    job->question = NULL;    /* it was answered */
+    if (job->connection->state == CONN_CONNECTED)
+        take_verdict(job, job->asked, allowed);
+    subscribe_job_go_on(job);
+}
+
+static void ask_next(struct subscribe_job *job)
+{
+    struct connection *c = job->connection;
+    struct wanted      w;
+    uint8_t            code;
+
+    take_next(job, &w);
+    if (!is_granted(job->codes[job->at - 1]))
+        return;
+    code = check_capabilities(c, &w);
+    if (code != RC_SUCCESS) {
+        metric_inc(METRIC_PACKETS_SUBSCRIBE_ERROR);
+        job->codes[job->at - 1] = code;
+        return;
+    }
+    struct auth_access a = { AUTH_SUBSCRIBE, w.filter.filter, w.options.qos, false, c->worker->now_ms, &c->worker->mailbox };
+    enum auth_verdict  verdict = auth_authorize(c->client, &a, on_verdict, job, &job->question);
+
+    if (verdict == AUTH_ASKING)
+        job->asked = w.filter.full;
+    else
+        take_verdict(job, w.filter.full, verdict == AUTH_ALLOWED);
+}
+
+static void ask_some(struct subscribe_job *job, unsigned n)
+{
+    while (n-- > 0 && !job->question)
+        ask_next(job);
+}
+
+static enum mqtt_reason all_asked(struct subscribe_job *job)
+{
+    if (job->connection->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT &&
+        memchr(job->codes, RC_NOT_AUTHORIZED, job->count))
+        return RC_NOT_AUTHORIZED;
+    return RC_SUCCESS;
+}
+
+/* Also as it is stored: with $share/group/. */
+static bool is_too_long(const struct topic_filter *mounted)
+{
+    size_t before = topic_filter_is_shared(mounted) ? sizeof("$share//") - 1 + mounted->group.len : 0;
+
+    return before + mounted->filter.len > TOPIC_MAX_BYTES;
+}
+
+static bool resolve(struct session *s, const struct client_info *ci, struct wanted *w)
+{
+    return asked_filter_resolve(s, ci, &w->filter, &w->mounted) && !is_too_long(&w->mounted);
+}
+
+/* ---- exclusive topics, where there are other nodes ---- */
+
+/* One claim for each topic that subscribe_one() will want one for, in their order. */
+static void claim_next(struct subscribe_job *job)
+{
+    struct session *s = job->connection->session;
+    struct wanted   w;
+
+    take_next(job, &w);
+    if (w.filter.kind != FILTER_EXCLUSIVE || !is_granted(job->codes[job->at - 1]) ||
+        !resolve(s, job->connection->client, &w))
+        return;
+    job->waiting++;
+    exclusive_claims_add(&job->claims, exclusive_claim(s, w.mounted.filter, subscribe_job_stored, job));
+}
+
+static void claim_some(struct subscribe_job *job, unsigned n)
+{
+    if (LIKELY(!exclusive_is_clusterwide() || !job->connection->zone->mqtt.exclusive_subscription)) {
+        job->at += n;
+        return;
+    }
+    while (n-- > 0)
+        claim_next(job);
+}
+
+/* ---- in force ---- */
+
+/* `claim`: what other nodes said; NULL: there are none, or they have not been asked. */
+static enum mqtt_reason hold_topic(struct session *s, struct view topic, struct exclusive_claim *claim)
+{
+    enum mqtt_reason refusal = RC_SUCCESS;
+
+    if (claim)
+        refusal = exclusive_claim_refusal(claim);
+    else if (exclusive_is_taken(s, topic))
+        refusal = RC_QUOTA_EXCEEDED;
+    if (refusal == RC_SUCCESS && !exclusive_acquire(s, topic))
+        refusal = RC_QUOTA_EXCEEDED;
+    if (refusal == RC_SUCCESS)
+        exclusive_settle(s, topic, claim);
+    else
+        exclusive_claim_drop(claim);
+    return refusal;
+}
+
+/* Its SUBACK code. Takes the claim of an exclusive topic. */
+static uint8_t subscribe_one(struct session *s, const struct client_info *ci, struct wanted *w,
+                             struct exclusive_claims *claims)
+{
+    struct exclusive_claim *claim;
+    enum mqtt_reason        refusal;
+
+    if (!resolve(s, ci, w))
+        return RC_TOPIC_FILTER_INVALID;
+    w->options.exclusive = w->filter.kind == FILTER_EXCLUSIVE;
+    claim = w->options.exclusive ? exclusive_claims_take(claims) : NULL;
+    if (session_subscription_count(s) >= s->zone->mqtt.max_subscriptions && !session_has_subscription(s, &w->mounted)) {
+        exclusive_claim_drop(claim);
+        return RC_QUOTA_EXCEEDED;
+    }
+    if (w->options.exclusive && (refusal = hold_topic(s, w->mounted.filter, claim)) != RC_SUCCESS)
+        return (uint8_t)refusal;
+    w->options.qos = granted_qos(s->zone, w);
+    w->is_new = session_subscribe(s, &w->mounted, &w->options) == SUBSCRIBED_NEW;
+    metric_inc(METRIC_CLIENT_SUBSCRIBE);
+    return w->options.qos;
+}
+
+/* [MQTT-3.3.1-9] to [MQTT-3.3.1-11]; groups get none [MQTT-4.8.2]. */
+static bool wants_retained(const struct wanted *w)
+{
+    return !topic_filter_is_shared(&w->filter) &&
+           (w->options.retain_handling == 0 || (w->options.retain_handling == 1 && w->is_new));
+}
+
+static bool subscribe_next_one(struct subscribe_job *job, struct wanted *w)
+{
+    uint8_t *code = &job->codes[job->at];
+
+    take_next(job, w);
+    if (!is_granted(*code))
+        return false;
+    *code = subscribe_one(job->connection->session, job->connection->client, w, &job->claims);
+    if (!is_granted(*code)) {
+        metric_inc(METRIC_PACKETS_SUBSCRIBE_ERROR);
+        return false;
+    }
+    if (w->is_new)
+        *code |= CODE_IS_NEW;
+    return true;
+}
+
+static void subscribe_some(struct subscribe_job *job, unsigned n)
+{
+    struct session      *s = job->connection->session;
+    struct wanted       *wanted = arena_alloc(&s->worker->arena, n * sizeof(*wanted));
+    struct durable_wish *wishes = arena_alloc(&s->worker->arena, n * sizeof(*wishes));
+    unsigned             count = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        struct wanted *w = &wanted[i];
+
+        if (subscribe_next_one(job, w))
+            wishes[count++] = (struct durable_wish){ &w->mounted, &w->options, wants_retained(w) };
+    }
+    if (!s->durable)
+        return;
+    job->waiting++;    /* ‖ before SUBACK */
+    durable_subscribe(s, wishes, count, subscribe_job_stored, job);
+}
+
+/* ---- the answer, and what follows it ---- */
+
+static enum mqtt_reason send_suback(struct subscribe_job *job)
+{
+    struct connection *c = job->connection;
+    uint8_t           *codes = arena_alloc(&c->worker->arena, job->count);
+    struct buffer      b;
+
+    for (unsigned i = 0; i < job->count; i++) {
+        if (job->failed && is_granted(job->codes[i]))
+            job->codes[i] = RC_QUOTA_EXCEEDED;    /* §7.4: the shard did not take it */
+        if (is_granted(job->codes[i]))
+            codes[i] = job->codes[i] & CODE_QOS;
+        else
+            codes[i] = c->version == MQTT_5_0 ? job->codes[i] : 0x80;    /* [MQTT311-3.9.3-2]: 3.x knows one failure */
+    }
+    buffer_init(&b);
+    encode_suback(&b, c->version, job->packet_id, (struct view){ (const char *)codes, job->count }, VIEW_NONE);    /* [MQTT-3.8.4-1] */
+    connection_send_raw(c, buffer_view(&b), PACKET_SUBACK);
+    buffer_fini(&b);
+    return RC_SUCCESS;
+}
+
+static void announce_some(struct subscribe_job *job, unsigned n)
+{
+    struct session *s = job->connection->session;
+
+    while (n-- > 0) {
+        uint8_t       code = job->codes[job->at];
+        struct wanted w;
+
+        take_next(job, &w);
+        if (!is_granted(code) || !asked_filter_resolve(s, job->connection->client, &w.filter, &w.mounted))
+            continue;
+        w.options.qos = code & CODE_QOS;
+        w.options.exclusive = w.filter.kind == FILTER_EXCLUSIVE;
+        hook_session_subscribed(s, &w.mounted, &w.options, (code & CODE_IS_NEW) != 0);
+    }
+}
+
+/* ---- SUBSCRIBE ---- */
+
+static const struct subscribe_step steps[] = {
+    { ask_some, all_asked }, { claim_some, NULL }, { subscribe_some, send_suback }, { announce_some, NULL }, { 0 }
+};
+
+static bool within_subscribe_rate(struct connection *c, unsigned count)
+{
+    struct client_limits *l = c->extra ? c->extra->limits : NULL;
+
+    return !l || bucket_take(&l->subscribes, count, c->worker->now_ms);
+}
+
+enum mqtt_reason handle_subscribe(struct connection *c, const struct frame *f, struct view body)
+{
+    struct subscribe            p;
+    struct subscription_request r;
+    struct subscribe_job       *job;
+    struct wanted               w;
+    struct view                 rest;
+    bool                        limited;
+    enum mqtt_reason            reason = decode_subscribe(body, c->version, c->zone->mqtt.strict_mode, &p);
+
+    (void)f;
+    metric_inc(METRIC_PACKETS_SUBSCRIBE_RECEIVED);
+    if (reason != RC_SUCCESS)
+        return reason;
+    limited = !within_subscribe_rate(c, p.count);
+    rest = p.filters;
+    while (reason == RC_SUCCESS && subscribe_next(&rest, &r))
+        reason = read_wanted(c, &r, 0, &w);
+    if (reason != RC_SUCCESS)
+        return reason;
+    job = subscribe_job_new(c, p.packet_id, p.props.raw, p.filters, p.count, steps);
+    job->subscription_id = p.props.seen ? p.props.subscription_id : 0;
+    if (limited)
+        memset(job->codes, RC_QUOTA_EXCEEDED, job->count);
+    return subscribe_job_run(job);
+}
+
+enum mqtt_reason subscribe_on_behalf(struct session *s, const struct client_info *ci, struct view filter,
+                                     const struct sub_options *o)
+{
+    struct exclusive_claims none = { 0 };
+    struct wanted           w = { .options = *o };
+    uint8_t                 code;
+
+    if (!asked_filter_parse(s->zone, s->version, filter, &w.filter))
+        return RC_TOPIC_FILTER_INVALID;
+    code = subscribe_one(s, ci, &w, &none);
+    if (!is_granted(code))
+        return (enum mqtt_reason)code;
+    durable_subscribe(s, &(struct durable_wish){ &w.mounted, &w.options, wants_retained(&w) }, 1, NULL, NULL);
+    hook_session_subscribed(s, &w.mounted, &w.options, w.is_new);
+    return RC_SUCCESS;
+}

@@ -1,0 +1,96 @@
+/* handle_unsubscribe.c - UNSUBSCRIBE. */
+#include "broker/core/protocol/asked_filter.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/status.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/routing/exclusive_rows.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/hook.h"
+#include "broker/core/session/session.h"
+#include "broker/core/protocol/subscribe.h"
+#include "broker/core/protocol/subscribe_job.h"
+#include "broker/core/worker.h"
+#include "conf/conf.h"
+
+static uint8_t unsubscribe_one(struct subscribe_job *job, struct view text)
+{
+    struct connection  *c = job->connection;
+    struct session     *s = c->session;
+    struct topic_filter f, mounted;
+
+    if (!asked_filter_parse(c->zone, c->version, text, &f) || !asked_filter_resolve(s, c->client, &f, &mounted))
+        return RC_TOPIC_FILTER_INVALID;
+    metric_inc(METRIC_CLIENT_UNSUBSCRIBE);
+    if (s->durable) {    /* ‖ before UNSUBACK */
+        job->waiting++;
+        durable_unsubscribe(s, &mounted, subscribe_job_stored, job);
+    }
+    if (UNLIKELY(exclusive_is_clusterwide()) && exclusive_release_then(s, mounted.filter, subscribe_job_stored, job))
+        job->waiting++;    /* ‖ nor another client is refused for it, on whichever node */
+    if (session_unsubscribe(s, &mounted) != ST_OK) {
+        metric_inc(METRIC_PACKETS_UNSUBSCRIBE_ERROR);
+        return RC_NO_SUBSCRIPTION_EXISTED;
+    }
+    hook_session_unsubscribed(s, f.full);
+    return RC_SUCCESS;
+}
+
+static void unsubscribe_some(struct subscribe_job *job, unsigned n)
+{
+    struct view filter;
+
+    while (n-- > 0 && unsubscribe_next(&job->rest, &filter)) {
+        job->codes[job->at] = unsubscribe_one(job, filter);
+        job->at++;
+    }
+}
+
+static enum mqtt_reason send_unsuback(struct subscribe_job *job)
+{
+    struct view   codes = { (const char *)job->codes, job->count };
+    struct buffer b;
+
+    if (job->failed)    /* they may still be there after a restart */
+        memset(job->codes, RC_UNSPECIFIED_ERROR, job->count);
+    buffer_init(&b);
+    encode_unsuback(&b, job->connection->version, job->packet_id, codes, VIEW_NONE);    /* [MQTT-3.10.4-4] */
+    connection_send_raw(job->connection, buffer_view(&b), PACKET_UNSUBACK);
+    buffer_fini(&b);
+    return RC_SUCCESS;
+}
+
+static const struct subscribe_step steps[] = { { unsubscribe_some, send_unsuback }, { 0 } };
+
+enum mqtt_reason handle_unsubscribe(struct connection *c, const struct frame *f, struct view body)
+{
+    struct unsubscribe  p;
+    struct topic_filter parsed;
+    struct view         rest, filter;
+    enum mqtt_reason    reason = decode_unsubscribe(body, c->version, c->zone->mqtt.strict_mode, &p);
+
+    (void)f;
+    metric_inc(METRIC_PACKETS_UNSUBSCRIBE_RECEIVED);
+    if (reason != RC_SUCCESS)
+        return reason;
+    rest = p.filters;
+    while (unsubscribe_next(&rest, &filter)) {
+        if (!asked_filter_parse(c->zone, c->version, filter, &parsed))
+            return RC_TOPIC_FILTER_INVALID;
+    }
+    return subscribe_job_run(subscribe_job_new(c, p.packet_id, p.props.raw, p.filters, p.count, steps));
+}
+
+enum mqtt_reason unsubscribe_on_behalf(struct session *s, const struct client_info *ci, struct view filter)
+{
+    struct topic_filter f, mounted;
+
+    if (!asked_filter_parse(s->zone, s->version, filter, &f) || !asked_filter_resolve(s, ci, &f, &mounted))
+        return RC_TOPIC_FILTER_INVALID;
+    durable_unsubscribe(s, &mounted, NULL, NULL);
+    if (session_unsubscribe(s, &mounted) != ST_OK)
+        return RC_NO_SUBSCRIPTION_EXISTED;
+    hook_session_unsubscribed(s, f.full);
+    return RC_SUCCESS;
+}

@@ -1,0 +1,386 @@
+/*
+ * publish.c - from what somebody wants to publish to the one copy of it, and on to the router and the log.
+ *
+ *   publish_request() ─► hooks may change, delay or refuse it ─► route(): message_new() ─► hooks ─► router_publish()
+ *                                                                                            └─► to_log(), if that wants it
+ *
+ * Without durable sessions goes_by_log() and log_wants() are one look each, and all of the log is passed by.
+ */
+#include "broker/core/routing/publish.h"
+
+#include "auth/client_info.h"
+#include "broker/core/protocol/ack_queue.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/node_state.h"
+#include "broker/core/durable/session/durable_will.h"
+#include "broker/core/hold.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/core/routing/router.h"
+#include "broker/core/worker.h"
+#include "cluster/link/links.h"
+
+enum { KEPT_FLAGS = MESSAGE_RETAIN | MESSAGE_RETAINED };
+
+static struct view mounted(struct worker *w, struct view mountpoint, struct view topic)
+{
+    if (mountpoint.len == 0)
+        return topic;
+    return arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(mountpoint), VIEW_ARG(topic));
+}
+
+static void default_expiry(struct worker *w, struct publish_request *r)
+{
+    const struct conf *conf = r->session ? r->session->conf : w->conf;
+    uint64_t           ms = r->session ? r->session->zone->mqtt.message_expiry_interval : conf->mqtt.message_expiry_interval;
+
+    if ((r->parts.flags & (MESSAGE_EXPIRES | MESSAGE_SYS)) || ms == CONF_INFINITY)
+        return;
+    r->parts.flags |= MESSAGE_EXPIRES;
+    r->parts.expiry_s = (uint32_t)min_u64((ms + 999) / 1000, UINT32_MAX);
+}
+
+/* ---- who published it ---- */
+
+static atomic_uint names_wanted;
+
+void publish_name_senders(bool on)
+{
+    atomic_fetch_add_explicit(&names_wanted, on ? 1u : -1u, memory_order_relaxed);
+}
+
+static void name_sender(struct worker *w, struct publish_request *r)
+{
+    struct view name;
+
+    if (!r->client)
+        return;
+    name = arena_printf(&w->arena, "%.*s%c%.*s", VIEW_ARG(r->client->client_id), '\0', VIEW_ARG(r->client->username));
+    if (name.len <= UINT16_MAX)
+        r->parts.sender = name;
+}
+
+/* ---- the log ---- */
+
+static bool some_zone_keeps_qos0(const struct conf *conf)
+{
+    for (size_t i = 0; i < conf->zones_count; i++) {
+        if (conf->zones[i].mqtt.mqueue_store_qos0)
+            return true;
+    }
+    return false;
+}
+
+/* A filter that a durable session on another node has just added may not be known here: without a lease the log decides, and
+ * where it cannot be reached, the message waits or is accepted. Asked before the filters are looked up. */
+static enum certainty certainty(const struct worker *w, const struct message *m)
+{
+    const struct durable *d = w->broker->durable;
+
+    return m->qos > 0 && d->membership ? durable_certainty(w, placement_topic(&d->placement, message_topic(m)))
+                                       : CERTAIN;
+}
+
+/* Do durable sessions get it from the log? What is QoS 0 for all of them goes there for those that are away, if there
+ * is room: nothing was promised. */
+static bool goes_by_log(struct worker *w, const struct message *m)
+{
+    struct log_wish wish;
+
+    if (!w->broker->durable)
+        return false;
+    switch (certainty(w, m)) {
+    case CERTAIN:
+        break;
+    case UNSURE:
+        metric_inc(METRIC_DURABLE_UNSURE);
+        return true;
+    case UNSURE_ACCEPTED:
+        return false;
+    }
+    wish = router_log_wish(w, m);
+    if (wish.must || wish.away == 0)
+        return wish.must;
+    if (some_zone_keeps_qos0(w->conf) && !durable_is_full(w))
+        return true;
+    metric_add(METRIC_DELIVERY_DROPPED, wish.away);
+    metric_add(METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
+    return false;
+}
+
+/* A durable session or the retained store wants it, or a durable publisher a receipt [MQTT-4.3.3-10]. */
+static bool log_wants(const struct worker *w, const struct publish_request *r, const struct message *m)
+{
+    if (!w->broker->durable)
+        return false;
+    return (m->flags & (MESSAGE_STORED | MESSAGE_RETAINED)) || r->will ||
+           (r->packet_id && r->client_qos == 2 && r->session->durable);
+}
+
+bool publish_is_retained_by_log(const struct worker *w, const struct message *m)
+{
+    return w->broker->durable && w->conf->retainer.backend.storage_type == CONF_RETAINER_DISC &&
+           !(m->flags & MESSAGE_SYS);
+}
+
+/* ... as far as that can be known before the retainer has seen it. */
+static bool log_would_want(const struct worker *w, const struct publish_request *r, const struct message *m)
+{
+    bool retained = m->flags & MESSAGE_RETAIN && w->conf->retainer.enable &&
+                    w->conf->retainer.backend.storage_type == CONF_RETAINER_DISC;
+
+    return retained || log_wants(w, r, m);
+}
+
+/* A client's message that the log would have to take while the disk has no room for it. Wills and what the broker
+ * publishes itself were promised before, and go on. */
+static bool is_refused(struct worker *w, const struct publish_request *r, const struct message *m)
+{
+    return r->session && durable_is_full(w) && log_would_want(w, r, m);
+}
+
+bool publish_may_be_known(const struct publish_request *r)
+{
+    return r->will || (r->dup && !r->again && r->packet_id && r->client_qos == 2 && r->session->durable);
+}
+
+static void on_held(void *ack, bool stored)
+{
+    ack_release(ack, stored);
+}
+
+/* The acknowledgement also waits for what rules have made of the message. */
+static void wait_for_hold(struct publish_request *r, struct pending_ack *ack)
+{
+    if (LIKELY(!r->hold))
+        return;
+    if (ack)
+        ack_hold(ack);
+    hold_then(r->hold, ack ? on_held : NULL, ack);
+    r->hold = NULL;
+}
+
+/* The log does not want it, but something that rules have made of it is not on disk yet. */
+static void answer_when_held(struct publish_request *r, struct publish_outcome *outcome)
+{
+    struct pending_ack *ack = NULL;
+
+    if (r->packet_id)
+        ack = ack_defer(r->session->connection, r->client_qos == 1 ? PACKET_PUBACK : PACKET_PUBREC, r->packet_id);
+    wait_for_hold(r, ack);
+    ack_answer(ack, outcome->reason);
+    outcome->deferred = ack != NULL;
+}
+
+/* Whoever is told when the log has it: the client that published it, the row that a will is in, or a rule's cause. */
+static void wait_for_log(struct worker *w, struct publish_request *r, struct log_publish *p)
+{
+    if (r->packet_id) {
+        p->ack = ack_defer(r->session->connection, r->client_qos == 1 ? PACKET_PUBACK : PACKET_PUBREC, r->packet_id);
+        p->packet_id = r->client_qos == 2 && r->session->durable ? r->packet_id : 0;
+    }
+    if (r->will)
+        p->ack = will_receipt_wait(r->will, p);
+    if (!p->ack)
+        p->ack = hold_join_as_ack(w);    /* a rule publishes it, from a message that somebody waits for */
+    wait_for_hold(r, p->ack);
+}
+
+/* Without a lease this node may not know that the log has it for a shared group. Its members would get it from memory, and it
+ * would be gone with the node of the one that has it. */
+static bool may_miss_groups(const struct worker *w, const struct message *m)
+{
+    return m->qos > 0 && m->flags & MESSAGE_STORED && certainty(w, m) == UNSURE &&
+           node_state_all_know(w->broker->state, LINK_FEATURE_TELLS_GROUPS);
+}
+
+static unsigned publish_to_all(struct worker *w, struct message *m, bool *groups_wait)
+{
+    return UNLIKELY(may_miss_groups(w, m)) ? router_publish_but_groups(w, m, groups_wait) : router_publish(w, m);
+}
+
+/* Its acknowledgement follows when it is on disk. */
+static struct publish_outcome to_log(struct worker *w, struct publish_request *r, struct message *m, bool matched,
+                                     bool groups_wait)
+{
+    struct log_channel *channel = durable_channel(w, message_topic(m));
+    struct log_publish  p = { .session = r->session,
+                              .receipt_only = !(m->flags & (MESSAGE_STORED | MESSAGE_RETAINED)),
+                              .matched = matched || r->again,
+                              .served = durable_take_served(w),
+                              .again = r->dup || r->again,
+                              .route_after = publish_may_be_known(r),
+                              .groups_after = groups_wait,
+                              .unretained = !r->again && (m->flags & KEPT_FLAGS) == MESSAGE_RETAIN,
+                              .replaces = r->replaces,
+                              .retained = m->flags & MESSAGE_RETAINED ? m : NULL };
+
+    wait_for_log(w, r, &p);
+    log_channel_add(channel, m, &p);
+    return (struct publish_outcome){ .reason = RC_SUCCESS, .shard = log_channel_shard(channel), .deferred = p.ack != NULL };
+}
+
+bool publish_later(struct worker *w, struct publish_request *r, struct message *m, uint64_t due_ms)
+{
+    struct log_channel *channel = durable_channel(w, message_topic(m));
+    struct log_publish  p = { .session = r->session,
+                              .unretained = (m->flags & KEPT_FLAGS) == MESSAGE_RETAIN,
+                              .replaces = r->replaces,
+                              .due_ms = due_ms };
+
+    m->flags |= MESSAGE_STORED;    /* who is subscribed then is not known yet */
+    r->disk_full = r->session && durable_is_full(w);
+    if (UNLIKELY(r->disk_full))
+        return false;
+    wait_for_log(w, r, &p);
+    r->deferred = p.ack != NULL;
+    r->shard = log_channel_shard(channel);
+    log_channel_add(channel, m, &p);
+    return true;
+}
+
+/* The message was routed under this packet identifier before: it is not again [MQTT-4.3.3-10]. */
+static struct publish_outcome receipt_again(struct worker *w, struct publish_request *r)
+{
+    struct message        *m = message_new(&r->parts);
+    struct publish_outcome outcome;
+
+    /* With its body: the copy before it may yet be refused as one of an older epoch. The receipt drops it if it was not. */
+    if (goes_by_log(w, m))
+        m->flags |= MESSAGE_STORED;
+    outcome = to_log(w, r, m, true, false);
+    message_unref(m);
+    return outcome;
+}
+
+/* With its mountpoint it is longer than any topic may be: no record has room for its length. */
+static struct publish_outcome refuse_long_topic(const struct publish_request *r)
+{
+    log_limited(LOG_WARN, client_info_log(r->client), "publish_refused reason=topic_too_long bytes=%zu",
+                r->parts.topic.len);
+    metric_inc(METRIC_MESSAGES_DROPPED);
+    return (struct publish_outcome){ .reason = RC_TOPIC_NAME_INVALID };
+}
+
+/* A deletion that nobody is to get (retainer.stop_publish_clear_msg): the log forgets the retained message all the same. At
+ * QoS 0, which no durable session is given out of it. */
+static struct publish_outcome delete_quietly(struct worker *w, struct publish_request *r, struct message *m)
+{
+    struct log_channel *channel = durable_channel(w, message_topic(m));
+    struct message     *quiet = message_new(&(struct message_parts){
+            .topic = message_topic(m), .flags = MESSAGE_RETAIN | MESSAGE_RETAINED, .now_ms = m->received_ms });
+    struct log_publish  p = { .session = r->session, .again = r->dup, .retained = m };
+
+    wait_for_log(w, r, &p);
+    log_channel_add(channel, quiet, &p);
+    message_unref(quiet);
+    return (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS,
+                                     .shard = log_channel_shard(channel),
+                                     .deferred = p.ack != NULL };
+}
+
+static struct publish_outcome route(struct worker *w, struct publish_request *r)
+{
+    struct publish_outcome outcome;
+    struct message        *m;
+    unsigned               matched;
+    bool                   groups_wait = false;
+
+    r->parts.topic = mounted(w, r->mountpoint, r->parts.topic);
+    if (UNLIKELY(r->parts.topic.len > TOPIC_MAX_BYTES))
+        return refuse_long_topic(r);
+    if (UNLIKELY(r->again))
+        return receipt_again(w, r);
+    default_expiry(w, r);
+    if (UNLIKELY(atomic_load_explicit(&names_wanted, memory_order_relaxed)))
+        name_sender(w, r);
+    m = message_new(&r->parts);
+    if (goes_by_log(w, m))
+        m->flags |= MESSAGE_STORED;    /* nobody else has seen it yet */
+    if (UNLIKELY(is_refused(w, r, m))) {
+        message_unref(m);
+        return (struct publish_outcome){ .reason = RC_QUOTA_EXCEEDED, .disk_full = true };
+    }
+    if (!r->direct && !hook_message_published(w, r, m)) {
+        outcome = (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS };
+        if (m->flags & MESSAGE_RETAINED && w->broker->durable)
+            outcome = delete_quietly(w, r, m);
+        else
+            wait_for_hold(r, NULL);
+        message_unref(m);
+        metric_inc(METRIC_MESSAGES_DROPPED);
+        metric_inc(METRIC_MESSAGES_DROPPED_HOOK);
+        return outcome;
+    }
+    hook_message_routed(w, r, m);
+    matched = UNLIKELY(publish_may_be_known(r)) ? 0 : publish_to_all(w, m, &groups_wait);
+    outcome = (struct publish_outcome){ .reason = matched ? RC_SUCCESS : RC_NO_MATCHING_SUBSCRIBERS };
+    if (UNLIKELY(log_wants(w, r, m)))
+        outcome = to_log(w, r, m, matched > 0, groups_wait);
+    if (UNLIKELY(r->hold != NULL))
+        answer_when_held(r, &outcome);
+    if (matched == 0 && !publish_may_be_known(r) && !(r->parts.flags & MESSAGE_SYS)) {
+        metric_inc(METRIC_MESSAGES_DROPPED);
+        metric_inc(METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS);
+        hook_message_dropped(w, r->client, m, "no_subscribers");
+    }
+    message_unref(m);
+    return outcome;
+}
+
+struct publish_outcome publish_request(struct worker *w, struct publish_request *r)
+{
+    r->refused = RC_SUCCESS;
+    if (!hook_message_arriving(w, r)) {
+        if (r->refused != RC_SUCCESS)
+            return (struct publish_outcome){ .reason = r->refused,
+                                             .deferred = r->deferred,
+                                             .disk_full = r->disk_full || r->queue_full,
+                                             .queue_full = r->queue_full };
+        return (struct publish_outcome){ .reason = r->matched ? RC_SUCCESS : RC_NO_MATCHING_SUBSCRIBERS,
+                                         .shard = r->shard,
+                                         .deferred = r->deferred };
+    }
+    if (UNLIKELY(!hook_message_judged(w, r)))
+        return (struct publish_outcome){ .reason = r->refused };
+    return route(w, r);
+}
+
+void publish_fired(struct worker *w, struct message *m)
+{
+    m->flags |= MESSAGE_STORED;
+    if (hook_message_published(w, NULL, m)) {
+        hook_message_routed(w, NULL, m);
+        if (router_publish(w, m) == 0) {
+            metric_inc(METRIC_MESSAGES_DROPPED);
+            metric_inc(METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS);
+            hook_message_dropped(w, NULL, m, "no_subscribers");
+        }
+    }
+    (void)durable_take_served(w);    /* the log has it already */
+}
+
+unsigned publish_parts(struct worker *w, const struct message_parts *parts)
+{
+    struct publish_request r = { .parts = *parts };
+    struct publish_outcome outcome;
+
+    /* Hooks that rewrite or delay are for clients; what the broker publishes goes straight on. */
+    outcome = route(w, &r);
+    return outcome.reason == RC_SUCCESS;
+}
+
+unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts)
+{
+    struct publish_request r = { .parts = *parts, .direct = true };
+
+    return route(w, &r).reason == RC_SUCCESS;
+}
+
+unsigned broker_publish(struct worker *w, const struct message_parts *parts)
+{
+    return publish_parts(w, parts);
+}

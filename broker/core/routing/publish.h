@@ -1,0 +1,41 @@
+#pragma once
+/*
+ * publish.h - the road every message takes, whoever sends it: hooks, one copy,
+ * retained store, routing.
+ *
+ * Threads    a worker.
+ */
+#include "broker/core/hook.h"
+
+struct message;
+struct worker;
+
+/* What became of it. */
+struct publish_outcome {
+    enum mqtt_reason reason;     /* RC_SUCCESS, RC_NO_MATCHING_SUBSCRIBERS, or why it was refused */
+    uint16_t         shard;      /* deferred: whose log has it */
+    bool             deferred;   /* the acknowledgement follows when it is on disk */
+    bool             disk_full;  /* nobody has it: the log would have to take it, and the disk has no room */
+    bool             queue_full; /* ... or rather the queue of an action that it has to go to (bridge/) */
+};
+
+/* For a client: r->client and r->session are set, the topic is without mountpoint. */
+struct publish_outcome publish_request(struct worker *w, struct publish_request *r);
+/* Whether it was published before only the log can tell: QoS 2 that a durable client
+ * sends again, and every will that is on disk, since a restart may have published it. */
+MUST_USE bool publish_may_be_known(const struct publish_request *r);
+/* What is retained of its kind lies in the log, and all nodes have it from there. */
+MUST_USE bool publish_is_retained_by_log(const struct worker *w, const struct message *m);
+/* For message_arriving: puts a message in the log until due_ms (UTC); its publisher is told that nobody has it yet. With
+ * MESSAGE_RETAINED it is retained then.
+ * False: it cannot be kept there. Only where w->broker->durable is. */
+MUST_USE bool publish_later(struct worker *w, struct publish_request *r, struct message *m, uint64_t due_ms);
+/* One that waited in the log, where durable sessions have it already: to everybody else. Takes no reference. */
+void publish_fired(struct worker *w, struct message *m);
+/* For the broker itself and for wills: the topic is complete. Returns matched filters. */
+unsigned publish_parts(struct worker *w, const struct message_parts *parts);
+/* The same for subscribers alone: neither rules nor the retained store see it. */
+unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts);
+/* From now on messages say which client published them (message_sender()); false: not any more. Counted: for those who
+ * watch deliveries. Thread: any. */
+void publish_name_senders(bool on);

@@ -1,0 +1,337 @@
+/* router.c - from a topic name to everybody who subscribed. */
+#include "broker/core/routing/router.h"
+
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/session/session.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/worker.h"
+#include "storage/shard/placement.h"
+
+/* Gives back the reference. */
+static void refuse(struct session *s, struct message *m, enum metric why, const char *reason)
+{
+    metric_inc(METRIC_DELIVERY_DROPPED);
+    metric_inc(why);
+    hook_delivery_dropped(s, m, reason);
+    message_unref(m);
+}
+
+/* Only what goes through the log may name its publisher in the log's way, which costs a hash of the client identifier. */
+static bool is_publisher(const struct session *s, const struct message *m)
+{
+    return m->flags & MESSAGE_STORED ? durable_is_publisher(s, m) : m->publisher == session_publisher(s);
+}
+
+/* What a plain subscription makes of a message. The reference has been taken. */
+static void deliver_to(struct subscription *sub, struct message *m)
+{
+    struct session    *s = sub->session;
+    struct sub_options o = subscription_options(sub);
+
+    /* It comes from the log; or nobody is here to take it, and the publisher has seen to that. */
+    if (o.log_fed && (m->flags & MESSAGE_STORED || !s->connection)) {
+        message_unref(m);
+        return;
+    }
+    if (o.no_local && is_publisher(s, m)) {    /* [MQTT-3.8.3-3] */
+        refuse(s, m, METRIC_DELIVERY_DROPPED_NO_LOCAL, "no_local");
+        return;
+    }
+    if (UNLIKELY(!subscription_takes(sub, m))) {
+        refuse(s, m, METRIC_DELIVERY_DROPPED_FILTER, "subscription_filter");
+        return;
+    }
+    session_deliver(s, (struct delivery){
+                           .message = m,
+                           .subscription_id = o.id,
+                           .qos = s->zone->mqtt.upgrade_qos ? o.qos : (m->qos < o.qos ? m->qos : o.qos),
+                           .retain = o.retain_as_published && (m->flags & MESSAGE_RETAIN),    /* [MQTT-3.3.1-12], -13 */
+                       });
+}
+
+static void deliver_entry(struct worker *w, struct filter_entry *e, struct message *m)
+{
+    uint32_t                    count;
+    struct topic_member *const *members = filter_entry_members(e, w->index, &count);
+
+    if (count == 0)
+        return;
+    message_ref_many(m, count);    /* one atomic for all of them */
+    for (uint32_t i = 0; i < count; i++)
+        deliver_to(CONTAINER_OF(members[i], struct subscription, member), m);
+}
+
+struct remote_group *router_remote_group(struct topic_member *const *members, uint32_t count, uint64_t name)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct remote_group *g = CONTAINER_OF(members[i], struct remote_group, member);
+
+        if (members[i]->spare[0] == GLOBAL_REMOTE_GROUP && g->name == name)
+            return g;
+    }
+    return NULL;
+}
+
+static bool group_is_here(struct topic_member *const *members, uint32_t count, uint64_t name)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i]->spare[0] == GLOBAL_SHARED_GROUP &&
+            CONTAINER_OF(members[i], const struct shared_group, member)->log_name == name)
+            return true;
+    }
+    return false;
+}
+
+/* Its members get it from the log, wherever they are. With other nodes it is the group's filter that says so: who publishes
+ * need not have a member. */
+static bool comes_from_log(const struct worker *w, struct topic_member *const *members, uint32_t count, uint64_t name,
+                           const struct message *m)
+{
+    uint16_t shard;
+
+    if (m->qos == 0 || !(m->flags & MESSAGE_STORED) || !w->broker->durable)
+        return false;
+    shard = placement_topic(&w->broker->durable->placement, message_topic(m));
+    for (uint32_t i = 0; i < count; i++) {
+        if (log_interest_is_group(members[i], name, shard))
+            return true;
+    }
+    return false;
+}
+
+/* Its filter may be in the log by the time the message is. */
+static void note_served(struct worker *w, const struct message *m, uint64_t group)
+{
+    if (m->qos > 0 && m->flags & (MESSAGE_STORED | MESSAGE_RETAINED))
+        durable_note_served(w, group);
+}
+
+/* A message on its way to shared groups. */
+struct group_message {
+    struct message    *message;
+    const struct view *logged;    /* those that get it from the log, where that has said so; else NULL */
+    bool              *wait;      /* they get it later: set where there are some; or NULL */
+};
+
+static bool is_logged(const struct worker *w, struct topic_member *const *members, uint32_t count, uint64_t name,
+                      const struct group_message *gm)
+{
+    return gm->logged ? log_interest_names(*gm->logged, name) : comes_from_log(w, members, count, name, gm->message);
+}
+
+/* Groups whose members are all on other nodes. */
+static void dispatch_elsewhere(struct worker *w, struct topic_member *const *members, uint32_t count,
+                               const struct group_message *gm)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct remote_group *g = CONTAINER_OF(members[i], struct remote_group, member);
+
+        if (members[i]->spare[0] == GLOBAL_REMOTE_GROUP && !group_is_here(members, count, g->name) &&
+            !is_logged(w, members, count, g->name, gm) && nodes_publish_to_group(w, gm->message, g, NULL))
+            note_served(w, gm->message, g->name);
+    }
+}
+
+static bool dispatch(struct worker *w, struct topic_member *const *members, uint32_t count, struct shared_group *g,
+                     struct message *m)
+{
+    struct remote_group *elsewhere = w->broker->nodes ? router_remote_group(members, count, g->log_name) : NULL;
+
+    return (elsewhere && nodes_publish_to_group(w, m, elsewhere, g)) || shared_dispatch(w, g, m);
+}
+
+static bool has_groups(struct topic_member *const *members, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i]->spare[0] == GLOBAL_SHARED_GROUP || members[i]->spare[0] == GLOBAL_REMOTE_GROUP)
+            return true;
+    }
+    return false;
+}
+
+static void dispatch_groups(struct worker *w, struct filter_entry *e, const struct group_message *gm)
+{
+    struct message             *m = gm->message;
+    uint32_t                    count;
+    struct topic_member *const *members = filter_entry_members(e, TOPIC_SLOT_GLOBAL, &count);
+
+    if (UNLIKELY(gm->wait != NULL)) {
+        *gm->wait |= has_groups(members, count);
+        return;
+    }
+    if (UNLIKELY(w->broker->nodes != NULL))
+        dispatch_elsewhere(w, members, count, gm);
+    for (uint32_t i = 0; i < count; i++) {
+        struct shared_group *g = CONTAINER_OF(members[i], struct shared_group, member);
+
+        if (members[i]->spare[0] != GLOBAL_SHARED_GROUP)
+            continue;
+        if (w->broker->nodes || gm->logged ? is_logged(w, members, count, g->log_name, gm)
+                                           : m->qos > 0 && m->flags & MESSAGE_STORED && shared_log(g))
+            continue;
+        if (dispatch(w, members, count, g, m))
+            note_served(w, m, g->log_name);
+    }
+}
+
+static const struct topic_route *match(struct worker *w, const struct message *m)
+{
+    return topic_match(w->broker->index, m->flags & MESSAGE_SYS ? w->uncached : w->matches, message_topic(m),
+                       m->topic_hash);
+}
+
+struct log_wish router_log_wish(struct worker *w, const struct message *m)
+{
+    const struct topic_route *route = match(w, m);
+    struct log_wish           wish = { 0 };
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        struct topic_member *const *members;
+        uint32_t                    count;
+        bool                        counted = false;
+
+        if (!(filter_entry_slots(route->entries[i]) & 1ull << TOPIC_SLOT_GLOBAL))
+            continue;
+        members = filter_entry_members(route->entries[i], TOPIC_SLOT_GLOBAL, &count);
+        for (uint32_t k = 0; k < count; k++) {
+            if (members[k]->spare[0] == GLOBAL_SHARED_GROUP || members[k]->spare[0] == GLOBAL_REMOTE_GROUP)
+                continue;
+            if (m->qos > 0 && log_interest_acknowledges(members[k]))
+                return (struct log_wish){ .must = true };
+            if (counted || members[k]->spare[0] != GLOBAL_LOG_INTEREST)
+                continue;
+            wish.away += log_interest_away(members[k]);
+            counted = true;    /* a filter that lies in all shards has the same readers in each */
+        }
+    }
+    return wish;
+}
+
+/* The only entry with members of this worker, or NULL when there are several: it need not match again. */
+static struct filter_entry *only_entry(const struct topic_route *route, unsigned worker)
+{
+    struct filter_entry *only = NULL;
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        if (!(filter_entry_slots(route->entries[i]) & 1ull << worker))
+            continue;
+        if (only)
+            return NULL;
+        only = route->entries[i];
+    }
+    return only;
+}
+
+/* To everybody here; `groups`: one member of each shared group, too, or NULL. */
+static unsigned deliver_here(struct worker *w, struct message *m, const struct group_message *groups)
+{
+    uint64_t                  removals = topic_index_removals(w->broker->index);
+    const struct topic_route *route = match(w, m);
+    uint64_t                  own = 1ull << w->index;
+    uint64_t                  slots = 0;
+    unsigned                  matched = 0;
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        uint64_t here = filter_entry_slots(route->entries[i]);
+
+        slots |= here;
+        matched += here != 0;
+        if (here & own)
+            deliver_entry(w, route->entries[i], m);
+        if (groups && here & 1ull << TOPIC_SLOT_GLOBAL)
+            dispatch_groups(w, route->entries[i], groups);
+    }
+    slots &= ~(own | 1ull << TOPIC_SLOT_GLOBAL);
+    while (slots) {
+        unsigned target = (unsigned)__builtin_ctzll(slots);
+
+        slots &= slots - 1;
+        worker_route(
+            w, w->broker->workers[target],
+            (struct route_item){ .message = message_ref(m), .entry = only_entry(route, target), .number = removals });
+    }
+    return matched;
+}
+
+static unsigned publish(struct worker *w, const struct group_message *gm)
+{
+    struct message *m = gm->message;
+    unsigned        matched = deliver_here(w, m, gm);
+
+    if (!(m->flags & MESSAGE_SYS))
+        metric_inc(METRIC_MESSAGES_PUBLISH);
+    return w->broker->nodes ? matched + nodes_publish(w, m) : matched;
+}
+
+unsigned router_publish(struct worker *w, struct message *m)
+{
+    return publish(w, &(struct group_message){ .message = m });
+}
+
+unsigned router_publish_logged(struct worker *w, struct message *m, struct view groups)
+{
+    return publish(w, &(struct group_message){ .message = m, .logged = &groups });
+}
+
+unsigned router_publish_but_groups(struct worker *w, struct message *m, bool *groups_wait)
+{
+    return publish(w, &(struct group_message){ .message = m, .wait = groups_wait });
+}
+
+void router_publish_to_groups(struct worker *w, struct message *m, struct view logged)
+{
+    const struct topic_route *route = match(w, m);
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        if (filter_entry_slots(route->entries[i]) & 1ull << TOPIC_SLOT_GLOBAL)
+            dispatch_groups(w, route->entries[i], &(struct group_message){ .message = m, .logged = &logged });
+    }
+}
+
+unsigned router_deliver(struct worker *w, struct message *m)
+{
+    return deliver_here(w, m, NULL);
+}
+
+void router_deliver_to_group(struct worker *w, struct message *m, uint64_t name)
+{
+    const struct topic_route *route = match(w, m);
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        uint32_t                    count;
+        struct topic_member *const *members = filter_entry_members(route->entries[i], TOPIC_SLOT_GLOBAL, &count);
+
+        for (uint32_t k = 0; k < count; k++) {
+            struct shared_group *g = CONTAINER_OF(members[k], struct shared_group, member);
+
+            if (members[k]->spare[0] == GLOBAL_SHARED_GROUP && g->log_name == name) {
+                (void)shared_dispatch(w, g, m);
+                return;
+            }
+        }
+    }
+}
+
+void router_deliver_item(struct worker *w, const struct route_item *item)
+{
+    struct message           *m = item->message;
+    const struct topic_route *route;
+
+    if (item->entry && item->number == topic_index_removals(w->broker->index)) {
+        deliver_entry(w, item->entry, m);
+        return;
+    }
+    route = match(w, m);
+    for (uint32_t i = 0; i < route->count; i++) {
+        if (filter_entry_slots(route->entries[i]) & 1ull << w->index)
+            deliver_entry(w, route->entries[i], m);
+    }
+}

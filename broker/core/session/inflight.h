@@ -1,0 +1,79 @@
+#pragma once
+/*
+ * inflight.h - QoS 1 and 2 messages sent to a client and not yet completed,
+ * in the order they were sent.
+ *
+ * Packet identifiers are given out in sequence, so the ring is addressed by
+ * identifier: slot = identifier - first. Acknowledged slots in the middle stay
+ * empty until the ones before them complete.
+ *
+ *      first          (holes: acknowledged early)        next identifier
+ *       |                                                     |
+ *      [7: sent][8: -][9: sent][10: released][11: sent]      12
+ *
+ * Ownership  one reference of each message. Threads: the session's worker.
+ */
+#include "broker/lib/base/base.h"
+
+struct message;
+struct shared_group;
+
+enum inflight_state {
+    INFLIGHT_FREE,
+    INFLIGHT_QOS1_SENT,        /* waits for PUBACK */
+    INFLIGHT_QOS2_SENT,        /* waits for PUBREC */
+    INFLIGHT_QOS2_PREPARED,    /* from the log: not sent before the disk has its identifier */
+    INFLIGHT_QOS2_RELEASING,   /* PUBREC came; PUBREL waits for the disk */
+    INFLIGHT_QOS2_RELEASED,    /* PUBREL sent, waits for PUBCOMP; the message is given up */
+};
+
+struct inflight_slot {
+    struct message      *message;    /* NULL when FREE or RELEASED */
+    struct shared_group *group;      /* one reference: came through a shared group; or NULL */
+    uint32_t             subscription_id;
+    uint32_t             sent_s;     /* monotonic seconds, for retry */
+    uint8_t              state;
+    bool                 retain;
+    bool                 resend;     /* the connection is another: to be sent again (session_delivery.c) */
+    uint8_t              spare;
+    uint16_t             sent_ms;    /* when it was first sent: the low bits of the monotonic clock */
+};
+_Static_assert(sizeof(struct inflight_slot) == 32, "two to a cache line");
+
+/* Monotonic. Exact for 65 s, then in whole seconds. */
+static inline uint64_t inflight_sent_ms(const struct inflight_slot *slot, uint64_t now_ms)
+{
+    uint64_t ms = now_ms - (uint16_t)((uint16_t)now_ms - slot->sent_ms);
+
+    return ms / 1000 == slot->sent_s || slot->sent_s * 1000ull > ms ? ms : slot->sent_s * 1000ull;
+}
+
+struct inflight {
+    struct inflight_slot *ring;        /* NULL until first use */
+    uint32_t              capacity;    /* a power of two */
+    uint16_t              head;        /* ring position of `first` */
+    uint16_t              span;        /* slots from first to the newest */
+    uint16_t              count;       /* not free */
+    uint16_t              first;       /* identifier of the slot at head; meaningless when span is 0 */
+    uint16_t              next;        /* identifier to be given next; 1..65535 */
+};
+
+void inflight_init(struct inflight *f);
+/* Releases what it holds: messages and groups. */
+void inflight_fini(struct inflight *f);
+
+/* All 65,535 identifiers are spanned, whether or not what lies between has been acknowledged. */
+static inline bool inflight_full(const struct inflight *f) { return f->span == UINT16_MAX; }
+/* A slot for the next identifier (never 0, never one in use [MQTT-2.2.1-4]); the
+ * caller fills message, state ... NULL when 65,535 are spanned. */
+struct inflight_slot *inflight_push(struct inflight *f, uint16_t *packet_id);
+/* The slot for this identifier, not before `next` going round: how a session was before a restart. */
+struct inflight_slot *inflight_push_at(struct inflight *f, uint16_t packet_id);
+/* The slot of this identifier, or NULL. */
+struct inflight_slot *inflight_find(struct inflight *f, uint16_t packet_id);
+/* Frees the slot (the caller has taken message and group out). */
+void inflight_remove(struct inflight *f, uint16_t packet_id);
+/* i-th of span, oldest first; with its identifier. May be FREE. */
+struct inflight_slot *inflight_at(struct inflight *f, uint32_t i, uint16_t *packet_id);
+/* Gives the ring back when nothing is in it. */
+void inflight_trim(struct inflight *f);

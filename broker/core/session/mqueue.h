@@ -1,0 +1,64 @@
+#pragma once
+/*
+ * mqueue.h - messages waiting for a slow or absent client.
+ *
+ * One ring per priority (one in all unless mqtt.mqueue_priorities is set). When
+ * the ring of a priority is full, its oldest QoS 0 message goes, else its
+ * oldest. Higher priorities are served first, each for at most its number of
+ * credits in a row, so that low ones are not starved.
+ *
+ * Ownership  the messages (and groups) of what is in it.
+ * Threads    the session's worker.
+ */
+#include "broker/lib/base/base.h"
+
+struct message;
+struct shared_group;
+
+struct queued {
+    struct message      *message;    /* NULL: a hole a dropped QoS 0 message left */
+    struct shared_group *group;      /* one reference, or NULL */
+    uint32_t             subscription_id;
+    uint8_t              qos;
+    bool                 retain;
+};
+
+struct mqueue_ring {
+    struct queued *slots;
+    uint32_t       capacity;      /* a power of two */
+    uint32_t       head;
+    uint32_t       span;          /* with holes */
+    uint32_t       count;         /* without */
+    uint32_t       qos0_hint;     /* no QoS 0 message lies before head + hint */
+    uint32_t       qos0_count;
+    uint32_t       credits;
+    uint8_t        priority;
+};
+
+struct mqueue {
+    uint32_t           count;
+    uint32_t           limit;     /* per priority; UINT32_MAX: none */
+    uint32_t           rings;
+    struct mqueue_ring ring[];    /* by falling priority; grows */
+};
+
+/* limit: mqtt.max_mqueue_len, UINT32_MAX for none. */
+struct mqueue *mqueue_new(uint32_t limit);
+void           mqueue_free(struct mqueue *q);
+
+/* Adds at the end of its priority. Returns true when another message had to go:
+ * *dropped is then the caller's. The queue may move: *q is updated. */
+MUST_USE bool mqueue_push(struct mqueue **q, uint8_t priority, struct queued item, struct queued *dropped);
+/* The next to be sent; the caller's. False when empty. */
+MUST_USE bool mqueue_pop(struct mqueue *q, struct queued *out);
+/* What mqueue_pop would return, or NULL. */
+const struct queued *mqueue_peek(struct mqueue *q);
+/* About what its messages take in memory: as if all were as large as the next one. */
+size_t mqueue_bytes(struct mqueue *q);
+/* Does a message of this kind (QoS 0, or QoS 1 and 2) wait? NULL: no. */
+bool mqueue_holds(const struct mqueue *q, uint8_t qos);
+/* The oldest QoS 0 message, whatever lies before it. */
+const struct queued *mqueue_peek_qos0(struct mqueue *q);
+MUST_USE bool mqueue_pop_qos0(struct mqueue *q, struct queued *out);
+/* Calls fn for each, oldest first of the highest priority first. */
+void mqueue_each(const struct mqueue *q, void (*fn)(const struct queued *item, void *arg), void *arg);

@@ -1,0 +1,34 @@
+#pragma once
+/*
+ * receipts.h - QoS 2 Packet Identifiers a client has published and not yet
+ * released [MQTT-4.3.3-10]: a second PUBLISH with one of them is a duplicate.
+ *
+ * A hash set of 16-bit identifiers with the second of arrival. Threads: the
+ * session's worker.
+ */
+#include "broker/lib/base/base.h"
+
+struct receipt {
+    uint16_t packet_id;    /* 0: free */
+    uint16_t shard;        /* of a durable session: where the log has the receipt, too */
+    uint32_t since_s;
+};
+
+struct receipts {
+    struct receipt *slots;
+    uint32_t        capacity;    /* a power of two */
+    uint32_t        count;
+};
+
+struct receipts *receipts_new(void);
+void             receipts_free(struct receipts *r);
+bool             receipts_has(const struct receipts *r, uint16_t packet_id);
+/* It must not be there yet. */
+void             receipts_add(struct receipts *r, uint16_t packet_id, uint32_t now_s);
+/* Of one that is there. */
+void             receipts_set_shard(struct receipts *r, uint16_t packet_id, uint16_t shard);
+uint16_t         receipts_shard(const struct receipts *r, uint16_t packet_id);
+/* False: it was not there. */
+bool             receipts_remove(struct receipts *r, uint16_t packet_id);
+/* Removes what arrived before `before_s`; returns how many. */
+uint32_t         receipts_expire(struct receipts *r, uint32_t before_s);

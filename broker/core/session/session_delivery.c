@@ -1,0 +1,551 @@
+/* session_delivery.c - messages to one client: sent, queued or dropped, acknowledged, sent again. */
+#include "broker/core/session/session.h"
+
+#include <stdlib.h>
+
+#include "auth/client_info.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/durable/group/group_member.h"
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/takeover.h"
+#include "broker/core/protocol/traffic.h"
+#include "broker/core/worker.h"
+
+#define HOUSEKEEPING_S 5u    /* retry and await-rel are looked at this often */
+
+static void housekeeping_start(struct session *s)
+{
+    bool retries = s->zone->mqtt.retry_interval != CONF_INFINITY && s->inflight.count > 0;
+    bool awaits = s->receipts && s->receipts->count > 0 && s->zone->mqtt.await_rel_timeout > 0;
+
+    if ((retries || awaits) && !timer_running(&s->timer) && s->connection)
+        timer_start(&s->worker->wheel, &s->timer, s->worker->now_s + HOUSEKEEPING_S);
+}
+
+/* ---- sending again ---- */
+
+static void resend(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+{
+    struct connection *c = s->connection;
+
+    slot->sent_s = s->worker->now_s;
+    if (slot->state == INFLIGHT_QOS2_RELEASED) {
+        connection_send_ack(c, PACKET_PUBREL, packet_id, RC_SUCCESS);
+        return;
+    }
+    uint8_t qos = slot->state == INFLIGHT_QOS1_SENT ? 1 : 2;
+
+    /* [MQTT-3.3.1-1]: sent before, so DUP. */
+    connection_send_publish(c, message_ref(slot->message), packet_id,
+                            (uint8_t)(OUT_QOS(qos) | OUT_DUP | (slot->retain ? OUT_RETAIN : 0u)),
+                            slot->subscription_id);
+}
+
+/* In the order they were first sent [MQTT-4.6.0-1], with their identifiers [MQTT-4.4.0-1]; no more than the
+ * client's Receive Maximum allows [MQTT-3.3.4-9], the rest as it acknowledges. */
+static void resend_waiting(struct session *s)
+{
+    while (s->resend_left > 0 && s->inflight.count - s->resend_left < s->send_quota) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, s->resend_id);
+
+        if (slot && slot->resend) {
+            slot->resend = false;
+            s->resend_left--;
+            resend(s, slot, s->resend_id);
+        }
+        s->resend_id = s->resend_id == UINT16_MAX ? 1 : (uint16_t)(s->resend_id + 1);
+    }
+}
+
+/* The client acknowledges before we sent it again: it had it from an earlier connection. */
+static void need_not_resend(struct session *s, struct inflight_slot *slot)
+{
+    if (UNLIKELY(slot->resend)) {
+        slot->resend = false;
+        s->resend_left--;
+    }
+}
+
+/* The client has it, or may have it; what waits for the disk goes when that is done. */
+static bool is_sent(const struct inflight_slot *slot)
+{
+    return slot->state != INFLIGHT_FREE && slot->state != INFLIGHT_QOS2_PREPARED &&
+           slot->state != INFLIGHT_QOS2_RELEASING;
+}
+
+void session_resume_delivery(struct session *s)
+{
+    s->resend_left = 0;
+    for (uint32_t i = 0; i < s->inflight.span; i++) {
+        uint16_t              packet_id;
+        struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        slot->resend = is_sent(slot);
+        s->resend_left += slot->resend;
+    }
+    s->resend_id = s->inflight.first;
+    resend_waiting(s);
+    session_pump(s);
+    if (s->shared)
+        group_member_attached(s);
+    housekeeping_start(s);
+}
+
+/* ---- delivery ---- */
+
+static const enum metric drop_metrics[SESSION_DROPS] = {
+    [DROP_EXPIRED] = METRIC_DELIVERY_DROPPED_EXPIRED,     [DROP_QUEUE_FULL] = METRIC_DELIVERY_DROPPED_QUEUE_FULL,
+    [DROP_TOO_LARGE] = METRIC_DELIVERY_DROPPED_TOO_LARGE, [DROP_RETENTION] = METRIC_DELIVERY_DROPPED_RETENTION,
+    [DROP_QUOTA] = METRIC_DELIVERY_DROPPED_QUOTA,
+};
+
+void session_count_drops(struct session *s, enum session_drop why, uint32_t count)
+{
+    uint32_t *by_reason = durable_drops(s);
+
+    if (by_reason)
+        by_reason[why] += count;
+    if (s->traffic)
+        s->traffic->drops[why] += count;
+    s->dropped += count;
+    metric_add(METRIC_DELIVERY_DROPPED, count);
+    metric_add(drop_metrics[why], count);
+}
+
+static void count_drop(struct session *s, struct message *m, enum metric why)
+{
+    hook_delivery_dropped(s, m, metric_table[why].name + sizeof("delivery.dropped.") - 1);
+    for (unsigned i = 0; i < SESSION_DROPS; i++) {
+        if (drop_metrics[i] == why) {
+            session_count_drops(s, (enum session_drop)i, 1);
+            return;
+        }
+    }
+    s->dropped++;
+    metric_inc(METRIC_DELIVERY_DROPPED);
+    metric_inc(why);
+}
+
+uint8_t session_priority(const struct session *s, const struct message *m)
+{
+    const struct conf_uint_map *map = &s->zone->mqtt.mqueue_priorities;
+
+    if (map->count == 0)
+        return 0;
+    for (size_t i = 0; i < map->count; i++) {
+        if (view_eq_str(message_topic(m), map->items[i].key))
+            return (uint8_t)map->items[i].value;
+    }
+    return s->zone->mqtt.mqueue_default_priority == CONF_MQUEUE_HIGHEST ? 255 : 0;
+}
+
+/* Of one that is away only the name is known. */
+static const struct log_context *log_context_of(const struct session *s)
+{
+    static _Thread_local struct log_context away;
+
+    if (s->connection)
+        return client_info_log(s->connection->client);
+    away = (struct log_context){ .client_id = session_client_id(s) };
+    return &away;
+}
+
+static void enqueue(struct session *s, const struct delivery *d, struct shared_group *group)
+{
+    struct queued dropped;
+
+    if (d->qos == 0 && !s->zone->mqtt.mqueue_store_qos0) {
+        count_drop(s, d->message, METRIC_DELIVERY_DROPPED_QOS0_MSG);
+        shared_group_unref(group);
+        message_unref(d->message);
+        return;
+    }
+    if (!s->mqueue)
+        s->mqueue = mqueue_new(s->zone->mqtt.max_mqueue_len);
+    metric_inc(METRIC_MQUEUE_MESSAGES);
+    if (mqueue_push(&s->mqueue, session_priority(s, d->message),
+                    (struct queued){ .message = d->message,
+                                     .group = group,
+                                     .subscription_id = d->subscription_id,
+                                     .qos = d->qos,
+                                     .retain = d->retain },
+                    &dropped)) {
+        metric_dec(METRIC_MQUEUE_MESSAGES);
+        count_drop(s, dropped.message, METRIC_DELIVERY_DROPPED_QUEUE_FULL);
+        log_limited(LOG_WARN, log_context_of(s), "message_dropped reason=queue_full limit=%u topic=\"%.*s\"",
+                    s->mqueue->limit, VIEW_ARG(message_topic(dropped.message)));
+        shared_group_unref(dropped.group);
+        message_unref(dropped.message);
+    }
+}
+
+/* Bytes of the PUBLISH it becomes, without a topic alias. */
+static uint64_t packet_size(const struct session *s, const struct delivery *d)
+{
+    const struct message *m = d->message;
+    uint32_t              remaining = 2u + m->topic_len + m->payload_len + (d->qos ? 2u : 0u);
+
+    if (s->version == MQTT_5_0) {
+        uint32_t props = m->props_len + (m->flags & MESSAGE_EXPIRES ? 5u : 0u) +
+                         (d->subscription_id ? 1u + varint_size(d->subscription_id) : 0u);
+
+        remaining += varint_size(props) + props;
+    }
+    return 1u + varint_size(remaining) + (uint64_t)remaining;
+}
+
+/* False: it was dropped. Counts and gives back the reference then. */
+static bool may_send(struct session *s, const struct delivery *d)
+{
+    struct message *m = d->message;
+    uint32_t        left_s;
+
+    if ((m->flags & MESSAGE_EXPIRES) && !message_remaining(m, s->worker->now_ms, &left_s)) {    /* [MQTT-3.3.2-5] */
+        count_drop(s, m, METRIC_DELIVERY_DROPPED_EXPIRED);
+        return false;
+    }
+    /* [MQTT-3.1.2-24], [MQTT-3.1.2-25]: too large for this client is as if it had been delivered. */
+    if (UNLIKELY(s->connection->peer_max_packet < PACKET_REMAINING_MAX &&
+                 packet_size(s, d) > s->connection->peer_max_packet)) {
+        count_drop(s, m, METRIC_DELIVERY_DROPPED_TOO_LARGE);
+        return false;
+    }
+    return true;
+}
+
+/* A packet identifier for it, with a reference of its own. NULL: all are spanned. */
+static struct inflight_slot *occupy(struct session *s, const struct delivery *d, uint16_t *packet_id)
+{
+    struct inflight_slot *slot = inflight_push(&s->inflight, packet_id);
+
+    if (!slot)
+        return NULL;
+    slot->message = message_ref(d->message);
+    slot->subscription_id = d->subscription_id;
+    slot->sent_s = s->worker->now_s;
+    slot->sent_ms = (uint16_t)s->worker->now_ms;
+    slot->state = d->qos == 1 ? INFLIGHT_QOS1_SENT : INFLIGHT_QOS2_SENT;
+    slot->retain = d->retain;
+    metric_inc(METRIC_INFLIGHT_MESSAGES);
+    if (UNLIKELY(s->zone->mqtt.retry_interval != CONF_INFINITY))
+        housekeeping_start(s);
+    return slot;
+}
+
+/* It is about to be queued for the socket. */
+static void count_delivery(struct session *s, struct message *m, uint8_t qos)
+{
+    s->delivered++;
+    metric_inc(METRIC_MESSAGES_DELIVERED);
+    hook_message_delivered(s, m, qos);
+}
+
+/* Onto the connection: takes over the message's reference and the group's. */
+static bool send_now(struct session *s, const struct delivery *d, struct shared_group *group)
+{
+    struct connection    *c = s->connection;
+    uint8_t               flags = (uint8_t)(OUT_QOS(d->qos) | (d->retain ? OUT_RETAIN : 0u));
+    struct inflight_slot *slot;
+    uint16_t              packet_id = 0;
+
+    if (!may_send(s, d)) {
+        shared_group_unref(group);
+        message_unref(d->message);
+        return true;
+    }
+    if (d->qos > 0) {
+        slot = occupy(s, d, &packet_id);
+        if (!slot)
+            return false;
+        slot->group = group;
+    } else {
+        shared_group_unref(group);
+    }
+    count_delivery(s, d->message, d->qos);
+    connection_send_publish(c, d->message, packet_id, flags, d->subscription_id);
+    return true;
+}
+
+static bool window_open(const struct session *s)
+{
+    return s->resend_left == 0 && s->inflight.count < s->send_quota && !inflight_full(&s->inflight);
+}
+
+static bool can_send(const struct session *s, uint8_t qos, const struct message *m)
+{
+    if (!s->connection || s->connection->state != CONN_CONNECTED)
+        return false;
+    if (qos == 0 && connection_congested(s->connection)) {
+        s->connection->flags |= CONN_WANTED;
+        return false;
+    }
+    if (qos > 0 && !window_open(s))
+        return false;
+    return connection_take_delivery(s->connection, (size_t)m->topic_len + m->payload_len);
+}
+
+enum log_send session_send_logged(struct session *s, const struct delivery *d, bool again, uint16_t *packet_id)
+{
+    uint8_t               flags = (uint8_t)(OUT_QOS(d->qos) | (d->retain ? OUT_RETAIN : 0u) | (again && d->qos ? OUT_DUP : 0u));
+    struct inflight_slot *slot;
+
+    if (!can_send(s, d->qos, d->message))
+        return LOG_NO_ROOM;
+    if (!may_send(s, d)) {
+        message_unref(d->message);
+        return LOG_DROPPED;
+    }
+    if (d->qos > 0) {
+        slot = occupy(s, d, packet_id);
+        if (!slot)
+            return LOG_NO_ROOM;
+        if (d->qos == 2) {
+            slot->state = INFLIGHT_QOS2_PREPARED;
+            message_unref(d->message);
+            return LOG_SENT;
+        }
+    }
+    count_delivery(s, d->message, d->qos);
+    connection_send_publish(s->connection, d->message, *packet_id, flags, d->subscription_id);
+    return LOG_SENT;
+}
+
+void session_send_prepared(struct session *s, uint16_t packet_id, bool again)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    if (!slot || slot->state != INFLIGHT_QOS2_PREPARED)
+        return;
+    slot->state = INFLIGHT_QOS2_SENT;
+    slot->sent_s = s->worker->now_s;
+    slot->sent_ms = (uint16_t)s->worker->now_ms;
+    if (!s->connection || s->connection->state != CONN_CONNECTED)
+        return;    /* the next connection gets it, as what was in flight */
+    count_delivery(s, slot->message, 2);
+    connection_send_publish(s->connection, message_ref(slot->message), packet_id,
+                            (uint8_t)(OUT_QOS(2) | (again ? OUT_DUP : 0u) | (slot->retain ? OUT_RETAIN : 0u)),
+                            slot->subscription_id);
+}
+
+void session_deliver(struct session *s, struct delivery d)
+{
+    struct shared_group *group = NULL;
+
+    assert_on_worker(s->worker);
+    if (UNLIKELY(s->dead)) {
+        message_unref(d.message);
+        return;
+    }
+    if (UNLIKELY(s->transit != NULL) && takeover_passing(s, &d))
+        return;
+    if (d.shared)
+        group = shared_group_ref(d.shared->group);
+    /* What waits goes first: the order within a topic and QoS is kept [MQTT-4.6.0-5]. */
+    if (!mqueue_holds(s->mqueue, d.qos) && can_send(s, d.qos, d.message) && send_now(s, &d, group))
+        return;
+    enqueue(s, &d, group);
+}
+
+static void send_queued(struct session *s, struct queued item)
+{
+    struct delivery d = {
+        .message = item.message, .subscription_id = item.subscription_id, .qos = item.qos, .retain = item.retain
+    };
+
+    metric_dec(METRIC_MQUEUE_MESSAGES);
+    if (!send_now(s, &d, item.group))
+        enqueue(s, &d, item.group);    /* all identifiers are spanned: tried again at the next acknowledgement */
+}
+
+void session_requeue(struct session *s, struct queued item)
+{
+    struct delivery d = {
+        .message = item.message, .subscription_id = item.subscription_id, .qos = item.qos, .retain = item.retain
+    };
+
+    enqueue(s, &d, item.group);
+}
+
+void session_pump(struct session *s)
+{
+    const struct queued *next;
+    struct queued        item;
+
+    while ((next = mqueue_peek(s->mqueue)) != NULL && can_send(s, next->qos, next->message)) {
+        if (!mqueue_pop(s->mqueue, &item))
+            break;
+        send_queued(s, item);
+    }
+    /* A closed window holds back QoS 1 and 2, never QoS 0 [MQTT-3.3.4-10]. */
+    while ((next = mqueue_peek_qos0(s->mqueue)) != NULL && can_send(s, 0, next->message)) {
+        if (!mqueue_pop_qos0(s->mqueue, &item))
+            break;
+        send_queued(s, item);
+    }
+    if (s->mqueue && s->mqueue->count == 0) {
+        mqueue_free(s->mqueue);
+        s->mqueue = NULL;
+    }
+    durable_pump(s);
+    if (UNLIKELY(s->group_waits))
+        group_member_has_room(s);
+}
+
+/* ---- acknowledgements ---- */
+
+/* The delivery is complete: frees its identifier, makes room for the next. */
+static void complete(struct session *s, uint16_t packet_id)
+{
+    durable_completed(s, packet_id);
+    inflight_remove(&s->inflight, packet_id);
+    metric_dec(METRIC_INFLIGHT_MESSAGES);
+    metric_inc(METRIC_MESSAGES_ACKED);
+    if (UNLIKELY(s->resend_left > 0))
+        resend_waiting(s);
+    if (s->mqueue || s->durable || s->group_waits)
+        session_pump(s);
+}
+
+void session_unsend(struct session *s, uint16_t packet_id)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    need_not_resend(s, slot);
+    durable_completed(s, packet_id);
+    shared_group_unref(slot->group);
+    message_unref(slot->message);
+    inflight_remove(&s->inflight, packet_id);
+    metric_dec(METRIC_INFLIGHT_MESSAGES);
+}
+
+static void give_up_message(struct session *s, struct inflight_slot *slot)
+{
+    if (slot->group && shared_log(slot->group) && log_group_done(s->worker, slot->group, slot->message))
+        s->group_waits = true;    /* for the next, once there is room */
+    worker_release(s->worker, slot->message);
+    shared_group_unref(slot->group);
+    slot->message = NULL;
+    slot->group = NULL;
+}
+
+enum ack_outcome session_puback(struct session *s, uint16_t packet_id, uint8_t reason)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    (void)reason;    /* any reason completes the delivery [MQTT-4.3.2-3]; a refusal is not redispatched [MQTT-4.8.2-6] */
+    if (!slot)
+        return ACK_UNKNOWN;
+    if (slot->state != INFLIGHT_QOS1_SENT)
+        return ACK_WRONG_STATE;
+    need_not_resend(s, slot);
+    hook_message_acked(s, slot);
+    give_up_message(s, slot);
+    complete(s, packet_id);
+    return ACK_DONE;
+}
+
+enum ack_outcome session_pubrec(struct session *s, uint16_t packet_id, uint8_t reason)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    if (!slot)
+        return ACK_UNKNOWN;
+    if (slot->state == INFLIGHT_QOS1_SENT || slot->state == INFLIGHT_QOS2_PREPARED)
+        return ACK_WRONG_STATE;
+    if (slot->state == INFLIGHT_QOS2_RELEASING)
+        return ACK_LATER;
+    need_not_resend(s, slot);
+    if (slot->state == INFLIGHT_QOS2_SENT) {
+        if (reason < 0x80)
+            hook_message_acked(s, slot);
+        give_up_message(s, slot);
+    }
+    if (reason >= 0x80) {    /* the client did not take it: no PUBREL follows [MQTT-4.3.3-4] */
+        complete(s, packet_id);
+        return ACK_DONE;
+    }
+    slot->sent_s = s->worker->now_s;
+    if (slot->state == INFLIGHT_QOS2_SENT && durable_release(s, packet_id)) {
+        slot->state = INFLIGHT_QOS2_RELEASING;
+        return ACK_LATER;
+    }
+    slot->state = INFLIGHT_QOS2_RELEASED;
+    return ACK_DONE;
+}
+
+void session_released(struct session *s, uint16_t packet_id)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    if (!slot || slot->state != INFLIGHT_QOS2_RELEASING)
+        return;
+    slot->state = INFLIGHT_QOS2_RELEASED;
+    if (s->connection && s->connection->state == CONN_CONNECTED)
+        connection_send_ack(s->connection, PACKET_PUBREL, packet_id, RC_SUCCESS);
+}
+
+enum ack_outcome session_pubcomp(struct session *s, uint16_t packet_id)
+{
+    struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+
+    if (!slot)
+        return ACK_UNKNOWN;
+    if (slot->state != INFLIGHT_QOS2_RELEASED)
+        return ACK_WRONG_STATE;
+    need_not_resend(s, slot);
+    complete(s, packet_id);
+    return ACK_DONE;
+}
+
+/* ---- time ---- */
+
+static void retry_overdue(struct session *s)
+{
+    uint64_t interval_s = s->zone->mqtt.retry_interval / 1000;
+
+    if (s->zone->mqtt.retry_interval == CONF_INFINITY || connection_congested(s->connection))
+        return;
+    for (uint32_t i = 0; i < s->inflight.span; i++) {
+        uint16_t              packet_id;
+        struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (is_sent(slot) && !slot->resend && s->worker->now_s - slot->sent_s >= interval_s)
+            resend(s, slot, packet_id);
+    }
+}
+
+static void expire_receipts(struct session *s)
+{
+    uint64_t timeout_s = s->zone->mqtt.await_rel_timeout / 1000;
+    uint32_t gone;
+
+    if (!s->receipts || s->durable || timeout_s == 0 || s->worker->now_s <= timeout_s)
+        return;
+    gone = receipts_expire(s->receipts, s->worker->now_s - (uint32_t)timeout_s);
+    metric_add(METRIC_MESSAGES_DROPPED, gone);
+    metric_add(METRIC_MESSAGES_DROPPED_AWAIT_PUBREL_TIMEOUT, gone);
+    if (s->traffic)
+        s->traffic->unreleased += gone;
+}
+
+void session_housekeep(struct session *s)
+{
+    retry_overdue(s);
+    expire_receipts(s);
+    housekeeping_start(s);
+}
+
+void session_await_release(struct session *s, uint16_t packet_id, uint16_t shard)
+{
+    if (!s->receipts)
+        s->receipts = receipts_new();
+    receipts_add(s->receipts, packet_id, s->worker->now_s);
+    receipts_set_shard(s->receipts, packet_id, shard);
+    housekeeping_start(s);
+}

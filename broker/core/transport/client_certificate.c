@@ -1,0 +1,96 @@
+/* client_certificate.c - see client_certificate.h. */
+#include "broker/core/transport/client_certificate.h"
+
+#include <openssl/ssl.h>
+
+#include "auth/client_info.h"
+#include "auth/x509/revocation.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/transport/transport_tls.h"
+#include "broker/core/worker.h"
+
+/* NULL: it has shown none, or nobody wants to know more of it. */
+static X509 *certificate_to_check(struct connection *c)
+{
+    SSL *ssl = NULL;
+
+    if (c->transport.ops->tls && revocation_is_wanted(&listener_conf(c->listener)->ssl_options))
+        ssl = c->transport.ops->tls(&c->transport);
+    return ssl ? SSL_get0_peer_certificate(ssl) : NULL;
+}
+
+static void on_answer(void *arg)
+{
+    struct connection *c = arg;
+
+    c->extra->revocation = NULL;
+    if (c->state == CONN_AUTHENTICATING)
+        connect_prove(c);
+}
+
+static enum revocation ask(struct connection *c, X509 *cert)
+{
+    const struct revocation_waiter who = { &c->worker->mailbox, on_answer, c };
+    struct revocation_wait        *wait = NULL;
+    enum revocation status = revocation_check(cert, &listener_conf(c->listener)->ssl_options, &who, &wait);
+
+    if (status == REVOCATION_ASKING) {
+        connection_extra(c)->revocation = wait;
+        /* What a download may take is not the client's fault. */
+        transport_tls_give_time(c, c->conf->crl_cache.http_timeout + c->zone->mqtt.idle_timeout);
+    }
+    return status;
+}
+
+bool client_certificate_admits(struct connection *c)
+{
+    uint64_t end_unix_ms = client_info_certificate_end(c->client);
+    X509    *cert;
+
+    if (end_unix_ms && end_unix_ms <= clock_unix_ms()) {
+        metric_inc(METRIC_CERTIFICATE_REFUSED_EXPIRED);
+        connect_refuse(c, RC_NOT_AUTHORIZED, "certificate_expired");
+        return false;
+    }
+    cert = certificate_to_check(c);
+    if (LIKELY(!cert))
+        return true;
+    switch (ask(c, cert)) {
+    case REVOCATION_GOOD:
+        return true;
+    case REVOCATION_ASKING:
+        return false;
+    case REVOCATION_REVOKED:
+        metric_inc(METRIC_CERTIFICATE_REFUSED_REVOKED);
+        connect_refuse(c, RC_NOT_AUTHORIZED, "certificate_revoked");
+        return false;
+    case REVOCATION_UNKNOWN:
+        break;
+    }
+    if (c->conf->crl_cache.when_unknown == CONF_UNKNOWN_ALLOW)
+        return true;
+    metric_inc(METRIC_CERTIFICATE_REFUSED_STATUS_UNKNOWN);
+    connect_refuse(c, RC_SERVER_UNAVAILABLE, "certificate_status_unknown");
+    return false;
+}
+
+void client_certificate_check_again(struct connection *c)
+{
+    bool               known = c->state == CONN_AUTHENTICATING || c->state == CONN_CLAIMING || c->state == CONN_CONNECTED;
+    X509              *cert = known ? certificate_to_check(c) : NULL;
+    struct log_context ctx;
+
+    /* Who was let in stays while nobody can tell. */
+    if (!cert || revocation_check(cert, &listener_conf(c->listener)->ssl_options, NULL, NULL) != REVOCATION_REVOKED)
+        return;
+    ctx = connection_log(c);
+    metric_inc(METRIC_CERTIFICATE_REVOKED);
+    log_limited(LOG_WARN, &ctx, "client_disconnected reason=certificate_revoked listener=%s", listener_id(c->listener));
+    connection_close(c, RC_NOT_AUTHORIZED, "certificate_revoked");
+}

@@ -1,0 +1,29 @@
+#pragma once
+/*
+ * tls_cert.h - what a certificate says of whom it belongs to.
+ *
+ * Threads    any.
+ */
+#include <openssl/x509.h>
+
+#include "auth/client_info.h"
+#include "broker/lib/base/view.h"
+
+/* NUL-terminated into out; false when there is none or it does not fit. */
+MUST_USE bool tls_cert_common_name(const X509 *cert, char *out, size_t size);
+/* RFC 2253: "CN=device-7,O=Example". */
+MUST_USE bool tls_cert_subject(const X509 *cert, char *out, size_t size);
+/* The subject of who issued it, written the same way. */
+MUST_USE bool tls_cert_issuer(const X509 *cert, char *out, size_t size);
+/* Upper-case hex, as openssl writes it. */
+MUST_USE bool tls_cert_serial(const X509 *cert, char *out, size_t size);
+
+/* Into buf as many as it holds; *out points into it. A name with a NUL inside is left out. */
+void tls_cert_alternative_names(const X509 *cert, char *buf, size_t size, struct client_san *out);
+
+/* From DER, as struct transport_peer carries it: */
+enum tls_digest { TLS_DIGEST_MD5, TLS_DIGEST_SHA256 };
+/* Lower-case hex of the digest of the DER; *out holds 65 bytes. */
+MUST_USE bool tls_der_fingerprint(struct view der, enum tls_digest digest, char *out);
+/* PEM text, to be freed by the caller; NULL if the DER is not a certificate. */
+MUST_USE char *tls_der_to_pem(struct view der);

@@ -1,0 +1,27 @@
+#pragma once
+/*
+ * tls_pem.h - certificates and keys as ssl_options give them: the path of a
+ * PEM file, or PEM text.
+ *
+ * Failure    false; what was wrong is OpenSSL's last error, and the SSL_CTX is
+ *            left half-changed: throw it away.
+ * Threads    any.
+ */
+#include <openssl/ssl.h>
+
+#include "broker/lib/base/base.h"
+
+/* To be freed with BIO_free(); NULL when there is no such file. */
+MUST_USE BIO *tls_pem_open(const char *path_or_text);
+/* For the log: the path, or "(PEM text)", which may hold a key. */
+const char *tls_pem_shown(const char *path_or_text);
+
+/* First the server's own certificate, then those between it and the authority. */
+MUST_USE bool tls_pem_use_chain(SSL_CTX *ctx, const char *source);
+/* The key of the certificate used before; false too when it is another's. */
+MUST_USE bool tls_pem_use_key(SSL_CTX *ctx, const char *source, const char *password);
+/* All certificates become trusted, and their names are sent to clients that are asked for a certificate. */
+MUST_USE bool tls_pem_use_authorities(SSL_CTX *ctx, const char *source);
+/* What is missing between certificate and authority is taken from the authorities, as EMQX users are used to; once,
+ * here, and not at every handshake, which is what OpenSSL would do (SSL_MODE_NO_AUTO_CHAIN). */
+void tls_pem_complete_chain(SSL_CTX *ctx);

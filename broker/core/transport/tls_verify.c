@@ -1,0 +1,182 @@
+/* tls_verify.c - see tls_verify.h. */
+#include "broker/core/transport/tls_verify.h"
+
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "auth/x509/revocation.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/tls_cert.h"
+#include "broker/core/transport/transport_tcp.h"
+
+/* What a listener wants; kept with its SSL_CTX. */
+struct wanted {
+    char *listener;
+    char *usages;        /* "clientAuth", or several parted by commas, each of which must be in the certificate */
+    bool  reads_lists;   /* of revoked certificates */
+};
+
+/* ---- why not ---- */
+
+static const struct refusal {
+    int         error;    /* of X509_verify_cert() */
+    enum metric metric;
+    const char *reason;
+} refusals[] = {
+    { X509_V_ERR_CERT_HAS_EXPIRED, METRIC_CERTIFICATE_REFUSED_EXPIRED, "expired" },
+    { X509_V_ERR_CERT_NOT_YET_VALID, METRIC_CERTIFICATE_REFUSED_NOT_YET_VALID, "not_yet_valid" },
+    { X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, METRIC_CERTIFICATE_REFUSED_UNKNOWN_AUTHORITY, "unknown_authority" },
+    { X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, METRIC_CERTIFICATE_REFUSED_UNKNOWN_AUTHORITY, "unknown_authority" },
+    { X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT, METRIC_CERTIFICATE_REFUSED_UNKNOWN_AUTHORITY, "unknown_authority" },
+    { X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY, METRIC_CERTIFICATE_REFUSED_UNKNOWN_AUTHORITY, "unknown_authority" },
+    { X509_V_ERR_UNABLE_TO_VERIFY_LEAF_SIGNATURE, METRIC_CERTIFICATE_REFUSED_UNKNOWN_AUTHORITY, "unknown_authority" },
+    { X509_V_ERR_INVALID_PURPOSE, METRIC_CERTIFICATE_REFUSED_WRONG_USAGE, "wrong_usage" },
+    { X509_V_ERR_CERT_REVOKED, METRIC_CERTIFICATE_REFUSED_REVOKED, "revoked" },
+    { X509_V_ERR_CERT_CHAIN_TOO_LONG, METRIC_CERTIFICATE_REFUSED_CHAIN_TOO_LONG, "chain_too_long" },
+};
+
+static void tell_refusal(X509_STORE_CTX *store, const SSL *ssl, const struct wanted *w)
+{
+    const struct refusal  other = { 0, METRIC_CERTIFICATE_REFUSED_INVALID, "invalid" };
+    const struct refusal *r = &other;
+    int                   error = X509_STORE_CTX_get_error(store);
+    const X509           *cert = X509_STORE_CTX_get_current_cert(store);
+    char                  subject[1024];
+    char                  text[PEER_TEXT_MAX];
+    struct transport_peer peer;
+
+    for (size_t i = 0; i < ARRAY_LEN(refusals); i++) {
+        if (refusals[i].error == error)
+            r = &refusals[i];
+    }
+    metric_inc(r->metric);
+    if (!cert || !tls_cert_subject(cert, subject, sizeof(subject)))
+        subject[0] = '\0';
+    transport_socket_describe(SSL_get_fd(ssl), &peer);
+    peer_to_text(&peer.address, text, sizeof(text));
+    log_limited(LOG_WARN, NULL,
+                "certificate_refused reason=%s listener=%s peer=%s subject=\"%s\" depth=%d detail=\"%s\"", r->reason,
+                w->listener, text, subject, X509_STORE_CTX_get_error_depth(store),
+                X509_verify_cert_error_string(error));
+}
+
+void tls_verify_count_failure(void)
+{
+    metric_inc(METRIC_CONNECTIONS_TLS_FAILED);
+    if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE)
+        metric_inc(METRIC_CERTIFICATE_REFUSED_MISSING);
+}
+
+/* ---- extended key usages ---- */
+
+static bool has_usage(const EXTENDED_KEY_USAGE *usages, const char *wanted)
+{
+    ASN1_OBJECT *object = OBJ_txt2obj(strncmp(wanted, "OID:", 4) == 0 ? wanted + 4 : wanted, 0);
+    bool         found = false;
+
+    for (int i = 0; object && !found && i < sk_ASN1_OBJECT_num(usages); i++)
+        found = OBJ_cmp(sk_ASN1_OBJECT_value(usages, i), object) == 0;
+    ASN1_OBJECT_free(object);
+    return found;
+}
+
+static bool has_all_usages(const X509 *cert, const char *wanted)
+{
+    EXTENDED_KEY_USAGE *usages = X509_get_ext_d2i(cert, NID_ext_key_usage, NULL, NULL);
+    char                text[256];
+    char               *rest = text;
+    char               *one;
+    bool                good = true;
+
+    (void)snprintf(text, sizeof(text), "%s", wanted);
+    while (good && (one = strsep(&rest, ", ")) != NULL)
+        good = *one == '\0' || has_usage(usages, one);
+    sk_ASN1_OBJECT_pop_free(usages, ASN1_OBJECT_free);
+    return good;
+}
+
+/* ---- revocation ---- */
+
+/* On a list we have. One that has to be fetched is waited for when the client says CONNECT, not here. */
+static bool is_known_to_be_revoked(X509_STORE_CTX *store)
+{
+    static const struct conf_ssl_options lists_only = { .enable_crl_check = true };
+
+    revocation_learn(X509_STORE_CTX_get0_chain(store));
+    return revocation_check(X509_STORE_CTX_get_current_cert(store), &lists_only, NULL, NULL) == REVOCATION_REVOKED;
+}
+
+/* ---- the SSL_CTX's ---- */
+
+static int            wanted_index = -1;
+static pthread_once_t wanted_index_once = PTHREAD_ONCE_INIT;
+
+static void free_wanted(void *parent, void *ptr, CRYPTO_EX_DATA *ad, int index, long argl, void *argp)
+{
+    struct wanted *w = ptr;
+
+    (void)parent;
+    (void)ad;
+    (void)index;
+    (void)argl;
+    (void)argp;
+    if (!w)
+        return;
+    free(w->listener);
+    free(w->usages);
+    free(w);
+}
+
+static void make_index(void)
+{
+    wanted_index = SSL_CTX_get_ex_new_index(0, NULL, NULL, NULL, free_wanted);
+}
+
+/* What is wrong with the client's own certificate, of a chain that is good. */
+static int find_fault(X509_STORE_CTX *store, const struct wanted *w)
+{
+    if (w->usages[0] && !has_all_usages(X509_STORE_CTX_get_current_cert(store), w->usages))
+        return X509_V_ERR_INVALID_PURPOSE;
+    return w->reads_lists && is_known_to_be_revoked(store) ? X509_V_ERR_CERT_REVOKED : X509_V_OK;
+}
+
+/* For each certificate of the chain, the client's own last, and for each error; 0 ends the handshake. */
+static int on_verify(int ok, X509_STORE_CTX *store)
+{
+    const SSL           *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    const struct wanted *w = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), wanted_index);
+    int                  fault = ok && X509_STORE_CTX_get_error_depth(store) == 0 ? find_fault(store, w) : X509_V_OK;
+
+    if (fault != X509_V_OK) {
+        X509_STORE_CTX_set_error(store, fault);
+        ok = 0;
+    }
+    if (!ok)
+        tell_refusal(store, ssl, w);
+    return ok;
+}
+
+bool tls_verify_attach(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *listener)
+{
+    struct wanted *w;
+
+    (void)pthread_once(&wanted_index_once, make_index);
+    if (wanted_index < 0)
+        return false;
+    w = mem_zalloc(sizeof(*w));
+    w->listener = mem_strdup(listener);
+    w->usages = mem_strdup(o->verify_peer_ext_key_usage);
+    w->reads_lists = o->enable_crl_check;
+    if (SSL_CTX_set_ex_data(ctx, wanted_index, w) != 1) {
+        free_wanted(NULL, w, NULL, 0, 0, NULL);
+        return false;
+    }
+    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | (o->fail_if_no_peer_cert ? SSL_VERIFY_FAIL_IF_NO_PEER_CERT : 0),
+                       on_verify);
+    return true;
+}

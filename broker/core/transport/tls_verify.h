@@ -1,0 +1,21 @@
+#pragma once
+/*
+ * tls_verify.h - the certificates clients show in the handshake: what is wanted of them, and why one is refused.
+ *
+ * OpenSSL checks chain, dates and purpose; each refusal has a counter, certificate.refused.*, and a line in the log that
+ * names the certificate. So is one refused that is on a list we have (CRL); who has to be asked first is asked after the
+ * handshake: client_certificate.h.
+ *
+ * Ownership  the SSL_CTX owns what is attached to it.
+ * Threads    any.
+ */
+#include <openssl/ssl.h>
+
+#include "broker/lib/base/base.h"
+#include "conf/conf.h"
+
+/* `listener` is for the log. False: there is no memory for it. */
+MUST_USE bool tls_verify_attach(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *listener);
+
+/* Counts a handshake that failed, by this thread's last error of OpenSSL. */
+void tls_verify_count_failure(void);

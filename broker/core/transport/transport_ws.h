@@ -1,0 +1,13 @@
+#pragma once
+/*
+ * transport_ws.h - WebSocket under a connection, by libwebsockets.
+ *
+ * Threads    the worker.
+ */
+#include "broker/core/protocol/connection.h"
+
+struct proxied;
+
+/* Hands an accepted socket to libwebsockets, on wss when its TLS handshake may begin; the connection owns socket and
+ * `proxied` (may be NULL). Calls connection_opened() or connection_lost() later. */
+void ws_adopt(struct connection *c, int fd, struct proxied *proxied);

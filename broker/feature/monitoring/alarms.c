@@ -1,0 +1,245 @@
+/*
+ * alarms.c - what becomes of an alarm (broker/lib/base/alarm.h): a log line, a message under $SYS, and a history that
+ * outlives the process.
+ *
+ *   $SYS/brokers/<node>/alarms/activate     {"name":"high_cpu_usage","details":{...},"message":"...","activated":true,...}
+ *                             /deactivate   the same, with deactivate_at
+ *
+ * <data>/alarms.json has active and past ones. Those that were active when the process ended are history to the next.
+ *
+ * Threads    on_alarm: any; published by worker 0. The file: the steward's, and main at start and end.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
+#include "broker/feature/feature.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+
+#define SAVE_S 10u    /* the file is written at most this often */
+
+static struct {
+    pthread_mutex_t lock;
+    struct broker  *broker;
+    bool            up;               /* worker 0 takes letters */
+    bool            log;              /* alarm.actions */
+    bool            publish;
+    char           *path;
+    unsigned        saved_version;
+    unsigned        age_s;            /* of the file */
+    bool            was_up;
+} alarms = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* ---- under $SYS ---- */
+
+struct news {
+    bool activated;
+    bool publish;
+    char payload[];
+};
+
+static void publish_news(struct worker *w, const struct news *n)
+{
+    struct view   topic = arena_printf(&w->arena, "$SYS/brokers/%s/alarms/%s", w->broker->node_name,
+                                     n->activated ? "activate" : "deactivate");
+    struct buffer props;
+
+    buffer_init(&props);
+    props_put_view(&props, PROP_CONTENT_TYPE, VIEW("application/json"));
+    (void)publish_parts(w, &(struct message_parts){ .topic = topic,
+                                                    .payload = view_of(n->payload),
+                                                    .props = buffer_view(&props),
+                                                    .flags = MESSAGE_SYS,
+                                                    .now_ms = w->now_ms });
+    buffer_fini(&props);
+}
+
+static void open_news(struct worker *w, void *arg)
+{
+    struct news *n = arg;
+
+    hook_alarm_changed(w, n->activated, view_of(n->payload));
+    if (n->publish)
+        publish_news(w, n);
+    free(n);
+}
+
+static json_t *document(const struct alarm *a)
+{
+    return json_pack("{s:s, s:O, s:s, s:I, s:o, s:b}", "name", a->name, "details", a->details, "message", a->message,
+                     "activate_at", (json_int_t)a->activated_us, "deactivate_at",
+                     a->deactivated_us ? json_integer((json_int_t)a->deactivated_us) : json_string("infinity"),
+                     "activated", a->deactivated_us == 0);
+}
+
+static void post_news(const struct alarm *a, bool publish)
+{
+    json_t      *o = document(a);
+    char        *text = o ? json_dumps(o, JSON_COMPACT) : NULL;    /* NULL: a name that is no UTF-8 */
+    struct news *n;
+
+    json_decref(o);
+    if (!text)
+        return;
+    n = mem_alloc(sizeof(*n) + strlen(text) + 1);
+    n->activated = a->deactivated_us == 0;
+    n->publish = publish;
+    strcpy(n->payload, text);
+    free(text);
+    (void)pthread_mutex_lock(&alarms.lock);
+    if (alarms.up)
+        worker_call(alarms.broker->workers[0], open_news, n);
+    else
+        free(n);
+    (void)pthread_mutex_unlock(&alarms.lock);
+}
+
+static void on_alarm(const struct alarm *a)
+{
+    bool log, publish;
+
+    (void)pthread_mutex_lock(&alarms.lock);
+    log = alarms.log;
+    publish = alarms.publish;
+    (void)pthread_mutex_unlock(&alarms.lock);
+    if (log)
+        log_limited(LOG_WARN, NULL, "%s name=\"%s\" message=\"%s\"",
+                    a->deactivated_us ? "alarm_is_deactivated" : "alarm_is_activated", a->name, a->message);
+    post_news(a, publish);
+}
+
+/* ---- the file ---- */
+
+static void add_document(const struct alarm *a, void *list)
+{
+    (void)json_array_append_new(list, document(a));
+}
+
+/* The newest first. */
+static void save(void)
+{
+    json_t  *list = json_array();
+    unsigned version = alarms_version();
+    char    *part = NULL;
+
+    alarms_each(true, add_document, list);
+    alarms_each(false, add_document, list);
+    if (asprintf(&part, "%s.part", alarms.path) < 0)
+        abort();
+    if (json_dump_file(list, part, JSON_INDENT(1)) != 0 || rename(part, alarms.path) != 0)
+        log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", alarms.path, strerror(errno));
+    free(part);
+    json_decref(list);
+    alarms.saved_version = version;
+    alarms.age_s = 0;
+}
+
+static void load(void)
+{
+    json_t *list = json_load_file(alarms.path, 0, NULL);    /* NULL: none yet */
+    size_t  i = json_array_size(list);
+
+    while (i-- > 0) {
+        json_t      *o = json_array_get(list, i);
+        json_t      *details = json_object_get(o, "details");
+        const char  *name = json_string_value(json_object_get(o, "name"));
+        const char  *message = json_string_value(json_object_get(o, "message"));
+        struct alarm a = { .name = name, .message = message, .details = details };
+
+        if (!name || !message || !json_is_object(details))
+            continue;
+        a.activated_us = (uint64_t)json_integer_value(json_object_get(o, "activate_at"));
+        a.deactivated_us = (uint64_t)json_integer_value(json_object_get(o, "deactivate_at"));
+        if (a.deactivated_us == 0)
+            a.deactivated_us = clock_unix_us();
+        alarms_remember(&a);
+    }
+    json_decref(list);
+    alarms.saved_version = alarms_version();
+}
+
+static void on_node_tick(struct broker *b)
+{
+    (void)b;
+    alarms.was_up = true;
+    if (++alarms.age_s >= SAVE_S && alarms_version() != alarms.saved_version)
+        save();
+}
+
+/* ---- life ---- */
+
+static bool has_action(const struct conf_alarm *conf, const char *action)
+{
+    for (size_t i = 0; i < conf->actions.count; i++) {
+        if (strcmp(conf->actions.items[i], action) == 0)
+            return true;
+    }
+    return false;
+}
+
+static void configure(const struct conf_alarm *conf)
+{
+    alarms_limit(conf->size_limit, conf->validity_period * 1000);
+    (void)pthread_mutex_lock(&alarms.lock);
+    alarms.log = has_action(conf, "log");
+    alarms.publish = has_action(conf, "publish");
+    (void)pthread_mutex_unlock(&alarms.lock);
+}
+
+static void on_conf_changed(struct broker *b, const struct conf *before, const struct conf *after)
+{
+    (void)b, (void)before;
+    configure(&after->alarm);
+}
+
+static void set_up(const struct worker *w, bool up)
+{
+    if (w->index != 0)
+        return;
+    (void)pthread_mutex_lock(&alarms.lock);
+    alarms.up = up;
+    (void)pthread_mutex_unlock(&alarms.lock);
+}
+
+static void on_worker_started(struct worker *w)
+{
+    set_up(w, true);
+}
+
+static void on_worker_stopped(struct worker *w)
+{
+    set_up(w, false);
+}
+
+void alarms_start(struct broker *b)
+{
+    alarms.broker = b;
+    if (asprintf(&alarms.path, "%s/alarms.json", b->data_dir) < 0)
+        abort();
+    configure(&b->conf->alarm);
+    load();
+    alarm_set_listener(on_alarm);
+    hook_add_conf_changed(on_conf_changed);
+    hook_add_worker_started(on_worker_started);
+    hook_add_worker_stopped(on_worker_stopped);
+    hook_add_node_tick(on_node_tick);
+}
+
+void alarms_stop(struct broker *b)
+{
+    (void)b;
+    if (alarms.was_up && alarms_version() != alarms.saved_version)
+        save();
+    alarms_fini();
+    free(alarms.path);
+    alarms.path = NULL;
+}

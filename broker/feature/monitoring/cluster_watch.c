@@ -1,0 +1,179 @@
+/*
+ * cluster_watch.c - alarms about the other nodes, as this one sees them.
+ *
+ *   cluster_no_quorum          shards without a leader: durable work waits
+ *   cluster_node_down/NODE     this node is not connected to it
+ *   cluster_node_behind/NODE   for half a minute its replicas have lacked what the others had half a minute before; where all
+ *                              cores have the same shards
+ *   cluster_clock_skew/NODE    its clock differs: expiry and delays do, too
+ *   cluster_leaders_uneven     one node leads far more shards than its share
+ *
+ * Once a second. What is wrong must stay so for a while, and what is right ends its alarm at once.
+ *
+ * Threads    node_tick.
+ */
+#include "broker/feature/monitoring/cluster_watch.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/alarm.h"
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "broker/feature/feature.h"
+#include "broker/core/hook.h"
+#include "broker/core/inspect/inspect.h"
+
+enum {
+    BEHIND_S = 30,
+    QUORUM_S = 10,
+    DOWN_S = 30,
+    CLOCK_S = 10,
+    UNEVEN_S = 60,
+    CLOCK_MS = 1000,
+    ROUND_TRIP_US = 500 * 1000,    /* a slower answer says little about a clock */
+};
+
+static struct {
+    json_t    *seconds;              /* alarm: for how long it has been so */
+    json_int_t applied[BEHIND_S];    /* the furthest node's entries, in each of the last seconds */
+    unsigned   at;
+} seen;
+
+/* True: it has been so for `patience_s`, and the alarm is to be on. */
+static bool lasts(json_t *now, const char *alarm, bool wrong, json_int_t patience_s)
+{
+    json_int_t seconds = wrong ? json_integer_value(json_object_get(seen.seconds, alarm)) + 1 : 0;
+
+    if (wrong)
+        (void)json_object_set_new(now, alarm, json_integer(seconds));
+    return wrong && seconds >= patience_s;
+}
+
+static json_int_t number(const json_t *row, const char *key)
+{
+    return json_integer_value(json_object_get(row, key));
+}
+
+static bool has_shards(const json_t *row)
+{
+    const char *role = json_string_value(json_object_get(row, "role"));
+
+    return !role || strcmp(role, "replicant") != 0;
+}
+
+static void watch_node(json_t *now, const json_t *row, json_int_t needed)
+{
+    const char *node = json_string_value(json_object_get(row, "node"));
+    bool        up = json_is_true(json_object_get(row, "running"));
+    json_int_t  clock_ms = number(row, "clock_ms");
+    char        alarm[300];
+
+    (void)snprintf(alarm, sizeof(alarm), "cluster_node_down/%s", node);
+    if (lasts(now, alarm, !up, DOWN_S))
+        (void)alarm_activate(alarm, json_pack("{s:s}", "node", node), "node %s does not answer", node);
+    (void)snprintf(alarm, sizeof(alarm), "cluster_node_behind/%s", node);
+    if (lasts(now, alarm, up && has_shards(row) && number(row, "applied") < needed, BEHIND_S))
+        (void)alarm_activate(alarm, json_pack("{s:s, s:I}", "node", node, "entries", needed - number(row, "applied")),
+                             "node %s is behind by more than %d s", node, BEHIND_S);
+    (void)snprintf(alarm, sizeof(alarm), "cluster_clock_skew/%s", node);
+    if (lasts(now, alarm, up && llabs(clock_ms) > CLOCK_MS && number(row, "round_trip_us") < ROUND_TRIP_US, CLOCK_S))
+        (void)alarm_activate(alarm, json_pack("{s:s, s:I}", "node", node, "clock_ms", clock_ms),
+                             "the clock of node %s differs by %lld ms", node, (long long)clock_ms);
+}
+
+/* All nodes share the leading of shards, but for replicants. */
+static bool is_uneven(const json_t *rows, json_int_t *most)
+{
+    json_int_t    all = 0, nodes = 0;
+    size_t        i;
+    const json_t *row;
+
+    *most = 0;
+    json_array_foreach(rows, i, row) {
+        if (!json_is_true(json_object_get(row, "running")) || json_is_true(json_object_get(row, "drains")))
+            return false;    /* the others lead for it */
+        nodes += has_shards(row);
+        all += number(row, "leads");
+        if (number(row, "leads") > *most)
+            *most = number(row, "leads");
+    }
+    return nodes > 0 && 2 * *most > 4 + 3 * all / nodes;    /* half more than its share, and two */
+}
+
+/* Each core has all shards: else what they have applied cannot be compared. */
+static bool are_alike(const json_t *rows, unsigned replicas)
+{
+    unsigned      cores = 0;
+    size_t        i;
+    const json_t *row;
+
+    json_array_foreach(rows, i, row)
+        cores += has_shards(row);
+    return replicas == 0 || cores <= replicas;
+}
+
+/* What every node should have by now. */
+static json_int_t needed_by_now(const json_t *rows, unsigned replicas)
+{
+    json_int_t    needed = are_alike(rows, replicas) ? seen.applied[seen.at] : 0;
+    size_t        i;
+    const json_t *row;
+
+    seen.applied[seen.at] = 0;
+    json_array_foreach(rows, i, row) {
+        if (number(row, "applied") > seen.applied[seen.at])
+            seen.applied[seen.at] = number(row, "applied");
+    }
+    seen.at = (seen.at + 1) % BEHIND_S;
+    return needed;
+}
+
+void cluster_watch_look(const json_t *nodes, unsigned replicas)
+{
+    const json_t *rows = json_object_get(nodes, "data");
+    json_int_t    leaderless = number(nodes, "leaderless");
+    json_int_t    needed = needed_by_now(rows, replicas);
+    json_int_t    most;
+    json_t       *now = json_object();
+    size_t        i;
+    const json_t *row;
+    const char   *alarm;
+    json_t       *seconds;
+
+    json_array_foreach(rows, i, row)
+        watch_node(now, row, needed);
+    if (lasts(now, "cluster_no_quorum", leaderless > 0, QUORUM_S))
+        (void)alarm_activate("cluster_no_quorum", json_pack("{s:I}", "shards", leaderless),
+                             "%lld shards have no leader: durable messages and sessions wait", (long long)leaderless);
+    if (lasts(now, "cluster_leaders_uneven", is_uneven(rows, &most), UNEVEN_S))
+        (void)alarm_activate("cluster_leaders_uneven", json_pack("{s:I}", "most", most), "one node leads %lld shards",
+                             (long long)most);
+    json_object_foreach(seen.seconds, alarm, seconds) {
+        if (!json_object_get(now, alarm))
+            (void)alarm_deactivate(alarm);
+    }
+    json_decref(seen.seconds);
+    seen.seconds = now;
+}
+
+static void on_node_tick(struct broker *b)
+{
+    json_t *nodes = inspect_nodes(b);
+
+    cluster_watch_look(nodes, b->state->replicas);
+    json_decref(nodes);
+}
+
+void cluster_watch_start(struct broker *b)
+{
+    (void)b;
+    hook_add_node_tick(on_node_tick);
+}
+
+void cluster_watch_stop(struct broker *b)
+{
+    (void)b;
+    json_decref(seen.seconds);
+    memset(&seen, 0, sizeof(seen));
+}

@@ -1,0 +1,264 @@
+/* otel.c - the thread that reports, and the requests. See otel.h. */
+#include "broker/feature/monitoring/otel.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/client/http_client.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/feature/feature.h"
+
+enum { WAITING_MAX = 16, CONNECT_MS = 5000, ANSWER_MAX = 64 * 1024 };
+
+static struct {
+    struct conf        *conf;       /* a reference; NULL: nothing is reported */
+    const char         *node;
+    char               *base;       /* of URLs, without a slash at its end */
+    struct http_headers headers;
+    struct http_tls     tls;
+    struct http_client *client;
+    uint64_t            started_us;
+    pthread_t           thread;
+    pthread_mutex_t     lock;
+    pthread_cond_t      wake;
+    bool                stopping GUARDED_BY(lock);
+} otel = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* ---- pieces of documents ---- */
+
+json_t *otel_text(const char *key, json_t *value)
+{
+    return json_pack("{s:s, s:{s:o}}", "key", key, "value", "stringValue", value);
+}
+
+json_t *otel_number(const char *key, long long value)
+{
+    return json_pack("{s:s, s:{s:o}}", "key", key, "value", "intValue", json_sprintf("%lld", value));
+}
+
+json_t *otel_time(uint64_t unix_us)
+{
+    return json_sprintf("%llu000", (unsigned long long)unix_us);
+}
+
+static json_t *resource(void)
+{
+    return json_pack("{s:[o, o, o]}", "attributes", otel_text("service.name", json_string("mainspring")),
+                     otel_text("service.version", json_string(broker_version)),
+                     otel_text("service.instance.id", json_string(otel.node)));
+}
+
+/* ---- a request ---- */
+
+struct report {
+    struct http_request request;
+    char               *url;
+    char               *body;
+};
+
+static void on_answer(struct letter *l, void *owner)
+{
+    struct report *r = CONTAINER_OF(CONTAINER_OF(l, struct http_request, letter), struct report, request);
+    bool           taken = r->request.st == ST_OK && r->request.code / 100 == 2;
+
+    (void)owner;
+    metric_inc(taken ? METRIC_OTEL_REPORTS : METRIC_OTEL_REPORTS_FAILED);
+    if (!taken && r->request.st != ST_CLOSED)
+        log_limited(LOG_WARN, NULL, "opentelemetry_report_failed url=%s code=%u reason=\"%s\"", r->url, r->request.code,
+                    r->request.error);
+    http_request_fini(&r->request);
+    free(r->url);
+    free(r->body);
+    free(r);
+}
+
+/* Takes the document over. */
+static void send_report(const char *path, json_t *document)
+{
+    struct report *r = mem_zalloc(sizeof(*r));
+
+    r->body = json_dumps(document, JSON_COMPACT);
+    json_decref(document);
+    if (!r->body || asprintf(&r->url, "%s%s", otel.base, path) < 0)
+        abort();
+    r->request = (struct http_request){ .letter.open = on_answer,
+                                        .method = "POST",
+                                        .url = r->url,
+                                        .headers = (const char *const *)otel.headers.lines,
+                                        .header_count = otel.headers.count,
+                                        .body = view_of(r->body),
+                                        .timeout_ms = (uint32_t)otel.conf->opentelemetry.traces.exporting_timeout,
+                                        .connect_timeout_ms = CONNECT_MS,
+                                        .answer_max = ANSWER_MAX,
+                                        .tls = &otel.tls };
+    if (http_client_send(otel.client, &r->request))
+        return;
+    r->request.st = ST_LIMIT;
+    on_answer(&r->request.letter, NULL);
+}
+
+static void report_metrics(void)
+{
+    send_report("/v1/metrics",
+                json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceMetrics", "resource", resource(), "scopeMetrics",
+                          "scope", "name", "mainspring", "metrics", otel_metrics(otel.started_us)));
+}
+
+static void report_traces(void)
+{
+    json_t *spans = otel_trace_take();
+
+    if (spans)
+        send_report("/v1/traces", json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceSpans", "resource", resource(),
+                                            "scopeSpans", "scope", "name", "mainspring", "spans", spans));
+}
+
+static void report_logs(void)
+{
+    json_t *lines = otel_log_take();
+
+    if (lines)
+        send_report("/v1/logs", json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceLogs", "resource", resource(),
+                                          "scopeLogs", "scope", "name", "mainspring", "logRecords", lines));
+}
+
+/* ---- the thread ---- */
+
+/* False: to stop. */
+static bool sleep_until(uint64_t due_ms)
+{
+    struct timespec until = { (time_t)(due_ms / 1000), (long)(due_ms % 1000) * 1000000 };
+    bool            go_on;
+
+    (void)pthread_mutex_lock(&otel.lock);
+    while (!otel.stopping && pthread_cond_timedwait(&otel.wake, &otel.lock, &until) == 0) {}
+    go_on = !otel.stopping;
+    (void)pthread_mutex_unlock(&otel.lock);
+    return go_on;
+}
+
+static void *otel_thread(void *arg)
+{
+    const struct conf_opentelemetry *conf = &otel.conf->opentelemetry;
+    uint64_t                         now_ms = clock_monotonic_ms();
+    uint64_t                         metrics_ms = conf->metrics.enable ? now_ms + conf->metrics.interval : UINT64_MAX;
+    uint64_t                         traces_ms = conf->traces.enable ? now_ms + conf->traces.scheduled_delay : UINT64_MAX;
+    uint64_t                         logs_ms = conf->logs.enable ? now_ms + conf->logs.scheduled_delay : UINT64_MAX;
+
+    (void)arg;
+    while (sleep_until(min_u64(min_u64(metrics_ms, traces_ms), logs_ms))) {
+        now_ms = clock_monotonic_ms();
+        if (now_ms >= metrics_ms) {
+            report_metrics();
+            metrics_ms = now_ms + conf->metrics.interval;
+        }
+        if (now_ms >= traces_ms) {
+            report_traces();
+            traces_ms = now_ms + conf->traces.scheduled_delay;
+        }
+        if (now_ms >= logs_ms) {
+            report_logs();
+            logs_ms = now_ms + conf->logs.scheduled_delay;
+        }
+    }
+    report_traces();    /* the last ones, if there is time: nobody waits for them */
+    report_logs();
+    return NULL;
+}
+
+/* ---- life ---- */
+
+/* Collectors have gRPC at 4317, and HTTP beside it. */
+static char *base_of(const char *endpoint)
+{
+    size_t len = strlen(endpoint);
+    char  *base;
+
+    while (len > 0 && endpoint[len - 1] == '/')
+        len--;
+    base = mem_strndup((struct view){ endpoint, len });
+    if (len > 5 && strcmp(base + len - 5, ":4317") == 0)
+        base[len - 1] = '8';
+    return base;
+}
+
+static void add_headers(const struct conf_value *v)
+{
+    struct buffer text;
+
+    http_headers_add(&otel.headers, "Content-Type", "application/json");
+    if (!v)
+        return;
+    buffer_init(&text);
+    conf_value_print(v, &text, false);
+    http_headers_add_json(&otel.headers, buffer_view(&text));
+    buffer_fini(&text);
+}
+
+static struct http_tls tls_of(const struct conf_tls_client *t)
+{
+    return (struct http_tls){ .ca_file = t->cacertfile,
+                              .cert_file = t->certfile,
+                              .key_file = t->keyfile,
+                              .key_password = t->password,
+                              .verify = t->verify == CONF_VERIFY_PEER };
+}
+
+void otel_start(struct broker *b)
+{
+    const struct conf_opentelemetry *conf = &b->conf->opentelemetry;
+    pthread_condattr_t               monotonic;
+
+    if (!conf->metrics.enable && !conf->traces.enable && !conf->logs.enable)
+        return;
+    otel.client = http_client_new("otel", 1, WAITING_MAX, true);
+    if (!otel.client) {
+        log_error(NULL, "opentelemetry_failed reason=\"no HTTP client\"");
+        return;
+    }
+    otel.conf = conf_ref(b->conf);
+    otel.node = b->node_name;
+    otel.base = base_of(conf->exporter.endpoint);
+    otel.tls = tls_of(&conf->exporter.ssl_options);
+    otel.started_us = clock_unix_us();
+    add_headers(conf->exporter.headers);
+    if (conf->traces.enable)
+        otel_trace_start(&conf->traces);
+    if (conf->logs.enable)
+        otel_log_start(&conf->logs);
+    (void)pthread_condattr_init(&monotonic);
+    (void)pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&otel.wake, &monotonic);
+    (void)pthread_condattr_destroy(&monotonic);
+    otel.stopping = false;
+    if (pthread_create(&otel.thread, NULL, otel_thread, NULL) != 0)
+        abort();
+    log_info(NULL, "opentelemetry_started endpoint=%s metrics=%d traces=%d logs=%d", otel.base,
+             (int)conf->metrics.enable, (int)conf->traces.enable, (int)conf->logs.enable);
+}
+
+void otel_stop(struct broker *b)
+{
+    (void)b;
+    if (!otel.conf)
+        return;
+    (void)pthread_mutex_lock(&otel.lock);
+    otel.stopping = true;
+    (void)pthread_cond_signal(&otel.wake);
+    (void)pthread_mutex_unlock(&otel.lock);
+    (void)pthread_join(otel.thread, NULL);
+    http_client_free(otel.client);
+    otel_trace_stop();
+    otel_log_stop();
+    http_headers_fini(&otel.headers);
+    free(otel.base);
+    conf_unref(otel.conf);
+    otel.conf = NULL;
+    (void)pthread_cond_destroy(&otel.wake);
+}

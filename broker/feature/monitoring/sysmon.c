@@ -1,0 +1,262 @@
+/*
+ * sysmon.c - alarms of the machine: its processors, its memory, and certificates that end soon.
+ *
+ *      high_cpu_usage               above sysmon.os.cpu_high_watermark; ends below cpu_low_watermark
+ *      high_system_memory_usage     above sysmon.os.sysmem_high_watermark, of the machine or of the container's limit
+ *      certificate_expiry/<type>:<listener>, and certificate_expiry/cluster of the links to other nodes
+ *      log_throttled                lines were left out of the log in the last log.throttling.time_window
+ *
+ * Thread: the steward's.
+ */
+#include <errno.h>
+#include <openssl/pem.h>
+#include <openssl/x509.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/core/broker.h"
+#include "broker/feature/feature.h"
+#include "broker/core/hook.h"
+
+#define CERTIFICATES_MS (10u * 60u * 1000u)
+
+static atomic_bool begin_again;    /* other intervals, limits or certificates */
+
+static struct {
+    uint64_t next_cpu_ms;
+    uint64_t next_memory_ms;
+    uint64_t next_certificates_ms;
+    uint64_t next_log_ms;
+    uint64_t busy;                  /* ticks of all processors at the last look */
+    uint64_t total;
+} seen;
+
+static bool due(uint64_t *next_ms, uint64_t interval_ms, uint64_t now_ms)
+{
+    if (interval_ms == 0 || interval_ms == CONF_INFINITY || now_ms < *next_ms)
+        return false;
+    *next_ms = now_ms + interval_ms;
+    return true;
+}
+
+/* ---- processors ---- */
+
+/* Percent of all processors since the last look; negative: not known. */
+static double cpu_usage(void)
+{
+    unsigned long long t[8] = { 0 };
+    uint64_t           total = 0;
+    uint64_t           idle;
+    uint64_t           d_total;
+    uint64_t           d_busy;
+    FILE              *f = fopen("/proc/stat", "re");
+    int n = f ? fscanf(f, "cpu %llu %llu %llu %llu %llu %llu %llu %llu", &t[0], &t[1], &t[2], &t[3], &t[4], &t[5],
+                       &t[6], &t[7])
+              : 0;
+
+    if (f)
+        (void)fclose(f);
+    if (n < 5)
+        return -1;
+    for (size_t i = 0; i < ARRAY_LEN(t); i++)
+        total += t[i];
+    idle = t[3] + t[4];    /* and what waits for a disk */
+    d_total = total - min_u64(total, seen.total);
+    d_busy = total - idle - min_u64(total - idle, seen.busy);
+    n = seen.total != 0;
+    seen.total = total;
+    seen.busy = total - idle;
+    return n && d_total > 0 ? 100.0 * (double)d_busy / (double)d_total : -1;
+}
+
+static void watch_cpu(const struct conf_sysmon_os *conf)
+{
+    double usage = cpu_usage();
+
+    if (usage < 0)
+        return;
+    if (usage > conf->cpu_high_watermark * 100)
+        (void)alarm_activate("high_cpu_usage",
+                             json_pack("{s:f, s:f, s:f}", "usage", usage, "high_watermark", conf->cpu_high_watermark * 100,
+                                       "low_watermark", conf->cpu_low_watermark * 100),
+                             "%.2f%% cpu usage", usage);
+    else if (usage < conf->cpu_low_watermark * 100)
+        (void)alarm_deactivate("high_cpu_usage");
+}
+
+/* ---- memory ---- */
+
+static bool read_number(const char *path, unsigned long long *out)
+{
+    FILE *f = fopen(path, "re");
+    bool  ok = f && fscanf(f, "%llu", out) == 1;
+
+    if (f)
+        (void)fclose(f);
+    return ok;
+}
+
+/* The number behind a name in a file of "name value" lines; 0: none. */
+static unsigned long long find_number(const char *path, const char *name)
+{
+    unsigned long long value = 0;
+    size_t             len = strlen(name);
+    char               line[128];
+    FILE              *f = fopen(path, "re");
+
+    while (f && fgets(line, sizeof(line), f)) {
+        if (strncmp(line, name, len) == 0) {
+            value = strtoull(line + len, NULL, 10);
+            break;
+        }
+    }
+    if (f)
+        (void)fclose(f);
+    return value;
+}
+
+/* A container has less than its machine; what it has of files can be given up. */
+static double memory_usage(void)
+{
+    static const char  folder[] = "/sys/fs/cgroup/";
+    char               path[64];
+    unsigned long long limit;
+    unsigned long long used;
+    unsigned long long total = find_number("/proc/meminfo", "MemTotal:");
+    unsigned long long available = find_number("/proc/meminfo", "MemAvailable:");
+
+    (void)snprintf(path, sizeof(path), "%smemory.max", folder);
+    if (read_number(path, &limit) && limit > 0) {
+        (void)snprintf(path, sizeof(path), "%smemory.current", folder);
+        if (read_number(path, &used)) {
+            (void)snprintf(path, sizeof(path), "%smemory.stat", folder);
+            used -= min_u64(used, find_number(path, "inactive_file "));
+            return 100.0 * (double)used / (double)limit;
+        }
+    }
+    return total ? 100.0 * (double)(total - min_u64(total, available)) / (double)total : -1;
+}
+
+static void watch_memory(const struct conf_sysmon_os *conf)
+{
+    double usage = memory_usage();
+
+    if (usage > conf->sysmem_high_watermark * 100)
+        (void)alarm_activate(
+            "high_system_memory_usage",
+            json_pack("{s:f, s:f}", "usage", usage, "high_watermark", conf->sysmem_high_watermark * 100),
+            "%.2f%% system memory usage", usage);
+    else
+        (void)alarm_deactivate("high_system_memory_usage");
+}
+
+/* ---- certificates ---- */
+
+/* Seconds until the first certificate of a file ends; false: it cannot be read, which the listener tells. */
+static bool certificate_left(const char *path, int64_t *left_s)
+{
+    FILE *f = *path ? fopen(path, "re") : NULL;
+    X509 *cert = f ? PEM_read_X509(f, NULL, NULL, NULL) : NULL;
+    int   days = 0;
+    int   seconds = 0;
+    bool  ok = cert && ASN1_TIME_diff(&days, &seconds, NULL, X509_get0_notAfter(cert)) == 1;
+
+    if (ok)
+        *left_s = (int64_t)days * 86400 + seconds;
+    X509_free(cert);
+    if (f)
+        (void)fclose(f);
+    return ok;
+}
+
+/* `whose`: "listener ssl:default". */
+static void watch_certificate(const struct conf *conf, const char *certfile, bool used, const char *name,
+                              const char *whose)
+{
+    char   *path = conf_expand_path(conf, certfile);
+    int64_t left_s;
+
+    if (!used || !certificate_left(path, &left_s) || left_s > (int64_t)(conf->sysmon.certificate_warning / 1000)) {
+        (void)alarm_deactivate(name);
+    } else {
+        (void)alarm_activate(
+            name,
+            json_pack("{s:s, s:I}", "certfile", path, "expires_at", (json_int_t)(clock_unix_ms() / 1000) + left_s),
+            "certificate of %s %s %lld days", whose, left_s < 0 ? "expired, for" : "expires in",
+            llabs((long long)left_s / 86400));
+    }
+    free(path);
+}
+
+static void watch_certificates(const struct conf *conf)
+{
+    for (size_t i = 0; i < conf->listeners_count; i++) {
+        const struct conf_listener *l = &conf->listeners[i];
+        char                        name[300], whose[300];
+
+        if (l->type != CONF_SSL && l->type != CONF_WSS)
+            continue;
+        (void)snprintf(name, sizeof(name), "certificate_expiry/%s:%s", conf_listener_type_name(l->type), l->name);
+        (void)snprintf(whose, sizeof(whose), "listener %s:%s", conf_listener_type_name(l->type), l->name);
+        watch_certificate(conf, l->ssl_options.certfile, l->enable, name, whose);
+    }
+    watch_certificate(conf, conf->cluster.link.ssl_options.certfile,
+                      conf->cluster.link.ssl_options.enable &&
+                          conf->cluster.discovery_strategy != CONF_DISCOVERY_MANUAL &&
+                          conf->cluster.discovery_strategy != CONF_DISCOVERY_SINGLETON,
+                      "certificate_expiry/cluster", "the links to other nodes");
+}
+
+/* ---- the log ---- */
+
+static void watch_log(void)
+{
+    unsigned places = log_report_left_out();
+
+    if (places > 0)
+        (void)alarm_activate("log_throttled", json_pack("{s:i}", "events", (int)places),
+                             "lines of %u events were left out of the log", places);
+    else
+        (void)alarm_deactivate("log_throttled");
+}
+
+/* ---- life ---- */
+
+static void on_node_tick(struct broker *b)
+{
+    struct conf *conf = broker_conf(b);
+    uint64_t     now_ms = clock_monotonic_ms();
+
+    if (atomic_exchange(&begin_again, false))
+        seen.next_cpu_ms = seen.next_memory_ms = seen.next_certificates_ms = 0;
+    if (due(&seen.next_cpu_ms, conf->sysmon.os.cpu_check_interval, now_ms))
+        watch_cpu(&conf->sysmon.os);
+    if (due(&seen.next_memory_ms, conf->sysmon.os.mem_check_interval, now_ms))
+        watch_memory(&conf->sysmon.os);
+    if (due(&seen.next_certificates_ms, CERTIFICATES_MS, now_ms))
+        watch_certificates(conf);
+    if (due(&seen.next_log_ms, conf->log.throttling.time_window, now_ms))
+        watch_log();
+    conf_unref(conf);
+}
+
+static void on_conf_changed(struct broker *b, const struct conf *before, const struct conf *after)
+{
+    (void)b, (void)before, (void)after;
+    atomic_store(&begin_again, true);
+}
+
+void sysmon_start(struct broker *b)
+{
+    (void)b;
+    hook_add_node_tick(on_node_tick);
+    hook_add_conf_changed(on_conf_changed);
+}
+
+void sysmon_stop(struct broker *b)
+{
+    (void)b;
+}

@@ -1,0 +1,50 @@
+#pragma once
+/*
+ * trace.h - what one client, topic, address or rule does, line by line, into a file.
+ *
+ *      POST /trace, ctl trace start ──► trace_add() ──► watching begins ──► <data>/trace/<name>.log
+ *                                            start_ms ─ waiting │ running │ stopped ─ end_ms
+ *
+ * Traces outlive a restart. A file that the caller named stays when its trace is deleted.
+ * Without a running one nothing is paid for (HOOK_WATCHED in broker/core/hook.h).
+ *
+ * Threads    any that may wait for files.
+ */
+#include <jansson.h>
+
+#include "broker/lib/base/status.h"
+#include "broker/feature/monitoring/trace_line.h"
+
+enum trace_type { TRACE_CLIENTID, TRACE_TOPIC, TRACE_IP_ADDRESS, TRACE_RULEID, TRACE_TYPES };
+const char *trace_type_name(enum trace_type t);    /* "clientid", "topic", "ip_address", "ruleid" */
+MUST_USE bool trace_type_parse(const char *name, enum trace_type *out);
+
+struct trace_spec {
+    const char       *name;        /* a letter, then letters, digits, - and _ */
+    enum trace_type   type;
+    const char       *value;       /* client id, topic filter, numeric address, rule id */
+    uint64_t          start_ms;    /* since 1970; 0: now */
+    uint64_t          end_ms;      /* 0: ten minutes after the start; UINT64_MAX: when it is stopped */
+    struct trace_form form;
+    const char       *path;        /* where its lines go; NULL: <data>/trace/<name>.log */
+};
+
+/* Copies all. ST_EXISTS: there is one of this name, or of this type and value; ST_INVALID: name, value or times;
+ * ST_LIMIT: trace.max_traces; ST_IO: the folder cannot be made. */
+MUST_USE enum status trace_add(const struct trace_spec *s);
+/* { name, type, <type>: value, start_at, end_at (ms since 1970), status, size, path, payload_encode, formatter }: all, or
+ * the one of this name (an empty list: there is none). */
+json_t *trace_list(const char *name);
+/* It is stopped; its file stays. ST_NOT_FOUND. */
+MUST_USE enum status trace_end(const char *name);
+/* With its file. NULL: all. */
+MUST_USE enum status trace_delete(const char *name);
+/* Appends what its file has from `position` on, at most `count` bytes. */
+MUST_USE enum status trace_read(const char *name, uint64_t position, size_t count, struct buffer *out);
+
+/* ---- in the words of the command line ---- */
+
+/* type: as trace_type_name(), or "client". name NULL: it is known by type and value. for_s 0: until it is stopped. */
+MUST_USE enum status trace_say(const char *name, const char *type, const char *value, const char *path, uint64_t for_s,
+                               bool json);
+MUST_USE enum status trace_unsay(const char *type, const char *value);

@@ -1,0 +1,34 @@
+#pragma once
+/*
+ * retained_asked.h - the subscriptions that retained messages are on their way to, by session and by filter.
+ *
+ * A worker may have a hundred thousand of them, all of a client that asked for as many filters at once. So nobody walks
+ * through those of others, nor through his own to find one.
+ *
+ * Ownership  embedded in what serves the subscription. An empty table of askers is all zero, and owns nothing.
+ * Threads    one: the worker's.
+ */
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
+#include "broker/lib/base/view.h"
+
+struct asker;
+struct session;
+
+struct asked {
+    struct node       link;      /* of its asker's */
+    struct table_item item;      /* ... by filter */
+    struct asker     *asker;     /* NULL: in no table */
+    struct view       filter;    /* borrowed */
+};
+
+/* The session has asked for that filter, and not before. */
+void asked_add(struct table *askers, struct asked *a, const struct session *s, struct view filter);
+/* It may be in no table. */
+void asked_remove(struct asked *a);
+
+/* NULL: the session is not waiting for what this filter matches / for anything. */
+struct asked *asked_find(const struct table *askers, const struct session *s, struct view filter);
+struct asked *asked_first(const struct table *askers, const struct session *s);
+/* For each of the session; fn may remove the one it gets. */
+void asked_each(const struct table *askers, const struct session *s, void (*fn)(struct asked *a, void *arg), void *arg);

@@ -1,0 +1,567 @@
+/*
+ * retained_delivery.c - retained messages on their way to a new subscription [MQTT-3.3.1-9].
+ *
+ *   session_subscribed ──► a topic without wildcards is answered at once
+ *        │
+ *        ▼ one job per subscription
+ *    running: a slice of the search, then others have their turn; or it waits for the disk
+ *        │ ▲
+ *        ▼ │ the socket and the queue have room
+ *    running, but looked at every PAUSE_MS only
+ *        │ ▲ the client comes back
+ *        ▼ │ the client goes; the session stays
+ *    asleep
+ *
+ * A job never overruns its client: it pauses while the socket is congested or
+ * the session's queue is half full, so that a wildcard over a million topics
+ * costs the subscriber none of them. It ends with its subscription or session,
+ * and goes along when the session moves to another worker.
+ *
+ * At QoS 1 and 2 a durable session must get on where it was, whatever happened
+ * meanwhile: its log keeps the place (durable_session.h), which wants an order
+ * (retained_order.h). Such a job ends with the connection, and another begins
+ * with the next.
+ *
+ * Threads    the session's worker, which alone touches its element of `turns`.
+ */
+#include <event2/event.h>
+#include <event2/event_struct.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/feature/retainer/retained_asked.h"
+#include "broker/feature/retainer/retained_order.h"
+#include "broker/feature/retainer/retained_search.h"
+#include "broker/feature/retainer/retained_topics.h"
+#include "broker/feature/retainer/retainer.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
+
+#define NODES_PER_TURN 2000u    /* looked at before others have their turn */
+#define FOUND_MAX      64u      /* messages a job holds */
+#define GIVEN_PER_TURN 256u
+#define JOBS_PER_TURN  1000u
+#define PAUSE_MS       5        /* a job without room is looked at again */
+#define QUEUE_ROOM     1000u    /* most a job puts into a queue without limit */
+#define CLOCK_SLACK_MS 20u      /* what comes from disk knows the time of day it was received, in milliseconds */
+
+/* One subscription that is being served. */
+struct job {
+    struct node             link;      /* turn.running or turn.asleep */
+    struct asked            asked;     /* turn.askers: one job for each filter */
+    struct session         *session;
+    struct retained_search *search;
+    struct sub_options      options;
+    struct retained_order  *order;     /* in place of `search` and found[], where the log keeps the place */
+    struct retained_walk    walk;
+    bool                    paid;      /* retainer_may_deliver() has been asked for the next one */
+    bool                    is_asleep;
+    bool                    is_old;    /* asked for again since the search began */
+    unsigned                times;     /* a topic still goes out: once for each time it was asked for [MQTT-3.8.4-4] */
+    size_t                  at;        /* found[at] is next */
+    size_t                  count;
+    char                   *filter;    /* as the client wrote it */
+    struct message         *found[FOUND_MAX];
+};
+
+struct turn {
+    struct worker *worker;     /* NULL until the first job */
+    struct event   timer;
+    struct list    running;
+    struct list    asleep;
+    struct table   askers;     /* retained_asked.h */
+};
+
+static struct turn turns[TOPIC_WORKERS_MAX];
+
+/* Takes over the reference. */
+static void give(struct session *s, const struct sub_options *o, struct message *m)
+{
+    if (o->no_local && durable_is_publisher(s, m)) {
+        metric_inc(METRIC_DELIVERY_DROPPED);
+        metric_inc(METRIC_DELIVERY_DROPPED_NO_LOCAL);
+        message_unref(m);
+        return;
+    }
+    uint8_t qos = s->zone->mqtt.upgrade_qos || m->qos > o->qos ? o->qos : m->qos;
+
+    /* [MQTT-3.3.1-8]: the flag says that it comes from the store. */
+    session_deliver(s, (struct delivery){ .message = m, .subscription_id = o->id, .qos = qos, .retain = true });
+}
+
+static bool has_room(const struct session *s)
+{
+    uint32_t limit;
+
+    if (!s->connection || connection_congested(s->connection))
+        return false;
+    if (!s->mqueue)
+        return true;
+    limit = min_u32(s->mqueue->limit, QUEUE_ROOM);
+    return s->mqueue->count < (limit + 1) / 2;
+}
+
+/* ---- jobs ---- */
+
+static struct job *job_of(struct asked *a)
+{
+    return CONTAINER_OF(a, struct job, asked);
+}
+
+static void drop_found(struct job *j)
+{
+    while (j->at < j->count)
+        message_unref(j->found[j->at++]);
+}
+
+static void job_free(struct job *j)
+{
+    list_remove(&j->link);
+    asked_remove(&j->asked);
+    drop_found(j);
+    retained_search_free(j->search);
+    retained_order_free(j->order);
+    durable_walk_leave(&j->walk);
+    free(j->filter);
+    free(j);
+}
+
+/* Its client was away: what the disk had for it may have changed meanwhile. */
+static void ask_again(struct job *j)
+{
+    if (retained_search_again(j->search, j->at < j->count ? j->found[j->at] : NULL))
+        drop_found(j);
+}
+
+/* Whoever asked for a topic again is to get what it has now. */
+static void renew(struct job *j)
+{
+    if (!j->is_old || !retained_search_restart(j->search))
+        return;
+    j->is_old = false;
+    drop_found(j);
+}
+
+enum step { STEP_AGAIN, STEP_PAUSED, STEP_OVER };
+
+static void on_read(struct worker *w, void *arg);
+
+/* Of what it found: the next one. */
+static void give_next(struct job *j)
+{
+    struct message *m = j->found[j->at];
+
+    if (j->times > 1) {
+        j->times--;
+        (void)message_ref(m);
+    } else {
+        j->times = 0;
+        j->at++;
+    }
+    give(j->session, &j->options, m);
+}
+
+static enum step job_step(struct worker *w, struct job *j)
+{
+    unsigned nodes = NODES_PER_TURN;
+    unsigned given = 0;
+
+    renew(j);
+    for (;;) {
+        while (j->at < j->count) {
+            if (!retained_search_stands(j->search, j->found[j->at], w->now_ms)) {
+                message_unref(j->found[j->at++]);
+                continue;
+            }
+            if (given++ == GIVEN_PER_TURN)
+                return STEP_AGAIN;
+            if (!has_room(j->session) || !retainer_may_deliver(w))    /* this one last: it is counted */
+                return STEP_PAUSED;
+            give_next(j);
+        }
+        j->at = j->count = 0;
+        if (nodes == 0)
+            return STEP_AGAIN;
+        switch (retained_search_next(j->search, &nodes, j->found, FOUND_MAX, &j->count)) {
+        case SEARCH_ON:   break;
+        case SEARCH_DISK: retained_search_ask(j->search, w, on_read, j); return STEP_PAUSED;
+        case SEARCH_END:  return STEP_OVER;
+        }
+    }
+}
+
+/* The store may have another message under that topic by now. What it got after the subscription is on its way there from
+ * the log, if it has a QoS. NULL: nothing is to be sent. */
+static struct message *still_owed(struct worker *w, const struct job *j, struct message *picked)
+{
+    uint64_t        since_ms = j->walk.since_ms + (retainer_topics() ? CLOCK_SLACK_MS : 0);
+    struct message *m;
+
+    if (retainer_topics())
+        m = retained_order_stands(j->order, w->now_ms) ? message_ref(picked) : NULL;
+    else
+        m = retained_get(retainer_store(), message_topic(picked));
+    if (m && !retainer_drop_expired(m, w->now_ms) && !(m->qos > 0 && m->received_ms > since_ms) &&
+        !(j->options.no_local && durable_is_publisher(j->session, m)))
+        return m;
+    message_unref(m);
+    return NULL;
+}
+
+/* False: no room. */
+static bool give_in_order(struct worker *w, struct job *j, struct message *picked)
+{
+    const struct sub_options *o = &j->options;
+    struct message           *m = still_owed(w, j, picked);
+    struct delivery           d = { .message = m, .subscription_id = o->id, .retain = true };
+
+    if (!m)
+        return true;
+    if (!j->paid && !retainer_may_deliver(w)) {
+        message_unref(m);
+        return false;
+    }
+    d.qos = j->session->zone->mqtt.upgrade_qos || m->qos > o->qos ? o->qos : m->qos;
+    j->paid = !durable_walk_send(&j->walk, &d);
+    if (j->paid)
+        message_unref(m);
+    return !j->paid;
+}
+
+static enum step step_in_order(struct worker *w, struct job *j)
+{
+    unsigned nodes = NODES_PER_TURN;
+
+    for (unsigned given = 0; durable_walk_goes_on(&j->walk); given++) {
+        struct message *next;
+
+        switch (retained_order_look(j->order, &nodes, &next)) {
+        case ORDER_LATER: return STEP_AGAIN;
+        case ORDER_DISK:  retained_order_ask(j->order, w, on_read, j); return STEP_PAUSED;
+        case ORDER_END:   durable_walk_over(&j->walk); return STEP_OVER;
+        case ORDER_FOUND: break;
+        }
+        if (given == GIVEN_PER_TURN)
+            return STEP_AGAIN;
+        if (!give_in_order(w, j, next))
+            return STEP_PAUSED;
+        retained_order_take(j->order);
+    }
+    return STEP_OVER;
+}
+
+static void wake_in(struct turn *t, int ms)
+{
+    struct timeval delay = { 0, ms * 1000 };
+
+    if (ms > 0 && event_pending(&t->timer, EV_TIMEOUT, NULL))    /* not later than somebody else wants it */
+        return;
+    (void)event_add(&t->timer, &delay);
+}
+
+static void take_turn(struct turn *t)
+{
+    const struct node *last = t->running.head.prev;
+    const struct node *n = NULL;
+    bool               again = false;
+
+    for (unsigned i = 0; i < JOBS_PER_TURN && n != last && (n = list_turn(&t->running)); i++) {    /* each once */
+        struct job *j = NODE_OWNER(n, struct job, link);
+        enum step   step = j->order ? step_in_order(t->worker, j) : job_step(t->worker, j);
+
+        if (step == STEP_OVER)
+            job_free(j);
+        again |= step == STEP_AGAIN;
+    }
+    if (!list_empty(&t->running))
+        wake_in(t, again ? 0 : PAUSE_MS);
+}
+
+static void on_timer(evutil_socket_t fd, short events, void *arg)
+{
+    struct turn *t = arg;
+
+    (void)fd;
+    (void)events;
+    worker_awake(t->worker);
+    take_turn(t);
+}
+
+static struct turn *turn_of(struct worker *w)
+{
+    struct turn *t = &turns[w->index];
+
+    if (!t->worker) {
+        t->worker = w;
+        list_init(&t->running);
+        list_init(&t->asleep);
+        (void)event_assign(&t->timer, w->base, -1, 0, on_timer, t);
+    }
+    return t;
+}
+
+/* NULL: none is under way. */
+static struct job *find_job(const struct session *s, struct view filter)
+{
+    struct asked *a = asked_find(&turns[s->worker->index].askers, s, filter);
+
+    return a ? job_of(a) : NULL;
+}
+
+static void each_job(const struct session *s, void (*fn)(struct asked *a, void *arg), void *arg)
+{
+    asked_each(&turns[s->worker->index].askers, s, fn, arg);
+}
+
+static void drop(struct asked *a, void *arg)
+{
+    (void)arg;
+    job_free(job_of(a));
+}
+
+static void put_in(struct turn *t, struct job *j, bool is_asleep)
+{
+    list_remove(&j->link);
+    list_push_back(is_asleep ? &t->asleep : &t->running, &j->link);
+    j->is_asleep = is_asleep;
+}
+
+static void lull(struct asked *a, void *turn)
+{
+    struct job *j = job_of(a);
+
+    if (j->order)
+        job_free(j);
+    else
+        put_in(turn, j, true);
+}
+
+static void rouse(struct asked *a, void *turn)
+{
+    struct job *j = job_of(a);
+
+    if (!j->is_asleep)
+        return;
+    ask_again(j);
+    put_in(turn, j, false);
+    wake_in(turn, PAUSE_MS);
+}
+
+static struct job *job_start(struct session *s, struct view filter, const struct sub_options *o)
+{
+    struct turn *t = turn_of(s->worker);
+    struct job  *j = mem_zalloc(sizeof(*j));
+
+    node_init(&j->link);
+    node_init(&j->walk.link);
+    j->session = s;
+    j->options = *o;
+    j->times = 1;
+    j->filter = mem_strndup(filter);
+    asked_add(&t->askers, &j->asked, s, (struct view){ j->filter, filter.len });
+    put_in(t, j, !s->connection);
+    return j;
+}
+
+static void run_job(struct job *j)
+{
+    struct worker *w = j->session->worker;
+
+    switch (j->order ? step_in_order(w, j) : job_step(w, j)) {
+    case STEP_OVER:   job_free(j); break;
+    case STEP_AGAIN:  wake_in(&turns[w->index], 0); break;
+    case STEP_PAUSED: wake_in(&turns[w->index], PAUSE_MS); break;
+    }
+}
+
+/* What the disk had is there. */
+static void on_read(struct worker *w, void *arg)
+{
+    (void)w;
+    run_job(arg);
+}
+
+/* ---- subscriptions ---- */
+
+static void serve_filter(struct session *s, const struct topic_filter *f, const struct sub_options *o)
+{
+    struct job *j = job_start(s, f->full, o);
+
+    j->search = retained_search_new(retainer_store(), f->filter);
+    run_job(j);
+}
+
+static void serve_topic(struct session *s, const struct topic_filter *f, const struct sub_options *o)
+{
+    struct message *m;
+
+    if (retainer_topics() && retained_topics_has(retainer_topics(), hash_view(f->filter))) {
+        serve_filter(s, f, o);
+        return;
+    }
+    m = retained_get(retainer_store(), f->filter);
+    if (!m)
+        return;
+    if (!retainer_drop_expired(m, s->worker->now_ms)) {
+        if (has_room(s) && retainer_may_deliver(s->worker)) {
+            give(s, o, m);
+            return;
+        }
+        serve_filter(s, f, o);
+    }
+    message_unref(m);
+}
+
+static void on_room(struct retained_walk *walk)
+{
+    struct job    *j = CONTAINER_OF(walk, struct job, walk);
+    struct worker *w = j->session->worker;
+
+    switch (step_in_order(w, j)) {
+    case STEP_OVER:   job_free(j); break;
+    case STEP_AGAIN:  wake_in(&turns[w->index], 0); break;
+    case STEP_PAUSED: break;    /* asked again when there is more room, and by the timer */
+    }
+}
+
+static void serve_in_order(struct session *s, const struct topic_filter *f, const struct sub_options *o)
+{
+    struct job *j = job_start(s, f->full, o);
+
+    j->walk.room = on_room;
+    if (!durable_walk_begin(s, f, &j->walk)) {
+        job_free(j);
+        return;
+    }
+    j->order = retained_order_new(retainer_store(), f->filter, j->walk.after);
+    run_job(j);
+}
+
+/* The same subscription again, while the job of the last time goes on. True: that one does it. */
+static bool ask_once_more(struct session *s, const struct topic_filter *f, const struct sub_options *o)
+{
+    struct job *j = find_job(s, f->full);
+
+    if (!j)
+        return false;
+    if (f->has_wildcard || j->order || durable_keeps_retained(s, o)) {    /* from the beginning */
+        job_free(j);
+        return false;
+    }
+    j->options = *o;
+    j->is_old = true;
+    j->times++;
+    return true;
+}
+
+static void on_subscribed(struct session *s, const struct topic_filter *f, const struct sub_options *o, bool is_new)
+{
+    if (f->kind == FILTER_SHARED || f->kind == FILTER_QUEUE)
+        return;    /* [MQTT-4.8.2] sends none */
+    if (o->retain_handling == 2 || (o->retain_handling == 1 && !is_new))
+        return;    /* [MQTT-3.3.1-10], [MQTT-3.3.1-11] */
+    if (ask_once_more(s, f, o))
+        return;
+    if (durable_keeps_retained(s, o))
+        serve_in_order(s, f, o);
+    else if (retainer_is_empty())
+        return;
+    else if (f->has_wildcard)
+        serve_filter(s, f, o);
+    else
+        serve_topic(s, f, o);
+}
+
+static void on_owed(struct session *s, const struct topic_filter *f, const struct sub_options *o)
+{
+    serve_in_order(s, f, o);
+}
+
+static void on_unsubscribed(struct session *s, struct view filter)
+{
+    struct job *j = find_job(s, filter);
+
+    if (j)
+        job_free(j);
+}
+
+static void on_ended(struct session *s)
+{
+    each_job(s, drop, NULL);
+}
+
+static bool on_rests(struct session *s)
+{
+    return !asked_first(&turns[s->worker->index].askers, s);
+}
+
+static void on_disconnected(struct connection *c, struct session *s, const char *reason)
+{
+    (void)c;
+    (void)reason;
+    each_job(s, lull, &turns[s->worker->index]);
+}
+
+static void on_connected(struct connection *c)
+{
+    each_job(c->session, rouse, &turns[c->worker->index]);
+}
+
+/* ---- the session moves to another worker ---- */
+
+static void arrive(struct worker *w, void *arg)
+{
+    struct job  *j = arg;
+    struct turn *t = turn_of(w);
+
+    asked_add(&t->askers, &j->asked, j->session, (struct view){ j->filter, strlen(j->filter) });
+    put_in(t, j, true);    /* its client is about to be connected */
+}
+
+static void hand_over(struct asked *a, void *arg)
+{
+    struct job     *j = job_of(a);
+    struct session *to = arg;
+
+    list_remove(&j->link);
+    asked_remove(a);
+    ask_again(j);
+    j->session = to;
+    worker_call(to->worker, arrive, j);
+}
+
+static void on_moved(struct session *from, struct session *to)
+{
+    each_job(from, hand_over, to);
+}
+
+static void on_stopped(struct worker *w)
+{
+    struct turn *t = &turns[w->index];
+    struct node *n;
+
+    if (!t->worker)
+        return;
+    (void)event_del(&t->timer);
+    list_splice_back(&t->running, &t->asleep);    /* handed over to a worker that was stopping already */
+    while ((n = list_first(&t->running)) != NULL)
+        job_free(NODE_OWNER(n, struct job, link));
+}
+
+void retained_delivery_start(void)
+{
+    hook_add_session_subscribed(on_subscribed);
+    hook_add_session_owed_retained(on_owed);
+    hook_add_session_unsubscribed(on_unsubscribed);
+    hook_add_session_ended(on_ended);
+    hook_add_session_moved(on_moved);
+    hook_add_session_rests(on_rests);
+    hook_add_client_connected(on_connected);
+    hook_add_client_disconnected(on_disconnected);
+    hook_add_worker_stopped(on_stopped);
+}

@@ -1,0 +1,533 @@
+/*
+ * retainer.c - keeps the last message of a topic that was published with RETAIN
+ * [MQTT-3.3.1-5]: what may be stored, for how long, and how much of it.
+ *
+ *   message_published ──► limits ──► life ──► retained_store.c
+ *                                                  │
+ *              retained_delivery.c ◄───────────────┘  to who subscribes later
+ *
+ * With retainer.backend.ram_copies off the store has a message only until the
+ * log has it; then its topic's hash stays (retained_topics.c), and who asks gets
+ * it from disk (retained_search.c).
+ *
+ * Threads    message_published: any worker.
+ */
+#include "broker/feature/retainer/retainer.h"
+
+#include <pthread.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/feed/retained_ended.h"
+#include "broker/core/durable/feed/retained_reader.h"
+#include "broker/core/node_state.h"
+#include "broker/feature/feature.h"
+#include "broker/feature/retainer/retained_pending.h"
+#include "broker/feature/retainer/retained_search.h"
+#include "broker/feature/retainer/retained_topics.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+
+#define FOUND_MAX 256u
+
+/* Expired messages go when they are met; a sweep meets them all. Thread: worker 0. */
+struct sweep {
+    struct retained_search *search;
+    uint64_t                next_ms;
+};
+
+static struct retained_store  *store;
+static struct retained_topics *on_disk;    /* NULL: memory has all */
+static struct broker          *node;
+static struct sweep           sweep;
+static pthread_mutex_t        rates_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct bucket          store_rate GUARDED_BY(rates_lock);
+static struct bucket          delivery_rate GUARDED_BY(rates_lock);
+
+struct retained_store *retainer_store(void)
+{
+    return store;
+}
+
+struct retained_topics *retainer_topics(void)
+{
+    return on_disk;
+}
+
+size_t retainer_count(void)
+{
+    return on_disk ? (size_t)metric_get(METRIC_RETAINED_COUNT) : retained_count(store);
+}
+
+bool retainer_is_empty(void)
+{
+    return retainer_count() == 0 && !retained_topics_are_elsewhere(on_disk);
+}
+
+size_t retainer_bytes(void)
+{
+    return retained_bytes(store) + (on_disk ? retained_topics_bytes(on_disk) : 0);
+}
+
+/* A node that lacks shards is told how many there are (durable_counts.c). */
+static void count(int by)
+{
+    if (!retained_topics_are_elsewhere(on_disk))
+        metric_add(METRIC_RETAINED_COUNT, by);
+}
+
+/* Removes one and keeps the gauge right; true when it was there, or may have been. */
+static bool remove_topic(struct view topic)
+{
+    bool was_there;
+
+    retained_copy_deleted(topic);
+    was_there = retained_remove(store, topic);
+    if (on_disk && retained_topics_remove(on_disk, hash_view(topic)))
+        was_there = true;
+    if (was_there)
+        count(-1);
+    return was_there;
+}
+
+bool retainer_drop_expired(struct message *m, uint64_t now_ms)
+{
+    uint32_t left_s;
+
+    if (message_remaining(m, now_ms, &left_s))
+        return false;
+    if (retained_remove_message(store, m)) {
+        count(-1);
+        if (!(m->flags & MESSAGE_SYS))
+            retained_ended_note(message_topic(m));
+    }
+    return true;
+}
+
+void retainer_forget(const struct message *m, uint64_t era)
+{
+    if (!retained_topics_remove_old(on_disk, m->topic_hash, era))
+        return;
+    count(-1);
+    retained_ended_note(message_topic(m));
+}
+
+/* ---- looking for them ---- */
+
+struct retained_read *retainer_read(struct view filter)
+{
+    struct conf          *conf = broker_conf(node);
+    struct retained_read *r = retained_read_new(node->durable, filter, conf->retainer.flow_control.batch_read_number);
+
+    conf_unref(conf);
+    return r;
+}
+
+/* Calls fn for what the filter matches until it returns false. False: another node did not answer, and there may be more. */
+static bool each(struct view filter, bool (*fn)(struct message *m, void *arg), void *arg)
+{
+    struct retained_search *s = retained_search_new(store, filter);
+    enum search_step        step = SEARCH_ON;
+    bool                    more = true;
+    bool                    answered = true;
+
+    while (more && answered && step != SEARCH_END) {
+        struct message *found[FOUND_MAX];
+        unsigned        nodes = 2 * FOUND_MAX;
+        size_t          count;
+
+        step = retained_search_next(s, &nodes, found, FOUND_MAX, &count);
+        for (size_t i = 0; i < count; i++) {
+            more = more && fn(found[i], arg);
+            message_unref(found[i]);
+        }
+        if (step == SEARCH_DISK)
+            answered = retained_search_wait(s);
+    }
+    retained_search_free(s);
+    return answered;
+}
+
+bool retainer_each(bool (*fn)(struct message *m, void *arg), void *arg)
+{
+    return each(VIEW_NONE, fn, arg);
+}
+
+static bool take_it(struct message *m, void *found)
+{
+    *(struct message **)found = message_ref(m);
+    return false;
+}
+
+enum status retainer_find(struct view topic, struct message **out)
+{
+    struct message *m = NULL;
+    bool            answered = !topic_name_valid(topic) || each(topic, take_it, &m);
+
+    if (!m)
+        return answered ? ST_NOT_FOUND : ST_AGAIN;
+    *out = m;
+    return ST_OK;
+}
+
+/* ---- rates; they are the node's, and off unless configured ---- */
+
+static bool take(struct conf_rate rate, struct bucket *b, uint64_t now_ms)
+{
+    bool ok;
+
+    if (rate.amount == 0)
+        return true;
+    (void)pthread_mutex_lock(&rates_lock);
+    ok = bucket_take(b, 1, now_ms);
+    (void)pthread_mutex_unlock(&rates_lock);
+    return ok;
+}
+
+static struct conf_rate delivery_rate_of(const struct conf *conf)
+{
+    return conf->retainer.delivery_rate.amount ? conf->retainer.delivery_rate
+                                               : conf->retainer.flow_control.batch_deliver_limiter;
+}
+
+static void set_rates(const struct conf *conf)
+{
+    (void)pthread_mutex_lock(&rates_lock);
+    bucket_init(&store_rate, conf->retainer.max_publish_rate, (struct conf_rate){ 0 }, 0);
+    bucket_init(&delivery_rate, delivery_rate_of(conf), (struct conf_rate){ 0 }, 0);
+    (void)pthread_mutex_unlock(&rates_lock);
+}
+
+bool retainer_may_deliver(struct worker *w)
+{
+    return take(delivery_rate_of(w->conf), &delivery_rate, w->now_ms);
+}
+
+/* ---- storing ---- */
+
+static void refuse(enum metric why, const char *reason, const struct message *m)
+{
+    metric_inc(why);
+    log_limited(LOG_WARN, NULL, "retained_not_stored reason=%s topic=\"%.*s\" payload_bytes=%u", reason,
+                VIEW_ARG(message_topic(m)), m->payload_len);
+}
+
+static bool table_full(const struct conf_retainer *conf, const struct message *m)
+{
+    uint32_t        max = conf->backend.max_retained_messages;
+    struct message *present;
+
+    if (max == 0 || retainer_count() < max)
+        return false;
+    if (on_disk)
+        return !retained_topics_has(on_disk, m->topic_hash);
+    present = retained_get(store, message_topic(m));    /* what is there may be replaced */
+    message_unref(present);
+    return !present;
+}
+
+/* A node without shards cannot say which topics have one. The log can, and is asked where there is no room for more. */
+static bool has_room(const struct conf_retainer *conf, struct publish_request *r, const struct message *m)
+{
+    uint32_t max = conf->backend.max_retained_messages;
+
+    if (!retained_topics_are_elsewhere(on_disk))
+        return !table_full(conf, m);
+    r->replaces = max != 0 && retainer_count() >= max;
+    return true;
+}
+
+static bool acceptable(struct worker *w, struct publish_request *r, const struct message *m)
+{
+    const struct conf_retainer *conf = &w->conf->retainer;
+
+    if (m->flags & MESSAGE_SYS)
+        return true;    /* what limits clients must not silence the broker */
+    if (conf->max_payload_size && m->payload_len > conf->max_payload_size) {
+        refuse(METRIC_RETAINED_DROPPED_TOO_LARGE, "max_payload_size", m);
+        return false;
+    }
+    if (!has_room(conf, r, m)) {
+        refuse(METRIC_RETAINED_DROPPED_TABLE_FULL, "max_retained_messages", m);
+        return false;
+    }
+    if (!take(conf->max_publish_rate, &store_rate, w->now_ms)) {
+        refuse(METRIC_RETAINED_DROPPED_RATE, "max_publish_rate", m);
+        return false;
+    }
+    return true;
+}
+
+bool retainer_would_take(struct worker *w, struct publish_request *r, const struct message *m)
+{
+    return m->flags & MESSAGE_RETAIN && w->conf->retainer.enable && (m->payload_len == 0 || acceptable(w, r, m));
+}
+
+/* The message with another life than its publisher gave it; it begins when the original was received. One that the log has
+ * just had from another node does not say when that was: now. */
+static struct message *with_expiry(struct message *m, uint64_t life_ms)
+{
+    return message_new(&(struct message_parts){ .topic = message_topic(m),
+                                                .payload = message_payload(m),
+                                                .props = message_props(m),
+                                                .qos = m->qos,
+                                                .flags = (uint8_t)(m->flags | MESSAGE_EXPIRES),
+                                                .expiry_s = (uint32_t)min_u64((life_ms + 999) / 1000, UINT32_MAX),
+                                                .publisher = m->publisher,
+                                                .now_ms = m->received_ms ? m->received_ms : clock_monotonic_ms() });
+}
+
+/* What is kept of a message: a reference; NULL when its life is not allowed to be endless. */
+static struct message *kept_form(const struct conf_retainer *conf, struct message *m)
+{
+    bool     overridden = conf->msg_expiry_interval_override != 0 && conf->msg_expiry_interval_override != CONF_INFINITY;
+    uint64_t life_ms = conf->msg_expiry_interval == CONF_INFINITY ? 0 : conf->msg_expiry_interval;
+
+    if (overridden && !(m->flags & MESSAGE_SYS))
+        return with_expiry(m, conf->msg_expiry_interval_override);
+    if (m->flags & MESSAGE_EXPIRES)
+        return message_ref(m);
+    if (life_ms)
+        return with_expiry(m, life_ms);
+    return conf->allow_never_expire || (m->flags & MESSAGE_SYS) ? message_ref(m) : NULL;
+}
+
+struct message *retainer_with_life(struct message *m)
+{
+    struct conf    *conf = broker_conf(node);
+    struct message *kept = kept_form(&conf->retainer, m);
+
+    conf_unref(conf);
+    message_unref(m);
+    return kept;
+}
+
+/* True: its topic had none. In memory it stays until the log has it, if only the disk is to have it: as it is, to be found again;
+ * its life is counted when it is looked up. */
+static bool store_it(struct message *m, struct message *kept)
+{
+    bool is_new;
+
+    if (!on_disk || m->flags & MESSAGE_SYS)
+        return retained_put(store, kept);
+    is_new = retained_topics_change(on_disk, m->topic_hash);
+    (void)retained_put(store, m);
+    return is_new;
+}
+
+static void keep(struct worker *w, struct publish_request *r, struct message *m)
+{
+    bool            may_be_known = false;
+    struct message *kept;
+
+    if (!acceptable(w, r, m))
+        return;
+    kept = kept_form(&w->conf->retainer, m);
+    if (!kept) {
+        log_limited(LOG_WARN, NULL, "retained_not_stored reason=allow_never_expire topic=\"%.*s\"",
+                    VIEW_ARG(message_topic(m)));
+        return;
+    }
+    if (publish_is_retained_by_log(w, m)) {
+        m->flags |= MESSAGE_RETAINED;    /* nobody else has seen it yet */
+        may_be_known = publish_may_be_known(r);
+        (void)retained_pending_begin(m, may_be_known);
+    }
+    if (!may_be_known && store_it(m, kept))
+        count(1);
+    metric_inc(METRIC_MESSAGES_RETAINED);
+    message_unref(kept);
+}
+
+static void restore(struct view topic, struct message *m);
+
+/* [MQTT-3.3.1-6]. The log need not know where there is nothing to delete; but another node may have something that has not come
+ * here yet. */
+static void delete_retained(const struct worker *w, const struct publish_request *r, struct message *m)
+{
+    bool may_be_known, others;
+
+    if (!publish_is_retained_by_log(w, m)) {
+        (void)remove_topic(message_topic(m));
+        return;
+    }
+    may_be_known = publish_may_be_known(r);
+    others = retained_pending_begin(m, may_be_known);
+    if (may_be_known || remove_topic(message_topic(m)) || others || w->broker->nodes)
+        m->flags |= MESSAGE_RETAINED;
+    else
+        retained_pending_end(m, restore);
+}
+
+static bool on_published(struct worker *w, struct publish_request *r, struct message *m)
+{
+    const struct conf_retainer *conf = &w->conf->retainer;
+
+    if (LIKELY(!(m->flags & MESSAGE_RETAIN)) || !conf->enable)
+        return true;
+    if (m->payload_len > 0) {    /* [MQTT-3.3.1-5] */
+        if (r)    /* else it comes out of the log, which has told on_restored() */
+            keep(w, r, m);
+        return true;
+    }
+    if (r)
+        delete_retained(w, r, m);    /* and is not kept itself [MQTT-3.3.1-7] */
+    return !conf->stop_publish_clear_msg;
+}
+
+/* ---- the sweep ---- */
+
+static void sweep_step(struct worker *w, void *arg)
+{
+    struct message  *found[FOUND_MAX];
+    unsigned         nodes = w->conf->retainer.msg_clear_limit;
+    enum search_step step = SEARCH_ON;
+    size_t           n;
+
+    (void)arg;
+    while (nodes > 0 && step == SEARCH_ON) {
+        step = retained_search_next(sweep.search, &nodes, found, FOUND_MAX, &n);
+        for (size_t i = 0; i < n; i++) {
+            (void)retained_search_stands(sweep.search, found[i], w->now_ms);
+            message_unref(found[i]);
+        }
+    }
+    if (step == SEARCH_DISK)
+        retained_search_ask(sweep.search, w, sweep_step, NULL);
+    if (step != SEARCH_END)
+        return;
+    retained_search_free(sweep.search);
+    sweep.search = NULL;
+}
+
+static void on_tick(struct worker *w)
+{
+    const struct conf_retainer *conf = &w->conf->retainer;
+
+    if (w->index != 0)
+        return;
+    retained_ended_tick(w);
+    if (conf->msg_clear_interval == 0 || conf->msg_clear_interval == CONF_INFINITY)
+        return;
+    if (retained_topics_are_elsewhere(on_disk))    /* where they are */
+        return;
+    if (sweep.next_ms == 0)
+        sweep.next_ms = w->now_ms + conf->msg_clear_interval;
+    if (!sweep.search && w->now_ms >= sweep.next_ms) {
+        sweep.search = retained_search_new(store, VIEW("#"));
+        sweep.next_ms = w->now_ms + conf->msg_clear_interval;
+    }
+    if (sweep.search)
+        sweep_step(w, NULL);
+}
+
+static void on_stopped(struct worker *w)
+{
+    if (w->index != 0)
+        return;
+    retained_search_free(sweep.search);
+    sweep.search = NULL;
+}
+
+/* ---- what the log says, at a start and later ---- */
+
+/* The log has one, and so has the disk. What memory has of this topic is older, or comes after it. */
+static bool note_on_disk(struct view topic)
+{
+    (void)retained_remove(store, topic);
+    return retained_topics_add(on_disk, hash_view(topic));
+}
+
+/* Memory is to have what the log has; m NULL: nothing. */
+static void restore(struct view topic, struct message *m)
+{
+    struct message *kept = m ? retainer_with_life(message_ref(m)) : NULL;
+    uint32_t        left_s;
+    bool            is_over = kept && !message_remaining(kept, clock_monotonic_ms(), &left_s);
+
+    if (is_over)
+        retained_ended_note(topic);
+    if (!kept || is_over)
+        (void)remove_topic(topic);
+    else if (on_disk && !(m->flags & MESSAGE_SYS) ? note_on_disk(topic) : retained_put(store, kept))
+        count(1);
+    message_unref(kept);
+}
+
+static void on_restored(struct view topic, struct message *m)
+{
+    retained_pending_applied(topic, m, restore);
+}
+
+/* With other nodes this one's disk has it when on_restored() is told; the disk of another one has it now. */
+static void on_logged(struct message *m, bool is_kept)
+{
+    if (on_disk && (!is_kept || !node->nodes || retained_topics_are_elsewhere(on_disk)))
+        (void)retained_remove_message(store, m);
+    retained_pending_end(m, restore);
+}
+
+static void on_sought(struct view topic, struct message **found)
+{
+    *found = retained_get(store, topic);
+    if (!*found && on_disk)
+        *found = retained_read_now(node->durable, topic);
+}
+
+/* ---- life ---- */
+
+static void on_conf_changed(struct broker *b, const struct conf *before, const struct conf *after)
+{
+    (void)b;
+    (void)before;
+    set_rates(after);
+}
+
+/* A node that lacks shards has not all of them, whatever ram_copies says. */
+static void on_store_ready(struct broker *b)
+{
+    if (!b->state->partial || !b->durable || b->conf->retainer.backend.storage_type != CONF_RETAINER_DISC)
+        return;
+    count(-(int)retainer_count());
+    retained_topics_free(on_disk);
+    on_disk = retained_topics_new_elsewhere();
+}
+
+void retainer_start(struct broker *b)
+{
+    const struct conf_retainer_backend *conf = &b->conf->retainer.backend;
+
+    node = b;
+    store = retained_store_new();
+    if (conf->storage_type == CONF_RETAINER_DISC && !conf->ram_copies && conf_keeps_sessions(b->conf))
+        on_disk = retained_topics_new();
+    set_rates(b->conf);
+    hook_add_store_ready(on_store_ready);
+    hook_add_message_published(on_published);
+    hook_add_retained_restored(on_restored);
+    hook_add_retained_applied(on_restored);
+    hook_add_retained_logged(on_logged);
+    hook_add_retained_sought(on_sought);
+    hook_add_worker_tick(on_tick);
+    hook_add_worker_stopped(on_stopped);
+    hook_add_conf_changed(on_conf_changed);
+    retained_delivery_start();
+    retained_copy_start();
+}
+
+void retainer_stop(struct broker *b)
+{
+    (void)b;
+    retained_copy_stop();
+    retained_pending_forget();
+    retained_ended_forget();
+    retained_store_free(store);
+    store = NULL;
+    retained_topics_free(on_disk);
+    on_disk = NULL;
+}

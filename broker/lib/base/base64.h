@@ -1,0 +1,8 @@
+#pragma once
+/* base64.h - Base64 in both alphabets, with or without its padding (RFC 4648). Thread: any. */
+#include "broker/lib/base/buffer.h"
+
+/* Appends the bytes. False: not Base64; then nothing was appended. */
+MUST_USE bool base64_read(struct view text, struct buffer *out);
+/* Appends text in the ordinary alphabet, padded. */
+void base64_write(struct view bytes, struct buffer *out);

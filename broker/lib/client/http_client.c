@@ -1,0 +1,449 @@
+/* http_client.c - one thread, one multi handle; what is beyond the connections waits in a list of our own. */
+#include "broker/lib/client/http_client.h"
+
+#include <curl/curl.h>
+#include <jansson.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/priority.h"
+
+enum {
+    LATE_PER_MS =
+        8, /* answers to those who waited in vain: all at once they would keep their worker from its clients */
+    LOOK_AGAIN_MS = 100, /* whether one of those who wait was given up */
+};
+
+struct http_client {
+    CURLM               *multi;
+    pthread_t            thread;
+    char                 name[16];
+    unsigned             connections, waiting_max;
+    bool                 gives_way;
+    atomic_uint          unanswered;
+    /* the thread's */
+    struct http_request *waiting, **end;
+    uint64_t             looked_ms;           /* through all of them */
+    struct http_request *running;
+    unsigned             running_count;
+    /* between threads */
+    pthread_mutex_t      lock;
+    struct http_request *sent, **sent_end;    /* under lock */
+    bool                 ending;              /* under lock */
+};
+
+/* ---- one request ---- */
+
+static size_t on_body(char *bytes, size_t one, size_t n, void *arg)
+{
+    struct http_request *r = arg;
+
+    (void)one;
+    if (buffer_len(&r->answer) + n > r->answer_max)
+        return 0;    /* ends the transfer */
+    buffer_append(&r->answer, bytes, n);
+    return n;
+}
+
+static void set_tls(CURL *easy, const struct http_tls *t)
+{
+    if (!t)
+        return;
+    (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYPEER, (long)t->verify);
+    (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, t->verify ? 2L : 0L);
+    if (t->ca_file && *t->ca_file)
+        (void)curl_easy_setopt(easy, CURLOPT_CAINFO, t->ca_file);
+    if (t->cert_file && *t->cert_file)
+        (void)curl_easy_setopt(easy, CURLOPT_SSLCERT, t->cert_file);
+    if (t->key_file && *t->key_file)
+        (void)curl_easy_setopt(easy, CURLOPT_SSLKEY, t->key_file);
+    if (t->key_password && *t->key_password)
+        (void)curl_easy_setopt(easy, CURLOPT_KEYPASSWD, t->key_password);
+}
+
+/* A value from a client that ends the header would begin another one. */
+static bool headers_are_lines(const struct http_request *r)
+{
+    for (size_t i = 0; i < r->header_count; i++) {
+        if (strpbrk(r->headers[i], "\r\n"))
+            return false;
+    }
+    return true;
+}
+
+static bool set_headers(struct http_request *r)
+{
+    struct curl_slist *list = curl_slist_append(NULL, "Expect:");    /* no waiting for 100 Continue */
+
+    for (size_t i = 0; i < r->header_count && list; i++)
+        list = curl_slist_append(list, r->headers[i]);
+    r->_headers = list;
+    return list && curl_easy_setopt(r->_easy, CURLOPT_HTTPHEADER, list) == CURLE_OK;
+}
+
+static bool prepare(struct http_request *r, uint64_t left_ms)
+{
+    CURL *easy = curl_easy_init();
+
+    r->_easy = easy;
+    if (!easy || !set_headers(r) || curl_easy_setopt(easy, CURLOPT_URL, r->url) != CURLE_OK ||
+        curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") != CURLE_OK)
+        return false;
+    (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, r);
+    (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+    (void)curl_easy_setopt(easy, CURLOPT_PROXY, "");    /* not what happens to stand in our environment */
+    (void)curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)left_ms);
+    (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)r->connect_timeout_ms);
+    (void)curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
+    (void)curl_easy_setopt(easy, CURLOPT_WRITEDATA, r);
+    if (strcmp(r->method, "HEAD") == 0)
+        (void)curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
+    else
+        (void)curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, r->method);
+    if (r->body.len || (strcmp(r->method, "GET") != 0 && strcmp(r->method, "HEAD") != 0)) {
+        (void)curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE, (long)r->body.len);
+        (void)curl_easy_setopt(easy, CURLOPT_POSTFIELDS, r->body.len ? r->body.p : "");
+    }
+    set_tls(easy, r->tls);
+    return true;
+}
+
+/* Hands it back. */
+static void answer(struct http_client *c, struct http_request *r, enum status st, const char *error)
+{
+    struct mailbox *home = r->home;
+
+    r->st = st;
+    (void)snprintf(r->error, sizeof(r->error), "%s", error);
+    curl_easy_cleanup(r->_easy);
+    curl_slist_free_all(r->_headers);
+    r->_easy = r->_headers = NULL;
+    (void)atomic_fetch_sub(&c->unanswered, 1);
+    if (home)
+        mailbox_post(home, &r->letter);
+    else
+        r->letter.open(&r->letter, NULL);
+}
+
+static void unlink_running(struct http_client *c, const struct http_request *r)
+{
+    struct http_request **at = &c->running;
+
+    while (*at != r)
+        at = &(*at)->_next;
+    *at = r->_next;
+    c->running_count--;
+}
+
+static void finished(struct http_client *c, CURL *easy, CURLcode result)
+{
+    struct http_request *r = NULL;
+    const char          *type = NULL;
+    long                 code = 0;
+    curl_off_t           after_s = 0;
+
+    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&r);
+    (void)curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &code);
+    (void)curl_easy_getinfo(easy, CURLINFO_CONTENT_TYPE, &type);
+    (void)curl_easy_getinfo(easy, CURLINFO_RETRY_AFTER, &after_s);
+    r->code = (unsigned)code;
+    if (r->status_suffices && code >= 200 && (result == CURLE_WRITE_ERROR || result == CURLE_OPERATION_TIMEDOUT))
+        result = CURLE_OK;
+    r->retry_after_ms = (uint64_t)after_s * 1000;
+    (void)snprintf(r->content_type, sizeof(r->content_type), "%s", type ? type : "");
+    (void)curl_multi_remove_handle(c->multi, easy);
+    unlink_running(c, r);
+    answer(c, r,
+           result == CURLE_OK                   ? ST_OK
+           : result == CURLE_OPERATION_TIMEDOUT ? ST_AGAIN
+                                                : ST_IO,
+           result == CURLE_OK ? "" : curl_easy_strerror(result));
+}
+
+/* ---- the thread ---- */
+
+static bool is_given_up(const struct http_request *r)
+{
+    return r->given_up && atomic_load_explicit(r->given_up, memory_order_relaxed);
+}
+
+static void start(struct http_client *c, struct http_request *r, uint64_t now_ms)
+{
+    if (is_given_up(r))
+        answer(c, r, ST_CLOSED, "given up");
+    else if (now_ms >= r->_deadline_ms)
+        answer(c, r, ST_AGAIN, "not in time: all connections are busy");
+    else if (!headers_are_lines(r))
+        answer(c, r, ST_INVALID, "a header has a line break in it");
+    else if (!prepare(r, r->_deadline_ms - now_ms) || curl_multi_add_handle(c->multi, r->_easy) != CURLM_OK)
+        answer(c, r, ST_IO, "the request cannot be made");
+    else {
+        r->_next = c->running;
+        c->running = r;
+        c->running_count++;
+    }
+}
+
+/* False: the client ends. */
+static bool take_sent(struct http_client *c)
+{
+    bool ending;
+
+    (void)pthread_mutex_lock(&c->lock);
+    if (c->sent) {
+        *c->end = c->sent;
+        c->end = c->sent_end;
+        c->sent = NULL;
+        c->sent_end = &c->sent;
+    }
+    ending = c->ending;
+    (void)pthread_mutex_unlock(&c->lock);
+    return !ending;
+}
+
+static struct http_request *pop_waiting(struct http_client *c)
+{
+    struct http_request *r = c->waiting;
+
+    c->waiting = r->_next;
+    if (!c->waiting)
+        c->end = &c->waiting;
+    return r;
+}
+
+/* How many milliseconds there is nothing to start. */
+static int start_waiting(struct http_client *c)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+    unsigned late = 0;
+
+    /* Who is first waited longest; while no connection is free only those whose time is over go. */
+    while (c->waiting && (c->running_count < c->connections || c->waiting->_deadline_ms <= now_ms)) {
+        if (c->waiting->_deadline_ms <= now_ms && late++ == LATE_PER_MS)
+            return 1;
+        start(c, pop_waiting(c), now_ms);
+    }
+    return c->waiting ? 50 : 1000;
+}
+
+static void end_running(struct http_client *c, struct http_request *r, const char *why)
+{
+    (void)curl_multi_remove_handle(c->multi, r->_easy);
+    unlink_running(c, r);
+    answer(c, r, ST_CLOSED, why);
+}
+
+/* Wherever they stand: who gives up does not wait for those before him. */
+static void end_given_up_waiting(struct http_client *c)
+{
+    struct http_request **at = &c->waiting;
+    struct http_request  *r;
+
+    while ((r = *at) != NULL) {
+        if (is_given_up(r)) {
+            *at = r->_next;
+            answer(c, r, ST_CLOSED, "given up");
+        } else {
+            at = &r->_next;
+        }
+    }
+    c->end = at;
+}
+
+static void end_given_up(struct http_client *c)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    for (struct http_request *r = c->running, *next; r; r = next) {
+        next = r->_next;
+        if (is_given_up(r))
+            end_running(c, r, "given up");
+    }
+    if (now_ms - c->looked_ms >= LOOK_AGAIN_MS) {
+        c->looked_ms = now_ms;
+        end_given_up_waiting(c);
+    }
+}
+
+static void end_all(struct http_client *c)
+{
+    while (c->running)
+        end_running(c, c->running, "ended");
+    while (c->waiting)
+        answer(c, pop_waiting(c), ST_CLOSED, "ended");
+}
+
+static void *work(void *arg)
+{
+    struct http_client *c = arg;
+
+    (void)pthread_setname_np(pthread_self(), c->name);
+    if (c->gives_way)
+        thread_stand_back();
+    while (take_sent(c)) {
+        int      pause_ms = start_waiting(c);
+        CURLMsg *m;
+        int      left;
+
+        end_given_up(c);
+        (void)curl_multi_perform(c->multi, &left);
+        while ((m = curl_multi_info_read(c->multi, &left)) != NULL) {
+            if (m->msg == CURLMSG_DONE)
+                finished(c, m->easy_handle, m->data.result);
+        }
+        if (pause_ms == 1 || !c->waiting || c->running_count >= c->connections)
+            (void)curl_multi_poll(c->multi, NULL, 0, pause_ms, NULL);
+    }
+    end_all(c);
+    return NULL;
+}
+
+/* ---- for callers ---- */
+
+static void init_curl(void)
+{
+    (void)curl_global_init(CURL_GLOBAL_DEFAULT);
+}
+
+struct http_client *http_client_new(const char *name, unsigned connections, unsigned waiting, bool gives_way)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    struct http_client   *c = mem_zalloc(sizeof(*c));
+
+    (void)pthread_once(&once, init_curl);
+    (void)snprintf(c->name, sizeof(c->name), "%s", name);
+    c->connections = connections;
+    c->waiting_max = waiting;
+    c->gives_way = gives_way;
+    c->end = &c->waiting;
+    c->sent_end = &c->sent;
+    (void)pthread_mutex_init(&c->lock, NULL);
+    c->multi = curl_multi_init();
+    if (c->multi && curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, (long)connections) == CURLM_OK &&
+        pthread_create(&c->thread, NULL, work, c) == 0)
+        return c;
+    if (c->multi)
+        (void)curl_multi_cleanup(c->multi);
+    free(c);
+    return NULL;
+}
+
+void http_client_end(struct http_client *c)
+{
+    if (!c)
+        return;
+    (void)pthread_mutex_lock(&c->lock);
+    c->ending = true;
+    (void)pthread_mutex_unlock(&c->lock);
+    (void)curl_multi_wakeup(c->multi);
+}
+
+void http_client_free(struct http_client *c)
+{
+    if (!c)
+        return;
+    http_client_end(c);
+    (void)pthread_join(c->thread, NULL);
+    (void)curl_multi_cleanup(c->multi);
+    (void)pthread_mutex_destroy(&c->lock);
+    free(c);
+}
+
+/* False: the client has ended. */
+static bool put_sent(struct http_client *c, struct http_request *r)
+{
+    bool ending;
+
+    (void)pthread_mutex_lock(&c->lock);
+    ending = c->ending;
+    if (!ending) {
+        *c->sent_end = r;
+        c->sent_end = &r->_next;
+    }
+    (void)pthread_mutex_unlock(&c->lock);
+    return !ending;
+}
+
+static bool refuse(struct http_client *c, struct http_request *r, enum status st, const char *error)
+{
+    (void)atomic_fetch_sub(&c->unanswered, 1);
+    r->st = st;
+    (void)snprintf(r->error, sizeof(r->error), "%s", error);
+    return false;
+}
+
+bool http_client_send(struct http_client *c, struct http_request *r)
+{
+    if (atomic_fetch_add(&c->unanswered, 1) >= c->connections + c->waiting_max)
+        return refuse(c, r, ST_BUSY, "too many requests wait");
+    buffer_init(&r->answer);
+    r->_easy = r->_headers = NULL;
+    r->_next = NULL;
+    r->_deadline_ms = clock_monotonic_ms() + r->timeout_ms;
+    if (!put_sent(c, r))
+        return refuse(c, r, ST_CLOSED, "ended");
+    (void)curl_multi_wakeup(c->multi);
+    return true;
+}
+
+void http_request_fini(struct http_request *r)
+{
+    buffer_fini(&r->answer);
+}
+
+void http_headers_add(struct http_headers *h, const char *name, const char *value)
+{
+    if (h->count < ARRAY_LEN(h->lines) && asprintf(&h->lines[h->count], "%s: %s", name, value) > 0)
+        h->count++;
+}
+
+void http_headers_add_json(struct http_headers *h, struct view object)
+{
+    json_t     *values = json_loadb(object.p, object.len, 0, NULL);
+    const char *name;
+    json_t     *value;
+
+    json_object_foreach(values, name, value) {
+        if (json_is_string(value))
+            http_headers_add(h, name, json_string_value(value));
+    }
+    json_decref(values);
+}
+
+void http_headers_fini(struct http_headers *h)
+{
+    while (h->count > 0)
+        free(h->lines[--h->count]);
+}
+
+void http_escape(struct view text, struct buffer *out)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        unsigned c = (unsigned char)text.p[i];
+
+        if ((c | 0x20u) - 'a' < 26u || c - '0' < 10u || (c && strchr("-._~", (int)c)))
+            buffer_append(out, &text.p[i], 1);
+        else
+            buffer_printf(out, "%%%02X", c);
+    }
+}
+
+char *http_url_shown(const char *url)
+{
+    const char *colon = strstr(url, "://");
+    size_t      scheme = colon ? (size_t)(colon + 3 - url) : 0;
+    size_t      host = strcspn(url + scheme, "/?#");
+    const char *at = memrchr(url + scheme, '@', host);
+    char       *shown = NULL;
+
+    if (at)
+        host -= (size_t)(at + 1 - (url + scheme));
+    else
+        at = url + scheme - 1;
+    if (asprintf(&shown, "%.*s%.*s", (int)scheme, url, (int)(host + strcspn(at + 1 + host, "?#")), at + 1) < 0)
+        abort();
+    return shown;
+}

@@ -1,0 +1,81 @@
+#pragma once
+/*
+ * http_client.h - HTTP(S) requests by libcurl, on a thread of their own.
+ *
+ *      any thread ── send ──► [waiting] ──► at most `connections` at a time ──► letter to request.home
+ *
+ * One client is for one server, or for servers that may wait for each other: one that
+ * hangs holds the connections of its own client only.
+ *
+ * Ownership  a request and all it points to are the caller's; from http_client_send() to the
+ *            opening of its letter they stay as they are. http_request_fini() frees the answer.
+ * Threads    send: any. A request without a home has its letter opened on the client's thread,
+ *            where it must not wait.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/mailbox.h"
+#include "broker/lib/base/status.h"
+
+struct http_tls {
+    const char *ca_file;        /* NULL or "": the system's authorities */
+    const char *cert_file;      /* NULL or "": none */
+    const char *key_file;
+    const char *key_password;
+    bool        verify;
+};
+
+struct http_request {
+    struct letter          letter;          /* open() is the caller's */
+    struct mailbox        *home;
+    const char            *method;          /* "GET", "POST" ... */
+    const char            *url;             /* http or https */
+    const char *const     *headers;         /* "Name: value"; one with a line break in it fails the request */
+    size_t                 header_count;
+    struct view            body;
+    uint32_t               timeout_ms;      /* from send to answer */
+    uint32_t               connect_timeout_ms;
+    size_t                 answer_max;      /* more than that fails the request */
+    bool                   status_suffices; /* ... but then, and when its end does not come, the status counts */
+    const struct http_tls *tls;             /* NULL: the system's authorities, and they are asked */
+    const atomic_bool     *given_up;        /* NULL, or set by anybody: it ends within a second, with ST_CLOSED */
+    /* the answer */
+    enum status            st;              /* ST_OK: there is one; ST_AGAIN: not in time; ST_CLOSED: the client ended; else ST_IO */
+    char                   error[160];      /* for the log; neither URL nor headers */
+    unsigned               code;            /* 200 ... */
+    char                   content_type[80];
+    uint64_t               retry_after_ms;  /* the server asks to be left alone for so long; 0: it does not */
+    struct buffer          answer;
+    /* the client's */
+    uint64_t               _deadline_ms;
+    void                  *_easy;
+    void                  *_headers;
+    struct http_request   *_next;
+};
+void http_request_fini(struct http_request *r);
+
+/* Lines for http_request.headers. Zeroed: none; more than there is room for are left out. */
+struct http_headers {
+    char  *lines[16];
+    size_t count;
+};
+void http_headers_add(struct http_headers *h, const char *name, const char *value);
+void http_headers_add_json(struct http_headers *h, struct view object);    /* {"name": "value"}; what is none is left out */
+void http_headers_fini(struct http_headers *h);
+
+struct http_client;
+
+/* gives_way: to the workers (priority.h). NULL: no thread, or no libcurl. Thread: main. */
+MUST_USE struct http_client *http_client_new(const char *name, unsigned connections, unsigned waiting, bool gives_way);
+/* What is on its way is answered with ST_CLOSED, and nothing is sent any more. NULL does nothing. Thread: any. */
+void http_client_end(struct http_client *c);
+/* The same first, when nobody sends any more. */
+void http_client_free(struct http_client *c);
+
+/* False: too many wait (ST_BUSY), or the client has ended (ST_CLOSED), as `st` and `error` say; the letter will not be opened. */
+MUST_USE bool http_client_send(struct http_client *c, struct http_request *r);
+
+/* Appends text as it may stand in a path or a query. */
+void http_escape(struct view text, struct buffer *out);
+
+/* A URL for the log: without user, password and query, which may be secrets. To be freed. */
+char *http_url_shown(const char *url) __attribute__((returns_nonnull));

@@ -1,0 +1,65 @@
+/* server.c - see server.h. */
+#include "broker/lib/client/server.h"
+
+#include <poll.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+
+bool server_split_address(const char *text, uint16_t default_port, char **host, uint16_t *port)
+{
+    const char *colon = strrchr(text, ':');
+    size_t      len = strlen(text);
+    long        number = default_port;
+    char       *end;
+
+    if (colon && (strchr(text, ':') == colon || colon[-1] == ']')) {
+        number = strtol(colon + 1, &end, 10);
+        if (*end || end == colon + 1 || number < 1 || number > 65535)
+            return false;
+        len = (size_t)(colon - text);
+    }
+    if (len > 2 && text[0] == '[' && text[len - 1] == ']') {
+        text++;
+        len -= 2;
+    }
+    if (len == 0)
+        return false;
+    *host = mem_strndup((struct view){ text, len });
+    *port = (uint16_t)number;
+    return true;
+}
+
+static _Thread_local const atomic_bool *gives_up;
+
+void server_wait_unless(const atomic_bool *given_up)
+{
+    gives_up = given_up;
+}
+
+const atomic_bool *server_given_up(void)
+{
+    return gives_up;
+}
+
+bool server_is_given_up(void)
+{
+    return gives_up && atomic_load(gives_up);
+}
+
+bool server_wait(int fd, short events, uint64_t deadline_ms)
+{
+    return server_wait_any(&(struct pollfd){ .fd = fd, .events = events }, 1, deadline_ms);
+}
+
+bool server_wait_any(struct pollfd *fds, size_t count, uint64_t deadline_ms)
+{
+    uint64_t now_ms;
+
+    while ((now_ms = clock_monotonic_ms()) < deadline_ms && !server_is_given_up()) {
+        if (poll(fds, count, (int)min_u64(deadline_ms - now_ms, gives_up ? 100 : 1000)) > 0)
+            return true;
+    }
+    return false;
+}

@@ -1,0 +1,222 @@
+/* stream.c - a non-blocking socket and poll(); OpenSSL where there is TLS. */
+#include "broker/lib/client/stream.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/sockios.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/server.h"
+
+struct stream {
+    int      fd;
+    SSL_CTX *context;    /* NULL: no TLS */
+    SSL     *ssl;
+};
+
+void stream_close(struct stream *s)
+{
+    SSL_free(s->ssl);
+    SSL_CTX_free(s->context);
+    if (s->fd >= 0)
+        (void)close(s->fd);
+    free(s);
+}
+
+/* ---- TCP ---- */
+
+static int connect_to(const struct addrinfo *a, uint64_t deadline_ms)
+{
+    int       fd = socket(a->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), problem = 0;
+    socklen_t len = sizeof(problem);
+
+    if (fd < 0)
+        return -1;
+    if (connect(fd, a->ai_addr, a->ai_addrlen) == 0 ||
+        (errno == EINPROGRESS && server_wait(fd, POLLOUT, deadline_ms) &&
+         getsockopt(fd, SOL_SOCKET, SO_ERROR, &problem, &len) == 0 && problem == 0)) {
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+        return fd;
+    }
+    (void)close(fd);
+    errno = problem ? problem : errno == EINPROGRESS ? ETIMEDOUT : errno;
+    return -1;
+}
+
+static int connect_any(const char *host, uint16_t port, uint64_t deadline_ms, char *error, size_t error_size)
+{
+    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+    struct addrinfo      *all = NULL;
+    char                  service[8];
+    int                   fd = -1, problem;
+
+    (void)snprintf(service, sizeof(service), "%u", port);
+    problem = getaddrinfo(host, service, &hints, &all);
+    if (problem != 0) {
+        (void)snprintf(error, error_size, "%s", gai_strerror(problem));
+        return -1;
+    }
+    for (const struct addrinfo *a = all; a && fd < 0; a = a->ai_next)
+        fd = connect_to(a, deadline_ms);
+    if (fd < 0)
+        (void)snprintf(error, error_size, "%s", strerror(errno));
+    freeaddrinfo(all);
+    return fd;
+}
+
+/* ---- TLS ---- */
+
+/* After a call that could not go on: wait for what it wants. */
+static enum status wait_tls(struct stream *s, int result, uint64_t deadline_ms)
+{
+    int   why = SSL_get_error(s->ssl, result);
+    short events = why == SSL_ERROR_WANT_READ ? POLLIN : POLLOUT;
+
+    if (why != SSL_ERROR_WANT_READ && why != SSL_ERROR_WANT_WRITE)
+        return ST_CLOSED;
+    return server_wait(s->fd, events, deadline_ms) ? ST_OK : ST_AGAIN;
+}
+
+static bool set_up_tls(struct stream *s, const char *host, const struct http_tls *tls)
+{
+    struct in6_addr address;
+    bool            is_address = inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
+
+    s->context = SSL_CTX_new(TLS_client_method());
+    if (!s->context || SSL_CTX_set_min_proto_version(s->context, TLS1_2_VERSION) != 1)
+        return false;
+    if (tls->verify) {
+        SSL_CTX_set_verify(s->context, SSL_VERIFY_PEER, NULL);
+        if ((tls->ca_file[0] ? SSL_CTX_load_verify_file(s->context, tls->ca_file)
+                             : SSL_CTX_set_default_verify_paths(s->context)) != 1)
+            return false;
+    }
+    if (tls->cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, tls->cert_file) != 1 ||
+                              SSL_CTX_use_PrivateKey_file(s->context, tls->key_file, SSL_FILETYPE_PEM) != 1))
+        return false;
+    s->ssl = SSL_new(s->context);
+    if (!s->ssl || SSL_set_fd(s->ssl, s->fd) != 1)
+        return false;
+    if (is_address)
+        return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(s->ssl), host) == 1;
+    return SSL_set_tlsext_host_name(s->ssl, host) == 1 && SSL_set1_host(s->ssl, host) == 1;
+}
+
+static bool start_tls(struct stream *s, const char *host, const struct http_tls *tls, uint64_t deadline_ms, char *error,
+                      size_t error_size)
+{
+    long verdict;
+    int  result;
+
+    if (!set_up_tls(s, host, tls)) {
+        (void)snprintf(error, error_size, "TLS: a file cannot be used");
+        return false;
+    }
+    while ((result = SSL_connect(s->ssl)) != 1) {
+        if (wait_tls(s, result, deadline_ms) == ST_OK)
+            continue;
+        verdict = SSL_get_verify_result(s->ssl);
+        (void)snprintf(error, error_size, "TLS: %s",
+                       verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : "no handshake");
+        return false;
+    }
+    return true;
+}
+
+struct stream *stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
+                              char *error, size_t error_size)
+{
+    struct stream *s = mem_zalloc(sizeof(*s));
+
+    s->fd = connect_any(host, port, deadline_ms, error, error_size);
+    if (s->fd >= 0 && (!tls || start_tls(s, host, tls, deadline_ms, error, error_size)))
+        return s;
+    ERR_clear_error();
+    stream_close(s);
+    return NULL;
+}
+
+/* ---- bytes ---- */
+
+enum status stream_write(struct stream *s, struct view bytes, uint64_t deadline_ms)
+{
+    while (bytes.len > 0) {
+        ssize_t     n = s->ssl ? SSL_write(s->ssl, bytes.p, (int)min_size(bytes.len, INT32_MAX))
+                               : send(s->fd, bytes.p, bytes.len, MSG_NOSIGNAL);
+        enum status st;
+
+        if (n > 0) {
+            bytes = view_skip(bytes, (size_t)n);
+            continue;
+        }
+        if (s->ssl)
+            st = wait_tls(s, (int)n, deadline_ms);
+        else if (errno != EAGAIN && errno != EINTR)
+            st = ST_CLOSED;
+        else
+            st = server_wait(s->fd, POLLOUT, deadline_ms) ? ST_OK : ST_AGAIN;
+        if (st != ST_OK)
+            return st;
+    }
+    return ST_OK;
+}
+
+enum status stream_await_taken(struct stream *s, uint64_t deadline_ms)
+{
+    uint64_t rest_ms = 1;
+    int      left = 0;
+
+    while (ioctl(s->fd, SIOCOUTQ, &left) == 0 && left > 0) {    /* nobody wakes who waits for that */
+        uint64_t until_ms = min_u64(clock_monotonic_ms() + rest_ms, deadline_ms);
+
+        if (server_wait(s->fd, POLLRDHUP, until_ms))
+            return ST_CLOSED;
+        if (until_ms == deadline_ms || clock_monotonic_ms() < until_ms)    /* the node stops */
+            return ST_AGAIN;
+        rest_ms = min_u64(2 * rest_ms, 20);
+    }
+    return ST_OK;
+}
+
+enum status stream_read(struct stream *s, char *to, size_t size, size_t *len, uint64_t deadline_ms)
+{
+    for (;;) {
+        ssize_t     n = s->ssl ? SSL_read(s->ssl, to, (int)min_size(size, INT32_MAX)) : recv(s->fd, to, size, 0);
+        enum status st;
+
+        if (n > 0) {
+            *len = (size_t)n;
+            return ST_OK;
+        }
+        if (s->ssl)
+            st = wait_tls(s, (int)n, deadline_ms);
+        else if (n == 0 || (errno != EAGAIN && errno != EINTR))
+            st = ST_CLOSED;
+        else
+            st = server_wait(s->fd, POLLIN, deadline_ms) ? ST_OK : ST_AGAIN;
+        if (st != ST_OK)
+            return st;
+    }
+}
+
+bool streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms)
+{
+    struct pollfd fds[STREAMS_MAX];
+
+    assert(count <= STREAMS_MAX);
+    for (size_t i = 0; i < count; i++)
+        fds[i] = (struct pollfd){ .fd = streams[i]->fd, .events = POLLIN };
+    return server_wait_any(fds, count, deadline_ms);
+}

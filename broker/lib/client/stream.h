@@ -1,0 +1,24 @@
+#pragma once
+/*
+ * stream.h - a TCP connection, with TLS or without, on which a thread may wait until a deadline.
+ *
+ * Threads    one at a time.
+ */
+#include "broker/lib/client/http_client.h"
+
+struct stream;
+
+enum { STREAMS_MAX = 64 };    /* that are waited for at once */
+
+/* NULL: `error` says why. tls NULL: none. */
+struct stream *stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
+                              char *error, size_t error_size);
+void           stream_close(struct stream *s);
+/* ST_OK: all of it; ST_AGAIN: not in time; ST_CLOSED: the peer ended. */
+MUST_USE enum status stream_write(struct stream *s, struct view bytes, uint64_t deadline_ms);
+/* Until the other machine has acknowledged all that was written, for a peer that answers nothing itself. As stream_write(). */
+MUST_USE enum status stream_await_taken(struct stream *s, uint64_t deadline_ms);
+/* Until one of them has something to read that was not there when it was read last; false: none in time. */
+MUST_USE bool streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms);
+/* At least one byte. */
+MUST_USE enum status stream_read(struct stream *s, char *to, size_t size, size_t *len, uint64_t deadline_ms);

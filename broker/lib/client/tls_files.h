@@ -1,0 +1,11 @@
+#pragma once
+/* tls_files.h - a section `ssl { ... }` with its paths filled in, as an HTTP client or a database wants it. */
+#include "broker/lib/client/http_client.h"
+#include "conf/conf.h"
+
+struct tls_files {
+    struct http_tls tls;    /* its files are the struct's own */
+};
+
+void tls_files_init(struct tls_files *t, const struct conf_tls_client *conf, struct conf *snapshot);
+void tls_files_fini(struct tls_files *t);

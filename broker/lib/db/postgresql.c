@@ -1,0 +1,139 @@
+/* postgresql.c - see postgresql.h. */
+#include "broker/lib/db/postgresql.h"
+
+#include <poll.h>
+#include <stdio.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+
+/* libpq ends its messages, which may have several lines, with a line break. */
+void pg_take_error(const char *message, char *error, size_t error_size)
+{
+    (void)snprintf(error, error_size, "%.*s", (int)strcspn(message, "\n"), message);
+}
+
+/* Until it is connected. */
+static bool go_on_connecting(PGconn *pg, uint64_t deadline_ms)
+{
+    short events = POLLOUT;
+
+    if (PQstatus(pg) == CONNECTION_BAD)
+        return false;
+    while (server_wait(PQsocket(pg), events, deadline_ms)) {
+        PostgresPollingStatusType next = PQconnectPoll(pg);
+
+        if (next == PGRES_POLLING_OK)
+            return true;
+        if (next == PGRES_POLLING_FAILED)
+            return false;
+        events = next == PGRES_POLLING_READING ? POLLIN : POLLOUT;
+    }
+    return false;
+}
+
+/* libpq would print it. */
+static void on_notice(void *arg, const char *text)
+{
+    (void)arg;
+    log_limited(LOG_DEBUG, NULL, "postgresql_notice text=\"%.*s\"", (int)strcspn(text, "\n"), text);
+}
+
+PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
+{
+    static const char system_authorities[] = "/etc/ssl/certs/ca-certificates.crt";
+    const struct http_tls *tls = s->tls;
+    bool        secure = tls != NULL;
+    uint64_t    deadline_ms = clock_monotonic_ms() + s->connect_timeout_ms;
+    char        port[8];
+    const char *keys[16], *values[16];
+    size_t      n = 0;
+    PGconn     *pg;
+
+    (void)snprintf(port, sizeof(port), "%u", s->port);
+#define PUT(key, value) (keys[n] = (key), values[n++] = (value))
+    PUT("host", s->host);
+    PUT("port", port);
+    PUT("dbname", s->database);
+    PUT("user", s->username);
+    PUT("password", s->password);
+    PUT("application_name", s->application_name);
+    PUT("gssencmode", "disable");
+    PUT("sslmode", !secure ? "disable" : tls->verify ? "verify-full" : "require");
+    PUT("sslrootcert", !secure || !tls->verify ? "" : tls->ca_file[0] ? tls->ca_file : system_authorities);
+    PUT("sslcert", secure ? tls->cert_file : "");
+    PUT("sslkey", secure ? tls->key_file : "");
+    PUT("sslpassword", secure ? tls->key_password : "");
+    PUT(NULL, NULL);
+#undef PUT
+    pg = PQconnectStartParams(keys, values, 0);
+    if (pg)
+        (void)PQsetNoticeProcessor(pg, on_notice, NULL);
+    if (pg && go_on_connecting(pg, deadline_ms) && PQsetnonblocking(pg, 1) == 0)
+        return pg;
+    pg_take_error(pg ? PQerrorMessage(pg) : "no memory", error, error_size);
+    if (!error[0])
+        (void)snprintf(error, error_size, "no connection in time");
+    PQfinish(pg);
+    return NULL;
+}
+
+bool pg_wait(PGconn *pg, uint64_t deadline_ms)
+{
+    while (PQflush(pg) == 1) {
+        if (!server_wait(PQsocket(pg), POLLIN | POLLOUT, deadline_ms) || PQconsumeInput(pg) != 1)
+            return false;
+    }
+    while (PQisBusy(pg)) {
+        if (!server_wait(PQsocket(pg), POLLIN, deadline_ms) || PQconsumeInput(pg) != 1)
+            return false;
+    }
+    return true;
+}
+
+/* The result of what was sent, or NULL: not in time, or the connection has ended. */
+static PGresult *await(PGconn *pg, uint64_t deadline_ms)
+{
+    PGresult *first = NULL, *next;
+
+    for (;;) {
+        if (!pg_wait(pg, deadline_ms)) {
+            PQclear(first);
+            return NULL;
+        }
+        next = PQgetResult(pg);
+        if (!next)
+            return first;
+        PQclear(first);
+        first = next;
+    }
+}
+
+/* What the server said; the connection is good for more when it spoke at all. */
+static enum status judge(PGconn *pg, const PGresult *result, uint64_t deadline_ms, char *error, size_t error_size)
+{
+    ExecStatusType st = PQresultStatus(result);
+
+    if (result && (st == PGRES_TUPLES_OK || st == PGRES_COMMAND_OK))
+        return ST_OK;
+    pg_take_error(result ? PQresultErrorMessage(result) : PQerrorMessage(pg), error, error_size);
+    if (PQstatus(pg) == CONNECTION_BAD)
+        return ST_CLOSED;
+    if (result)
+        return ST_INVALID;
+    if (!error[0])
+        (void)snprintf(error, error_size, "no answer in time");
+    return clock_monotonic_ms() >= deadline_ms ? ST_AGAIN : ST_CLOSED;
+}
+
+enum status pg_exchange(PGconn *pg, int sent, uint64_t deadline_ms, PGresult **out, char *error, size_t error_size)
+{
+    PGresult   *result = sent == 1 ? await(pg, deadline_ms) : NULL;
+    enum status st = judge(pg, result, deadline_ms, error, error_size);
+
+    if (st == ST_OK)
+        *out = result;
+    else
+        PQclear(result);
+    return st;
+}

@@ -1,0 +1,218 @@
+/* expression.c - one evaluation: its memory, its failure, and values as text. */
+#include "broker/lib/expr/expression.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+/* ---- one evaluation ---- */
+
+void eval_begin(struct eval *e, char *error, size_t error_size)
+{
+    *e = (struct eval){ .allowed = EVAL_BYTES, .status = ST_OK, .error = error, .error_size = error_size };
+    arena_init(&e->arena);
+    buffer_init(&e->text);
+}
+
+void eval_end(struct eval *e)
+{
+    buffer_fini(&e->text);
+    arena_fini(&e->arena);
+}
+
+void eval_again(struct eval *e)
+{
+    arena_reset(&e->arena);
+    e->spent = 0;
+    e->status = ST_OK;
+}
+
+bool eval_fail(struct eval *e, const char *fmt, ...)
+{
+    va_list args;
+
+    if (e->status != ST_LIMIT)
+        e->status = ST_INVALID;
+    va_start(args, fmt);
+    (void)vsnprintf(e->error, e->error_size, fmt, args);
+    va_end(args);
+    return false;
+}
+
+static bool over_limit(struct eval *e)
+{
+    e->status = ST_LIMIT;
+    return eval_fail(e, "takes more than %zu bytes", e->allowed);
+}
+
+void *eval_alloc(struct eval *e, size_t size)
+{
+    if (size > e->allowed - e->spent) {
+        (void)over_limit(e);
+        return NULL;
+    }
+    e->spent += size;
+    return arena_alloc(&e->arena, size);
+}
+
+bool eval_recover(struct eval *e)
+{
+    if (e->status == ST_LIMIT)
+        return false;
+    e->status = ST_OK;
+    return true;
+}
+
+/* ---- text ---- */
+
+void text_begin(struct eval *e)
+{
+    buffer_clear(&e->text);
+}
+
+bool text_add(struct eval *e, struct view v)
+{
+    if (v.len > e->allowed - min_size(e->allowed, buffer_len(&e->text)))
+        return over_limit(e);
+    buffer_append_view(&e->text, v);
+    return true;
+}
+
+bool text_keep(struct eval *e, struct value *out)
+{
+    size_t len = buffer_len(&e->text);
+    char  *p = eval_alloc(e, len + 1);
+
+    if (!p)
+        return false;
+    memcpy(p, buffer_view(&e->text).p, len);
+    p[len] = '\0';
+    *out = value_string((struct view){ p, len });
+    return true;
+}
+
+/* The shortest that reads back as the same, and as a float: 30.0. */
+static size_t float_text(double d, char *text, size_t size)
+{
+    int n = 0;
+
+    for (int digits = 15; digits <= 17; digits++) {
+        n = snprintf(text, size, "%.*g", digits, d);
+        if (strtod(text, NULL) == d)
+            break;
+    }
+    if (strcspn(text, ".eni") == (size_t)n)    /* neither a point, nor an exponent, inf or nan */
+        n += snprintf(text + n, size - (size_t)n, ".0");
+    return (size_t)n;
+}
+
+/* Its digits, up to `end`. */
+static struct view whole_text(int64_t n, char *end)
+{
+    uint64_t rest = n < 0 ? 0 - (uint64_t)n : (uint64_t)n;
+    char    *p = end;
+
+    do
+        *--p = (char)('0' + rest % 10);
+    while ((rest /= 10) > 0);
+    if (n < 0)
+        *--p = '-';
+    return (struct view){ p, (size_t)(end - p) };
+}
+
+static bool add_number(struct eval *e, const struct value *v)
+{
+    char text[64];
+
+    if (v->type == VALUE_FLOAT)
+        return text_add(e, (struct view){ text, float_text(v->real, text, sizeof(text)) });
+    return text_add(e, whole_text(v->number, text + sizeof(text)));
+}
+
+static bool add_escaped(struct eval *e, unsigned char c)
+{
+    static const char plain[] = "\b\f\n\r\t\"\\", letters[] = "bfnrt\"\\";
+    const char       *known = c ? strchr(plain, c) : NULL;
+    char              text[8];
+    int               n = known ? snprintf(text, sizeof(text), "\\%c", letters[known - plain])
+                                : snprintf(text, sizeof(text), "\\u%04x", c);
+
+    return text_add(e, (struct view){ text, (size_t)n });
+}
+
+static bool add_json_string(struct eval *e, struct view s)
+{
+    size_t from = 0;
+
+    if (!text_add(e, VIEW("\"")))
+        return false;
+    for (size_t i = 0; i < s.len; i++) {
+        unsigned char c = (unsigned char)s.p[i];
+
+        if (c >= 0x20 && c != '"' && c != '\\')
+            continue;
+        if (!text_add(e, (struct view){ s.p + from, i - from }) || !add_escaped(e, c))
+            return false;
+        from = i + 1;
+    }
+    return text_add(e, (struct view){ s.p + from, s.len - from }) && text_add(e, VIEW("\""));
+}
+
+static bool add_json(struct eval *e, const struct value *v);
+
+static bool add_json_list(struct eval *e, const struct value *v)
+{
+    if (!text_add(e, VIEW("[")))
+        return false;
+    for (size_t i = 0; i < v->count; i++)
+        if ((i && !text_add(e, VIEW(","))) || !add_json(e, &v->items[i]))
+            return false;
+    return text_add(e, VIEW("]"));
+}
+
+static bool add_json_map(struct eval *e, const struct value *v)
+{
+    if (!text_add(e, VIEW("{")))
+        return false;
+    for (size_t i = 0; i < v->count; i++)
+        if ((i && !text_add(e, VIEW(","))) || !add_json_string(e, v->members[i].key) || !text_add(e, VIEW(":")) ||
+            !add_json(e, &v->members[i].value))
+            return false;
+    return text_add(e, VIEW("}"));
+}
+
+static bool add_json(struct eval *e, const struct value *v)
+{
+    if (v->type == VALUE_STRING)
+        return add_json_string(e, v->string);
+    if (v->type == VALUE_UNDEFINED)
+        return text_add(e, e->says_undefined ? VIEW("\"undefined\"") : VIEW("null"));
+    return text_add_value(e, v);
+}
+
+bool text_add_json(struct eval *e, const struct value *v)
+{
+    return add_json(e, v);
+}
+
+bool text_add_value(struct eval *e, const struct value *v)
+{
+    switch (v->type) {
+    case VALUE_UNDEFINED:
+        return !e->says_undefined || text_add(e, VIEW("undefined"));
+    case VALUE_NULL:
+        return text_add(e, VIEW("null"));
+    case VALUE_BOOL:
+        return text_add(e, v->truth ? VIEW("true") : VIEW("false"));
+    case VALUE_INT:
+    case VALUE_FLOAT:
+        return add_number(e, v);
+    case VALUE_STRING:
+        return text_add(e, v->string);
+    case VALUE_LIST:
+        return add_json_list(e, v);
+    case VALUE_MAP:
+        return add_json_map(e, v);
+    }
+    return false;
+}

@@ -1,0 +1,39 @@
+#pragma once
+/*
+ * template.h - text with placeholders: "devices/${clientid}/${client_attrs.site}".
+ *
+ * Parsed once, rendered often. A placeholder is "${" name "}" with names of
+ * letters, digits, '_', '-', '.' and a leading '.' that says nothing ("${.a.b}"
+ * is a.b; "${.}" is the name "."). "${$}" is a dollar sign. Everything else,
+ * a lone '$' too, is text.
+ *
+ * Ownership  template_new() copies the text and returns it, template_free() ends it.
+ * Threads    immutable: any number of threads may render at once.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/view.h"
+
+/* Appends the value of a name; false when it has none (and then nothing was appended). */
+typedef bool placeholder_fn(void *arg, struct view name, struct buffer *out);
+
+/* What a placeholder without a value becomes. */
+enum template_missing {
+    TEMPLATE_KEEP,     /* stays as written: "${x}" (mount points, auto-subscribe) */
+    TEMPLATE_EMPTY,    /* nothing */
+    TEMPLATE_FAIL,     /* rendering fails (authorization: the rule does not match) */
+};
+
+struct text_template;
+
+/* Cannot fail: what is not a placeholder is text. */
+struct text_template *template_new(struct view text);
+void template_free(struct text_template *t);
+
+struct view template_text(const struct text_template *t);    /* as given */
+/* The placeholders in their order, for checking them when configuration is read. */
+size_t      template_name_count(const struct text_template *t);
+struct view template_name(const struct text_template *t, size_t i);
+
+/* Appends the text with its placeholders filled in. False only with TEMPLATE_FAIL; then nothing was appended. */
+MUST_USE bool template_render(const struct text_template *t, placeholder_fn *lookup, void *arg,
+                              enum template_missing missing, struct buffer *out);

@@ -1,0 +1,89 @@
+/* message.c - the one copy of what was published. */
+#include "broker/lib/mqtt/message.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
+
+/* Writes the fixed header of a v3 PUBLISH, QoS 0, so that it ends where the topic length begins. Its size. */
+static uint8_t write_frame_header(uint8_t *room_end, uint32_t remaining)
+{
+    uint8_t  size = (uint8_t)(1 + varint_size(remaining));
+    uint8_t *p = room_end - size;
+
+    p[0] = PACKET_PUBLISH << 4;
+    (void)write_varint(p + 1, remaining);
+    return size;
+}
+
+static inline void put(char *to, struct view v)
+{
+    if (v.p && v.len)
+        memcpy(to, v.p, v.len);
+}
+
+struct message *message_new(const struct message_parts *parts)
+{
+    size_t          frame_len = 2 + parts->topic.len + parts->payload.len;
+    struct message *m = mem_alloc(sizeof(*m) + MESSAGE_HEAD_ROOM + frame_len + parts->props.len + parts->sender.len);
+    char           *body = m->data + MESSAGE_HEAD_ROOM;
+
+    assert(parts->topic.len <= UINT16_MAX);
+    assert(parts->sender.len <= UINT16_MAX);
+    assert(frame_len <= PACKET_REMAINING_MAX && parts->props.len <= PACKET_REMAINING_MAX);
+    atomic_init(&m->refs, 1);
+    m->qos = parts->qos;
+    m->flags = parts->flags;
+    m->topic_len = (uint16_t)parts->topic.len;
+    m->payload_len = (uint32_t)parts->payload.len;
+    m->props_len = (uint32_t)parts->props.len;
+    m->sender_len = (uint16_t)parts->sender.len;
+    m->expiry_s = parts->expiry_s;
+    m->received_ms = parts->now_ms;
+    m->topic_hash = hash_view(parts->topic);
+    m->publisher = parts->publisher;
+    m->frame_hdr_len = write_frame_header((uint8_t *)body, (uint32_t)frame_len);
+
+    body[0] = (char)(parts->topic.len >> 8);
+    body[1] = (char)(parts->topic.len & 0xff);
+    put(body + 2, parts->topic);
+    put(body + 2 + parts->topic.len, parts->payload);
+    put(body + frame_len, parts->props);
+    put(body + frame_len + parts->props.len, parts->sender);
+    return m;
+}
+
+void message_unref(struct message *m)
+{
+    if (m)
+        message_unref_many(m, 1);
+}
+
+void message_unref_many(struct message *m, unsigned n)
+{
+    /* Who holds all references that are left needs no atomic to give them up; acquire orders
+     * the other holders' last reads before the free. */
+    if (atomic_load_explicit(&m->refs, memory_order_acquire) == n) {
+        free(m);
+        return;
+    }
+    unsigned before = atomic_fetch_sub_explicit(&m->refs, n, memory_order_acq_rel);
+
+    assert(before >= n);
+    if (before == n)
+        free(m);
+}
+
+bool message_remaining(const struct message *m, uint64_t now_ms, uint32_t *left_s)
+{
+    uint64_t waited_s = now_ms > m->received_ms ? (now_ms - m->received_ms) / 1000 : 0;
+
+    if (!(m->flags & MESSAGE_EXPIRES))
+        return true;
+    if (waited_s >= m->expiry_s)    /* [MQTT-3.3.2-5] */
+        return false;
+    *left_s = m->expiry_s - (uint32_t)waited_s;    /* [MQTT-3.3.2-6] */
+    return true;
+}

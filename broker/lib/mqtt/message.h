@@ -1,0 +1,124 @@
+#pragma once
+/*
+ * message.h - an Application Message on its way from publisher to subscribers.
+ *
+ * Built once, then read-only: a PUBLISH fanned out to 10,000 sessions is one
+ * struct message and 10,000 references. Its bytes lie so that the QoS 0 frame
+ * of MQTT 3.x needs no assembling:
+ *
+ *      data: [room for a fixed header, 5][topic length, 2][topic][payload][properties]
+ *                          |<--- frame_v3(m): one run of bytes ------->|
+ *
+ * `properties` are the v5 properties that are forwarded unaltered (payload
+ * format, content type, response topic, correlation data, user properties in
+ * their order [MQTT-3.3.2-18]), encoded, without the length in front. Message
+ * Expiry, Topic Alias and Subscription Identifiers are written per delivery. Behind them may lie who published it,
+ * "clientid\0username", when somebody wants to know (broker/core/routing/publish.h).
+ *
+ * Ownership  message_new() returns one reference; every queue holding the
+ *            message owns one. message_unref(NULL) does nothing.
+ * Threads    fields may be read from any thread; ref and unref are atomic.
+ */
+#include "broker/lib/base/view.h"
+
+enum message_flags {
+    MESSAGE_RETAIN = 1 << 0,      /* the RETAIN bit as published */
+    MESSAGE_EXPIRES = 1 << 1,     /* expiry_s is meant; zero is a legal one */
+    MESSAGE_SYS = 1 << 2,         /* made by the broker: $SYS, not counted as published */
+    MESSAGE_WILL = 1 << 3,
+    MESSAGE_FROM_STORE = 1 << 4,  /* a copy the retained store hands out */
+    MESSAGE_STORED = 1 << 5,      /* goes through the log: durable sessions get it from there */
+    MESSAGE_RETAINED = 1 << 6,    /* the retained store has taken it: the log keeps it, too */
+    MESSAGE_IN_PARTS =
+        1 << 7, /* out of the log: the payload says where the real one lies (broker/core/durable/feed/big_message.h) */
+};
+
+struct message {
+    atomic_uint refs;
+    uint8_t     qos;            /* as published; delivery may lower it */
+    uint8_t     flags;          /* enum message_flags */
+    uint16_t    topic_len;
+    uint32_t    payload_len;
+    uint32_t    props_len;
+    uint32_t    expiry_s;
+    uint16_t    sender_len;     /* 0: it does not say who published it */
+    uint8_t     frame_hdr_len;  /* bytes of the ready v3 QoS 0 fixed header before the topic length */
+    uint64_t    received_ms;    /* monotonic; expiry counts from here */
+    uint64_t    topic_hash;     /* hash_view(topic), computed once */
+    uint64_t    publisher;      /* who published it: session_publisher(); 0: the broker */
+    char        data[];
+};
+
+#define MESSAGE_HEAD_ROOM 5u
+
+struct message_parts {
+    struct view topic;
+    struct view payload;
+    struct view props;    /* encoded forwardable properties, may be empty */
+    struct view sender;   /* "clientid\0username", or empty */
+    uint8_t     qos;
+    uint8_t     flags;
+    uint32_t    expiry_s;
+    uint64_t    publisher;
+    uint64_t    now_ms;
+};
+
+/* Copies everything. Cannot fail: sizes were checked against max_packet_size. A payload whose p is NULL is room that the
+ * maker fills before anybody else sees the message: message_room(). */
+struct message *message_new(const struct message_parts *parts);
+
+static inline char *message_room(struct message *m)
+{
+    return m->data + MESSAGE_HEAD_ROOM + 2 + m->topic_len;
+}
+
+static inline struct message *message_ref(struct message *m)
+{
+    atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed);
+    return m;
+}
+/* n references at once: a fan-out takes them with one atomic. */
+static inline void message_ref_many(struct message *m, unsigned n)
+{
+    atomic_fetch_add_explicit(&m->refs, n, memory_order_relaxed);
+}
+void message_unref(struct message *m);
+void message_unref_many(struct message *m, unsigned n);
+
+static inline struct view message_topic(const struct message *m)
+{
+    return (struct view){ m->data + MESSAGE_HEAD_ROOM + 2, m->topic_len };
+}
+static inline struct view message_payload(const struct message *m)
+{
+    return (struct view){ m->data + MESSAGE_HEAD_ROOM + 2 + m->topic_len, m->payload_len };
+}
+static inline struct view message_props(const struct message *m)
+{
+    return (struct view){ m->data + MESSAGE_HEAD_ROOM + 2 + m->topic_len + m->payload_len, m->props_len };
+}
+/* Who published it, as far as it is known: both may be empty. */
+static inline struct view message_sender(const struct message *m, struct view *username)
+{
+    struct view both = { m->data + MESSAGE_HEAD_ROOM + 2 + m->topic_len + m->payload_len + m->props_len, m->sender_len };
+    size_t      len = view_find(both, '\0');
+
+    *username = len < both.len ? view_skip(both, len + 1) : VIEW_NONE;
+    return (struct view){ both.p, len };
+}
+/* The whole PUBLISH of MQTT 3.x at QoS 0 without RETAIN. */
+static inline struct view message_frame_v3(const struct message *m)
+{
+    return (struct view){ m->data + MESSAGE_HEAD_ROOM - m->frame_hdr_len,
+                          (size_t)m->frame_hdr_len + 2u + m->topic_len + m->payload_len };
+}
+/* What a queue holding it is charged. */
+static inline size_t message_size(const struct message *m)
+{
+    return sizeof(*m) + MESSAGE_HEAD_ROOM + 2u + m->topic_len + (size_t)m->payload_len + m->props_len + m->sender_len;
+}
+
+/* Seconds left, to be written into the outgoing PUBLISH [MQTT-3.3.2-6], at
+ * least 1. False when the interval has passed. *left_s is written only for a
+ * message that expires and has not yet. */
+MUST_USE bool message_remaining(const struct message *m, uint64_t now_ms, uint32_t *left_s);

@@ -1,0 +1,593 @@
+/* consensus.c - the thread that runs all groups of this node. */
+#include "cluster/consensus/consensus.h"
+
+#include <errno.h>
+#include <event2/event.h>
+#include <event2/event_struct.h>
+#include <pthread.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/random.h"
+#include "cluster/consensus/consensus_parts.h"
+#include "cluster/consensus/courier.h"
+#include "cluster/consensus/leases.h"
+
+enum {
+    TICK_MS = 20,                /* with other voters: what election and heartbeat timers are measured in */
+    TICK_CALM_MS = 105,          /* all groups have leaders and nothing to do: a little above the time between heartbeats, so
+                                  * that those of all groups leave together */
+    TICK_ALONE_MS = 250,         /* nobody to hear from */
+    CHECKPOINT_WORTH = 4096,     /* bytes: less than that is replayed faster than a checkpoint is made */
+    REST_MS = 1000,              /* a group without entries for so long gives its memory back, */
+    REST_WORTH = 128 * KIB,      /* if it is that much, and a start has nothing to apply */
+    APPLY_HERE_MAX = 32 * KIB,   /* applied sooner than another thread is awake */
+    ROUNDS_MAX = 16,             /* before timers get their turn */
+    LAST_IMAGES_MS = 3000,       /* of an orderly stop; what is not written by then is in the log */
+    TRAILING = 64,               /* entries behind a snapshot: a follower seldom needs more, and then all rows */
+};
+
+/* ---- what the groups ask for ---- */
+
+static uint64_t op_now_ms(void *context)
+{
+    (void)context;
+    return clock_monotonic_ms();
+}
+
+static uint64_t op_unix_ms(void *context)
+{
+    (void)context;
+    return clock_unix_ms();
+}
+
+static uint64_t op_random(void *context)
+{
+    (void)context;
+    return random_u64();
+}
+
+static void op_send(void *context, uint16_t group, uint64_t to, struct view frame)
+{
+    struct consensus *c = context;
+
+    if (c->courier && peers_is_up(c, to) && steward_may_say(c, group, frame))
+        (void)links_send(c->config.links, to, LANE_CONSENSUS, LINK_RAFT, frame);    /* may be lost */
+}
+
+static void op_committed(void *context, struct committed *entry)
+{
+    struct consensus *c = context;
+
+    c->members[entry->group].entry_ms = clock_monotonic_ms();
+    c->members[entry->group].handed = entry->index;
+    c->members[entry->group].handed_term = entry->term;
+    if (c->courier)
+        courier_handed(c->courier, entry->group, entry->index);
+    state_thread_address(c->config.state, entry);
+    entry->letter.next = c->newest;
+    c->newest = &entry->letter;
+    if (!c->oldest)
+        c->oldest = &entry->letter;
+    c->entry_bytes += entry->commands.len;
+}
+
+static void op_refused(void *context, struct proposal *chain, enum status why)
+{
+    struct consensus *c = context;
+    struct proposal  *next;
+
+    if (c->courier) {
+        courier_refused(c->courier, chain, why);
+        return;
+    }
+    for (; chain; chain = next) {
+        next = chain->next;
+        chain->status = why;
+        replies_add(&c->replies, chain);
+    }
+}
+
+static void flush_entries(struct consensus *c)
+{
+    if (c->newest)
+        mailbox_post_chain(state_thread_mailbox(c->config.state), c->newest, c->oldest);
+    c->newest = c->oldest = NULL;
+    c->entry_bytes = 0;
+}
+
+/* A few small entries are applied here and now. */
+static void apply_or_flush(struct consensus *c)
+{
+    if (!c->newest || !c->alone || c->entry_bytes > APPLY_HERE_MAX ||
+        !state_thread_stand_in(c->config.state, c->newest, c->oldest)) {
+        flush_entries(c);
+        return;
+    }
+    c->newest = c->oldest = NULL;
+    c->entry_bytes = 0;
+}
+
+void post_task(struct consensus *c, struct state_task *task, enum state_task_kind kind, uint16_t group,
+               void (*done)(struct letter *l, void *owner))
+{
+    flush_entries(c);
+    task->kind = kind;
+    task->group = group;
+    task->done = done;
+    state_thread_post(c->config.state, task);
+}
+
+static void open_checkpointed(struct letter *l, void *owner)
+{
+    struct state_task *task = CONTAINER_OF(l, struct state_task, letter);
+    struct consensus  *c = owner;
+    struct member     *m = &c->members[task->group];
+
+    m->checkpoint_wanted = false;
+    m->memory = task->memory;
+    m->checkpoint_ms = clock_monotonic_ms();
+    metric_inc(METRIC_CLUSTER_IMAGES);
+    group_checkpointed(m->group);
+}
+
+static void op_checkpoint(void *context, uint16_t group, uint64_t index)
+{
+    struct consensus *c = context;
+    struct member    *m = &c->members[group];
+
+    m->checkpoint_wanted = true;
+    m->checkpoint.index = index;
+    post_task(c, &m->checkpoint, STATE_CHECKPOINT, group, open_checkpointed);
+}
+
+void op_leading(void *context, uint16_t group, bool leads)
+{
+    struct consensus *c = context;
+
+    c->members[group].is_led = leads;
+    if (c->members[group].mute)    /* said when it is not any more */
+        return;
+    flush_entries(c);    /* who waits for this finds all that was committed before on its way */
+    atomic_store_explicit(&c->members[group].led_term, leads ? group_term(c->members[group].group) : 0,
+                          memory_order_release);
+    c->leaders_changed = true;
+    (void)pthread_mutex_lock(&c->lock);
+    c->led += leads ? 1 : -1u;
+    (void)pthread_cond_broadcast(&c->changed);
+    (void)pthread_mutex_unlock(&c->lock);
+    if (c->config.leading)
+        c->config.leading(c->config.context, group, leads);
+}
+
+static void op_changed(void *context, uint16_t group, enum status st)
+{
+    (void)context;
+    log_info(NULL, "raft_membership_changed group=%u result=\"%s\"", group, status_text(st));
+}
+
+static const struct group_ops ops = { .now_ms = op_now_ms,
+                                      .unix_ms = op_unix_ms,
+                                      .random = op_random,
+                                      .send = op_send,
+                                      .committed = op_committed,
+                                      .refused = op_refused,
+                                      .checkpoint = op_checkpoint,
+                                      .save = op_save,
+                                      .restore = op_restore,
+                                      .leading = op_leading,
+                                      .changed = op_changed };
+
+/* ---- letters ---- */
+
+void answer_closed(struct proposal *p)
+{
+    p->status = ST_CLOSED;
+    p->letter.open = p->answered;
+    mailbox_post(p->reply_to, &p->letter);
+}
+
+static void open_proposal(struct letter *l, void *owner)
+{
+    struct consensus *c = owner;
+    struct proposal  *p = proposal_of(l);
+
+    if (!atomic_load_explicit(&c->ended, memory_order_relaxed)) {
+        if (c->courier)
+            courier_propose(c->courier, p);
+        else
+            group_propose(c->members[p->group].group, p);
+        return;
+    }
+    answer_closed(p);
+}
+
+void consensus_propose(struct consensus *c, struct proposal *p)
+{
+    assert(p->group < c->config.groups);
+    p->letter.open = open_proposal;
+    mailbox_post(&c->mailbox, &p->letter);
+    /* seq_cst with the store in consensus_stop(), which then drains: one of us sees the letter. */
+    if (atomic_load_explicit(&c->ended, memory_order_seq_cst))
+        (void)mailbox_drain(&c->mailbox, c);
+}
+
+void consensus_entry_applied(struct letter *l, void *owner)
+{
+    struct consensus *c = owner;
+    struct committed *entry = CONTAINER_OF(l, struct committed, letter);
+
+    c->members[entry->group].memory = entry->memory;
+    c->members[entry->group].applied = entry->index;
+    group_applied(c->members[entry->group].group, entry);
+}
+
+static void open_stop(struct letter *l, void *owner)
+{
+    struct consensus *c = owner;
+
+    (void)l;
+    c->stopping = true;
+    c->stopping_ms = clock_monotonic_ms();
+    if (c->courier) {
+        courier_drain(c->courier);
+        leases_drain(c->leases);
+    }
+    EACH_GROUP(c, i)
+        group_drain(c->members[i].group);
+}
+
+/* ---- checkpoints and silence ---- */
+
+static void want_checkpoint(struct member *m)
+{
+    m->checkpoint_wanted = true;
+    group_checkpoint(m->group);
+    group_run(m->group);
+}
+
+static size_t held_by(const struct member *m)
+{
+    return group_log_bytes(m->group) + m->memory;
+}
+
+/* The largest of those not asked yet, when they hold more than is allowed all together. A small command may change many
+ * rows: what a start has to apply is bounded by both. */
+static void keep_within_memory(struct consensus *c)
+{
+    struct member *largest = NULL;
+    size_t         log = 0;
+    size_t         total = 0;
+
+    EACH_GROUP(c, i) {
+        struct member *m = &c->members[i];
+
+        if (m->checkpoint_wanted)
+            continue;
+        log += group_log_bytes(m->group);
+        total += held_by(m);
+        if (!largest || held_by(m) > held_by(largest))
+            largest = m;
+    }
+    if (largest && (log > c->config.log_memory || total > 2 * c->config.log_memory))
+        want_checkpoint(largest);
+}
+
+static bool is_old(const struct consensus *c, const struct member *m, uint64_t now_ms)
+{
+    return group_log_bytes(m->group) >= CHECKPOINT_WORTH &&
+           now_ms - m->checkpoint_ms >= c->config.checkpoint_age_s * UINT64_C(1000);
+}
+
+static bool rests(const struct member *m, uint64_t now_ms)
+{
+    return now_ms - m->entry_ms >= REST_MS && held_by(m) >= REST_WORTH && group_log_bytes(m->group) >= CHECKPOINT_WORTH;
+}
+
+static void look_at_age(struct consensus *c, struct member *m, uint16_t group, uint64_t now_ms)
+{
+    if (!m->checkpoint_wanted && (is_old(c, m, now_ms) || rests(m, now_ms)))
+        want_checkpoint(m);
+    if (c->config.silent && !m->mute && group_is_leader(m->group) &&
+        now_ms - m->entry_ms >= c->config.silence_s * UINT64_C(1000)) {
+        m->entry_ms = now_ms;
+        c->config.silent(c->config.context, group);
+    }
+}
+
+/* ---- the thread ---- */
+
+void schedule_tick(struct consensus *c)
+{
+    uint64_t       now_ms = clock_monotonic_ms();
+    bool           calm = true;
+    struct timeval tv;
+
+    c->alone = !c->courier;
+    EACH_GROUP(c, i) {
+        const struct member *m = &c->members[i];
+
+        c->alone = c->alone && group_members(m->group, NULL, 0) <= 1;
+        calm = calm && group_leader(m->group) != 0 && now_ms - m->entry_ms >= REST_MS;
+    }
+    tv = (struct timeval){ 0, (c->alone ? TICK_ALONE_MS : calm ? TICK_CALM_MS : TICK_MS) * 1000 };
+    (void)event_add(&c->tick_event, &tv);
+}
+
+static void on_tick(evutil_socket_t fd, short events, void *arg)
+{
+    struct consensus *c = arg;
+    uint64_t          now_ms = clock_monotonic_ms();
+
+    (void)fd;
+    (void)events;
+    EACH_GROUP(c, i) {
+        group_tick(c->members[i].group);
+        look_at_age(c, &c->members[i], i, now_ms);
+    }
+    if (c->courier)
+        peers_tick(c, now_ms);
+    schedule_tick(c);
+}
+
+/* Only ends the wait: turn() opens the letters. */
+static void on_mailbox(evutil_socket_t fd, short events, void *arg)
+{
+    (void)fd;
+    (void)events;
+    (void)arg;
+}
+
+static void wait_for_events(struct consensus *c)
+{
+    bool sleep = mailbox_may_sleep(&c->mailbox);
+
+    (void)event_base_loop(c->base, sleep ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+    if (sleep)
+        mailbox_woken(&c->mailbox);
+}
+
+/* Whether there is more to do at once. */
+static bool run_groups(struct consensus *c)
+{
+    bool more = false;
+
+    if (c->courier)
+        (void)courier_run(c->courier);    /* what is proposed here goes into this turn's entries */
+    EACH_GROUP(c, i)
+        group_run(c->members[i].group);
+    keep_within_memory(c);
+    apply_or_flush(c);
+    if (c->courier) {
+        more = courier_run(c->courier);    /* a group has begun to lead, or answers may go on */
+        peers_tell_leaders(c);
+        leases_run(c->leases, clock_boottime_ms());
+    }
+    replies_flush(&c->replies);
+    return more;
+}
+
+/* What is written on this thread is done when log_dispatch() returns, and the groups go on with it. */
+static void turn(struct consensus *c)
+{
+    bool more = true;
+
+    for (unsigned round = 0; more; round++) {
+        (void)mailbox_drain(&c->mailbox, c);
+        more = run_groups(c);
+        more = log_dispatch(c->config.log, c->alone && round < ROUNDS_MAX) || more ||
+               (round < ROUNDS_MAX && mailbox_pending(&c->mailbox));
+    }
+}
+
+static bool all_quiet(const struct consensus *c)
+{
+    EACH_GROUP(c, i) {
+        if (!group_quiet(c->members[i].group))
+            return false;
+    }
+    return true;
+}
+
+/* So that the next start has next to nothing to apply. One group after the other, the largest first: what was begun is
+ * finished, and a stop must end. */
+static bool makes_last_images(struct consensus *c)
+{
+    struct member *largest = NULL;
+
+    if (clock_monotonic_ms() - c->stopping_ms >= LAST_IMAGES_MS)
+        return false;
+    EACH_GROUP(c, i) {
+        struct member *m = &c->members[i];
+
+        if (!group_is_leader(m->group))    /* it would wait for an entry of its leader's */
+            continue;
+        if (m->checkpoint_wanted)
+            return true;
+        if (!m->last_image && group_log_bytes(m->group) >= CHECKPOINT_WORTH &&
+            (!largest || group_log_bytes(m->group) > group_log_bytes(largest->group)))
+            largest = m;
+    }
+    if (!largest)
+        return false;
+    largest->last_image = true;
+    want_checkpoint(largest);
+    turn(c);
+    return true;
+}
+
+static void *consensus_main(void *arg)
+{
+    struct consensus *c = arg;
+
+    metrics_thread_start();
+    schedule_tick(c);
+    log_gather(c->config.log, true);
+    turn(c);    /* what consensus_start() began */
+    while (!c->stopping || !all_quiet(c) || makes_last_images(c)) {
+        wait_for_events(c);
+        turn(c);
+    }
+    log_gather(c->config.log, false);
+    return NULL;
+}
+
+/* ---- life ---- */
+
+struct consensus *consensus_new(void)
+{
+    struct consensus  *c = mem_zalloc(sizeof(*c));
+    pthread_condattr_t attr;
+
+    c->base = event_base_new();
+    if (!c->base || !mailbox_init(&c->mailbox)) {
+        if (c->base)
+            event_base_free(c->base);
+        free(c);
+        return NULL;
+    }
+    (void)pthread_mutex_init(&c->lock, NULL);
+    (void)pthread_condattr_init(&attr);
+    (void)pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
+    (void)pthread_cond_init(&c->changed, &attr);
+    (void)pthread_condattr_destroy(&attr);
+    (void)event_assign(&c->mailbox_event, c->base, c->mailbox.event_fd, EV_READ | EV_ET | EV_PERSIST, on_mailbox, c);
+    (void)event_assign(&c->tick_event, c->base, -1, 0, on_tick, c);
+    return c;
+}
+
+struct mailbox *consensus_mailbox(struct consensus *c)
+{
+    return &c->mailbox;
+}
+
+void consensus_make_group(struct consensus *c, uint16_t number, bool joins)
+{
+    struct member       *m = &c->members[number];
+    struct state_machine *sm = c->config.machines[number];
+    bool                  alone = !c->config.voters || is_own_group(c, number);
+    struct group_config  config = { .number = number,
+                                     .site = c->config.site,
+                                     .voters = alone ? &c->config.site : c->config.voters,
+                                     .voter_count = alone   ? 1
+                                                    : joins ? 0
+                                                            : c->config.voter_count,
+                                     .recovers = c->config.recovers && !alone,
+                                     .image_index = sm->ops->image_index(sm),
+                                     .log_budget = c->config.log_memory,
+                                     .trailing = c->config.links ? TRAILING : 0,
+                                     .log = c->config.log,
+                                     .ops = &ops,
+                                     .context = c };
+
+    m->checkpoint_ms = m->entry_ms = clock_monotonic_ms();
+    m->group = group_new(&config);
+    c->here++;
+}
+
+static void close_groups(struct consensus *c)
+{
+    EACH_GROUP(c, i)
+        group_close(c->members[i].group);
+    replies_flush(&c->replies);
+    if (c->courier)
+        (void)mailbox_drain(&c->mailbox, c);    /* answers to other nodes, which it cannot send any more */
+    peers_end(c);
+}
+
+/* Letters of the log for what a start that failed had begun. */
+static void abandon_start(struct consensus *c)
+{
+    while (!all_quiet(c)) {
+        wait_for_events(c);
+        (void)mailbox_drain(&c->mailbox, c);
+        (void)run_groups(c);
+    }
+    close_groups(c);
+}
+
+void consensus_prepare(struct consensus *c, const struct consensus_config *config)
+{
+    c->config = *config;
+    c->members = mem_zalloc(config->groups * sizeof(c->members[0]));
+    (void)event_add(&c->mailbox_event, NULL);
+    for (uint16_t i = 0; i < config->groups; i++) {
+        if (config->machines[i])
+            consensus_make_group(c, i, config->joined && config->joined[i] && !config->recovers);
+    }
+    if (config->links)
+        peers_start(c);
+}
+
+enum status consensus_start(struct consensus *c)
+{
+    enum status st = ST_OK;
+
+    EACH_GROUP(c, i)
+        st = st == ST_OK ? group_start(c->members[i].group) : st;
+    if (st == ST_OK && pthread_create(&c->thread, NULL, consensus_main, c) != 0) {
+        log_error(NULL, "consensus_thread_failed");
+        st = ST_IO;
+    }
+    if (st != ST_OK) {
+        abandon_start(c);
+        return st;
+    }
+    (void)pthread_setname_np(c->thread, "consensus");
+    c->running = true;
+    return ST_OK;
+}
+
+enum status consensus_wait_leading(struct consensus *c, unsigned timeout_ms)
+{
+    uint64_t        until_ns = clock_monotonic_ns() + timeout_ms * UINT64_C(1000000);
+    struct timespec until = { (time_t)(until_ns / 1000000000u), (long)(until_ns % 1000000000u) };
+    int             rv = 0;
+    bool            all;
+
+    (void)pthread_mutex_lock(&c->lock);
+    while ((c->courier ? c->current < c->probed : c->led < c->here) && rv != ETIMEDOUT)
+        rv = pthread_cond_timedwait(&c->changed, &c->lock, &until);
+    all = c->courier ? c->current >= c->probed : c->led >= c->here;
+    (void)pthread_mutex_unlock(&c->lock);
+    return all ? ST_OK : ST_AGAIN;
+}
+
+void consensus_stop(struct consensus *c)
+{
+    if (!c->running)
+        return;
+    c->running = false;
+    c->stop.open = open_stop;
+    mailbox_post(&c->mailbox, &c->stop);
+    (void)pthread_join(c->thread, NULL);
+    atomic_store_explicit(&c->ended, true, memory_order_seq_cst);
+    (void)mailbox_drain(&c->mailbox, c);    /* what raced with the end */
+    close_groups(c);
+}
+
+void consensus_free(struct consensus *c)
+{
+    if (!c)
+        return;
+    (void)event_del(&c->mailbox_event);
+    (void)event_del(&c->tick_event);
+    event_base_free(c->base);
+    (void)mailbox_drain(&c->mailbox, c);    /* of other nodes, after the end */
+    mailbox_fini(&c->mailbox);
+    (void)pthread_cond_destroy(&c->changed);
+    (void)pthread_mutex_destroy(&c->lock);
+    leases_free(c->leases);
+    whereabouts_free(c->whereabouts);
+    holdings_free(c->holdings);
+    free(c->members);
+    free(c);
+}
+
+uint64_t consensus_led_term(const struct consensus *c, uint16_t group)
+{
+    return atomic_load_explicit(&c->members[group].led_term, memory_order_acquire);
+}

@@ -1,0 +1,447 @@
+/* consensus_peers.c - groups that have replicas on other nodes: messages, links, and whether this node is up to date. */
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/consensus/consensus_parts.h"
+#include "cluster/consensus/courier.h"
+#include "cluster/consensus/leases.h"
+#include "cluster/consensus/snapshots.h"
+#include "cluster/raft/wire.h"
+
+enum { STEWARD_MS = 250 };
+
+/* ---- letters of the thread "links" ---- */
+
+struct mail {
+    struct letter  letter;
+    enum link_kind kind;
+    uint64_t       from;
+    size_t         len;
+    char           bytes[];
+};
+
+/* The group of a raft message: wire.h has it behind version and type. */
+static uint16_t group_of(struct view frame)
+{
+    struct cursor c = cursor_of(frame);
+    uint16_t      group;
+
+    (void)read_u16(&c);
+    group = read_u16(&c);
+    return cursor_failed(&c) ? UINT16_MAX : group;
+}
+
+static void open_mail(struct letter *l, void *owner)
+{
+    struct mail      *m = CONTAINER_OF(l, struct mail, letter);
+    struct consensus *c = owner;
+    struct view       message = { m->bytes, m->len };
+    uint16_t          group = m->kind == LINK_RAFT ? group_of(message) : 0;
+
+    if (!c->courier || atomic_load_explicit(&c->ended, memory_order_relaxed)) {
+        free(m);
+        return;
+    }
+    if (m->kind == LINK_LEADERS)
+        whereabouts_receive(c->whereabouts, m->from, message);
+    else if (m->kind == LINK_HOLDINGS)
+        holdings_receive(c->holdings, m->from, message);
+    else if (m->kind == LINK_LEASE)
+        consensus_receive_lease(c, m->from, message);
+    else if (m->kind != LINK_RAFT)
+        courier_receive(c->courier, m->kind, m->from, message);
+    else if (group < c->config.groups && !is_own_group(c, group) && !c->members[group].group && c->config.far)
+        ;    /* its leader has not heard yet that it does not run here */
+    else if (group >= c->config.groups || is_own_group(c, group) || !c->members[group].group)
+        log_limited(LOG_WARN, NULL, "raft_frame_refused group=%u from=%016llx bytes=%zu reason=\"no such group\"",
+                    group, (unsigned long long)m->from, m->len);
+    else if (wire_is_snapshot(message))
+        snapshot_offered(c, m->from, group, message);
+    else
+        group_receive(c->members[group].group, m->from, message);
+    free(m);
+}
+
+/* What is not said again is kept until the consensus runs, as news of peers are. */
+static void post_mail(struct consensus *c, enum link_kind kind, uint64_t from, struct view message)
+{
+    struct mail *m;
+
+    if (kind != LINK_LEADERS && kind != LINK_HOLDINGS && !atomic_load_explicit(&c->open, memory_order_acquire))
+        return;
+    m = mem_alloc(sizeof(*m) + message.len);
+    *m = (struct mail){ .letter.open = open_mail, .kind = kind, .from = from, .len = message.len };
+    if (message.len)
+        memcpy(m->bytes, message.p, message.len);
+    mailbox_post(&c->mailbox, &m->letter);
+}
+
+static void on_raft(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_RAFT, from, message);
+}
+
+static void on_proposal(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_PROPOSAL, from, message);
+}
+
+static void on_proposed(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_PROPOSED, from, message);
+}
+
+static void on_lease(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_LEASE, from, message);
+}
+
+static void on_leaders(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_LEADERS, from, message);
+}
+
+static void on_holdings(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_HOLDINGS, from, message);
+}
+
+/* ---- who is there ---- */
+
+struct peer_news {
+    struct letter letter;
+    uint64_t      site;
+    uint64_t      connection;    /* 0: it is gone */
+    uint16_t      feature;
+};
+
+const struct peer_up *peers_find(const struct consensus *c, uint64_t site)
+{
+    for (unsigned i = 0; i < c->up_count; i++) {
+        if (c->up[i].site == site)
+            return &c->up[i];
+    }
+    return NULL;
+}
+
+bool peers_is_up(const struct consensus *c, uint64_t site)
+{
+    return peers_find(c, site) != NULL;
+}
+
+static void forget_peer(struct consensus *c, uint64_t site)
+{
+    for (unsigned i = 0; i < c->up_count; i++) {
+        if (c->up[i].site == site)
+            c->up[i--] = c->up[--c->up_count];
+    }
+}
+
+size_t consensus_members(void *consensus, uint16_t group, struct group_member *out, size_t room)
+{
+    const struct consensus *c = consensus;
+
+    return group_members(c->members[group].group, out, room);
+}
+
+/* Among the voters that are left: the first stands for election at once, the others give it time. */
+static unsigned rank_without(struct consensus *c, uint16_t group, uint64_t lost)
+{
+    unsigned rank = 0;
+
+    member_list_read(&c->group_members, consensus_members, c, group);
+    for (size_t i = 0; i < c->group_members.count; i++) {
+        const struct group_member *m = &c->group_members.items[i];
+
+        rank += m->role == GROUP_ROLE_VOTER && m->site != lost && m->site < c->config.site;
+    }
+    return rank;
+}
+
+static void lose_peer(struct consensus *c, uint64_t site)
+{
+    forget_peer(c, site);
+    whereabouts_peer(c->whereabouts, site, false);
+    holdings_peer_down(c->holdings, site);
+    courier_peer_lost(c->courier, site);
+    leases_peer_lost(c->leases, site);
+    EACH_GROUP(c, i)
+        group_peer_lost(c->members[i].group, site, rank_without(c, i, site));
+    schedule_tick(c);
+}
+
+static void gain_peer(struct consensus *c, const struct peer_news *n)
+{
+    if (peers_is_up(c, n->site))
+        return;
+    if (c->up_count == c->up_room) {
+        c->up_room = c->up_room ? c->up_room * 2 : 8;
+        c->up = mem_realloc(c->up, c->up_room * sizeof(c->up[0]));
+    }
+    c->up[c->up_count++] = (struct peer_up){ n->site, n->connection, n->feature };
+    holdings_peer_up(c->holdings, n->site, n->feature >= LINK_FEATURE_HOLDINGS);
+    if (n->feature >= LINK_FEATURE_REPLICANTS)
+        whereabouts_peer(c->whereabouts, n->site, true);
+}
+
+static void open_news(struct letter *l, void *owner)
+{
+    struct peer_news *n = CONTAINER_OF(l, struct peer_news, letter);
+    struct consensus *c = owner;
+
+    if (!c->courier || atomic_load_explicit(&c->ended, memory_order_relaxed)) {
+        free(n);
+        return;
+    }
+    if (!n->connection)
+        lose_peer(c, n->site);
+    else
+        gain_peer(c, n);
+    free(n);
+}
+
+static void post_news(struct consensus *c, uint64_t site, uint64_t connection, uint16_t feature)
+{
+    struct peer_news *n = mem_zalloc(sizeof(*n));
+
+    n->letter.open = open_news;
+    n->site = site;
+    n->connection = connection;
+    n->feature = feature;
+    mailbox_post(&c->mailbox, &n->letter);
+}
+
+/* Before the consensus runs, too: news are kept, messages are not. */
+static void on_peer(void *context, const struct link_peer *peer, bool up)
+{
+    post_news(context, peer->site, up ? peer->connection : 0, peer->feature);
+}
+
+void consensus_listen(struct consensus *c, struct links *links)
+{
+    links_on(links, LINK_RAFT, on_raft, c);
+    links_on(links, LINK_PROPOSAL, on_proposal, c);
+    links_on(links, LINK_PROPOSED, on_proposed, c);
+    links_on(links, LINK_LEASE, on_lease, c);
+    links_on(links, LINK_LEADERS, on_leaders, c);
+    links_on(links, LINK_HOLDINGS, on_holdings, c);
+    links_watch(links, on_peer, c);
+}
+
+/* ---- the courier's ---- */
+
+static uint64_t co_connection(void *context, uint64_t site)
+{
+    const struct peer_up *peer = peers_find(context, site);
+
+    return peer ? peer->connection : 0;
+}
+
+static struct whereabout co_where(void *context, uint16_t group)
+{
+    const struct consensus *c = context;
+
+    return whereabouts_of(c->whereabouts, group);
+}
+
+/* What it did is on its leader, and who was told of it will find it there: before it is told. */
+static void note_seen(struct consensus *c, const struct proposal *p)
+{
+    struct member *m = &c->members[p->group];
+
+    if (!is_served(c, p->group) && p->status == ST_OK &&
+        p->index > atomic_load_explicit(&m->seen, memory_order_relaxed))
+        atomic_store_explicit(&m->seen, p->index, memory_order_release);
+}
+
+static void co_answered(void *context, struct proposal *p)
+{
+    struct consensus *c = context;
+
+    note_seen(c, p);
+    replies_add(&c->replies, p);
+}
+
+/* Of a group that is about to be served here, too: it is still read elsewhere. */
+static void co_applied(void *context, struct proposal *p)
+{
+    struct consensus *c = context;
+
+    note_seen(c, p);
+    state_thread_reply(c->config.state, p);
+}
+
+/* ---- who leads ---- */
+
+static bool tell_peer(const struct consensus *c, uint64_t to, enum link_kind kind, struct view message)
+{
+    const struct peer_up *peer = peers_find(c, to);
+
+    return peer && links_send_over(c->config.links, to, peer->connection, LANE_CONSENSUS, kind, message);
+}
+
+static bool wa_send(void *context, uint64_t to, struct view message)
+{
+    return tell_peer(context, to, LINK_LEADERS, message);
+}
+
+static bool ho_send(void *context, uint64_t to, struct view message)
+{
+    return tell_peer(context, to, LINK_HOLDINGS, message);
+}
+
+void peers_tell_leaders(struct consensus *c)
+{
+    if (c->leaders_changed) {
+        EACH_GROUP(c, i) {
+            const struct group *g = c->members[i].group;
+
+            if (!is_own_group(c, i))
+                whereabouts_lead(c->whereabouts, i, is_served(c, i) && group_is_leader(g) ? group_term(g) : 0);
+        }
+    }
+    c->leaders_changed = false;
+    whereabouts_run(c->whereabouts);
+    holdings_run(c->holdings);
+}
+
+/* ---- up to date ---- */
+
+static void open_probed(struct letter *l, void *owner)
+{
+    struct consensus *c = owner;
+
+    if (proposal_of(l)->status != ST_OK)
+        return;    /* this node stops */
+    (void)pthread_mutex_lock(&c->lock);
+    c->current++;
+    (void)pthread_cond_broadcast(&c->changed);
+    (void)pthread_mutex_unlock(&c->lock);
+}
+
+static void probe(struct consensus *c, uint16_t group)
+{
+    struct proposal *p = &c->members[group].probe;
+
+    *p = (struct proposal){ .group = group, .again = true, .reply_to = &c->mailbox, .answered = open_probed };
+    c->probed++;
+    courier_propose(c->courier, p);
+}
+
+void peers_start(struct consensus *c)
+{
+    c->groups = mem_zalloc(c->config.groups * sizeof(struct group *));
+    for (unsigned i = 0; i < c->config.groups; i++)
+        c->groups[i] = c->members[i].group;
+    c->courier = courier_new(&(struct courier_config){ .site = c->config.site,
+                                                       .groups = c->config.groups,
+                                                       .group = c->groups,
+                                                       .where = co_where,
+                                                       .links = c->config.links,
+                                                       .home = &c->mailbox,
+                                                       .connection = co_connection,
+                                                       .answered = co_answered,
+                                                       .applied = co_applied,
+                                                       .context = c });
+    c->whereabouts = whereabouts_new(&(struct whereabouts_config){ c->config.groups, wa_send, c });
+    c->holdings = holdings_new(&(struct holdings_config){ c->config.groups, ho_send, c });
+    consensus_start_leases(c);
+    for (uint16_t i = 0; i < c->config.groups; i++) {
+        struct state_machine *sm = c->config.machines[i];
+
+        keeping_init(&c->members[i].keeping, sm != NULL);
+        if (sm) {
+            courier_handed(c->courier, i, sm->ops->image_index(sm));
+            holdings_add(c->holdings, i, false);
+        }
+        if (sm || c->config.far)
+            probe(c, i);
+    }
+    atomic_store_explicit(&c->open, true, memory_order_release);
+}
+
+void peers_end(struct consensus *c)
+{
+    atomic_store_explicit(&c->open, false, memory_order_release);
+    courier_free(c->courier);
+    c->courier = NULL;
+    free(c->groups);
+    free(c->sites);
+    free(c->voters);
+    free(c->up);
+    member_list_fini(&c->group_members);
+    c->up = NULL;
+    c->up_count = c->up_room = 0;
+    c->groups = NULL;
+    c->sites = NULL;
+    c->voters = NULL;
+}
+
+static void note_state(struct consensus *c)
+{
+    uint64_t applied = 0;
+
+    for (uint16_t i = 0; i < c->config.groups; i++) {
+        const struct group *g = c->members[i].group;
+        uint64_t            leader = is_served(c, i) ? group_leader(g) : whereabouts_of(c->whereabouts, i).leader;
+
+        atomic_store_explicit(&c->members[i].leader, leader, memory_order_relaxed);
+        if (g && !is_own_group(c, i))
+            applied += group_applied_index(g);
+    }
+    atomic_store_explicit(&c->applied, applied, memory_order_relaxed);
+}
+
+void peers_tick(struct consensus *c, uint64_t now_ms)
+{
+    courier_tick(c->courier);
+    snapshots_tick(c);
+    additions_tick(c);
+    note_state(c);
+    consensus_ask_leases(c, now_ms);
+    if (now_ms - c->steward_ms < STEWARD_MS)
+        return;
+    c->steward_ms = now_ms;
+    steward_look(c);
+}
+
+uint64_t consensus_seen(const struct consensus *c, uint16_t group)
+{
+    return atomic_load_explicit(&c->members[group].seen, memory_order_acquire);
+}
+
+uint64_t consensus_applied(const struct consensus *c)
+{
+    return atomic_load_explicit(&c->applied, memory_order_relaxed);
+}
+
+bool consensus_keeps(struct consensus *c, uint16_t group)
+{
+    return c->config.replicas == 0 || keeping_take(&c->members[group].keeping);
+}
+
+void consensus_kept(struct consensus *c, uint16_t group)
+{
+    keeping_written(&c->members[group].keeping);
+}
+
+bool consensus_votes(const struct consensus *c, uint16_t group, uint64_t site)
+{
+    if (!c->config.links)
+        return site == c->config.site;
+    for (unsigned i = 0; i < VOTERS_NOW_MAX; i++) {
+        if (atomic_load_explicit(&c->members[group].voters[i], memory_order_relaxed) == site)
+            return true;
+    }
+    return false;
+}
+
+uint64_t consensus_leader(const struct consensus *c, uint16_t group)
+{
+    if (!c->config.links)
+        return consensus_led_term(c, group) != 0 ? c->config.site : 0;
+    return atomic_load_explicit(&c->members[group].leader, memory_order_relaxed);
+}

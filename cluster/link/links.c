@@ -1,0 +1,412 @@
+/* links.c - the thread of the links, and what others ask of it. */
+#include "cluster/link/links.h"
+
+#include <event2/event.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "cluster/link/links_parts.h"
+
+enum { REFRESH_MS = 3000 };    /* certificates are looked at */
+
+/* ---- sending ---- */
+
+void links_gone(struct links *l, const struct link_message *m)
+{
+    if (m->lane == LANE_FORWARD)
+        atomic_fetch_sub_explicit(&l->forwarding, m->len, memory_order_relaxed);
+}
+
+static void open_message(struct letter *letter, void *owner)
+{
+    struct link_message *m = CONTAINER_OF(letter, struct link_message, letter);
+    struct links        *l = owner;
+    struct contact      *c = contact_up(l, m->site);
+
+    if (c && c->number == m->connection) {
+        link_queue(c->link, m);
+        return;
+    }
+    links_gone(l, m);
+    free(m);
+}
+
+enum { NEWEST = 0 };
+
+static bool has_room(const struct contact *c, enum link_lane lane, size_t len)
+{
+    return lane == LANE_BULK || c->waiting[lane] + len <= LINK_QUEUE_MAX;
+}
+
+/* Counts it in; 0: it may not go. */
+static uint64_t reserve(struct links *l, uint64_t site, uint64_t over, enum link_lane lane, bool is_owed, size_t len)
+{
+    uint64_t        connection = 0;
+    struct contact *c;
+
+    (void)pthread_mutex_lock(&l->lock);
+    c = contact_up(l, site);
+    if (c && (over == NEWEST || c->number == over) && (is_owed || has_room(c, lane, len))) {
+        c->waiting[lane] += len;
+        connection = c->number;
+    }
+    (void)pthread_mutex_unlock(&l->lock);
+    if (connection && lane == LANE_FORWARD)
+        atomic_fetch_add_explicit(&l->forwarding, len, memory_order_relaxed);
+    return connection;
+}
+
+bool links_is_up(struct links *l, uint64_t site)
+{
+    bool up;
+
+    (void)pthread_mutex_lock(&l->lock);
+    up = contact_up(l, site) != NULL;
+    (void)pthread_mutex_unlock(&l->lock);
+    return up;
+}
+
+void links_set_load(struct links *l, uint32_t clients, uint64_t applied)
+{
+    atomic_store_explicit(&l->clients, clients, memory_order_relaxed);
+    atomic_store_explicit(&l->applied, applied, memory_order_relaxed);
+}
+
+size_t links_waiting(const struct links *l)
+{
+    return atomic_load_explicit(&l->forwarding, memory_order_relaxed);
+}
+
+/* connection 0: it may not go. */
+static bool post(struct links *l, uint64_t site, uint64_t connection, enum link_lane lane, enum link_kind kind,
+                 struct view message)
+{
+    struct link_message *m;
+
+    assert(kind != LINK_CONTROL && message.len <= (lane == LANE_BULK ? LINK_BULK_MAX : LINK_MESSAGE_MAX));
+    if (!connection) {
+        metric_inc(METRIC_CLUSTER_LINKS_DROPPED);
+        return false;
+    }
+    m = link_message_new(lane, kind, message);
+    m->site = site;
+    m->connection = connection;
+    m->letter.open = open_message;
+    mailbox_post(&l->mailbox, &m->letter);
+    return true;
+}
+
+bool links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
+{
+    return links_send_over(l, site, NEWEST, lane, kind, message);
+}
+
+bool links_send_over(struct links *l, uint64_t site, uint64_t over, enum link_lane lane, enum link_kind kind,
+                     struct view message)
+{
+    return post(l, site, reserve(l, site, over, lane, false, message.len), lane, kind, message);
+}
+
+bool links_send_owed(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
+{
+    return post(l, site, reserve(l, site, NEWEST, lane, true, message.len), lane, kind, message);
+}
+
+int64_t links_clock_ms(struct links *l, uint64_t site)
+{
+    const struct contact *c;
+    int64_t               clock_ms;
+
+    (void)pthread_mutex_lock(&l->lock);
+    c = contact_up(l, site);
+    clock_ms = c ? c->clock_ms : 0;
+    (void)pthread_mutex_unlock(&l->lock);
+    return clock_ms;
+}
+
+unsigned links_each_up(struct links *l, void (*fn)(void *context, const struct link_peer *peer), void *context)
+{
+    unsigned count = 0;
+
+    (void)pthread_mutex_lock(&l->lock);
+    LIST_FOREACH(n, &l->contacts) {
+        const struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+        struct link_peer      peer;
+
+        if (!c->number)    /* the rest of it is the links' own until then */
+            continue;
+        count++;
+        peer = contact_peer(c);
+        if (fn)
+            fn(context, &peer);
+    }
+    (void)pthread_mutex_unlock(&l->lock);
+    return count;
+}
+
+/* ---- errands ---- */
+
+struct address_letter {
+    struct letter letter;
+    char          address[LINK_ADDRESS_MAX + 1];
+    char          name[LINK_ADDRESS_MAX + 1];
+};
+
+static void open_address(struct letter *letter, void *owner)
+{
+    struct address_letter *a = CONTAINER_OF(letter, struct address_letter, letter);
+    struct links          *l = owner;
+
+    target_add(l, a->address, a->name);
+    atomic_fetch_sub_explicit(&l->coming, 1, memory_order_release);
+    free(a);
+}
+
+void links_add_address(struct links *l, const char *host_port, const char *name)
+{
+    struct address_letter *a = mem_zalloc(sizeof(*a));
+
+    (void)snprintf(a->address, sizeof(a->address), "%s", host_port);
+    (void)snprintf(a->name, sizeof(a->name), "%s", name ? name : "");
+    a->letter.open = open_address;
+    atomic_fetch_add_explicit(&l->coming, 1, memory_order_relaxed);
+    mailbox_post(&l->mailbox, &a->letter);
+}
+
+unsigned links_silent(struct links *l)
+{
+    unsigned coming = atomic_load_explicit(&l->coming, memory_order_acquire);    /* first: it becomes a target */
+
+    return coming + atomic_load_explicit(&l->silent, memory_order_acquire);
+}
+
+/* What this node says from now on. */
+struct hello_letter {
+    struct letter letter;
+    uint64_t      cluster;    /* 0: as before */
+    uint16_t      oldest;
+};
+
+static void open_hello(struct letter *letter, void *owner)
+{
+    struct hello_letter *h = CONTAINER_OF(letter, struct hello_letter, letter);
+    struct links        *l = owner;
+
+    if (h->cluster)
+        l->hello.cluster = h->cluster;
+    if (h->oldest > l->hello.feature_oldest)
+        l->hello.feature_oldest = h->oldest;
+    free(h);
+}
+
+static void change_hello(struct links *l, uint64_t cluster, uint16_t oldest)
+{
+    struct hello_letter *h = mem_zalloc(sizeof(*h));
+
+    h->cluster = cluster;
+    h->oldest = oldest;
+    h->letter.open = open_hello;
+    mailbox_post(&l->mailbox, &h->letter);
+}
+
+void links_set_cluster(struct links *l, uint64_t cluster)
+{
+    change_hello(l, cluster, 0);
+}
+
+void links_set_level(struct links *l, uint16_t level)
+{
+    change_hello(l, 0, level);
+}
+
+const char *links_address(const struct links *l)
+{
+    return l->hello.address;
+}
+
+/* ---- the thread ---- */
+
+static void on_mailbox(evutil_socket_t fd, short events, void *arg)
+{
+    struct links *l = arg;
+
+    (void)fd;
+    (void)events;
+    mailbox_clear_event(&l->mailbox);
+}
+
+static void on_tick(evutil_socket_t fd, short events, void *arg)
+{
+    struct links  *l = arg;
+    uint64_t       now_ms = clock_monotonic_ms();
+    struct timeval tv = { 0, LINKS_TICK_MS * 1000 };
+
+    (void)fd;
+    (void)events;
+    if (l->tls && now_ms - l->refreshed_ms > REFRESH_MS) {
+        l->refreshed_ms = now_ms;
+        link_tls_refresh(l->tls);
+    }
+    contacts_tick(l, now_ms);
+    targets_tick(l, now_ms);
+    (void)event_add(&l->accept_event, NULL);    /* on_accept() may have let go of it */
+    (void)event_add(&l->tick_event, &tv);
+}
+
+static void flush_links(struct links *l)
+{
+    LIST_FOREACH(n, &l->contacts) {
+        link_flush(NODE_OWNER(n, struct contact, link_in_all)->link);
+    }
+}
+
+static void open_stop(struct letter *letter, void *owner)
+{
+    struct links *l = owner;
+
+    (void)letter;
+    l->stopping = true;
+}
+
+static void *links_main(void *arg)
+{
+    struct links *l = arg;
+
+    metrics_thread_start();
+    on_tick(-1, 0, l);
+    while (!l->stopping) {
+        bool sleep = mailbox_may_sleep(&l->mailbox);
+
+        (void)event_base_loop(l->base, sleep ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+        if (sleep)
+            mailbox_woken(&l->mailbox);
+        if (mailbox_drain(&l->mailbox, l) > 0)
+            flush_links(l);
+    }
+    contacts_close(l);
+    return NULL;
+}
+
+/* ---- life ---- */
+
+struct links *links_new(void)
+{
+    struct links *l = mem_zalloc(sizeof(*l));
+
+    l->listening = -1;
+    list_init(&l->targets);
+    list_init(&l->contacts);
+    l->base = event_base_new();
+    if (!l->base || !mailbox_init(&l->mailbox)) {
+        if (l->base)
+            event_base_free(l->base);
+        free(l);
+        return NULL;
+    }
+    (void)pthread_mutex_init(&l->lock, NULL);
+    (void)event_assign(&l->mailbox_event, l->base, l->mailbox.event_fd, EV_READ | EV_PERSIST, on_mailbox, l);
+    (void)event_assign(&l->tick_event, l->base, -1, 0, on_tick, l);
+    return l;
+}
+
+void links_on(struct links *l, enum link_kind kind, links_message_fn *fn, void *context)
+{
+    assert(!l->running && kind != LINK_CONTROL && kind < LINK_KINDS);
+    l->handlers[kind] = (struct handler){ fn, context };
+}
+
+void links_watch(struct links *l, links_peer_fn *fn, void *context)
+{
+    assert(!l->running && l->watcher_count < WATCHERS_MAX);
+    l->watchers[l->watcher_count++] = (struct watcher){ fn, context };
+}
+
+static const char *own_text(const char *text)
+{
+    return mem_strdup(text ? text : "");
+}
+
+static void keep_config(struct links *l, const struct links_config *c)
+{
+    l->config = *c;
+    l->config.silent_ms = c->silent_ms ? c->silent_ms : SILENT_MS;
+    l->config.cluster_name = own_text(c->cluster_name);
+    l->config.name = own_text(c->name);
+    l->config.host = own_text(c->host);
+    l->config.advertise = own_text(c->advertise);
+    l->config.cacertfile = l->config.certfile = l->config.keyfile = l->config.password = NULL;    /* link_tls has them */
+    l->hello = (struct link_hello){ .protocol = LINK_PROTOCOL,
+                                    .feature = c->feature ? c->feature : LINK_FEATURE,
+                                    .feature_oldest = c->feature_oldest ? c->feature_oldest : LINK_FEATURE_OLDEST,
+                                    .site = c->site,
+                                    .incarnation = c->incarnation,
+                                    .cluster = c->cluster };
+    (void)snprintf(l->hello.cluster_name, sizeof(l->hello.cluster_name), "%s", l->config.cluster_name);
+    (void)snprintf(l->hello.name, sizeof(l->hello.name), "%s", l->config.name);
+}
+
+enum status links_start(struct links *l, const struct links_config *config)
+{
+    enum status st = ST_OK;
+
+    assert(config->site != 0 && !l->config.site);
+    keep_config(l, config);
+    l->refreshed_ms = clock_monotonic_ms();
+    if (!config->plain)
+        st = link_tls_new(config, &l->tls);
+    if (st == ST_OK)
+        st = links_listen(l);
+    if (st != ST_OK)
+        return st;
+    l->resolver = thread_pool_new(&(struct thread_pool_options){ .name = "links-dns", .threads = 1, .waiting = 1024 });
+    (void)event_add(&l->mailbox_event, NULL);
+    if (pthread_create(&l->thread, NULL, links_main, l) != 0) {
+        log_error(NULL, "links_thread_failed");
+        return ST_IO;
+    }
+    (void)pthread_setname_np(l->thread, "links");
+    l->running = true;
+    return ST_OK;
+}
+
+void links_stop(struct links *l)
+{
+    if (!l->running)
+        return;
+    l->running = false;
+    l->stop.open = open_stop;
+    mailbox_post(&l->mailbox, &l->stop);
+    (void)pthread_join(l->thread, NULL);
+}
+
+void links_free(struct links *l)
+{
+    if (!l)
+        return;
+    assert(!l->running);
+    thread_pool_free(l->resolver);
+    l->stopping = true;
+    (void)mailbox_drain(&l->mailbox, l);    /* what came after the end */
+    targets_free(l);
+    if (l->listening >= 0) {
+        (void)event_del(&l->accept_event);
+        (void)close(l->listening);
+    }
+    (void)event_del(&l->mailbox_event);
+    (void)event_del(&l->tick_event);
+    event_base_free(l->base);
+    mailbox_fini(&l->mailbox);
+    link_tls_free(l->tls);
+    (void)pthread_mutex_destroy(&l->lock);
+    free((char *)(uintptr_t)l->config.cluster_name);
+    free((char *)(uintptr_t)l->config.name);
+    free((char *)(uintptr_t)l->config.host);
+    free((char *)(uintptr_t)l->config.advertise);
+    free(l);
+}

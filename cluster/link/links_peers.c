@@ -1,0 +1,425 @@
+/* links_peers.c - who is at the other end: hello, heartbeats, loss. */
+#include <event2/event.h>
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "cluster/link/links_parts.h"
+
+enum { ALIVE_MS = 1000 };    /* heard so lately, a peer is certainly there */
+
+/* ---- words ---- */
+
+static void say(struct contact *c, struct view word)
+{
+    link_queue(c->link, link_message_new(LANE_CONSENSUS, LINK_CONTROL, word));
+    link_flush(c->link);
+}
+
+static void say_hello(struct contact *c)
+{
+    struct buffer b;
+
+    buffer_init(&b);
+    link_hello_put(&b, &c->all->hello);
+    say(c, buffer_view(&b));
+    buffer_fini(&b);
+}
+
+static void put_u64(struct buffer *b, uint64_t v)
+{
+    for (unsigned i = 0; i < 8; i++) {
+        uint8_t byte = (uint8_t)(v >> (56 - 8 * i));
+
+        buffer_append(b, &byte, 1);
+    }
+}
+
+static uint64_t read_u64(struct cursor *c)
+{
+    uint64_t high = read_u32(c);
+
+    return high << 32 | read_u32(c);
+}
+
+/* PING: our clock, which PONG brings back beside that of the other node, the number of its clients,
+ * and of the entries it has applied. */
+static void say_time(struct contact *c, enum link_word word, uint64_t asked_us)
+{
+    struct buffer b;
+    uint8_t       first = (uint8_t)word;
+
+    buffer_init(&b);
+    buffer_append(&b, &first, 1);
+    put_u64(&b, asked_us);
+    put_u64(&b, clock_unix_us());
+    put_u64(&b, atomic_load_explicit(&c->all->clients, memory_order_relaxed));
+    put_u64(&b, atomic_load_explicit(&c->all->applied, memory_order_relaxed));
+    say(c, buffer_view(&b));
+    buffer_fini(&b);
+}
+
+static void refuse(struct contact *c, const char *reason)
+{
+    struct buffer b;
+    uint8_t       first = WORD_REFUSE;
+
+    metric_inc(METRIC_CLUSTER_LINKS_REFUSED);
+    log_limited(LOG_WARN, NULL, "cluster_peer_refused name=%s address=%s site=%016" PRIx64 " reason=\"%s\"",
+                c->hello.name, c->hello.address, c->hello.site, reason);
+    buffer_init(&b);
+    buffer_append(&b, &first, 1);
+    buffer_append(&b, reason, strlen(reason));
+    say(c, buffer_view(&b));
+    buffer_fini(&b);
+    link_fail(c->link, reason);
+}
+
+/* ---- up and down ---- */
+
+struct contact *contact_up(struct links *l, uint64_t site)
+{
+    LIST_FOREACH(n, &l->contacts) {
+        struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+
+        if (c->number && c->hello.site == site)
+            return c;
+    }
+    return NULL;
+}
+
+struct link_peer contact_peer(const struct contact *c)
+{
+    return (struct link_peer){ .site = c->hello.site,
+                               .incarnation = c->hello.incarnation,
+                               .cluster = c->hello.cluster,
+                               .connection = c->number,
+                               .feature = c->hello.feature,
+                               .name = c->hello.name,
+                               .address = c->hello.address,
+                               .round_trip_us = c->round_trip_us,
+                               .clock_ms = c->clock_ms,
+                               .clients = c->clients,
+                               .applied = c->applied };
+}
+
+static void tell_watchers(struct contact *c, bool up)
+{
+    struct links    *l = c->all;
+    struct link_peer peer = contact_peer(c);
+
+    for (unsigned i = 0; i < l->watcher_count; i++)
+        l->watchers[i].fn(l->watchers[i].context, &peer, up);
+}
+
+/* Whoever comes new learns where everybody else is, and introduces itself there. */
+static void tell_addresses(struct contact *to)
+{
+    struct buffer b;
+    uint8_t       first = WORD_ADDRESSES;
+
+    buffer_init(&b);
+    buffer_append(&b, &first, 1);
+    LIST_FOREACH(n, &to->all->contacts) {
+        struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+
+        if (c->number && c != to)
+            buffer_append(&b, c->hello.address, strlen(c->hello.address) + 1);
+    }
+    if (buffer_len(&b) > 1)
+        say(to, buffer_view(&b));
+    buffer_fini(&b);
+}
+
+static void go_down(struct contact *c, const char *reason)
+{
+    atomic_fetch_add_explicit(&c->all->silent, 1,
+                              memory_order_release); /* before it is missed; targets_tick() counts anew */
+    (void)pthread_mutex_lock(&c->all->lock);
+    c->number = 0;
+    (void)pthread_mutex_unlock(&c->all->lock);
+    metric_dec(METRIC_CLUSTER_LINKS_UP);
+    log_warn(NULL, "cluster_peer_lost name=%s address=%s site=%016" PRIx64 " reason=\"%s\"", c->hello.name,
+             c->hello.address, c->hello.site, reason);
+    tell_watchers(c, false);
+}
+
+static void go_up(struct contact *c)
+{
+    struct links   *l = c->all;
+    struct contact *old = contact_up(l, c->hello.site);
+
+    if (old) {    /* it has dialled anew: for the other side it is over */
+        go_down(old, "a newer connection takes its place");
+        link_fail(old->link, "a newer connection takes its place");
+    }
+    (void)pthread_mutex_lock(&l->lock);
+    c->number = ++l->connections;
+    (void)pthread_mutex_unlock(&l->lock);
+    c->link->known = true;
+    targets_reached(l, c->hello.site);
+    metric_inc(METRIC_CLUSTER_LINKS_UP);
+    log_info(NULL, "cluster_peer_up name=%s address=%s site=%016" PRIx64 " feature=%u", c->hello.name, c->hello.address,
+             c->hello.site, c->hello.feature);
+    tell_watchers(c, true);
+    tell_addresses(c);
+    say_time(c, WORD_PING, clock_monotonic_ns() / 1000);
+}
+
+/* ---- hello ---- */
+
+/* A second process with the identifier of one that answers. */
+static const char *rival(struct contact *c)
+{
+    struct contact *up = contact_up(c->all, c->hello.site);
+
+    if (up && up->hello.incarnation != c->hello.incarnation && clock_monotonic_ms() - up->heard_ms < ALIVE_MS)
+        return "another node with its site identifier is connected";
+    return NULL;
+}
+
+static void answer_hello(struct contact *c)
+{
+    struct links *l = c->all;
+    const char   *reason = link_hello_refusal(&l->hello, &c->hello);
+
+    if (!reason)
+        reason = rival(c);
+    if (reason) {
+        refuse(c, reason);
+        return;
+    }
+    say_hello(c);
+    if (c->hello.site > l->hello.site && !contact_up(l, c->hello.site))
+        target_add(l, c->hello.address, "");    /* the lower site dials */
+}
+
+static void judge_answer(struct contact *c)
+{
+    struct links *l = c->all;
+    const char   *reason = link_hello_refusal(&l->hello, &c->hello);
+    uint8_t       ready = WORD_READY;
+
+    if (reason) {
+        refuse(c, reason);
+        return;
+    }
+    c->target->site = c->hello.site;
+    c->target->is_self = c->hello.site == l->hello.site;
+    if (c->hello.site <= l->hello.site || contact_up(l, c->hello.site)) {
+        link_fail(c->link, "");    /* it was an introduction, or another way to whom we know */
+        return;
+    }
+    say(c, (struct view){ (const char *)&ready, 1 });
+    go_up(c);
+}
+
+static void take_hello(struct contact *c, struct view bytes)
+{
+    if (c->hello.site || link_hello_get(bytes, &c->hello) != ST_OK) {
+        link_fail(c->link, "a malformed hello");
+        return;
+    }
+    if (c->target)
+        judge_answer(c);
+    else
+        answer_hello(c);
+}
+
+static void take_refusal(struct contact *c, struct view reason)
+{
+    log_limited(LOG_ERROR, NULL, "cluster_refused_by_peer address=%s reason=\"%.*s\"",
+                c->target ? c->target->address : c->hello.address, VIEW_ARG(reason));
+    link_fail(c->link, "the other node refuses this one");
+}
+
+static void take_ready(struct contact *c)
+{
+    if (c->target || !c->hello.site || c->number || c->hello.site >= c->all->hello.site)
+        link_fail(c->link, "a word out of place");
+    else
+        go_up(c);
+}
+
+/* ---- heartbeats ---- */
+
+static void take_pong(struct contact *c, struct view bytes)
+{
+    struct cursor at = cursor_of(bytes);
+    uint64_t      asked_us = read_u64(&at), their_us = read_u64(&at);
+    uint64_t      clients = cursor_left(&at) ? read_u64(&at) : 0;    /* the first builds do not say */
+    uint64_t      applied = cursor_left(&at) ? read_u64(&at) : 0;
+    uint64_t      now_us = clock_monotonic_ns() / 1000;
+
+    if (cursor_failed(&at) || asked_us > now_us)
+        return;
+    (void)pthread_mutex_lock(&c->all->lock);
+    c->round_trip_us = (unsigned)min_u64(now_us - asked_us, UINT32_MAX);
+    c->clients = (uint32_t)min_u64(clients, UINT32_MAX);
+    c->applied = applied;
+    c->clock_ms = ((int64_t)(their_us + c->round_trip_us / 2) - (int64_t)clock_unix_us()) / 1000;
+    (void)pthread_mutex_unlock(&c->all->lock);
+}
+
+static void take_addresses(struct contact *c, struct view bytes)
+{
+    while (bytes.len) {
+        size_t len = view_find(bytes, '\0');
+        char   address[LINK_ADDRESS_MAX + 1];
+
+        if (len == bytes.len || len > LINK_ADDRESS_MAX)
+            return;
+        memcpy(address, bytes.p, len + 1);
+        target_add(c->all, address, "");
+        bytes = view_skip(bytes, len + 1);
+    }
+}
+
+static void take_word(struct contact *c, struct view message)
+{
+    struct cursor at = cursor_of(message);
+    uint8_t       word = read_u8(&at);
+    struct view   rest = { (const char *)at.p, cursor_left(&at) };
+
+    if (word == WORD_HELLO)
+        take_hello(c, rest);
+    else if (word == WORD_REFUSE)
+        take_refusal(c, rest);
+    else if (word == WORD_READY)
+        take_ready(c);
+    else if (!c->number)
+        link_fail(c->link, "a word out of place");
+    else if (word == WORD_PING)
+        say_time(c, WORD_PONG, read_u64(&at));
+    else if (word == WORD_PONG)
+        take_pong(c, rest);
+    else if (word == WORD_ADDRESSES)
+        take_addresses(c, rest);
+}
+
+void contacts_tick(struct links *l, uint64_t now_ms)
+{
+    bool stood_still = now_ms - l->ticked_ms > STOOD_STILL_MS;
+
+    l->ticked_ms = now_ms;
+    LIST_FOREACH(n, &l->contacts) {
+        struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+
+        if (stood_still)
+            c->heard_ms = now_ms;
+        if (!c->number && now_ms - c->since_ms > HELLO_MS)
+            link_fail(c->link, "no hello in time");
+        else if (c->number && now_ms - c->heard_ms > l->config.silent_ms)
+            link_fail(c->link, "silent");
+        else if (c->number)
+            say_time(c, WORD_PING, clock_monotonic_ns() / 1000);
+    }
+}
+
+/* ---- of the connection ---- */
+
+static void on_opened(struct link *link)
+{
+    struct contact *c = link->owner;
+
+    c->heard_ms = clock_monotonic_ms();
+    if (c->target)
+        say_hello(c);
+}
+
+static void on_received(struct link *link, enum link_kind kind, enum link_lane lane, struct view message)
+{
+    struct contact *c = link->owner;
+    struct handler *h = &c->all->handlers[kind];
+
+    (void)lane;
+    c->heard_ms = clock_monotonic_ms();
+    if (kind == LINK_CONTROL)
+        take_word(c, message);
+    else if (!c->number)
+        link_fail(link, "a message before READY");
+    else if (h->fn)    /* else a later build's */
+        h->fn(h->context, c->hello.site, message);
+}
+
+static void on_gone(struct link *link, const struct link_message *m)
+{
+    struct contact *c = link->owner;
+
+    if (!m->connection)
+        return;
+    links_gone(c->all, m);
+    (void)pthread_mutex_lock(&c->all->lock);
+    c->waiting[m->lane] -= m->len;
+    (void)pthread_mutex_unlock(&c->all->lock);
+}
+
+static void forget(struct contact *c)
+{
+    struct links *l = c->all;
+
+    (void)pthread_mutex_lock(&l->lock);
+    list_remove(&c->link_in_all);
+    (void)pthread_mutex_unlock(&l->lock);
+    link_free(c->link);
+    free(c);
+}
+
+static void on_lost(struct link *link, const char *reason)
+{
+    struct contact *c = link->owner;
+    bool            known = c->hello.site != 0 && !*reason;
+    bool            was_up = c->number != 0;
+
+    if (was_up)
+        go_down(c, reason);
+    if (c->target)
+        target_left(c->target, reason, known || was_up);
+    else if (!was_up && *reason && !c->hello.site)    /* a scanner, or wrong certificates */
+        log_limited(LOG_WARN, NULL, "cluster_connection_failed reason=\"%s\"", reason);
+    forget(c);
+}
+
+static const struct link_ops link_ops = { on_opened, on_received, on_lost, on_gone };
+
+bool contacts_have_room(const struct links *l)
+{
+    unsigned strangers = 0;
+
+    LIST_FOREACH(n, &l->contacts) {
+        const struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+
+        strangers += !c->target && !c->number;
+    }
+    return strangers < STRANGERS_MAX;
+}
+
+void contact_new(struct links *l, int fd, SSL *ssl, struct target *t)
+{
+    struct contact *c = mem_zalloc(sizeof(*c));
+
+    c->all = l;
+    c->target = t;
+    c->since_ms = clock_monotonic_ms();
+    if (t)
+        t->contact = c;
+    c->link = link_new(l->base, fd, ssl, t != NULL, &link_ops, c);
+    (void)pthread_mutex_lock(&l->lock);
+    list_push_back(&l->contacts, &c->link_in_all);
+    (void)pthread_mutex_unlock(&l->lock);
+}
+
+void contacts_close(struct links *l)
+{
+    LIST_FOREACH(n, &l->contacts) {
+        struct contact *c = NODE_OWNER(n, struct contact, link_in_all);
+
+        if (c->number)
+            go_down(c, "this node stops");
+        forget(c);
+    }
+}

@@ -1,0 +1,580 @@
+/*
+ * founding.c - from nodes that know of no cluster to one, exactly.
+ *
+ *   lowest site: ASK, to all it wants ──► YES, on disk: to nobody else ──► all said so: member, on disk ──► FOUNDED
+ *   promised:    STILL? to the founder ──► FOUNDED, or RELEASED when it has not founded and does not ask any more
+ *   waiting:     STILL? to all that are there ──► FOUNDED, if one of them has
+ *   late:        JOIN to any member ──► a row in the table SITES ──► WELCOME
+ *   replicant:   WITHOUT_ME, to all that wait, and then as one that is late (cluster.h)
+ *   without a leader: IS_LED to all that are there ──► LED, or not (second_opinion.c)
+ *
+ * Words: word1 ..., little-endian.
+ *   ASK cluster8 shards2 levels1 replicas1    YES cluster8    NO reason    STILL    RELEASED
+ *   FOUNDED, WELCOME cluster8 count1 voter8 ...     JOIN shards2 levels1 nlen2 name alen2 address feature2 zlen2 zone replicant1
+ *   replicas1;       WELCOME ... site8 zone8 votes1 ...: who is there, for the shards that the new node is to have
+ *   IS_LED    LED yes1    WITHOUT_ME
+ *
+ * The first builds end JOIN with the address. Who joins may take long to catch up, and only then writes its row itself. Without
+ * feature and zone nodes that start meanwhile would take it for an old build, and leaders would place it in a zone of its own.
+ */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
+#include "cluster/membership/discovery.h"
+#include "cluster/membership/membership_parts.h"
+#include "cluster/consensus/voters.h"
+
+enum founding_word { ASK = 1, YES, NO, STILL, RELEASED, FOUNDED, JOIN, WELCOME, IS_LED, LED, WITHOUT_ME };
+
+uint64_t founding_draw_id(void)
+{
+    uint64_t id;
+
+    do
+        id = random_u64() >> 1;
+    while (id == 0);
+    return id;
+}
+
+/* ---- saying ---- */
+
+static void say(struct membership *m, uint64_t to, struct buffer *b)
+{
+    (void)links_send(m->links, to, LANE_CONSENSUS, LINK_MEMBERSHIP, buffer_view(b));    /* asked again */
+    buffer_fini(b);
+}
+
+static struct buffer word(enum founding_word w)
+{
+    struct buffer b;
+
+    buffer_init(&b);
+    put_le(&b, w, 1);
+    return b;
+}
+
+static void say_only(struct membership *m, uint64_t to, enum founding_word w)
+{
+    struct buffer b = word(w);
+
+    say(m, to, &b);
+}
+
+static void say_no(struct membership *m, uint64_t to, const char *reason)
+{
+    struct buffer b = word(NO);
+
+    buffer_append(&b, reason, strlen(reason));
+    say(m, to, &b);
+}
+
+static void put_sites(struct membership *m, struct buffer *b)
+{
+    membership_read_sites(m);
+    for (size_t i = 0; i < m->site_count; i++) {
+        put_le(b, m->sites[i].site, 8);
+        put_le(b, site_row_zone(&m->sites[i]), 8);
+        put_le(b, !m->sites[i].leaves && !m->sites[i].replicant, 1);
+    }
+}
+
+static void say_cluster(struct membership *m, uint64_t to, enum founding_word w)
+{
+    struct buffer b = word(w);
+
+    put_le(&b, m->file.cluster, 8);
+    put_le(&b, m->file.voter_count, 1);
+    for (size_t i = 0; i < m->file.voter_count; i++)
+        put_le(&b, m->file.voters[i], 8);
+    if (w == WELCOME)
+        put_sites(m, &b);
+    say(m, to, &b);
+}
+
+static void say_layout(struct membership *m, uint64_t to, enum founding_word w)
+{
+    struct buffer b = word(w);
+
+    if (w == ASK)
+        put_le(&b, m->id, 8);
+    put_le(&b, m->config.shards, 2);
+    put_le(&b, m->config.levels, 1);
+    if (w == ASK)
+        put_le(&b, m->config.conf->durable.replicas, 1);
+    if (w == JOIN) {
+        struct site_row own = membership_own_row(m);
+
+        put_le_view(&b, view_of(own.name), 2);
+        put_le_view(&b, view_of(own.address), 2);
+        put_le(&b, own.feature, 2);
+        put_le_view(&b, view_of(own.zone), 2);
+        put_le(&b, own.replicant, 1);
+        put_le(&b, m->config.conf->durable.replicas, 1);
+    }
+    say(m, to, &b);
+}
+
+static void say_led(struct membership *m, uint64_t to)
+{
+    struct buffer b = word(LED);
+
+    put_le(&b, opinion_own(m), 1);
+    say(m, to, &b);
+}
+
+void founding_ask_opinion(struct membership *m, uint64_t site)
+{
+    say_only(m, site, IS_LED);
+}
+
+/* ---- who is there ---- */
+
+struct crowd {
+    const struct membership *membership;
+    uint64_t sites[EXPECTED_MAX];    /* that belong to no cluster, ascending, with us; the lowest of them */
+    unsigned count;
+    unsigned heard;                  /* all that are there, with us and replicants */
+    uint64_t member;
+    uint16_t oldest;                 /* feature level that all must have */
+    uint64_t too_old;                /* one that has less; 0: none */
+};
+
+static void add_site(struct crowd *c, uint64_t site)
+{
+    unsigned i = c->count;
+
+    if (i == EXPECTED_MAX && c->sites[i - 1] < site)
+        return;
+    if (i == EXPECTED_MAX)
+        i--;
+    else
+        c->count++;
+    for (; i > 0 && c->sites[i - 1] > site; i--)
+        c->sites[i] = c->sites[i - 1];
+    c->sites[i] = site;
+}
+
+static bool is_bystander(const struct membership *m, uint64_t site)
+{
+    for (unsigned i = 0; i < m->bystander_count; i++) {
+        if (m->bystanders[i] == site)
+            return true;
+    }
+    return false;
+}
+
+static void look_at_peer(void *context, const struct link_peer *peer)
+{
+    struct crowd *c = context;
+
+    if (peer->feature < c->oldest)
+        c->too_old = peer->site;
+    else if (peer->cluster)
+        c->member = peer->site;
+    else if (!is_bystander(c->membership, peer->site))
+        add_site(c, peer->site);
+}
+
+/* ---- founding ---- */
+
+static void become_member(struct membership *m, uint64_t cluster, const uint64_t *voters, size_t count)
+{
+    m->file.state = CLUSTER_MEMBER;
+    m->file.cluster = cluster;
+    m->file.founder = 0;
+    m->file.voter_count = count;
+    for (size_t i = 0; i < count; i++)
+        m->file.voters[i] = voters[i];
+    membership_keep(m);
+    membership_formed(m);
+}
+
+static void note_site(void *sites, const struct link_peer *peer)
+{
+    put_le(sites, peer->site, 8);
+}
+
+static void tell_founded(struct membership *m)
+{
+    struct buffer sites;
+    struct cursor in;
+
+    buffer_init(&sites);
+    (void)links_each_up(m->links, note_site, &sites);
+    in = cursor_of(buffer_view(&sites));
+    while (cursor_left(&in) > 0)
+        say_cluster(m, read_le(&in, 8), FOUNDED);
+    buffer_fini(&sites);
+}
+
+static void found(struct membership *m)
+{
+    struct crowd all = { .count = 0 };
+
+    add_site(&all, m->config.site);
+    for (unsigned i = 0; i < m->asked_count; i++)
+        add_site(&all, m->asked[i]);
+    log_info(NULL, "cluster_founded cluster=%016" PRIx64 " nodes=%u", m->id, all.count);
+    become_member(m, m->id, all.sites, min_size(all.count, FIRST_VOTERS_MAX));
+    tell_founded(m);
+}
+
+static bool all_promised(const struct membership *m)
+{
+    for (unsigned i = 0; i < m->asked_count; i++) {
+        if (!m->promised[i])
+            return false;
+    }
+    return true;
+}
+
+/* The lowest of those that are there wants the lowest that are expected. */
+static void ask(struct membership *m, const struct crowd *c, unsigned expected)
+{
+    bool same = m->id && m->asked_count == expected - 1;
+
+    for (unsigned i = 1; i < expected; i++)
+        same = same && m->asked[i - 1] == c->sites[i];
+    if (!same) {    /* others than before: promises were for another cluster */
+        m->id = founding_draw_id();
+        m->asked_count = expected - 1;
+        for (unsigned i = 1; i < expected; i++) {
+            m->asked[i - 1] = c->sites[i];
+            m->promised[i - 1] = false;
+        }
+    }
+    for (unsigned i = 0; i < m->asked_count; i++) {
+        if (!m->promised[i])
+            say_layout(m, m->asked[i], ASK);
+    }
+    if (all_promised(m))    /* nobody else is expected */
+        found(m);
+}
+
+static void ask_nobody(struct membership *m)
+{
+    m->asked_count = 0;
+    m->id = 0;
+}
+
+/* A node that has lost its disk is new, too: where others are named, its cluster may be there, and not to be heard yet. It is not when most
+ * of them are here and belong to none. */
+static bool suspects_cluster(struct membership *m, const struct crowd *c)
+{
+    uint64_t wait_ms = m->config.conf->cluster.bootstrap_wait;
+    unsigned silent = links_silent(m->links);    /* after links_each_up() */
+
+    if (m->named > 0 && c->heard > silent)
+        return false;
+    if (wait_ms == CONF_INFINITY || clock_monotonic_ms() - m->began_ms < wait_ms)
+        return true;
+    log_limited(
+        LOG_WARN, NULL,
+        "cluster_founded_unheard silent=%u waited_ms=%" PRIu64
+        " hint=\"if they are a cluster, stop this node and empty its data folder: it joins them when it starts\"",
+        silent, wait_ms);
+    return false;
+}
+
+/* Cores that the first start has. Seeds may name replicants: who is what is known when all of them are here. */
+static unsigned cores_expected(const struct membership *m, const struct crowd *c)
+{
+    const struct conf_cluster *k = &m->config.conf->cluster;
+    unsigned                   expected = min_u32(max_u32(discovery_expects(k), 1), EXPECTED_MAX);
+    bool                       by_seeds = k->bootstrap_expect == 0 && k->discovery_strategy == CONF_DISCOVERY_STATIC;
+
+    if (by_seeds && c->heard >= expected && links_silent(m->links) == 0)
+        return min_u32(expected, c->count);
+    return expected;
+}
+
+/* It founds nothing, and joins nobody who would take it for a core: false. */
+static bool stand_by(struct membership *m, const struct crowd *c)
+{
+    for (unsigned i = 0; i < c->count; i++) {
+        if (c->sites[i] != m->config.site)
+            say_only(m, c->sites[i], WITHOUT_ME);
+    }
+    if (c->too_old)
+        log_limited(LOG_ERROR, NULL,
+                    "replicant_waits site=%016" PRIx64
+                    " reason=\"that node is of an older build: replicants join when all nodes know them\"",
+                    c->too_old);
+    return !c->too_old;
+}
+
+/* What a link said when it came up may be older than its node's cluster, which that told to those whose links were up. */
+static void look_for_cluster(struct membership *m, const struct crowd *c)
+{
+    for (unsigned i = 0; i < c->count; i++) {
+        if (c->sites[i] != m->config.site)
+            say_only(m, c->sites[i], STILL);
+    }
+}
+
+void founding_step(struct membership *m)
+{
+    unsigned     expected;
+    struct crowd c = { .membership = m, .oldest = m->file.replicant ? LINK_FEATURE_REPLICANTS : 0 };
+
+    if (!m->began_ms)
+        m->began_ms = clock_monotonic_ms();
+    m->suspects = false;
+    add_site(&c, m->config.site);
+    c.heard = links_each_up(m->links, look_at_peer, &c) + 1;
+    expected = cores_expected(m, &c);
+    if (m->file.state == CLUSTER_WAITING && !c.member && !m->member)
+        look_for_cluster(m, &c);
+    if (m->file.replicant && !stand_by(m, &c))
+        return;
+    if (m->member && !links_is_up(m->links, m->member))
+        m->member = 0;    /* when it is back, its hello says that it belongs to a cluster */
+    if (m->file.state == CLUSTER_PROMISED) {
+        say_only(m, m->file.founder, STILL);
+    } else if (c.member || m->member) {
+        ask_nobody(m);
+        say_layout(m, c.member ? c.member : m->member,
+                   JOIN); /* until it is heard: a cluster just founded is not ready */
+    } else if (!m->file.replicant && m->file.peer_count == 0 && c.count >= expected &&
+               c.sites[0] == m->config.site) { /* else it was told whom to join */
+        m->suspects = suspects_cluster(m, &c);
+        if (m->suspects)
+            ask_nobody(m);
+        else
+            ask(m, &c, expected);
+    } else {
+        ask_nobody(m);
+    }
+}
+
+/* ---- hearing ---- */
+
+static const char *layout_differs(const struct membership *m, struct cursor *in)
+{
+    uint16_t shards = (uint16_t)read_le(in, 2);
+    uint8_t  levels = (uint8_t)read_le(in, 1);
+
+    return shards != m->config.shards   ? "durable.shards differs"
+           : levels != m->config.levels ? "durable.shard_levels differs"
+                                        : NULL;
+}
+
+/* Builds that do not say it have all shards on all nodes. */
+static const char *replicas_differ(const struct membership *m, struct cursor *in)
+{
+    uint64_t replicas = cursor_left(in) ? read_le(in, 1) : 0;
+
+    return replicas != m->config.conf->durable.replicas ? "durable.replicas differs" : NULL;
+}
+
+static void hear_ask(struct membership *m, uint64_t from, struct cursor *in)
+{
+    uint64_t      cluster = read_le(in, 8);
+    const char   *differs = layout_differs(m, in);
+    struct buffer yes;
+
+    differs = differs ? differs : replicas_differ(m, in);
+    if (m->file.state == CLUSTER_MEMBER) {
+        say_cluster(m, from, FOUNDED);
+        return;
+    }
+    if (m->file.replicant) {
+        say_only(m, from, WITHOUT_ME);
+        return;
+    }
+    if (differs || (m->file.state == CLUSTER_PROMISED && m->file.founder != from)) {
+        say_no(m, from, differs ? differs : "promised to another founder");
+        return;
+    }
+    if (from > m->config.site && m->asked_count)    /* we ask ourselves, and come first */
+        return;
+    ask_nobody(m);
+    m->file.state = CLUSTER_PROMISED;
+    m->file.founder = from;
+    membership_keep(m);
+    yes = word(YES);
+    put_le(&yes, cluster, 8);
+    say(m, from, &yes);
+}
+
+static void hear_yes(struct membership *m, uint64_t from, struct cursor *in)
+{
+    if (m->file.state != CLUSTER_WAITING || !m->id || read_le(in, 8) != m->id)
+        return;
+    for (unsigned i = 0; i < m->asked_count; i++)
+        m->promised[i] |= m->asked[i] == from;
+    if (all_promised(m))
+        found(m);
+}
+
+static void hear_still(struct membership *m, uint64_t from)
+{
+    if (m->file.state == CLUSTER_MEMBER) {
+        say_cluster(m, from, FOUNDED);
+        return;
+    }
+    for (unsigned i = 0; i < m->asked_count; i++) {
+        if (m->asked[i] == from)
+            return;
+    }
+    say_only(m, from, RELEASED);
+}
+
+static void hear_released(struct membership *m, uint64_t from)
+{
+    if (m->file.state != CLUSTER_PROMISED || m->file.founder != from)
+        return;
+    m->file.state = CLUSTER_WAITING;
+    m->file.founder = 0;
+    membership_keep(m);
+}
+
+static void hear_bystander(struct membership *m, uint64_t from)
+{
+    if (is_bystander(m, from))
+        return;
+    m->bystanders = mem_realloc(m->bystanders, (m->bystander_count + 1) * sizeof(m->bystanders[0]));
+    m->bystanders[m->bystander_count++] = from;
+}
+
+/* A node that joins has nothing yet: it begins with the shards that it is placed with now. */
+static void take_shards(struct membership *m, struct cursor *in)
+{
+    enum { SITE_BYTES = 8 + 8 + 1 };
+    struct cluster_site *sites =
+        mem_zalloc((cursor_left(in) / SITE_BYTES + 2) * sizeof(*sites)); /* with us, and a part of one */
+    uint16_t             groups = (uint16_t)(m->config.shards + 1);    /* and the tables */
+    struct voters       *placed = mem_zalloc(groups * sizeof(*placed));
+    struct site_row      own = membership_own_row(m);
+    size_t               count = 1;
+
+    sites[0] = (struct cluster_site){ .site = m->config.site, .zone = site_row_zone(&own) };
+    while (cursor_left(in)) {
+        struct cluster_site s = { .site = read_le(in, 8) };
+
+        s.zone = read_le(in, 8);
+        s.leaves = read_le(in, 1) == 0;
+        if (s.site != m->config.site)
+            sites[count++] = s;
+    }
+    voters_place(sites, count, groups, voters_wide(m->config.conf->durable.replicas, groups, 1), placed);
+    for (uint16_t i = 0; i < m->config.shards; i++)
+        (void)cluster_file_set_lacks(&m->file, i, !voters_have(&placed[i], m->config.site));
+    free(sites);
+    free(placed);
+}
+
+/* FOUNDED is for its first voters; the others hear that there is a cluster, and join it. */
+static void hear_cluster(struct membership *m, uint64_t from, struct cursor *in, bool welcome)
+{
+    uint64_t cluster = read_le(in, 8);
+    size_t   count = (size_t)read_le(in, 1);
+    uint64_t voters[FIRST_VOTERS_MAX];
+    bool     is_voter = false;
+
+    if (m->file.state == CLUSTER_MEMBER || count == 0 || count > FIRST_VOTERS_MAX)
+        return;
+    for (size_t i = 0; i < count; i++) {
+        voters[i] = read_le(in, 8);
+        is_voter |= voters[i] == m->config.site;
+    }
+    if (cursor_failed(in) || !cluster)
+        return;
+    if (welcome && !is_voter && !m->file.replicant && m->config.conf->durable.replicas)
+        take_shards(m, in);
+    if (is_voter || welcome)
+        become_member(m, cluster, voters, count);
+    else if (m->file.state == CLUSTER_PROMISED && m->file.founder == from)
+        hear_released(m, from);
+    m->member = from;
+}
+
+/* A node whose disk was lost comes as another site: the old one goes. False: the old one is there. */
+static bool replace_namesake(struct membership *m, const struct site_row *row)
+{
+    for (size_t i = 0; i < m->site_count; i++) {
+        struct site_row old = m->sites[i];
+
+        if (old.leaves || strcmp(old.name, row->name) != 0)
+            continue;
+        if (old.site == m->config.site || links_is_up(m->links, old.site))
+            return false;
+        old.leaves = true;
+        log_warn(NULL, "cluster_node_replaced name=%s old_site=%016" PRIx64 " site=%016" PRIx64, old.name, old.site,
+                 row->site);
+        if (membership_put_site(m, &old) != ST_OK)
+            return false;    /* it asks again */
+    }
+    return true;
+}
+
+static void hear_join(struct membership *m, uint64_t from, struct cursor *in)
+{
+    const char            *differs = layout_differs(m, in);
+    struct view            name = read_le_view(in, 2), address = read_le_view(in, 2);
+    struct site_row        row = { .site = from, .feature = cursor_left(in) ? (uint16_t)read_le(in, 2) : 1 };
+    struct view            zone = cursor_left(in) ? read_le_view(in, 2) : VIEW_NONE;
+    bool                   replicant = cursor_left(in) && read_le(in, 1) != 0;
+    const struct site_row *known;
+
+    differs = differs ? differs : replicas_differ(m, in);
+    if (m->file.state != CLUSTER_MEMBER || cursor_failed(in) || name.len > LINK_NAME_MAX ||
+        address.len > LINK_ADDRESS_MAX || zone.len > LINK_NAME_MAX)
+        return;
+    for (size_t i = 0; i < m->file.voter_count; i++) {
+        if (m->file.voters[i] == from && !differs) {    /* it was away when it was told */
+            say_cluster(m, from, FOUNDED);
+            return;
+        }
+    }
+    known = membership_site(m, from);
+    if (differs || (known && known->leaves)) {
+        say_no(m, from, differs ? differs : "it was removed from the cluster: it needs an empty data folder");
+        return;
+    }
+    if (!atomic_load_explicit(&m->running, memory_order_acquire))
+        return;    /* it asks again */
+    if (replicant && membership_level(m) < LINK_FEATURE_REPLICANTS) {    /* they would bring it into every group */
+        if (membership_level(m))    /* else it is not known yet, and it asks again */
+            say_no(m, from, "some nodes are of an older build: replicants join when all know them");
+        return;
+    }
+    row.replicant = replicant;
+    memcpy(row.name, name.p, name.len);
+    memcpy(row.address, address.p, address.len);
+    if (zone.len)
+        memcpy(row.zone, zone.p, zone.len);
+    if (!known && !replace_namesake(m, &row)) {
+        say_no(m, from, "there is a node of that name: node.name must differ");
+        return;
+    }
+    if (known || membership_put_site(m, &row) == ST_OK)
+        say_cluster(m, from, WELCOME);
+}
+
+void founding_take(struct membership *m, uint64_t from, struct view message)
+{
+    struct cursor in = cursor_of(message);
+
+    switch ((enum founding_word)read_le(&in, 1)) {
+    case ASK:      hear_ask(m, from, &in); break;
+    case YES:      hear_yes(m, from, &in); break;
+    case STILL:    hear_still(m, from); break;
+    case RELEASED: hear_released(m, from); break;
+    case FOUNDED:  hear_cluster(m, from, &in, false); break;
+    case WELCOME:  hear_cluster(m, from, &in, true); break;
+    case JOIN:     hear_join(m, from, &in); break;
+    case IS_LED:   say_led(m, from); break;
+    case LED:      opinion_heard(m, from, read_le(&in, 1) == 1); break;
+    case WITHOUT_ME: hear_bystander(m, from); break;
+    case NO:
+        log_limited(LOG_ERROR, NULL, "cluster_refuses_this_node site=%016" PRIx64 " reason=\"%.*s\"", from,
+                    (int)cursor_left(&in), (const char *)in.p);
+        break;
+    }
+}

@@ -1,0 +1,579 @@
+/* membership.c - founding, joining, and who belongs. */
+#include "cluster/membership/membership.h"
+
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/shutdown.h"
+#include "cluster/membership/discovery.h"
+#include "cluster/membership/membership_parts.h"
+#include "cluster/membership/orders.h"
+#include "storage/db/file.h"
+
+enum {
+    STEP_MS = 250,
+    FIND_MS = 2000,        /* between two looks at the seeds or the DNS, while somebody is missing */
+    TELL_MS = 10000,       /* between two lines about waiting */
+    ASK_MS = 1000,
+    KNOWN_MS = 10000,      /* a new node waits so long at its start to hear what all understand */
+};
+
+/* ---- letters of the thread "links" ---- */
+
+struct word_letter {
+    struct letter letter;
+    uint64_t      from;
+    size_t        len;
+    char          bytes[];
+};
+
+static void open_word(struct letter *l, void *owner)
+{
+    struct word_letter *w = CONTAINER_OF(l, struct word_letter, letter);
+
+    if (owner)    /* else it came after the end */
+        founding_take(owner, w->from, (struct view){ w->bytes, w->len });
+    free(w);
+}
+
+static void on_word(void *context, uint64_t from, struct view message)
+{
+    struct membership  *m = context;
+    struct word_letter *w = mem_alloc(sizeof(*w) + message.len);
+
+    *w = (struct word_letter){ .letter.open = open_word, .from = from, .len = message.len };
+    if (message.len)
+        memcpy(w->bytes, message.p, message.len);
+    mailbox_post(&m->mailbox, &w->letter);
+}
+
+/* ---- the file ---- */
+
+void membership_keep(struct membership *m)
+{
+    if (cluster_file_write(m->config.folder, &m->file) == ST_OK)
+        return;
+    log_error(NULL,
+              "cluster_file_not_written folder=%s effect=\"the process ends: a promise that is not on disk is none\"",
+              m->config.folder);
+    abort();
+}
+
+/* What there is goes on as it is. */
+static enum status take_role(const char *folder, struct cluster_file *f, enum conf_node_role role, bool is_new)
+{
+    bool replicant = role == CONF_ROLE_REPLICANT;
+
+    if (f->replicant == replicant)
+        return ST_OK;
+    if (!is_new) {
+        log_warn(NULL,
+                 "node_role_ignored role=%s folder=%s "
+                 "reason=\"the store is of the other kind: the role of a node changes with an empty data folder\"",
+                 conf_node_role_word(role), folder);
+        return ST_OK;
+    }
+    f->replicant = replicant;
+    return f->state == CLUSTER_NONE ? ST_OK : cluster_file_write(folder, f);
+}
+
+enum status membership_prepare(const char *folder, const struct conf *conf)
+{
+    char                log[FILE_PATH_MAX];
+    struct cluster_file f;
+    enum status         st = orders_carry_out(folder);
+
+    if (st == ST_OK)
+        st = file_make_folder(folder);
+    (void)snprintf(log, sizeof(log), "%s/log", folder);
+    if (st == ST_OK)
+        st = cluster_file_read(folder, &f);
+    if (st == ST_OK)
+        st = take_role(folder, &f, conf->node.role, !file_exists(log));
+    if (st != ST_OK || f.state == CLUSTER_MEMBER)
+        return st;
+    if (!discovery_is_wanted(&conf->cluster) && f.peer_count == 0) {    /* it waited once, and is alone now */
+        if (f.replicant) {
+            log_error(NULL,
+                      "replicant_is_alone hint=\"node.role = replicant is for a node that joins others, which have the "
+                      "data: set cluster.discovery_strategy, or node.role = core\"");
+            return ST_INVALID;
+        }
+        return f.state == CLUSTER_NONE ? ST_OK : cluster_file_remove(folder);
+    }
+    if (f.state != CLUSTER_NONE || file_exists(log))
+        return ST_OK;
+    f.state = CLUSTER_WAITING;
+    return cluster_file_write(folder, &f);
+}
+
+/* ---- addresses ---- */
+
+static void dial(void *context, const char *address, const char *name)
+{
+    struct membership *m = context;
+
+    m->named++;
+    links_add_address(m->links, address, name);
+}
+
+/* Seeds stay known to the links; the DNS may have more by now. */
+static void look_for_nodes(struct membership *m, uint64_t now_ms)
+{
+    size_t   known = max_size(m->site_count, discovery_expects(&m->config.conf->cluster));
+    uint64_t every_ms = links_each_up(m->links, NULL, NULL) + 1 < known ? FIND_MS : 10 * FIND_MS;
+
+    if (m->found_ms && now_ms - m->found_ms < every_ms)
+        return;
+    m->found_ms = now_ms;
+    m->named = 0;
+    discovery_each(&m->config.conf->cluster, dial, m);
+}
+
+/* ---- belonging, while the groups run ---- */
+
+static bool copy_site(void *arg, struct view key, struct view value)
+{
+    struct membership *m = arg;
+
+    if (m->site_count == m->site_room) {
+        m->site_room = m->site_room ? m->site_room * 2 : 8;
+        m->sites = mem_realloc(m->sites, m->site_room * sizeof(m->sites[0]));
+    }
+    if (site_row_get(key, value, &m->sites[m->site_count]))
+        m->site_count++;
+    return true;
+}
+
+const struct site_row *membership_site(const struct membership *m, uint64_t site)
+{
+    for (size_t i = 0; i < m->site_count; i++) {
+        if (m->sites[i].site == site)
+            return &m->sites[i];
+    }
+    return NULL;
+}
+
+void membership_read_sites(struct membership *m)
+{
+    (void)pthread_mutex_lock(&m->lock);
+    m->site_count = 0;
+    tables_each(m->tables, TABLES_SITES, VIEW(""), NULL, copy_site, m);
+    (void)pthread_mutex_unlock(&m->lock);
+}
+
+static void tell_cluster(struct membership *m)
+{
+    struct cluster_site *sites = mem_alloc((m->site_count + 1) * sizeof(*sites));
+
+    for (size_t i = 0; i < m->site_count; i++) {
+        const struct site_row *s = &m->sites[i];
+
+        sites[i] = (struct cluster_site){ .site = s->site,
+                                          .zone = site_row_zone(s),
+                                          .leaves = s->leaves,
+                                          .drains = membership_drains(m, s->name),
+                                          .replicant = s->replicant };
+    }
+    cluster_set_sites(m->config.cluster, sites, m->site_count, membership_level(m) >= LINK_FEATURE_VOTERS);
+    free(sites);
+}
+
+/* Where the others are now: the way back into the cluster after a start. */
+static void keep_addresses(struct membership *m)
+{
+    struct cluster_file was = m->file;
+
+    m->file.peer_count = 0;
+    memset(m->file.peers, 0, sizeof(m->file.peers));
+    for (size_t i = 0; i < m->site_count && m->file.peer_count < KNOWN_PEERS_MAX; i++) {
+        const struct site_row *s = &m->sites[i];
+
+        if (s->site == m->config.site || s->leaves)
+            continue;
+        links_add_address(m->links, s->address, NULL);
+        memcpy(m->file.peers[m->file.peer_count++], s->address, sizeof(s->address));
+    }
+    if (was.peer_count != m->file.peer_count || memcmp(was.peers, m->file.peers, sizeof(was.peers)) != 0)
+        membership_keep(m);
+}
+
+enum status membership_put_site(struct membership *m, const struct site_row *row)
+{
+    struct buffer value;
+    char          room[8];
+    enum status   st;
+
+    buffer_init(&value);
+    site_row_put(&value, row);
+    st = tables_put_wait(m->tables, TABLES_SITES, site_key(row->site, room), buffer_view(&value));
+    buffer_fini(&value);
+    return st;
+}
+
+static uint16_t own_feature(const struct membership *m)
+{
+    uint16_t level = (uint16_t)m->config.conf->cluster.link.feature_level;
+
+    return level ? level : LINK_FEATURE;
+}
+
+struct site_row membership_own_row(const struct membership *m)
+{
+    struct site_row own = { .site = m->config.site, .feature = own_feature(m), .replicant = m->file.replicant };
+
+    (void)snprintf(own.name, sizeof(own.name), "%s", m->config.conf->node.name);
+    (void)snprintf(own.address, sizeof(own.address), "%s", links_address(m->links));
+    (void)snprintf(own.zone, sizeof(own.zone), "%s", m->config.conf->cluster.availability_zone);
+    return own;
+}
+
+/* This node's own row: its address may be another since the last start. True: it is new. */
+static bool register_self(struct membership *m)
+{
+    const struct site_row *known = membership_site(m, m->config.site);
+    struct site_row        own = membership_own_row(m);
+
+    if (known && known->leaves) {
+        if (!m->told_left)
+            log_warn(
+                NULL,
+                "cluster_left hint=\"this node was removed: stop it; to come back it needs an empty data folder\"");
+        m->told_left = true;
+        return false;
+    }
+    if (known && strcmp(known->name, own.name) == 0 && strcmp(known->address, own.address) == 0 &&
+        strcmp(known->zone, own.zone) == 0 && known->feature == own.feature && known->replicant == own.replicant)
+        return false;
+    if (membership_put_site(m, &own) != ST_OK)
+        return false;    /* tried again */
+    log_info(NULL, "cluster_member_registered name=%s address=%s", own.name, own.address);
+    return true;
+}
+
+/* The others are lost. What their clients had goes on as for any node that left. */
+static void let_lost_go(struct membership *m)
+{
+    for (size_t i = 0; i < m->site_count; i++) {
+        struct site_row row = m->sites[i];
+
+        if (row.site == m->config.site || row.leaves)
+            continue;
+        row.leaves = true;
+        if (membership_put_site(m, &row) != ST_OK)
+            return;    /* tried again */
+        log_info(NULL, "cluster_lost_node_removed name=%s site=%016" PRIx64, row.name, row.site);
+    }
+    m->file.recovers = false;
+    membership_keep(m);
+}
+
+/* For the next start. */
+static void keep_shards(struct membership *m)
+{
+    bool changed = false;
+
+    if (!conf_keeps_sessions(m->config.conf))    /* no shard runs: what the disk says of them stays */
+        return;
+    for (uint16_t i = 0; i < m->config.shards && !m->file.replicant; i++)
+        changed |= cluster_file_set_lacks(&m->file, i, !cluster_keeps(m->config.cluster, i));
+    if (changed)
+        membership_keep(m);
+    for (uint16_t i = 0; i < m->config.shards; i++) {
+        if (!cluster_file_lacks(&m->file, i))
+            cluster_kept(m->config.cluster, i);
+    }
+}
+
+static void see_to_sites(struct membership *m)
+{
+    membership_read_sites(m);
+    if (m->file.recovers)
+        let_lost_go(m);
+    if (register_self(m))
+        membership_read_sites(m);
+    membership_see_level(m);
+    tell_cluster(m);
+    keep_addresses(m);
+}
+
+/* ---- the thread ---- */
+
+static void tell_waiting(struct membership *m, uint64_t now_ms)
+{
+    if (m->told_ms && now_ms - m->told_ms < TELL_MS)
+        return;
+    m->told_ms = now_ms;
+    log_warn(NULL,
+             "cluster_waiting_for_nodes have=%u want=%u replicants_among_them=%u silent=%u strategy=%s address=%s "
+             "hint=\"%s\"",
+             links_each_up(m->links, NULL, NULL) + 1, discovery_expects(&m->config.conf->cluster), m->bystander_count,
+             links_silent(m->links), conf_discovery_word(m->config.conf->cluster.discovery_strategy),
+             links_address(m->links),
+             m->suspects ? "where nobody answers there may be a cluster to join: cluster.bootstrap_wait says how long "
+                           "it looks for one"
+                         : "cluster.bootstrap_expect says how many nodes the first start has, without replicants");
+}
+
+static void tick(struct membership *m)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    look_for_nodes(m, now_ms);
+    if (!m->told_to_restart && orders_wait(m->config.folder)) {
+        m->told_to_restart = true;
+        m->config.restart();
+    }
+    if (m->file.state != CLUSTER_MEMBER && now_ms - m->asked_ms >= ASK_MS) {
+        m->asked_ms = now_ms;
+        founding_step(m);
+    }
+    if (m->file.state != CLUSTER_MEMBER) {
+        tell_waiting(m, now_ms);
+        return;
+    }
+    if (!atomic_load_explicit(&m->running, memory_order_acquire))
+        return;
+    keep_shards(m);
+    if (now_ms - m->asked_ms >= ASK_MS || membership_level(m) == 0) {
+        m->asked_ms = now_ms;
+        see_to_sites(m);
+    }
+}
+
+void membership_formed(struct membership *m)
+{
+    links_set_cluster(m->links, m->file.cluster);
+    (void)pthread_mutex_lock(&m->lock);
+    m->formed = true;
+    (void)pthread_cond_broadcast(&m->changed);
+    (void)pthread_mutex_unlock(&m->lock);
+}
+
+static void *membership_main(void *arg)
+{
+    struct membership *m = arg;
+
+    metrics_thread_start();
+    while (!atomic_load_explicit(&m->stopping, memory_order_acquire)) {
+        struct pollfd fd = { .fd = m->mailbox.event_fd, .events = POLLIN };
+
+        if (mailbox_may_sleep(&m->mailbox)) {
+            (void)poll(&fd, 1, STEP_MS);
+            mailbox_woken(&m->mailbox);
+            mailbox_clear_event(&m->mailbox);
+        }
+        (void)mailbox_drain(&m->mailbox, m);
+        tick(m);
+    }
+    return NULL;
+}
+
+/* ---- forming ---- */
+
+static enum status start_links(struct membership *m)
+{
+    const struct conf              *conf = m->config.conf;
+    const struct conf_cluster_link *l = &conf->cluster.link;
+    char                           *ca = conf_expand_path(conf, l->ssl_options.cacertfile);
+    char                           *cert = conf_expand_path(conf, l->ssl_options.certfile);
+    char                           *key = conf_expand_path(conf, l->ssl_options.keyfile);
+    enum status                     st = links_start(m->links, &(struct links_config){ .site = m->config.site,
+                                                                                       .cluster = m->file.cluster,
+                                                                                       .incarnation = m->config.incarnation,
+                                                                                       .cluster_name = conf->cluster.name,
+                                                                                       .name = conf->node.name,
+                                                                                       .host = l->bind.host,
+                                                                                       .port = l->bind.port,
+                                                                                       .advertise = l->advertise,
+                                                                                       .feature = own_feature(m),
+                                                                                       .plain = !l->ssl_options.enable,
+                                                                                       .cacertfile = ca,
+                                                                                       .certfile = cert,
+                                                                                       .keyfile = key,
+                                                                                       .password = l->ssl_options.password });
+
+    free(ca);
+    free(cert);
+    free(key);
+    return st;
+}
+
+void membership_wait_a_second(struct membership *m)
+{
+    struct timespec until;
+
+    (void)clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_sec++;
+    (void)pthread_cond_clockwait(&m->changed, &m->lock, CLOCK_MONOTONIC, &until);
+}
+
+enum status membership_form(struct membership *m)
+{
+    enum status st;
+    bool        formed = false;
+
+    links_on(m->links, LINK_MEMBERSHIP, on_word, m);
+    st = start_links(m);
+    if (st != ST_OK)
+        return st;
+    for (size_t i = 0; i < m->file.peer_count; i++)
+        links_add_address(m->links, m->file.peers[i], NULL);
+    if (pthread_create(&m->thread, NULL, membership_main, m) != 0)
+        return ST_IO;
+    (void)pthread_setname_np(m->thread, "membership");
+    m->has_thread = true;
+    if (m->file.state == CLUSTER_MEMBER)
+        membership_formed(m);
+    while (!formed) {
+        if (shutdown_is_asked())
+            return ST_CLOSED;
+        (void)pthread_mutex_lock(&m->lock);
+        if (!m->formed)
+            membership_wait_a_second(m);
+        formed = m->formed;
+        (void)pthread_mutex_unlock(&m->lock);
+    }
+    log_info(NULL, "cluster_member cluster=%016" PRIx64 " site=%016" PRIx64, m->file.cluster, m->config.site);
+    return ST_OK;
+}
+
+const uint64_t *membership_voters(const struct membership *m, size_t *count)
+{
+    *count = 0;
+    for (size_t i = 0; i < m->file.voter_count; i++) {
+        if (m->file.voters[i] == m->config.site)
+            *count = m->file.voter_count;
+    }
+    return m->file.voters;
+}
+
+bool membership_recovers(const struct membership *m)
+{
+    return m->file.recovers;
+}
+
+struct links *membership_links(struct membership *m)
+{
+    return m->links;
+}
+
+bool membership_has_shard(const struct membership *m, uint16_t shard)
+{
+    return !m->file.replicant && (m->config.conf->durable.replicas == 0 || !cluster_file_lacks(&m->file, shard));
+}
+
+enum status membership_take_all_shards(struct membership *m)
+{
+    memset(m->file.lacks, 0, sizeof(m->file.lacks));
+    memset(m->file.joined, 0, sizeof(m->file.joined));
+    return cluster_file_write(m->config.folder, &m->file);
+}
+
+bool membership_joined_shard(const struct membership *m, uint16_t shard)
+{
+    return cluster_file_joined(&m->file, shard);
+}
+
+bool membership_is_replicant(const struct membership *m)
+{
+    return m->file.replicant;
+}
+
+/* ---- life ---- */
+
+/* A store that was alone, and has others from now on, is the cluster they join. */
+static enum status found_alone(struct membership *m)
+{
+    m->file = (struct cluster_file){ .state = CLUSTER_MEMBER, .voters = { m->config.site }, .voter_count = 1 };
+    m->file.cluster = founding_draw_id();
+    return cluster_file_write(m->config.folder, &m->file);
+}
+
+enum status membership_open(const struct membership_config *config, struct membership **out)
+{
+    struct membership *m = mem_zalloc(sizeof(*m));
+    enum status        st;
+
+    *out = NULL;
+    m->config = *config;
+    (void)pthread_mutex_init(&m->lock, NULL);
+    (void)pthread_mutex_init(&m->draining_lock, NULL);
+    (void)pthread_cond_init(&m->changed, NULL);
+    st = cluster_file_read(config->folder, &m->file);
+    if (m->file.recovers) {
+        m->file.voters[0] = config->site;
+        m->file.voter_count = 1;
+    }
+    if (st == ST_OK && m->file.state == CLUSTER_NONE && discovery_is_wanted(&config->conf->cluster))
+        st = found_alone(m);
+    if (st == ST_OK && m->file.state != CLUSTER_NONE) {
+        m->has_mailbox = mailbox_init(&m->mailbox);
+        m->links = links_new();
+        st = m->has_mailbox && m->links ? ST_OK : ST_IO;
+    }
+    if (st != ST_OK || m->file.state == CLUSTER_NONE) {
+        membership_free(m);
+        return st;
+    }
+    *out = m;
+    return ST_OK;
+}
+
+/* Its clients would be refused what the others may not understand. */
+static void wait_for_level(struct membership *m)
+{
+    uint64_t until_ms = clock_monotonic_ms() + KNOWN_MS;
+
+    (void)pthread_mutex_lock(&m->lock);
+    while (membership_level(m) == 0 && clock_monotonic_ms() < until_ms && !shutdown_is_asked())
+        membership_wait_a_second(m);
+    (void)pthread_mutex_unlock(&m->lock);
+}
+
+void membership_run(struct membership *m, struct tables *tables)
+{
+    m->tables = tables;
+    membership_know_level(m);
+    atomic_store_explicit(&m->running, true, memory_order_release);
+    mailbox_wake(&m->mailbox);
+    wait_for_level(m);
+}
+
+void membership_stop(struct membership *m)
+{
+    if (!m->has_thread)
+        return;
+    m->has_thread = false;
+    atomic_store_explicit(&m->stopping, true, memory_order_release);
+    mailbox_wake(&m->mailbox);
+    (void)pthread_join(m->thread, NULL);
+}
+
+void membership_free(struct membership *m)
+{
+    if (!m)
+        return;
+    membership_stop(m);
+    if (m->links)
+        links_stop(m->links);
+    links_free(m->links);
+    if (m->has_mailbox) {
+        (void)mailbox_drain(&m->mailbox, NULL);
+        mailbox_fini(&m->mailbox);
+    }
+    (void)pthread_cond_destroy(&m->changed);
+    (void)pthread_mutex_destroy(&m->lock);
+    (void)pthread_mutex_destroy(&m->draining_lock);
+    free(m->bystanders);
+    free(m->sites);
+    free(m);
+}

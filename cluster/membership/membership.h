@@ -1,0 +1,128 @@
+#pragma once
+/*
+ * membership.h - which nodes are the cluster: how a new one is founded, joined and left.
+ *
+ *   first start:  WAITING ── all that are expected see each other ──► founded by the lowest site ──► MEMBER
+ *                        └── somebody belongs to a cluster already ──► joined ─────────────────────────┘
+ *
+ * The file <store>/cluster remembers it: a node that was a member stays one, and
+ * finds the others where they were last. Afterwards the table SITES of the
+ * metadata group says who belongs; the leaders of the groups see to the replicas
+ * (steward.c).
+ *
+ * Founding is all or nothing: the founder asks every node, each promises itself
+ * to one founder alone, on disk, and only then it is done. So no set of nodes is
+ * in two clusters, whatever is cut off or dies meanwhile.
+ *
+ *     m = membership_open(&config);                    NULL: this node is alone
+ *     membership_form(m, ...);                         waits for the others
+ *     cluster_start(..., membership_voters(m) ...);
+ *     membership_run(m, tables);
+ *     membership_stop(m); ... membership_free(m);
+ *
+ * Ownership  what the config points to outlives it.
+ * Threads    open, form, run, stop, free: main; each: any. It has a thread of its own.
+ */
+#include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+#include "conf/conf.h"
+
+struct membership;
+struct tables;
+
+struct membership_config {
+    const char        *folder;         /* of the store */
+    const struct conf *conf;
+    uint64_t           site;
+    uint32_t           incarnation;    /* of this process */
+    uint16_t           shards;         /* must be the same on all nodes, as the next */
+    uint8_t            levels;
+    struct cluster    *cluster;
+    void (*restart)(void);             /* this process ends, and begins anew: an operator wants what needs it (orders.h) */
+};
+
+/*
+ * Before the store is opened: when there is none, the file says that this node waits, so that it never takes itself for
+ * one that was alone.
+ *
+ * It also says whether the store is a replicant's, which has no shards. That stays so, whatever node.role says later: other
+ * nodes count on the replicas of a core, and a replicant is known as one.
+ *
+ * ST_INVALID: a replicant without other nodes. ST_IO, ST_CORRUPT. All are logged.
+ */
+MUST_USE enum status membership_prepare(const char *folder, const struct conf *conf);
+
+/* At the next start the node puts aside what it has, and joins the cluster of `node`: emqx@host, host:port or host. ST_NOT_FOUND:
+ * nobody listens for nodes there; ST_INVALID: it cannot be read. Thread: any that may wait. */
+MUST_USE enum status membership_join_at_start(const char *folder, const struct conf_cluster *conf, const char *node);
+
+/* Whether most nodes of its cluster listen, itself counted: for one that does not run, or still waits for the others. Up to 3 s
+ * for each that is gone. False also where the store belongs to no cluster. Thread: any that may wait. */
+bool membership_most_listen(const char *folder, unsigned *listening, unsigned *all);
+
+/* *out is NULL where this node has no others: neither asked for, nor a member. ST_CORRUPT, ST_IO: logged. */
+MUST_USE enum status membership_open(const struct membership_config *config, struct membership **out);
+/* Links are up, and this node belongs to a cluster, on return. ST_CLOSED: a signal asks the process to end. ST_INVALID,
+ * ST_IO: no links; logged. */
+MUST_USE enum status membership_form(struct membership *m);
+struct links *membership_links(struct membership *m);
+/* This node is one, as its store says. Thread: any. */
+bool membership_is_replicant(const struct membership *m);
+/* This node runs the shard: all but those it is not placed with, where durable.replicas says so. After membership_open(); of a node
+ * that joins a cluster, after membership_form(). Thread: main, until membership_run(). */
+bool membership_has_shard(const struct membership *m, uint16_t shard);
+/* Others have had it without this node: it is never founded here again. Likewise. */
+bool membership_joined_shard(const struct membership *m, uint16_t shard);
+/* It runs all of them from now on, whatever it was placed with: the others are lost. Before anything runs. */
+MUST_USE enum status membership_take_all_shards(struct membership *m);
+/* The other nodes are lost: cluster_config.recovers. */
+bool membership_recovers(const struct membership *m);
+/* Of new groups; count 0: they have leaders elsewhere. */
+const uint64_t *membership_voters(const struct membership *m, size_t *count);
+
+/* The groups run: tells the others about this node, and this one about changes. Returns when membership_level() is known, after
+ * 10 s at the latest: no client is to come before. */
+void membership_run(struct membership *m, struct tables *tables);
+/* No more calls of tables and cluster. The links stay up until membership_free(). */
+void membership_stop(struct membership *m);
+void membership_free(struct membership *m);    /* NULL does nothing */
+
+/* ---- for operators --------------------------------------------------------------------------------------------------- */
+
+/* What a node held that has not been up for so long is given to others. */
+enum { MEMBER_GONE_MS = 5000 };
+
+struct member_node {
+    uint64_t    site;
+    const char *name;
+    const char *address;
+    uint32_t    incarnation;      /* of its process, when it is up */
+    bool        is_self;
+    bool        up;               /* this node is connected to it */
+    bool        leaves;
+    unsigned    round_trip_us;
+    int64_t     clock_ms;         /* its clock less ours */
+    bool        drains;           /* it is to lead nothing */
+    bool        replicant;        /* it has no shards */
+    uint32_t    clients;          /* connected to another node */
+    uint16_t    feature;          /* level of its build */
+    uint64_t    applied;          /* by another node: entries of all groups together */
+};
+
+/* Every node, by name. Thread: any. */
+void membership_each(struct membership *m, void (*fn)(void *context, const struct member_node *node), void *context);
+struct membership_opinion {
+    unsigned asked;       /* others that are connected */
+    unsigned answered;
+    uint64_t led;         /* one of them that hears a leader; 0: none does */
+};
+/* For a node without a leader: it may be cut off, and the cluster well. Thread: any that may wait, up to 3 s. */
+void membership_ask_others(struct membership *m, struct membership_opinion *out);
+/* The lowest feature level of all nodes: what every one of them understands. Never falls while this process runs. Thread: any. */
+uint16_t membership_level(const struct membership *m);
+/* The node, by name, is to lead nothing, as far as others can, until this is taken back. Each node has to be told. Thread:
+ * any. */
+void membership_drain(struct membership *m, struct view name, bool drains);
+/* The node's replicas go, for good; `name`: node.name or the site in hexadecimal. ST_NOT_FOUND; as tables_put_wait().
+ * Thread: any that may wait. */
+MUST_USE enum status membership_remove(struct membership *m, struct view name);

@@ -1,0 +1,170 @@
+/* membership_nodes.c - the nodes of the cluster as operators see and change them. */
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/membership/membership_parts.h"
+
+/* ---- who leads nothing ---- */
+
+/* Its place in the list, or that of the end. */
+static size_t find_draining(const struct membership *m, struct view name)
+{
+    size_t i = 0;
+
+    while (i < m->draining_count && !view_eq_str(name, m->draining[i]))
+        i++;
+    return i;
+}
+
+bool membership_drains(struct membership *m, const char *name)
+{
+    bool drains;
+
+    (void)pthread_mutex_lock(&m->draining_lock);
+    drains = find_draining(m, view_of(name)) < m->draining_count;
+    (void)pthread_mutex_unlock(&m->draining_lock);
+    return drains;
+}
+
+void membership_drain(struct membership *m, struct view name, bool drains)
+{
+    size_t i;
+
+    if (name.len > LINK_NAME_MAX)
+        return;
+    (void)pthread_mutex_lock(&m->draining_lock);
+    i = find_draining(m, name);
+    if (drains && i == m->draining_count && i < DRAINING_MAX)
+        (void)snprintf(m->draining[m->draining_count++], sizeof(m->draining[0]), "%.*s", VIEW_ARG(name));
+    else if (!drains && i < m->draining_count)
+        memcpy(m->draining[i], m->draining[--m->draining_count], sizeof(m->draining[0]));
+    (void)pthread_mutex_unlock(&m->draining_lock);
+}
+
+/* ---- what all understand ---- */
+
+uint16_t membership_level(const struct membership *m)
+{
+    return (uint16_t)atomic_load_explicit(&m->level, memory_order_relaxed);
+}
+
+static void reach_level(struct membership *m, uint16_t lowest)
+{
+    if (lowest == UINT16_MAX || lowest <= membership_level(m))    /* no site, or nothing new */
+        return;
+    (void)pthread_mutex_lock(&m->lock);
+    atomic_store_explicit(&m->level, lowest, memory_order_relaxed);
+    (void)pthread_cond_broadcast(&m->changed);
+    (void)pthread_mutex_unlock(&m->lock);
+    links_set_level(m->links, lowest);
+    log_info(NULL, "cluster_feature_level level=%u", lowest);
+}
+
+static uint16_t with_site(uint16_t lowest, const struct site_row *site)
+{
+    return site->leaves ? lowest : (uint16_t)min_u32(lowest, site->feature);
+}
+
+void membership_see_level(struct membership *m)
+{
+    uint16_t lowest = UINT16_MAX;
+
+    for (size_t i = 0; i < m->site_count; i++)
+        lowest = with_site(lowest, &m->sites[i]);
+    reach_level(m, lowest);
+}
+
+static bool look_at_feature(void *lowest, struct view key, struct view value)
+{
+    struct site_row site;
+
+    if (site_row_get(key, value, &site))
+        *(uint16_t *)lowest = with_site(*(uint16_t *)lowest, &site);
+    return true;
+}
+
+void membership_know_level(struct membership *m)
+{
+    uint16_t lowest = UINT16_MAX;
+
+    tables_each(m->tables, TABLES_SITES, VIEW(""), NULL, look_at_feature, &lowest);
+    reach_level(m, lowest);
+}
+
+/* ---- all of them ---- */
+
+struct up_search {
+    uint64_t         site;
+    bool             found;
+    struct link_peer peer;    /* without its texts */
+};
+
+static void compare_up(void *context, const struct link_peer *peer)
+{
+    struct up_search *s = context;
+
+    if (peer->site != s->site)
+        return;
+    s->found = true;
+    s->peer = *peer;
+    s->peer.name = s->peer.address = NULL;    /* the links' */
+}
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct site_row *)a)->name, ((const struct site_row *)b)->name);
+}
+
+void membership_each(struct membership *m, void (*fn)(void *context, const struct member_node *node), void *context)
+{
+    struct site_row *rows;
+    size_t           count;
+
+    (void)pthread_mutex_lock(&m->lock);
+    count = m->site_count;
+    rows = mem_alloc((count + 1) * sizeof(*rows));
+    if (count)
+        memcpy(rows, m->sites, count * sizeof(*rows));
+    (void)pthread_mutex_unlock(&m->lock);
+    qsort(rows, count, sizeof(*rows), by_name);
+    for (size_t i = 0; i < count; i++) {
+        struct up_search up = { .site = rows[i].site };
+
+        (void)links_each_up(m->links, compare_up, &up);
+        fn(context, &(struct member_node){ .site = rows[i].site,
+                                           .name = rows[i].name,
+                                           .address = rows[i].address,
+                                           .incarnation = up.peer.incarnation,
+                                           .is_self = rows[i].site == m->config.site,
+                                           .up = up.found || rows[i].site == m->config.site,
+                                           .leaves = rows[i].leaves,
+                                           .drains = membership_drains(m, rows[i].name),
+                                           .replicant = rows[i].replicant,
+                                           .round_trip_us = up.peer.round_trip_us,
+                                           .clock_ms = up.peer.clock_ms,
+                                           .clients = up.peer.clients,
+                                           .feature = rows[i].feature,
+                                           .applied = up.peer.applied });
+    }
+    free(rows);
+}
+
+enum status membership_remove(struct membership *m, struct view name)
+{
+    struct site_row row = { 0 };
+    char            hex[17];
+
+    (void)pthread_mutex_lock(&m->lock);
+    for (size_t i = 0; i < m->site_count; i++) {
+        (void)snprintf(hex, sizeof(hex), "%016" PRIx64, m->sites[i].site);
+        if (!m->sites[i].leaves && (view_eq_str(name, m->sites[i].name) || view_eq_str(name, hex)))
+            row = m->sites[i];
+    }
+    (void)pthread_mutex_unlock(&m->lock);
+    if (!row.site)
+        return ST_NOT_FOUND;
+    row.leaves = true;
+    return membership_put_site(m, &row);
+}

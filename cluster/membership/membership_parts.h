@@ -1,0 +1,102 @@
+#pragma once
+/*
+ * membership_parts.h - what membership.c, founding.c and second_opinion.c are to one another. Nobody else includes it.
+ *
+ * Threads    "membership", but for what is said to be under the lock.
+ */
+#include <pthread.h>
+#include <stdio.h>
+
+#include "broker/lib/base/mailbox.h"
+#include "cluster/membership/membership.h"
+#include "cluster/membership/site_rows.h"
+#include "cluster/tables/tables.h"
+
+enum { EXPECTED_MAX = 64, DRAINING_MAX = 64 };
+
+/* Of another node, when it was asked last. */
+struct opinion {
+    uint64_t site;
+    uint64_t heard_ms;    /* monotonic */
+    bool     is_led;
+};
+
+struct membership {
+    struct membership_config config;
+    struct links            *links;
+    struct mailbox           mailbox;
+    bool                     has_mailbox;
+    bool                     has_thread;         /* main's */
+    pthread_t                thread;
+    atomic_bool              stopping;
+    atomic_bool              running;            /* tables may be used */
+    struct tables           *tables;
+    struct cluster_file      file;               /* main's until the thread starts, and read-only when formed but for peers */
+    uint64_t                 found_ms;           /* looked for addresses last */
+    uint64_t                 asked_ms;
+    uint64_t                 told_ms;
+    bool                     told_left;
+    bool                     told_to_restart;
+    atomic_uint              level;              /* any thread */
+
+    /* founding */
+    uint64_t                 id;                 /* of the cluster this node would found */
+    uint64_t                 asked[EXPECTED_MAX];    /* who is to be in it, besides us */
+    bool                     promised[EXPECTED_MAX];
+    unsigned                 asked_count;
+    uint64_t                 member;             /* a node that says it belongs to a cluster; 0: none heard of */
+    uint64_t                *bystanders;         /* replicants: a cluster is founded without them; owned */
+    unsigned                 bystander_count;
+    unsigned                 named;              /* addresses that discovery knew of, when it was asked last */
+    uint64_t                 began_ms;           /* looks for others since */
+    bool                     suspects;           /* it would found a cluster, but there may be one */
+
+    pthread_mutex_t          lock;
+    pthread_cond_t           changed;
+    bool                     formed;             /* under the lock, as the next; the thread reads them without */
+    struct site_row         *sites;
+    size_t                   site_count;
+    size_t                   site_room;
+    struct opinion           opinions[EXPECTED_MAX];
+    unsigned                 opinion_count;
+
+    pthread_mutex_t          draining_lock;      /* a leaf */
+    char                     draining[DRAINING_MAX][LINK_NAME_MAX + 1];    /* node names; under the lock */
+    size_t                   draining_count;
+};
+
+/* membership.c: the table as it is now. */
+void membership_read_sites(struct membership *m);
+
+/* founding.c */
+uint64_t founding_draw_id(void);
+/* Once a second while this node belongs to no cluster. */
+void founding_step(struct membership *m);
+/* A word of another node, at any time. */
+void founding_take(struct membership *m, uint64_t from, struct view message);
+
+/* Does it hear a leader? Thread: any. */
+void founding_ask_opinion(struct membership *m, uint64_t site);
+
+/* second_opinion.c */
+/* Whether this node hears a leader. */
+bool opinion_own(const struct membership *m);
+void opinion_heard(struct membership *m, uint64_t from, bool is_led);
+
+/* membership_nodes.c */
+/* The table SITES was read. */
+void membership_see_level(struct membership *m);
+/* The same on main, before the thread reads that table: what held before a restart holds for the first client after it. */
+void membership_know_level(struct membership *m);
+bool membership_drains(struct membership *m, const char *name);
+
+/* membership.c */
+/* The file is as m->file says; else the process ends. */
+void membership_keep(struct membership *m);
+void membership_formed(struct membership *m);
+/* Under the lock: or until something has changed. Thread: any that may wait. */
+void membership_wait_a_second(struct membership *m);
+/* This node's, as it is to be. */
+struct site_row membership_own_row(const struct membership *m);
+const struct site_row *membership_site(const struct membership *m, uint64_t site);
+MUST_USE enum status membership_put_site(struct membership *m, const struct site_row *row);

@@ -1,0 +1,519 @@
+/* group.c - one raft group: what is proposed becomes entries, what is committed goes to the state's side. */
+#include "cluster/raft/group.h"
+
+#include <limits.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/raft/group_parts.h"
+#include "cluster/raft/raft_memory.h"
+
+enum {
+    ENTRY_VERSION = 1,
+    DEFAULT_ELECTION_MS = 1000,
+    DEFAULT_HEARTBEAT_MS = 100,
+    DEFAULT_INSTALL_MS = 30000,
+    DEFAULT_LOG_BUDGET = 16 * 1024 * 1024,
+    FAST_ELECTION_STEP_MS = 80,
+};
+
+/* ---- chains ---- */
+
+static bool refuse(struct group *g, struct proposals *c, enum status why)
+{
+    struct proposal *first = c->first;
+
+    if (!first)
+        return false;
+    *c = (struct proposals){ NULL, NULL };
+    g->config.ops->refused(g->config.context, first, why);
+    return true;
+}
+
+/* ---- entries ---- */
+
+/* Takes what fits into one entry off the chain. *bytes is the entry's size. */
+static struct proposal *take_entry(struct proposals *c, size_t *bytes)
+{
+    struct proposal *first = c->first;
+    struct proposal *last = NULL;
+    uint32_t         commands = 0;
+
+    *bytes = ENTRY_HEAD;
+    for (struct proposal *p = first; p; p = p->next) {
+        if (*bytes + p->commands.len > ENTRY_MAX || commands + p->count > ENTRY_COMMANDS_MAX)
+            break;
+        *bytes += p->commands.len;
+        commands += p->count;
+        last = p;
+    }
+    c->first = last->next;    /* one always fits */
+    if (!c->first)
+        c->last = NULL;
+    last->next = NULL;
+    return first;
+}
+
+static void write_entry(void *to_bytes, uint64_t time_ms, const struct proposal *chain)
+{
+    uint8_t *to = le_put(le_put(to_bytes, ENTRY_VERSION, 1), time_ms, 6);
+
+    for (const struct proposal *p = chain; p; p = p->next) {
+        memcpy(to, p->commands.p, p->commands.len);
+        to += p->commands.len;
+    }
+}
+
+/* Committed, or leadership was lost before it was known to be. */
+static void on_apply(struct raft_apply *req, int status, void *result)
+{
+    struct group *g = req->data;
+    struct proposals  rest = { g->in_entry, NULL };
+
+    (void)result;
+    g->applying = false;
+    g->in_entry = NULL;
+    (void)refuse(g, &rest, status == 0 ? ST_CORRUPT : ST_IN_DOUBT);    /* 0: the entry went with them, nothing is left */
+    if (status != 0)
+        (void)refuse(g, &g->waiting,
+                     ST_AGAIN); /* at once and behind them: who proposes all of it again keeps the order */
+}
+
+static void submit_entry(struct group *g)
+{
+    struct raft_buffer buf;
+    struct proposal   *chain = take_entry(&g->waiting, &buf.len);
+    uint64_t           time_ms = max_u64(g->time_ms, g->config.ops->unix_ms(g->config.context));
+    int                rv;
+
+    buf.base = raft_entry_alloc(buf.len);
+    write_entry(buf.base, time_ms, chain);
+    g->apply.data = g;
+    g->applying = true;
+    g->in_entry = chain;
+    rv = raft_apply(&g->raft, &g->apply, &buf, 1, on_apply);
+    if (rv != 0) {
+        struct proposals back = { chain, NULL };
+
+        raft_free(buf.base);
+        g->applying = false;
+        g->in_entry = NULL;
+        (void)refuse(g, &back, ST_AGAIN);
+        return;
+    }
+    g->time_ms = time_ms;
+}
+
+static void hand_over(struct group *g, uint64_t index, uint64_t time_ms, struct view commands)
+{
+    struct committed        *c = mem_zalloc(sizeof(*c));
+    const struct raft_entry *e = guard_entry(&g->guard, index);
+
+    c->group = g->config.number;
+    c->index = index;
+    c->term = e ? e->term : 0;
+    c->time_ms = time_ms;
+    c->commands = commands;
+    if (g->applying && g->apply.index == index) {
+        c->proposals = g->in_entry;
+        g->in_entry = NULL;
+    }
+    if (g->newest)
+        g->newest->next = c;
+    else
+        g->oldest = c;
+    g->newest = c;
+    g->guard.hold_snapshots = true;    /* an install would take the entry's bytes with the log */
+    g->config.ops->committed(g->config.context, c);
+}
+
+static int fsm_apply(struct raft_fsm *fsm, const struct raft_buffer *buf, void **result)
+{
+    struct group *g = fsm->data;
+    uint64_t      index = raft_last_applied(&g->raft) + 1;    /* libraft does not say */
+    uint64_t      time_ms;
+    const uint8_t *bytes = buf->base;
+    uint8_t        version = buf->len >= ENTRY_HEAD ? bytes[0] : 0;
+
+    *result = NULL;
+    g->log_bytes += buf->len;
+    g->held_bytes += buf->len;
+    if (version != ENTRY_VERSION) {
+        log_limited(LOG_ERROR, NULL, "raft_entry_unknown group=%u index=%llu version=%u", g->config.number,
+                    (unsigned long long)index, version);
+        return RAFT_MALFORMED;    /* a newer node's entry: going on would make this replica differ */
+    }
+    time_ms = le_get(bytes + 1, 6);
+    g->time_ms = max_u64(g->time_ms, time_ms);
+    if (index <= g->handed)
+        return 0;
+    g->handed = index;
+    hand_over(g, index, time_ms, (struct view){ (const char *)bytes + ENTRY_HEAD, buf->len - ENTRY_HEAD });
+    return 0;
+}
+
+/* ---- what raft_io asks of the node ---- */
+
+static uint64_t io_now_ms(void *context)
+{
+    struct group *g = context;
+
+    return g->config.ops->now_ms(g->config.context);
+}
+
+static uint64_t io_random(void *context)
+{
+    struct group *g = context;
+
+    return g->config.ops->random(g->config.context);
+}
+
+static void io_send(void *context, uint64_t to, struct view frame)
+{
+    struct group *g = context;
+
+    g->config.ops->send(g->config.context, g->config.number, to, frame);
+}
+
+static void io_checkpoint(void *context, uint64_t index)
+{
+    struct group *g = context;
+
+    g->checkpointing = true;
+    g->guard.hold_snapshots = true;
+    /* After a start libraft may still be behind what the image has; and the last entries may be none of the state's. */
+    g->handed = max_u64(g->handed, index);
+    g->config.ops->checkpoint(g->config.context, g->config.number, g->handed);
+}
+
+static void io_save(void *context)
+{
+    struct group *g = context;
+
+    g->config.ops->save(g->config.context, g->config.number);
+}
+
+static void io_restore(void *context, uint64_t index, struct view rows)
+{
+    struct group *g = context;
+
+    /* Since a start the image can be ahead of the log, and of the sender's rows: going back would lose entries that are
+     * not handed over again. */
+    if (index <= g->handed)
+        g->image_suffices = true;
+    else
+        g->config.ops->restore(g->config.context, g->config.number, index, rows);
+}
+
+static bool keep_image(struct group *g)
+{
+    if (!g->image_suffices)
+        return false;
+    g->image_suffices = false;
+    raft_io_restored(&g->io);
+    return true;
+}
+
+static const struct raft_io_ops io_ops = { io_now_ms, io_random, io_send, io_checkpoint, io_save, io_restore };
+
+/* ---- start, restart, end ---- */
+
+static void on_restart(void *context, const char *reason)
+{
+    struct group *g = context;
+
+    g->restart = reason;
+    log_warn(NULL, "raft_group_starts_anew group=%u reason=\"%s\"", g->config.number, reason);
+    if (g->config.ops->failed)
+        g->config.ops->failed(g->config.context, g->config.number, reason);
+}
+
+static const struct guard_ops guard_ops = { NULL, on_restart };
+
+static void on_closed(struct raft *r)
+{
+    (void)r;
+}
+
+static enum status boot(struct group *g)
+{
+    struct raft *r = &g->raft;
+    int          rv;
+
+    guard_init(&g->guard, r, &g->io.io, &guard_ops, g);
+    g->fsm = (struct raft_fsm){
+        .version = 1, .data = g, .apply = fsm_apply, .snapshot = group_fsm_snapshot, .restore = group_fsm_restore
+    };
+    rv = raft_init(r, &g->guard.io, &g->fsm, g->config.site, g->address);
+    if (rv != 0)
+        return ST_INVALID;
+    raft_set_election_timeout(r, g->config.election_timeout_ms);
+    raft_set_heartbeat_timeout(r, g->config.heartbeat_ms);
+    raft_set_install_snapshot_timeout(r, g->config.install_timeout_ms);
+    raft_set_snapshot_threshold(r, UINT_MAX);
+    raft_set_snapshot_trailing(r, g->config.trailing > 0 ? g->config.trailing : 1);    /* 0 is the sign of an install */
+    raft_set_pre_vote(r, true);
+    g->log_bytes = 0;
+    g->snapshot_bytes = 0;
+    g->announced = 0;
+    rv = raft_start(r);
+    if (rv == 0)
+        return ST_OK;
+    log_error(NULL, "raft_group_start_failed group=%u reason=\"%s\"", g->config.number, raft_strerror(rv));
+    return ST_CORRUPT;
+}
+
+static void shut(struct group *g)
+{
+    raft_close(&g->raft, on_closed);
+    guard_fini(&g->guard);
+}
+
+/* Bytes of the log are still used: by the log itself, or by the state's side. */
+static bool restart_is_due(const struct group *g)
+{
+    return g->restart && group_quiet(g);
+}
+
+static bool restart(struct group *g)
+{
+    if (!restart_is_due(g))
+        return false;
+    group_forget_change(g);
+    shut(g);
+    raft_io_reset(&g->io);
+    g->restart = NULL;
+    if (boot(g) != ST_OK) {
+        log_error(NULL, "raft_group_lost group=%u", g->config.number);
+        abort();    /* the log was readable when this process started */
+    }
+    return true;
+}
+
+struct group *group_new(const struct group_config *config)
+{
+    struct group *g = mem_zalloc(sizeof(*g));
+
+    assert(config->site != 0);
+    g->config = *config;
+    if (g->config.election_timeout_ms == 0)
+        g->config.election_timeout_ms = DEFAULT_ELECTION_MS;
+    if (g->config.heartbeat_ms == 0)
+        g->config.heartbeat_ms = DEFAULT_HEARTBEAT_MS;
+    if (g->config.install_timeout_ms == 0)
+        g->config.install_timeout_ms = DEFAULT_INSTALL_MS;
+    if (g->config.log_budget == 0)
+        g->config.log_budget = DEFAULT_LOG_BUDGET;
+    g->handed = config->image_index;
+    raft_io_address(config->site, g->address);
+    raft_io_init(&g->io, &(struct raft_io_config){ .group = config->number,
+                                                   .site = config->site,
+                                                   .voters = config->voters,
+                                                   .voter_count = config->voter_count,
+                                                   .recovers = config->recovers,
+                                                   .log = config->log,
+                                                   .ops = &io_ops,
+                                                   .context = g });
+    return g;
+}
+
+enum status group_start(struct group *g)
+{
+    enum status st;
+
+    assert(!g->started);
+    g->started = true;
+    st = boot(g);
+    g->config.voters = NULL;    /* the caller's, and not needed again */
+    return st;
+}
+
+void group_close(struct group *g)
+{
+    if (g->started) {
+        (void)refuse(g, &g->waiting, ST_CLOSED);
+        (void)refuse(g, &g->oversized, ST_LIMIT);
+        group_forget_change(g);
+        shut(g);
+    }
+    while (g->oldest) {
+        struct committed *c = g->oldest;
+
+        g->oldest = c->next;
+        free(c);
+    }
+    raft_io_fini(&g->io);
+    free(g);
+}
+
+bool group_quiet(const struct group *g)
+{
+    return !g->oldest && !g->checkpointing && raft_io_is_quiet(&g->io);
+}
+
+/* ---- turns ---- */
+
+static void tell_leading(struct group *g)
+{
+    bool leading = group_is_leader(g);
+
+    if (leading == g->leading)
+        return;
+    g->leading = leading;
+    if (g->config.ops->leading)
+        g->config.ops->leading(g->config.context, g->config.number, leading);
+}
+
+static bool may_lead(const struct group *g)
+{
+    return raft_state((struct raft *)&g->raft) == RAFT_LEADER && !g->restart;
+}
+
+static bool submit_waiting(struct group *g)
+{
+    if (g->draining)
+        return refuse(g, &g->waiting, ST_CLOSED);
+    if (!may_lead(g))
+        return refuse(g, &g->waiting, ST_AGAIN);
+    if (!g->waiting.first || g->applying || !guard_may_submit(&g->guard))
+        return false;
+    submit_entry(g);
+    return true;
+}
+
+/* The others learn with the next entry what is committed; when there is none, they do not wait for a heartbeat: their
+ * state is read, too. */
+static bool announce_commit(struct group *g)
+{
+    if (g->raft.commit_index <= g->announced || raft_state(&g->raft) != RAFT_LEADER || g->restart)
+        return false;
+    g->announced = g->raft.commit_index;
+    if (g->applying || g->raft.configuration.n <= 1)
+        return false;
+    raft_set_heartbeat_timeout(&g->raft, 0);
+    raft_io_tick(&g->io);
+    raft_set_heartbeat_timeout(&g->raft, g->config.heartbeat_ms);
+    return true;
+}
+
+void group_run(struct group *g)
+{
+    bool more = g->started && !g->running;
+
+    g->running = true;
+    while (more) {
+        g->guard.hold_snapshots = g->oldest != NULL || g->checkpointing;
+        more = keep_image(g);
+        more = raft_io_run(&g->io) || more;
+        more = guard_run(&g->guard) || more;
+        more = restart(g) || more;
+        if (raft_state(&g->raft) != RAFT_LEADER)
+            group_forget_change(g);
+        more = group_submit_change(g) || more;
+        more = submit_waiting(g) || more;
+        more = group_see_to_snapshot(g) || more;
+        more = refuse(g, &g->oversized, ST_LIMIT) || more;
+        more = announce_commit(g) || more;
+    }
+    g->running = false;
+    tell_leading(g);
+}
+
+void group_tick(struct group *g)
+{
+    if (!g->restart)
+        raft_io_tick(&g->io);
+}
+
+void group_receive(struct group *g, uint64_t from, struct view frame)
+{
+    g->guard.hold_snapshots = g->oldest != NULL || g->checkpointing;
+    if (raft_io_receive(&g->io, from, frame, guard_holds_snapshot(&g->guard)) == ST_CORRUPT)
+        log_limited(LOG_WARN, NULL, "raft_frame_refused group=%u from=%016llx bytes=%zu", g->config.number,
+                    (unsigned long long)from, frame.len);
+}
+
+void group_propose(struct group *g, struct proposal *p)
+{
+    assert(p->count > 0);
+    proposals_push(p->commands.len > PROPOSAL_MAX ? &g->oversized : &g->waiting, p);
+}
+
+void group_return_waiting(struct group *g)
+{
+    if (g->started && !may_lead(g))
+        (void)refuse(g, &g->waiting, ST_AGAIN);
+}
+
+void group_drain(struct group *g)
+{
+    g->draining = true;
+}
+
+/* ---- answers of the state's side ---- */
+
+void group_applied(struct group *g, struct committed *entry)
+{
+    assert(entry == g->oldest);
+    g->oldest = entry->next;
+    if (!g->oldest)
+        g->newest = NULL;
+    free(entry);
+}
+
+void group_checkpointed(struct group *g)
+{
+    assert(g->checkpointing);
+    assert(!g->oldest || g->oldest->index > g->raft.snapshot.pending.index);
+    g->checkpointing = false;
+    raft_io_checkpointed(&g->io);
+}
+
+void group_saved(struct group *g, enum status st, uint64_t index, struct view rows)
+{
+    raft_io_saved(&g->io, st, index, rows);
+}
+
+void group_restored(struct group *g, enum status st)
+{
+    if (st != ST_OK) {
+        log_error(NULL, "raft_restore_failed group=%u reason=\"%s\"", g->config.number, status_text(st));
+        abort();
+    }
+    g->handed = max_u64(g->handed, g->io.incoming.rows_index);
+    raft_io_restored(&g->io);
+}
+
+/* ---- requests and questions ---- */
+
+enum status group_transfer(struct group *g, uint64_t site)
+{
+    int rv;
+
+    if (!group_is_leader(g) || g->changing || g->change_wanted || g->raft.transfer)
+        return ST_AGAIN;
+    rv = guard_transfer(&g->guard, site);
+    return rv == 0 ? ST_OK : rv == RAFT_NOTLEADER ? ST_AGAIN : ST_NOT_FOUND;
+}
+
+void group_peer_lost(struct group *g, uint64_t site, unsigned rank)
+{
+    guard_leader_lost(&g->guard, site, rank * FAST_ELECTION_STEP_MS);
+}
+
+bool group_is_leader(const struct group *g)
+{
+    return g->started && !g->restart && guard_is_settled(&g->guard);
+}
+
+uint64_t group_leader(const struct group *g)
+{
+    return g->restart || g->raft.state == RAFT_UNAVAILABLE ? 0 : guard_leader(&g->guard);
+}
+
+uint64_t group_term(const struct group *g) { return g->raft.current_term; }
+uint64_t group_handed_index(const struct group *g) { return max_u64(g->handed, g->raft.last_applied); }
+uint64_t group_committed_index(const struct group *g) { return g->raft.commit_index; }
+uint64_t group_last_index(const struct group *g) { return raft_last_index((struct raft *)&g->raft); }

@@ -1,0 +1,71 @@
+#pragma once
+/*
+ * group_parts.h - what group.c and group_members.c are to one another. Nobody else includes it.
+ *
+ * Threads    the group's.
+ */
+#include <raft.h>
+
+#include "cluster/raft/group.h"
+#include "cluster/raft/guard.h"
+#include "cluster/raft/raft_io.h"
+
+struct group {
+    struct group_config config;
+    struct raft         raft;
+    struct raft_fsm     fsm;
+    struct log_io       io;
+    struct guard        guard;
+    char                address[32];
+    bool                started;
+    bool                running;          /* inside group_run() */
+    bool                draining;
+    bool                leading;          /* as last told */
+    const char         *restart;          /* why the group must start again from its log; NULL: no need */
+
+    struct proposals        waiting;          /* not in an entry yet */
+    struct proposals        oversized;
+    struct raft_apply   apply;            /* the unfinished entry */
+    bool                applying;
+    struct proposal    *in_entry;         /* its proposals, until it is committed */
+
+    struct committed   *oldest;           /* what the state's side has, in order */
+    struct committed   *newest;
+    uint64_t            handed;           /* index of the last entry that went to the state's side, or is in its image */
+    uint64_t            time_ms;          /* of the last entry */
+    uint64_t            announced;        /* commit index the others were told of at once */
+
+    bool                want_snapshot;
+    bool                checkpointing;    /* the state's side makes itself durable */
+    bool                image_suffices;   /* a snapshot is installed without its rows: to be told raft_io */
+    bool                nudging;          /* an empty entry is under way, so that libraft takes a snapshot */
+    struct raft_barrier nudge;
+    uint64_t            snapshot_index;   /* the last one finished */
+    size_t              log_bytes;        /* of entries committed since then */
+    size_t              snapshot_bytes;   /* of log_bytes, when the unfinished snapshot was taken */
+
+    bool                holding;          /* another node installs a snapshot, */
+    uint64_t            held_from;        /* and will need what follows it */
+    size_t              held_bytes;       /* of entries committed since then */
+
+    struct raft_change  change;
+    bool                change_wanted;    /* step and site are to be submitted */
+    bool                changing;
+    enum group_step     step;
+    uint64_t            step_site;
+};
+
+/* ---- group_snapshots.c ---- */
+
+/* For libraft. */
+int group_fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigned *n_bufs);
+int group_fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf);
+/* Has one taken that is wanted; whether it did something to that end. */
+bool group_see_to_snapshot(struct group *g);
+
+/* ---- group_members.c ---- */
+
+/* Submits the change that is wanted, if it may be by now; whether it did. */
+bool group_submit_change(struct group *g);
+/* The one that was wanted and cannot be any more. */
+void group_forget_change(struct group *g);

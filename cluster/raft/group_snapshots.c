@@ -1,0 +1,144 @@
+/* group_snapshots.c - when a group takes a snapshot, what libraft gets for one, and how much of the log stays behind it. */
+#include <limits.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "cluster/raft/group_parts.h"
+#include "cluster/raft/raft_memory.h"
+
+enum {
+    DESCRIPTOR_VERSION = 1,
+    DESCRIPTOR_BYTES = 17,    /* version u8  group u16  index u64  time u48 */
+    HELD_BUDGETS = 8,         /* of log_budget */
+};
+
+int group_fsm_snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[], unsigned *n_bufs)
+{
+    struct group *g = fsm->data;
+    uint8_t      *p;
+
+    if (g->checkpointing || !guard_may_snapshot(&g->guard))
+        return RAFT_BUSY;    /* libraft asks again at the next entry */
+    *bufs = raft_malloc(sizeof(**bufs));
+    p = raft_malloc(DESCRIPTOR_BYTES);
+    **bufs = (struct raft_buffer){ p, DESCRIPTOR_BYTES };
+    *n_bufs = 1;
+    p = le_put(p, DESCRIPTOR_VERSION, 1);
+    p = le_put(p, g->config.number, 2);
+    p = le_put(p, g->raft.snapshot.pending.index, 8);
+    (void)le_put(p, g->time_ms, 6);
+    g->want_snapshot = false;
+    g->snapshot_bytes = g->log_bytes;
+    return 0;
+}
+
+/* At a start the rows are in the image, after an install the state's side has restored them already. */
+int group_fsm_restore(struct raft_fsm *fsm, struct raft_buffer *buf)
+{
+    struct group *g = fsm->data;
+    const uint8_t *p = buf->base;
+    uint64_t       index;
+
+    if (buf->len != DESCRIPTOR_BYTES || p[0] != DESCRIPTOR_VERSION || le_get(p + 1, 2) != g->config.number) {
+        log_error(NULL, "raft_snapshot_unknown group=%u bytes=%zu", g->config.number, buf->len);
+        return RAFT_CORRUPT;
+    }
+    index = le_get(p + 3, 8);
+    if (index > g->handed) {
+        log_error(NULL, "raft_log_behind_image group=%u image=%llu log_begins_after=%llu", g->config.number,
+                  (unsigned long long)g->handed, (unsigned long long)index);
+        return RAFT_CORRUPT;
+    }
+    g->time_ms = max_u64(g->time_ms, le_get(p + 11, 6));
+    g->snapshot_index = index;
+    g->log_bytes = 0;
+    g->snapshot_bytes = 0;
+    raft_free(buf->base);
+    return 0;
+}
+
+static void note_snapshot(struct group *g)
+{
+    uint64_t index = g->raft.log.snapshot.last_index;
+
+    if (index <= g->snapshot_index)
+        return;
+    g->snapshot_index = index;
+    g->log_bytes -= g->snapshot_bytes;
+    g->snapshot_bytes = 0;
+    raft_log_trim(&g->raft.log);
+}
+
+static void on_nudge(struct raft_barrier *req, int status)
+{
+    struct group *g = req->data;
+
+    (void)status;
+    g->nudging = false;
+}
+
+/* How many entries the log keeps behind a snapshot: all that a node needs which installs an older one. More than a node
+ * should hold in memory for that, and the other one needs another snapshot. */
+static unsigned trailing(struct group *g)
+{
+    uint64_t applied = raft_last_applied(&g->raft);
+    unsigned usual = g->config.trailing > 0 ? g->config.trailing : 1;    /* 0 is the sign of an install */
+
+    if (!g->holding)
+        return usual;
+    if (g->held_bytes > HELD_BUDGETS * g->config.log_budget) {
+        log_warn(NULL, "raft_log_not_held group=%u bytes=%zu effect=\"a node that installs a snapshot needs another\"",
+                 g->config.number, g->held_bytes);
+        g->held_from = applied;
+        g->held_bytes = 0;
+    }
+    return usual + (unsigned)min_u64(applied - min_u64(applied, g->held_from), UINT_MAX / 2);
+}
+
+void group_hold_log(struct group *g, bool hold)
+{
+    if (hold && !g->holding) {
+        g->held_from = g->raft.log.snapshot.last_index;
+        g->held_bytes = 0;
+    }
+    g->holding = hold;
+}
+
+/* libraft looks whether to take a snapshot when it applies an entry; an idle group gets an empty one. */
+bool group_see_to_snapshot(struct group *g)
+{
+    bool new_entries = raft_last_applied(&g->raft) > g->raft.log.snapshot.last_index;
+
+    note_snapshot(g);
+    if (!g->raft.snapshot.put.data)
+        raft_set_snapshot_trailing(&g->raft, trailing(g));
+    raft_set_install_snapshot_timeout(&g->raft, g->holding ? INT_MAX : g->config.install_timeout_ms);
+    if (g->log_bytes - g->snapshot_bytes > g->config.log_budget)
+        g->want_snapshot = true;
+    raft_set_snapshot_threshold(&g->raft, g->want_snapshot && !g->checkpointing ? 1 : UINT_MAX);
+    if (!g->want_snapshot || !new_entries || g->checkpointing || g->nudging || g->waiting.first ||
+        g->raft.snapshot.put.data || !guard_may_submit(&g->guard))
+        return false;
+    g->nudge.data = g;
+    g->nudging = raft_barrier(&g->raft, &g->nudge, on_nudge) == 0;
+    return g->nudging;
+}
+
+void group_checkpoint(struct group *g)
+{
+    g->want_snapshot = true;
+}
+
+bool group_takes_snapshot(const struct group *g)
+{
+    return !guard_holds_snapshot(&g->guard) && !g->io.incoming.restoring;
+}
+
+size_t group_log_bytes(const struct group *g) { return g->log_bytes; }
+uint64_t group_snapshot_index(const struct group *g) { return g->raft.log.snapshot.last_index; }
+uint64_t group_applied_index(const struct group *g) { return raft_last_applied((struct raft *)&g->raft); }
+
+uint64_t group_log_entries(const struct group *g)
+{
+    return g->raft.last_applied - min_u64(g->raft.last_applied, g->raft.log.snapshot.last_index);
+}

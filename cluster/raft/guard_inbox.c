@@ -1,0 +1,287 @@
+/* guard_inbox.c - messages of other nodes: what must wait, what is changed, and what libraft may not see. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/raft/guard_parts.h"
+#include "cluster/raft/wire.h"
+
+/* A network would have lost messages long before; raft copes. */
+enum { HELD_MAX_BYTES = 64 * 1024 * 1024 };
+
+struct held {
+    struct node         link;
+    size_t              bytes;
+    struct raft_message message;
+    char                address[];
+};
+
+/* ---- may it be delivered? ---- */
+
+static size_t message_bytes(const struct raft_message *m)
+{
+    size_t bytes = sizeof(struct held);
+
+    if (m->type == RAFT_IO_APPEND_ENTRIES) {
+        for (unsigned i = 0; i < m->append_entries.n_entries; i++)
+            bytes += m->append_entries.entries[i].buf.len;
+    }
+    return bytes;
+}
+
+static raft_term term_of(const struct raft_message *m)
+{
+    switch (m->type) {
+    case RAFT_IO_APPEND_ENTRIES:        return m->append_entries.term;
+    case RAFT_IO_APPEND_ENTRIES_RESULT: return m->append_entries_result.term;
+    case RAFT_IO_REQUEST_VOTE:          return m->request_vote.term;
+    case RAFT_IO_REQUEST_VOTE_RESULT:   return m->request_vote_result.term;
+    case RAFT_IO_INSTALL_SNAPSHOT:      return m->install_snapshot.term;
+    default:                            return m->timeout_now.term;
+    }
+}
+
+/* A leader counts results while its own write is under way, or nothing would ever overlap. */
+static bool is_result_for_leader(const struct guard *g, const struct raft_message *m)
+{
+    return m->type == RAFT_IO_APPEND_ENTRIES_RESULT && leading(g) && term_of(m) <= g->raft->current_term &&
+           (guard_barrier_is_stored(g) || !row_holds(1));
+}
+
+static bool must_wait(const struct guard *g, const struct raft_message *m)
+{
+    if (g->_installing && row_holds(8))
+        return true;    /* row 8: neither voter nor candidate nor follower while a snapshot is installed */
+    if (m->type == RAFT_IO_INSTALL_SNAPSHOT && (g->hold_snapshots || g->raft->snapshot.put.data))
+        return true;    /* row 8: libraft answers "busy" in a way that leaks */
+    if (is_result_for_leader(g, m))
+        return false;
+    return g->_appends > 0 && row_holds(6);    /* rows 6 and 7: nothing is decided on entries that are not on disk */
+}
+
+/* ---- what libraft would get wrong ---- */
+
+/* Does the log have the entry the message stands on? */
+static bool follows_on(const struct raft *r, const struct raft_append_entries *a)
+{
+    const struct raft_entry *prev = guard_entry_at(r, a->prev_log_index);
+
+    if (prev)
+        return prev->term == a->prev_log_term;
+    return a->prev_log_index == 0 ||
+           (a->prev_log_index == r->log.snapshot.last_index && a->prev_log_term == r->log.snapshot.last_term);
+}
+
+/* Row 9: rolling back an uncommitted configuration crashes or is skipped. True if m replaces one. *index is where. */
+static bool replaces_configuration(const struct guard *g, const struct raft_message *m, raft_index *index)
+{
+    const struct raft_append_entries *a = &m->append_entries;
+    const struct raft                *r = g->raft;
+    const struct raft_entry          *own;
+
+    *index = 0;
+    for (unsigned i = 0; i < a->n_entries && *index == 0; i++) {
+        own = guard_entry_at(r, a->prev_log_index + 1 + i);
+        if (own && own->term != a->entries[i].term)
+            *index = a->prev_log_index + 1 + i;
+    }
+    if (!row_holds(9) || *index == 0 || *index <= r->commit_index || a->term < r->current_term || !follows_on(r, a))
+        return false;
+    for (raft_index i = *index; (own = guard_entry_at(r, i)) != NULL; i++) {
+        if (own->type == RAFT_CHANGE)
+            return true;
+    }
+    return false;
+}
+
+/* Row 14: to libraft a compacted entry looks like a missing one, so entries from behind the snapshot on are appended
+ * once more at the end. What the snapshot covers is committed and the leader's, too: the message is cut to the rest. */
+static void cut_to_snapshot(struct guard *g, struct raft_message *m)
+{
+    const struct raft_log      *log = &g->raft->log;
+    struct raft_append_entries *a = &m->append_entries;
+    raft_index                  covered = log->snapshot.last_index;
+    raft_index                  skip;
+
+    if (a->prev_log_index >= covered || !row_holds(14))
+        return;
+    skip = covered - a->prev_log_index;
+    a->prev_log_index = covered;
+    a->prev_log_term = log->snapshot.last_term;
+    if (skip < a->n_entries) {
+        a->n_entries -= (unsigned)skip;
+        memmove(a->entries, a->entries + skip, a->n_entries * sizeof(a->entries[0]));
+    } else if (a->n_entries > 0) {
+        wire_message_free(m);
+        a->n_entries = 0;
+    }
+}
+
+static void note_request(struct guard *g, struct raft_message *m)
+{
+    if (m->type == RAFT_IO_APPEND_ENTRIES) {
+        struct raft_append_entries *a = &m->append_entries;
+
+        g->_request = (struct guard_request){ m->server_id, a->term, a->prev_log_index + a->n_entries };
+        if (a->leader_commit > g->_request.reach && row_holds(12))    /* row 12: what is behind it was not compared */
+            a->leader_commit = g->_request.reach;
+    } else if (m->type == RAFT_IO_INSTALL_SNAPSHOT) {
+        g->_request = (struct guard_request){ m->server_id, m->install_snapshot.term, m->install_snapshot.last_index };
+    }
+}
+
+/* Row 15: libraft never votes where it is no voter, and a candidate may need it all the same: who made this node a voter
+ * lost its leadership before the node heard of it, or the node removed itself and nobody else knows. Term and log decide,
+ * nothing else [Raft, 4.1]; a vote does not look beyond this server in the configuration. Nor does such a node ever
+ * forget a leader. */
+static void recv_vote_request(struct guard *g, struct raft_message *m)
+{
+    struct raft                    *r = g->raft;
+    const struct raft_server       *own = guard_own_server(r);
+    const struct raft_configuration configuration = r->configuration;
+    struct raft_server              voter = { r->id, r->address, RAFT_VOTER };
+
+    if (r->state != RAFT_FOLLOWER || (own && own->role == RAFT_VOTER) || !row_holds(15)) {
+        g->_recv(&g->io, m);
+        return;
+    }
+    if (guard_timer_is_over(g))
+        r->follower_state.current_leader.id = 0;
+    r->configuration = (struct raft_configuration){ &voter, 1 };
+    g->_recv(&g->io, m);
+    r->configuration = configuration;
+}
+
+/* Row 16: a candidate whose pre-vote is refused for its term never hears of the higher one, and asks in vain for ever when
+ * it alone has the log to win. So the refusal names it, and the candidate takes it. */
+static void take_term_of_refusal(struct guard *g, const struct raft_message *m)
+{
+    struct raft                           *r = g->raft;
+    const struct raft_request_vote_result *result = &m->request_vote_result;
+
+    if (r->state != RAFT_CANDIDATE || !r->candidate_state.in_pre_vote || result->vote_granted ||
+        result->term <= r->current_term + 1 || !row_holds(16))
+        return;
+    guard_need_disk(g, g->io.set_term(&g->io, result->term), "term");
+    r->current_term = result->term;
+    r->voted_for = 0;
+}
+
+/* ---- delivery ---- */
+
+static void deliver(struct guard *g, struct raft_message *m)
+{
+    raft_index conflict;
+
+    if (m->type == RAFT_IO_APPEND_ENTRIES)
+        cut_to_snapshot(g, m);
+    if (m->type == RAFT_IO_APPEND_ENTRIES && replaces_configuration(g, m, &conflict)) {
+        guard_need_disk(g, g->below->truncate(g->below, conflict), "truncate");
+        guard_want_restart(g, "an uncommitted configuration is replaced");
+        wire_message_free(m);
+        return;
+    }
+    note_request(g, m);
+    if (m->type == RAFT_IO_REQUEST_VOTE_RESULT)
+        take_term_of_refusal(g, m);
+    g->_delivering = true;
+    enter(g);
+    if (m->type == RAFT_IO_REQUEST_VOTE)
+        recv_vote_request(g, m);
+    else
+        g->_recv(&g->io, m);
+    g->_depth--;
+    g->_delivering = false;
+}
+
+static void hold(struct guard *g, const struct raft_message *m)
+{
+    size_t       address = strlen(m->server_address) + 1;
+    struct held *h;
+
+    if (g->_held_bytes > HELD_MAX_BYTES) {
+        struct raft_message lost = *m;
+
+        g->_lost++;
+        log_limited(LOG_WARN, NULL, "raft_message_dropped held_bytes=%zu total=%llu", g->_held_bytes,
+                    (unsigned long long)g->_lost);
+        wire_message_free(&lost);
+        return;
+    }
+    h = mem_alloc(sizeof(*h) + address);
+    h->message = *m;
+    h->bytes = message_bytes(m);
+    memcpy(h->address, m->server_address, address);
+    h->message.server_address = h->address;
+    g->_held_bytes += h->bytes;
+    list_push_back(&g->_held, &h->link);
+}
+
+/* The first message that need not wait; only results to a leader overtake. */
+static struct held *next_deliverable(struct guard *g)
+{
+    struct node *first = list_first(&g->_held);
+
+    if (first && !must_wait(g, &NODE_OWNER(first, struct held, link)->message))
+        return NODE_OWNER(first, struct held, link);
+    LIST_FOREACH(n, &g->_held) {
+        struct held *h = NODE_OWNER(n, struct held, link);
+
+        if (is_result_for_leader(g, &h->message) && !must_wait(g, &h->message))
+            return h;
+    }
+    return NULL;
+}
+
+bool guard_deliver_held(struct guard *g)
+{
+    bool         any = false;
+    struct held *h;
+
+    while (!g->_restart && (h = next_deliverable(g)) != NULL) {
+        list_remove(&h->link);
+        g->_held_bytes -= h->bytes;
+        deliver(g, &h->message);
+        free(h);
+        any = true;
+    }
+    return any;
+}
+
+void guard_on_recv(struct raft_io *below, struct raft_message *m)
+{
+    struct guard *g = guard_above(below);
+
+    if (g->_restart || g->_closing || !g->_started) {
+        wire_message_free(m);
+        return;
+    }
+    if (list_empty(&g->_held) && g->_depth == 0 && !must_wait(g, m))
+        deliver(g, m);
+    else
+        hold(g, m);
+    (void)guard_run(g);
+}
+
+void guard_drop_held(struct guard *g)
+{
+    struct node *n;
+
+    while ((n = list_pop_front(&g->_held)) != NULL) {
+        struct held *h = NODE_OWNER(n, struct held, link);
+
+        wire_message_free(&h->message);
+        free(h);
+    }
+    g->_held_bytes = 0;
+}
+
+bool guard_holds_snapshot(const struct guard *g)
+{
+    LIST_FOREACH(n, &g->_held) {
+        if (NODE_OWNER(n, struct held, link)->message.type == RAFT_IO_INSTALL_SNAPSHOT)
+            return true;
+    }
+    return false;
+}

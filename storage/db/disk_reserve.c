@@ -1,0 +1,96 @@
+/* disk_reserve.c - watches the free space of a volume. */
+#include "storage/db/disk_reserve.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/statvfs.h>
+
+#include "broker/lib/base/log.h"
+
+enum { EVERY_MS = 1000, DEFAULT_PERCENT = 5, DEFAULT_MARGIN_PERCENT = 20 };
+
+#define DEFAULT_BYTES ((uint64_t)1024 * MIB)
+
+bool disk_space_of(const char *path, struct disk_space *out)
+{
+    struct statvfs v;
+
+    if (statvfs(path, &v) != 0)
+        return false;
+    *out = (struct disk_space){ (uint64_t)v.f_blocks * v.f_frsize, (uint64_t)v.f_bavail * v.f_frsize };
+    return true;
+}
+
+static bool ask_statvfs(void *arg, const char *path, struct disk_space *out)
+{
+    (void)arg;
+    return disk_space_of(path, out);
+}
+
+void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options *o)
+{
+    *r = (struct disk_reserve){ ._options = *o };
+    atomic_init(&r->_low, false);
+    if (!r->_options.ask)
+        r->_options.ask = ask_statvfs;
+    disk_reserve_set(r, o->reserve_bytes ? o->reserve_bytes : DEFAULT_BYTES,
+                     o->reserve_percent ? o->reserve_percent : DEFAULT_PERCENT);
+    if (r->_options.margin_percent == 0)
+        r->_options.margin_percent = DEFAULT_MARGIN_PERCENT;
+}
+
+void disk_reserve_set(struct disk_reserve *r, uint64_t bytes, unsigned percent)
+{
+    atomic_store_explicit(&r->_bytes, bytes, memory_order_relaxed);
+    atomic_store_explicit(&r->_percent, percent, memory_order_relaxed);
+}
+
+static uint64_t reserve_of(const struct disk_reserve *r, struct disk_space space)
+{
+    return max_u64(space.total_bytes / 100 * atomic_load_explicit(&r->_percent, memory_order_relaxed),
+                   atomic_load_explicit(&r->_bytes, memory_order_relaxed));
+}
+
+static void say(const struct disk_reserve *r, bool low, struct disk_space space, uint64_t reserve)
+{
+    if (low)
+        log_error(NULL,
+                  "disk_reserve_reached path=%s free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
+                  " effect=\"durable publishes are refused until there is space\"",
+                  r->_options.path, space.free_bytes, reserve);
+    else
+        log_info(NULL, "disk_reserve_recovered path=%s free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64, r->_options.path,
+                 space.free_bytes, reserve);
+}
+
+void disk_reserve_check(struct disk_reserve *r)
+{
+    const struct disk_reserve_options *o = &r->_options;
+    struct disk_space                  space;
+    uint64_t                           reserve;
+    bool                               was_low = disk_reserve_is_low(r);
+    bool                               low;
+
+    if (!o->ask(o->arg, o->path, &space)) {
+        log_limited(LOG_ERROR, NULL, "disk_space_unknown path=%s reason=\"%s\"", o->path, strerror(errno));
+        return;
+    }
+    reserve = reserve_of(r, space);
+    low = space.free_bytes < (was_low ? reserve + reserve / 100 * o->margin_percent : reserve);
+    if (low == was_low)
+        return;
+    atomic_store_explicit(&r->_low, low, memory_order_relaxed);
+    say(r, low, space, reserve);
+    if (o->changed)
+        o->changed(o->arg, low, space);
+}
+
+void disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms)
+{
+    if (r->_asked && now_ms < r->_next_ms)
+        return;
+    r->_asked = true;
+    r->_next_ms = now_ms + EVERY_MS;
+    disk_reserve_check(r);
+}

@@ -1,0 +1,59 @@
+#pragma once
+/*
+ * disk_reserve.h - is the volume so full that durable work must be refused?
+ *
+ *        free  ≥ reserve + margin          free < reserve
+ *   low ─────────────────────────► fine ─────────────────► low
+ *
+ * The reserve is what RocksDB needs to go on flushing and compacting, and the
+ * operator to log in: the larger of a part of the volume and a number of bytes.
+ * The margin keeps the answer from flapping. A volume that cannot be asked is
+ * as it was before, with a log line.
+ *
+ * Ownership  embedded; disk_reserve_init() copies nothing: the path and what
+ *            the hooks point to outlive it.
+ * Threads    disk_reserve_poll, _check: one thread, storage's. set, is_low: any.
+ *            `changed` runs on the thread that checks.
+ */
+#include "broker/lib/base/base.h"
+
+struct disk_space {
+    uint64_t total_bytes;
+    uint64_t free_bytes;      /* to an ordinary user */
+};
+
+struct disk_reserve_options {
+    const char *path;               /* any path on the volume */
+    uint64_t    reserve_bytes;      /* 0: 1 GiB; disk_reserve_set() can say none */
+    unsigned    reserve_percent;    /* of the volume; 0: 5 */
+    unsigned    margin_percent;     /* of the reserve; 0: 20 */
+    void (*changed)(void *arg, bool low, struct disk_space space);    /* NULL: nobody to tell */
+    bool (*ask)(void *arg, const char *path, struct disk_space *out);    /* NULL: disk_space_of(). False: could not */
+    void *arg;
+};
+
+struct disk_reserve {
+    struct disk_reserve_options _options;
+    atomic_ullong               _bytes;
+    atomic_uint                 _percent;
+    atomic_bool                 _low;
+    bool                        _asked;
+    uint64_t                    _next_ms;
+};
+
+/* False: the volume cannot be asked. */
+MUST_USE bool disk_space_of(const char *path, struct disk_space *out);
+
+/* Nothing is asked yet, and nothing is low. */
+void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options *o);
+/* Another reserve from the next question on; both 0: it is never low. */
+void disk_reserve_set(struct disk_reserve *r, uint64_t bytes, unsigned percent);
+/* Asks now. */
+void disk_reserve_check(struct disk_reserve *r);
+/* Asks if the last time was a second ago or more. */
+void disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms);
+
+static inline bool disk_reserve_is_low(const struct disk_reserve *r)
+{
+    return atomic_load_explicit(&r->_low, memory_order_relaxed);
+}

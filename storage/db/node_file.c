@@ -1,0 +1,89 @@
+/* node_file.c - the identity of a store. */
+#include "storage/db/node_file.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
+#include "storage/db/file.h"
+
+enum { VERSION = 1, FILE_MAX = 4096, SHARDS_MAX = 4096, LEVELS_MAX = 8 };
+
+static enum status write_new(const char *path, struct node_file *node)
+{
+    struct buffer b;
+    enum status   st;
+
+    do
+        node->site = random_u64() >> 1;
+    while (node->site == 0);
+    buffer_init(&b);
+    buffer_printf(&b, "mainspring-store %d\nsite=%016" PRIx64 "\nshards=%u\nshard_levels=%u\n", VERSION, node->site,
+                  node->shards, node->levels);
+    st = file_replace(path, buffer_view(&b), 0600);
+    buffer_fini(&b);
+    return st;
+}
+
+static enum status parse(const char *path, const char *text, struct node_file *out)
+{
+    unsigned version, shards, levels;
+    uint64_t site;
+
+    if (sscanf(text, "mainspring-store %u", &version) != 1) {
+        log_error(NULL, "store_damaged path=%s reason=\"not the description of a store\"", path);
+        return ST_CORRUPT;
+    }
+    if (version != VERSION) {
+        log_error(NULL, "store_refused path=%s reason=\"made by a newer version\" found=%u known=%d", path, version,
+                  VERSION);
+        return ST_UNSUPPORTED;
+    }
+    if (sscanf(text, "mainspring-store %*u\nsite=%" SCNx64 "\nshards=%u\nshard_levels=%u", &site, &shards, &levels) !=
+            3 ||
+        site == 0 || shards == 0 || shards > SHARDS_MAX || levels == 0 || levels > LEVELS_MAX) {
+        log_error(NULL, "store_damaged path=%s reason=\"site, shards or shard_levels are missing or out of range\"",
+                  path);
+        return ST_CORRUPT;
+    }
+    *out = (struct node_file){ .site = site, .shards = (uint16_t)shards, .levels = (uint8_t)levels };
+    return ST_OK;
+}
+
+enum status node_file_open(const char *folder, struct node_file *node)
+{
+    struct node_file found;
+    struct buffer    b;
+    char             path[FILE_PATH_MAX];
+    char            *text;
+    enum status      st = file_make_folder(folder);
+
+    if (st != ST_OK)
+        return st;
+    (void)snprintf(path, sizeof(path), "%s/node", folder);
+    buffer_init(&b);
+    st = file_read(path, FILE_MAX, &b);
+    if (st == ST_NOT_FOUND) {
+        buffer_fini(&b);
+        return write_new(path, node);
+    }
+    if (st == ST_OK) {
+        text = mem_strndup(buffer_view(&b));
+        st = parse(path, text, &found);
+        free(text);
+    }
+    buffer_fini(&b);
+    if (st != ST_OK)
+        return st;
+    if (found.shards != node->shards || found.levels != node->levels)
+        log_warn(NULL,
+                 "store_layout_kept path=%s shards=%u shard_levels=%u asked_shards=%u asked_shard_levels=%u "
+                 "hint=\"fixed when the store was made; export and import to change them\"",
+                 path, found.shards, found.levels, node->shards, node->levels);
+    *node = found;
+    return ST_OK;
+}

@@ -1,0 +1,23 @@
+#pragma once
+/*
+ * node_file.h - what a store is for good: whose it is and how it is divided.
+ *
+ *   <store>/node     mainspring-store 1
+ *                    site=6f3c...           this node's raft id, drawn once
+ *                    shards=16
+ *                    shard_levels=2
+ *
+ * Neither shards nor levels can change later: messages would be looked for where
+ * they are not. Threads: main.
+ */
+#include "broker/lib/base/status.h"
+
+struct node_file {
+    uint64_t site;
+    uint16_t shards;
+    uint8_t  levels;
+};
+
+/* Makes the folder and the file with what *node asks for, or reads what is there into it and warns where that differs.
+ * ST_CORRUPT: not such a file; ST_UNSUPPORTED: of a newer version; ST_IO. The reason is logged. */
+MUST_USE enum status node_file_open(const char *folder, struct node_file *node);

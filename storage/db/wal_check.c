@@ -1,0 +1,355 @@
+/* wal_check.c - reads RocksDB's logs as RocksDB would, and looks behind the place where it would stop. */
+#include "storage/db/wal_check.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <dirent.h>
+
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "storage/db/crc32c.h"
+#include "storage/db/file.h"
+
+enum { BLOCK = 32 * 1024, HEADER = 7, CRC_LEN = 4, BATCH_HEAD = 12, SECTOR = 512, MANIFEST_MAX = 1024 * MIB };
+
+enum { WHOLE = 1, FIRST = 2, MIDDLE = 3, LAST = 4 };
+
+struct fragment {
+    uint8_t     type;
+    size_t      total;      /* with its header; 0: no header of a fragment, or it leads out of the block */
+    bool        good;
+    struct view payload;
+};
+
+struct wal {
+    char     path[FILE_PATH_MAX];
+    uint64_t offset;            /* of the block at hand */
+    bool     bad;
+    uint64_t bad_at;
+    bool     damaged;           /* bad, and a good start behind it */
+    bool     in_record;
+    uint8_t  head[BATCH_HEAD];  /* of the record at hand */
+    size_t   head_len;
+    uint64_t first_sequence;    /* 0: no good record */
+    uint64_t end_sequence;      /* behind the last good one */
+};
+
+/* ---- one fragment -------------------------------------------------------------------------------------------------- */
+
+/* RocksDB masks its sums, since a sum over bytes that hold their own sum is weak. */
+static uint32_t masked(uint32_t crc)
+{
+    return (crc >> 15 | crc << 17) + 0xa282ead8u;
+}
+
+static struct fragment fragment_at(const uint8_t *block, size_t len, size_t pos)
+{
+    const uint8_t  *p = block + pos;
+    struct fragment f = { 0 };
+    size_t          payload;
+
+    if (len - pos < HEADER)
+        return f;
+    f.type = p[6];
+    payload = le_get(p + 4, 2);
+    if (f.type < WHOLE || f.type > LAST || len - pos - HEADER < payload)
+        return f;
+    f.total = HEADER + payload;
+    f.payload = (struct view){ (const char *)p + HEADER, payload };
+    f.good = masked(crc32c(0, p + HEADER - 1, payload + 1)) == le_get(p, CRC_LEN);
+    return f;
+}
+
+static bool starts_record(const struct fragment *f)
+{
+    return f->type == WHOLE || f->type == FIRST;
+}
+
+/* ---- records ------------------------------------------------------------------------------------------------------- */
+
+static void mark_bad(struct wal *w, size_t pos)
+{
+    if (!w->bad) {
+        w->bad = true;
+        w->bad_at = w->offset + pos;
+    }
+}
+
+static void end_record(struct wal *w)
+{
+    uint64_t sequence = le_get(w->head, 8);
+
+    w->in_record = false;
+    if (w->head_len < BATCH_HEAD)
+        return;
+    if (w->first_sequence == 0)
+        w->first_sequence = sequence;
+    w->end_sequence = sequence + le_get(w->head + 8, 4);
+}
+
+/* A good fragment, and nothing bad before it. */
+static void take_fragment(struct wal *w, const struct fragment *f, size_t pos)
+{
+    size_t n;
+
+    if (starts_record(f) == w->in_record) {    /* a start inside of a record, or a rest without its start */
+        mark_bad(w, pos);
+        w->damaged = starts_record(f);
+        return;
+    }
+    if (starts_record(f))
+        w->head_len = 0;
+    n = min_size(f->payload.len, BATCH_HEAD - w->head_len);
+    memcpy(w->head + w->head_len, f->payload.p, n);
+    w->head_len += n;
+    w->in_record = true;
+    if (f->type == WHOLE || f->type == LAST)
+        end_record(w);
+}
+
+/* Do good fragments lead from here to the end of the block, and does a record start among them? */
+static bool leads_to_end(const uint8_t *block, size_t len, size_t pos)
+{
+    bool starts = false;
+
+    while (pos < len && (len < BLOCK || len - pos >= HEADER)) {    /* a full block may end in less than a header */
+        struct fragment f = fragment_at(block, len, pos);
+
+        if (!f.good)
+            return false;
+        starts |= starts_record(&f);
+        pos += f.total;
+    }
+    return starts;
+}
+
+static bool find_start(const uint8_t *block, size_t len, size_t from)
+{
+    for (size_t pos = from; pos + HEADER <= len; pos++) {
+        if (leads_to_end(block, len, pos))
+            return true;
+    }
+    return false;
+}
+
+static void check_block(struct wal *w, const uint8_t *block, size_t len)
+{
+    bool was_bad = w->bad;
+
+    for (size_t pos = 0; len - pos >= HEADER && !w->damaged;) {
+        struct fragment f = fragment_at(block, len, pos);
+
+        if (f.good && w->bad)
+            w->damaged = starts_record(&f);
+        else if (f.good)
+            take_fragment(w, &f, pos);
+        else
+            mark_bad(w, pos);
+        if (f.total == 0)
+            break;
+        pos += f.total;
+    }
+    if (w->bad && !was_bad && !w->damaged)
+        w->damaged = find_start(block, len, (size_t)(w->bad_at - w->offset) + 1);
+}
+
+/* ---- files --------------------------------------------------------------------------------------------------------- */
+
+static enum status failed(const char *operation, const char *path)
+{
+    log_error(NULL, "wal_check_failed operation=%s path=%s reason=\"%s\"", operation, path, strerror(errno));
+    return ST_IO;
+}
+
+/* A whole block, or what is left of the file. */
+static ssize_t read_block(int fd, uint8_t *block, uint64_t offset)
+{
+    size_t len = 0;
+
+    while (len < BLOCK) {
+        ssize_t n = pread(fd, block + len, BLOCK - len, (off_t)(offset + len));
+
+        if (n < 0 && errno == EINTR)
+            continue;
+        if (n < 0)
+            return -1;
+        if (n == 0)
+            break;
+        len += (size_t)n;
+    }
+    return (ssize_t)len;
+}
+
+static enum status check_file(struct wal *w)
+{
+    uint8_t *block;
+    ssize_t  len;
+    int      fd = open(w->path, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0)
+        return failed("open", w->path);
+    block = mem_alloc(BLOCK);
+    while ((len = read_block(fd, block, w->offset)) > 0 && !w->damaged) {
+        check_block(w, block, (size_t)len);
+        w->offset += (uint64_t)len;
+    }
+    free(block);
+    (void)close(fd);
+    if (len < 0)
+        return failed("read", w->path);
+    if (w->in_record)
+        mark_bad(w, 0);    /* its end is missing */
+    return ST_OK;
+}
+
+static enum status report_damage(const struct wal *w)
+{
+    log_error(NULL,
+              "wal_damaged path=%s offset=%" PRIu64 " reason=\"bytes that were on disk cannot be read; they "
+              "and what follows would be lost\"",
+              w->path, w->bad_at);
+    return ST_CORRUPT;
+}
+
+/* Oldest first. `before` is the file before: where it stops, this one has to go on, or RocksDB drops this one. */
+static enum status check_next(struct wal *w, const struct wal *before)
+{
+    enum status st = check_file(w);
+
+    if (st != ST_OK)
+        return st;
+    if (w->damaged)
+        return report_damage(w);
+    if (before->bad && before->end_sequence && w->first_sequence > before->end_sequence)
+        return report_damage(before);
+    return ST_OK;
+}
+
+static int is_wal(const struct dirent *entry)
+{
+    size_t digits = strspn(entry->d_name, "0123456789");
+
+    return digits > 0 && strcmp(entry->d_name + digits, ".log") == 0;
+}
+
+static int by_number(const struct dirent **a, const struct dirent **b)
+{
+    uint64_t x = strtoull((*a)->d_name, NULL, 10);
+    uint64_t y = strtoull((*b)->d_name, NULL, 10);
+
+    return (x > y) - (x < y);
+}
+
+enum status wal_check(const char *folder)
+{
+    struct dirent **names = NULL;
+    struct wal      files[2] = { 0 };    /* the one before, and the one at hand */
+    enum status     st = ST_OK;
+    int             count = scandir(folder, &names, is_wal, by_number);
+
+    if (count < 0)
+        return failed("scandir", folder);
+    for (int i = 0; i < count; i++) {
+        struct wal *w = &files[i & 1];
+
+        memset(w, 0, sizeof(*w));
+        (void)snprintf(w->path, sizeof(w->path), "%s/%s", folder, names[i]->d_name);
+        if (st == ST_OK)
+            st = check_next(w, &files[(i & 1) ^ 1]);
+        free(names[i]);
+    }
+    free(names);
+    return st;
+}
+
+/* ---- manifest ------------------------------------------------------------------------------------------------------ */
+
+static bool has_empty_sector(struct view file, size_t from)
+{
+    static const char zeros[SECTOR];
+
+    for (size_t at = from - from % SECTOR; at < file.len; at += SECTOR) {
+        size_t begin = max_size(at, from);
+        size_t end = min_size(at + SECTOR, file.len);
+
+        if (memcmp(file.p + begin, zeros, end - begin) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Is there a kind of fragment that these bytes, to the end of the file, fit the sum of? Then only its header is bad. */
+static bool fits_some_type(const uint8_t *p, size_t len)
+{
+    for (uint8_t type = WHOLE; type <= LAST; type++) {
+        uint32_t crc = crc32c(crc32c(0, &type, 1), p + HEADER, len - HEADER);
+
+        if (masked(crc) == le_get(p, CRC_LEN))
+            return true;
+    }
+    return false;
+}
+
+/* What stands from the first bad fragment on, within its block, was all written once. */
+static bool is_complete(struct view file, size_t bad_at)
+{
+    const uint8_t  *p = (const uint8_t *)file.p + bad_at;
+    size_t          left = min_size(file.len - bad_at, BLOCK - bad_at % BLOCK);
+    struct fragment f = fragment_at(p, left, 0);
+
+    if (left < HEADER || has_empty_sector(file, bad_at))
+        return false;
+    return f.total > 0 || fits_some_type(p, left);
+}
+
+static enum status check_manifest_end(const struct wal *w)
+{
+    struct buffer file;
+    enum status   st;
+
+    buffer_init(&file);
+    st = file_read(w->path, MANIFEST_MAX, &file);
+    if (st == ST_OK && w->bad_at < buffer_len(&file) && is_complete(buffer_view(&file), w->bad_at))
+        st = report_damage(w);
+    buffer_fini(&file);
+    return st;
+}
+
+static enum status check_manifest(struct wal *w)
+{
+    enum status st = check_file(w);
+
+    if (st != ST_OK)
+        return st;
+    if (w->damaged)
+        return report_damage(w);
+    return w->bad ? check_manifest_end(w) : ST_OK;
+}
+
+/* CURRENT holds the name of the manifest in use and a line end. Whatever else it holds RocksDB refuses by itself. */
+enum status manifest_check(const char *folder)
+{
+    struct wal    w = { 0 };
+    char          path[FILE_PATH_MAX];
+    struct buffer name;
+    struct view   line;
+    enum status   st;
+
+    buffer_init(&name);
+    (void)snprintf(path, sizeof(path), "%s/CURRENT", folder);
+    st = file_read(path, KIB, &name);
+    line = buffer_view(&name);
+    line.len = view_find(line, '\n');
+    (void)snprintf(w.path, sizeof(w.path), "%s/%.*s", folder, VIEW_ARG(line));
+    if (st == ST_OK && view_starts_with(line, VIEW("MANIFEST-")) && file_exists(w.path))
+        st = check_manifest(&w);
+    buffer_fini(&name);
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}

@@ -1,0 +1,57 @@
+#pragma once
+/*
+ * backup.h - a consistent copy of both databases while they run, and back.
+ *
+ *   PATH/manifest     "mainspring-backup 1", when and by what it was made, then `file SIZE CRC32C NAME` for each
+ *                     file, then `end CRC32C` of all that; written last
+ *        state/       RocksDB checkpoints: hard links where PATH is on the volume of the data, else copies
+ *        log/
+ *        NAME         small files of the data folder, the keyring among them
+ *
+ * The state first, then the log, and no trimming in between: an image of the
+ * state is explained by a log that still has every entry behind it, and by no
+ * other. The folder is PATH.part until it is whole; what a crash left there the
+ * next backup to PATH removes.
+ *
+ * Restoring copies, so the backup stays what it is. What is half restored is in
+ * DATA/restore.part, and while that exists the data must not be used:
+ * restore_is_unfinished().
+ *
+ * Threads    any that may wait for the disk: not consensus, not storage.
+ * Errors     logged with the file they are about.
+ */
+#include "broker/lib/base/status.h"
+#include "broker/lib/base/view.h"
+
+struct db;
+struct log_store;
+
+/* A small file that only the copy has. */
+struct backup_note {
+    const char *name;
+    struct view text;
+};
+
+struct backup_source {
+    struct log_store  *log;
+    struct db         *state;
+    const char        *data;       /* the folder `files` are in */
+    const char *const *files;      /* names in it; those that do not exist are left out */
+    unsigned           file_count;
+    /* Optional: odd while the rows of a group are replaced as a whole, in portions, and never the same again. Any thread. */
+    uint64_t (*replaced)(void *arg);
+    /* Optional: whether the copy that was just made of the state is good for the notes. Any thread. */
+    bool (*fits)(void *arg);
+    void *arg;
+    const struct backup_note *notes;
+    unsigned                  note_count;
+};
+
+/* ST_EXISTS: there is something at `path`. ST_AGAIN: rows were being replaced, and half of them are no state to start from.
+ * ST_BUSY: it did not fit. */
+MUST_USE enum status backup_write(const struct backup_source *from, const char *path);
+
+/* Into `data`, which has neither log nor state: ST_EXISTS. ST_NOT_FOUND: no manifest, so no whole backup; ST_CORRUPT: a
+ * file is not what the manifest says; ST_UNSUPPORTED: a newer Mainspring made it. `data` is as before then. */
+MUST_USE enum status backup_restore(const char *path, const char *data);
+MUST_USE bool restore_is_unfinished(const char *data);

@@ -1,0 +1,201 @@
+/* queues.c - the queues' group: names, life, and what a start finds. */
+#include "storage/queue/queues.h"
+
+#include <stdlib.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "storage/queue/queues_parts.h"
+#include "storage/state/state_store.h"
+
+/* ---- by name ---- */
+
+/* FNV-1a: it lies on disk, so it is the same in every process. */
+static uint64_t id_of(struct view name)
+{
+    uint64_t h = 0xcbf29ce484222325u;
+
+    for (size_t i = 0; i < name.len; i++)
+        h = (h ^ (uint8_t)name.p[i]) * 0x100000001b3u;
+    return h;
+}
+
+static bool has_name(const struct table_item *item, const void *name)
+{
+    return view_eq_str(*(const struct view *)name, CONTAINER_OF(item, struct queue, _item)->name);
+}
+
+struct queue *queues_get(struct queues *all, struct view name)
+{
+    uint64_t           id = id_of(name);
+    struct table_item *item;
+    struct queue      *q;
+
+    (void)pthread_mutex_lock(&all->lock);
+    item = table_find(&all->by_id, id, has_name, &name);
+    if (item) {
+        q = CONTAINER_OF(item, struct queue, _item);
+    } else {
+        q = mem_zalloc(sizeof(*q));
+        q->name = mem_strndup(name);
+        q->id = id;
+        q->_head = q->_next = q->_first = q->_next_failed = 1;
+        table_add(&all->by_id, &q->_item, id);
+    }
+    (void)pthread_mutex_unlock(&all->lock);
+    return q;
+}
+
+void queues_each(struct queues *all, void (*fn)(void *arg, struct queue *q), void *arg)
+{
+    (void)pthread_mutex_lock(&all->lock);
+    for (size_t i = 0; i < all->by_id.bucket_count; i++)
+        for (struct table_item *item = all->by_id.buckets[i]; item; item = item->next)
+            fn(arg, CONTAINER_OF(item, struct queue, _item));
+    (void)pthread_mutex_unlock(&all->lock);
+}
+
+/* ---- on disk ---- */
+
+void queue_save(struct queues *all, const struct queue *q)
+{
+    struct state_key key = queue_prefix(all, TABLE_Q, q);
+    struct buffer    row;
+
+    buffer_init(&row);
+    put_le(&row, STATE_LAYOUT, 1);
+    put_le(&row, q->_head, 8);
+    put_le(&row, q->_next, 8);
+    put_le(&row, q->_first, 8);
+    put_le(&row, queue_counted(&q->bytes), 8);
+    put_le(&row, queue_counted(&q->failed), 8);
+    put_le(&row, q->_next_failed, 8);
+    put_le_view(&row, view_of(q->name), 2);
+    rows_put(all->rows, state_key_view(&key), buffer_view(&row));
+    buffer_fini(&row);
+}
+
+static bool load_queue(struct queues *all, struct view value)
+{
+    struct cursor c = cursor_of(value);
+    bool          known = read_u8(&c) == STATE_LAYOUT;
+    uint64_t      numbers[6];
+    struct queue *q;
+
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
+        numbers[i] = read_le(&c, 8);
+    q = queues_get(all, read_le_view(&c, 2));
+    if (!known || cursor_failed(&c))
+        return false;
+    q->_head = numbers[0];
+    q->_next = numbers[1];
+    q->_first = numbers[2];
+    q->_next_failed = numbers[5];
+    queue_count(&q->bytes, numbers[3]);
+    queue_count(&q->failed, numbers[4]);
+    queue_count(&q->waiting, q->_next - q->_head);
+    return true;
+}
+
+static void find_oldest(void *arg, struct queue *q)
+{
+    struct queues    *all = arg;
+    struct rows_iter *it;
+    struct queue_run  run;
+
+    if (q->_head == q->_next)
+        return;
+    it = queue_runs(all, q, q->_first);
+    if (queue_next_run(it, &run))
+        queue_count(&q->oldest_ms, run.time_ms);
+    rows_iter_close(it);
+}
+
+static bool load(struct queues *all)
+{
+    struct state_key  prefix = key_table(TABLE_Q, all->machine.group);
+    struct rows_iter *it = rows_iter_open(all->rows, state_key_view(&prefix));
+    struct view       key, value;
+    bool              good = true;
+
+    while (good && rows_iter_next(it, &key, &value))
+        good = load_queue(all, value);
+    rows_iter_close(it);
+    if (good)
+        queues_each(all, find_oldest, all);
+    else
+        log_error(NULL, "queues_damaged group=%u", all->machine.group);
+    return good;
+}
+
+/* ---- the machine ---- */
+
+static uint64_t image_index(const struct state_machine *sm)
+{
+    return queues_of(sm)->checkpoint.index;
+}
+
+static void checkpoint(struct state_machine *sm, uint64_t index, void (*done)(void *arg), void *arg)
+{
+    struct queues     *all = queues_of(sm);
+    struct state_image image = { .index = index, .time_ms = all->time_ms };
+
+    rows_checkpoint_start(&all->checkpoint, all->store, all->rows, &image, all->reply, done, arg);
+}
+
+/* No hash, save and restore: no other node ever has this group. */
+static const struct state_machine_ops queues_ops = {
+    .apply = queues_apply,
+    .image_index = image_index,
+    .checkpoint = checkpoint,
+};
+
+/* ---- life ---- */
+
+struct queues *queues_open(struct state_store *store, uint16_t group, struct mailbox *state_thread)
+{
+    struct queues     *all = mem_zalloc(sizeof(*all));
+    struct state_image image = { 0 };
+
+    all->machine = (struct state_machine){ &queues_ops, group };
+    all->store = store;
+    all->reply = state_thread;
+    all->rows = rows_new(state_store_db(store), group);
+    (void)pthread_mutex_init(&all->lock, NULL);
+    if (state_store_image(store, group, &image) != ST_OK || !load(all)) {
+        queues_close(all);
+        return NULL;
+    }
+    all->checkpoint.index = image.index;
+    all->time_ms = image.time_ms;
+    return all;
+}
+
+static void free_queue(struct table_item *item)
+{
+    struct queue *q = CONTAINER_OF(item, struct queue, _item);
+
+    free((char *)(uintptr_t)q->name);
+    free(q);
+}
+
+void queues_close(struct queues *all)
+{
+    if (!all)
+        return;
+    assert(!all->checkpoint.running);
+    table_drain(&all->by_id, free_queue);
+    (void)pthread_mutex_destroy(&all->lock);
+    rows_free(all->rows);
+    free(all);
+}
+
+struct state_machine *queues_machine(struct queues *all)
+{
+    return &all->machine;
+}
+
+uint16_t queues_group(const struct queues *all)
+{
+    return all->machine.group;
+}

@@ -1,0 +1,331 @@
+/* queues_apply.c - commands to rows. */
+#include <stdlib.h>
+
+#include "storage/queue/queues_parts.h"
+
+enum { RETRY_MAX = 100, PART_TTL_MS = 3600 * 1000 };
+
+/* ---- applying ---- */
+
+static void append(struct queues *all, struct queue *q, uint32_t records, struct view body)
+{
+    struct state_key key = queue_row_key(all, TABLE_O, q, q->_next);
+    struct buffer    row;
+
+    buffer_init(&row);
+    put_le(&row, STATE_LAYOUT, 1);
+    put_le(&row, all->time_ms, 6);
+    put_le(&row, records, 4);
+    buffer_append_view(&row, body);
+    rows_put(all->rows, state_key_view(&key), buffer_view(&row));
+    if (q->_head == q->_next) {
+        q->_first = q->_next;
+        queue_count(&q->oldest_ms, all->time_ms);
+    }
+    q->_next += records;
+    queue_count(&q->bytes, queue_counted(&q->bytes) + buffer_len(&row) - 1);
+    queue_count(&q->waiting, q->_next - q->_head);
+    buffer_fini(&row);
+}
+
+/* Runs that are wholly done with go. */
+static void drop_below(struct queues *all, struct queue *q, uint64_t upto)
+{
+    uint64_t          bytes = queue_counted(&q->bytes), oldest_ms = 0;
+    struct rows_iter *it;
+    struct queue_run  run;
+
+    q->_head = min_u64(max_u64(q->_head, upto), q->_next);
+    it = queue_runs(all, q, q->_first);
+    while (queue_next_run(it, &run)) {
+        struct state_key key = queue_row_key(all, TABLE_O, q, run.n);
+
+        if (run.n + run.count > q->_head) {
+            oldest_ms = run.time_ms;
+            q->_first = run.n;
+            break;
+        }
+        bytes -= min_u64(bytes, run.body.len);
+        rows_delete(all->rows, state_key_view(&key));
+    }
+    rows_iter_close(it);
+    if (q->_head == q->_next) {
+        q->_first = q->_next;
+        bytes = 0;
+    }
+    queue_count(&q->bytes, bytes);
+    queue_count(&q->oldest_ms, oldest_ms);
+    queue_count(&q->waiting, q->_next - q->_head);
+}
+
+static void apply_append(struct queues *all, struct queue *q, struct cursor *c)
+{
+    uint32_t    records = (uint32_t)read_le(c, 4);
+    struct view body = { (const char *)c->p, cursor_left(c) };
+
+    if (records == 0)
+        return;
+    append(all, q, records, body);
+    queue_wake(q);
+}
+
+static void put_failure(struct queues *all, struct queue *q, const struct queue_failure *f)
+{
+    struct state_key key = queue_row_key(all, TABLE_J, q, q->_next_failed++);
+    struct buffer    row;
+
+    buffer_init(&row);
+    queue_put_failure_row(&row, f);
+    rows_put(all->rows, state_key_view(&key), buffer_view(&row));
+    buffer_fini(&row);
+    queue_count(&q->failed, queue_counted(&q->failed) + 1);
+}
+
+/* ---- parts of a record ---- */
+
+static uint64_t part_number(uint64_t upload, uint64_t part)
+{
+    return QUEUE_PARTS | upload << 16 | part;
+}
+
+/* What was begun and not ended. */
+static void drop_old_parts(struct queues *all, const struct queue *q)
+{
+    uint64_t          began = all->time_ms > PART_TTL_MS ? QUEUE_UPLOAD(all->time_ms - PART_TTL_MS, 0) : 0;
+    struct rows_iter *it = queue_runs(all, q, QUEUE_PARTS);
+    struct view       key, value;
+
+    while (rows_iter_next(it, &key, &value) && key_queued_n(key) < part_number(began, 0)) {
+        struct state_key part = queue_row_key(all, TABLE_O, q, key_queued_n(key));
+
+        rows_delete(all->rows, state_key_view(&part));
+    }
+    rows_iter_close(it);
+}
+
+static void apply_part(struct queues *all, struct queue *q, struct cursor *c)
+{
+    uint64_t         upload = read_le(c, 8);
+    uint64_t         part = read_le(c, 2);
+    struct state_key key = queue_row_key(all, TABLE_O, q, part_number(upload, part));
+
+    if (part == 0)
+        drop_old_parts(all, q);
+    rows_put(all->rows, state_key_view(&key), (struct view){ (const char *)c->p, cursor_left(c) });
+}
+
+static enum status apply_parted(struct queues *all, struct queue *q, struct cursor *c)
+{
+    uint64_t      upload = read_le(c, 8), parts = read_le(c, 2);
+    struct buffer record, room;
+    enum status   st = ST_OK;
+
+    buffer_init(&record);
+    buffer_init(&room);
+    put_le(&record, 0, 4);
+    for (uint64_t i = 0; i < parts && st == ST_OK; i++) {
+        struct state_key key = queue_row_key(all, TABLE_O, q, part_number(upload, i));
+        struct view      bytes;
+
+        st = rows_get(all->rows, state_key_view(&key), &room, &bytes) ? ST_OK : ST_NOT_FOUND;
+        if (st == ST_OK)
+            buffer_append_view(&record, bytes);
+        rows_delete(all->rows, state_key_view(&key));
+    }
+    (void)le_put((uint8_t *)record.data + record.start, buffer_len(&record) - 4, 4);
+    if (st == ST_OK) {
+        append(all, q, 1, buffer_view(&record));
+        queue_wake(q);
+    }
+    buffer_fini(&record);
+    buffer_fini(&room);
+    return st;
+}
+
+/* ---- what is done with ---- */
+
+/* Records of a queue, found in ascending order. */
+struct finder {
+    struct rows_iter *it;
+    struct queue_run  run;
+    bool              has_run;
+    struct buffer     record;    /* { len4 bytes }, a copy */
+};
+
+static bool find_record(struct finder *f, uint64_t n)
+{
+    struct cursor c;
+    struct view   record = VIEW_NONE;
+
+    while (f->has_run && f->run.n + f->run.count <= n)
+        f->has_run = queue_next_run(f->it, &f->run);
+    if (!f->has_run || f->run.n > n)
+        return false;
+    c = cursor_of(f->run.body);
+    (void)read_bytes(&c, 10);    /* time6 count4 */
+    for (uint64_t at = f->run.n; at <= n; at++)
+        record = read_le_view(&c, 4);
+    buffer_clear(&f->record);
+    put_le_view(&f->record, record, 4);
+    return !cursor_failed(&c);
+}
+
+/* A failure of the command; those to other queues go to their ends. */
+static void apply_failure(struct queues *all, struct queue *q, struct finder *finder, struct cursor *c)
+{
+    struct queue_failure f = { .n = read_le(c, 8) };
+    unsigned             to_count;
+    bool                 found;
+
+    f.first_ms = read_le(c, 6);
+    f.last_ms = read_le(c, 6);
+    f.attempts = (uint32_t)read_le(c, 4);
+    f.reason = read_le_view(c, 2);
+    to_count = read_u8(c);
+    found = f.n >= q->_head && find_record(finder, f.n);    /* else it was said before */
+    f.record = found ? view_skip(buffer_view(&finder->record), 4) : VIEW_NONE;
+    if (found && to_count == 0)
+        put_failure(all, q, &f);
+    for (unsigned i = 0; i < to_count && !cursor_failed(c); i++) {
+        struct queue *to = queues_get(all, read_le_view(c, 2));
+
+        if (!found || to == q)
+            continue;
+        append(all, to, 1, buffer_view(&finder->record));
+        queue_wake(to);
+        queue_save(all, to);
+    }
+}
+
+static void apply_done(struct queues *all, struct queue *q, struct cursor *c)
+{
+    uint64_t      upto = read_le(c, 8);
+    struct finder f = { .it = NULL };
+
+    if (cursor_left(c) > 0) {
+        buffer_init(&f.record);
+        f.it = queue_runs(all, q, q->_first);
+        f.has_run = queue_next_run(f.it, &f.run);
+        while (cursor_left(c) > 0) {
+            apply_failure(all, q, &f, c);
+            rows_iter_close(f.it);    /* rows have changed: its views are no good any more */
+            f.it = queue_runs(all, q, f.run.n);
+            f.has_run = f.has_run && queue_next_run(f.it, &f.run);
+        }
+        rows_iter_close(f.it);
+        buffer_fini(&f.record);
+    }
+    drop_below(all, q, upto);
+}
+
+struct taking {
+    struct queues *all;
+    struct queue  *queue;
+    uint64_t       only;       /* 0: up to RETRY_MAX */
+    struct buffer  records;    /* { len4 record } */
+    uint64_t       taken[RETRY_MAX];
+    unsigned       count;
+};
+
+static bool take(void *arg, uint64_t n, const struct queue_failure *f)
+{
+    struct taking *t = arg;
+
+    if (t->only && n != t->only)
+        return false;
+    put_le_view(&t->records, f->record, 4);
+    t->taken[t->count++] = n;
+    return !t->only && t->count < RETRY_MAX;
+}
+
+static void drop_failures(struct queues *all, struct queue *q, const uint64_t *numbers, unsigned how_many)
+{
+    for (unsigned i = 0; i < how_many; i++) {
+        struct state_key key = queue_row_key(all, TABLE_J, q, numbers[i]);
+
+        rows_delete(all->rows, state_key_view(&key));
+    }
+    queue_count(&q->failed, queue_counted(&q->failed) - how_many);
+}
+
+static uint64_t apply_retry(struct queues *all, struct queue *q, uint64_t n)
+{
+    struct taking t = { .all = all, .queue = q, .only = n };
+
+    buffer_init(&t.records);
+    queue_each_failure(all, q, n, take, &t);
+    drop_failures(all, q, t.taken, t.count);
+    if (t.count > 0) {
+        append(all, q, t.count, buffer_view(&t.records));
+        queue_wake(q);
+    }
+    buffer_fini(&t.records);
+    return t.count;
+}
+
+static uint64_t apply_purge(struct queues *all, struct queue *q, uint64_t n)
+{
+    struct taking    t = { .all = all, .queue = q, .only = n };
+    struct state_key prefix = queue_prefix(all, TABLE_J, q);
+    uint64_t         all_of_them = queue_counted(&q->failed);
+
+    if (n == 0) {
+        rows_delete_prefix(all->rows, state_key_view(&prefix));
+        queue_count(&q->failed, 0);
+        return all_of_them;
+    }
+    buffer_init(&t.records);
+    queue_each_failure(all, q, n, take, &t);
+    drop_failures(all, q, t.taken, t.count);
+    buffer_fini(&t.records);
+    return t.count;
+}
+
+static void apply_aside(struct queues *all, struct queue *q, struct cursor *c)
+{
+    struct queue_failure f = queue_failure_of((struct view){ (const char *)c->p, cursor_left(c) });
+
+    put_failure(all, q, &f);
+}
+
+static void apply_forget(struct queues *all, struct queue *q)
+{
+    for (enum state_table table = TABLE_Q; table <= TABLE_J; table++) {
+        struct state_key prefix = queue_prefix(all, table, q);
+
+        rows_delete_prefix(all->rows, state_key_view(&prefix));
+    }
+    q->_head = q->_first = q->_next;    /* numbers go on: who reads it is not led astray */
+    queue_count(&q->waiting, 0);
+    queue_count(&q->bytes, 0);
+    queue_count(&q->oldest_ms, 0);
+    queue_count(&q->failed, 0);
+}
+
+void queues_apply(struct state_machine *sm, const struct apply_context *at, struct view command, struct answer *out)
+{
+    struct queues *all = queues_of(sm);
+    struct cursor  c = cursor_of(command);
+    uint8_t        kind = read_u8(&c);
+    struct view    name = read_le_view(&c, 2);
+    struct queue  *q;
+
+    all->time_ms = at->time_ms;
+    *out = (struct answer){ .status = ST_OK, .more = out->more };
+    if (cursor_failed(&c) || kind < QUEUE_APPEND || kind > QUEUE_ASIDE) {
+        out->status = ST_UNSUPPORTED;
+        return;
+    }
+    q = queues_get(all, name);
+    switch (kind) {
+    case QUEUE_APPEND: apply_append(all, q, &c); break;
+    case QUEUE_DONE: apply_done(all, q, &c); break;
+    case QUEUE_RETRY: out->value = apply_retry(all, q, read_le(&c, 8)); break;
+    case QUEUE_PURGE: out->value = apply_purge(all, q, read_le(&c, 8)); break;
+    case QUEUE_PART: apply_part(all, q, &c); return;
+    case QUEUE_PARTED: out->status = apply_parted(all, q, &c); break;
+    case QUEUE_ASIDE: apply_aside(all, q, &c); break;
+    default: apply_forget(all, q); return;
+    }
+    queue_save(all, q);
+}

@@ -1,0 +1,81 @@
+/* queues_commands.c - commands as bytes; queues_apply.c reads them. */
+#include "storage/queue/queues_parts.h"
+
+void queue_put_failure_row(struct buffer *row, const struct queue_failure *f)
+{
+    put_le(row, STATE_LAYOUT, 1);
+    put_le(row, f->first_ms, 6);
+    put_le(row, f->last_ms, 6);
+    put_le(row, f->attempts, 4);
+    put_le_view(row, f->reason, 2);
+    buffer_append_view(row, f->record);
+}
+
+static void begin(struct buffer *out, unsigned kind, const struct queue *q)
+{
+    put_le(out, kind, 1);
+    put_le_view(out, view_of(q->name), 2);
+}
+
+void queue_put_append(struct buffer *out, const struct queue *q, unsigned records, struct view bodies)
+{
+    begin(out, QUEUE_APPEND, q);
+    put_le(out, records, 4);
+    buffer_append_view(out, bodies);
+}
+
+void queue_put_done(struct buffer *out, const struct queue *q, uint64_t upto)
+{
+    begin(out, QUEUE_DONE, q);
+    put_le(out, upto, 8);
+}
+
+void queue_add_failure(struct buffer *out, const struct queue_failure *f, struct queue *const *to, size_t to_count)
+{
+    put_le(out, f->n, 8);
+    put_le(out, f->first_ms, 6);
+    put_le(out, f->last_ms, 6);
+    put_le(out, f->attempts, 4);
+    put_le_view(out, f->reason, 2);
+    put_le(out, to_count, 1);
+    for (size_t i = 0; i < to_count; i++)
+        put_le_view(out, view_of(to[i]->name), 2);
+}
+
+void queue_put_part(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t part, struct view bytes)
+{
+    begin(out, QUEUE_PART, q);
+    put_le(out, upload, 8);
+    put_le(out, part, 2);
+    buffer_append_view(out, bytes);
+}
+
+void queue_put_parted(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t parts)
+{
+    begin(out, QUEUE_PARTED, q);
+    put_le(out, upload, 8);
+    put_le(out, parts, 2);
+}
+
+void queue_put_retry(struct buffer *out, const struct queue *q, uint64_t n)
+{
+    begin(out, QUEUE_RETRY, q);
+    put_le(out, n, 8);
+}
+
+void queue_put_purge(struct buffer *out, const struct queue *q, uint64_t n)
+{
+    begin(out, QUEUE_PURGE, q);
+    put_le(out, n, 8);
+}
+
+void queue_put_aside(struct buffer *out, const struct queue *q, const struct queue_failure *f)
+{
+    begin(out, QUEUE_ASIDE, q);
+    queue_put_failure_row(out, f);
+}
+
+void queue_put_forget(struct buffer *out, const struct queue *q)
+{
+    begin(out, QUEUE_FORGET, q);
+}

@@ -1,0 +1,80 @@
+#pragma once
+/*
+ * queues_parts.h - the rows of the queues, for the queues*.c; nobody else includes it.
+ *
+ *   TABLE_Q  name: head, next, ...     queues.c writes it and has it back after a start
+ *   TABLE_O  n: a run of records       n is the first one's number; and parts of a record that is not whole yet
+ *   TABLE_J  n: a record that failed   with the reason
+ */
+#include <pthread.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "storage/queue/queues.h"
+#include "storage/state/rows.h"
+#include "storage/state/rows_checkpoint.h"
+#include "storage/state/state_keys.h"
+
+/* The first byte of a command. */
+enum { QUEUE_APPEND = 1, QUEUE_DONE, QUEUE_RETRY, QUEUE_PURGE, QUEUE_FORGET, QUEUE_PART, QUEUE_PARTED, QUEUE_ASIDE };
+
+/* Parts lie in the same table, behind all runs: 1 bit, upload 47, part 16. */
+#define QUEUE_PARTS 0x8000000000000000u
+
+struct queues {
+    struct state_machine   machine;
+    struct state_store    *store;
+    struct mailbox        *reply;
+    struct rows           *rows;
+    struct rows_checkpoint checkpoint;
+    uint64_t               time_ms;     /* of the last entry */
+    pthread_mutex_t        lock;
+    struct table           by_id;       /* GUARDED_BY(lock); what is in it stays */
+};
+
+static inline struct queues *queues_of(const struct state_machine *sm)
+{
+    return CONTAINER_OF(sm, struct queues, machine);
+}
+
+static inline struct state_key queue_row_key(const struct queues *all, enum state_table table, const struct queue *q,
+                                             uint64_t n)
+{
+    return key_queued(table, all->machine.group, q->id, n);
+}
+
+static inline struct state_key queue_prefix(const struct queues *all, enum state_table table, const struct queue *q)
+{
+    return key_table_u64(table, all->machine.group, q->id);
+}
+
+/* Counters are written by the state thread alone, and read by any. */
+static inline void queue_count(atomic_ullong *what, unsigned long long n)
+{
+    atomic_store_explicit(what, n, memory_order_relaxed);
+}
+
+static inline unsigned long long queue_counted(const atomic_ullong *what)
+{
+    return atomic_load_explicit(what, memory_order_relaxed);
+}
+
+/* A run of the rows: when, how many, how many bytes. */
+struct queue_run {
+    uint64_t    n;
+    uint64_t    time_ms;
+    uint32_t    count;
+    struct view body;    /* time6 count4 { len4 record } */
+};
+
+/* From the run that begins with n on. */
+struct rows_iter *queue_runs(struct queues *all, const struct queue *q, uint64_t n);
+bool              queue_next_run(struct rows_iter *it, struct queue_run *out);
+
+/* A row of TABLE_J. */
+struct queue_failure queue_failure_of(struct view value);
+void                 queue_put_failure_row(struct buffer *row, const struct queue_failure *f);
+
+/* Its row of TABLE_Q. */
+void queue_save(struct queues *all, const struct queue *q);
+/* state_machine_ops.apply */
+void queues_apply(struct state_machine *sm, const struct apply_context *at, struct view command, struct answer *out);

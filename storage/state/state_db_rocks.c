@@ -1,0 +1,372 @@
+/* state_db_rocks.c - the state database on RocksDB. */
+#include <rocksdb/c.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "storage/db/db.h"
+#include "storage/db/file.h"
+#include "storage/state/state_db.h"
+#include "storage/state/state_keys.h"
+
+struct rocks_db {
+    struct state_db                      base;
+    struct db                           *db;
+    char                                *incoming;         /* folder of files not ingested yet */
+    uint64_t                             next_file;
+    uint64_t                             logged_bytes;     /* since all families were told to flush */
+    uint64_t                             logged_max;
+    rocksdb_envoptions_t                *env_options;
+    rocksdb_ingestexternalfileoptions_t *ingest_options;
+};
+
+struct state_batch {
+    struct rocks_db      *owner;
+    rocksdb_writebatch_t *rocks;
+};
+
+struct state_iter {
+    struct db_iterator at;
+    bool               started;
+};
+
+struct state_file {
+    rocksdb_sstfilewriter_t *writer;
+    char                    *path;
+    struct rocks_db         *owner;
+};
+
+static struct rocks_db *rocks(struct state_db *db)
+{
+    return CONTAINER_OF(db, struct rocks_db, base);
+}
+
+/* For what the state cannot go on without. */
+static void must(enum status st, const char *doing)
+{
+    if (UNLIKELY(st != ST_OK))
+        state_db_fatal(doing, st);
+}
+
+static void must_rocks(const struct rocks_db *r, const char *doing, char *err)
+{
+    must(db_check(r->db, doing, err), doing);
+}
+
+/* ---- reading -------------------------------------------------------------------------------------------------------- */
+
+static enum status rocks_get(struct state_db *db, enum state_family family, struct view key, struct buffer *room)
+{
+    return db_get(rocks(db)->db, family, key, room);
+}
+
+static struct state_iter *rocks_iter_open(struct state_db *db, enum state_family family, struct view from,
+                                          struct view end)
+{
+    struct state_iter *it = mem_alloc(sizeof(*it));
+
+    *it = (struct state_iter){ .at = db_iterator_open(rocks(db)->db, family, from, end) };
+    return it;
+}
+
+static enum status rocks_iter_next(struct state_iter *it, struct view *key, struct view *value)
+{
+    enum status st;
+
+    if (it->started && db_iterator_valid(&it->at))
+        db_iterator_next(&it->at);
+    it->started = true;
+    if (!db_iterator_valid(&it->at)) {
+        st = db_iterator_status(&it->at);
+        return st == ST_OK ? ST_NOT_FOUND : st;
+    }
+    *key = db_iterator_key(&it->at);
+    *value = db_iterator_value(&it->at);
+    return ST_OK;
+}
+
+static void rocks_iter_close(struct state_iter *it)
+{
+    db_iterator_free(&it->at);
+    free(it);
+}
+
+static enum status rocks_last_key(struct state_db *db, enum state_family family, struct view from, struct view end,
+                                  struct buffer *key)
+{
+    struct db_iterator it = db_iterator_open(rocks(db)->db, family, from, end);
+    enum status        st;
+
+    db_iterator_last(&it);
+    st = db_iterator_status(&it);
+    if (st == ST_OK && !db_iterator_valid(&it))
+        st = ST_NOT_FOUND;
+    if (st == ST_OK) {
+        buffer_clear(key);
+        buffer_append_view(key, db_iterator_key(&it));
+    }
+    db_iterator_free(&it);
+    return st;
+}
+
+/* ---- batches -------------------------------------------------------------------------------------------------------- */
+
+static struct state_batch *rocks_batch_new(struct state_db *db)
+{
+    struct state_batch *b = mem_alloc(sizeof(*b));
+
+    *b = (struct state_batch){ rocks(db), rocksdb_writebatch_create() };
+    return b;
+}
+
+static void rocks_batch_put(struct state_batch *b, enum state_family family, struct view key, struct view value)
+{
+    rocksdb_writebatch_put_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len, value.p, value.len);
+}
+
+static void rocks_batch_delete(struct state_batch *b, enum state_family family, struct view key)
+{
+    rocksdb_writebatch_delete_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len);
+}
+
+static void rocks_batch_delete_range(struct state_batch *b, enum state_family family, struct view from, struct view end)
+{
+    rocksdb_writebatch_delete_range_cf(b->rocks, db_family(b->owner->db, family), from.p, from.len, end.p, end.len);
+}
+
+/* The write-ahead log is replayed after a crash, and lives until every family has flushed what is in it, also those
+ * that rarely change: so all are told to when it has grown. */
+static void bound_write_ahead_log(struct rocks_db *r, size_t bytes)
+{
+    r->logged_bytes += bytes;
+    if (r->logged_bytes < r->logged_max)
+        return;
+    r->logged_bytes = 0;
+    must(db_flush(r->db, false), "flush");
+}
+
+static void rocks_rest(struct state_db *db)
+{
+    enum { WORTH_A_FILE = 256 * KIB };
+    struct rocks_db *r = rocks(db);
+
+    db_forget_blocks(r->db);
+    if (r->logged_bytes < WORTH_A_FILE)
+        return;
+    r->logged_bytes = 0;
+    must(db_flush(r->db, false), "flush");
+}
+
+static void rocks_write(struct state_db *db, struct state_batch *b)
+{
+    struct rocks_db *r = rocks(db);
+    size_t           bytes = 0;
+
+    (void)rocksdb_writebatch_data(b->rocks, &bytes);
+    must(db_write(r->db, b->rocks, true), "write");
+    rocksdb_writebatch_destroy(b->rocks);
+    free(b);
+    bound_write_ahead_log(r, bytes);
+}
+
+/* ---- bodies --------------------------------------------------------------------------------------------------------- */
+
+static struct state_file *rocks_file_new(struct state_db *db)
+{
+    struct rocks_db   *r = rocks(db);
+    struct state_file *f = mem_alloc(sizeof(*f));
+    char               path[FILE_PATH_MAX];
+    char              *err = NULL;
+
+    (void)snprintf(path, sizeof(path), "%s/%llu.sst", r->incoming, (unsigned long long)r->next_file++);
+    f->owner = r;
+    f->path = mem_strdup(path);
+    f->writer = rocksdb_sstfilewriter_create(r->env_options, db_family_options(r->db, FAMILY_BODY));
+    rocksdb_sstfilewriter_open(f->writer, path, &err);
+    must_rocks(r, "file_open", err);
+    return f;
+}
+
+static void rocks_file_put(struct state_file *f, struct view key, struct view value)
+{
+    char *err = NULL;
+
+    rocksdb_sstfilewriter_put(f->writer, key.p, key.len, value.p, value.len, &err);
+    must_rocks(f->owner, "file_put", err);
+}
+
+static void file_free(struct state_file *f)
+{
+    rocksdb_sstfilewriter_destroy(f->writer);
+    free(f->path);
+    free(f);
+}
+
+/* finish() syncs the file; RocksDB moves it and syncs its folder and the list of files. */
+static void rocks_ingest(struct state_db *db, struct state_file **files, size_t count)
+{
+    struct rocks_db *r = rocks(db);
+    const char     **paths = mem_alloc(count * sizeof(*paths));
+    char            *err = NULL;
+
+    for (size_t i = 0; i < count; i++) {
+        rocksdb_sstfilewriter_finish(files[i]->writer, &err);
+        must_rocks(r, "file_finish", err);
+        paths[i] = files[i]->path;
+    }
+    rocksdb_ingest_external_file_cf(db_rocks(r->db), db_family(r->db, FAMILY_BODY), paths, count, r->ingest_options,
+                                    &err);
+    must_rocks(r, "ingest", err);
+    for (size_t i = 0; i < count; i++)
+        file_free(files[i]);
+    free(paths);
+}
+
+static void rocks_each_body_file(struct state_db *db, void (*fn)(void *arg, struct view first, struct view last),
+                                 void            *arg)
+{
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db_rocks(rocks(db)->db));
+
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++) {
+        struct view first, last;
+
+        if (strcmp(rocksdb_livefiles_column_family_name(files, i), "body") != 0)
+            continue;
+        first.p = rocksdb_livefiles_smallestkey(files, i, &first.len);
+        last.p = rocksdb_livefiles_largestkey(files, i, &last.len);
+        fn(arg, first, last);
+    }
+    rocksdb_livefiles_destroy(files);
+}
+
+static bool has_bodies(struct state_db *db, struct view from, struct view end)
+{
+    struct state_iter *it = rocks_iter_open(db, FAMILY_BODY, from, end);
+    struct view        key;
+    struct view        value;
+    enum status        st = rocks_iter_next(it, &key, &value);
+
+    rocks_iter_close(it);
+    return st != ST_NOT_FOUND;
+}
+
+/* A generation is files of its own, so deleting those is usually all; the bounds are inclusive, and no key is `end`. */
+static void rocks_drop_bodies(struct state_db *db, struct view from, struct view end)
+{
+    struct rocks_db *r = rocks(db);
+    char            *err = NULL;
+
+    rocksdb_delete_file_in_range_cf(db_rocks(r->db), db_family(r->db, FAMILY_BODY), from.p, from.len, end.p, end.len,
+                                    &err);
+    must_rocks(r, "drop_bodies", err);
+    if (has_bodies(db, from, end)) {
+        struct state_batch *b = rocks_batch_new(db);
+
+        rocks_batch_delete_range(b, FAMILY_BODY, from, end);
+        rocks_write(db, b);
+    }
+}
+
+/* ---- open and close ------------------------------------------------------------------------------------------------- */
+
+static void rocks_close(struct state_db *db)
+{
+    struct rocks_db *r = rocks(db);
+
+    if (r->db && db_flush(r->db, true) != ST_OK)    /* so that the next start has nothing to replay */
+        log_warn(NULL, "state_close_unflushed");
+    db_close(r->db);
+    rocksdb_ingestexternalfileoptions_destroy(r->ingest_options);
+    rocksdb_envoptions_destroy(r->env_options);
+    free(r->incoming);
+    free(r);
+}
+
+static const struct state_db_ops rocks_ops = {
+    .close = rocks_close,
+    .get = rocks_get,
+    .iter_open = rocks_iter_open,
+    .iter_next = rocks_iter_next,
+    .iter_close = rocks_iter_close,
+    .last_key = rocks_last_key,
+    .batch_new = rocks_batch_new,
+    .batch_put = rocks_batch_put,
+    .batch_delete = rocks_batch_delete,
+    .batch_delete_range = rocks_batch_delete_range,
+    .write = rocks_write,
+    .rest = rocks_rest,
+    .file_new = rocks_file_new,
+    .file_put = rocks_file_put,
+    .ingest = rocks_ingest,
+    .each_body_file = rocks_each_body_file,
+    .drop_bodies = rocks_drop_bodies,
+};
+
+static struct rocks_db *rocks_new(const struct state_db_options *o)
+{
+    struct rocks_db *r = mem_zalloc(sizeof(*r));
+    char             path[FILE_PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s/incoming", o->path);
+    r->base = (struct state_db){ &rocks_ops, o->cipher };
+    r->incoming = mem_strdup(path);
+    r->logged_max = o->edge ? 2 * MIB : 4 * MIB;    /* replaying costs some 60 ms of CPU for each MB of small rows */
+    r->env_options = rocksdb_envoptions_create();
+    r->ingest_options = rocksdb_ingestexternalfileoptions_create();
+    rocksdb_ingestexternalfileoptions_set_move_files(r->ingest_options, 1);
+    return r;
+}
+
+static enum status open_database(struct rocks_db *r, const struct state_db_options *o)
+{
+    static const struct db_format format = { .version = STATE_FORMAT, .family = FAMILY_META };
+    bool                          compress = o->edge && !o->cipher.seal;
+    const struct db_family        families[STATE_FAMILIES] = {
+        [FAMILY_SMALL]    = { .name = "small", .bloom = true },
+        [FAMILY_BODY]     = { .name = "body", .write_buffer_bytes = 1 * MIB, .lz4 = compress },
+        [FAMILY_RETAINED] = { .name = "retained", .bloom = true, .lz4 = compress },
+        [FAMILY_DELAYED]  = { .name = "delayed", .lz4 = compress },
+        [FAMILY_META]     = { .name = "meta", .write_buffer_bytes = 1 * MIB },
+    };
+    const struct db_options options = {
+        .name = "state",
+        .path = o->path,
+        .profile = o->edge ? DB_EDGE : DB_CLOUD,
+        .families = families,
+        .family_count = STATE_FAMILIES,
+        .format = &format,
+        .wal_ahead_bytes = 16 * MIB,    /* it seldom has more than logged_max */
+        .always_synced = true,
+    };
+
+    return db_open(&options, &r->db);
+}
+
+/* What lies there was never ingested. */
+static enum status empty_incoming(const struct rocks_db *r)
+{
+    enum status st = file_remove_tree(r->incoming);
+
+    return st == ST_OK ? file_make_folder(r->incoming) : st;
+}
+
+enum status state_db_open(const struct state_db_options *o, struct state_db **out)
+{
+    struct rocks_db *r = rocks_new(o);
+    enum status      st = open_database(r, o);
+
+    if (st == ST_OK)
+        st = empty_incoming(r);
+    if (st != ST_OK) {
+        rocks_close(&r->base);
+        return st;
+    }
+    *out = &r->base;
+    return ST_OK;
+}
+
+struct db *state_db_rocks(struct state_db *db)
+{
+    return db->ops == &rocks_ops ? rocks(db)->db : NULL;
+}

@@ -1,0 +1,146 @@
+"""A secret that was written down for the broker, or shown to it by a client, is never seen again: not in its log, nor in traces,
+errors, `ctl` or the REST API. One is planted in every place there is, and everything that can be read is searched for them."""
+import json
+import subprocess
+
+from support.mqtt.clients import eventually
+from support.nodes.login import chain
+from support.nodes.api import Api, basic, quoted
+from support.nodes.broker import Broker, binary, certificates
+from support.servers.http_auth import HttpAuth
+from support.mqtt.mqtt_raw import Client
+from support.nodes.ctl import ctl
+
+NOBODY = "127.0.0.1:1"    # refuses every connection: what cannot be reached is logged
+SEED = "planted"
+
+
+class Plants:
+    """Secrets, each with the name of its place."""
+
+    def __init__(self):
+        self.places = {}
+
+    def __call__(self, place):
+        secret = f"{SEED}{len(self.places):03}x"
+        self.places[secret] = place
+        return secret
+
+    def found_in(self, text):
+        return sorted({self.places.get(text[at:at + len(SEED) + 4], "?") for at in range(len(text)) if text.startswith(SEED, at)})
+
+
+def authenticators(plant, url):
+    server = {"server": NOBODY, "username": "u", "query_timeout": "1s", "ssl": {"enable": False, "password": plant("key of a client")}}
+    headers = {"authorization": "Bearer " + plant("authorization"), "x-api-key": plant("x-api-key"), "cookie": plant("cookie")}
+    http = {"method": "post", "url": url.replace("//", f"//joe:{plant('URL')}@") + "/auth", "headers": headers,
+            "body": {"password": "${password}", "secret": plant("body")}}
+    return [{"mechanism": "jwt", "algorithm": "hmac-based", "secret": plant("jwt")},
+            {"mechanism": "password_based", "backend": "http", **http},
+            {"mechanism": "password_based", "backend": "postgresql", "query": "SELECT 1", "password": plant("postgresql"), **server},
+            {"mechanism": "password_based", "backend": "mysql", "query": "SELECT 1", "password": plant("mysql"), **server},
+            {"mechanism": "password_based", "backend": "redis", "cmd": "HGET a b", "password": plant("redis"), **server},
+            {"mechanism": "password_based", "backend": "ldap", "base_dn": "dc=a", "filter": "(uid=a)", "password": plant("ldap"),
+             "method": {"type": "bind", "bind_password": plant("bind_password")}, **server},
+            {"mechanism": "scram", "backend": "http", **http}]
+
+
+def access_sources(plant, url):
+    headers = {"authorization": plant("authorization of a source")}
+    sources = [{"type": kind, "server": NOBODY, "username": "u", "password": plant(kind + " source"), "query": "SELECT 1",
+                "cmd": "HGETALL a", "base_dn": "dc=a", "filter": "(uid=a)", "query_timeout": "1s"}
+               for kind in ("postgresql", "mysql", "redis", "ldap")]
+    return [*sources, {"type": "http", "method": "post", "url": url.replace("//", f"//joe:{plant('URL of a source')}@") + "/acl",
+                       "headers": headers, "body": {"topic": "${topic}"}}]
+
+
+def configuration(plant, url, folder):
+    certs = certificates()
+    key = folder / "locked.key"
+    subprocess.run(["openssl", "pkey", "-in", certs.server_key, "-aes256", "-passout", "pass:" + plant("keyfile's password"), "-out", key],
+                   check=True, capture_output=True, timeout=60)
+    lock = next(secret for secret, place in plant.places.items() if place == "keyfile's password")
+    text = key.read_text().replace("\n", "\\n")
+    users, psk, keys = folder / "users.csv", folder / "psk", folder / "keys"
+    users.write_text(f"user_id,password,is_superuser\nknown,{plant('bootstrap_file')},false\nbroken {plant('broken row')}\n")
+    psk.write_text(f"device:{plant('psk')}\n")
+    keys.write_text(f"script:{plant('api_key')}:administrator\n")
+    own = {"mechanism": "password_based", "backend": "built_in_database", "bootstrap_file": str(users)}
+    return f"""
+log.console.level = debug
+node.cookie = "{plant('node.cookie')}"
+dashboard.default_password = "{plant('dashboard')}"
+api_key.bootstrap_file = "{keys}"
+psk_authentication {{ enable = true, init_file = "{psk}" }}
+{chain(*authenticators(plant, url))}
+authorization.sources = {json.dumps(access_sources(plant, url))}
+listeners.tcp.own {{ bind = "127.0.0.1:0", {chain(own)} }}
+listeners.tcp.open {{ bind = "127.0.0.1:0", enable_authn = false }}
+listeners.ssl.pem {{ bind = "127.0.0.1:0", ssl_options {{ certfile = "{certs.server_cert}", keyfile = "{text}", password = "{lock}" }} }}
+"""
+
+
+def connector(plant, kind, settings):
+    """With a secret wherever its settings have room for one."""
+    known = {"url": f"http://joe:{plant(kind + ' URL')}@{NOBODY}", "password": plant(kind + " password"), "server": NOBODY,
+             "bootstrap_hosts": NOBODY, "headers": {"authorization": plant(kind + " headers")},
+             "authentication": {"mechanism": "plain", "username": "u", "password": plant(kind + " authentication")},
+             "parameters": {"redis_type": "single", "server": NOBODY, "password": plant(kind + " parameters")},
+             "ssl": {"enable": False, "password": plant(kind + " key")}}
+    if kind == "influxdb":
+        known["parameters"] = {"influxdb_type": "influxdb_api_v2", "bucket": "b", "org": "o", "token": plant("influxdb token")}
+    return {"type": kind, "name": "nowhere", **{s["name"]: known[s["name"]] for s in settings if s["name"] in known}}
+
+
+def everything(b, api, parts):
+    """What can be read, by where."""
+    seen = {"log": b.log_text()}
+    sections = [["conf", "show", name] for name in ("authentication", "authorization", "connectors", "listeners")]
+    for words in (*sections, ["conf", "show"], ["conf", "diff"], ["doctor"], ["alarms", "list"], ["clients", "list"]):
+        answer = ctl(b, *words)
+        seen[" ".join(["ctl", *words])] = answer.stdout + answer.stderr
+    checked = subprocess.run([binary(), "check", "-c", b.conf_file], capture_output=True, text=True, timeout=60)
+    seen["check"] = checked.stdout + checked.stderr
+    paths = [path for path, ways in api.get("/api-docs/swagger.json").json["paths"].items() if "get" in ways and "{" not in path]
+    assert len(paths) > 50
+    for path in [*paths, *parts, "/listeners/ssl:pem", "/trace/all/log"]:
+        seen[path] = api.get(path).text
+    seen["audit.log"] = "".join(f.read_text() for f in b.data_dir.rglob("audit.log*"))
+    return seen
+
+
+def test_secrets_are_never_seen_again(tmp_path):
+    plant = Plants()
+    with HttpAuth({"/auth": (500, None), "/acl": (500, None)}) as server:
+        conf = configuration(plant, server.url, tmp_path) + f'log.audit {{ enable = true, path = "{tmp_path}/audit.log" }}'
+        with Broker(conf, listeners=("tcp",)) as b:
+            script = next(secret for secret, place in plant.places.items() if place == "api_key")
+            api = Api(b, basic("script", script))
+            assert api.post("/trace", {"name": "all", "type": "ip_address", "ip_address": "127.0.0.1"}).status == 200
+            parts = ["/authentication/jwt", "/authentication/" + quoted("password_based:http"), "/authorization/sources/http"]
+
+            for i, name in enumerate(("default", "own", "own", "open")):
+                with Client(b.port("tcp:" + name)) as c:
+                    if c.connect(f"c{i}", username="known", password=plant("CONNECT")).code == 0:
+                        c.subscribe("t")
+            token = ".".join(("eyJhbGciOiJIUzI1NiJ9", "eyJhIjoxfQ", plant("signature of a token")))
+            with Client(b.port("tcp:open")) as stays:
+                assert stays.connect("token", username=token, password=token).code == 0
+                for kind in api.get("/connector_types").json:
+                    made = connector(plant, kind["type"], kind["settings"])
+                    answer = api.post("/connectors", made)
+                    assert plant.found_in(answer.text) == [], answer.text
+                    if answer.status == 201:
+                        parts.append(f"/connectors/{made['type']}:{made['name']}")
+                assert len(parts) > 8
+                for wrong in ({"mechanism": "jwt", "secret": plant("refused"), "algorithm": "x"}, {"mechanism": 7, "secret": plant("beside a mistake")}):
+                    answer = api.post("/authentication", wrong)
+                    assert answer.status in (400, 409) and plant.found_in(answer.text) == [], answer.text
+                assert api.post("/login", {"username": "admin", "password": plant("login")}).status == 401
+                b.change(f'default_password = "{SEED}', f'default_password = "{SEED}x{SEED}')
+                assert eventually(lambda: "reloaded changes=" in b.log_text(), 30)
+                seen = everything(b, api, parts)
+    seen["audit.log"] += "".join(f.read_text() for f in tmp_path.glob("audit.log*"))
+    assert "token" in seen["/clients"] and "connectors" in seen["audit.log"] and "joe:******@" in seen["ctl conf show authentication"]
+    assert json.loads(seen["/listeners/ssl:pem"])["ssl_options"]["keyfile"] == "******"
+    assert {where: plant.found_in(text) for where, text in seen.items() if SEED in text} == {}

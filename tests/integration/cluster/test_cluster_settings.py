@@ -1,0 +1,65 @@
+"""Settings that are changed over REST are the same on every node of a cluster."""
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from support.mqtt.clients import eventually
+from support.nodes.login import BAD_PASSWORD, code, may_publish
+from support.nodes.api import Api, basic
+from support.nodes.cluster import Cluster
+
+PATIENCE = 60.0    # a loaded machine elects slowly
+
+
+def rules(api):
+    return sorted(rule["id"] for rule in api.get("/rules").json["data"])
+
+
+def new_key(api):
+    """None while there is no leader."""
+    answer = api.post("/api_key", {"name": f"scripts{time.monotonic_ns()}", "role": "viewer"})
+    return answer.json if answer.status == 200 else None
+
+
+def test_a_change_on_one_node_holds_on_all():
+    with Cluster(3) as nodes:
+        one, two, three = apis = [Api(node).login() for node in nodes]
+
+        def add(n):
+            """By whichever node, at the same time. Without a leader it is refused, or in doubt: then it may be there already."""
+            deadline = time.monotonic() + PATIENCE
+            statuses = []
+            while not statuses or (statuses[-1] >= 500 and time.monotonic() < deadline):
+                statuses.append(apis[n % 3].post("/rules", {"id": f"r{n}", "sql": 'SELECT * FROM "t"', "actions": []}).status)
+            return 201 if statuses[-1] == 400 and len(statuses) > 1 else statuses[-1]
+
+        with ThreadPoolExecutor(3) as pool:
+            assert set(pool.map(add, range(9))) == {201}
+        names = [f"r{n}" for n in range(9)]
+        for api in apis:
+            assert eventually(lambda: rules(api) == names, PATIENCE), rules(api)
+
+        nodes[2].kill9()
+        assert eventually(lambda: one.put("/configs/mqtt", {"max_inflight": 9}).status == 200, PATIENCE)
+        assert eventually(lambda: two.delete("/rules/r0").status in (204, 404), PATIENCE)
+        nodes[2].start()    # it takes over what it missed
+        three = Api(nodes[2]).login()
+        assert eventually(lambda: rules(three) == names[1:], PATIENCE), rules(three)
+        assert eventually(lambda: three.get("/configs/mqtt").json["max_inflight"] == 9, PATIENCE)
+
+        made = eventually(lambda: new_key(one), PATIENCE)
+        keys = basic(made["api_key"], made["api_secret"])
+        assert eventually(lambda: Api(nodes[2], keys).get("/nodes").status == 200, PATIENCE), "a key of another node is unknown"
+        passwords = {"mechanism": "password_based", "backend": "built_in_database"}
+        assert eventually(lambda: one.post("/authentication", passwords).status in (200, 400, 409), PATIENCE)
+        users = "/authentication/password_based:built_in_database/users"
+        assert eventually(lambda: two.post(users, {"user_id": "joe", "password": "secret-123"}).status in (201, 409), PATIENCE)
+        source = {"type": "built_in_database", "enable": True}
+        assert eventually(lambda: one.post("/authorization/sources", source).status in (204, 400), PATIENCE)
+        rules_of_joe = {"username": "joe", "rules": [{"topic": "secret", "permission": "deny", "action": "publish"}]}
+        rules_of_users = "/authorization/sources/built_in_database/rules/users"
+        assert eventually(lambda: three.post(rules_of_users, [rules_of_joe]).status in (204, 409), PATIENCE)
+        for node in nodes:
+            assert eventually(lambda: code(node, "joe", "secret-123") == 0, PATIENCE), "a user of another node is unknown"
+            assert code(node, "joe", "wrong") == BAD_PASSWORD
+            assert eventually(lambda: not may_publish(node, "secret", "joe", "secret-123"), PATIENCE), "a rule is of one node"
+            assert may_publish(node, "open", "joe", "secret-123")

@@ -1,0 +1,82 @@
+"""The dashboard: its files, and a walk through it in Chromium."""
+import json
+import os
+import re
+import shutil
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from support.mqtt.clients import eventually
+from support.nodes.api import Api
+from support.nodes.broker import Broker, binary
+from support.mqtt.mqtt_raw import Client
+
+ROOT = Path(__file__).resolve().parents[3]
+FILES = ROOT / "broker/admin/dashboard"
+SCREENSHOTS = os.environ.get("MAINSPRING_SCREENSHOTS")    # where they are wanted; else they go with the test
+
+
+def test_every_file_is_served_and_the_first_view_is_light():
+    files = {str(f.relative_to(FILES)): f.read_bytes() for f in FILES.rglob("*") if f.is_file() and f.suffix != ".md"}
+    with Broker() as b:
+        api = Api(b, base="")
+        for name, content in files.items():
+            answer = api.request("GET", f"/{name}")
+            assert (answer.status, answer.bytes) == (200, content), name
+        assert api.request("GET", "/").bytes == files["index.html"]
+        assert "default-src 'self'" in api.request("GET", "/").headers["Content-Security-Policy"]
+        assert api.request("GET", "/no-such.js").status == 404
+    assert sum(map(len, files.values())) < 200_000
+    linked = re.findall(r'from "\./(\S+)"', files["app.js"].decode())
+    assert set(linked) <= set(files)
+
+
+@contextmanager
+def crowd(b, size):
+    """Clients press-1, press-2 and so on, which stay connected."""
+    folder = os.environ.get("MAINSPRING_BUILD") or binary().parent
+    process = subprocess.Popen([Path(folder) / "mainspring-bench", "conn", "-c", str(size), "-R", "5000", "-k", "600", "--duration",
+                                "600", "--prefix", "press-", "-p", str(b.port()), "--quiet"],
+                               stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        yield
+    finally:
+        process.kill()
+        process.wait()
+
+
+@pytest.mark.skipif(not shutil.which("chromium"), reason="no Chromium")
+def test_a_walk_through_the_dashboard(tmp_path):
+    folder = SCREENSHOTS or tmp_path
+    with Broker("""sysmon.os.sysmem_high_watermark = 0.01%
+                   log.audit.enable = true
+                   dashboard.sample_interval = 1s
+                   authentication = [{ mechanism = password_based, backend = built_in_database }]
+                   listeners.tcp.default.enable_authn = false
+                   listeners.ws.default.enable_authn = false
+                   authorization.sources = [{ type = built_in_database }]
+                   connectors.http.cloud { url = "http://127.0.0.1:9" }
+                   actions.http.to_cloud { connector = cloud, parameters { method = post, path = "/events" } }
+                   rule_engine.rules.all { sql = "SELECT * FROM \\"plant/#\\"", actions = ["http:to_cloud"] }""",
+                listeners=("tcp", "ws")) as b:
+        api = Api(b).login()
+        with crowd(b, 9999), Client(b.port()) as c:
+            assert c.connect("oven-0123").code == 0
+            assert eventually(lambda: api.get("/stats", aggregate="true").json["live_connections.count"] == 10000, 100)
+            done = subprocess.run(["node", ROOT / "tests/support/js/dashboard.js", f"http://127.0.0.1:{b.api_port()}/",
+                                   folder, "oven-0123", f"ws://127.0.0.1:{b.port('ws:default')}/mqtt"],
+                                  capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL)
+            if done.returncode == 0:
+                c.expect_close()
+        assert done.returncode == 0, done.stderr
+        seen = json.loads(done.stdout)
+        assert seen["errors"] == [] and not seen["wide"]
+        assert "BAD_USERNAME_OR_PWD" in seen["refused"]
+        assert re.match(r"[\d.]+% system memory usage", seen["alarm"]) and seen["downloaded"] == "walk.zip"
+        assert seen["explained"].startswith("denied") and "secret/#" in seen["explained"]
+        assert "BAD_" in seen["listener"] or "bind" in seen["listener"], seen["listener"]
+        assert "mqtt.max_inflight" in seen["wrongSetting"] and api.get("/configs/mqtt").json["max_inflight"] == 64
+        assert seen["received"] == "from the page: <b>ä</b>" and '"node_status": "running"' in seen["tried"]

@@ -1,0 +1,230 @@
+"""Starts and stops the real broker for tests.
+
+    with Broker("mqtt.max_qos_allowed = 1") as b:
+        Client(b.port("tcp:default"))...
+
+Every broker gets its own temporary folder and ports chosen by the kernel, so
+any number of them run side by side. The binary is $MAINSPRING_BIN, else the
+dev build, else the release build. A broker that dies, leaves with a non-zero
+status, does not stop in time or prints a sanitizer report raises
+BrokerFailed, with the end of its log.
+"""
+import atexit
+import ctypes
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+from functools import lru_cache
+from pathlib import Path
+from types import SimpleNamespace
+
+ROOT = Path(__file__).resolve().parents[3]
+START_TIMEOUT = 120.0    # sanitizer builds on a busy machine are slow
+STOP_TIMEOUT = 60.0
+REPORTS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "Assertion `")
+SANITIZERS = {
+    "ASAN_OPTIONS": "detect_leaks=1:abort_on_error=0",
+    "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
+    "TSAN_OPTIONS": "halt_on_error=0",
+}
+
+
+class BrokerFailed(AssertionError):
+    pass
+
+
+def binary():
+    named = os.environ.get("MAINSPRING_BIN")
+    candidates = [Path(named)] if named else [ROOT / "build" / kind / "mainspring" for kind in ("dev", "release")]
+    for path in candidates:
+        if path.is_file():
+            return path.resolve()
+    raise BrokerFailed("no broker to test: " + ", ".join(map(str, candidates)))
+
+
+@lru_cache(maxsize=None)
+def certificates():
+    """A CA with a server and a client certificate, made once per process:
+    .ca .server_cert .server_key .client_cert .client_key (paths)."""
+    folder = Path(tempfile.mkdtemp(prefix="mainspring-certs-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+
+    def openssl(*args):
+        subprocess.run(["openssl", *map(str, args)], cwd=folder, check=True, timeout=60,
+                       stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+
+    new_key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
+    openssl("req", "-x509", *new_key, "-keyout", "ca.key", "-out", "ca.pem", "-days", "2", "-subj", "/CN=Test CA")
+    (folder / "server.ext").write_text("subjectAltName=DNS:localhost,IP:127.0.0.1,IP:::1\nextendedKeyUsage=serverAuth\n")
+    (folder / "client.ext").write_text("extendedKeyUsage=clientAuth\n")
+    for who, subject in (("server", "/CN=localhost"), ("client", "/CN=test-client")):
+        openssl("req", *new_key, "-keyout", f"{who}.key", "-out", f"{who}.csr", "-subj", subject)
+        openssl("x509", "-req", "-in", f"{who}.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial",
+                "-days", "2", "-out", f"{who}.pem", "-extfile", f"{who}.ext")
+    return SimpleNamespace(ca=folder / "ca.pem", server_cert=folder / "server.pem", server_key=folder / "server.key",
+                           client_cert=folder / "client.pem", client_key=folder / "client.key")
+
+
+def _listener_conf(kind, enabled):
+    lines = [f"listeners.{kind}.default.enable = {str(enabled).lower()}"]
+    if enabled:
+        lines.append(f'listeners.{kind}.default.bind = "127.0.0.1:0"')
+    if enabled and kind in ("ssl", "wss"):
+        certs = certificates()
+        lines += [f'listeners.{kind}.default.ssl_options.cacertfile = "{certs.ca}"',
+                  f'listeners.{kind}.default.ssl_options.certfile = "{certs.server_cert}"',
+                  f'listeners.{kind}.default.ssl_options.keyfile = "{certs.server_key}"']
+    return lines
+
+
+def _die_with_parent():
+    """In the child: a test run that is killed takes its brokers with it."""
+    ctypes.CDLL(None).prctl(1, signal.SIGKILL)    # PR_SET_PDEATHSIG
+
+
+class Broker:
+    """conf is appended to the generated file, so it wins. listeners: any of tcp ssl ws wss, each named "default".
+    disk: where its folder is made; None: where temporary files are."""
+
+    start_timeout, stop_timeout = START_TIMEOUT, STOP_TIMEOUT
+
+    def __init__(self, conf="", *, listeners=("tcp",), disk=None):
+        self.folder = Path(tempfile.mkdtemp(prefix="mainspring-test-", dir=disk))
+        self.data_dir = self.folder / "data"
+        self.data_dir.mkdir()
+        self.conf_file = self.folder / "mainspring.conf"
+        self.log_file = self.folder / "broker.log"
+        self.process = None
+        self.env = {}    # added to the broker's environment
+        lines = ["profile = legacy", 'dashboard.listeners.http.bind = "127.0.0.1:0"']
+        for kind in ("tcp", "ssl", "ws", "wss"):
+            lines += _listener_conf(kind, kind in listeners)
+        self.conf_file.write_text("\n".join(lines) + "\n" + conf + "\n")
+
+    def __enter__(self):
+        try:
+            return self.start()
+        except BaseException:
+            self._discard()
+            raise
+
+    def __exit__(self, kind, *_):
+        try:
+            self.stop(check=kind is None)
+        finally:
+            self._discard()
+
+    @property
+    def pid(self):
+        return self.process.pid
+
+    @property
+    def running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def start(self):
+        """Until clients, `ctl` and the API are served."""
+        signs = [self.data_dir / "listeners", self.data_dir / "dashboard"]
+        for sign in signs:
+            sign.unlink(missing_ok=True)    # left by a broker that was killed
+        env = dict(os.environ)
+        for name, options in SANITIZERS.items():
+            env[name] = ":".join(filter(None, (options, env.get(name))))
+        env.update(self.env)
+        with open(self.log_file, "ab") as log:
+            self.process = subprocess.Popen([binary(), "-c", self.conf_file, "--data", self.data_dir],
+                                            cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log,
+                                            stderr=log, start_new_session=True, preexec_fn=_die_with_parent)
+        deadline = time.monotonic() + self.start_timeout
+        while not all(sign.exists() for sign in signs):
+            if not self.running:
+                raise self._failed(f"ended with status {self.process.returncode} while starting")
+            if time.monotonic() > deadline:
+                self.kill9()
+                raise self._failed(f"not ready after {self.start_timeout:.0f} s")
+            time.sleep(0.01)
+        return self
+
+    def port(self, name="tcp:default"):
+        for line in (self.data_dir / "listeners").read_text().splitlines():
+            listener, _, address = line.partition(" ")
+            if listener == name:
+                return int(address.strip().rpartition(":")[2])
+        raise BrokerFailed(f"no listener {name}")
+
+    def api_port(self, name="http"):
+        """Of the REST API."""
+        deadline = time.monotonic() + START_TIMEOUT
+        while time.monotonic() < deadline:
+            file = self.data_dir / "dashboard"
+            for line in file.read_text().splitlines() if file.exists() else ():
+                if line.startswith(name + " "):
+                    return int(line.rpartition(":")[2])
+            time.sleep(0.01)
+        raise BrokerFailed(f"no API at {name}")
+
+    def log_text(self):
+        return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
+
+    def change(self, before, after):
+        """Replaces a piece of the configuration file and tells the broker to read it again."""
+        text = self.conf_file.read_text()
+        assert before in text
+        self.conf_file.write_text(text.replace(before, after))
+        self.process.send_signal(signal.SIGHUP)
+
+    def stop(self, check=True):
+        """SIGTERM, a bounded wait, then SIGKILL. check: anything but a clean end raises BrokerFailed."""
+        if self.process is None:
+            return
+        late = False
+        if self.running:
+            self.process.send_signal(signal.SIGTERM)
+            try:
+                self.process.wait(self.stop_timeout)
+            except subprocess.TimeoutExpired:
+                late = True
+                self.process.kill()
+                self.process.wait()
+        status, self.process = self.process.returncode, None
+        if not check:
+            return
+        if late:
+            raise self._failed(f"still running {self.stop_timeout:.0f} s after SIGTERM")
+        if status != 0:
+            raise self._failed(f"ended with status {status}")
+        if any(report in self.log_text() for report in REPORTS):
+            raise self._failed("printed a sanitizer report")
+
+    def stand_still(self):
+        """Until go_on(): none of its threads does anything more when this returns."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOWAIT)
+
+    def go_on(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def kill9(self):
+        """Ends it as a power cut would; start() or restart() may follow."""
+        if self.running:
+            self.process.kill()
+        if self.process is not None:
+            self.process.wait()
+        self.process = None
+
+    def restart(self):
+        """Stops it if it runs and starts it again on the same data; the ports are new ones."""
+        self.stop()
+        return self.start()
+
+    def _failed(self, what):
+        tail = "\n".join(self.log_text().splitlines()[-60:])
+        return BrokerFailed(f"broker {what}; end of its log:\n{tail}")
+
+    def _discard(self):
+        self.kill9()
+        if "MAINSPRING_KEEP" not in os.environ:    # set it to look at data and log afterwards
+            shutil.rmtree(self.folder, ignore_errors=True)

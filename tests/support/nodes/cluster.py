@@ -1,0 +1,61 @@
+"""Several brokers on loopback that are one cluster.
+
+    with Cluster(3) as nodes:
+        Client(nodes[0].port())...
+        nodes[2].kill9(); nodes[2].start()
+
+Each has a port for the others that stays its own over restarts.
+"""
+from concurrent.futures import ThreadPoolExecutor
+
+from support.nodes.broker import Broker
+from support.nodes.ports import free_port
+
+
+class Node(Broker):
+    """Comes up when a majority has, and may wait for one when it stops."""
+
+    start_timeout, stop_timeout = 180.0, 60.0
+
+
+class Cluster:
+    def __init__(self, count, conf="", *, later=0, make=None, addresses=None):
+        """later: how many of them the first start does not wait for, nor starts. make(number, conf): a node of another kind;
+        addresses: where they reach each other, when that is not loopback."""
+        addresses = addresses or [f"127.0.0.1:{free_port()}" for _ in range(count)]
+        seeds = ", ".join(f'"{address}"' for address in addresses)
+        self.nodes = [(make or (lambda number, text: Node(text)))(i, f"""
+            node.name = "n{i + 1}@127.0.0.1"
+            cluster.discovery_strategy = static
+            cluster.static.seeds = [{seeds}]
+            cluster.bootstrap_expect = {count - later}
+            cluster.link.bind = "{address}"
+            cluster.link.ssl_options.enable = false
+            log.console.level = info
+            mqtt.idle_timeout = 1m    # until CONNACK, as patient as the clients: a loaded machine elects slowly
+            listeners.tcp.default.tcp_options.send_timeout = infinity    # while a test starts a node, it reads nothing
+            durable.shards = 4
+            {conf}""") for i, address in enumerate(addresses)]
+
+        self.first = self.nodes[:count - later]
+        self.threads = ThreadPoolExecutor(count)    # a process dies with the thread that made it
+
+    def __enter__(self):
+        try:
+            self.start(*self.first)
+        except BaseException:
+            self.__exit__(BaseException)
+            raise
+        return self.nodes
+
+    def __exit__(self, kind, *_):
+        try:    # together: one that is left alone has no majority to tell what it knows
+            list(self.threads.map(lambda node: node.stop(check=kind is None), self.nodes))
+        finally:
+            for node in self.nodes:
+                node._discard()
+            self.threads.shutdown()
+
+    def start(self, *nodes):
+        """They wait for each other."""
+        list(self.threads.map(lambda node: node.start(), nodes))

@@ -1,0 +1,60 @@
+"""Runs `mainspring ctl` against a test broker."""
+import json
+import socket
+import subprocess
+from support.mqtt.clients import eventually
+from support.nodes.broker import binary
+
+
+def run(*args, cwd=None, argv0=None):
+    return subprocess.run([argv0 or binary(), *args], executable=binary(), capture_output=True, text=True,
+                          stdin=subprocess.DEVNULL, timeout=60, cwd=cwd)
+
+
+def answers(b):
+    """The socket is made right after the listeners are up, which is what Broker.start() waits for."""
+    try:
+        return b"X-Exit-Code: 0" in talk(b, request("status"))
+    except OSError:
+        return False
+
+
+def ctl(b, *words):
+    assert not b.running or eventually(lambda: answers(b))
+    return run("ctl", "--data", b.data_dir, *words)
+
+
+def ok(b, *words):
+    result = ctl(b, *words)
+    assert result.returncode == 0, (words, result.stdout, result.stderr)
+    return result.stdout
+
+
+def refused(b, *words):
+    result = ctl(b, *words)
+    assert result.returncode == 1, (words, result.stdout, result.stderr)
+    return result.stdout
+
+
+def talk(b, data, finish=True):
+    with socket.socket(socket.AF_UNIX) as s:
+        s.settimeout(30)
+        s.connect(str(b.data_dir / "ctl.sock"))
+        try:
+            s.sendall(data)
+            if finish:
+                s.shutdown(socket.SHUT_WR)
+        except OSError:
+            pass    # it has heard enough
+        answer = b""
+        try:
+            while chunk := s.recv(65536):
+                answer += chunk
+        except ConnectionResetError:
+            pass    # closed with our bytes unread
+        return answer
+
+
+def request(*words, body=None):
+    body = json.dumps(words).encode() if body is None else body
+    return b"POST /api/v5/ctl HTTP/1.1\r\nContent-Length: %d\r\nConnection: close\r\n\r\n" % len(body) + body

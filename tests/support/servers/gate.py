@@ -1,0 +1,76 @@
+"""A port in front of a server: closed, it is as if the server were not there; slow, what passes waits; and what nobody can
+bear ends the connection it comes over."""
+import socket
+import threading
+import time
+
+from support.nodes.ports import free_port
+
+
+class Gate:
+    def __init__(self, target):
+        self.port, self.target, self.delay, self.unbearable = free_port(), target, 0.0, None
+        self._listener, self._passing, self._lock = None, set(), threading.Lock()
+
+    def open(self):
+        self._listener = socket.create_server(("127.0.0.1", self.port), backlog=64)
+        threading.Thread(target=self._accept, args=(self._listener,), daemon=True).start()
+        return self
+
+    def close(self):
+        """All connections end at once."""
+        if self._listener:
+            self._listener.shutdown(socket.SHUT_RDWR)    # or accept() goes on with the old one
+            self._listener.close()
+        self._listener = None
+        with self._lock:
+            passing, self._passing = self._passing, set()
+        for s in passing:
+            self._end(s)
+
+    @staticmethod
+    def _end(s):
+        try:
+            s.shutdown(socket.SHUT_RDWR)
+        except OSError:
+            pass
+
+    def _accept(self, listener):
+        while True:
+            try:
+                here = listener.accept()[0]
+            except OSError:
+                return
+            try:
+                there = socket.create_connection(("127.0.0.1", self.target))
+            except OSError:
+                here.close()
+                continue
+            with self._lock:
+                self._passing |= {here, there}
+                gone = self._listener is not listener
+            if gone:
+                self._end(here)
+                self._end(there)
+            for ends in ((here, there), (there, here)):
+                threading.Thread(target=self._pass, args=ends, daemon=True).start()
+
+    def _pass(self, source, sink):
+        before = b""
+        try:
+            while data := source.recv(65536):
+                if self.unbearable and self.unbearable in before + data:
+                    break
+                before = data[-64:]
+                if self.delay:
+                    time.sleep(self.delay)
+                sink.sendall(data)
+        except OSError:
+            pass
+        self._end(source)
+        self._end(sink)
+
+    __enter__ = open
+
+    def __exit__(self, *_):
+        self.close()

@@ -1,0 +1,89 @@
+/* test_outbox.c - records on their way into the queues' group: the test is the group. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "bridge/queue/sink.h"
+#include "broker/lib/base/mem.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
+
+enum { PARTS = 3 };
+
+static struct proposal *proposed[8];
+static unsigned         proposed_count;
+
+/* In place of what outbox.c calls (tests/CMakeLists.txt). */
+void __wrap_cluster_propose(struct cluster *c, struct proposal *p);
+void __wrap_cluster_propose(struct cluster *c, struct proposal *p)
+{
+    (void)c;
+    assert_true(proposed_count < ARRAY_LEN(proposed));
+    proposed[proposed_count++] = p;
+}
+
+uint16_t __wrap_queues_group(const struct queues *all);
+uint16_t __wrap_queues_group(const struct queues *all)
+{
+    (void)all;
+    return 0;
+}
+
+static void answer(struct worker *w, struct proposal *p, enum status st, enum status of_command)
+{
+    p->status = st;
+    if (p->answers)
+        p->answers->status = of_command;
+    p->answered(&p->letter, w);
+}
+
+static void note_told(void *arg, bool stored)
+{
+    *(int *)arg = stored;
+}
+
+static void test_a_large_record_goes_again_when_a_part_came_too_late(void **state)
+{
+    struct worker w = { 0 };
+    struct queue  q = { .name = "http:x" };
+    struct sink   s = { .queue = &q, .in_service = true, .max_records = UINT64_MAX, .max_bytes = UINT64_MAX };
+    size_t        len = (PARTS - 1) * (size_t)PROPOSAL_MAX;
+    struct value  v = { .type = VALUE_STRING, .string = { mem_zalloc(len), len } };
+    int           told = -1;
+    (void)state;
+
+    hold_open(&w);
+    assert_int_equal(sink_put(&w, &s, VIEW("k"), &v), SINK_TAKEN);
+    hold_then(hold_close(&w), note_told, &told);
+    assert_int_equal(proposed_count, PARTS + 1);
+    proposed_count = 0;
+    answer(&w, proposed[0], ST_OK, ST_OK);
+    answer(&w, proposed[1], ST_AGAIN, ST_OK);    /* no leader for a moment */
+    answer(&w, proposed[2], ST_OK, ST_OK);
+    answer(&w, proposed[3], ST_OK, ST_NOT_FOUND);
+    assert_int_equal(proposed_count, 0);
+    outbox_tick(&w);
+    assert_int_equal(proposed_count, 1);
+    proposed_count = 0;
+    answer(&w, proposed[0], ST_OK, ST_OK);
+    assert_int_equal(proposed_count, PARTS + 1);    /* all of it: the group forgot the parts it had */
+    assert_int_equal(told, -1);
+    for (unsigned i = 0; i <= PARTS; i++)
+        answer(&w, proposed[i], ST_OK, ST_OK);
+    assert_int_equal(told, true);
+    assert_int_equal(w.parked_bytes, 0);
+    outbox_stop(&w);
+    free((char *)(uintptr_t)v.string.p);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_large_record_goes_again_when_a_part_came_too_late),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,282 @@
+/* test_log_channel.c - batches of a worker, and what a shard says of them: the test is the shard. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "broker/core/protocol/ack_queue.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/node_state.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/core/routing/publish.h"
+#include "storage/shard/command.h"
+#include "tests/unit/broker/core/node.h"
+
+static struct durable          durable = { .site = 7, .incarnation = 1, .placement = { 1, 1 } };
+static struct node_state       alone;
+static struct durable_request *proposed;
+
+/* In place of durable_propose() (tests/CMakeLists.txt). */
+void __wrap_durable_propose(struct worker *w, struct durable_request *r);
+void __wrap_durable_propose(struct worker *w, struct durable_request *r)
+{
+    (void)w;
+    assert_null(proposed);
+    proposed = r;
+}
+
+/* This node has no lease: filters may be missing in its index. */
+enum certainty __wrap_durable_certainty(const struct worker *w, uint16_t shard);
+enum certainty __wrap_durable_certainty(const struct worker *w, uint16_t shard)
+{
+    (void)w, (void)shard;
+    return UNSURE;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    node_start((const char *const[]){ "node.workers=1", NULL });
+    node->durable = &durable;
+    node->state = &alone;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    node->durable = NULL;
+    node->state = NULL;
+    return node_teardown(state);
+}
+
+/* The number of the batch under way, and how many messages it has. */
+static uint64_t number_proposed(unsigned *count)
+{
+    struct cursor   c = cursor_of(view_skip(buffer_view(&proposed->commands), COMMAND_HEAD + 1));
+    struct producer who;
+    struct pub_item item;
+    uint64_t        number = 0;
+
+    assert_true(pub_get(&c, &who, &number));
+    assert_int_equal(who.site, durable.site);
+    for (*count = 0; pub_next(&c, &item);)
+        (*count)++;
+    return number;
+}
+
+static void assert_proposed(uint64_t number, unsigned count)
+{
+    unsigned found;
+
+    assert_non_null(proposed);
+    assert_int_equal(number_proposed(&found), number);
+    assert_int_equal(found, count);
+}
+
+static void shard_says(enum status st, uint64_t value)
+{
+    struct durable_request *r = proposed;
+
+    proposed = NULL;
+    r->answer.status = st;
+    r->answer.value = value;
+    r->done(r, this_worker);
+}
+
+static void add(struct log_channel *ch, struct pending_ack *ack)
+{
+    struct message *m = node_message("a", "x", 1);
+
+    log_channel_add(ch, m, &(struct log_publish){ .matched = true, .ack = ack });
+    message_unref(m);
+}
+
+static void leave(struct connection *c)
+{
+    connection_extra_free(c->extra);    /* its acknowledgements */
+    c->extra = NULL;
+    node_disconnect(c, 0);
+}
+
+static void test_a_refused_batch_does_not_block_those_behind_it(void **state)
+{
+    struct log_channels all;
+    struct log_channel *ch;
+    struct session     *s = node_session(VIEW("p"));
+    struct connection  *c = node_connect(s, MQTT_5_0);
+    long long           refused = metric_get(METRIC_MESSAGES_DROPPED_LOG_REFUSED);
+    (void)state;
+
+    log_channels_init(&all);
+    ch = log_channel_new(this_worker, &all, 0);
+    add(ch, ack_defer(c, PACKET_PUBACK, 1));
+    add(ch, ack_defer(c, PACKET_PUBACK, 2));
+    log_channels_flush(&all);
+    assert_proposed(1, 2);
+    add(ch, ack_defer(c, PACKET_PUBACK, 3));
+    log_channels_flush(&all);
+    shard_says(ST_INVALID, 0);
+    assert_proposed(1, 0);    /* so that the next is no gap */
+    assert_int_equal(node_sent_count(c), 2);
+    assert_int_equal(node_sent(c, 0)->flags, RC_QUOTA_EXCEEDED);
+    assert_int_equal(node_sent(c, 1)->flags, RC_QUOTA_EXCEEDED);
+    shard_says(ST_OK, PUB_APPLIED);
+    assert_proposed(2, 1);
+    shard_says(ST_OK, PUB_APPLIED);
+    assert_null(proposed);
+    assert_int_equal(node_sent(c, 2)->flags, RC_SUCCESS);
+    assert_false(log_channel_is_stored(ch, 1));
+    assert_true(log_channel_is_stored(ch, 2));
+    assert_int_equal(all.bytes, 0);
+    assert_int_equal(metric_get(METRIC_MESSAGES_DROPPED_LOG_REFUSED), refused + 2);
+    log_channel_free(ch);
+    leave(c);
+}
+
+static void test_what_comes_again_goes_when_too_much_waits(void **state)
+{
+    struct log_channels all;
+    struct log_channel *ch;
+    struct session     *s = node_session(VIEW("hopeful")), *t = node_session(VIEW("patient"));
+    struct connection  *hopeful = node_connect(s, MQTT_5_0), *patient = node_connect(t, MQTT_5_0);
+    size_t              one;
+    (void)state;
+
+    log_channels_init(&all);
+    ch = log_channel_new(this_worker, &all, 0);
+    add(ch, ack_defer(hopeful, PACKET_PUBACK, 1));
+    one = all.bytes;
+    log_channels_flush(&all);
+    assert_proposed(1, 1);
+    add(ch, ack_defer(hopeful, PACKET_PUBACK, 2));
+    add(ch, ack_defer(patient, PACKET_PUBACK, 1));
+    add(ch, ack_defer(hopeful, PACKET_PUBACK, 3));
+    ack_queue_send_away(&hopeful->extra->waits->acks, false);
+    leave(hopeful);
+    log_channel_shed(ch);
+    assert_int_equal(all.bytes, 2 * one);    /* what is under way may be in the log by now */
+    add(ch, ack_defer(patient, PACKET_PUBACK, 2));
+    shard_says(ST_OK, PUB_APPLIED);
+    assert_proposed(2, 2);
+    shard_says(ST_OK, PUB_APPLIED);
+    assert_int_equal(all.bytes, 0);
+    assert_int_equal(node_sent_count(patient), 2);
+    log_channel_free(ch);
+    leave(patient);
+}
+
+/* 3.x has no word for it: it is sent again. And what is refused even when it is empty is not tried for ever. */
+static void test_a_3_x_client_hears_nothing_of_a_refused_message(void **state)
+{
+    struct log_channels all;
+    struct log_channel *ch;
+    struct session     *s = node_session(VIEW("p"));
+    struct connection  *c = node_connect(s, MQTT_3_1_1);
+    (void)state;
+
+    log_channels_init(&all);
+    ch = log_channel_new(this_worker, &all, 0);
+    add(ch, ack_defer(c, PACKET_PUBACK, 1));
+    log_channels_flush(&all);
+    shard_says(ST_OK, PUB_GAP);
+    assert_proposed(1, 0);
+    shard_says(ST_OK, PUB_GAP);
+    assert_null(proposed);
+    assert_int_equal(node_sent_count(c), 0);
+    log_channel_free(ch);
+    leave(c);
+}
+
+/* A QoS 2 message that was sent again is routed when the log has it. This node does not know the group's filter yet, as one that
+ * has just begun: the log says whether the group gets it from there. */
+static void test_a_group_gets_what_is_sent_again_from_the_log_or_from_memory(void **state)
+{
+    struct log_channels all;
+    struct log_channel *ch;
+    struct session     *s = node_session(VIEW("member"));
+    struct connection  *c = node_connect(s, MQTT_5_0);
+    (void)state;
+
+    (void)node_subscribe(s, "$share/g/a", 2);
+    log_channels_init(&all);
+    ch = log_channel_new(this_worker, &all, 0);
+    for (unsigned in_log = 0; in_log < 2; in_log++) {
+        struct message *m = node_message("a", in_log ? "log" : "memory", 2);
+
+        m->flags |= MESSAGE_STORED;
+        log_channel_add(ch, m, &(struct log_publish){ .again = true, .route_after = true });
+        message_unref(m);
+        log_channels_flush(&all);
+        assert_int_equal(node_sent_count(c), in_log);
+        put_le(&proposed->more, PUB_STORED, 1);
+        if (in_log) {
+            put_le(&proposed->more, 0, 4);
+            put_le(&proposed->more, stable_hash(VIEW("$share/g/a")), 8);
+        }
+        shard_says(ST_OK, PUB_APPLIED);
+        assert_int_equal(node_sent_count(c), 1);
+    }
+    log_channel_free(ch);
+    leave(c);
+}
+
+/* The first word of a group's members comes before its filter does: from memory one of them would have the message alone, and take
+ * it along when his node dies. */
+static void test_without_a_lease_the_log_says_first_which_groups_it_has_it_for(void **state)
+{
+    static char           others;
+    struct log_channel   *channel = NULL;
+    struct durable_worker dw = { .channels = &channel };
+    struct session       *member = node_session(VIEW("member")), *plain = node_session(VIEW("plain"));
+    struct connection    *c = node_connect(member, MQTT_5_0), *other = node_connect(plain, MQTT_5_0);
+    (void)state;
+
+    (void)node_subscribe(member, "$share/g/a", 1);
+    (void)node_subscribe(plain, "a", 1);
+    durable.membership = (struct membership *)&others;
+    this_worker->durable = &dw;
+    log_channels_init(&dw.all_channels);
+    for (unsigned i = 0; i < 2; i++) {
+        bool in_log = i == 0;
+
+        assert_true(publish_parts(this_worker, &(struct message_parts){ .topic = VIEW("a"), .payload = VIEW("x"), .qos = 1 }));
+        log_channels_flush(&dw.all_channels);
+        assert_int_equal(node_sent_count(other), i + 1);    /* who is alone does not wait */
+        assert_int_equal(node_sent_count(c), 0);
+        assert_proposed(i + 1, 1);
+        put_le(&proposed->more, in_log ? PUB_STORED : PUB_NOBODY, 1);
+        if (in_log) {
+            put_le(&proposed->more, 0, 4);
+            put_le(&proposed->more, stable_hash(VIEW("$share/g/a")), 8);
+        }
+        shard_says(ST_OK, PUB_APPLIED);
+        assert_int_equal(node_sent_count(c), i);
+        assert_int_equal(node_sent_count(other), i + 1);
+    }
+    log_channel_free(channel);
+    buffer_fini(&dw.served);
+    this_worker->durable = NULL;
+    durable.membership = NULL;
+    leave(c);
+    leave(other);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_a_refused_batch_does_not_block_those_behind_it, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_what_comes_again_goes_when_too_much_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_3_x_client_hears_nothing_of_a_refused_message, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_group_gets_what_is_sent_again_from_the_log_or_from_memory, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(test_without_a_lease_the_log_says_first_which_groups_it_has_it_for, setup,
+                                        teardown),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,116 @@
+/* test_session_copy.c - an export of sessions and messages that are on other nodes, which are silent. The test is these nodes, and the
+ * clock. */
+#include <errno.h>
+#include <semaphore.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "broker/core/durable/session/session_copy.c"
+
+static struct far_question *asked;
+static struct feed_read    *read_;
+static bool                 is_to_end;
+
+/* In place of these (tests/CMakeLists.txt). */
+void __wrap_far_ask_from_state(struct durable *d, struct far_question *q);
+void __wrap_far_give_up(struct far_asks *f, struct far_question *q);
+void __wrap_log_feed_read(struct feed_read *r);
+int  __wrap_sem_clockwait(sem_t *s, clockid_t clock, const struct timespec *until);
+bool __wrap_shutdown_is_asked(void);
+
+void __wrap_far_ask_from_state(struct durable *d, struct far_question *q)
+{
+    (void)d;
+    asked = q;
+}
+
+void __wrap_far_give_up(struct far_asks *f, struct far_question *q)
+{
+    (void)f;
+    assert_ptr_equal(q, asked);
+    asked = NULL;
+    q->status = ST_CLOSED;
+    q->done(q, NULL);
+}
+
+void __wrap_log_feed_read(struct feed_read *r)
+{
+    read_ = r;
+}
+
+/* Time passes at once. */
+int __wrap_sem_clockwait(sem_t *s, clockid_t clock, const struct timespec *until)
+{
+    (void)clock, (void)until;
+    if (sem_trywait(s) == 0)
+        return 0;
+    errno = ETIMEDOUT;
+    return -1;
+}
+
+bool __wrap_shutdown_is_asked(void)
+{
+    return is_to_end;
+}
+
+static struct shard   *shards[1];
+static struct worker  *workers[1];
+static struct broker   broker = { .workers = workers, .worker_count = 1 };
+static struct durable  node = { .broker = &broker, .shards = shards, .placement = { 1, 1 } };
+
+static void test_sessions_of_a_silent_node_are_not_waited_for(void **state)
+{
+    struct session_copy *found;
+    struct buffer        place;
+    (void)state;
+
+    for (unsigned i = 0; i < 2; i++) {
+        is_to_end = i == 1;
+        buffer_init(&place);
+        assert_int_equal(session_copies_stored(&node, 0, &place, &found), ST_CLOSED);
+        assert_null(found);
+        assert_null(asked);
+        buffer_fini(&place);
+    }
+}
+
+/* One subscription, of which nothing was read. */
+static struct session_copy *copied(void)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+
+    c->_cursors = mem_zalloc(sizeof(*c->_cursors));
+    c->_cursors[0].from = 1;
+    c->_cursor_count = 1;
+    return c;
+}
+
+static void test_messages_of_a_silent_node_are_not_waited_for(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 2; i++) {
+        struct session_copy *c = copied();
+
+        is_to_end = i == 1;
+        assert_int_equal(session_copy_read(c, &node), ST_AGAIN);
+        session_copy_free(c);
+        read_->count = 1;    /* it answers after all: nobody is there, and nothing is left */
+        read_->messages = mem_zalloc(sizeof(*read_->messages));
+        read_->messages[0].message =
+            message_new(&(struct message_parts){ .topic = VIEW("t"), .payload = VIEW("late") });
+        read_->done(read_, NULL);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_sessions_of_a_silent_node_are_not_waited_for),
+        cmocka_unit_test(test_messages_of_a_silent_node_are_not_waited_for),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,304 @@
+/* test_command.c - words become a row of the table, and what it answers. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <time.h>
+
+#include <cmocka.h>
+
+#include "tests/unit/broker/ctl/fixture.h"
+
+/* In place of the machine's (tests/CMakeLists.txt). */
+static uint64_t slept_ms;
+
+int __wrap_nanosleep(const struct timespec *time, struct timespec *left);
+int __wrap_nanosleep(const struct timespec *time, struct timespec *left)
+{
+    (void)left;
+    assert_in_range(time->tv_nsec, 0, 999999999);    /* more is an error, and no sleep */
+    slept_ms += (uint64_t)time->tv_sec * 1000 + (uint64_t)time->tv_nsec / 1000000;
+    return 0;
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    memset(&node_said, 0, sizeof(node_said));
+    return 0;
+}
+
+/* "clients show c" as the socket brings it; runs it, and compares exit code and text. */
+static void assert_answer(const char *words, int exit_code, const char *text)
+{
+    struct ctl_request        r = { .node = &fixture };
+    struct ctl_reply          reply = { .exit_code = 0 };
+    char                     *bytes = mem_strdup(words);
+    const struct ctl_command *c;
+
+    for (char *p = bytes; *p; p++)
+        *p = *p == ' ' ? '\0' : *p;
+    buffer_init(&reply.text);
+    assert_true(ctl_request_parse(&r, bytes, strlen(words) + 1));
+    c = ctl_command_find(&r, &reply);
+    if (c)
+        c->run(&r, &reply);
+    buffer_append(&reply.text, "", 1);
+    assert_string_equal(buffer_view(&reply.text).p, text);
+    assert_int_equal(reply.exit_code, exit_code);
+    buffer_fini(&reply.text);
+    free(bytes);
+}
+
+#define EIGHT_WORDS "a\0a\0a\0a\0a\0a\0a\0a\0"
+
+static void test_requests_are_words_that_end(void **state)
+{
+    const struct { struct view bytes; bool ok; size_t count; bool json; } cases[] = {
+        { VIEW("status\0"), true, 1, false },
+        { VIEW("clients\0show\0c\0"), true, 3, false },
+        { VIEW("clients\0list\0--json\0"), true, 2, true },
+        { VIEW("clients\0--json\0list\0"), true, 3, false },    /* only the last */
+        { VIEW("--json\0"), true, 1, false },                   /* a word as any other */
+        { VIEW("clients\0show\0\0"), true, 3, false },          /* an empty one is one, too */
+        { VIEW("status"), false, 0, false },
+        { VIEW(""), false, 0, false },
+        { VIEW(EIGHT_WORDS EIGHT_WORDS EIGHT_WORDS EIGHT_WORDS), true, CTL_WORDS_MAX, false },
+        { VIEW(EIGHT_WORDS EIGHT_WORDS EIGHT_WORDS EIGHT_WORDS "a\0"), false, 0, false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct ctl_request r = { .node = &fixture };
+
+        assert_int_equal(ctl_request_parse(&r, cases[i].bytes.p, cases[i].bytes.len), cases[i].ok);
+        if (cases[i].ok) {
+            assert_int_equal(r.count, cases[i].count);
+            assert_int_equal(r.json, cases[i].json);
+        }
+    }
+}
+
+static void test_a_row_is_found_by_its_words_and_the_number_of_arguments(void **state)
+{
+    static const struct { const char *words[4]; size_t count; const char *row; size_t args; } cases[] = {
+        { { "status" }, 1, "status", 0 },
+        { { "broker" }, 1, "broker", 0 },
+        { { "broker", "stats" }, 2, "broker stats", 0 },
+        { { "clients", "show", "list" }, 3, "clients show", 1 },
+        { { "conf", "show" }, 2, "conf show", 0 },
+        { { "conf", "show", "mqtt" }, 3, "conf show", 1 },
+        { { "clients", "show" }, 2, NULL, 0 },
+        { { "clients", "show", "a", "b" }, 4, NULL, 0 },
+        { { "status", "now" }, 2, NULL, 0 },
+        { { "stat" }, 1, NULL, 0 },
+        { { "brokers" }, 1, NULL, 0 },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct ctl_request        r = { .node = &fixture, .count = cases[i].count };
+        struct ctl_reply          reply = { .exit_code = 0 };
+        const struct ctl_command *c;
+
+        memcpy(r.words, cases[i].words, sizeof(cases[i].words));
+        buffer_init(&reply.text);
+        c = ctl_command_find(&r, &reply);
+        if (cases[i].row) {
+            assert_non_null(c);
+            assert_string_equal(c->words, cases[i].row);
+            assert_int_equal(r.arg_count, cases[i].args);
+            assert_int_equal(buffer_len(&reply.text), 0);
+        } else {
+            assert_null(c);
+            assert_int_equal(reply.exit_code, 1);
+            assert_true(buffer_len(&reply.text) > 0);
+        }
+        buffer_fini(&reply.text);
+    }
+}
+
+static void test_usage_is_of_the_group_or_of_all(void **state)
+{
+    struct buffer group;
+    struct buffer all;
+
+    (void)state;
+    buffer_init(&group);
+    buffer_init(&all);
+    ctl_usage(&group, "status");
+    ctl_usage(&all, "nonsense");
+    buffer_append(&all, "", 1);
+    assert_true(
+        view_eq_str(buffer_view(&group), "status                             # Node, version, and that it runs\n"));
+    assert_non_null(strstr(buffer_view(&all).p, "Usage: mainspring ctl"));
+    assert_non_null(strstr(buffer_view(&all).p, "listeners stop <type:name>         # "));
+    buffer_fini(&group);
+    buffer_fini(&all);
+}
+
+static void test_the_status(void **state)
+{
+    (void)state;
+    assert_answer("status", 0, "Node 'emqx@127.0.0.1' 9.9.9 is started\n");
+    assert_answer("status --json", 0,
+                  "{\n  \"node\": \"emqx@127.0.0.1\",\n  \"version\": \"9.9.9\",\n  \"status\": \"started\"\n}\n");
+}
+
+static void test_numbers_are_sorted_and_padded(void **state)
+{
+    (void)state;
+    assert_answer("broker stats", 0, "connections.count             : 12\ntopics.max                    : 7\n");
+    assert_answer("broker stats --json", 0, "{\n  \"connections.count\": 12,\n  \"topics.max\": 7\n}\n");
+}
+
+static void test_clients_have_a_line_each(void **state)
+{
+    (void)state;
+    node_said.clients = "{\"data\": [{\"clientid\": \"a\", \"username\": \"u\", \"clean_start\": true, \"keepalive\": 60},"
+                        " {\"clientid\": \"b\", \"connected\": false}], \"left_off\": 3}";
+    assert_answer("clients list", 0,
+                  "Client(a, username=u, clean_start=true, keepalive=60)\nClient(b, connected=false)\n... and 3 more\n");
+    assert_string_equal(node_said.asked, "");
+    assert_answer("subscriptions list", 0,
+                  "a -> username:u clean_start:true keepalive:60\nb -> connected:false\n... and 3 more\n");
+    assert_answer(
+        "clients show a", 0,
+        "Client(a, username=u, clean_start=true, keepalive=60)\nClient(b, connected=false)\n... and 3 more\n");
+    assert_string_equal(node_said.asked, "a");
+}
+
+static void test_nobody_and_no_answer_are_told_apart(void **state)
+{
+    (void)state;
+    node_said.clients = "{\"data\": [], \"left_off\": 0}";
+    assert_answer("clients list", 0, "No clients.\n");
+    assert_answer("subscriptions list", 0, "No subscriptions.\n");
+    assert_answer("clients show a", 1, "Not Found.\n");
+    assert_answer("subscriptions show a", 1, "Not Found.\n");
+    assert_answer("clients kick a", 1, "Not Found.\n");
+    node_said.clients = NULL;
+    assert_answer("clients list", 1, "Error: the node did not answer in time.\n");
+    assert_answer("clients show a", 1, "Error: the node did not answer in time.\n");
+    assert_answer("clients kick a", 1, "Error: the node did not answer in time.\n");
+    assert_string_equal(node_said.kicked, "");
+}
+
+/* Names come from clients: line ends, escapes and C1 controls would steer the operator's terminal. */
+static void test_a_name_cannot_steer_the_terminal(void **state)
+{
+    (void)state;
+    node_said.clients = "{\"data\": [{\"clientid\": \"a\\n\\u001b[2J\\u009b\\u007f\\u00e9\"}], \"left_off\": 0}";
+    assert_answer("clients list", 0, "Client(a??[2J???\u00e9)\n");
+}
+
+static void test_a_kick_waits_until_the_session_has_gone(void **state)
+{
+    (void)state;
+    node_said.clients = "{\"data\": [{\"clientid\": \"a\", \"created_at\": 5}], \"left_off\": 0}";
+    assert_answer("clients kick a", 0, "ok\n");
+    assert_string_equal(node_said.kicked, "a");
+}
+
+static void test_a_session_that_outlives_its_kick_is_not_ok(void **state)
+{
+    (void)state;
+    slept_ms = 0;
+    node_said.keeps = true;
+    node_said.clients = "{\"data\": [{\"clientid\": \"a\", \"created_at\": 5}], \"left_off\": 0}";
+    assert_answer("clients kick a", 1, "Error: the client was kicked, but its session is still there.\n");
+    assert_in_range(slept_ms, 8000, 8500);
+}
+
+static void test_listeners_are_named_by_type_and_name(void **state)
+{
+    static const char *const wrong[] = { "tcp", "tcp:", ":default", "udp:default", "tcpx:default" };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(wrong); i++) {
+        char words[64];
+        char text[64];
+
+        (void)snprintf(words, sizeof(words), "listeners stop %s", wrong[i]);
+        (void)snprintf(text, sizeof(text), "Invalid listener: %s\n", wrong[i]);
+        assert_answer(words, 1, text);
+    }
+    assert_string_equal(node_said.stopped, "");
+    assert_answer("listeners stop tcp:de:fault", 0, "Stop tcp:de:fault listener successfully.\n");
+    assert_string_equal(node_said.stopped, "de:fault");
+    assert_answer("listeners restart ssl:x", 0, "Restarted ssl:x listener successfully.\n");
+    assert_int_equal(node_said.started, 1);
+    node_said.outcome = ST_NOT_FOUND;
+    assert_answer("listeners start ws:x", 1, "Failed to start ws:x listener: not found, or not running\n");
+    node_said.listeners = "{\"data\": [{\"id\": \"tcp:x\", \"listen_on\": \"0.0.0.0:1883\"}], \"left_off\": 0}";
+    assert_answer("listeners", 0, "tcp:x\n  listen_on       : 0.0.0.0:1883\n");
+}
+
+/* Those of this node look as EMQX shows them. */
+static void test_what_other_nodes_have_is_shown_with_their_name(void **state)
+{
+    (void)state;
+    node_said.listeners = "{\"data\": [{\"id\": \"tcp:x\"}], \"left_off\": 0}";
+    node_said.elsewhere = "[{\"data\": [{\"id\": \"tcp:x\", \"node\": \"b@h\"}, {\"id\": \"tcp:y\", \"node\": \"b@h\"}]}]";
+    assert_answer("listeners", 0, "tcp:x\ntcp:x\n  node            : b@h\ntcp:y\n  node            : b@h\n");
+    assert_answer("listeners --here", 0, "tcp:x\n");
+}
+
+static void test_a_reload_that_fails_says_so(void **state)
+{
+    (void)state;
+    assert_answer("conf reload", 0, "ok\n");
+    node_said.outcome = ST_INVALID;
+    assert_int_equal(node_said.reloads, 1);
+}
+
+static void test_a_backup_is_made_at_an_absolute_path(void **state)
+{
+    (void)state;
+    assert_answer("data backup here", 1, "Error: the path must be absolute.\n");
+    assert_string_equal(node_said.backed_up, "");
+    assert_answer("data backup /there", 0, "ok\n");
+    assert_string_equal(node_said.backed_up, "/there");
+    node_said.outcome = ST_EXISTS;
+    assert_answer("data backup /there", 1, "Error: there is something at that path already; the log says more.\n");
+}
+
+static void test_a_backup_that_comes_too_early_says_when(void **state)
+{
+    (void)state;
+    node_said.outcome = ST_AGAIN;
+    assert_answer("data backup /there", 1,
+                  "Error: this node takes over rows of another one at the moment; try again when it has them; the log "
+                  "says more.\n");
+}
+
+static void test_a_new_data_key_is_named(void **state)
+{
+    (void)state;
+    assert_answer("data rotate_key", 0, "Data key 7 seals what is written from now on.\n");
+    node_said.outcome = ST_UNSUPPORTED;
+    assert_answer("data rotate_key", 1, "Error: the store is not encrypted (durable.encryption)\n");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_requests_are_words_that_end, setup),
+        cmocka_unit_test_setup(test_a_row_is_found_by_its_words_and_the_number_of_arguments, setup),
+        cmocka_unit_test_setup(test_usage_is_of_the_group_or_of_all, setup),
+        cmocka_unit_test_setup(test_the_status, setup),
+        cmocka_unit_test_setup(test_numbers_are_sorted_and_padded, setup),
+        cmocka_unit_test_setup(test_clients_have_a_line_each, setup),
+        cmocka_unit_test_setup(test_nobody_and_no_answer_are_told_apart, setup),
+        cmocka_unit_test_setup(test_a_name_cannot_steer_the_terminal, setup),
+        cmocka_unit_test_setup(test_a_kick_waits_until_the_session_has_gone, setup),
+        cmocka_unit_test_setup(test_a_session_that_outlives_its_kick_is_not_ok, setup),
+        cmocka_unit_test_setup(test_listeners_are_named_by_type_and_name, setup),
+        cmocka_unit_test_setup(test_what_other_nodes_have_is_shown_with_their_name, setup),
+        cmocka_unit_test_setup(test_a_reload_that_fails_says_so, setup),
+        cmocka_unit_test_setup(test_a_backup_is_made_at_an_absolute_path, setup),
+        cmocka_unit_test_setup(test_a_backup_that_comes_too_early_says_when, setup),
+        cmocka_unit_test_setup(test_a_new_data_key_is_named, setup),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

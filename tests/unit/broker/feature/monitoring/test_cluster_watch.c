@@ -1,0 +1,142 @@
+/* test_cluster_watch.c - alarms about other nodes come when something stays wrong, and go when it is right. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "broker/lib/base/alarm.h"
+#include "broker/feature/monitoring/cluster_watch.h"
+#include "broker/feature/feature.h"
+
+/* Two nodes; this one has applied `applied` entries, leads 9 shards, and its clock is right. */
+struct other {
+    bool       up;
+    json_int_t applied;
+    json_int_t clock_ms;
+    json_int_t leads;
+};
+
+static unsigned replicas;
+
+static void look(json_int_t applied, const struct other *o, json_int_t leaderless, unsigned seconds)
+{
+    while (seconds-- > 0) {
+        json_t *nodes = json_pack("{s:[{s:s, s:b, s:I, s:i}, {s:s, s:b, s:I, s:I, s:I}], s:I}", "data", "node", "a", "running", 1,
+                                  "applied", applied, "leads", 9, "node", "b", "running", o->up, "applied", o->applied,
+                                  "clock_ms", o->clock_ms, "leads", o->leads, "leaderless", leaderless);
+
+        assert_non_null(nodes);
+        cluster_watch_look(nodes, replicas);
+        json_decref(nodes);
+    }
+}
+
+static void find(const struct alarm *a, void *arg)
+{
+    const char **name = arg;
+
+    if (*name && strcmp(a->name, *name) == 0)
+        *name = NULL;
+}
+
+static bool is_on(const char *name)
+{
+    alarms_each(true, find, &name);
+    return name == NULL;
+}
+
+static void test_what_stays_wrong_raises_an_alarm_until_it_is_right(void **state)
+{
+    static const struct other good = { true, 100, 3, 8 };
+    static const struct {
+        const char  *alarm;
+        struct other other;
+        json_int_t   leaderless;
+        unsigned     patience_s;
+    } cases[] = {
+        { "cluster_node_down/b", { false, 100, 0, 0 }, 0, 30 },
+        { "cluster_clock_skew/b", { true, 100, -1500, 8 }, 0, 10 },
+        { "cluster_no_quorum", { true, 100, 3, 0 }, 4, 10 },
+        { "cluster_leaders_uneven", { true, 100, 3, 0 }, 0, 60 },
+    };
+    (void)state;
+
+    look(100, &good, 0, 100);
+    assert_int_equal(alarms_count(true), 0);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        look(100, &cases[i].other, cases[i].leaderless, cases[i].patience_s - 1);
+        assert_false(is_on(cases[i].alarm));
+        look(100, &cases[i].other, cases[i].leaderless, 1);
+        assert_true(is_on(cases[i].alarm));
+        look(100, &good, 0, 1);
+        assert_int_equal(alarms_count(true), 0);
+    }
+}
+
+/* Only what was there half a minute ago must have come. */
+static void test_a_replica_is_behind_when_it_lacks_what_is_old(void **state)
+{
+    struct other o = { true, 100, 0, 8 };
+    (void)state;
+
+    look(100, &o, 0, 40);
+    look(5000, &o, 0, 30 + 29);
+    assert_false(is_on("cluster_node_behind/b"));
+    look(5000, &o, 0, 1);
+    assert_true(is_on("cluster_node_behind/b"));
+    o.applied = 5000;
+    look(9000, &o, 0, 1);
+    assert_false(is_on("cluster_node_behind/b"));
+}
+
+static void test_a_node_that_joins_has_half_a_minute_to_catch_up(void **state)
+{
+    struct other o = { false, 0, 0, 0 };
+    (void)state;
+
+    look(5000, &o, 0, 60);
+    o.up = true;
+    look(5000, &o, 0, 29);
+    assert_false(is_on("cluster_node_behind/b"));
+    o.applied = 5000;
+    look(5000, &o, 0, 100);
+    assert_false(is_on("cluster_node_behind/b"));
+}
+
+/* Each has some of the shards, and one of them those that are written to. */
+static void test_nodes_with_different_shards_are_not_compared(void **state)
+{
+    static const struct other o = { true, 100, 0, 8 };
+    (void)state;
+
+    replicas = 1;
+    look(5000, &o, 0, 100);
+    assert_false(is_on("cluster_node_behind/b"));
+    replicas = 3;    /* two nodes: both have all */
+    look(5000, &o, 0, 100);
+    assert_true(is_on("cluster_node_behind/b"));
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    replicas = 0;
+    cluster_watch_stop(NULL);
+    alarms_fini();
+    return 0;
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(test_what_stays_wrong_raises_an_alarm_until_it_is_right, teardown),
+        cmocka_unit_test_teardown(test_a_replica_is_behind_when_it_lacks_what_is_old, teardown),
+        cmocka_unit_test_teardown(test_a_node_that_joins_has_half_a_minute_to_catch_up, teardown),
+        cmocka_unit_test_teardown(test_nodes_with_different_shards_are_not_compared, teardown),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,171 @@
+/* test_retainer.c - what memory has of a topic while several publish to it, and after: the test is the log. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "broker/lib/base/metrics.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/node_state.h"
+#include "broker/feature/feature.h"
+#include "broker/feature/retainer/retainer.h"
+#include "broker/core/hook.h"
+#include "broker/lib/mqtt/message.h"
+#include "tests/unit/broker/core/node.h"
+
+static struct durable durable;
+
+static int setup(void **state)
+{
+    (void)state;
+    node_start((const char *const[]){ "node.workers=1", NULL });
+    node->durable = &durable;
+    retainer_start(node);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    retainer_stop(node);
+    node->durable = NULL;
+    return node_teardown(state);
+}
+
+/* "": a deletion. */
+static struct message *publish(const char *payload)
+{
+    struct message_parts   parts = { .topic = VIEW("t"), .payload = view_of(payload), .flags = MESSAGE_RETAIN };
+    struct publish_request r = { .parts = parts };
+    struct message        *m = message_new(&parts);
+
+    (void)hook_message_published(this_worker, &r, m);
+    return m;
+}
+
+/* A lone node's log says so only where it matters. */
+static void apply(const char *payload)
+{
+    struct message *m = message_new(&(struct message_parts){ .topic = VIEW("t"), .payload = view_of(payload) });
+
+    hook_retained_applied(VIEW("t"), *payload ? m : NULL);
+    message_unref(m);
+}
+
+static void answer(struct message *m)
+{
+    assert_true(m->flags & MESSAGE_RETAINED);
+    hook_retained_logged(m, true);
+    message_unref(m);
+}
+
+static void assert_kept(const char *payload)
+{
+    struct message *m = retained_get(retainer_store(), VIEW("t"));
+
+    assert_int_equal(m != NULL, *payload != '\0');
+    assert_int_equal(retainer_count(), m != NULL);
+    if (m)
+        assert_true(view_eq_str(message_payload(m), payload));
+    message_unref(m);
+}
+
+static void test_memory_ends_with_what_the_log_has_last(void **state)
+{
+    struct message *a = publish("a"), *b = publish("b"), *none;
+    (void)state;
+
+    assert_kept("b");
+    apply("b");
+    apply("a");
+    answer(b);
+    answer(a);
+    assert_kept("a");
+
+    none = publish("");
+    b = publish("b");
+    apply("b");
+    apply("");
+    answer(none);
+    assert_kept("b");
+    answer(b);
+    assert_kept("");
+
+    a = publish("a");
+    none = publish("");    /* there is one, if only on its way */
+    apply("");
+    apply("a");
+    answer(a);
+    answer(none);
+    assert_kept("a");
+}
+
+/* Who subscribes in between would keep the older one for ever. */
+static void test_an_older_one_never_comes_back(void **state)
+{
+    struct message *a = publish("a"), *b = publish("b");
+    (void)state;
+
+    apply("a");
+    answer(a);
+    assert_kept("b");
+    apply("b");
+    answer(b);
+    assert_kept("b");
+}
+
+/* Other nodes are told by another way then, and look at the flag. */
+static void test_without_a_log_nothing_is_said_to_be_there(void **state)
+{
+    struct message *m;
+    (void)state;
+
+    node->durable = NULL;
+    m = publish("a");
+    assert_false(m->flags & MESSAGE_RETAINED);
+    assert_kept("a");
+    message_unref(m);
+    m = publish("");
+    assert_false(m->flags & MESSAGE_RETAINED);
+    assert_kept("");
+    message_unref(m);
+    node->durable = &durable;
+}
+
+/* The others are counted where they are. Last: from here on other nodes have the shards. */
+static void test_a_node_without_shards_counts_what_it_has_itself(void **state)
+{
+    struct node_state     partial = { .partial = true };
+    struct publish_request r = { .client = NULL };
+    struct message        *m = node_message("new", "x", 0);
+    long long             before = metric_get(METRIC_RETAINED_COUNT);
+    (void)state;
+
+    node->state = &partial;
+    hook_store_ready(node);
+    node->state = NULL;
+    hook_retained_applied(VIEW("$foo/x"), NULL);
+    assert_int_equal(metric_get(METRIC_RETAINED_COUNT), before);
+
+    m->flags |= MESSAGE_RETAIN;
+    this_worker->conf->retainer.backend.max_retained_messages = (uint32_t)before + 2;
+    for (unsigned told = 1; told <= 2; told++) {
+        metric_inc(METRIC_RETAINED_COUNT);
+        assert_true(retainer_would_take(this_worker, &r, m));    /* its topic may have one */
+        assert_int_equal(r.replaces, told == 2);
+    }
+    metric_add(METRIC_RETAINED_COUNT, -2);
+    message_unref(m);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_memory_ends_with_what_the_log_has_last),
+        cmocka_unit_test(test_an_older_one_never_comes_back),
+        cmocka_unit_test(test_without_a_log_nothing_is_said_to_be_there),
+        cmocka_unit_test(test_a_node_without_shards_counts_what_it_has_itself),
+    };
+
+    return cmocka_run_group_tests(tests, setup, teardown);    /* hooks are added once */
+}

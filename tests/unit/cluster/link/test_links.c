@@ -1,0 +1,684 @@
+/* test_links.c - several nodes' links in one process, over loopback. */
+#include <arpa/inet.h>
+#include <errno.h>
+#include <poll.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdatomic.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/cursor.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/link/link_hello.h"
+#include "cluster/link/links.h"
+
+enum { PATIENCE_MS = 30000, NODES = 4 };
+
+/* ---- a node ---- */
+
+/* Its thread writes whatever stands below the lock, until it is stopped: the test looks with now() and wait_for(). */
+struct node_of_links {
+    struct links   *links;
+    pthread_mutex_t lock;
+    pthread_cond_t  changed;
+    unsigned        up;            /* watchers' count */
+    unsigned        came;          /* how often one came */
+    unsigned        messages;
+    unsigned        out_of_order;  /* numbers in LINK_PUBLISH are counted from each site */
+    uint32_t        next[NODES + 1];
+    unsigned        largest;       /* bytes of a message of the bulk lane */
+    unsigned        damaged;       /* bytes of those */
+    unsigned        messages_at_bulk;    /* had come when the first message of the bulk lane was there */
+};
+
+static struct node_of_links nodes[NODES + 1];
+
+static void changed(struct node_of_links *n)
+{
+    (void)pthread_cond_broadcast(&n->changed);
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
+static void on_peer(void *context, const struct link_peer *peer, bool up)
+{
+    struct node_of_links *n = context;
+
+    (void)pthread_mutex_lock(&n->lock);
+    n->up += up ? 1 : -1u;
+    n->came += up;
+    if (up && peer->site <= NODES)
+        n->next[peer->site] = 0;
+    changed(n);
+}
+
+static void on_number(void *context, uint64_t from, struct view message)
+{
+    struct node_of_links *n = context;
+    struct cursor         c = cursor_of(message);
+
+    (void)pthread_mutex_lock(&n->lock);
+    if (read_u32(&c) != n->next[from]++)
+        n->out_of_order++;
+    n->messages++;
+    changed(n);
+}
+
+static void on_large(void *context, uint64_t from, struct view message)
+{
+    struct node_of_links *n = context;
+
+    (void)from;
+    (void)pthread_mutex_lock(&n->lock);
+    n->largest = max_u32(n->largest, (uint32_t)message.len);
+    n->messages_at_bulk = n->messages;
+    for (size_t i = 0; i < message.len; i += 4093)
+        n->damaged += (uint8_t)message.p[i] != (uint8_t)(i * 7);
+    changed(n);
+}
+
+static sem_t stands, may_go;
+
+static void hold(void *context, uint64_t from, struct view message)
+{
+    (void)context;
+    (void)from;
+    (void)message;
+    (void)sem_post(&stands);
+    while (sem_wait(&may_go) != 0) {}
+}
+
+static struct timespec end_of_patience(void)
+{
+    struct timespec until;
+
+    (void)clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec += PATIENCE_MS / 1000;
+    return until;
+}
+
+/* What a counter of the node is at this moment. */
+static unsigned now(struct node_of_links *n, const unsigned *counter)
+{
+    unsigned value;
+
+    (void)pthread_mutex_lock(&n->lock);
+    value = *counter;
+    (void)pthread_mutex_unlock(&n->lock);
+    return value;
+}
+
+/* Until a counter of the node has this value. */
+static void wait_for(struct node_of_links *n, const unsigned *counter, unsigned value)
+{
+    struct timespec until = end_of_patience();
+    unsigned        reached;
+
+    (void)pthread_mutex_lock(&n->lock);
+    while (*counter != value && pthread_cond_timedwait(&n->changed, &n->lock, &until) != ETIMEDOUT)
+        continue;
+    reached = *counter;
+    (void)pthread_mutex_unlock(&n->lock);    /* a test that fails stops its nodes, too */
+    assert_int_equal(reached, value);
+}
+
+/* A busy machine may leave one thread waiting for seconds while others run: that breaks no link here. */
+static struct links_config plain_config(unsigned site)
+{
+    return (struct links_config){ .site = site,
+                                  .incarnation = site * 100,
+                                  .cluster_name = "test",
+                                  .name = "n@127.0.0.1",
+                                  .host = "127.0.0.1",
+                                  .plain = true,
+                                  .silent_ms = PATIENCE_MS };
+}
+
+static enum status start(unsigned i, const struct links_config *config)
+{
+    struct node_of_links *n = &nodes[i];
+
+    *n = (struct node_of_links){ .links = links_new() };
+    (void)pthread_mutex_init(&n->lock, NULL);
+    (void)pthread_cond_init(&n->changed, NULL);
+    links_watch(n->links, on_peer, n);
+    links_on(n->links, LINK_PUBLISH, on_number, n);
+    links_on(n->links, LINK_ROUTES, on_large, n);
+    links_on(n->links, LINK_QUESTION, hold, n);
+    return links_start(n->links, config);
+}
+
+static void start_plain(unsigned i)
+{
+    struct links_config config = plain_config(i);
+
+    assert_int_equal(start(i, &config), ST_OK);
+}
+
+static void stop(unsigned i)
+{
+    links_stop(nodes[i].links);
+    links_free(nodes[i].links);
+    nodes[i].links = NULL;
+}
+
+static int stop_all(void **state)
+{
+    (void)state;
+    for (unsigned i = 1; i <= NODES; i++) {
+        if (nodes[i].links)
+            stop(i);
+    }
+    return 0;
+}
+
+static void introduce(unsigned i, unsigned to)
+{
+    links_add_address(nodes[i].links, links_address(nodes[to].links), NULL);
+}
+
+static void send_number(unsigned from, uint64_t to, uint32_t number)
+{
+    char bytes[4] = { (char)(number >> 24), (char)(number >> 16), (char)(number >> 8), (char)number };
+
+    assert_true(links_send(nodes[from].links, to, LANE_FORWARD, LINK_PUBLISH, (struct view){ bytes, 4 }));
+}
+
+/* ---- meeting ---- */
+
+static void test_all_meet_through_one(void **state)
+{
+    (void)state;
+    for (unsigned i = 1; i <= 3; i++)
+        start_plain(i);
+    introduce(2, 3);    /* nobody knows node 1, which knows 3 */
+    introduce(1, 3);
+    introduce(1, 1);    /* itself does no harm */
+    for (unsigned i = 1; i <= 3; i++)
+        wait_for(&nodes[i], &nodes[i].up, 2);
+    for (unsigned i = 1; i <= 3; i++)
+        assert_int_equal(links_each_up(nodes[i].links, NULL, NULL), 2);
+}
+
+static void test_messages_keep_their_order(void **state)
+{
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    introduce(2, 1);    /* the higher dials: it is dialled in turn */
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    for (uint32_t i = 0; i < 20000; i++) {
+        send_number(1, 2, i);
+        send_number(2, 1, i);
+    }
+    wait_for(&nodes[1], &nodes[1].messages, 20000);
+    wait_for(&nodes[2], &nodes[2].messages, 20000);
+    assert_int_equal(now(&nodes[1], &nodes[1].out_of_order), 0);
+    assert_int_equal(now(&nodes[2], &nodes[2].out_of_order), 0);
+    assert_false(links_send(nodes[1].links, 3, LANE_FORWARD, LINK_PUBLISH, VIEW("")));
+}
+
+/* Node 1's thread, until let_go(): what it is to send stays. */
+static void hold_first(void)
+{
+    struct timespec until = end_of_patience();
+    int             rv;
+
+    (void)sem_init(&stands, 0, 0);
+    (void)sem_init(&may_go, 0, 0);
+    assert_true(links_send(nodes[2].links, 1, LANE_CONSENSUS, LINK_QUESTION, VIEW("")));
+    while ((rv = sem_timedwait(&stands, &until)) != 0 && errno == EINTR) {}
+    assert_int_equal(rv, 0);
+}
+
+static void let_go(void)
+{
+    (void)sem_post(&may_go);
+}
+
+static void test_urgent_overtakes_bulk(void **state)
+{
+    unsigned size = 8u << 20;
+    char    *bytes = mem_alloc(size);
+
+    (void)state;
+    for (size_t i = 0; i < size; i++)
+        bytes[i] = (char)(i * 7);
+    start_plain(1);
+    start_plain(2);
+    introduce(1, 2);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    hold_first();
+    assert_true(links_send(nodes[1].links, 2, LANE_BULK, LINK_ROUTES, (struct view){ bytes, size }));
+    for (uint32_t i = 0; i < 100; i++)
+        send_number(1, 2, i);
+    let_go();
+    wait_for(&nodes[2], &nodes[2].messages, 100);
+    wait_for(&nodes[2], &nodes[2].largest, size);
+    assert_int_equal(now(&nodes[2], &nodes[2].messages_at_bulk), 100);
+    assert_int_equal(now(&nodes[2], &nodes[2].damaged), 0);
+    free(bytes);
+}
+
+/* Who proposed waits for the answer as long as the link is up. */
+static void test_an_answer_goes_however_much_waits(void **state)
+{
+    char    *bytes = mem_zalloc(LINK_MESSAGE_MAX);
+    unsigned waiting = 0;
+
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    introduce(1, 2);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    hold_first();
+    while (links_send(nodes[1].links, 2, LANE_CONSENSUS, LINK_RAFT, (struct view){ bytes, LINK_MESSAGE_MAX }))
+        waiting++;
+    assert_int_equal(waiting, LINK_QUEUE_MAX / LINK_MESSAGE_MAX);
+    assert_true(links_send_owed(nodes[1].links, 2, LANE_CONSENSUS, LINK_PROPOSED, (struct view){ bytes, LINK_MESSAGE_MAX }));
+    let_go();
+    free(bytes);
+}
+
+/* A port that stays this test's while nobody listens there. The kernel gives it to no other listener, nor to a
+ * connection: not even to one that dials it, and would find itself. */
+static int keep_port(uint16_t *port)
+{
+    struct sockaddr_in a = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    socklen_t          len = sizeof(a);
+    int                fd = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+
+    assert_int_equal(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on)), 0);    /* as the links do */
+    assert_int_equal(bind(fd, (struct sockaddr *)&a, len), 0);
+    assert_int_equal(getsockname(fd, (struct sockaddr *)&a, &len), 0);
+    *port = ntohs(a.sin_port);
+    return fd;
+}
+
+static void test_a_node_that_comes_back_is_found(void **state)
+{
+    struct links_config one = plain_config(1);
+    int                 kept = keep_port(&one.port);
+
+    (void)state;
+    assert_int_equal(start(1, &one), ST_OK);
+    start_plain(2);
+    introduce(2, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    stop(1);
+    wait_for(&nodes[2], &nodes[2].up, 0);
+    assert_false(links_send(nodes[2].links, 1, LANE_CONSENSUS, LINK_PUBLISH, VIEW("")));
+    one.incarnation++;
+    assert_int_equal(start(1, &one), ST_OK);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    send_number(2, 1, 0);
+    wait_for(&nodes[1], &nodes[1].messages, 1);
+    (void)close(kept);
+}
+
+static atomic_uint *skipped_s;    /* that the clock of the links is ahead; NULL: none. Another process counts, too */
+
+/* In place of the C library's (tests/CMakeLists.txt). */
+int __wrap_clock_gettime(clockid_t clock, struct timespec *ts);
+int __real_clock_gettime(clockid_t clock, struct timespec *ts);
+
+int __wrap_clock_gettime(clockid_t clock, struct timespec *ts)
+{
+    int rv = __real_clock_gettime(clock, ts);
+
+    if (clock == CLOCK_MONOTONIC && skipped_s)
+        ts->tv_sec += (time_t)atomic_load(skipped_s);
+    return rv;
+}
+
+/* This process, and with it all nodes, for longer than they wait for each other. Most of it the clock skips; the rest
+ * is more than there is between two heartbeats. */
+static void stand_still(void)
+{
+    pid_t test = getpid(), other = fork();
+
+    assert_true(other >= 0);
+    if (other == 0) {
+        (void)kill(test, SIGSTOP);
+        (void)nanosleep(&(struct timespec){ 0, 400000000 }, NULL);
+        atomic_store(skipped_s, 2 * PATIENCE_MS / 1000);    /* all threads stand by now */
+        (void)kill(test, SIGCONT);
+        _exit(0);
+    }
+    assert_int_equal(waitpid(other, NULL, 0), other);
+}
+
+static void test_nobody_is_lost_to_a_machine_that_stood_still(void **state)
+{
+    (void)state;
+    skipped_s = mmap(NULL, sizeof(*skipped_s), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    assert_true(skipped_s != MAP_FAILED);
+    start_plain(1);
+    start_plain(2);
+    introduce(2, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    stand_still();
+    (void)nanosleep(&(struct timespec){ 0, 500000000 }, NULL);    /* they look after each other four times a second */
+    for (uint32_t i = 0; i < 10; i++)
+        send_number(1, 2, i);
+    wait_for(&nodes[2], &nodes[2].messages, 10);
+    assert_int_equal(now(&nodes[1], &nodes[1].came), 1);
+    assert_int_equal(now(&nodes[2], &nodes[2].came), 1);
+}
+
+/* ---- who is refused ---- */
+
+/* What node 2 says to node 1 that dials it, and what node 1 answers: a refusal with this reason. */
+static const char *refusal(struct links_config *two)
+{
+    static char         reason[256];
+    struct links_config one = plain_config(1);
+    struct link_hello   a = { .protocol = LINK_PROTOCOL, .feature = 1, .feature_oldest = 1, .site = 1, .incarnation = 100 };
+    struct link_hello   b = a;
+    const char         *why;
+
+    b.feature = two->feature ? two->feature : 1;
+    b.feature_oldest = two->feature_oldest ? two->feature_oldest : 1;
+    b.site = two->site;
+    b.incarnation = two->incarnation;
+    a.cluster = 7;
+    b.cluster = two->cluster;
+    (void)snprintf(a.cluster_name, sizeof(a.cluster_name), "%s", one.cluster_name);
+    (void)snprintf(b.cluster_name, sizeof(b.cluster_name), "%s", two->cluster_name);
+    why = link_hello_refusal(&a, &b);
+    (void)snprintf(reason, sizeof(reason), "%s", why ? why : "");
+    return reason;
+}
+
+static void test_strangers_are_refused(void **state)
+{
+    struct links_config two = plain_config(2);
+
+    (void)state;
+    assert_string_equal(refusal(&two), "");
+    two.cluster = 7;
+    assert_string_equal(refusal(&two), "");
+    two.cluster = 8;
+    assert_string_equal(refusal(&two), "they belong to different clusters");
+    two = plain_config(2);
+    two.cluster_name = "other";
+    assert_string_equal(refusal(&two), "cluster.name differs");
+    two = plain_config(2);
+    two.feature_oldest = 2;
+    two.feature = 3;
+    assert_string_equal(refusal(&two), "the dialling build is too new for the other");
+    two = plain_config(1);
+    two.incarnation = 5;
+    assert_non_null(strstr(refusal(&two), "is a copy of the other"));
+}
+
+static atomic_bool refuser_said_why, refused_said_why;
+
+static void look_for_reasons(const struct log_line *line)
+{
+    static const char reason[] = "reason=\"cluster.name differs\"";
+
+    if (line->message.len == 0 || !memmem(line->message.p, line->message.len, reason, strlen(reason)))
+        return;
+    if (view_starts_with(line->message, VIEW("cluster_peer_refused name=n@127.0.0.1 address=")))
+        atomic_store(&refuser_said_why, true);
+    if (view_starts_with(line->message, VIEW("cluster_refused_by_peer address=")))
+        atomic_store(&refused_said_why, true);
+}
+
+/* Nobody comes up, both live on, and both logs say why. */
+static void test_a_refused_node_stays_outside(void **state)
+{
+    struct links_config other = plain_config(2);
+    uint64_t            until_ms;
+
+    (void)state;
+    log_set_copy(LOG_WARN, look_for_reasons);
+    start_plain(1);
+    other.cluster_name = "other";
+    assert_int_equal(start(2, &other), ST_OK);
+    start_plain(3);
+    introduce(1, 2);
+    introduce(2, 1);
+    introduce(3, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[3], &nodes[3].up, 1);
+    assert_int_equal(links_each_up(nodes[2].links, NULL, NULL), 0);
+    assert_int_equal(now(&nodes[1], &nodes[1].came), 1);
+    until_ms = clock_monotonic_ms() + PATIENCE_MS;
+    while (!(atomic_load(&refuser_said_why) && atomic_load(&refused_said_why)) && clock_monotonic_ms() < until_ms)
+        (void)usleep(1000);
+    log_set_copy(LOG_OFF, NULL);
+    assert_true(atomic_load(&refuser_said_why));
+    assert_true(atomic_load(&refused_said_why));
+}
+
+static int connect_to(const char *address)
+{
+    struct sockaddr_in a = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int                fd = socket(AF_INET, SOCK_STREAM, 0);
+    unsigned           port;
+
+    assert_int_equal(sscanf(address, "127.0.0.1:%u", &port), 1);
+    a.sin_port = htons((uint16_t)port);
+    assert_int_equal(connect(fd, (struct sockaddr *)&a, sizeof(a)), 0);
+    return fd;
+}
+
+static void test_garbage_ends_its_connection_alone(void **state)
+{
+    static const char *const texts[] = {
+        "GET / HTTP/1.1\r\n\r\n", "\0\0\0\4\0\0\0\0\1\2\3\4", /* a hello that is none */
+        "\0\0\0\1\0\0\0\0\3",                         /* READY without hello */
+        "\0\0\0\1\6\0\0\0x",                          /* a message without hello */
+        "\0\0\0\1\0\7\0\0x",                          /* no such lane */
+    };
+    static const size_t sizes[] = { 18, 12, 9, 9, 9 };
+    char                answer[64];
+
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    for (unsigned i = 0; i < ARRAY_LEN(texts); i++) {
+        int fd = connect_to(links_address(nodes[1].links));
+
+        assert_int_equal(write(fd, texts[i], sizes[i]), sizes[i]);
+        assert_true(read(fd, answer, sizeof(answer)) <= 0);
+        (void)close(fd);
+    }
+    introduce(2, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+}
+
+/* Who says nothing costs a place for some seconds; the rest waits outside, and those that are up notice nothing. */
+static void test_strangers_take_turns(void **state)
+{
+    int  silent[160], last;
+    char byte;
+
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    introduce(2, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    for (unsigned i = 0; i < ARRAY_LEN(silent); i++)
+        silent[i] = connect_to(links_address(nodes[1].links));
+    last = connect_to(links_address(nodes[1].links));
+    assert_int_equal(write(last, "GET / HTTP/1.1\r\n\r\n", 18), 18);
+    assert_true(read(last, &byte, 1) <= 0);
+    assert_int_equal(poll(&(struct pollfd){ .fd = silent[0], .events = POLLIN }, 1, PATIENCE_MS), 1);    /* it went first */
+    assert_int_equal(now(&nodes[1], &nodes[1].came), 1);
+    (void)close(last);
+    for (unsigned i = 0; i < ARRAY_LEN(silent); i++)
+        (void)close(silent[i]);
+}
+
+static void test_plain_text_stays_at_home(void **state)
+{
+    struct links_config config = plain_config(1);
+
+    (void)state;
+    config.host = "0.0.0.0";
+    assert_int_equal(start(1, &config), ST_INVALID);
+}
+
+/* ---- TLS ---- */
+
+static char folder[] = "/tmp/test_links_XXXXXX";
+
+static const char *path_of(const char *name)
+{
+    static char paths[8][256];
+    static unsigned next;
+    char           *p = paths[next++ % 8];
+
+    (void)snprintf(p, sizeof(paths[0]), "%s/%s", folder, name);
+    return p;
+}
+
+static void add_extension(X509 *cert, int nid, const char *value)
+{
+    X509_EXTENSION *ext = X509V3_EXT_conf_nid(NULL, NULL, nid, value);
+
+    assert_int_equal(X509_add_ext(cert, ext, -1), 1);
+    X509_EXTENSION_free(ext);
+}
+
+/* <name>.pem and <name>.key, for 127.0.0.1; signed by `by`, or by itself. */
+static void write_identity(const char *name, X509 **cert, EVP_PKEY **key, X509 *by, EVP_PKEY *by_key)
+{
+    char       file[64];
+    X509_NAME *subject;
+    FILE      *f;
+
+    *key = EVP_EC_gen("P-256");
+    *cert = X509_new();
+    (void)X509_set_version(*cert, X509_VERSION_3);
+    (void)ASN1_INTEGER_set(X509_get_serialNumber(*cert), (long)(clock_monotonic_ns() & 0xffffff));
+    (void)X509_gmtime_adj(X509_getm_notBefore(*cert), -60);
+    (void)X509_gmtime_adj(X509_getm_notAfter(*cert), 3600);
+    subject = X509_get_subject_name(*cert);
+    (void)X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_UTF8, (const unsigned char *)name, -1, -1, 0);
+    (void)X509_set_issuer_name(*cert, by ? X509_get_subject_name(by) : subject);
+    (void)X509_set_pubkey(*cert, *key);
+    add_extension(*cert, NID_basic_constraints, by ? "critical,CA:FALSE" : "critical,CA:TRUE");
+    if (by)
+        add_extension(*cert, NID_subject_alt_name, "IP:127.0.0.1");
+    assert_true(X509_sign(*cert, by ? by_key : *key, EVP_sha256()) > 0);
+    (void)snprintf(file, sizeof(file), "%s.pem", name);
+    f = fopen(path_of(file), "w");
+    assert_int_equal(PEM_write_X509(f, *cert), 1);
+    (void)fclose(f);
+    (void)snprintf(file, sizeof(file), "%s.key", name);
+    f = fopen(path_of(file), "w");
+    assert_int_equal(PEM_write_PrivateKey(f, *key, NULL, NULL, 0, NULL, NULL), 1);
+    (void)fclose(f);
+}
+
+static void write_node(const char *authority, const char *node)
+{
+    X509     *ca, *cert;
+    EVP_PKEY *ca_key, *key;
+
+    write_identity(authority, &ca, &ca_key, NULL, NULL);
+    write_identity(node, &cert, &key, ca, ca_key);
+    X509_free(ca);
+    X509_free(cert);
+    EVP_PKEY_free(ca_key);
+    EVP_PKEY_free(key);
+}
+
+static struct links_config tls_config(unsigned site, const char *authority, const char *node)
+{
+    struct links_config c = plain_config(site);
+    char                name[64];
+
+    c.plain = false;
+    (void)snprintf(name, sizeof(name), "%s.pem", authority);
+    c.cacertfile = path_of(name);
+    (void)snprintf(name, sizeof(name), "%s.pem", node);
+    c.certfile = path_of(name);
+    (void)snprintf(name, sizeof(name), "%s.key", node);
+    c.keyfile = path_of(name);
+    return c;
+}
+
+static void test_certificates_decide_who_comes(void **state)
+{
+    struct links_config config;
+
+    (void)state;
+    assert_non_null(mkdtemp(folder));
+    write_node("ca", "node");
+    write_node("stranger-ca", "stranger");
+    for (unsigned i = 1; i <= 2; i++) {
+        config = tls_config(i, "ca", "node");
+        assert_int_equal(start(i, &config), ST_OK);
+    }
+    config = tls_config(3, "ca", "stranger");    /* it would take the others, they do not take it */
+    assert_int_equal(start(3, &config), ST_OK);
+    introduce(3, 1);
+    introduce(1, 3);
+    introduce(2, 1);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+    for (uint32_t i = 0; i < 5000; i++)
+        send_number(1, 2, i);
+    wait_for(&nodes[2], &nodes[2].messages, 5000);
+    assert_int_equal(now(&nodes[2], &nodes[2].out_of_order), 0);
+    assert_int_equal(links_each_up(nodes[3].links, NULL, NULL), 0);
+    config.keyfile = path_of("node.key");
+    assert_int_equal(start(4, &config), ST_INVALID);    /* another's key */
+}
+
+static int remove_folder(void **state)
+{
+    static const char *const files[] = { "ca.pem",          "ca.key",          "node.pem",     "node.key",
+                                         "stranger-ca.pem", "stranger-ca.key", "stranger.pem", "stranger.key" };
+
+    for (unsigned i = 0; i < ARRAY_LEN(files); i++)
+        (void)unlink(path_of(files[i]));
+    (void)rmdir(folder);
+    return stop_all(state);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(test_all_meet_through_one, stop_all),
+        cmocka_unit_test_teardown(test_messages_keep_their_order, stop_all),
+        cmocka_unit_test_teardown(test_urgent_overtakes_bulk, stop_all),
+        cmocka_unit_test_teardown(test_an_answer_goes_however_much_waits, stop_all),
+        cmocka_unit_test_teardown(test_a_node_that_comes_back_is_found, stop_all),
+        cmocka_unit_test_teardown(test_nobody_is_lost_to_a_machine_that_stood_still, stop_all),
+        cmocka_unit_test(test_strangers_are_refused),
+        cmocka_unit_test_teardown(test_a_refused_node_stays_outside, stop_all),
+        cmocka_unit_test_teardown(test_garbage_ends_its_connection_alone, stop_all),
+        cmocka_unit_test_teardown(test_strangers_take_turns, stop_all),
+        cmocka_unit_test_teardown(test_plain_text_stays_at_home, stop_all),
+        cmocka_unit_test_teardown(test_certificates_decide_who_comes, remove_folder),
+    };
+
+    (void)signal(SIGPIPE, SIG_IGN);    /* as the broker */
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,148 @@
+/* test_disk_reserve.c - when a volume counts as full, when no longer, and who hears of it. */
+#include "storage/db/disk_reserve.h"
+
+#include "tests/unit/storage/fixture.h"
+
+enum { GIB_MIB = 1024 };
+
+/* A volume of which the test says how full it is. */
+static struct {
+    struct disk_space space;
+    bool              answers;
+    unsigned          asked;
+    unsigned          told;
+    bool              low;
+} volume;
+
+static bool ask(void *arg, const char *path, struct disk_space *out)
+{
+    assert_ptr_equal(arg, &volume);
+    assert_string_equal(path, "/volume");
+    volume.asked++;
+    *out = volume.space;
+    return volume.answers;
+}
+
+static void changed(void *arg, bool low, struct disk_space space)
+{
+    assert_ptr_equal(arg, &volume);
+    assert_int_equal(space.free_bytes, volume.space.free_bytes);
+    volume.told++;
+    volume.low = low;
+}
+
+static struct disk_reserve watched(uint64_t total_gib)
+{
+    struct disk_reserve         r;
+    struct disk_reserve_options o = { .path = "/volume", .changed = changed, .ask = ask, .arg = &volume };
+
+    memset(&volume, 0, sizeof(volume));
+    volume.answers = true;
+    volume.space.total_bytes = total_gib * GIB_MIB * MIB;
+    disk_reserve_init(&r, &o);
+    return r;
+}
+
+static bool low_with(struct disk_reserve *r, uint64_t free_mib)
+{
+    volume.space.free_bytes = free_mib * MIB;
+    disk_reserve_check(r);
+    return disk_reserve_is_low(r);
+}
+
+/* 5 % of 100 GiB is more than 1 GiB, 5 % of 10 GiB is less. */
+static void test_the_larger_of_both_limits_counts(void **state)
+{
+    struct disk_reserve large = watched(100);
+    struct disk_reserve small;
+
+    (void)state;
+    assert_false(low_with(&large, 5 * GIB_MIB));
+    assert_true(low_with(&large, 5 * GIB_MIB - 1));
+    small = watched(10);
+    assert_false(low_with(&small, GIB_MIB));
+    assert_true(low_with(&small, GIB_MIB - 1));
+}
+
+static void test_it_recovers_by_itself_with_a_margin(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    assert_true(low_with(&r, 1000));
+    assert_true(logged("disk_reserve_reached path=/volume"));
+    assert_int_equal(volume.told, 1);
+    assert_true(volume.low);
+    assert_true(low_with(&r, GIB_MIB + 100));    /* above the reserve, not above the margin */
+    assert_int_equal(volume.told, 1);
+    assert_false(low_with(&r, GIB_MIB * 12 / 10 + 1));
+    assert_int_equal(volume.told, 2);
+    assert_false(volume.low);
+    assert_true(logged("disk_reserve_recovered path=/volume"));
+    assert_false(low_with(&r, GIB_MIB + 100));    /* and it does not flap */
+    assert_int_equal(volume.told, 2);
+}
+
+static void test_the_reserve_may_change_and_may_be_none(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    assert_true(low_with(&r, 500));
+    disk_reserve_set(&r, 100 * MIB, 1);
+    assert_false(low_with(&r, 500));
+    assert_true(low_with(&r, 102));    /* 1 % is more than 100 MiB */
+    disk_reserve_set(&r, 0, 0);
+    assert_false(low_with(&r, 0));
+    disk_reserve_set(&r, 0, 10);
+    assert_true(low_with(&r, GIB_MIB - 1));
+}
+
+static void test_it_asks_once_a_second(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    volume.space.free_bytes = 5ull * GIB_MIB * MIB;
+    for (uint64_t now_ms = 5000; now_ms < 8000; now_ms += 50)
+        disk_reserve_poll(&r, now_ms);
+    assert_int_equal(volume.asked, 3);
+}
+
+static void test_a_volume_that_cannot_be_asked_is_as_before(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    assert_true(low_with(&r, 1));
+    volume.answers = false;
+    assert_true(low_with(&r, 9 * GIB_MIB));
+    assert_true(logged("disk_space_unknown path=/volume"));
+    volume.answers = true;
+    assert_false(low_with(&r, 9 * GIB_MIB));
+}
+
+static void test_a_real_volume_answers(void **state)
+{
+    struct disk_reserve         r;
+    struct disk_reserve_options o = { .path = folder, .reserve_percent = 1, .reserve_bytes = UINT64_MAX / 4 };
+
+    (void)state;
+    disk_reserve_init(&r, &o);
+    disk_reserve_poll(&r, 0);
+    assert_true(disk_reserve_is_low(&r));    /* no volume has that much */
+    assert_true(logged("disk_reserve_reached"));
+}
+
+#define CASE(test) cmocka_unit_test_setup_teardown(test, folder_setup, folder_teardown)
+
+int main(void)
+{
+    static const struct CMUnitTest tests[] = {
+        CASE(test_the_larger_of_both_limits_counts),           CASE(test_it_recovers_by_itself_with_a_margin),
+        CASE(test_the_reserve_may_change_and_may_be_none),     CASE(test_it_asks_once_a_second),
+        CASE(test_a_volume_that_cannot_be_asked_is_as_before), CASE(test_a_real_volume_answers),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,182 @@
+/* test_receipts.c - QoS 2 from publishers with durable sessions: once between PUBLISH and PUBCOMP. */
+#include "tests/unit/storage/shard/topic_fixture.h"
+
+static const struct producer node_a = { .site = 1, .incarnation = 1, .lane = 0 };
+static const struct producer node_b = { .site = 2, .incarnation = 1, .lane = 0 };
+
+static const uint64_t sid = (uint64_t)5 << 48 | 1234;
+
+static struct pub_item qos2(uint32_t epoch, uint16_t packet_id, const char *payload)
+{
+    struct pub_item item = { .flags = PUB_RECEIPT, .sid = sid, .epoch = epoch, .packet_id = packet_id };
+
+    item.message = text_message("a", payload);
+    item.message.flags = 2;
+    return item;
+}
+
+static int take(struct bench *b, struct producer p, uint64_t number, uint32_t epoch, uint16_t packet_id,
+                const char *payload)
+{
+    struct pub_item item = qos2(epoch, packet_id, payload);
+
+    return publish_item(b, p, number, &item);
+}
+
+static void release(struct bench *b, uint32_t epoch, uint16_t packet_id, enum status status, uint64_t found)
+{
+    rrel_put(&b->command, &(struct rrel){ sid, epoch, packet_id });
+    bench_apply(b);
+    assert_int_equal(b->answer.status, status);
+    assert_int_equal(b->answer.value, found);
+}
+
+/* H4: the session has moved to node B and has completed the exchange there, when node A's copy arrives at last. */
+static void q2in_late_copy_of_fenced_node_dropped_s(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    uint64_t      fid = add_interest(b, "a", 1, NULL);
+    (void)state;
+
+    assert_int_equal(take(b, node_b, 1, 2, 7, "once"), PUB_STORED);
+    assert_int_equal(take(b, node_a, 1, 1, 7, "once"), PUB_FENCED);
+    release(b, 2, 7, ST_OK, 1);
+    assert_int_equal(take(b, node_a, 2, 1, 7, "once"), PUB_FENCED);    /* also when its receipt has gone */
+    release(b, 1, 7, ST_DENIED, 0);
+    bench_checkpoint(b);
+    bench_crash(b);
+    assert_int_equal(take(b, node_a, 3, 1, 8, "twice"), PUB_FENCED);
+    assert_string_equal(list_filter(b, fid), "1:once");
+    bench_free(b);
+}
+
+static void test_a_receipt_drops_the_same_identifier_until_it_is_released(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    uint64_t      fid = add_interest(b, "a", 1, NULL);
+    (void)state;
+
+    assert_int_equal(take(b, node_a, 1, 1, 7, "one"), PUB_STORED);
+    assert_int_equal(take(b, node_a, 2, 1, 7, "one"), PUB_DUPLICATE);
+    assert_int_equal(take(b, node_b, 1, 2, 7, "one"), PUB_DUPLICATE);    /* after a takeover, too */
+    assert_int_equal(take(b, node_a, 3, 1, 9, "x"), PUB_FENCED);         /* and that copy has fenced the old owner */
+    release(b, 2, 7, ST_OK, 1);
+    release(b, 2, 7, ST_OK, 0);                                          /* a PUBREL sent again */
+    assert_int_equal(take(b, node_b, 2, 2, 7, "two"), PUB_STORED);       /* the identifier in use again */
+    assert_string_equal(list_filter(b, fid), "1:one 2:two");
+    bench_free(b);
+}
+
+static void test_a_release_raises_the_epoch(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    (void)state;
+
+    (void)add_interest(b, "a", 1, NULL);
+    assert_int_equal(take(b, node_a, 1, 1, 7, "one"), PUB_STORED);
+    release(b, 3, 8, ST_OK, 0);
+    assert_int_equal(take(b, node_a, 2, 2, 9, "x"), PUB_FENCED);
+    release(b, 3, 7, ST_OK, 1);
+    bench_free(b);
+}
+
+/* T was decided: the receipt is kept, the message goes to transient subscribers alone. */
+static void q2in_transient_match_receipt_kept_b(void **state)
+{
+    struct bench   *b = bench_new(NULL, NULL);
+    uint64_t        fid = add_interest(b, "a", 1, NULL);
+    struct pub_item item = qos2(1, 7, "x");
+    (void)state;
+
+    item.flags |= PUB_RECEIPT_ONLY;
+    assert_int_equal(publish_item(b, node_a, 1, &item), PUB_NOBODY);
+    assert_int_equal(publish_item(b, node_a, 2, &item), PUB_DUPLICATE);
+    assert_string_equal(list_filter(b, fid), "");
+    release(b, 1, 7, ST_OK, 1);
+    bench_free(b);
+}
+
+static void test_many_identifiers_are_kept_apart(void **state)
+{
+    static bool   there[300];
+    struct bench *b = bench_new(NULL, NULL);
+    uint32_t      random = 1;
+    uint64_t      number = 0;
+    (void)state;
+
+    (void)add_interest(b, "a", 1, NULL);
+    for (int step = 0; step < 3000; step++) {
+        uint16_t id;
+
+        random = random * 1664525u + 1013904223u;
+        id = (uint16_t)(random >> 16) % ARRAY_LEN(there);
+        if (random >> 10 & 1) {
+            assert_int_equal(take(b, node_a, ++number, 1, id, "x"), there[id] ? PUB_DUPLICATE : PUB_STORED);
+            there[id] = true;
+        } else {
+            release(b, 1, id, ST_OK, there[id]);
+            there[id] = false;
+        }
+    }
+    bench_free(b);
+}
+
+static void test_rdrop_forgets_a_session(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    (void)state;
+
+    (void)add_interest(b, "a", 1, NULL);
+    assert_int_equal(take(b, node_a, 1, 2, 7, "one"), PUB_STORED);
+    rdrop_put(&b->command, sid);
+    bench_apply(b);
+    release(b, 2, 7, ST_OK, 0);
+    assert_int_equal(take(b, node_a, 2, 1, 7, "two"), PUB_STORED);
+    bench_free(b);
+}
+
+static void tick(struct bench *b, uint64_t minutes)
+{
+    b->time_ms += minutes * 60 * 1000;
+    clock_put(&b->command);
+    bench_apply(b);
+}
+
+/* The fence outlives every possible late copy; identifiers wait for their PUBREL however long. */
+static void test_an_empty_row_goes_when_an_hour_has_passed(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    (void)state;
+
+    (void)add_interest(b, "a", 1, NULL);
+    assert_int_equal(take(b, node_b, 1, 2, 7, "one"), PUB_STORED);
+    for (int i = 0; i < 200; i++)
+        tick(b, 1);
+    assert_int_equal(take(b, node_b, 2, 2, 7, "one"), PUB_DUPLICATE);
+    release(b, 2, 7, ST_OK, 1);
+    for (int i = 0; i < 59; i++)
+        tick(b, 1);
+    assert_int_equal(take(b, node_a, 1, 1, 7, "old"), PUB_FENCED);
+    for (int i = 0; i < 62; i++)
+        tick(b, 1);
+    assert_int_equal(take(b, node_a, 1, 1, 7, "new"), PUB_STORED);    /* nothing is left of it */
+    release(b, 1, 7, ST_OK, 1);
+    tick(b, 600);    /* also when the clock leaps over its minute */
+    assert_int_equal(take(b, node_a, 1, 0, 7, "newer"), PUB_STORED);
+    bench_free(b);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(q2in_late_copy_of_fenced_node_dropped_s),
+        cmocka_unit_test(test_a_receipt_drops_the_same_identifier_until_it_is_released),
+        cmocka_unit_test(test_a_release_raises_the_epoch),
+        cmocka_unit_test(q2in_transient_match_receipt_kept_b),
+        cmocka_unit_test(test_many_identifiers_are_kept_apart),
+        cmocka_unit_test(test_rdrop_forgets_a_session),
+        cmocka_unit_test(test_an_empty_row_goes_when_an_hour_has_passed),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
