@@ -42,7 +42,7 @@ target_compile_options(ms_flags INTERFACE
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
     target_compile_options(ms_flags INTERFACE -Wthread-safety)
 endif()
-target_link_options(ms_flags INTERFACE LINKER:--build-id)    # broker/lib/base/build_id.h
+target_link_options(ms_flags INTERFACE LINKER:--build-id LINKER:--as-needed)    # broker/lib/base/build_id.h
 if(MAINSPRING_SANITIZE)
     target_compile_options(ms_flags INTERFACE -fsanitize=${MAINSPRING_SANITIZE} -fno-omit-frame-pointer
         -fno-sanitize-recover=all)
@@ -66,31 +66,53 @@ find_package(Threads REQUIRED)
 find_package(OpenSSL 3 REQUIRED)
 find_package(ZLIB REQUIRED)
 find_package(PkgConfig REQUIRED)
-pkg_check_modules(EVENT REQUIRED IMPORTED_TARGET libevent_core libevent_extra)
-pkg_check_modules(EVENT_SSL REQUIRED IMPORTED_TARGET libevent_openssl)
+pkg_check_modules(EVENT REQUIRED IMPORTED_TARGET libevent_core)
+find_library(EVENT_SSL event_openssl REQUIRED)    # its .pc file would add libevent's HTTP, DNS and RPC code
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(PCRE2 REQUIRED IMPORTED_TARGET libpcre2-8)
 pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl)
-pkg_check_modules(PQ REQUIRED IMPORTED_TARGET libpq)
-pkg_check_modules(MARIADB REQUIRED IMPORTED_TARGET libmariadb)
-pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET hiredis)
-pkg_check_modules(LDAP REQUIRED IMPORTED_TARGET ldap)
-pkg_check_modules(RDKAFKA REQUIRED IMPORTED_TARGET rdkafka)
-find_library(PROTON qpid-proton REQUIRED)    # Debian's .pc file names a folder that is not there
 pkg_check_modules(LWS REQUIRED IMPORTED_TARGET libwebsockets)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv)
 pkg_check_modules(RAFT REQUIRED IMPORTED_TARGET raft)
-find_library(JQ jq REQUIRED)
 find_library(ROCKSDB rocksdb REQUIRED)
 find_library(CRYPT crypt REQUIRED)
 find_library(ARGON2 argon2 REQUIRED)
-pkg_check_modules(URCU IMPORTED_TARGET liburcu-qsbr liburcu-cds)
 
-set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT PkgConfig::EVENT_SSL PkgConfig::JANSSON Threads::Threads m)
-if(URCU_FOUND)
-    list(APPEND BASE_LIBS PkgConfig::URCU)
-    target_compile_definitions(ms_flags INTERFACE HAVE_URCU=1)
-endif()
+# ms_optional(NAME description PACKAGE pkg-config-name | LIBRARY name SOURCES glob...) defines the option
+# MAINSPRING_WITH_<NAME>, and a macro of that name that is 1 or 0. On: ${<NAME>_LIBS} is the library to link.
+# Off: the sources are left out of the build.
+function(ms_optional name description)
+    cmake_parse_arguments(arg "" "PACKAGE;LIBRARY" "SOURCES" ${ARGN})
+    option(MAINSPRING_WITH_${name} "${description}" ON)
+    target_compile_definitions(ms_flags INTERFACE MAINSPRING_WITH_${name}=$<BOOL:${MAINSPRING_WITH_${name}}>)
+    if(NOT MAINSPRING_WITH_${name})
+        file(GLOB sources RELATIVE ${CMAKE_SOURCE_DIR} ${arg_SOURCES})
+        set(LEFT_OUT ${LEFT_OUT} ${sources} PARENT_SCOPE)
+    elseif(arg_PACKAGE)
+        pkg_check_modules(${name} REQUIRED IMPORTED_TARGET ${arg_PACKAGE})
+        set(${name}_LIBS PkgConfig::${name} PARENT_SCOPE)
+    else()
+        find_library(${name}_LIBS ${arg_LIBRARY} REQUIRED)
+    endif()
+endfunction()
+
+ms_optional(POSTGRESQL "PostgreSQL and TimescaleDB: authentication, authorization, connectors" PACKAGE libpq
+    SOURCES broker/lib/db/postgresql*.c auth/backend/backend_postgresql.c bridge/connectors/*pgsql*.c
+            bridge/connectors/connector_timescale.c)
+ms_optional(MYSQL "MySQL and MariaDB: authentication, authorization, connector" PACKAGE libmariadb
+    SOURCES broker/lib/db/mysql*.c auth/backend/backend_mysql.c bridge/connectors/*mysql*.c)
+ms_optional(REDIS "Redis: authentication, authorization, connector" PACKAGE hiredis
+    SOURCES broker/lib/db/redis*.c auth/backend/backend_redis.c bridge/connectors/*redis*.c)
+ms_optional(LDAP "LDAP: authentication, authorization" PACKAGE ldap
+    SOURCES auth/backend/backend_ldap.c)
+ms_optional(KAFKA "Kafka connectors" PACKAGE rdkafka
+    SOURCES bridge/connectors/*kafka*.c)
+ms_optional(AMQP "RabbitMQ connector" LIBRARY qpid-proton    # Debian's .pc file names a folder that does not exist
+    SOURCES bridge/connectors/amqp*.c bridge/connectors/*rabbitmq*.c)
+ms_optional(JQ "The rule SQL function jq()" LIBRARY jq
+    SOURCES bridge/sql/jq_serve.c)
+
+set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT ${EVENT_SSL} PkgConfig::JANSSON Threads::Threads m)
 if(MAINSPRING_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
     list(PREPEND BASE_LIBS PkgConfig::JEMALLOC)
@@ -142,7 +164,7 @@ ms_library(broker/lib/mqtt    LOG BASE    USES broker/lib/base)
 ms_library(broker/lib/expr    LOG BASE    USES broker/lib/base LINK PkgConfig::PCRE2)
 ms_library(conf               LOG CONF    USES broker/lib/expr broker/lib/mqtt)
 ms_library(broker/lib/client  LOG BASE    USES conf LINK PkgConfig::CURL)
-ms_library(broker/lib/db      LOG BASE    USES broker/lib/client LINK PkgConfig::PQ PkgConfig::MARIADB PkgConfig::HIREDIS)
+ms_library(broker/lib/db      LOG BASE    USES broker/lib/client LINK ${POSTGRESQL_LIBS} ${MYSQL_LIBS} ${REDIS_LIBS})
 
 ms_library(storage/db         LOG STORAGE USES broker/lib/mqtt LINK ${ROCKSDB})
 ms_library(storage/log        LOG STORAGE USES storage/db)
@@ -157,7 +179,7 @@ ms_library(cluster/tables     LOG CLUSTER USES cluster/consensus)
 ms_library(cluster/membership LOG CLUSTER USES cluster/tables conf LINK resolv)
 
 ms_library(auth               LOG AUTH    USES broker/lib/client)
-ms_library(auth/backend       LOG AUTH    USES auth broker/lib/db LINK PkgConfig::LDAP)
+ms_library(auth/backend       LOG AUTH    USES auth broker/lib/db LINK ${LDAP_LIBS})
 ms_library(auth/x509          LOG AUTH    USES auth)
 ms_library(auth/authn         LOG AUTH    USES auth/backend auth/x509 LINK ${CRYPT} ${ARGON2})
 ms_library(auth/authz         LOG AUTH    USES auth/backend auth/x509)
@@ -166,11 +188,11 @@ ms_library(broker/core        LOG BROKER  USES auth/authn auth/authz cluster/mem
                                           LINK PkgConfig::LWS PkgConfig::UV)
 
 ms_library(broker/feature     LOG FEATURE USES broker/core)
-ms_library(bridge/sql         LOG BRIDGE  USES broker/lib/client LINK ZLIB::ZLIB ${JQ})
+ms_library(bridge/sql         LOG BRIDGE  USES broker/lib/client LINK ZLIB::ZLIB ${JQ_LIBS})
 ms_library(bridge/queue       LOG BRIDGE  USES bridge/sql broker/core)
 ms_library(bridge/rules       LOG BRIDGE  USES bridge/queue)
 ms_library(bridge/delivery    LOG BRIDGE  USES bridge/rules)
-ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LINK PkgConfig::RDKAFKA ${PROTON})
+ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LINK ${KAFKA_LIBS} ${AMQP_LIBS})
 ms_library(bridge             LOG BRIDGE  USES bridge/connectors)
 
 ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
@@ -198,8 +220,7 @@ set_source_files_properties(${CMAKE_SOURCE_DIR}/broker/admin/assets.c PROPERTIES
 if(EXISTS ${CMAKE_SOURCE_DIR}/broker/main.c)
     add_executable(mainspring broker/main.c)
     if(MAINSPRING_JEMALLOC)    # first, and kept although nothing names it: it replaces malloc
-        target_link_options(mainspring PRIVATE -Wl,--no-as-needed)
-        target_link_libraries(mainspring PRIVATE PkgConfig::JEMALLOC)
+        target_link_libraries(mainspring PRIVATE -Wl,--push-state,--no-as-needed ${JEMALLOC_LINK_LIBRARIES} -Wl,--pop-state)
     endif()
     target_link_libraries(mainspring PRIVATE ms_broker_admin ms_broker_ctl)
 endif()

@@ -290,7 +290,11 @@ void bridge_reset_gate(bool transformations, const char *name)
 
 int bridge_serve_jq(void)
 {
+#if MAINSPRING_WITH_JQ
     return jq_serve();
+#else
+    return 1;    /* never started: the SQL parser refuses jq() */
+#endif
 }
 
 static bool somebody_hangs;    /* bridge_close() could not wait for it */

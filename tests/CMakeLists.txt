@@ -209,7 +209,9 @@ endforeach()
 
 # ---- a server that speaks Kafka's protocol, for tests/integration; not ours to sanitize --------------------------------
 
-add_executable(kafka_server support/servers/kafka_server.c)
-target_compile_definitions(kafka_server PRIVATE _GNU_SOURCE)
-target_link_libraries(kafka_server PRIVATE PkgConfig::RDKAFKA PkgConfig::JANSSON)
-set_target_properties(kafka_server PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/support)
+if(MAINSPRING_WITH_KAFKA)
+    add_executable(kafka_server support/servers/kafka_server.c)
+    target_compile_definitions(kafka_server PRIVATE _GNU_SOURCE)
+    target_link_libraries(kafka_server PRIVATE ${KAFKA_LIBS} PkgConfig::JANSSON)
+    set_target_properties(kafka_server PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/support)
+endif()

@@ -254,10 +254,18 @@ void backend_request_fini(struct backend_request *r)
 static const struct backend_driver *driver_of(enum conf_authn_backend kind)
 {
     switch (kind) {
+#if MAINSPRING_WITH_POSTGRESQL
     case CONF_BACKEND_POSTGRESQL: return &backend_postgresql;
+#endif
+#if MAINSPRING_WITH_MYSQL
     case CONF_BACKEND_MYSQL:      return &backend_mysql;
+#endif
+#if MAINSPRING_WITH_REDIS
     case CONF_BACKEND_REDIS:      return &backend_redis;
+#endif
+#if MAINSPRING_WITH_LDAP
     case CONF_BACKEND_LDAP:       return &backend_ldap;
+#endif
     default:                      return NULL;
     }
 }
@@ -304,7 +312,7 @@ enum status backend_open(const struct backend_options *o, struct conf *conf, str
     enum status                  st;
 
     if (!driver) {
-        (void)snprintf(error, error_size, "this build has no such back end");
+        (void)snprintf(error, error_size, "back end %s is not in this build", conf_authn_backend_word(o->kind));
         return ST_UNSUPPORTED;
     }
     b = mem_zalloc(sizeof(*b));

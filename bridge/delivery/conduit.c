@@ -86,7 +86,7 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
     struct conduit                 *l;
 
     if (!t) {
-        buffer_printf(why, "this build has no connectors of type %s", type);
+        buffer_printf(why, "connector type %s is not in this build", type);
         return NULL;
     }
     l = mem_zalloc(sizeof(*l));

@@ -334,7 +334,9 @@ void handover_start(struct broker *b)
     (void)pthread_cond_init(&handover.wake, &monotonic);
     (void)pthread_condattr_destroy(&monotonic);
     handover.started = pthread_create(&handover.thread, NULL, run, NULL) == 0;
-    if (!handover.started)
+    if (handover.started)
+        (void)pthread_setname_np(handover.thread, "handover");
+    else
         log_error(NULL, "handover_not_started reason=\"no thread\"");
 }
 

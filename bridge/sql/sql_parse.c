@@ -242,6 +242,10 @@ static struct sql_node *parse_call(struct parser *p, struct view name)
     if (call)
         return call;
     call = parser_node(p, NODE_CALL);
+    if (!MAINSPRING_WITH_JQ && view_eq(name, VIEW("jq"))) {
+        parser_complain(p, "function jq is not in this build");
+        return call;
+    }
     call->function = sql_function_find(name);
     if (!call->function) {
         parser_complain(p, "unknown function \"%.*s\"", (int)min_size(name.len, 60), name.p);

@@ -2,6 +2,7 @@
 #include "broker/core/worker.h"
 
 #include <sched.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
@@ -434,7 +435,13 @@ struct worker *worker_new(struct broker *b, unsigned index)
 
 bool worker_start(struct worker *w)
 {
-    return pthread_create(&w->thread, NULL, worker_main, w) == 0;
+    char name[16];
+
+    if (pthread_create(&w->thread, NULL, worker_main, w) != 0)
+        return false;
+    (void)snprintf(name, sizeof(name), "worker-%u", (unsigned)w->index);
+    (void)pthread_setname_np(w->thread, name);
+    return true;
 }
 
 struct call {

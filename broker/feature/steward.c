@@ -75,7 +75,9 @@ void steward_start(struct broker *b)
     hook_add_worker_started(on_worker_started);
     hook_add_worker_stopped(on_worker_stopped);
     steward.started = pthread_create(&steward.thread, NULL, serve, NULL) == 0;
-    if (!steward.started)
+    if (steward.started)
+        (void)pthread_setname_np(steward.thread, "housekeeping");
+    else
         log_error(NULL, "steward_thread_failed hint=\"alarms, traces and statistics are not looked after\"");
 }
 

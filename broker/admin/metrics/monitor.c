@@ -313,7 +313,9 @@ void monitor_start(const char *data_dir, unsigned sample_s)
         memcpy(monitor.seconds[i], monitor.before, sizeof(monitor.before));
     take_rates(monitor.before);
     monitor.started = pthread_create(&monitor.thread, NULL, monitor_thread, NULL) == 0;
-    if (!monitor.started)
+    if (monitor.started)
+        (void)pthread_setname_np(monitor.thread, "monitor");
+    else
         log_error(NULL, "monitor_thread_failed");
 }
 

@@ -239,6 +239,7 @@ void otel_start(struct broker *b)
     otel.stopping = false;
     if (pthread_create(&otel.thread, NULL, otel_thread, NULL) != 0)
         abort();
+    (void)pthread_setname_np(otel.thread, "opentelemetry");
     log_info(NULL, "opentelemetry_started endpoint=%s metrics=%d traces=%d logs=%d", otel.base,
              (int)conf->metrics.enable, (int)conf->traces.enable, (int)conf->logs.enable);
 }

@@ -64,7 +64,7 @@ def cpu_seconds(b):
 
 def wakeups(b):
     """How often the threads of the workers went to sleep."""
-    tasks = [t for t in Path(f"/proc/{b.pid}/task").iterdir() if (t / "comm").read_text().strip() == "mainspring"]
+    tasks = [t for t in Path(f"/proc/{b.pid}/task").iterdir() if (t / "comm").read_text().startswith(("mainspring", "worker-"))]
     return sum(int(line.split()[1]) for t in tasks for line in (t / "status").read_text().splitlines()
                if line.startswith("voluntary_ctxt_switches"))
 
