@@ -27,3 +27,9 @@ enum status auth_tables_remove(enum auth_table table, struct view key)
 {
     return ops ? ops->remove(tables, table, key) : ST_UNSUPPORTED;
 }
+
+enum status auth_tables_put_many(enum auth_table table, const struct view *pairs, size_t count, size_t *stored)
+{
+    *stored = 0;
+    return ops ? ops->put_many(tables, table, pairs, count, stored) : ST_UNSUPPORTED;
+}

@@ -21,6 +21,8 @@ struct auth_tables_ops {
     void (*watch)(void *tables, enum auth_table table, auth_row_fn *changed, void *arg);
     enum status (*put)(void *tables, enum auth_table table, struct view key, struct view value);
     enum status (*remove)(void *tables, enum auth_table table, struct view key);
+    /* `pairs` has a key and a value for each of `count` rows. They share commits; *stored is how many were written. */
+    enum status (*put_many)(void *tables, enum auth_table table, const struct view *pairs, size_t count, size_t *stored);
 };
 
 void auth_tables_set(const struct auth_tables_ops *ops, void *tables);
@@ -29,3 +31,4 @@ void auth_tables_set(const struct auth_tables_ops *ops, void *tables);
 MUST_USE enum status auth_tables_watch(enum auth_table table, auth_row_fn *changed, void *arg);
 MUST_USE enum status auth_tables_put(enum auth_table table, struct view key, struct view value);
 MUST_USE enum status auth_tables_remove(enum auth_table table, struct view key);
+MUST_USE enum status auth_tables_put_many(enum auth_table table, const struct view *pairs, size_t count, size_t *stored);

@@ -58,23 +58,17 @@ static bool add(void *arg, const struct user_file_row *row)
 
 static enum status bootstrap(const struct built_in *to, const struct authn_place *place, char *error, size_t error_size)
 {
-    char            *path = conf_expand_path(place->conf, to->conf->bootstrap_file);
     struct bootstrap b = { .to = to, .st = ST_OK };
-    char             why[160] = "a password cannot be hashed";
-    enum status      st = user_file_read(path, add, &b, why, sizeof(why));
+    enum status      st = user_file_bootstrap(place->conf, to->conf, add, &b, error, error_size);
 
-    if (st == ST_OK)
-        st = b.st;
-    if (st == ST_NOT_FOUND) {    /* the file EMQX's configuration names need not be there */
-        log_warn(NULL, "users_not_loaded file=%s reason=\"%s\"", path, why);
-        st = ST_OK;
-    } else if (st == ST_OK) {
-        log_info(NULL, "users_loaded chain=%s file=%s added=%zu known=%zu", place->group, path, b.added, b.known);
-    } else {
-        (void)snprintf(error, error_size, "bootstrap_file %s: %s", path, why);
-    }
-    free(path);
-    return st;
+    if (st != ST_OK)
+        return st;
+    if (b.st != ST_OK)
+        (void)snprintf(error, error_size, "bootstrap_file %s: a password cannot be hashed", to->conf->bootstrap_file);
+    else if (b.added + b.known > 0)
+        log_info(NULL, "users_loaded chain=%s file=%s added=%zu known=%zu", place->group, to->conf->bootstrap_file,
+                 b.added, b.known);
+    return b.st;
 }
 
 /* ---- the authenticator ---- */

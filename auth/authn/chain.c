@@ -84,7 +84,7 @@ static enum status element_open(struct element *e, const struct authn_place *pla
 static void element_open_or_refuse(struct element *e, const struct authn_place *place)
 {
     const struct conf_authenticator *a = place->self;
-    char                             error[256];
+    char                             error[768];
 
     if (element_open(e, place, error, sizeof(error)) == ST_OK)
         return;

@@ -371,22 +371,6 @@ static bool add_user(void *arg, const struct user_file_row *row)
     return true;
 }
 
-static enum status bootstrap(struct scram *s, const struct authn_place *place, char *error, size_t error_size)
-{
-    char       *path = conf_expand_path(place->conf, s->conf->bootstrap_file);
-    char        why[160] = "";
-    enum status st = user_file_read(path, add_user, s, why, sizeof(why));
-
-    if (st == ST_NOT_FOUND) {
-        log_warn(NULL, "users_not_loaded file=%s reason=\"%s\"", path, why);
-        st = ST_OK;
-    } else if (st != ST_OK) {
-        (void)snprintf(error, error_size, "bootstrap_file %s: %s", path, why);
-    }
-    free(path);
-    return st;
-}
-
 static void scram_close(void *state)
 {
     struct scram *s = state;
@@ -423,7 +407,7 @@ static enum status scram_open(const struct authn_place *place, void **state, cha
     } else if (s->conf->backend == CONF_BACKEND_HTTP) {
         st = open_server(s, place, error, error_size);
     } else if (s->conf->bootstrap_file[0]) {
-        st = bootstrap(s, place, error, error_size);
+        st = user_file_bootstrap(place->conf, s->conf, add_user, s, error, error_size);
     }
     if (st != ST_OK) {
         scram_close(s);

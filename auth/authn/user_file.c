@@ -1,164 +1,311 @@
-/* user_file.c - two forms, one kind of row. */
+/* user_file.c - CSV rows and JSON objects become the same columns, which one function then validates. */
 #include "auth/authn/user_file.h"
 
-#include <errno.h>
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/csv.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/mqtt/utf8.h"
 
-static const char *const columns[] = { "user_id", "password", "password_hash", "salt", "is_superuser" };
+/* EMQX's default for bootstrap_file. It is read where it exists, and only for password_based. */
+#define DEFAULT_FILE "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv"
 
-enum { COLUMNS = ARRAY_LEN(columns), FIELDS_MAX = 16 };
+enum { USER_ID, PASSWORD, PASSWORD_HASH, SALT, IS_SUPERUSER, NAMESPACE, COLUMNS };
 
-static struct user_file_row row_of(const struct view v[COLUMNS])
+static const char *const columns[COLUMNS] = { "user_id", "password",     "password_hash",
+                                              "salt",    "is_superuser", "namespace" };
+
+struct reading {
+    struct text_file               *file;
+    const struct user_file_options *options;
+    json_t                         *line_of_user; /* { user_id: line } */
+};
+
+/* ---- one row ---- */
+
+static size_t secret_column(const struct reading *r)
 {
-    return (struct user_file_row){ v[0], v[1], v[2], v[3], view_eq_str(v[4], "true") || view_eq_str(v[4], "1") };
+    return r->options->hashed ? PASSWORD_HASH : PASSWORD;
+}
+
+static size_t other_secret_column(const struct reading *r)
+{
+    return r->options->hashed ? PASSWORD : PASSWORD_HASH;
+}
+
+static enum status fail_with_other_type(const struct reading *r)
+{
+    const struct user_file_options *o = r->options;
+
+    if (!o->type_setting)
+        return text_file_fail(r->file, "the file has password_hash, but SCRAM needs plain passwords in the column "
+                                       "password, whatever bootstrap_type says");
+    return text_file_fail(r->file, "the file has %s and no %s; set %s = %s", columns[other_secret_column(r)],
+                          columns[secret_column(r)], o->type_setting, o->hashed ? "plain" : "hash");
+}
+
+static bool parse_flag(struct view text, bool *out)
+{
+    *out = text_is_word(text, "true") || text_is_word(text, "yes") || text_is_word(text, "1");
+    return *out || text.len == 0 || text_is_word(text, "false") || text_is_word(text, "no") || text_is_word(text, "0");
+}
+
+static bool values_are_usable(const struct reading *r, const struct view *values)
+{
+    for (size_t i = 0; i < COLUMNS; i++) {
+        struct view v = values[i];
+        const char *wrong = NULL;
+
+        if (v.len == 0 && (i == USER_ID || i == secret_column(r)))
+            wrong = "is missing or empty";
+        else if (v.len > UINT16_MAX)
+            wrong = "is longer than the 65535 bytes that MQTT allows";
+        else if (!utf8_valid(v, false))
+            wrong = "is not UTF-8; save the file as UTF-8";
+        else if (view_find(v, '\n') < v.len || view_find(v, '\r') < v.len)
+            wrong = "contains a line break";
+        else if (i == NAMESPACE && v.len > 0)
+            wrong = "is set, but namespaces are not supported";
+        if (wrong) {
+            text_file_leave_out(r->file, "%s %s", columns[i], wrong);
+            return false;
+        }
+    }
+    return true;
+}
+
+/* False ends the reading. */
+static bool pass_row_on(const struct reading *r, const struct view *v)
+{
+    struct user_file_row row = { v[USER_ID], v[PASSWORD], v[PASSWORD_HASH], v[SALT], false };
+    const json_t        *earlier;
+
+    if (!values_are_usable(r, v))
+        return true;
+    if (!parse_flag(text_trim(v[IS_SUPERUSER]), &row.is_superuser)) {
+        text_file_leave_out(r->file, "is_superuser is neither true nor false");
+        return true;
+    }
+    earlier = json_object_getn(r->line_of_user, row.user_id.p, row.user_id.len);
+    if (earlier) {
+        text_file_leave_out(r->file, "line %lld has the same user_id", json_integer_value(earlier));
+        return true;
+    }
+    (void)json_object_setn_new_nocheck(r->line_of_user, row.user_id.p, row.user_id.len, json_integer(r->file->line));
+    return r->options->row(r->options->arg, &row);
 }
 
 /* ---- CSV ---- */
 
-/* Splits a line; "quoted, with ""quotes"" in it" is undone in place. Returns the number of fields. */
-static size_t split(char *line, struct view fields[FIELDS_MAX])
+static enum status read_csv(const struct reading *r)
 {
-    size_t count = 0;
-    char  *at = line;
+    struct csv  csv;
+    struct view values[COLUMNS];
+    enum status st;
 
-    while (count < FIELDS_MAX) {
-        char *to = at, *from = at;
-        bool  quoted = *from == '"';
-
-        fields[count].p = at;
-        from += quoted;
-        while (*from && (quoted || *from != ',')) {
-            if (quoted && *from == '"') {
-                if (from[1] != '"') {
-                    quoted = false;
-                    from++;
-                    continue;
-                }
-                from++;
-            }
-            *to++ = *from++;
-        }
-        fields[count].len = (size_t)(to - at);
-        count++;
-        if (!*from)
-            break;
-        at = from + 1;
+    csv_init(&csv, r->file, ',');
+    st = csv_read_header(&csv, columns, COLUMNS, 1);
+    /* A header without rows is fine with either type: EMQX installs such a file. */
+    if (st == ST_OK && !csv_has_column(&csv, secret_column(r)) && text_trim(r->file->rest).len > 0) {
+        st = csv_has_column(&csv, other_secret_column(r))
+                 ? fail_with_other_type(r)
+                 : text_file_fail(r->file, "line %u: the header has no column %s", r->file->line,
+                                  columns[secret_column(r)]);
     }
-    return count;
-}
-
-static enum status read_header(char *line, int column_of[FIELDS_MAX], char *error, size_t error_size)
-{
-    struct view fields[FIELDS_MAX];
-    size_t      count = split(line, fields);
-    bool        has_id = false;
-
-    for (size_t i = 0; i < count; i++) {
-        column_of[i] = -1;
-        for (int k = 0; k < (int)COLUMNS; k++) {
-            if (view_eq_str(fields[i], columns[k]))
-                column_of[i] = k;
-        }
-        has_id |= column_of[i] == 0;
-    }
-    if (has_id)
-        return ST_OK;
-    (void)snprintf(error, error_size, "line 1 does not name a column user_id");
-    return ST_INVALID;
-}
-
-static enum status read_csv(FILE *f, user_file_fn *fn, void *arg, char *error, size_t error_size)
-{
-    int         column_of[FIELDS_MAX] = { 0 };
-    char       *line = NULL;
-    size_t      room = 0, number = 0;
-    enum status st = ST_OK;
-
-    for (ssize_t n; st == ST_OK && (n = getline(&line, &room, f)) >= 0;) {
-        struct view          fields[FIELDS_MAX], v[COLUMNS] = { 0 };
-        struct user_file_row row;
-        size_t               count;
-
-        while (n > 0 && (line[n - 1] == '\n' || line[n - 1] == '\r'))
-            line[--n] = '\0';
-        if (n == 0)
-            continue;
-        if (number++ == 0) {
-            st = read_header(line, column_of, error, error_size);
-            continue;
-        }
-        count = split(line, fields);
-        for (size_t i = 0; i < count; i++) {
-            if (column_of[i] >= 0)
-                v[column_of[i]] = fields[i];
-        }
-        row = row_of(v);
-        if (row.user_id.len == 0) {
-            (void)snprintf(error, error_size, "row %zu has no user_id", number);
-            st = ST_INVALID;
-        } else if (!fn(arg, &row)) {
-            break;
-        }
-    }
-    free(line);
+    while (st == ST_OK && csv_next_row(&csv, values) && pass_row_on(r, values)) {}
+    csv_fini(&csv);
     return st;
 }
 
 /* ---- JSON ---- */
 
-static struct view text_of(const json_t *v)
+/* jansson keeps no positions, so this walks the valid text beside it: to the first byte of the array's next element. */
+static void advance_to_element(struct text_file *f, unsigned *depth)
 {
-    if (json_is_string(v))
-        return (struct view){ json_string_value(v), json_string_length(v) };
-    return json_is_true(v) ? VIEW("true") : VIEW_NONE;
+    bool in_string = false, element_follows = false;
+
+    for (; f->rest.len > 0; f->rest = view_skip(f->rest, 1)) {
+        char c = f->rest.p[0];
+
+        if (c == '\n' || (c == '\r' && !view_starts_with(f->rest, VIEW("\r\n"))))
+            f->line++;
+        if (in_string && c == '\\')
+            f->rest = view_skip(f->rest, 1);
+        else if (element_follows && !strchr(" \t\r\n", c))
+            return;
+        else if (c == '"')
+            in_string = !in_string;
+        else if (!in_string && (c == '[' || c == '{'))
+            element_follows = ++*depth == 1;
+        else if (!in_string && (c == ']' || c == '}'))
+            --*depth;
+        else if (!in_string && c == ',')
+            element_follows = *depth == 1;
+    }
 }
 
-static enum status read_json(FILE *f, user_file_fn *fn, void *arg, char *error, size_t error_size)
+/* An integer stands for its digits, which are written to `digits`. */
+static bool json_to_text(const json_t *v, char digits[static 24], struct view *out)
+{
+    if (json_is_string(v)) {
+        *out = (struct view){ json_string_value(v), json_string_length(v) };
+    } else if (json_is_integer(v)) {
+        (void)snprintf(digits, 24, "%lld", json_integer_value(v));
+        *out = view_of(digits);
+    } else {
+        *out = VIEW("");
+    }
+    return json_is_string(v) || json_is_integer(v) || json_is_null(v);
+}
+
+static bool read_element(const struct reading *r, json_t *element)
+{
+    struct view values[COLUMNS] = { 0 };
+    char        digits[COLUMNS][24];
+    const char *key;
+    json_t     *v;
+
+    if (!json_is_object(element)) {
+        text_file_leave_out(r->file, "expected an object with user_id and %s", columns[secret_column(r)]);
+        return true;
+    }
+    json_object_foreach(element, key, v) {
+        int column = csv_find_name(columns, COLUMNS, view_of(key));
+
+        if (column < 0) {
+            text_file_warn(r->file, "the key '%.60s' is unknown and ignored", key);
+        } else if (values[column].p) {
+            text_file_leave_out(r->file, "%s is given twice", columns[column]);
+            return true;
+        } else if (column == IS_SUPERUSER && json_is_boolean(v)) {
+            values[column] = view_of(json_is_true(v) ? "true" : "false");
+        } else if (!json_to_text(v, digits[column], &values[column])) {
+            text_file_leave_out(r->file, "%s is not a string; put it in quotes", columns[column]);
+            return true;
+        }
+    }
+    return pass_row_on(r, values);
+}
+
+static bool some_element_has(json_t *array, size_t column)
+{
+    for (size_t i = 0; i < json_array_size(array); i++) {
+        const char *key;
+        json_t     *v;
+
+        json_object_foreach(json_array_get(array, i), key, v) {
+            if (csv_find_name(columns, COLUMNS, view_of(key)) == (int)column)
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Puts the element's number before each reason, because a whole array may stand on one line. */
+struct element_problems {
+    text_problem_fn *fn;
+    void            *arg;
+    size_t           number;
+};
+
+static void report_element(void *arg, unsigned line, bool left_out, const char *reason)
+{
+    const struct element_problems *e = arg;
+    char                           text[400];
+
+    (void)snprintf(text, sizeof(text), "element %zu: %s", e->number, reason);
+    if (e->fn)
+        e->fn(e->arg, line, left_out, text);
+}
+
+static void read_elements(const struct reading *r, json_t *array)
+{
+    struct text_file       *f = r->file;
+    struct element_problems problems = { f->problem, f->problem_arg, 0 };
+    unsigned                depth = 0;
+
+    f->problem = report_element;
+    f->problem_arg = &problems;
+    f->line = 1;
+    while (problems.number < json_array_size(array)) {
+        advance_to_element(f, &depth);
+        if (!read_element(r, json_array_get(array, problems.number++)))
+            break;
+    }
+    f->problem = problems.fn;
+    f->problem_arg = problems.arg;
+}
+
+static enum status read_json(const struct reading *r)
 {
     json_error_t why;
-    json_t      *all = json_loadf(f, JSON_REJECT_DUPLICATES, &why), *item;
+    json_t      *all = json_loadb(r->file->rest.p, r->file->rest.len, JSON_REJECT_DUPLICATES, &why);
     enum status  st = ST_OK;
-    size_t       i;
 
-    if (!json_is_array(all)) {
-        (void)snprintf(error, error_size, "line %d: %s", why.line, all ? "not an array" : why.text);
-        json_decref(all);
-        return ST_INVALID;
-    }
-    json_array_foreach(all, i, item) {
-        struct view          v[COLUMNS];
-        struct user_file_row row;
+    if (!all) {
+        const char *excerpt = strstr(why.text, " near "); /* it may be a password */
 
-        for (size_t k = 0; k < COLUMNS; k++)
-            v[k] = text_of(json_object_get(item, columns[k]));
-        row = row_of(v);
-        if (row.user_id.len == 0) {
-            (void)snprintf(error, error_size, "element %zu has no user_id", i + 1);
-            st = ST_INVALID;
-        }
-        if (st != ST_OK || !fn(arg, &row))
-            break;
+        st = text_file_fail(r->file, "line %d, column %d: invalid JSON: %.*s", why.line, why.column,
+                            (int)(excerpt ? (size_t)(excerpt - why.text) : strlen(why.text)), why.text);
+    } else if (!json_is_array(all)) {
+        st = text_file_fail(r->file, "expected a JSON array of users, found an object");
+    } else if (!some_element_has(all, secret_column(r)) && some_element_has(all, other_secret_column(r))) {
+        st = fail_with_other_type(r);
+    } else {
+        read_elements(r, all);
     }
     json_decref(all);
     return st;
 }
 
-enum status user_file_read(const char *path, user_file_fn *fn, void *arg, char *error, size_t error_size)
-{
-    size_t      len = strlen(path);
-    bool        is_json = len > 5 && strcmp(path + len - 5, ".json") == 0;
-    FILE       *f = fopen(path, "re");
-    enum status st;
+/* ---- files ---- */
 
-    if (!f) {
-        (void)snprintf(error, error_size, "%s", strerror(errno));
-        return errno == ENOENT ? ST_NOT_FOUND : ST_IO;
-    }
-    st = is_json ? read_json(f, fn, arg, error, error_size) : read_csv(f, fn, arg, error, error_size);
-    (void)fclose(f);
+enum status user_file_read(struct text_file *f, const struct user_file_options *o)
+{
+    struct reading r = { f, o, json_object() };
+    struct view    text = text_trim(f->rest);
+    enum status    st = text.len > 0 && (text.p[0] == '[' || text.p[0] == '{') ? read_json(&r) : read_csv(&r);
+
+    json_decref(r.line_of_user);
     return st;
+}
+
+static void log_problem(void *path, unsigned line, bool left_out, const char *reason)
+{
+    if (left_out)
+        log_error(NULL, "user_row_ignored file=%s line=%u reason=\"%s\"", (const char *)path, line, reason);
+    else
+        log_warn(NULL, "user_file_warning file=%s line=%u reason=\"%s\"", (const char *)path, line, reason);
+}
+
+enum status user_file_bootstrap(const struct conf *conf, const struct conf_authenticator *a, user_file_fn *fn,
+                                void *arg, char *error, size_t error_size)
+{
+    bool                     is_scram = a->mechanism == CONF_MECHANISM_SCRAM;
+    bool                     is_default = strcmp(a->bootstrap_file, DEFAULT_FILE) == 0;
+    struct user_file_options options = { .hashed = !is_scram && a->bootstrap_type != CONF_BOOTSTRAP_PLAIN,
+                                         .type_setting = is_scram ? NULL : "bootstrap_type",
+                                         .row = fn,
+                                         .arg = arg };
+    struct text_file         f;
+    char                    *path;
+    enum status              st;
+
+    if (!a->bootstrap_file[0] || (is_default && is_scram))
+        return ST_OK;
+    path = conf_expand_path(conf, a->bootstrap_file);
+    st = text_file_open(&f, path);
+    f.problem = log_problem;
+    f.problem_arg = path;
+    if (st == ST_OK)
+        st = user_file_read(&f, &options);
+    if (st == ST_NOT_FOUND && !is_default)
+        log_warn(NULL, "users_not_loaded file=%s reason=\"%s\"", path, f.error);
+    else if (st != ST_OK)
+        (void)snprintf(error, error_size, "bootstrap_file %s: %s", path, f.error);
+    text_file_close(&f);
+    free(path);
+    return st == ST_NOT_FOUND ? ST_OK : st;
 }

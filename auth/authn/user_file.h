@@ -1,19 +1,19 @@
 #pragma once
 /*
- * user_file.h - users from a CSV or JSON file, as EMQX's bootstrap_file. Private to auth/.
+ * user_file.h - users from CSV or JSON, for bootstrap_file and for the import over REST. Private to auth/.
  *
- *      user_id,password,is_superuser                   bootstrap_type = plain
- *      user_id,password_hash,salt,is_superuser         bootstrap_type = hash
+ *      user_id,password,is_superuser                   plain passwords
+ *      user_id,password_hash,salt,is_superuser         hashes
  *
- * The first line names the columns, in any order; a file that ends in .json is an
- * array of objects with these keys.
+ * A file that begins with [ is a JSON array of objects with these keys; any other is CSV (csv.h). A row without its
+ * password or hash is never passed on.
  *
- * Threads    main.
+ * Threads    any that may wait.
  */
-#include "broker/lib/base/status.h"
-#include "broker/lib/base/view.h"
+#include "broker/lib/base/text_file.h"
+#include "conf/conf.h"
 
-/* A row; what its columns do not have is empty. Views are good for the call. */
+/* The views are valid during the call. `password` or `password_hash`, whichever was asked for, is not empty. */
 struct user_file_row {
     struct view user_id;
     struct view password;
@@ -24,5 +24,18 @@ struct user_file_row {
 /* False ends the reading. */
 typedef bool user_file_fn(void *arg, const struct user_file_row *row);
 
-/* ST_NOT_FOUND: no such file; ST_INVALID: `error` says where. Rows before that were reported. */
-MUST_USE enum status user_file_read(const char *path, user_file_fn *fn, void *arg, char *error, size_t error_size);
+struct user_file_options {
+    bool          hashed;
+    const char   *type_setting; /* what chooses `hashed`, for messages: "bootstrap_type". NULL: nothing does */
+    user_file_fn *row;
+    void         *arg;
+};
+
+/* Rows that cannot be used go to the file's `problem` function. ST_INVALID: the file as a whole cannot be used, its
+ * `error` says why, and no row was passed on. */
+MUST_USE enum status user_file_read(struct text_file *f, const struct user_file_options *o);
+
+/* Reads the bootstrap_file of an authenticator, and logs each row that is left out. A missing file is logged and is not a
+ * failure. */
+MUST_USE enum status user_file_bootstrap(const struct conf *conf, const struct conf_authenticator *a, user_file_fn *fn,
+                                         void *arg, char *error, size_t error_size);

@@ -7,9 +7,9 @@
 
 #include "auth/auth_tables.h"
 #include "auth/authn/chain.h"
-#include "auth/services.h"
 #include "auth/authn/user_file.h"
 #include "auth/authn/user_store.h"
+#include "auth/services.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 
@@ -204,60 +204,118 @@ enum status auth_users_each(const char *chain, const char *id, auth_user_fn *fn,
 
 /* ---- many at once ---- */
 
+enum { IMPORT_BATCH = 256, IMPORT_PROBLEMS_MAX = 100 };
+
+/* Rows wait here, so that one synced write stores many of them. */
 struct import {
     const struct place *place;
+    struct text_file    file;
     bool                hashed;
     struct auth_import *counts;
+    size_t              waiting;
+    struct view         pairs[2 * IMPORT_BATCH];    /* key and row; both are allocated */
+    unsigned            lines[IMPORT_BATCH];
+    bool                known[IMPORT_BATCH];
 };
 
-static enum status import_hashed(const struct place *p, const struct user_file_row *row)
+static void note_import_problem(void *arg, unsigned line, bool left_out, const char *reason)
 {
-    return keep(p, &(struct user){ .id = row->user_id, .hash = row->password_hash, .salt = row->salt, .is_superuser = row->is_superuser });
+    struct auth_import *counts = arg;
+    json_t             *list = left_out ? counts->errors : counts->warnings;
+
+    counts->failed += left_out;
+    if (left_out)
+        log_limited(LOG_WARN, NULL, "user_import_row_failed line=%u reason=\"%s\"", line, reason);
+    if (json_array_size(list) < IMPORT_PROBLEMS_MAX)
+        (void)json_array_append_new(list, json_pack("{s:I, s:s}", "line", (json_int_t)line, "reason", reason));
 }
 
-static enum status import_plain(const struct place *p, const struct user_file_row *row, bool known)
+static void commit_import(struct import *i)
 {
-    char       *password = mem_strndup(row->password);
-    enum status st = set(p, row->user_id, &(struct auth_user_change){ !known, password, &row->is_superuser });
+    size_t      stored;
+    enum status st = auth_tables_put_many(AUTH_TABLE_USERS, i->pairs, i->waiting, &stored);
 
-    OPENSSL_cleanse(password, row->password.len);
-    free(password);
-    return st;
+    for (size_t k = 0; k < i->waiting; k++) {
+        if (k >= stored)
+            note_import_problem(i->counts, i->lines[k], true, status_text(st));
+        else if (i->known[k])
+            i->counts->override++;
+        else
+            i->counts->success++;
+    }
+    for (size_t k = 0; k < 2 * i->waiting; k++)
+        OPENSSL_clear_free((void *)(uintptr_t)i->pairs[k].p, i->pairs[k].len);
+    i->waiting = 0;
 }
 
-static bool import_row(void *arg, const struct user_file_row *row)
+static struct view copy_for_import(struct view v)
+{
+    char *copy = OPENSSL_memdup(v.p, v.len);
+
+    if (!copy)
+        abort();
+    return (struct view){ copy, v.len };
+}
+
+static void queue_import(struct import *i, const struct user *u, char *row)
+{
+    struct buffer key, text;
+    struct user   old;
+
+    buffer_init(&key);
+    buffer_init(&text);
+    make_key(i->place->store, u->id, &key);
+    i->known[i->waiting] = user_store_find(user_store_get(i->place->store), u->id, &text, &old);
+    i->lines[i->waiting] = i->file.line;
+    i->pairs[2 * i->waiting] = copy_for_import(buffer_view(&key));
+    i->pairs[2 * i->waiting + 1] = copy_for_import(view_of(row));
+    OPENSSL_cleanse(row, strlen(row));
+    buffer_fini(&key);
+    buffer_fini(&text);
+    if (++i->waiting == IMPORT_BATCH)
+        commit_import(i);
+}
+
+static bool import_row(void *arg, const struct user_file_row *from)
 {
     struct import *i = arg;
-    struct buffer  text;
-    struct user    u;
-    bool           known;
-    bool           usable = i->hashed ? row->password_hash.len > 0 : row->password.len > 0;
-    enum status    st = ST_INVALID;
+    struct user    u = { .id = from->user_id, .hash = from->password_hash, .salt = from->salt, .is_superuser = from->is_superuser };
+    struct buffer  made;
+    char          *row = NULL;
 
-    buffer_init(&text);
-    known = user_store_find(user_store_get(i->place->store), row->user_id, &text, &u);
-    buffer_fini(&text);
-    if (usable)
-        st = i->hashed ? import_hashed(i->place, row) : import_plain(i->place, row, known);
-    i->counts->total++;
-    i->counts->failed += st != ST_OK;
-    i->counts->override += st == ST_OK && known;
-    i->counts->success += st == ST_OK && !known;
+    buffer_init(&made);
+    if (i->hashed || i->place->ops->make_user(i->place->state, from->password, &made, &u) == ST_OK)
+        row = make_row(&u);
+    if (row)
+        queue_import(i, &u, row);
+    else
+        text_file_leave_out(&i->file, "the password cannot be hashed");
+    free(row);
+    buffer_fini(&made);
     return true;
 }
 
-enum status auth_users_import(const char *chain, const char *id, const char *path, bool hashed, struct auth_import *out,
-                              char *error, size_t error_size)
+enum status auth_users_import(const char *chain, const char *id, struct view content, bool hashed,
+                              struct auth_import *out, char *error, size_t error_size)
 {
-    struct place p;
-    enum status  st = find(chain, id, &p);
+    struct place  p;
+    struct import i = { .place = &p, .hashed = hashed, .counts = out };
+    enum status   st = find(chain, id, &p);
 
-    *out = (struct auth_import){ 0 };
+    *out = (struct auth_import){ .errors = json_array(), .warnings = json_array() };
     if (st != ST_OK)
         return st;
-    st = user_file_read(path, import_row, &(struct import){ &p, hashed, out }, error, error_size);
+    st = text_file_open_bytes(&i.file, content);
+    i.file.problem = note_import_problem;
+    i.file.problem_arg = out;
+    if (st == ST_OK)
+        st = user_file_read(&i.file, &(struct user_file_options){ hashed, "the query parameter type", import_row, &i });
+    commit_import(&i);
+    out->total = out->success + out->override + out->failed;
+    (void)snprintf(error, error_size, "%s", i.file.error);
+    text_file_close(&i.file);
     chains_unref(p.chains);
-    return st;
+    return st == ST_OK ? ST_OK : ST_INVALID;
 }
 
 void auth_counts_sample(void)

@@ -9,6 +9,8 @@
  * Errors     ST_NOT_FOUND: no such authenticator with users, or no such user; ST_EXISTS; else of the table.
  * Threads    auth_users_watch: main. set, delete: any that may wait, no worker. The rest: any.
  */
+#include <jansson.h>
+
 #include "broker/lib/base/pace.h"
 #include "broker/lib/base/status.h"
 #include "broker/lib/base/view.h"
@@ -30,12 +32,15 @@ MUST_USE enum status auth_user_get(const char *chain, const char *id, struct vie
 typedef void auth_user_fn(void *arg, struct view user, bool is_superuser);
 MUST_USE enum status auth_users_each(const char *chain, const char *id, auth_user_fn *fn, void *arg);
 
-/* Adds the users of a file (user_file.h); those that are there get what it says. Names of EMQX. */
+/* The outcome of an import. The counts have EMQX's names. */
 struct auth_import {
-    size_t total, success, override, failed;
+    size_t  total, success, override, failed;
+    json_t *errors;      /* [{ line, reason }] of the first 100 rows that failed; the caller's, also after a failure */
+    json_t *warnings;    /* the same for warnings */
 };
-/* ST_INVALID: `error` says where; rows before that are in. Thread: any that may wait, no worker. */
-MUST_USE enum status auth_users_import(const char *chain, const char *id, const char *path, bool hashed,
+/* Adds the users of an uploaded file (user_file.h), and replaces those that exist. ST_INVALID: the file as a whole cannot
+ * be used, `error` says why, and nothing was changed. Thread: any that may wait, no worker. */
+MUST_USE enum status auth_users_import(const char *chain, const char *id, struct view content, bool hashed,
                                        struct auth_import *out, char *error, size_t error_size);
 
 /* One authenticator since it was set up. */

@@ -17,6 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "broker/admin/api_key_file.h"
 #include "broker/admin/token.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
@@ -525,59 +526,23 @@ static void make_first_user(const struct conf *conf, const char *data_dir)
         log_error(NULL, "first_user_failed reason=\"%s\"", status_text(st));
 }
 
-/* key:secret[:role[:scopes]] */
-static bool bootstrap_line(char *line, unsigned number)
+static enum status store_bootstrap_key(const char *key, struct view secret, enum role role)
 {
-    char          *rest = line;
-    const char    *key = strsep(&rest, ":");
-    const char    *secret = strsep(&rest, ":");
-    const char    *role = strsep(&rest, ":");
     char           name[64];
-    struct api_key k = { .name = name, .description = "from the bootstrap file", .enable = true };
-    json_t        *row;
-    bool           known;
+    struct api_key k = { .name = name, .description = "from the bootstrap file", .role = role, .enable = true };
+    json_t        *row = row_get(TABLES_API_KEYS, key);
+    bool           known = row && key_is_right(row, secret) && role_of(row) == role;
 
-    if (!secret || !*key || !*secret || (role && *role && !role_parse(role, &k.role))) {
-        log_error(NULL, "api_key_bootstrap_line_ignored line=%u reason=\"not key:secret[:role]\"", number);
-        return false;
-    }
-    (void)snprintf(name, sizeof(name), "from_bootstrap_file_%.16s", key);
-    row = row_get(TABLES_API_KEYS, key);
-    known = row && key_is_right(row, view_of(secret)) && role_of(row) == k.role;
     json_decref(row);
-    return known || row_put(TABLES_API_KEYS, TABLES_ALWAYS, key, key_row(&k, view_of(secret))) == ST_OK;
-}
-
-static void read_bootstrap_file(const struct conf *conf)
-{
-    char    *path = *conf->api_key.bootstrap_file ? conf_expand_path(conf, conf->api_key.bootstrap_file) : NULL;
-    FILE    *f = path ? fopen(path, "re") : NULL;
-    char    *line = NULL;
-    size_t   room = 0;
-    unsigned number = 0;
-    unsigned keys = 0;
-
-    if (path && !f)
-        log_error(NULL, "api_key_bootstrap_failed path=%s reason=\"%s\"", path, strerror(errno));
-    while (f && getline(&line, &room, f) > 0) {
-        line[strcspn(line, "\r\n")] = '\0';
-        number++;
-        if (*line)
-            keys += bootstrap_line(line, number);
-    }
-    if (f) {
-        log_info(NULL, "api_keys_read path=%s keys=%u", path, keys);
-        (void)fclose(f);
-    }
-    free(line);
-    free(path);
+    (void)snprintf(name, sizeof(name), "from_bootstrap_file_%.16s", key);
+    return known ? ST_OK : row_put(TABLES_API_KEYS, TABLES_ALWAYS, key, key_row(&k, secret));
 }
 
 void identity_start(struct tables *t, const struct conf *conf, const char *data_dir)
 {
     tables = t;
     make_first_user(conf, data_dir);
-    read_bootstrap_file(conf);
+    api_key_file_load(conf, store_bootstrap_key);
 }
 
 void identity_stop(void)

@@ -24,7 +24,26 @@ static enum status take_out(void *tables, enum auth_table table, struct view key
     return tables_delete_wait(tables, id_of(table), key);
 }
 
-static const struct auth_tables_ops ops = { watch, put, take_out };
+static enum status put_many(void *tables, enum auth_table table, const struct view *pairs, size_t count, size_t *stored)
+{
+    while (*stored < count) {
+        struct tables_request *r = tables_request_new();
+        size_t                 i = *stored;
+        enum status            st;
+
+        do {
+            tables_request_put(r, id_of(table), TABLES_ALWAYS, pairs[2 * i], pairs[2 * i + 1]);
+            i++;
+        } while (i < count && tables_request_has_room(r, pairs[2 * i].len, pairs[2 * i + 1].len));
+        st = tables_commit_wait(tables, r);
+        if (st != ST_OK)
+            return st;
+        *stored = i;
+    }
+    return ST_OK;
+}
+
+static const struct auth_tables_ops ops = { watch, put, take_out, put_many };
 
 void auth_store_attach(struct tables *t)
 {

@@ -274,15 +274,24 @@ static enum status store(struct tables *t, const struct key *k, const struct ban
     return st;
 }
 
-enum status banned_put(struct broker *b, const struct ban *ban)
+bool ban_is_valid(const struct ban *ban)
 {
     char          text[PEER_TEXT_MAX];
     struct ban    spelt = *ban;
     struct entry *e = spell(ban->as, &spelt.who, text) ? entry_new(&spelt) : NULL;
+    bool          valid = e != NULL;
 
-    if (!e)
-        return ST_INVALID;
     entry_free(e);
+    return valid;
+}
+
+enum status banned_put(struct broker *b, const struct ban *ban)
+{
+    char       text[PEER_TEXT_MAX];
+    struct ban spelt = *ban;
+
+    if (!ban_is_valid(ban) || !spell(ban->as, &spelt.who, text))
+        return ST_INVALID;
     if (atomic_load(&bans.count) >= BANS_MAX)
         return ST_LIMIT;
     return store(b->state->tables, &(struct key){ spelt.as, spelt.who }, &spelt);
@@ -505,19 +514,9 @@ static void on_tick(struct worker *w)
 /* The file is for a node that has no bans yet. */
 static void on_store_ready(struct broker *b)
 {
-    char    *path = conf_expand_path(b->conf, b->conf->banned.bootstrap_file);
-    unsigned taken = 0;
-
     tables_watch(b->state->tables, TABLES_BANNED, on_row, NULL);
-    if (!*path || atomic_load(&bans.count) > 0) {
-        free(path);
-        return;
-    }
-    if (banned_load(b, path, &taken) != ST_OK)
-        log_error(NULL, "bans_not_loaded file=%s reason=\"%s\"", path, strerror(errno));
-    else
-        log_info(NULL, "bans_loaded file=%s count=%u", path, taken);
-    free(path);
+    if (atomic_load(&bans.count) == 0)
+        banned_load(b, b->conf);
 }
 
 void banned_start(struct broker *b)

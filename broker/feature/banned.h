@@ -51,8 +51,12 @@ MUST_USE json_t *banned_document(struct broker *b);
 MUST_USE enum status banned_say(struct broker *b, const char *as, const char *who, uint64_t for_s);
 MUST_USE enum status banned_unsay(struct broker *b, const char *as, const char *who);
 
-/* Reads `as,who,reason,at,until,by` lines, times in seconds or RFC 3339, the first naming the columns. Returns how many
- * were taken; those that cannot be read are logged. ST_IO: it cannot be opened. */
-MUST_USE enum status banned_load(struct broker *b, const char *path, unsigned *taken);
+/* Whether `who` is an address, network, expression or name of the ban's kind. */
+MUST_USE bool ban_is_valid(const struct ban *ban);
+
+/* Stores the bans of banned.bootstrap_file, a CSV file with the columns as, who, reason, at, until and by. Logs each row
+ * that is left out. With `b` NULL it only logs. */
+struct conf;
+void banned_load(struct broker *b, const struct conf *conf);
 
 #define BANS_MAX 100000u

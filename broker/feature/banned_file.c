@@ -1,110 +1,191 @@
 /* banned_file.c - banned.bootstrap_file: EMQX's CSV of bans. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
 #include "broker/feature/banned.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/csv.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/mqtt/utf8.h"
+#include "conf/conf.h"
 
 enum column { COLUMN_AS, COLUMN_WHO, COLUMN_REASON, COLUMN_AT, COLUMN_UNTIL, COLUMN_BY, COLUMNS };
 
-/* Seconds since 1970, RFC 3339 in UTC, "infinity" or nothing. */
-static bool read_time(struct view v, uint64_t otherwise, uint64_t *out)
-{
-    char      text[40], *end;
-    struct tm tm = { 0 };
+static const char *const column_names[COLUMNS] = { "as", "who", "reason", "at", "until", "by" };
 
-    *out = otherwise;
-    if (v.len == 0 || view_eq_str(v, "infinity"))
+#define FIRST_MILLISECONDS 100000000000u /* as seconds this is the year 5138, as milliseconds 1973 */
+
+/* ---- times ---- */
+
+/* "Z", "+02:00", "-0500", "+01", or nothing for UTC. */
+static bool parse_offset(const char *text, long *offset_s)
+{
+    struct tm   zone = { 0 };
+    const char *end = *text && strcmp(text, "z") != 0 && strcmp(text, "UTC") != 0 ? strptime(text, "%z", &zone) : "";
+
+    *offset_s = zone.tm_gmtoff;
+    return end && *end == '\0';
+}
+
+/* RFC 3339. A space may stand for the T, and the offset, the seconds or the whole time of day may be missing. */
+static bool parse_date(const char *text, uint64_t *out_s)
+{
+    struct tm   tm = { 0 };
+    const char *rest = strspn(text, "0123456789") == 4 ? strptime(text, "%Y-%m-%d", &tm) : NULL;
+    long        offset_s;
+    int         day;
+    time_t      utc_s;
+
+    if (rest && *rest)
+        rest = strchr("Tt ", *rest) ? strptime(rest + 1, "%H:%M", &tm) : NULL;
+    if (rest && *rest == ':')
+        rest = strptime(rest + 1, "%S", &tm);
+    if (rest && *rest == '.')
+        rest += 1 + strspn(rest + 1, "0123456789");
+    if (!rest || !parse_offset(rest + strspn(rest, " "), &offset_s))
+        return false;
+    day = tm.tm_mday;
+    utc_s = timegm(&tm) - offset_s;
+    *out_s = utc_s > 0 ? (uint64_t)utc_s : 0;
+    return tm.tm_mday == day; /* timegm() turns February 30 into a day of March */
+}
+
+static bool parse_time(struct view v, uint64_t otherwise_s, uint64_t *out_s)
+{
+    char text[48];
+
+    *out_s = otherwise_s;
+    if (v.len == 0 || text_is_word(v, "infinity"))
         return true;
     if (v.len >= sizeof(text))
         return false;
     memcpy(text, v.p, v.len);
     text[v.len] = '\0';
-    *out = strtoull(text, &end, 10);
-    if (*end == '\0')
+    if (strspn(text, "0123456789") < v.len)
+        return parse_date(text, out_s);
+    *out_s = strtoull(text, NULL, 10);
+    if (*out_s >= FIRST_MILLISECONDS)
+        *out_s /= 1000;
+    return v.len <= 15;
+}
+
+/* ---- rows ---- */
+
+static bool read_time_column(const struct text_file *f, const struct view *values, enum column column,
+                             uint64_t otherwise_s, uint64_t *out_s)
+{
+    struct view text = text_trim(values[column]);
+
+    if (parse_time(text, otherwise_s, out_s))
         return true;
-    end = strptime(text, "%Y-%m-%dT%H:%M:%S", &tm);
-    if (!end)
+    text_file_leave_out(f,
+                        "%s: expected a time such as 2036-01-05T10:00:00+01:00, Unix seconds or infinity, got '%.*s'",
+                        column_names[column], (int)min_size(text.len, 60), text.p);
+    return false;
+}
+
+static bool read_kind(const struct text_file *f, struct view text, enum ban_as *out)
+{
+    const char *names[BAN_KINDS];
+    int         found;
+
+    for (unsigned i = 0; i < BAN_KINDS; i++)
+        names[i] = ban_as_name((enum ban_as)i);
+    found = csv_find_name(names, BAN_KINDS, text);
+    if (found >= 0)
+        *out = (enum ban_as)found;
+    else
+        text_file_leave_out(
+            f, "as: expected clientid, username, peerhost, clientid_re, username_re or peerhost_net, got '%.*s'",
+            (int)min_size(text.len, 60), text.p);
+    return found >= 0;
+}
+
+/* A remark in another encoding is no reason to lose the ban. */
+static struct view read_remark(const struct text_file *f, const struct view *values, enum column column)
+{
+    if (utf8_valid(values[column], false))
+        return values[column];
+    text_file_warn(f, "%s is not UTF-8 and is dropped; save the file as UTF-8", column_names[column]);
+    return VIEW("");
+}
+
+static bool read_ban(const struct text_file *f, const struct view *values, struct ban *ban)
+{
+    uint64_t now_s = clock_unix_ms() / 1000;
+
+    *ban = (struct ban){ .who = values[COLUMN_WHO],
+                         .reason = read_remark(f, values, COLUMN_REASON),
+                         .by = read_remark(f, values, COLUMN_BY) };
+    if (!read_kind(f, values[COLUMN_AS], &ban->as) || !read_time_column(f, values, COLUMN_AT, now_s, &ban->at_s) ||
+        !read_time_column(f, values, COLUMN_UNTIL, BAN_FOR_EVER, &ban->until_s))
         return false;
-    *out = (uint64_t)timegm(&tm);
-    return true;
-}
-
-/* The next field of a line; "..." may have commas in it. */
-static struct view next_field(struct view *rest)
-{
-    bool        quoted = rest->len > 0 && rest->p[0] == '"';
-    struct view field;
-    size_t      end;
-
-    if (quoted)
-        *rest = view_skip(*rest, 1);
-    end = view_find(*rest, quoted ? '"' : ',');
-    field = (struct view){ rest->p, end };
-    *rest = view_skip(*rest, end);
-    end = view_find(*rest, ',');
-    *rest = view_skip(*rest, min_size(end + 1, rest->len));
-    return field;
-}
-
-static void read_columns(struct view line, enum column *columns, unsigned *count)
-{
-    static const char *const names[COLUMNS] = { "as", "who", "reason", "at", "until", "by" };
-
-    for (*count = 0; line.len > 0 && *count < COLUMNS; (*count)++) {
-        struct view name = next_field(&line);
-
-        columns[*count] = COLUMNS;
-        for (unsigned i = 0; i < COLUMNS; i++)
-            if (view_eq_str(name, names[i]))
-                columns[*count] = (enum column)i;
+    if (!utf8_valid(ban->who, false)) {
+        text_file_leave_out(f, "who is not UTF-8; save the file as UTF-8");
+        return false;
     }
+    if (!ban_is_valid(ban)) {
+        text_file_leave_out(f, "who is empty or not a valid %s", ban_as_name(ban->as));
+        return false;
+    }
+    if (ban->until_s <= now_s)
+        text_file_warn(f, "until is in the past, so the ban has no effect");
+    return ban->until_s > now_s;
 }
 
-static bool take_line(struct broker *b, struct view line, const enum column *columns, unsigned count)
+static void log_problem(void *path, unsigned line, bool left_out, const char *reason)
 {
-    struct view field[COLUMNS + 1] = { { NULL, 0 } };
+    if (left_out)
+        log_error(NULL, "ban_ignored file=%s line=%u reason=\"%s\"", (const char *)path, line, reason);
+    else
+        log_warn(NULL, "ban_file_warning file=%s line=%u reason=\"%s\"", (const char *)path, line, reason);
+}
+
+static enum status load_rows(struct broker *b, struct text_file *f, unsigned *taken)
+{
+    struct csv  csv;
+    struct view values[COLUMNS];
     struct ban  ban;
+    enum status st;
 
-    for (unsigned i = 0; i < count; i++)
-        field[columns[i]] = next_field(&line);
-    ban.who = field[COLUMN_WHO];
-    ban.reason = field[COLUMN_REASON];
-    ban.by = field[COLUMN_BY];
-    return ban_as_parse(field[COLUMN_AS], &ban.as) && read_time(field[COLUMN_AT], clock_unix_ms() / 1000, &ban.at_s) &&
-           read_time(field[COLUMN_UNTIL], BAN_FOR_EVER, &ban.until_s) && banned_put(b, &ban) == ST_OK;
+    csv_init(&csv, f, ',');
+    st = csv_read_header(&csv, column_names, COLUMNS, 2);
+    while (st == ST_OK && csv_next_row(&csv, values)) {
+        enum status stored;
+
+        if (!read_ban(f, values, &ban))
+            continue;
+        stored = b ? banned_put(b, &ban) : *taken < BANS_MAX ? ST_OK : ST_LIMIT;
+        if (stored == ST_OK)
+            (*taken)++;
+        else if (stored == ST_LIMIT)
+            st = text_file_fail(f, "line %u: a node holds at most %u bans; the rest is not loaded", f->line, BANS_MAX);
+        else
+            text_file_leave_out(f, "the ban was not stored: %s", status_text(stored));
+    }
+    csv_fini(&csv);
+    return st;
 }
 
-enum status banned_load(struct broker *b, const char *path, unsigned *taken)
+void banned_load(struct broker *b, const struct conf *conf)
 {
-    FILE       *f = fopen(path, "re");
-    char       *text = NULL;
-    size_t      size = 0;
-    ssize_t     len;
-    enum column columns[COLUMNS];
-    unsigned    count = 0, line = 0;
+    struct text_file f;
+    unsigned         taken = 0;
+    char            *path;
+    enum status      st;
 
-    if (!f)
-        return ST_IO;
-    *taken = 0;
-    while ((len = getline(&text, &size, f)) > 0) {
-        struct view v = { text, (size_t)len };
-
-        line++;
-        while (v.len > 0 && (v.p[v.len - 1] == '\n' || v.p[v.len - 1] == '\r'))
-            v.len--;
-        if (v.len == 0)
-            continue;
-        if (count == 0)
-            read_columns(v, columns, &count);
-        else if (take_line(b, v, columns, count))
-            (*taken)++;
-        else
-            log_warn(NULL, "ban_ignored file=%s line=%u reason=\"cannot be read\"", path, line);
-    }
-    free(text);
-    (void)fclose(f);
-    return ST_OK;
+    if (!conf->banned.bootstrap_file[0])
+        return;
+    path = conf_expand_path(conf, conf->banned.bootstrap_file);
+    st = text_file_open(&f, path);
+    f.problem = log_problem;
+    f.problem_arg = path;
+    if (st == ST_OK)
+        st = load_rows(b, &f, &taken);
+    if (st == ST_OK)
+        log_info(NULL, "bans_loaded file=%s count=%u", path, taken);
+    else
+        log_error(NULL, "bans_not_loaded file=%s reason=\"%s\"", path, f.error);
+    text_file_close(&f);
+    free(path);
 }

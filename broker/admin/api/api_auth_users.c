@@ -1,9 +1,6 @@
 /* api_auth_users.c - users of the databases that are built in, of any chain. */
-#include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "auth/authn/users.h"
 #include "broker/admin/api/api.h"
@@ -155,59 +152,43 @@ void api_auth_user_delete(struct call *c)
 
 /* ---- many at once ---- */
 
-/* A file only we can read, ended by what it holds: .csv or .json. To be freed and removed; NULL: errno. */
-static char *keep_file(const struct call *c, struct view content, bool is_json)
+static json_t *import_json(const struct auth_import *n)
 {
-    char *path = NULL;
-    int   suffix = is_json ? 5 : 4;
-    int   fd;
-    bool  ok;
+    json_t *o = json_pack("{s:I, s:I, s:I, s:i, s:I}", "total", (json_int_t)n->total, "success", (json_int_t)n->success,
+                          "override", (json_int_t)n->override, "skipped", 0, "failed", (json_int_t)n->failed);
 
-    if (asprintf(&path, "%s/users-XXXXXX%s", c->broker->data_dir, is_json ? ".json" : ".csv") < 0)
-        abort();
-    fd = mkostemps(path, suffix, O_CLOEXEC);
-    ok = fd >= 0 && write(fd, content.p, content.len) == (ssize_t)content.len;
-    if (fd >= 0)
-        (void)close(fd);
-    if (ok)
-        return path;
-    if (fd >= 0)
-        (void)unlink(path);
-    free(path);
-    return NULL;
+    if (json_array_size(n->errors) > 0)
+        (void)json_object_set(o, "errors", n->errors);
+    if (json_array_size(n->warnings) > 0)
+        (void)json_object_set(o, "warnings", n->warnings);
+    return o;
 }
 
-/* A file as curl -F sends it, or its JSON as the body. */
+/* A file as curl -F sends it, or its JSON or CSV as the body. */
 void api_auth_users_import(struct call *c)
 {
     struct chain       ch;
     struct auth_import n;
-    struct view        name = VIEW(".json"), content = c->request->body;
+    struct view        name = VIEW("request body"), content = c->request->body;
     struct view        type = http_header_get(&c->request->head, "content-type");
-    char               error[200] = "", *path;
+    char               error[400] = "";
     enum status        st;
 
     if (!chain_of(c, &ch))
         return;
-    if (!view_starts_with(type, VIEW("application/json")) && !upload_find(c->request, &name, &content)) {
+    if (!view_starts_with(type, VIEW("application/json")) && !view_starts_with(type, VIEW("text/csv")) &&
+        !upload_find(c->request, &name, &content)) {
         reply_error(c, 400, "BAD_REQUEST", "Missing required parameter: filename");
         return;
     }
-    path = keep_file(c, content, name.len >= 5 && memcmp(name.p + name.len - 5, ".json", 5) == 0);
-    if (!path) {
-        reply_error(c, 500, "INTERNAL_ERROR", "%s", strerror(errno));
-        return;
-    }
-    st = auth_users_import(ch.name, c->path[ch.next].p, path, !view_eq_str(call_query(c, "type"), "plain"), &n, error,
+    st = auth_users_import(ch.name, c->path[ch.next].p, content, !view_eq_str(call_query(c, "type"), "plain"), &n, error,
                            sizeof(error));
-    (void)unlink(path);
-    free(path);
     if (st == ST_OK)
-        reply_json(c, 200,
-                   json_pack("{s:I, s:I, s:I, s:i, s:I}", "total", (json_int_t)n.total, "success", (json_int_t)n.success,
-                             "override", (json_int_t)n.override, "skipped", 0, "failed", (json_int_t)n.failed));
+        reply_json(c, 200, import_json(&n));
     else if (st == ST_INVALID)
-        reply_error(c, 400, "BAD_REQUEST", "%s", error);
+        reply_error(c, 400, "BAD_REQUEST", "%.*s: %s", VIEW_ARG(name), error);
     else
         reply_failed(c, st);
+    json_decref(n.errors);
+    json_decref(n.warnings);
 }

@@ -112,7 +112,8 @@ def test_users_come_from_a_file():
         path = "/authentication/" + quoted(BUILT_IN_ID)
         rows = [{"user_id": "joe", "password": "right"}, {"user_id": "eve", "password": "other", "is_superuser": True}, {"user_id": "nobody"}]
         counts = api.post(path + "/import_users", rows, type="plain")
-        assert counts.json == {"total": 3, "success": 2, "override": 0, "skipped": 0, "failed": 1}, counts.text
+        assert counts.json == {"total": 3, "success": 2, "override": 0, "skipped": 0, "failed": 1,
+                               "errors": [{"line": 1, "reason": "element 3: password is missing or empty"}]}, counts.text
         hashed = hashlib.sha256(b"fromcsv" + b"salt").hexdigest()
         form = (f'--x\r\nContent-Disposition: form-data; name="filename"; filename="a.csv"\r\n\r\n'
                 f"user_id,password_hash,salt,is_superuser\njoe,{hashed},salt,false\r\n--x--\r\n")

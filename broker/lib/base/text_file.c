@@ -1,0 +1,255 @@
+/* text_file.c - see text_file.h. */
+#include "broker/lib/base/text_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define UTF8_BOM  "\xEF\xBB\xBF"
+#define MAX_BYTES ((size_t)TEXT_FILE_MAX_MIB * MIB)
+
+enum { READ_BYTES = 64 * 1024, DOS_END_OF_FILE = 0x1A };
+
+/* ---- reporting ---- */
+
+static PRINTF_LIKE(3, 0) void report_line(const struct text_file *f, bool left_out, const char *fmt, va_list args)
+{
+    char reason[320];
+
+    (void)vsnprintf(reason, sizeof(reason), fmt, args);
+    if (f->problem)
+        f->problem(f->problem_arg, f->line, left_out, reason);
+}
+
+void text_file_leave_out(const struct text_file *f, const char *fmt, ...)
+{
+    va_list args;
+
+    va_start(args, fmt);
+    report_line(f, true, fmt, args);
+    va_end(args);
+}
+
+void text_file_warn(const struct text_file *f, const char *fmt, ...)
+{
+    va_list args;
+
+    va_start(args, fmt);
+    report_line(f, false, fmt, args);
+    va_end(args);
+}
+
+enum status text_file_fail(struct text_file *f, const char *fmt, ...)
+{
+    va_list args;
+
+    va_start(args, fmt);
+    (void)vsnprintf(f->error, sizeof(f->error), fmt, args);
+    va_end(args);
+    return ST_INVALID;
+}
+
+/* ---- encodings ---- */
+
+static void wipe_buffer(struct buffer *b)
+{
+    if (b->data)
+        explicit_bzero(b->data, b->end);
+    buffer_fini(b);
+}
+
+static void append_utf8(struct buffer *out, uint32_t code)
+{
+    static const uint8_t lead[] = { 0x00, 0xC0, 0xE0, 0xF0 };
+    unsigned             more = code < 0x80 ? 0 : code < 0x800 ? 1 : code < 0x10000 ? 2 : 3;
+    uint8_t              bytes[4] = { (uint8_t)(lead[more] | code >> (6 * more)) };
+
+    for (unsigned i = 1; i <= more; i++)
+        bytes[i] = (uint8_t)(0x80 | (code >> (6 * (more - i)) & 0x3F));
+    buffer_append(out, bytes, more + 1);
+}
+
+static uint32_t utf16_unit(struct view text, size_t at, bool big_endian)
+{
+    const uint8_t *p = (const uint8_t *)text.p + at;
+
+    return big_endian ? (uint32_t)p[0] << 8 | p[1] : (uint32_t)p[1] << 8 | p[0];
+}
+
+static bool utf16_to_utf8(struct view text, bool big_endian, struct buffer *out)
+{
+    if (text.len % 2)
+        return false;
+    for (size_t at = 0; at < text.len; at += 2) {
+        uint32_t code = utf16_unit(text, at, big_endian);
+
+        if (code >= 0xD800 && code <= 0xDFFF) {
+            uint32_t low = at + 2 < text.len ? utf16_unit(text, at + 2, big_endian) : 0;
+
+            if (code > 0xDBFF || low < 0xDC00 || low > 0xDFFF)
+                return false;
+            code = 0x10000 + ((code - 0xD800) << 10) + (low - 0xDC00);
+            at += 2;
+        }
+        append_utf8(out, code);
+    }
+    return true;
+}
+
+static struct view without_bom(struct view text)
+{
+    return view_starts_with(text, VIEW(UTF8_BOM)) ? view_skip(text, sizeof(UTF8_BOM) - 1) : text;
+}
+
+/* Turns the raw bytes in f->_text into UTF-8 text. */
+static enum status decode_text(struct text_file *f)
+{
+    struct view text = buffer_view(&f->_text);
+    bool        big_endian = view_starts_with(text, VIEW("\xFE\xFF"));
+
+    if (big_endian || view_starts_with(text, VIEW("\xFF\xFE"))) {
+        struct buffer utf8;
+        bool          valid;
+
+        buffer_init(&utf8);
+        valid = utf16_to_utf8(text, big_endian, &utf8);
+        wipe_buffer(&f->_text);
+        f->_text = utf8;
+        if (!valid)
+            return text_file_fail(f, "the file is damaged UTF-16; save it as UTF-8");
+        text = buffer_view(&f->_text);
+    }
+    if (view_starts_with(text, VIEW("PK\x03\x04")))
+        return text_file_fail(f, "the file is a workbook or ZIP archive; save it as CSV or plain text");
+    if (view_find(text, '\0') < text.len)
+        return text_file_fail(f, "the file contains NUL bytes, so it is not text; save it as UTF-8");
+    if (text.len > 0 && text.p[text.len - 1] == DOS_END_OF_FILE)
+        text.len--;
+    f->rest = without_bom(text);
+    return ST_OK;
+}
+
+/* ---- opening ---- */
+
+static enum status fail_too_large(struct text_file *f)
+{
+    (void)text_file_fail(f, "the file is larger than %u MiB", TEXT_FILE_MAX_MIB);
+    return ST_LIMIT;
+}
+
+static enum status fail_with_errno(struct text_file *f)
+{
+    int code = errno;
+
+    (void)text_file_fail(f, "%s", strerror(code));
+    return code == ENOENT ? ST_NOT_FOUND : ST_IO;
+}
+
+static enum status read_descriptor(struct text_file *f, int fd)
+{
+    struct stat st;
+
+    if (fstat(fd, &st) != 0)
+        return fail_with_errno(f);
+    if ((size_t)st.st_size > MAX_BYTES)
+        return fail_too_large(f);
+    /* Room for all of it at once: a buffer that grows leaves copies of passwords behind. */
+    (void)buffer_reserve(&f->_text, (size_t)st.st_size + READ_BYTES);
+    while (buffer_len(&f->_text) <= MAX_BYTES) {
+        ssize_t n = read(fd, buffer_reserve(&f->_text, READ_BYTES), READ_BYTES);
+
+        if (n == 0)
+            return ST_OK;
+        if (n > 0)
+            buffer_commit(&f->_text, (size_t)n);
+        else if (errno != EINTR)
+            return fail_with_errno(f);
+    }
+    return fail_too_large(f);
+}
+
+enum status text_file_open(struct text_file *f, const char *path)
+{
+    int         fd;
+    enum status st;
+
+    *f = (struct text_file){ .rest = VIEW("") };
+    buffer_init(&f->_text);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return fail_with_errno(f);
+    st = read_descriptor(f, fd);
+    (void)close(fd);
+    return st == ST_OK ? decode_text(f) : st;
+}
+
+enum status text_file_open_bytes(struct text_file *f, struct view bytes)
+{
+    *f = (struct text_file){ .rest = VIEW("") };
+    buffer_init(&f->_text);
+    if (bytes.len > MAX_BYTES)
+        return fail_too_large(f);
+    buffer_append_view(&f->_text, bytes);
+    return decode_text(f);
+}
+
+void text_file_close(struct text_file *f)
+{
+    wipe_buffer(&f->_text);
+    f->rest = VIEW("");
+}
+
+/* ---- lines ---- */
+
+bool text_file_next_line(struct text_file *f, struct view *line)
+{
+    while (f->rest.len > 0) {
+        struct view text = { f->rest.p, 0 };
+
+        while (text.len < f->rest.len && text.p[text.len] != '\n' && text.p[text.len] != '\r')
+            text.len++;
+        f->rest = view_skip(f->rest, text.len);
+        f->rest = view_skip(f->rest, view_starts_with(f->rest, VIEW("\r\n")) ? 2 : min_size(f->rest.len, 1));
+        f->line = ++f->_lines_read;
+        if (text_trim(text).len > 0) {
+            *line = without_bom(text); /* of files that were concatenated */
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the length of the space character at one end of v, or 0. */
+static size_t space_length(struct view v, bool at_end)
+{
+    static const char *const wide[] = { "\xC2\xA0", "\xE2\x80\x8B", UTF8_BOM };
+    uint8_t                  edge = v.len ? (uint8_t)v.p[at_end ? v.len - 1 : 0] : 0;
+
+    if (edge < 0x80)
+        return edge == ' ' || (edge >= '\t' && edge <= '\r');
+    for (size_t i = 0; i < ARRAY_LEN(wide); i++) {
+        size_t len = strlen(wide[i]);
+
+        if (v.len >= len && memcmp(at_end ? v.p + v.len - len : v.p, wide[i], len) == 0)
+            return len;
+    }
+    return 0;
+}
+
+struct view text_trim(struct view v)
+{
+    for (size_t n; (n = space_length(v, false)) > 0;)
+        v = view_skip(v, n);
+    for (size_t n; (n = space_length(v, true)) > 0;)
+        v.len -= n;
+    return v;
+}
+
+bool text_is_word(struct view v, const char *word)
+{
+    return v.len == strlen(word) && (v.len == 0 || strncasecmp(v.p, word, v.len) == 0);
+}
