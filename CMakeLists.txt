@@ -7,6 +7,7 @@ option(MAINSPRING_JEMALLOC "Link jemalloc in place of the C library's malloc" OF
 option(MAINSPRING_COVERAGE "Count executed lines (gcc, gcov)" OFF)
 option(MAINSPRING_LIBFUZZER "Build tests/fuzz as libFuzzer programs (clang)" OFF)
 option(MAINSPRING_TESTS "Build unit tests, fuzz replays and test clients" ON)
+option(MAINSPRING_TEST_CONTROLS "Barrier, clock advance and timeout scale for tests; never in a shipped program" OFF)
 set(MAINSPRING_SANITIZE "" CACHE STRING "Sanitizers, as after -fsanitize=, e.g. address,undefined")
 
 set(CMAKE_C_STANDARD 17)
@@ -35,6 +36,7 @@ endif()
 
 add_library(ms_flags INTERFACE)
 target_compile_definitions(ms_flags INTERFACE _GNU_SOURCE MAINSPRING_VERSION="${PROJECT_VERSION}")
+target_compile_definitions(ms_flags INTERFACE MAINSPRING_TEST_CONTROLS=$<BOOL:${MAINSPRING_TEST_CONTROLS}>)
 target_include_directories(ms_flags INTERFACE ${CMAKE_SOURCE_DIR})
 target_compile_options(ms_flags INTERFACE
     -Wall -Wextra -Wshadow -Wconversion -Wno-sign-conversion -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wundef

@@ -11,6 +11,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/settings.h"
+#include "broker/admin/test_controls.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -172,6 +173,10 @@ static json_t *elsewhere(const json_t *words, json_t *missing)
 
 static void run_command(void *arg, struct view words, struct buffer *text, int *exit_code)
 {
+#if MAINSPRING_TEST_CONTROLS
+    if (test_controls_answer(node.broker, words, text, exit_code))
+        return;
+#endif
     ctl_answer(arg, words, text, exit_code);
 }
 

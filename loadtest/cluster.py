@@ -37,7 +37,7 @@ def cluster_of(o, count=3, later=0, later_on=None):
     os.environ["MAINSPRING_BIN"] = Mainspring.binary
     conf = "\n".join(SETTINGS + Mainspring.more_settings)
     folders = [o.disk.folder] * (count - later) + [later_on or o.disk.folder] * later
-    cluster = Cluster(count, conf, later=later, make=lambda i, text: Node(text, disk=folders[i]))
+    cluster = Cluster(count, conf, later=later, make=lambda i, text: Node(text, disk=folders[i]), timeout_scale=1)
     with cluster:
         yield cluster
 

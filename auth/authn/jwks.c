@@ -95,8 +95,7 @@ static void wait_for_first(struct jwks *j)
 {
     struct timespec until;
 
-    (void)clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += FIRST_WAIT_MS / 1000;
+    until = clock_deadline(CLOCK_REALTIME, FIRST_WAIT_MS);
     (void)pthread_mutex_lock(&j->lock);
     while (j->asking && pthread_cond_timedwait(&j->changed, &j->lock, &until) == 0)
         ;

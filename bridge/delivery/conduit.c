@@ -367,9 +367,7 @@ void conduit_tell_to_stop(struct conduit *l)
 
 bool conduit_join(struct conduit *l, uint64_t deadline_ms)
 {
-    uint64_t        now_ms = clock_monotonic_ms();
-    uint64_t        at_ms = clock_unix_ms() + (deadline_ms > now_ms ? deadline_ms - now_ms : 0);
-    struct timespec at = { (time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000 };
+    struct timespec at = clock_deadline_at(CLOCK_REALTIME, deadline_ms);
 
     if (!l->_thread)
         return true;

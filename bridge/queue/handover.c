@@ -8,6 +8,7 @@
 
 #include "bridge/queue/errand.h"
 #include "bridge/queue/sink.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
@@ -51,8 +52,7 @@ static void rest(void)
 {
     struct timespec until;
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec++;
+    until = clock_deadline(CLOCK_MONOTONIC, 1000);
     (void)pthread_mutex_lock(&handover.lock);
     while (!atomic_load(&handover.ending) && pthread_cond_timedwait(&handover.wake, &handover.lock, &until) == 0) {}
     (void)pthread_mutex_unlock(&handover.lock);

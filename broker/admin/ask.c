@@ -5,6 +5,7 @@
 #include <time.h>
 
 #include "broker/core/broker.h"
+#include "broker/lib/base/clock.h"
 #include "broker/core/worker.h"
 
 void question_init(struct question *q, void (*look)(struct worker *w, struct question *q),
@@ -46,8 +47,7 @@ bool question_ask(struct question *q, struct broker *b, int worker)
     atomic_store_explicit(&q->_waiting, count, memory_order_relaxed);
     for (unsigned i = first; i < first + count; i++)
         worker_call(b->workers[i], look_here, q);
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += ASK_WAIT_S;
+    until = clock_deadline(CLOCK_MONOTONIC, ASK_WAIT_S * UINT64_C(1000));
     while (sem_clockwait(&q->_answered, CLOCK_MONOTONIC, &until) != 0) {
         if (errno != EINTR)
             return false;

@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -112,8 +113,7 @@ static enum status settle(struct node_state *n)
     int              rv = 0;
     bool             settled;
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += SETTLE_S;
+    until = clock_deadline(CLOCK_MONOTONIC, SETTLE_S * UINT64_C(1000));
     (void)pthread_mutex_lock(&s->lock);
     while (s->open > 0 && rv == 0)
         rv = pthread_cond_clockwait(&s->changed, &s->lock, CLOCK_MONOTONIC, &until);

@@ -345,6 +345,17 @@ static void on_mailbox(evutil_socket_t fd, short events, void *arg)
     worker_awake(w);
 }
 
+void worker_tick(struct worker *w)
+{
+    read_clock(w);
+    wheel_advance(&w->wheel, w->now_s, w);
+    match_cache_tick(w->matches);
+    durable_tick(w);
+    exclusive_rows_tick(w);
+    nodes_tick(w);
+    hook_worker_tick(w);
+}
+
 static void on_tick(evutil_socket_t fd, short events, void *arg)
 {
     struct worker *w = arg;
@@ -352,12 +363,7 @@ static void on_tick(evutil_socket_t fd, short events, void *arg)
     (void)fd;
     (void)events;
     worker_awake(w);
-    wheel_advance(&w->wheel, w->now_s, w);
-    match_cache_tick(w->matches);
-    durable_tick(w);
-    exclusive_rows_tick(w);
-    nodes_tick(w);
-    hook_worker_tick(w);
+    worker_tick(w);
 }
 
 static void *worker_main(void *arg)
@@ -525,9 +531,7 @@ void worker_sweep(struct worker *w)
 bool worker_join(struct worker *w, uint64_t deadline_ms)
 {
     /* ThreadSanitizer does not know pthread_clockjoin_np(). */
-    uint64_t        now_ms = clock_monotonic_ms();
-    uint64_t        at_ms = clock_unix_ms() + (deadline_ms > now_ms ? deadline_ms - now_ms : 0);
-    struct timespec at = { (time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000 };
+    struct timespec at = clock_deadline_at(CLOCK_REALTIME, deadline_ms);
 
     return pthread_timedjoin_np(w->thread, NULL, &at) == 0;
 }

@@ -151,6 +151,8 @@ void worker_free(struct worker *w);
 /* Every function libevent (or libuv) calls on a worker begins with this: the
  * thread slept, holding no shared pointer; now it may again, and reads the clock. */
 void worker_awake(struct worker *w);
+/* The work of each second: timers that are due, and housekeeping. Thread: the worker. */
+void worker_tick(struct worker *w);
 /* Closes what has not drained. Thread: main. */
 void worker_cut(struct worker *w);
 /* Ends the worker, when no other has connections or sessions on the way; then join. Messages other workers sent it

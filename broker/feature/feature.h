@@ -14,3 +14,6 @@ void features_stop(struct broker *b);
     void name##_stop(struct broker *b);
 #include "broker/feature/features.def"
 #undef FEATURE
+
+/* Test builds only: runs the housekeeping thread's periodic work now. Thread: any that may wait. */
+void steward_tick(void);

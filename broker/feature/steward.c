@@ -28,7 +28,7 @@ static void *serve(void *arg)
     struct timespec next;
 
     (void)arg;
-    (void)clock_gettime(CLOCK_MONOTONIC, &next);
+    next = clock_deadline(CLOCK_MONOTONIC, 0);
     (void)pthread_mutex_lock(&steward.lock);
     while (!steward.ending) {
         next.tv_sec++;
@@ -36,12 +36,22 @@ static void *serve(void *arg)
             continue;
         if (steward.up && !steward.ending)
             hook_node_tick(steward.broker);
-        if (clock_monotonic_ms() / 1000 > (uint64_t)next.tv_sec)
-            (void)clock_gettime(CLOCK_MONOTONIC, &next);    /* it took longer: no second is made up for */
+        if (clock_deadline(CLOCK_MONOTONIC, 0).tv_sec > next.tv_sec)
+            next = clock_deadline(CLOCK_MONOTONIC, 0);    /* it took longer: no second is made up for */
     }
     (void)pthread_mutex_unlock(&steward.lock);
     return NULL;
 }
+
+#if MAINSPRING_TEST_CONTROLS
+void steward_tick(void)
+{
+    (void)pthread_mutex_lock(&steward.lock);
+    if (steward.up && !steward.ending)
+        hook_node_tick(steward.broker);
+    (void)pthread_mutex_unlock(&steward.lock);
+}
+#endif
 
 static void set_up(const struct worker *w, bool up)
 {

@@ -543,8 +543,7 @@ enum status consensus_start(struct consensus *c)
 
 enum status consensus_wait_leading(struct consensus *c, unsigned timeout_ms)
 {
-    uint64_t        until_ns = clock_monotonic_ns() + timeout_ms * UINT64_C(1000000);
-    struct timespec until = { (time_t)(until_ns / 1000000000u), (long)(until_ns % 1000000000u) };
+    struct timespec until = clock_deadline(CLOCK_MONOTONIC, timeout_ms);
     int             rv = 0;
     bool            all;
 

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -111,7 +112,7 @@ static void take_offer(struct lease *x, const struct lease_group *g)
 static void offer(struct lease *x, const struct lease_group *g, uint64_t until, uint64_t index, uint64_t now_ms)
 {
     take_offer(x, g);
-    if (x->offered_until > now_ms + LEASE_MS / 2)
+    if (x->offered_until > now_ms + FAILURE_TIMEOUT_MS(LEASE_MS) / 2)
         return;
     x->offered_until = until;
     x->offered_index = index;
@@ -147,7 +148,7 @@ static void follow_leadership(struct leases *l, uint16_t group, const struct lea
     members = members_of(l, group);
     for (size_t i = 0; i < members->count; i++) {
         if (members->items[i].site != l->config.site)
-            holder_of(x, members->items[i].site)->owed_until = now_ms + LEASE_ELECTED_MS;
+            holder_of(x, members->items[i].site)->owed_until = now_ms + FAILURE_TIMEOUT_MS(LEASE_ELECTED_MS);
     }
 }
 
@@ -231,7 +232,7 @@ static uint64_t newest_wanted(const struct lease *x)
  * what it was late for: else the next SUBACK would wait for it as long again. */
 static bool keeps_up(struct holder *h, bool mirror, uint64_t wanted, uint64_t now_ms)
 {
-    uint64_t patience_ms = mirror ? LEASE_MS : LEASE_REPLICA_LATE_MS;
+    uint64_t patience_ms = mirror ? FAILURE_TIMEOUT_MS(LEASE_MS) : FAILURE_TIMEOUT_MS(LEASE_REPLICA_LATE_MS);
     bool     is_late = h->late_since && now_ms - h->late_since >= patience_ms;
 
     if (h->applied >= (is_late ? h->late_for : min_u64(h->late_for, wanted))) {
@@ -262,7 +263,7 @@ static bool lead(struct leases *l, uint16_t group, const struct lease_group *g, 
         if (!h->asked && !call && (h->wanted == 0 || h->wanted > x->known))
             continue;
         if (grant)
-            h->owed_until = max_u64(h->owed_until, now_ms + LEASE_OWED_MS);
+            h->owed_until = max_u64(h->owed_until, now_ms + FAILURE_TIMEOUT_MS(LEASE_OWED_MS));
         put_answer(l, group, mirror ? g->entry : g->committed, h, grant, call);
     }
     return wanted > x->known;
@@ -273,7 +274,7 @@ static void grant_own(struct leases *l, uint16_t group, const struct lease_group
     struct lease *x = &l->groups[group];
 
     if (majority_confirms(x, members_of(l, group), l->config.site, now_ms))
-        offer(x, g, now_ms + LEASE_MS, g->committed, now_ms);
+        offer(x, g, now_ms + FAILURE_TIMEOUT_MS(LEASE_MS), g->committed, now_ms);
 }
 
 bool leases_may_live(struct leases *l, uint16_t group, uint64_t site, uint64_t now_ms)
@@ -315,7 +316,7 @@ static void read_question(struct leases *l, uint64_t from, struct cursor *in, ui
         if (h->called <= applied)
             h->called = 0;
         if (term == g.term && stamp && stamp <= now_ms)
-            h->heard_until = max_u64(h->heard_until, stamp + LEASE_FRESH_MS);
+            h->heard_until = max_u64(h->heard_until, stamp + FAILURE_TIMEOUT_MS(LEASE_FRESH_MS));
     }
 }
 
@@ -339,7 +340,7 @@ static void read_answers(struct leases *l, uint64_t from, struct cursor *in, uin
         x->called = max_u64(x->called, call);
         g = look(l, group);
         if (granted && asked <= now_ms)
-            offer(x, &g, asked + LEASE_MS, committed, now_ms);
+            offer(x, &g, asked + FAILURE_TIMEOUT_MS(LEASE_MS), committed, now_ms);
     }
 }
 

@@ -335,7 +335,7 @@ static const char *own_text(const char *text)
 static void keep_config(struct links *l, const struct links_config *c)
 {
     l->config = *c;
-    l->config.silent_ms = c->silent_ms ? c->silent_ms : SILENT_MS;
+    l->config.silent_ms = c->silent_ms ? c->silent_ms : FAILURE_TIMEOUT_MS(SILENT_MS);
     l->config.cluster_name = own_text(c->cluster_name);
     l->config.name = own_text(c->name);
     l->config.host = own_text(c->host);

@@ -311,7 +311,7 @@ void contacts_tick(struct links *l, uint64_t now_ms)
 
         if (stood_still)
             c->heard_ms = now_ms;
-        if (!c->number && now_ms - c->since_ms > HELLO_MS)
+        if (!c->number && now_ms - c->since_ms > FAILURE_TIMEOUT_MS(HELLO_MS))
             link_fail(c->link, "no hello in time");
         else if (c->number && now_ms - c->heard_ms > l->config.silent_ms)
             link_fail(c->link, "silent");

@@ -411,8 +411,7 @@ void membership_wait_a_second(struct membership *m)
 {
     struct timespec until;
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec++;
+    until = clock_deadline(CLOCK_MONOTONIC, 1000);
     (void)pthread_cond_clockwait(&m->changed, &m->lock, CLOCK_MONOTONIC, &until);
 }
 

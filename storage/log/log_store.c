@@ -177,7 +177,7 @@ static void write_requests(struct log_store *s, struct log_request *requests)
 /* Sleeps until there is work, or something is due; with the lock held. */
 static void sleep_until(struct log_store *s, uint64_t due_ms)
 {
-    struct timespec ts = { (time_t)(due_ms / 1000), (long)(due_ms % 1000) * 1000000 };
+    struct timespec ts = clock_deadline_at(CLOCK_MONOTONIC, due_ms);
 
     s->sleeping = true;
     if (due_ms)

@@ -7,6 +7,7 @@ broker that is already running; what needs a special configuration is skipped.
 """
 import os
 import sys
+import time
 import uuid
 from pathlib import Path
 
@@ -16,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 pytest.register_assert_rewrite("support.mqtt.mqtt_raw", "support.mqtt.ws_raw", "steps")
 
-from support.nodes.broker import Broker  # noqa: E402
+from support.nodes.broker import PROGRESS_SECONDS, Broker  # noqa: E402
 from support.mqtt.mqtt_raw import Client  # noqa: E402
 
 
@@ -29,6 +30,12 @@ class Target:
         self.ports = {"tcp:default": int(port)}
         if ws := os.environ.get("MAINSPRING_TEST_TARGET_WS"):
             self.ports["ws:default"] = int(ws.rpartition(":")[2])
+
+    def barrier(self):
+        time.sleep(PROGRESS_SECONDS)
+
+    def advance_clock(self, seconds):
+        time.sleep(seconds + PROGRESS_SECONDS)
 
     def port(self, name="tcp:default"):
         if name not in self.ports:

@@ -78,14 +78,6 @@ def retained(connect, topic_filter, awaited, version=5):
     return sorted(payloads(heard(c, c, settle=0.05, awaited=awaited)))
 
 
-def eventually(check, seconds=60.0):
-    """Calls check() until it is true; what it last returned."""
-    deadline = time.monotonic() + seconds
-    while not (result := check()) and time.monotonic() < deadline:
-        time.sleep(0.02)
-    return result
-
-
 def session_present(broker, client_id, version=5, **how):
     """Asks by connecting with Clean Start 0; the connection is closed by a DISCONNECT that keeps the session."""
     with Client(broker.port(), version) as c:

@@ -7,7 +7,8 @@ import pytest
 
 import support.mqtt.mqtt_raw as raw
 from steps import (MALFORMED, PROTOCOL_ERROR, assert_closed_silently, assert_dropped, assert_not_accepted,
-                   assert_refused, eventually, heard, payloads, retained, session_present)
+                   assert_refused, heard, payloads, retained, session_present)
+from support.waiting import eventually
 
 KEEP = {"session_expiry_interval": 60}
 

@@ -4,8 +4,9 @@ import time
 import pytest
 
 import support.mqtt.mqtt_raw as raw
-from steps import (MALFORMED, PROTOCOL_ERROR, assert_closed_silently, assert_dropped, eventually, heard, payloads,
+from steps import (MALFORMED, PROTOCOL_ERROR, assert_closed_silently, assert_dropped, heard, payloads,
                    session_present)
+from support.waiting import eventually
 
 KEEP = {"session_expiry_interval": 60}
 SERVER_DISCONNECT_CODES = {0x00, 0x80, 0x81, 0x82, 0x83, 0x87, 0x89, 0x8B, 0x8D, 0x8E, 0x8F, 0x90, 0x93, 0x94, 0x95, 0x96,

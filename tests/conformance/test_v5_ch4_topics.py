@@ -5,7 +5,8 @@ import time
 import pytest
 
 import support.mqtt.mqtt_raw as raw
-from steps import MALFORMED, PROTOCOL_ERROR, assert_dropped, eventually, heard, payloads
+from steps import MALFORMED, PROTOCOL_ERROR, assert_dropped, heard, payloads
+from support.waiting import eventually
 
 KEEP = {"session_expiry_interval": 60}
 

@@ -275,7 +275,7 @@ class Round:
         roles = ["core"] * (count - replicants) + ["replicant"] * replicants
         self.cluster = Cluster(count, f"{CONF}\n{tls}\n{conf}", addresses=addresses, later=replicants,
                                make=lambda number, text: Node(number, f"{text}\nnode.role = {roles[number]}",
-                                                              host=hosts[number], seed=seed + number))
+                                                              host=hosts[number], seed=seed + number), timeout_scale=1)
         self.nodes = self.cluster.first = self.cluster.nodes
         self.strikers = ThreadPoolExecutor(2)
         self.struck, self.took = collections.Counter(), collections.defaultdict(list)

@@ -22,7 +22,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from support.mqtt.clients import eventually  # noqa: E402
+from support.waiting import eventually  # noqa: E402
 from support.nodes.api import Api  # noqa: E402
 from support.nodes.broker import Broker  # noqa: E402
 from support.servers.databases import Database, Influx, MariaDB, Postgres, Redis  # noqa: E402

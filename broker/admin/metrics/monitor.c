@@ -266,7 +266,7 @@ static bool wait_a_second(struct timespec *until)
     struct timespec now;
     bool            go_on;
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    now = clock_deadline(CLOCK_MONOTONIC, 0);
     if (now.tv_sec > until->tv_sec)
         *until = now;
     until->tv_sec++;
@@ -283,7 +283,7 @@ static void *monitor_thread(void *arg)
     struct timespec until;
 
     (void)arg;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
+    until = clock_deadline(CLOCK_MONOTONIC, 0);
     for (unsigned second = 1; wait_a_second(&until); second++) {
         read_figures(now);
         take_rates(now);

@@ -115,7 +115,7 @@ struct log_channel *durable_channel(struct worker *w, struct view topic)
 /* Without a replica there may be no lease because the filters are not mirrored yet: then somebody leads, and takes proposals. */
 bool durable_is_cut_off(const struct durable *d, uint16_t shard)
 {
-    return cluster_lease_lapsed_ms(d->cluster, shard) > CUT_OFF_MS &&
+    return cluster_lease_lapsed_ms(d->cluster, shard) > FAILURE_TIMEOUT_MS(CUT_OFF_MS) &&
            (durable_has(d, shard) || cluster_leader(d->cluster, shard) == 0);
 }
 

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -414,7 +415,7 @@ static bool wait_for_start(struct start *start)
     struct timespec until;
     bool            counted;
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
+    until = clock_deadline(CLOCK_MONOTONIC, 0);
     (void)pthread_mutex_lock(&start->lock);
     for (unsigned i = 1; !start->counted && !shutdown_is_asked(); i++) {
         until.tv_sec++;

@@ -172,8 +172,7 @@ static json_t *ask_about(struct broker *b, struct view client_id, const struct a
         q->portions[i].inquiry = q;
         worker_call(b->workers[i], look_here, &q->portions[i]);
     }
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += INSPECT_WAIT_S;
+    until = clock_deadline(CLOCK_MONOTONIC, INSPECT_WAIT_S * UINT64_C(1000));
     pthread_mutex_lock(&q->lock);
     while (q->waiting > 0 && late == 0)
         late = pthread_cond_timedwait(&q->answered, &q->lock, &until);

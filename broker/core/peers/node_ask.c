@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
@@ -153,10 +154,7 @@ void node_ask(struct node_asks *a, struct node_question *questions, size_t count
     int             late = 0;
 
     begin_round(a, &r);
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-    until.tv_sec += wait_ms / 1000 + until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
+    until = clock_deadline(CLOCK_MONOTONIC, wait_ms);
     for (size_t i = 0; i < count; i++) {
         if (!send(a, questions[i].site, a->question, r.first + i, questions[i].bytes))
             give_up(a, &r, &questions[i]);

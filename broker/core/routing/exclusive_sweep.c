@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -97,8 +98,8 @@ static bool process_is_gone(const struct exclusive_row *row)
     if (row->site == self->disk->node.site)
         return row->incarnation != self->incarnation;
     if (!n)
-        return sweep.now_ms - sweep.began_ms >= MEMBER_GONE_MS;    /* it left the cluster */
-    return n->gone_ms ? sweep.now_ms - n->gone_ms >= MEMBER_GONE_MS : n->incarnation != row->incarnation;
+        return sweep.now_ms - sweep.began_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS);    /* it left the cluster */
+    return n->gone_ms ? sweep.now_ms - n->gone_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS) : n->incarnation != row->incarnation;
 }
 
 static bool is_orphan(const struct exclusive_row *row)

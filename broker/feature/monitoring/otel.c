@@ -133,7 +133,7 @@ static void report_logs(void)
 /* False: to stop. */
 static bool sleep_until(uint64_t due_ms)
 {
-    struct timespec until = { (time_t)(due_ms / 1000), (long)(due_ms % 1000) * 1000000 };
+    struct timespec until = clock_deadline_at(CLOCK_MONOTONIC, due_ms);
     bool            go_on;
 
     (void)pthread_mutex_lock(&otel.lock);

@@ -3,6 +3,7 @@
 
 #include <time.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/shutdown.h"
@@ -18,14 +19,8 @@ void awaited_init(struct awaited *a, const char *what)
 
 static bool comes_soon(struct awaited *a)
 {
-    struct timespec until;
+    struct timespec until = clock_deadline(CLOCK_MONOTONIC, LOOK_MS);
 
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += LOOK_MS * 1000000L;
-    if (until.tv_nsec >= 1000000000L) {
-        until.tv_sec++;
-        until.tv_nsec -= 1000000000L;
-    }
     return sem_clockwait(&a->answered, CLOCK_MONOTONIC, &until) == 0;
 }
 

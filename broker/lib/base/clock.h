@@ -1,8 +1,36 @@
 #pragma once
-/* clock.h - the clocks. Thread: any. */
+/*
+ * clock.h - the clocks. Thread: any.
+ *
+ * Builds with MAINSPRING_TEST_CONTROLS add an offset, which a test can raise, to the monotonic and the Unix clock, and
+ * multiply the timeouts of failure detectors by $MAINSPRING_TEST_TIMEOUT_SCALE. The kernel knows nothing of the offset, so
+ * every timed wait takes its deadline from clock_deadline().
+ */
 #include <time.h>
 
 #include "broker/lib/base/base.h"
+
+#if MAINSPRING_TEST_CONTROLS
+extern atomic_ullong clock_test_offset_ns;
+extern unsigned      clock_test_timeout_scale;
+#define CLOCK_OFFSET_NS        atomic_load_explicit(&clock_test_offset_ns, memory_order_relaxed)
+#define FAILURE_TIMEOUT_MS(ms) ((ms) * clock_test_timeout_scale)
+#else
+#define CLOCK_OFFSET_NS        0u
+#define FAILURE_TIMEOUT_MS(ms) (ms)
+#endif
+
+/* The moment `in_ms` from now on CLOCK_MONOTONIC or CLOCK_REALTIME, as timed waits of threads and semaphores take it. */
+static inline struct timespec clock_deadline(clockid_t clock, uint64_t in_ms)
+{
+    struct timespec ts;
+
+    (void)clock_gettime(clock, &ts);
+    ts.tv_nsec += (long)(in_ms % 1000u) * 1000000;
+    ts.tv_sec += (time_t)(in_ms / 1000u) + ts.tv_nsec / 1000000000;
+    ts.tv_nsec %= 1000000000;
+    return ts;
+}
 
 /* Never goes back; for intervals. */
 static inline uint64_t clock_monotonic_ns(void)
@@ -10,12 +38,20 @@ static inline uint64_t clock_monotonic_ns(void)
     struct timespec ts;
 
     (void)clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
+    return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec + CLOCK_OFFSET_NS;
 }
 
 static inline uint64_t clock_monotonic_ms(void) { return clock_monotonic_ns() / 1000000u; }
 
-/* The same, and it runs on while the machine sleeps: for what other nodes count, too. */
+/* As clock_deadline(), for a moment that is given in clock_monotonic_ms(). */
+static inline struct timespec clock_deadline_at(clockid_t clock, uint64_t monotonic_ms)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    return clock_deadline(clock, monotonic_ms > now_ms ? monotonic_ms - now_ms : 0);
+}
+
+/* As clock_monotonic_ms(), and it runs on while the machine sleeps: for what other nodes count, too. */
 static inline uint64_t clock_boottime_ms(void)
 {
     struct timespec ts;
@@ -39,7 +75,7 @@ static inline uint64_t clock_unix_us(void)
     struct timespec ts;
 
     (void)clock_gettime(CLOCK_REALTIME, &ts);
-    return (uint64_t)ts.tv_sec * 1000000u + (uint64_t)ts.tv_nsec / 1000u;
+    return (uint64_t)ts.tv_sec * 1000000u + ((uint64_t)ts.tv_nsec + CLOCK_OFFSET_NS) / 1000u;
 }
 
 static inline uint64_t clock_unix_ms(void) { return clock_unix_us() / 1000u; }

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import Broker
 from support.servers.http_auth import HttpAuth
 from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, SUBACK, Client, publish, subscribe

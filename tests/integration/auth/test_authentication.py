@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import BAD_PASSWORD, BUSY, NOT_AUTHORIZED, UNAVAILABLE, chain, code, ctl, may_publish, metrics, refused
 from support.nodes.api import Api
 from support.nodes.broker import Broker, certificates

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import BAD_PASSWORD, UNAVAILABLE, code, ctl, may_publish, metrics, refused
 from support.nodes.broker import Broker, certificates
 from support.servers.databases import Ldap, MariaDB, Postgres, Redis

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import metrics
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import DISCONNECT, Client, Closed, connect, publish

@@ -3,7 +3,7 @@ errors, `ctl` or the REST API. One is planted in every place there is, and every
 import json
 import subprocess
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import chain
 from support.nodes.api import Api, basic, quoted
 from support.nodes.broker import Broker, binary, certificates

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import NOT_AUTHORIZED, UNAVAILABLE, ctl, metrics
 from support.nodes.api import Api
 from support.servers.authority import Authority, openssl

@@ -8,7 +8,7 @@ from collections import defaultdict
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker, certificates
 from support.servers.databases import Influx, MariaDB, Postgres, RedisCluster

@@ -1,7 +1,7 @@
 """What messages have to pass, and what is made of them, before anybody gets them."""
 import json
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import Client

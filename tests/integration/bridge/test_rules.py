@@ -6,7 +6,7 @@ import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.ctl import ok
 from support.mqtt import mqtt_raw
 from support.nodes.api import Api

@@ -4,14 +4,14 @@ import random
 import time
 
 from support.mqtt import roaming
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.cluster import Cluster, Node
 from support.mqtt.mqtt_raw import DISCONNECT, Client, Silence
 from support.nodes.cluster_steps import DURABLE, PATIENCE, force_leave, has_no_vote, publish_all, removals, running, take, votes
 
 
 def test_acknowledged_messages_survive_the_death_of_each_node_in_turn(topic):
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         subscriber = Client(one.port(), timeout=PATIENCE)
         subscriber.connect("subscriber", **DURABLE)
         subscriber.subscribe(topic, qos=1)
@@ -41,7 +41,7 @@ def test_acknowledged_messages_survive_the_death_of_each_node_in_turn(topic):
 def test_a_zone_with_most_of_the_nodes_may_be_lost(topic):
     """Five are founded together, three of them in one zone: each shard, and the tables, has one voter in each."""
     zones = ("east", "east", "east", "west", "north")
-    cluster = Cluster(5, make=lambda number, conf: Node(f'{conf}\ncluster.availability_zone = "{zones[number]}"'))
+    cluster = Cluster(5, make=lambda number, conf: Node(f'{conf}\ncluster.availability_zone = "{zones[number]}"'), timeout_scale=1)
     with cluster as nodes:
         east, (west, north) = nodes[:3], nodes[3:]
         for node in nodes:
@@ -72,7 +72,7 @@ def test_a_zone_with_most_of_the_nodes_may_be_lost(topic):
 
 def test_ledgers_agree_while_clients_roam_and_nodes_die(tmp_path):
     seed = random.randrange(1 << 32)
-    cluster = Cluster(3, roaming.CONF)
+    cluster = Cluster(3, roaming.CONF, timeout_scale=1)
     with cluster:
         verdict, dead = roaming.deaths(cluster, tmp_path, 2, seed, seconds=8, messages=60)
     assert verdict.clean and dead >= 1, f"seed {seed}, {dead} deaths: {verdict}"
@@ -91,7 +91,7 @@ def kept(node, topic_filter):
 
 
 def test_a_node_joins_and_takes_the_place_of_one_that_leaves(topic):
-    cluster = Cluster(4, "retainer.backend.storage_type = ram", later=1)
+    cluster = Cluster(4, "retainer.backend.storage_type = ram", later=1, timeout_scale=1)
     with cluster as (one, two, three, four):
         subscriber = Client(one.port(), timeout=PATIENCE)
         subscriber.connect("subscriber", **DURABLE)
@@ -123,7 +123,7 @@ def test_a_node_joins_and_takes_the_place_of_one_that_leaves(topic):
 
 
 def test_sessions_that_are_not_durable_hear_all_nodes(topic):
-    with Cluster(3, "retainer.backend.ram_copies = false\nretainer.msg_expiry_interval = 1h") as nodes:
+    with Cluster(3, "retainer.backend.ram_copies = false\nretainer.msg_expiry_interval = 1h", timeout_scale=1) as nodes:
         plain = [Client(node.port(), timeout=PATIENCE) for node in nodes]
         for i, client in enumerate(plain):
             client.connect(f"plain{i}")
@@ -174,7 +174,7 @@ def test_sessions_that_are_not_durable_hear_all_nodes(topic):
 
 
 def test_wills_survive_their_node_and_come_once(topic):
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         watcher = Client(one.port(), timeout=PATIENCE)
         watcher.connect("watcher")
         watcher.subscribe(f"{topic}/#", qos=1)

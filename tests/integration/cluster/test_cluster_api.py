@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import binary
 from support.nodes.cluster import Cluster, Node
@@ -49,7 +49,7 @@ def cluster():
     with Cluster(3, "log.audit.enable = true\nmqtt.exclusive_subscription = true\nretainer.max_payload_size = 1KB\n"
                     "sys_topics.sys_heartbeat_interval = 1s\n"
                     'quotas.press { by = username, messages_rate = "30/1h", cluster_wide_rates = true }',
-                 make=lambda number, text: Node(f"{text}\n{OF_ITS_OWN[number]}")) as nodes:
+                 make=lambda number, text: Node(f"{text}\n{OF_ITS_OWN[number]}"), timeout_scale=1) as nodes:
         clients = {}
         for n, node in enumerate(nodes):
             for i in range(EACH):

@@ -1,7 +1,7 @@
 """An exclusive topic has one holder in the whole cluster, for as long as he is there, or on disk."""
 import re
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.cluster import Cluster
 from support.mqtt.mqtt_raw import Client
 from support.nodes.cluster_steps import DURABLE, PATIENCE, ctl
@@ -28,7 +28,7 @@ def ask(client, topic_filter):
 
 def test_an_exclusive_topic_has_one_holder_wherever_he_is(topic):
     free, held, kept = (f"$exclusive/{topic}/{name}" for name in ("free", "held", "kept"))
-    cluster = Cluster(3, "mqtt.exclusive_subscription = true")
+    cluster = Cluster(3, "mqtt.exclusive_subscription = true", timeout_scale=1)
     with cluster as (one, two, three):
         here, there, doomed = connected(one, "here"), connected(two, "there"), connected(three, "doomed")
         away = connected(three, "away", **DURABLE)

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.mqtt.groups import PATIENCE, Member, all_of, answer_one, judge, send, take_all
 from support.nodes.cluster import Cluster
 from support.mqtt.mqtt_raw import PUBLISH, Client, publish
@@ -19,7 +19,7 @@ STRATEGIES = ("random", "round_robin", "round_robin_per_group", "local", "sticky
 @pytest.fixture(name="cluster", scope="module")
 def three_nodes():
     cluster = Cluster(3, "mqtt.max_inflight = 32\n" +
-                      "\n".join(f"broker.shared_subscription_group.{s}.strategy = {s}" for s in STRATEGIES))
+                      "\n".join(f"broker.shared_subscription_group.{s}.strategy = {s}" for s in STRATEGIES), timeout_scale=1)
     with cluster:    # whose nodes take members from their first second on
         yield cluster
 

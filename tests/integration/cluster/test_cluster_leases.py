@@ -3,7 +3,7 @@ import collections
 import time
 
 import pytest
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.cluster import Cluster, Node
 from support.faults.link_gate import LinkGate
 from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, PUBREC, PUBREL, Client, Closed, Silence, ack, publish
@@ -35,7 +35,7 @@ def three_nodes(gates):
             """)
 
     with Cluster(3, "durable_sessions.unsure = hold\ndurable_sessions.ack_timeout = 1h", make=behind_gate,
-                 addresses=[f"127.0.0.1:{gate.port}" for gate in gates]) as nodes:
+                 addresses=[f"127.0.0.1:{gate.port}" for gate in gates], timeout_scale=1) as nodes:
         yield nodes
 
 

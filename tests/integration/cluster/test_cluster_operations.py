@@ -7,7 +7,7 @@ import signal
 import time
 
 from support.mqtt import roaming
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.mqtt.ledger import judge
 from support.nodes.api import Api
 from support.servers.authority import Authority
@@ -28,7 +28,7 @@ def leads(node):
 
 
 def test_a_node_is_evacuated_at_a_rate_and_its_clients_go_on_elsewhere(topic):
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         new, old = [], []
         for i in range(6):
             new.append(Client(one.port(), timeout=PATIENCE))
@@ -88,9 +88,16 @@ def fill(topic, size, *nodes):
     message for that. Returns how many there were."""
     before = [images(node) for node in nodes]
     sent = 0
+
+    def checkpointed():
+        try:
+            return eventually(lambda: all(images(node) > n for node, n in zip(nodes, before)), 3)
+        except AssertionError:
+            return False    # a follower learns of the last commit with the next message
+
     with Client(nodes[0].port(), timeout=PATIENCE) as publisher:
         publisher.connect("publisher")
-        while sent < 100 or not eventually(lambda: all(images(node) > n for node, n in zip(nodes, before)), 3):
+        while sent < 100 or not checkpointed():
             assert sent < 120, "the logs are not trimmed"
             publisher.publish(topic, b"%d " % sent + random.randbytes(size), qos=1)
             sent += 1
@@ -99,7 +106,7 @@ def fill(topic, size, *nodes):
 
 def test_the_client_of_a_node_that_stood_still_misses_nothing(topic):
     """The node gets rows in place of the log that it lacks, while its client is connected."""
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         subscriber = Client(three.port(), timeout=PATIENCE)
         subscriber.connect("subscriber", keepalive=0, **DURABLE)
         subscriber.subscribe(topic, qos=1)
@@ -120,7 +127,7 @@ def test_the_client_of_a_node_that_stood_still_misses_nothing(topic):
 
 def test_a_node_that_was_away_for_long_fetches_only_what_it_lacks(topic):
     """It has nine tenths of the rows."""
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         with Client(one.port(), timeout=PATIENCE) as archive:
             archive.connect("archive", **DURABLE)
             archive.subscribe(topic, qos=1)
@@ -138,7 +145,7 @@ def test_a_node_that_was_away_for_long_fetches_only_what_it_lacks(topic):
 
 
 def test_one_node_goes_on_when_the_majority_is_lost_and_others_join_it(topic):
-    cluster = Cluster(3)
+    cluster = Cluster(3, timeout_scale=1)
     with cluster as (one, two, three):
         subscriber = Client(one.port(), timeout=PATIENCE)
         subscriber.connect("subscriber", **DURABLE)
@@ -228,7 +235,7 @@ def test_certificates_and_builds_are_exchanged_while_clients_go_on(tmp_path):
         }}
         cluster.link.feature_level = 1
         mqtt.subscription_message_filter = enable
-        """)
+        """, timeout_scale=1)
     ledgers = tmp_path / "ledgers"
     ledgers.mkdir()
     seed = random.randrange(1 << 32)
@@ -262,7 +269,7 @@ def test_a_cluster_grows_from_one_node_to_five_and_shrinks_while_clients_go_on(t
     def make(number, conf):
         return Node(f"{conf}\ncluster.bootstrap_expect = 1\ncluster.bootstrap_wait = {'infinity' if number else '0s'}")
 
-    cluster = Cluster(5, roaming.CONF, make=make)
+    cluster = Cluster(5, roaming.CONF, make=make, timeout_scale=1)
     cluster.first = cluster.nodes[:1]
     seed = random.randrange(1 << 32)
     with cluster as nodes:

@@ -2,7 +2,7 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import BAD_PASSWORD, code, may_publish
 from support.nodes.api import Api, basic
 from support.nodes.cluster import Cluster
@@ -21,7 +21,7 @@ def new_key(api):
 
 
 def test_a_change_on_one_node_holds_on_all():
-    with Cluster(3) as nodes:
+    with Cluster(3, timeout_scale=1) as nodes:
         one, two, three = apis = [Api(node).login() for node in nodes]
 
         def add(n):

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from support.mqtt import roaming
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import metrics
 from support.nodes.api import Api
 from support.nodes.broker import Broker, BrokerFailed
@@ -30,7 +30,7 @@ def three_cores_and_a_replicant():
         conf += "\ncluster.bootstrap_expect = auto"
         return Node(conf + "\nnode.role = replicant" if number == 3 else conf)
 
-    cluster = Cluster(4, later=1, make=make)
+    cluster = Cluster(4, later=1, make=make, timeout_scale=1)
     cluster.first = cluster.nodes    # all together: the cores found the cluster without it
     with cluster:
         yield cluster

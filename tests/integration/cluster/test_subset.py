@@ -5,7 +5,7 @@ import re
 
 import pytest
 from support.mqtt import roaming
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster
 from support.nodes.cluster_steps import DURABLE, PATIENCE, ctl, publish_all, take
@@ -45,7 +45,7 @@ def given_up(nodes):
 
 def test_shards_stay_while_no_sessions_are_kept():
     off = "durable_sessions.enable = false"
-    cluster = Cluster(3, f"durable.shards = {SHARDS}\ndurable.replicas = 3\n{off}")
+    cluster = Cluster(3, f"durable.shards = {SHARDS}\ndurable.replicas = 3\n{off}", timeout_scale=1)
     with cluster as nodes:
         for node in nodes:    # each has looked what it is to keep by then
             assert eventually(lambda: len(Api(node).login().get("/nodes").json) == len(nodes), PATIENCE)
@@ -62,7 +62,7 @@ def test_shards_stay_while_no_sessions_are_kept():
 
 @pytest.fixture(name="cluster", scope="module")
 def five_cores_with_three_replicas():
-    cluster = Cluster(5, f"durable.shards = {SHARDS}\ndurable.replicas = 3\nmqtt.max_inflight = 32")
+    cluster = Cluster(5, f"durable.shards = {SHARDS}\ndurable.replicas = 3\nmqtt.max_inflight = 32", timeout_scale=1)
     with cluster as nodes:
         known, now = None, given_up(nodes)
         for _ in range(5):    # those that founded it have all shards until they start again

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker, BrokerFailed, binary
 from support.nodes.cluster import Cluster
@@ -128,7 +128,7 @@ def test_a_backup_under_load_has_all_that_was_acknowledged_when_it_was_made(node
 
 def test_a_new_cluster_begins_with_the_backup_of_one_node_of_three(tmp_path):
     """Made under load, by a node that neither publisher nor session is connected to."""
-    with Cluster(3) as (one, two, three):
+    with Cluster(3, timeout_scale=1) as (one, two, three):
         with session(one, "sleeper") as s:
             assert s.subscribe("load", 1).codes == [1]
         with connected(two, "keeper") as c:
@@ -142,7 +142,7 @@ def test_a_new_cluster_begins_with_the_backup_of_one_node_of_three(tmp_path):
             before = load.acknowledged
             assert eventually(lambda: ctl(three, "data", "backup", str(tmp_path / "backup")).stdout == "ok\n", PATIENCE)
             after = load.acknowledged
-    cluster = Cluster(3, "cluster.bootstrap_expect = 3", later=2)
+    cluster = Cluster(3, "cluster.bootstrap_expect = 3", later=2, timeout_scale=1)
     restored(cluster.nodes[0], tmp_path / "backup")
     with cluster as (one, two, three):
         cluster.start(two, three)

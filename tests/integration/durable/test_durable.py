@@ -2,7 +2,7 @@
 import random
 import re
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import DurableBroker, Mosquitto, PowerCutBroker, deaths
 from support.nodes.api import Api
 from support.mqtt.mqtt_raw import PUBACK, Client, Closed, publish

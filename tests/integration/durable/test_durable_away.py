@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import HEARTBEAT, DurableBroker
 from support.nodes.login import metrics
 from support.nodes.broker import Broker

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import DurableBroker, ShimBroker
 from support.nodes.broker import BrokerFailed
 from support.mqtt.mqtt_raw import CONNACK, PUBACK, Client, Closed, Silence, ack, connect, publish

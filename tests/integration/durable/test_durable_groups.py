@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import HEARTBEAT, DurableBroker
 from support.mqtt.groups import GROUP, PATIENCE, Member, Writer, admitted, all_of, answer_one, judge, send, take_all
 from support.nodes.login import metrics

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import DurableBroker, PowerCutBroker
 from support.mqtt.mqtt_raw import PUBACK, PUBLISH, Client, publish
 from support.mqtt.durable_steps import all_messages, come, crash, numbered, payloads, send, subscribed

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import HEARTBEAT, DurableBroker, PowerCutBroker
 from support.nodes.api import Api
 from support.mqtt.mqtt_raw import (

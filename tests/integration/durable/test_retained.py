@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.faults.crash import DurableBroker
 from support.nodes.api import Api
 from support.mqtt.mqtt_raw import PUBACK, SUBACK, Silence, publish, subscribe

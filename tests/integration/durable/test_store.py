@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import Broker, BrokerFailed
 from support.mqtt.mqtt_raw import PUBACK, PUBLISH, PUBREC, Client, publish
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api, basic, quoted
 from support.nodes.apim import complaints
 from support.nodes.broker import Broker, binary, certificates

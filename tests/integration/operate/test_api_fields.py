@@ -6,7 +6,7 @@ nothing here, unless its parameter is a new one: without an example it is only a
 import re
 from pathlib import Path
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api, quoted
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import Client

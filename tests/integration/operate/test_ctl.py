@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api, basic
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import DISCONNECT, Client

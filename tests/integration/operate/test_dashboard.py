@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker, binary
 from support.mqtt.mqtt_raw import Client

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import NOT_AUTHORIZED
 from support.nodes.broker import SANITIZERS, _die_with_parent, binary
 from support.mqtt.mqtt_raw import Client

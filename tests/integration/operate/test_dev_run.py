@@ -10,7 +10,8 @@ from types import SimpleNamespace
 import paho.mqtt.client as paho
 import pytest
 
-from support.mqtt.clients import EVERY_WAY, MqttJs, eventually
+from support.mqtt.clients import EVERY_WAY, MqttJs
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, _die_with_parent, binary
 from support.faults.network import Network, possible

@@ -1,7 +1,7 @@
 """Lists of the REST API: page by page and by cursor, each row once, wherever it lies."""
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import Client

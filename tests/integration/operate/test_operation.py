@@ -12,7 +12,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import ROOT, Broker, BrokerFailed, binary
 from support.nodes.ports import free_port
 from support.mqtt.mqtt_raw import CONNACK, DISCONNECT, PINGREQ_BYTES, PUBACK, Client, ack, publish

@@ -10,7 +10,7 @@ import zipfile
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.api import Api, quoted
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import PUBACK, Client, ack, publish

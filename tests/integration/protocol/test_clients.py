@@ -3,7 +3,8 @@ import time
 
 import pytest
 
-from support.mqtt.clients import EVERY_WAY, KINDS, V5, V31, V311, eventually
+from support.mqtt.clients import EVERY_WAY, KINDS, V5, V31, V311
+from support.waiting import eventually
 from support.nodes.api import Api
 
 every_way = pytest.mark.parametrize(("kind", "transport"), EVERY_WAY, ids=[f"{k}-{t}" for k, t in EVERY_WAY])

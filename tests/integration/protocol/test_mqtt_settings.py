@@ -1,7 +1,7 @@
 """Keys under mqtt.* that have their effect in time, or on what is granted."""
 import time
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.login import metrics
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import DISCONNECT, PUBREC, PUBREL, Client, ack, publish, subscribe

@@ -3,7 +3,7 @@ import time
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.featured import QUIET, becomes, client, messages, silent, started, sys_value
 from support.mqtt.mqtt_raw import PUBLISH, Silence, publish
 

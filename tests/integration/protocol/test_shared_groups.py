@@ -1,7 +1,7 @@
 """Exclusive topics have one holder; shared groups give each message to one member, by their strategy."""
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.featured import client, messages, silent, started, sys_value
 from support.mqtt.mqtt_raw import PUBLISH, Client
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.mqtt.storm import Loop, Peer, Publisher, Session
 from support.nodes.broker import Broker, binary
 from support.mqtt.mqtt_raw import (PINGREQ_BYTES, PINGRESP, PUBACK, PUBLISH, SUBACK, SUBSCRIBE, Client, ack, connect, disconnect, packet,

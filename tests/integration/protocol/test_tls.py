@@ -11,7 +11,8 @@ import time
 
 import pytest
 
-from support.mqtt.clients import EVERY_WAY, eventually
+from support.mqtt.clients import EVERY_WAY
+from support.waiting import eventually
 from support.nodes.login import metrics
 from support.nodes.api import Api
 from support.nodes.broker import Broker, certificates

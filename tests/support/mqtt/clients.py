@@ -456,11 +456,3 @@ TRANSPORTS = {
     "mqtt.js": ("tcp", "ssl", "ws", "wss"),
 }
 EVERY_WAY = [(kind, transport) for kind, transports in TRANSPORTS.items() for transport in transports]
-
-
-def eventually(check, seconds=60.0):
-    """Calls check() until it is true; what it last returned, for an assert. Servers, back-offs and a busy machine take their time."""
-    deadline = time.monotonic() + seconds
-    while not (result := check()) and time.monotonic() < deadline:
-        time.sleep(0.02)
-    return result

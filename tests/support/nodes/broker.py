@@ -11,9 +11,11 @@ BrokerFailed, with the end of its log.
 """
 import atexit
 import ctypes
+import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -24,6 +26,7 @@ from types import SimpleNamespace
 ROOT = Path(__file__).resolve().parents[3]
 START_TIMEOUT = 120.0    # sanitizer builds on a busy machine are slow
 STOP_TIMEOUT = 60.0
+PROGRESS_SECONDS = 2.5    # two ticks of the broker, which commits session progress once a second
 REPORTS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "Assertion `")
 SANITIZERS = {
     "ASAN_OPTIONS": "detect_leaks=1:abort_on_error=0",
@@ -43,6 +46,12 @@ def binary():
         if path.is_file():
             return path.resolve()
     raise BrokerFailed("no broker to test: " + ", ".join(map(str, candidates)))
+
+
+@lru_cache(maxsize=None)
+def has_test_controls():
+    """The dev and tsan builds have them. Against other builds, tests wait in real time."""
+    return b"MAINSPRING_TEST_TIMEOUT_SCALE" in binary().read_bytes()
 
 
 @lru_cache(maxsize=None)
@@ -165,6 +174,31 @@ class Broker:
                     return int(line.rpartition(":")[2])
             time.sleep(0.01)
         raise BrokerFailed(f"no API at {name}")
+
+    def control(self, *words):
+        """The answer of a test control (broker/admin/test_controls.h); None if this build has no test controls."""
+        body = json.dumps(["test", *map(str, words)]).encode()
+        with socket.socket(socket.AF_UNIX) as s:
+            s.settimeout(START_TIMEOUT)
+            s.connect(str(self.data_dir / "ctl.sock"))
+            s.sendall(b"POST /api/v5/ctl HTTP/1.1\r\nContent-Length: %d\r\nConnection: close\r\n\r\n" % len(body) + body)
+            head, _, text = s.makefile("rb").read().partition(b"\r\n\r\n")
+        if b"X-Exit-Code: 0" in head:
+            return text.decode()
+        if not has_test_controls():
+            return None
+        raise self._failed(f"failed `test {words[0]}`: {text.decode()}")
+
+    def barrier(self):
+        """Returns when the broker has handled all that clients sent before, and the log has their progress."""
+        if self.control("barrier") is None:
+            time.sleep(PROGRESS_SECONDS)
+
+    def advance_clock(self, seconds):
+        """Moves the broker's clocks forward and runs the timers that are due. Timers have a resolution of one second."""
+        if self.control("advance-clock", round(seconds * 1000)) is None:
+            assert seconds <= STOP_TIMEOUT, "this test needs a build with test controls"
+            time.sleep(seconds + PROGRESS_SECONDS)
 
     def log_text(self):
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""

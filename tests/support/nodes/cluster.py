@@ -16,12 +16,31 @@ class Node(Broker):
     """Comes up when a majority has, and may wait for one when it stops."""
 
     start_timeout, stop_timeout = 180.0, 60.0
+    cluster = ()
+
+    def _running_nodes(self):
+        return [node for node in self.cluster if node.running] or [self]
+
+    def barrier(self):
+        """Returns when every running node has applied all that clients sent to any node before."""
+        for node in self._running_nodes():
+            Broker.barrier(node)
+        for node in self._running_nodes():
+            node.control("catch-up")
+
+    def advance_clock(self, seconds):
+        """Moves the clocks of all running nodes forward, one node after the other."""
+        self.barrier()
+        for node in self._running_nodes():
+            Broker.advance_clock(node, seconds)
+        self.barrier()
 
 
 class Cluster:
-    def __init__(self, count, conf="", *, later=0, make=None, addresses=None):
+    def __init__(self, count, conf="", *, later=0, make=None, addresses=None, timeout_scale=10):
         """later: how many of them the first start does not wait for, nor starts. make(number, conf): a node of another kind;
-        addresses: where they reach each other, when that is not loopback."""
+        addresses: where they reach each other, when that is not loopback. timeout_scale: the factor of the failure
+        detectors; tests in which nodes fail or are cut off pass 1."""
         addresses = addresses or [f"127.0.0.1:{free_port()}" for _ in range(count)]
         seeds = ", ".join(f'"{address}"' for address in addresses)
         self.nodes = [(make or (lambda number, text: Node(text)))(i, f"""
@@ -36,7 +55,9 @@ class Cluster:
             listeners.tcp.default.tcp_options.send_timeout = infinity    # while a test starts a node, it reads nothing
             durable.shards = 4
             {conf}""") for i, address in enumerate(addresses)]
-
+        for node in self.nodes:
+            node.env["MAINSPRING_TEST_TIMEOUT_SCALE"] = str(timeout_scale)
+            node.cluster = self.nodes
         self.first = self.nodes[:count - later]
         self.threads = ThreadPoolExecutor(count)    # a process dies with the thread that made it
 

@@ -1,5 +1,5 @@
 """Looks up a session in a cluster."""
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import BrokerFailed
 from support.mqtt.mqtt_raw import Client, Closed, Silence
 from support.nodes.cluster_steps import DURABLE, PATIENCE

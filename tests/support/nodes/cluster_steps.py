@@ -3,7 +3,7 @@ import json
 import re
 import subprocess
 import time
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import binary
 from support.mqtt.mqtt_raw import Client, Closed, Silence
 

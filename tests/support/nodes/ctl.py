@@ -2,7 +2,7 @@
 import json
 import socket
 import subprocess
-from support.mqtt.clients import eventually
+from support.waiting import eventually
 from support.nodes.broker import binary
 
 

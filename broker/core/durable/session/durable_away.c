@@ -568,8 +568,7 @@ void durable_find_sessions(struct durable *d)
     (void)pthread_cond_init(&walk->over, NULL);
     durable_post_state(d, &walk->letter);
 
-    (void)clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += WALK_WAIT_MS / 1000;
+    until = clock_deadline(CLOCK_REALTIME, WALK_WAIT_MS);
     (void)pthread_mutex_lock(&walk->lock);
     while (!walk->is_over && pthread_cond_timedwait(&walk->over, &walk->lock, &until) == 0) {}
     over = walk->is_over;

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
@@ -486,8 +487,7 @@ struct session_list *durable_list(struct durable *d, const struct session_wish *
     a->refs = 2;
     durable_post_state(d, &a->letter);
 
-    (void)clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec += wait_s;
+    until = clock_deadline(CLOCK_REALTIME, wait_s * UINT64_C(1000));
     (void)pthread_mutex_lock(&a->lock);
     while (!a->done && pthread_cond_timedwait(&a->answered, &a->lock, &until) == 0) {}
     if (a->done) {

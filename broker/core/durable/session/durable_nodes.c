@@ -11,6 +11,7 @@
  */
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
@@ -360,7 +361,7 @@ static void look_at_node(struct worker *w, struct lost_node *n)
     struct durable *d = w->broker->durable;
 
     for (uint16_t c = 0; c < d->placement.shards; c++) {
-        bool gone = n->gone_ms && w->now_ms - n->gone_ms >= MEMBER_GONE_MS;
+        bool gone = n->gone_ms && w->now_ms - n->gone_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS);
 
         if (gone == n->said[c] || !cluster_leads(d->cluster, c))
             continue;
