@@ -38,7 +38,8 @@ foreach(source IN LISTS sources)
     target_link_libraries(test_${name} PRIVATE ${libraries} PkgConfig::CMOCKA)
     set_target_properties(test_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/unit)
     add_test(NAME ${name} COMMAND test_${name} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
-    set_tests_properties(${name} PROPERTIES LABELS unit TIMEOUT 300 ENVIRONMENT "${SANITIZER_ENV}")
+    set_tests_properties(${name} PROPERTIES LABELS unit TIMEOUT 300 ENVIRONMENT "${SANITIZER_ENV}"
+        FAIL_REGULAR_EXPRESSION "\\[  SKIPPED \\]")
 endforeach()
 
 # stands_in(TEST FUNCTIONS...): the test has __wrap_FUNCTION, which other files call in its place
@@ -58,6 +59,7 @@ stands_in(storage/state/spool sync_file_range)
 stands_in(cluster/membership/founding links_send links_is_up links_each_up links_silent links_address membership_put_site membership_keep membership_formed tables_each)
 stands_in(cluster/membership/second_opinion links_each_up founding_ask_opinion)
 stands_in(cluster/link/links clock_gettime)
+stands_in(broker/lib/base/log clock_gettime)
 stands_in(cluster/consensus/steward group_members group_is_leader group_change peers_is_up consensus_owes_lease links_each_up)
 stands_in(cluster/consensus/keeping group_members group_members_are_settled group_is_voter group_is_leader group_leader courier_handed)
 stands_in(broker/core/peers/nodes links_send links_send_owed)
@@ -178,7 +180,11 @@ endif()
 if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
     add_test(NAME clang_accepts COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/check_clang.py ${CMAKE_BINARY_DIR})
     add_test(NAME clang_can_refuse COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/check_clang.py --self-test)
-    set_tests_properties(clang_accepts clang_can_refuse PROPERTIES LABELS house TIMEOUT 900)
+    add_test(NAME format COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/format.py)
+    add_test(NAME lint COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR})
+    add_test(NAME lint_can_fail
+        COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR} --self-test)
+    set_tests_properties(clang_accepts clang_can_refuse format lint lint_can_fail PROPERTIES LABELS house TIMEOUT 900)
 endif()
 
 # ---- a Paho C client for tests/integration; not ours to sanitize ----------------------------------------------------

@@ -1,11 +1,21 @@
 #!/usr/bin/python3
 """Adds up the JUnit files the runners left in a folder: one line each, then "N passed, N failed".
 
-Exits non-zero when something failed, when a file cannot be read (the runner died), and when nothing ran.
+Exits non-zero when something failed, when a file cannot be read (the runner died), and when nothing ran. A skipped
+test counts as failed unless allowed_skips.txt lists it with its reason.
 """
+import fnmatch
 import pathlib
 import sys
 import xml.etree.ElementTree as ET
+
+ALLOWED_SKIPS = pathlib.Path(__file__).with_name("allowed_skips.txt")
+
+
+def is_allowed_skip(case):
+    name = f"{case.get('classname')}.{case.get('name')}"
+    rows = [line.split(" | ") for line in ALLOWED_SKIPS.read_text().splitlines() if line and not line.startswith("#")]
+    return any(fnmatch.fnmatchcase(name, pattern) and reason == case.find("skipped").get("message") for pattern, reason in rows)
 
 
 def count(path):
@@ -17,6 +27,10 @@ def count(path):
         return 0, 1, 0
     failed = [c for c in cases if c.find("failure") is not None or c.find("error") is not None]
     skipped = [c for c in cases if c.find("skipped") is not None and c not in failed]
+    for case in skipped:
+        print(f"SKIPPED {path.stem}: {case.get('classname')}.{case.get('name')}: {case.find('skipped').get('message')}")
+    failed += [c for c in skipped if not is_allowed_skip(c)]
+    skipped = [c for c in skipped if c not in failed]
     for case in failed:
         print(f"FAILED {path.stem}: {case.get('classname')}.{case.get('name')}")
     return len(cases) - len(failed) - len(skipped), len(failed), len(skipped)

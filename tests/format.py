@@ -11,6 +11,7 @@ import pathlib
 import re
 import subprocess
 import sys
+from concurrent.futures import ProcessPoolExecutor
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 FOLDERS = ("broker", "conf", "storage", "auth", "cluster", "bridge", "loadtest", "tests")
@@ -33,6 +34,8 @@ def laid_out(path):
     formatted = subprocess.run(["clang-format", "--style=file", str(path)], check=True, capture_output=True, text=True)
     have = path.read_text().splitlines()
     want = formatted.stdout.splitlines()
+    if list(map(essence, have)) == list(map(essence, want)):
+        return have, [l.rstrip() for l in have]
     result = []
     matcher = difflib.SequenceMatcher(None, [essence(l) for l in have], [essence(l) for l in want], autojunk=False)
     for op, h1, h2, w1, w2 in matcher.get_opcodes():
@@ -48,8 +51,9 @@ def main():
     if not files:
         files = sorted(p for f in FOLDERS for p in (ROOT / f).rglob("*.[ch]") if "node_modules" not in p.parts)
     wrong = 0
-    for path in files:
-        have, want = laid_out(path)
+    with ProcessPoolExecutor() as pool:
+        results = list(pool.map(laid_out, files, chunksize=8))
+    for path, (have, want) in zip(files, results):
         if have == want:
             continue
         wrong += 1

@@ -36,7 +36,7 @@ def shared_conf():
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "tsan: also run against the ThreadSanitizer build by ./dev test")
+    config.addinivalue_line("markers", "tsan: also run against the ThreadSanitizer build by ./dev test-long")
 
 
 # Fixtures that take long to make: database servers, many certificates. Whoever uses one runs in the process that has it.

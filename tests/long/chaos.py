@@ -268,7 +268,7 @@ class Round:
     def __init__(self, count, seed, folder, *, shards=4, conf="", rate=RATE, replicants=0):
         """The last of the nodes are the replicants."""
         self.seed, self.folder, self.groups, self.rate = seed, Path(folder), shards + 1, rate
-        self.network = network.Network(count) if network.possible() else None
+        self.network = network.Network(count) if network.possible(2) else None
         hosts = self.network.hosts if self.network else [None] * count
         addresses = [f"{host.address}:{PORT}" for host in hosts] if self.network else None
         tls = certificate(self.folder, [host.address for host in hosts]) if self.network else ""
@@ -415,6 +415,19 @@ def report(total, struck, took, wrong):
         print(f"  {what}")
 
 
+SLICE_SEED = 20261223
+SLICE_KINDS = ["kill -9", "stop", "cut", "cut one way", "blackhole", "lossy"]    # the others need much time on a slow machine
+
+
+def run_slice(folder, seconds):
+    """What the test suites run: a fixed seed, and 20 messages a second of each writer."""
+    plan = faults.plan(SLICE_SEED, 3, seconds, network=network.possible(2), only=SLICE_KINDS)
+    with Round(3, SLICE_SEED, folder, rate=20) as r:
+        verdict = r.run(plan)
+        assert verdict.clean and not r.wrong, f"{r.wrong} {verdict}"
+        assert sum(r.struck.values()) == sum(len(strikes) for strikes, _ in plan)
+
+
 def main():
     options = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     options.add_argument("--minutes", type=float, default=5)
@@ -427,7 +440,7 @@ def main():
     o = options.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     network.become_root()
-    if not network.possible():
+    if not network.possible(2):
         print("no network namespaces here: all nodes are on loopback, and no fault strikes their links")
     root = Path(o.folder or tempfile.mkdtemp(prefix="mainspring-chaos-"))
     total, struck, took, wrong = collections.Counter(), collections.Counter(), collections.defaultdict(list), []
@@ -454,7 +467,7 @@ def main():
 
 
 def one_round(o, seed, seconds, folder, total, struck, took):
-    plan = faults.plan(seed, o.nodes, seconds, network=network.possible(), only=o.only and o.only.split(","))
+    plan = faults.plan(seed, o.nodes, seconds, network=network.possible(2), only=o.only and o.only.split(","))
     print(f"round of seed {seed}, {len(plan)} times:")
     for strikes, quiet_s in plan:
         print(f"  {' & '.join(map(str, strikes))}, then {quiet_s:.1f} s of quiet")

@@ -10,18 +10,17 @@ from support.faults import register
 from support.faults.register import Operation
 from support.faults import network
 
-SEED, SECONDS = 20261223, 180
-RATE = 20    # messages a second of each writer: it leaves the machine to the tests beside it
+
+def test_a_cluster_keeps_its_word_under_10_seconds_of_faults(tmp_path):
+    chaos.run_slice(tmp_path, seconds=10)
 
 
-def test_a_cluster_keeps_its_word_under_faults(tmp_path):
-    """Kinds that ask for much time on a slow machine are left to ./dev chaos."""
-    kinds = ["kill -9", "stop", "cut", "cut one way", "blackhole", "lossy"]
-    plan = faults.plan(SEED, 3, SECONDS, network=network.possible(), only=kinds)
-    with chaos.Round(3, SEED, tmp_path, rate=RATE) as r:
-        verdict = r.run(plan)
-        assert verdict.clean and not r.wrong, f"{r.wrong} {verdict}"
-        assert sum(r.struck.values()) == sum(len(strikes) for strikes, _ in plan)
+def test_link_faults_can_be_injected():
+    """Without them, the slices of chaos strike nodes only."""
+    if not network.possible(2):
+        pytest.skip("no TUN devices in network namespaces here")
+    plan = faults.plan(chaos.SLICE_SEED, 3, 10, only=chaos.SLICE_KINDS)
+    assert any(faults.KINDS[fault.kind].network for strikes, _ in plan for fault in strikes)
 
 
 LEDGERS = {

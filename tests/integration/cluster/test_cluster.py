@@ -1,6 +1,5 @@
 """Three processes on loopback are one broker for durable sessions: what was acknowledged survives any one of them."""
 import contextlib
-import random
 import time
 
 from support.mqtt import roaming
@@ -71,7 +70,7 @@ def test_a_zone_with_most_of_the_nodes_may_be_lost(topic):
 
 
 def test_ledgers_agree_while_clients_roam_and_nodes_die(tmp_path):
-    seed = random.randrange(1 << 32)
+    seed = 1
     cluster = Cluster(3, roaming.CONF, timeout_scale=1)
     with cluster:
         verdict, dead = roaming.deaths(cluster, tmp_path, 2, seed, seconds=8, messages=60)

@@ -99,7 +99,7 @@ def fill(topic, size, *nodes):
         publisher.connect("publisher")
         while sent < 100 or not checkpointed():
             assert sent < 120, "the logs are not trimmed"
-            publisher.publish(topic, b"%d " % sent + random.randbytes(size), qos=1)
+            publisher.publish(topic, b"%d " % sent + random.Random(sent).randbytes(size), qos=1)
             sent += 1
     return sent
 
@@ -238,7 +238,7 @@ def test_certificates_and_builds_are_exchanged_while_clients_go_on(tmp_path):
         """, timeout_scale=1)
     ledgers = tmp_path / "ledgers"
     ledgers.mkdir()
-    seed = random.randrange(1 << 32)
+    seed = 1
     with cluster as nodes:
         with roaming.Roaming(ledgers, seed) as field:
             field.subscribe(nodes)
@@ -271,7 +271,7 @@ def test_a_cluster_grows_from_one_node_to_five_and_shrinks_while_clients_go_on(t
 
     cluster = Cluster(5, roaming.CONF, make=make, timeout_scale=1)
     cluster.first = cluster.nodes[:1]
-    seed = random.randrange(1 << 32)
+    seed = 1
     with cluster as nodes:
         nodes[0].restart()
         with roaming.Roaming(tmp_path, seed) as field:

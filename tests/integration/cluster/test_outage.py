@@ -1,9 +1,9 @@
-"""Every target at once through a small outage; ./dev outage has the large one."""
+"""Two targets through a small outage. tests/long has the slice with every target."""
 from contextlib import ExitStack
 
-from long.outage import TARGETS, run, started
+from long.outage import run, started
 
 
 def test_all_that_was_accepted_arrives_through_outages_and_a_crash():
     with ExitStack() as stack:
-        run(started(TARGETS, stack), 600, patience=180)
+        run(started(["pgsql", "http"], stack), 200, patience=180)

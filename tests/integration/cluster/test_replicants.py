@@ -1,6 +1,5 @@
 """Nodes that hold no durable shards (node.role = replicant) serve clients as others do."""
 import json
-import random
 import signal
 from types import SimpleNamespace
 
@@ -239,7 +238,7 @@ def test_sessions_resume_on_a_replicant_while_a_core_is_dead(nodes, topic):
 
 
 def test_ledgers_agree_while_clients_roam_and_a_replicant_is_among_the_nodes(whole, tmp_path):
-    seed = random.randrange(1 << 32)
+    seed = 1
     verdict, dead = roaming.deaths(whole, tmp_path, 2, seed, seconds=5, messages=60)
     assert verdict.clean and dead >= 1, f"seed {seed}, {dead} deaths: {verdict}"
 

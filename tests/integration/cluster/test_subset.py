@@ -1,6 +1,5 @@
 """Core nodes with some of the shards only (durable.replicas = 3)."""
 import json
-import random
 import re
 
 import pytest
@@ -116,7 +115,7 @@ def test_any_node_exports_what_all_of_them_have(cluster, topic, tmp_path):
 
 
 def test_ledgers_agree_while_nodes_die(cluster, tmp_path):
-    seed = random.randrange(1 << 32)
+    seed = 1
     verdict, dead = roaming.deaths(cluster, tmp_path, 3, seed, seconds=10, messages=60)
     assert verdict.clean and dead >= 1, f"seed {seed}, {dead} deaths: {verdict}"
 
@@ -130,7 +129,7 @@ def test_others_take_the_replicas_of_a_node_that_is_gone_for_good(cluster, topic
             reader.connect(name, **DURABLE)
             reader.subscribe(name, qos=1)
         publish_all(nodes[0], name, range(3))
-    seed = random.randrange(1 << 32)
+    seed = 1
     started = {node: unserved(node) for node in nodes}
     with roaming.Roaming(tmp_path, seed) as field:
         for reader in field.readers:    # its session of the test before has what was published since

@@ -46,9 +46,10 @@ def become_root():
 
 
 @lru_cache(maxsize=None)
-def possible():
+def possible(hosts=1):
+    """Several hosts need TUN devices, too."""
     try:
-        with Network(1):
+        with Network(hosts):
             return True
     except OSError:
         return False
@@ -61,24 +62,27 @@ def _here():
 class Host:
     """Its loopback is its own; the others are reached by the device lan."""
 
-    def __init__(self, number):
+    def __init__(self, number, alone=False):
+        """alone: it reaches no other host, so its address is an alias of its loopback."""
         self.number, self.address = number, f"10.77.0.{number + 1}"
         self.home = _here()
         _check(libc.unshare(NEW_NET))
         try:
             self.namespace = _here()
-            self.lan = os.open("/dev/net/tun", os.O_RDWR | os.O_CLOEXEC)
-            fcntl.ioctl(self.lan, TUN_SET, struct.pack("16sH22x", b"lan", TUN_NO_INFO))
-            self._set_up()
+            self.lan = None if alone else os.open("/dev/net/tun", os.O_RDWR | os.O_CLOEXEC)
+            if not alone:
+                fcntl.ioctl(self.lan, TUN_SET, struct.pack("16sH22x", b"lan", TUN_NO_INFO))
+            self._set_up(b"lo:1" if alone else b"lan")
         finally:
             _check(libc.setns(self.home, NEW_NET))
 
-    def _set_up(self):
+    def _set_up(self, lan):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as s:
             for call, address in ((SET_ADDRESS, self.address), (SET_MASK, "255.255.255.0")):
-                fcntl.ioctl(s, call, struct.pack("16sHH4s16x", b"lan", socket.AF_INET, 0, socket.inet_aton(address)))
-            fcntl.ioctl(s, SET_MTU, struct.pack("16si20x", b"lan", MTU))
-            for device in (b"lo", b"lan"):
+                fcntl.ioctl(s, call, struct.pack("16sHH4s16x", lan, socket.AF_INET, 0, socket.inet_aton(address)))
+            if self.lan is not None:
+                fcntl.ioctl(s, SET_MTU, struct.pack("16si20x", lan, MTU))
+            for device in (b"lo", lan):
                 name, flags = struct.unpack("16sH22x", fcntl.ioctl(s, GET_FLAGS, struct.pack("16s24x", device)))
                 fcntl.ioctl(s, SET_FLAGS, struct.pack("16sH22x", name, flags | UP))
 
@@ -91,7 +95,8 @@ class Host:
 
     def close(self):
         for fd in (self.home, self.namespace, self.lan):
-            os.close(fd)
+            if fd is not None:
+                os.close(fd)
 
 
 class Network:
@@ -99,7 +104,9 @@ class Network:
         self.hosts, self.switch = [], None
         try:
             for number in range(count):
-                self.hosts.append(Host(number))
+                self.hosts.append(Host(number, alone=count == 1))
+            if count == 1:
+                return
             lans = [host.lan for host in self.hosts]
             self.switch = subprocess.Popen([sys.executable, Path(__file__).with_name("switch.py"), *map(str, lans)],
                                            stdin=subprocess.PIPE, text=True, pass_fds=lans, start_new_session=True)

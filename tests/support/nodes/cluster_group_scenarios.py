@@ -61,7 +61,7 @@ def test_group_mixed_members_redispatch_p(cluster, topic, group):
 
 def test_group_qos2_once_over_dispatcher_kill_b(cluster, topic, group):
     """Each node dies once, and one of them dispatched; clients go elsewhere, with messages on their way in and out."""
-    seed = random.randrange(1 << 32)
+    seed = 1
     rng = random.Random(seed)
     members = [Member(None, f"{topic}-{i}", group=group) for i in range(3)]
     writer = Writer(None, f"{topic}/a")

@@ -175,21 +175,31 @@ static void test_a_noisy_place_is_limited(void **state)
     assert_true(lines >= 10 && lines <= 22);    /* two seconds, should one have just ended */
 }
 
+static atomic_bool clock_is_frozen;
+
+int __real_clock_gettime(clockid_t clock, struct timespec *now);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *now)
+{
+    if (!atomic_load(&clock_is_frozen))
+        return __real_clock_gettime(clock, now);
+    *now = (struct timespec){ .tv_sec = 1000 };
+    return 0;
+}
+
 static void test_the_next_second_says_how_many_were_left_out(void **state)
 {
     static struct log_limit l;
     unsigned                suppressed;
     unsigned                passed = 0;
-    uint64_t                second;
 
     (void)state;
+    atomic_store(&clock_is_frozen, true);
     assert_true(log_limit_pass(&l, &suppressed));
     assert_int_equal(suppressed, 0);
-    second = atomic_load(&l.second);
     for (int i = 1; i < 25; i++)
         passed += log_limit_pass(&l, &suppressed);
-    if (atomic_load(&l.second) != second)
-        skip();    /* the second ended meanwhile */
+    atomic_store(&clock_is_frozen, false);
     assert_int_equal(passed, 9);
     atomic_store(&l.second, 1);
     assert_true(log_limit_pass(&l, &suppressed));

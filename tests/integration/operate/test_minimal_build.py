@@ -1,0 +1,61 @@
+"""The program with every MAINSPRING_WITH_* option off, and what every build links and names."""
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support.mqtt.mqtt_raw import Client
+from support.nodes.api import Api
+from support.nodes.broker import ROOT, Broker, binary
+
+MINIMAL = ROOT / "build/minimal/mainspring"
+
+
+def linked(program):
+    return " ".join(re.findall(r"NEEDED +(\S+)", subprocess.check_output(["objdump", "-p", program], text=True)))
+
+
+@pytest.fixture
+def minimal(monkeypatch):
+    monkeypatch.setitem(os.environ, "MAINSPRING_BIN", str(MINIMAL))
+
+
+def test_it_links_none_of_the_optional_libraries():
+    for name in ("libpq", "libmariadb", "libhiredis", "libldap", "librdkafka", "libqpid-proton", "libjq"):
+        assert name in linked(binary()) and name not in linked(MINIMAL)
+
+
+def test_no_build_links_what_nothing_uses():
+    assert not re.search("liburcu|libevent_extra|libevent-2", linked(binary()) + linked(MINIMAL))
+
+
+def test_a_shipped_build_has_no_test_controls(minimal):
+    with Broker() as b:
+        refusal = subprocess.run([MINIMAL, "ctl", "--data", b.data_dir, "test", "advance-clock", "1000"], capture_output=True)
+    assert refusal.returncode != 0 and b"MAINSPRING_TEST_TIMEOUT_SCALE" not in MINIMAL.read_bytes()
+
+
+def test_connectors_and_functions_that_need_a_library_are_not_in_this_build(minimal):
+    with Broker() as b:
+        api = Api(b).login()
+        answers = [api.post("/connectors", {"type": kind, "name": "c", "server": "127.0.0.1:1"})
+                   for kind in ("pgsql", "timescale", "mysql", "redis", "kafka_producer", "kafka_consumer", "rabbitmq")]
+        answers.append(api.post("/rules", {"id": "r", "sql": 'SELECT jq(\'.\', payload) AS x FROM "t"'}))
+    for answer in answers:
+        assert answer.status >= 400 and "not in this build" in answer.text, answer.text
+
+
+def test_an_authenticator_that_needs_a_library_refuses_logins(minimal):
+    conf = """authentication = [{ mechanism = password_based, backend = postgresql, server = "127.0.0.1:1", database = d,
+                                  username = u, query = "SELECT password_hash FROM users WHERE name = ${username}" }]"""
+    with Broker(conf) as b, Client(b.port()) as c:
+        assert c.connect("device", username="user", password=b"secret").code >= 0x80
+        assert "not in this build" in b.log_text()
+
+
+def test_every_thread_has_a_name():
+    with Broker() as b:
+        names = [(task / "comm").read_text().strip() for task in Path(f"/proc/{b.pid}/task").iterdir()]
+    assert names.count("mainspring") == 1 and "worker-0" in names, names
