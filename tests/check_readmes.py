@@ -5,7 +5,7 @@ A file that a README names in `backticks` is somewhere in the tree. And where a 
 column is "file" or "header"), each module of the folder is named in it, and of folders below that have no README: by its .c or
 its .h, or by a pattern such as `otel*.c`.
 
-A relative link leads to a file or a folder, and what follows # is a heading there.
+A relative link leads to a file or a folder, and what follows # is a heading there. The top README links to every page of docs/.
 
 check_layering.py asks it, too: who adds a file hears of both.
 
@@ -58,13 +58,23 @@ def dead_links(document, root):
     return found
 
 
+def unlisted_pages(root):
+    """Messages for the pages of docs/ that the top README does not link to."""
+    front = root / "README.md"
+    listed = set(LINK.findall(front.read_text())) if front.is_file() else set()
+    pages = sorted(str(page.relative_to(root)) for page in (root / "docs").rglob("*.md"))
+    return [f"README.md: its table of pages lacks {page}" for page in pages if page not in listed]
+
+
 def offences(root):
     """(number of READMEs read, messages)"""
     files = sorted(p for top in TOP for p in (root / top).rglob("*") if p.suffix in SOURCES)
-    documents = sorted(root.glob("*.md")) + sorted(p for top in TOP for p in (root / top).rglob("*.md") if "node_modules" not in p.parts)
+    documents = sorted(root.glob("*.md")) + sorted(
+        p for top in (*TOP, "docs") for p in (root / top).rglob("*.md") if "node_modules" not in p.parts)
     readmes = [p for p in documents if p.name == "README.md"]
     there = {p.name for p in files}
     found = [message for document in documents for message in dead_links(document, root)]
+    found += unlisted_pages(root)
     for readme in readmes:
         text = readme.read_text()
         named = set(NAME.findall(text))
@@ -93,8 +103,31 @@ SELF_TEST = (
 )
 
 
-def self_test():
+MANUAL_SELF_TEST = (
+    # README.md, docs/page.md, the only message (None: allowed)
+    ("[Page](docs/page.md)", "[Back](../README.md)", None),
+    ("[Page](docs/page.md)", "[Other](other.md)", "docs/page.md: its link other.md leads nowhere"),
+    ("No links.", "Text.", "README.md: its table of pages lacks docs/page.md"),
+)
+
+
+def manual_self_test():
     wrong = 0
+    for front, page, expected in MANUAL_SELF_TEST:
+        with tempfile.TemporaryDirectory() as folder:
+            root = pathlib.Path(folder)
+            (root / "docs").mkdir()
+            (root / "README.md").write_text(front)
+            (root / "docs/page.md").write_text(page)
+            _, found = offences(root)
+        if found != ([expected] if expected else []):
+            wrong += 1
+            print(f"{page!r}: expected {expected}, found {found}")
+    return wrong
+
+
+def self_test():
+    wrong = manual_self_test()
     for text, expected in SELF_TEST:
         with tempfile.TemporaryDirectory() as folder:
             base = pathlib.Path(folder, "broker/lib/base")
@@ -105,7 +138,7 @@ def self_test():
         if bool(found) != (expected is not None) or not all(expected in f or "does not name" in f for f in found):
             wrong += 1
             print(f"{text!r}: expected {expected}, found {found}")
-    print(f"{len(SELF_TEST)} made trees, {wrong} judged wrongly")
+    print(f"{len(SELF_TEST) + len(MANUAL_SELF_TEST)} made trees, {wrong} judged wrongly")
     return 1 if wrong else 0
 
 

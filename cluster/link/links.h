@@ -110,7 +110,7 @@ struct links_config {
     unsigned    silent_ms;        /* without a heartbeat: the connection is given up; 0: 3000; tests have more */
 };
 
-/* What this build can do, and what it must find. A row for each in cluster/README.md; the newest is the most that
+/* What this build can do, and what it must find. A row for each in cluster-protocol.md; the newest is the most that
  * cluster.link.feature_level takes (conf/schema/cluster.def). */
 enum {
     LINK_FEATURE = 10,

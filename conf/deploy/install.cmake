@@ -21,6 +21,7 @@ configure_file("${SOURCE}/conf/deploy/mainspring.service" "${BUILD}/mainspring.s
 file(INSTALL "${BUILD}/mainspring.service" DESTINATION "${prefix}/lib/systemd/system")
 file(INSTALL "${SOURCE}/conf/deploy/prometheus" "${SOURCE}/conf/deploy/grafana" DESTINATION "${prefix}/${DATADIR}/mainspring")
 file(INSTALL "${SOURCE}/conf/mainspring.conf" "${SOURCE}/conf/reference.md" DESTINATION "${prefix}/${DATADIR}/doc/mainspring")
+file(INSTALL "${SOURCE}/docs" DESTINATION "${prefix}/${DATADIR}/doc/mainspring")
 
 # What an operator has changed stays.
 foreach(file conf/deploy/mainspring.conf conf/acl.conf)
