@@ -27,6 +27,8 @@ void auth_reload(struct conf *before, struct conf *after);
 /* Whether an authenticator of `conf` could be set up in a chain ("mqtt:global", "tcp:default"); `error` says why not. */
 MUST_USE enum status auth_check(struct conf *conf, const char *chain, const struct conf_authenticator *a, char *error,
                                 size_t error_size);
+/* Once a second, on one worker: refreshes keys and revocation lists that are due. */
+void auth_tick(void);
 /* When the workers have ended, before what they left in their mailboxes is opened. Waits for what runs. Twice does nothing. */
 void auth_stop(void);
 

@@ -33,3 +33,13 @@ enum status auth_tables_put_many(enum auth_table table, const struct view *pairs
     *stored = 0;
     return ops ? ops->put_many(tables, table, pairs, count, stored) : ST_UNSUPPORTED;
 }
+
+enum status auth_tables_remove_all(enum auth_table table, struct view prefix)
+{
+    return ops ? ops->remove_all(tables, table, prefix) : ST_UNSUPPORTED;
+}
+
+bool auth_tables_has(enum auth_table table, struct view key)
+{
+    return ops && ops->has(tables, table, key);
+}

@@ -7,6 +7,8 @@
 #include <strings.h>
 
 #include "auth/services.h"
+#include "broker/lib/expr/json_text.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/url_template.h"
 
@@ -154,10 +156,12 @@ static void render_json(const struct http_service *s, struct source *from, struc
     json_decref(o);
 }
 
-static void render_headers(struct http_question *q, const struct http_service *s, struct source *from)
+/* False: a value has a NUL or a line break. */
+static bool render_headers(struct http_question *q, const struct http_service *s, struct source *from)
 {
     const struct fields *own = &s->headers;
     struct buffer        line;
+    bool                 fits = true;
 
     for (size_t i = 0; i < ARRAY_LEN(default_headers); i++) {
         if (!fields_find(own, default_headers[i].name) &&
@@ -169,9 +173,12 @@ static void render_headers(struct http_question *q, const struct http_service *s
         buffer_init(&line);
         buffer_printf(&line, "%s: ", own->items[i].name);
         render(own->items[i].value, plain, from, &line);
-        q->headers[q->request.header_count++] = mem_strndup(buffer_view(&line));
+        q->headers[q->request.header_count] = mem_strndup(buffer_view(&line));
+        fits = fits && strcspn(q->headers[q->request.header_count], "\r\n") == buffer_len(&line);
+        q->request.header_count++;
         buffer_fini(&line);
     }
+    return fits;
 }
 
 void http_question_fini(struct http_question *q)
@@ -187,16 +194,18 @@ void http_question_fini(struct http_question *q)
     buffer_fini(&q->url);
 }
 
-void http_question_init(struct http_question *q, const struct http_service *s, placeholder_fn *lookup, void *arg,
-                        struct mailbox *home)
+enum status http_question_init(struct http_question *q, const struct http_service *s, placeholder_fn *lookup, void *arg,
+                               struct mailbox *home)
 {
     struct source from = { lookup, arg };
+    enum status   st = ST_OK;
 
     memset(q, 0, sizeof(*q));
     buffer_init(&q->url);
     buffer_init(&q->body);
     buffer_append_view(&q->url, view_of(s->origin));
-    (void)url_render(s->path, lookup, arg, &q->url);
+    if (!url_render(s->path, lookup, arg, &q->url))
+        st = ST_INVALID;
     if (s->is_get && s->body.count > 0) {
         buffer_append(&q->url, memchr(q->url.data, '?', buffer_len(&q->url)) ? "&" : "?", 1);
         render_form(s, &from, &q->url);
@@ -206,7 +215,8 @@ void http_question_init(struct http_question *q, const struct http_service *s, p
         render_form(s, &from, &q->body);
     else if (!s->is_get)
         render_json(s, &from, &q->body);
-    render_headers(q, s, &from);
+    if (!render_headers(q, s, &from))
+        st = ST_UNSUPPORTED;
     q->request.method = s->is_get ? "GET" : "POST";
     q->request.url = buffer_view(&q->url).p;
     q->request.headers = (const char *const *)q->headers;
@@ -216,6 +226,11 @@ void http_question_init(struct http_question *q, const struct http_service *s, p
     q->request.answer_max = ANSWER_MAX;
     q->request.tls = &s->tls.tls;
     q->request.home = home;
+    if (st != ST_OK)
+        log_limited(LOG_WARN, NULL, "auth_http_not_asked server=%s reason=\"%s\"", s->shown,
+                    st == ST_INVALID ? "a value makes . or .. of a path segment"
+                                     : "a value for a header has a NUL or a line break");
+    return st;
 }
 
 bool http_question_send(struct http_service *s, struct http_question *q)
@@ -263,9 +278,15 @@ static json_t *read_form(struct view text)
     return o;
 }
 
+/* Media types ignore letter case (RFC 9110 8.3.1). */
+static bool is_media_type(struct view type, struct view name)
+{
+    return type.len >= name.len && strncasecmp(type.p, name.p, name.len) == 0;
+}
+
 json_t *http_answer_read(struct view type, struct view body)
 {
-    if (view_starts_with(type, VIEW("application/x-www-form-urlencoded")))
+    if (is_media_type(type, VIEW("application/x-www-form-urlencoded")))
         return read_form(body);
-    return view_starts_with(type, VIEW("application/json")) ? json_loadb(body.p, body.len, 0, NULL) : NULL;
+    return is_media_type(type, VIEW("application/json")) ? json_text_read(body, 0, NULL) : NULL;
 }

@@ -44,9 +44,10 @@ struct http_question {
     char               *headers[HTTP_HEADERS_MAX];
 };
 
-/* Fills placeholders in; one without a value is empty. */
-void http_question_init(struct http_question *q, const struct http_service *s, placeholder_fn *lookup, void *arg,
-                        struct mailbox *home);
+/* Fills placeholders in; one without a value is empty. ST_INVALID: a value would change the path. ST_UNSUPPORTED: a
+ * value cannot stand in a header. Both are logged, and the question must not be sent. http_question_fini() follows. */
+MUST_USE enum status http_question_init(struct http_question *q, const struct http_service *s, placeholder_fn *lookup,
+                                        void *arg, struct mailbox *home);
 void http_question_fini(struct http_question *q);    /* wipes what may have been a password */
 /* False: too many wait; the letter will not be opened. */
 MUST_USE bool http_question_send(struct http_service *s, struct http_question *q);

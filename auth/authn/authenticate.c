@@ -8,6 +8,7 @@
 #include "auth/authn/password_check.h"
 #include "auth/authn/password_hash.h"
 #include "auth/authn/psk.h"
+#include "auth/authn/removed.h"
 #include "auth/x509/revocation.h"
 #include "auth/services.h"
 #include "auth/authn/user_store.h"
@@ -78,8 +79,21 @@ void auth_reload(struct conf *before, struct conf *after)
         revocation_start(after);
         psk_load(after);
     }
-    if (differs)    /* else connections to databases and what is remembered stay */
+    if (differs) {    /* else connections to databases and what is remembered stay */
         auth_start(after);
+        auth_cache_forget();
+        auth_removed_drop_bootstrap_users(before, after);
+    }
+}
+
+void auth_tick(void)
+{
+    struct auth_chains *chains = chains_in_force();
+
+    revocation_tick();
+    if (chains)
+        chains_tick(chains);
+    chains_unref(chains);
 }
 
 void auth_stop(void)

@@ -90,6 +90,7 @@ struct authn_ops {
     /* Hash and salt of a password for a user of its own, into `text`; NULL: it has none. */
     enum status (*make_user)(void *state, struct view password, struct buffer *text, struct user *out);
     bool (*is_healthy)(void *state);    /* NULL: always */
+    void (*tick)(void *state);          /* once a second, and must not wait; may be NULL */
 };
 
 extern const struct authn_ops authn_built_in, authn_http, authn_database, authn_token, authn_cinfo, authn_scram,

@@ -250,6 +250,21 @@ void chains_sample(const struct auth_chains *c)
         chain_sample(&c->listeners[i]);
 }
 
+static void chain_tick(const struct chain *c)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (c->elements[i].ops && c->elements[i].ops->tick)
+            c->elements[i].ops->tick(c->elements[i].state);
+    }
+}
+
+void chains_tick(const struct auth_chains *c)
+{
+    chain_tick(&c->global);
+    for (size_t i = 0; i < c->listener_count; i++)
+        chain_tick(&c->listeners[i]);
+}
+
 bool chains_find_element(const struct auth_chains *c, const char *chain, const char *id, const struct authn_ops **ops,
                          void **state, struct auth_counts *counts)
 {

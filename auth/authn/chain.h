@@ -35,6 +35,8 @@ bool chains_find_element(const struct auth_chains *c, const char *chain, const c
                          void **state, struct auth_counts *counts);
 /* Once a second, by one thread: how fast they are asked. */
 void chains_sample(const struct auth_chains *c);
+/* Once a second: the periodic work of the authenticators. */
+void chains_tick(const struct auth_chains *c);
 /* Its counters begin at 0 again; false: there is none. */
 bool chains_reset_element(const struct auth_chains *c, const char *chain, const char *id);
 

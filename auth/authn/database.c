@@ -7,6 +7,7 @@
 #include "auth/authn/grants.h"
 #include "auth/authn/password_check.h"
 #include "auth/authn/password_hash.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 
 struct database {
@@ -32,7 +33,7 @@ static struct view text_of(const json_t *row, const char *column)
 
 static void take_attrs(struct auth_login *l, struct view text)
 {
-    json_t *attrs = text.len ? json_loadb(text.p, text.len, 0, NULL) : NULL;
+    json_t *attrs = text.len ? json_text_read(text, 0, NULL) : NULL;
 
     grants_take_attrs(l->client, attrs);
     json_decref(attrs);

@@ -6,7 +6,10 @@
 #include <strings.h>
 
 #include "auth/authn/grants.h"
+#include "auth/backend/backend.h"
 #include "broker/lib/base/base64.h"
+#include "broker/lib/expr/json_text.h"
+#include "broker/lib/base/log.h"
 
 static const char *setting(const struct conf_authenticator *conf, const char *key, const char *dflt)
 {
@@ -78,20 +81,34 @@ static bool any_matches(const json_t *values, struct view password)
     return false;
 }
 
+/* Of an attribute with several values the first counts. */
+static bool is_attribute_true(const json_t *row, const char *name, bool when_absent)
+{
+    const json_t *value = backend_attribute(row, name);
+
+    if (json_is_array(value))
+        value = json_array_get(value, 0);
+    return value ? grants_is_true(json_string_view(value)) : when_absent;
+}
+
 enum verdict directory_judge(const struct conf_authenticator *conf, struct auth_login *l, const json_t *rows)
 {
     bool          binds = *directory_bind_password(conf) != '\0';
     const json_t *row = json_array_get(rows, 0), *hash;
-    const char   *admin = json_string_value(json_object_get(row, setting(conf, "is_superuser_attribute", "isSuperuser")));
     bool          right;
 
     if (json_array_size(rows) != 1)    /* several entries are no one */
         return login_ignore(l, REFUSED_UNKNOWN_USER);
-    hash = json_object_get(row, setting(conf, "password_attribute", "userPassword"));
+    hash = backend_attribute(row, setting(conf, "password_attribute", "userPassword"));
     if (!binds && !hash)
         return login_refuse(l, REFUSED_NO_HASH_STORED);
-    right = binds ? grants_is_true(view_of(json_string_value(json_object_get(row, "bound"))))
-                  : any_matches(hash, l->password);
-    l->client->superuser = right && grants_is_true(view_of(admin));
-    return right ? VERDICT_ACCEPT : login_refuse(l, REFUSED_BAD_PASSWORD);
+    right = binds ? grants_is_true(json_string_view(json_object_get(row, "bound"))) : any_matches(hash, l->password);
+    if (!right)
+        return login_refuse(l, REFUSED_BAD_PASSWORD);
+    if (!binds && !is_attribute_true(row, "isEnabled", true)) { /* with bind the directory decides, as in EMQX */
+        log_limited(LOG_WARN, client_info_log(l->client), "ldap_user_disabled attribute=isEnabled");
+        return login_refuse(l, REFUSED_BAD_PASSWORD);
+    }
+    l->client->superuser = is_attribute_true(row, setting(conf, "is_superuser_attribute", "isSuperuser"), false);
+    return VERDICT_ACCEPT;
 }

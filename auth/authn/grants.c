@@ -1,7 +1,11 @@
 /* grants.c - see grants.h. */
 #include "auth/authn/grants.h"
 
+#include <stdlib.h>
+#include <strings.h>
+
 #include "auth/client_acl.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 
 static bool is_name(const char *s)
@@ -15,7 +19,7 @@ void grants_take_attrs(struct client_info *ci, json_t *attrs)
     json_t     *value;
 
     json_object_foreach(attrs, name, value) {
-        if (is_name(name) && json_string_length(value) > 0)
+        if (is_name(name) && json_string_length(value) > 0 && strlen(json_string_value(value)) == json_string_length(value))
             client_info_set_attr(ci, view_of(name), (struct view){ json_string_value(value), json_string_length(value) });
     }
 }
@@ -28,29 +32,44 @@ void grants_take_override(struct client_info *ci, struct view client_id, struct 
 
 bool grants_is_true(struct view text)
 {
-    static const char *const no[] = { "0", "false", "f", "FALSE", "False" };
+    size_t digits = 0;
+    bool   above_zero = false;
 
-    for (size_t i = 0; i < ARRAY_LEN(no); i++) {
-        if (view_eq_str(text, no[i]))
-            return false;
-    }
-    return text.len > 0;
+    if (view_eq_str(text, "t") || view_eq_str(text, "\1")) /* PostgreSQL's boolean, MySQL's BIT(1) */
+        return true;
+    if (text.len == 4 && strncasecmp(text.p, "true", 4) == 0)
+        return true;
+    for (; digits < text.len && text.p[digits] >= '0' && text.p[digits] <= '9'; digits++)
+        above_zero = above_zero || text.p[digits] != '0';
+    return above_zero && digits == text.len;
 }
 
 static bool is_true(const json_t *v)
 {
-    if (json_is_string(v))
-        return grants_is_true((struct view){ json_string_value(v), json_string_length(v) });
-    return json_is_true(v) || json_integer_value(v) != 0;
+    return json_is_string(v) ? grants_is_true(json_string_view(v)) : json_is_true(v) || json_integer_value(v) > 0;
+}
+
+/* EMQX also takes a number that is written as a string. */
+static bool read_seconds(const json_t *v, double *out)
+{
+    struct view text = json_string_view(v);
+    char       *end = NULL;
+
+    *out = json_number_value(v);
+    if (text.len == 0 || strspn(text.p, "+-.0123456789eE") != text.len)
+        return json_is_number(v);
+    *out = strtod(text.p, &end);
+    return end == text.p + text.len;
 }
 
 bool grants_time(const json_t *seconds, uint64_t *unix_ms)
 {
-    double s = json_number_value(seconds);
+    static const double last_s = 1e13;
+    double              s;
 
-    if (!json_is_number(seconds) || !(s >= 0 && s < 1e13))
+    if (!read_seconds(seconds, &s))
         return false;
-    *unix_ms = (uint64_t)(s * 1000);
+    *unix_ms = s < 0.001 ? 1 : (uint64_t)((s < last_s ? s : last_s) * 1000); /* 0 would mean "never" */
     return true;
 }
 

@@ -5,6 +5,7 @@
 #include "auth/http_service.h"
 #include "auth/services.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 
 /* One login on its way to the server. */
@@ -42,22 +43,20 @@ static void question_free(struct question *q)
 
 static struct view text_of(const json_t *answer, const char *key)
 {
-    const json_t *v = json_object_get(answer, key);
-
-    return (struct view){ json_string_value(v), json_string_length(v) };
+    return json_string_view(json_object_get(answer, key));
 }
 
 static enum verdict judge_body(struct auth_login *l, const json_t *answer)
 {
-    const char   *result = json_string_value(json_object_get(answer, "result"));
+    struct view   result = text_of(answer, "result");
     const json_t *expire_at = json_object_get(answer, "expire_at");
     uint64_t      expires_unix_ms = 0;
 
-    if (result && strcmp(result, "deny") == 0)
+    if (view_eq_str(result, "deny"))
         return login_refuse(l, REFUSED_SERVER_DENIED);
-    if (!result || strcmp(result, "allow") != 0)
+    if (!view_eq_str(result, "allow"))
         return login_ignore(l, REFUSED_UNKNOWN_USER);
-    if (expire_at && !grants_time(expire_at, &expires_unix_ms))
+    if (expire_at && !json_is_null(expire_at) && !grants_time(expire_at, &expires_unix_ms))
         return login_ignore(l, REFUSED_BACKEND_FAILED);
     if (expires_unix_ms && expires_unix_ms <= clock_unix_ms())
         return login_refuse(l, REFUSED_SERVER_DENIED);
@@ -166,10 +165,15 @@ static enum verdict http_check(void *state, struct auth_login *l)
 {
     struct question *q = mem_zalloc(sizeof(*q));
     enum verdict     v;
+    enum status      st;
 
     q->server = state;
     q->login = l;
-    http_question_init(&q->http, q->server, login_placeholder, l, l->home);
+    st = http_question_init(&q->http, q->server, login_placeholder, l, l->home);
+    if (st != ST_OK) {
+        question_free(q);
+        return login_refuse(l, st == ST_INVALID ? REFUSED_CHECK_DENIED : REFUSED_BACKEND_FAILED);
+    }
     q->http.request.letter.open = answered;
     if (recall(q, &v)) {
         question_free(q);

@@ -5,14 +5,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "auth/authn/jwt_keys.h"
+#include "auth/services.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/client/http_client.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/fields.h"
 #include "broker/lib/client/tls_files.h"
 
-enum { FIRST_WAIT_MS = 3000, MISSING_MS = 10000, RETRY_MS = 5000, JWKS_BYTES_MAX = 1024 * 1024 };
+enum { FIRST_WAIT_MS = 3000, RETRY_MS = 5000, JWKS_BYTES_MAX = 1024 * 1024 };
+/* Tokens with unknown keys cause at most MISSING_BURST requests at once, and then one in MISSING_MS. */
+enum { MISSING_BURST = 4, MISSING_MS = 10000 };
 
 struct jwks {
     const char          *url;
@@ -27,7 +32,10 @@ struct jwks {
     pthread_cond_t       changed;
     struct jwt_keys     *keys;        /* all of these under lock */
     bool                 asking;
-    uint64_t             asked_ms;
+    bool                 failed;      /* the last request */
+    struct jwks_waiter  *waiters;     /* for the request that is on its way */
+    unsigned             waiter_count;
+    uint64_t             missing_ms;  /* when the whole burst is available again */
     uint64_t             next_ms;     /* when to ask again */
 };
 
@@ -36,13 +44,17 @@ static struct jwt_keys *read_answer(const struct http_request *r, char *error, s
     struct jwt_keys *keys = NULL;
     json_t          *json;
 
-    if (r->st != ST_OK || r->code != 200) {
-        (void)snprintf(error, size, "%s", r->st != ST_OK ? r->error : "the server does not answer with 200");
+    if (r->st != ST_OK) {
+        (void)snprintf(error, size, "%s", r->error);
         return NULL;
     }
-    json = json_loadb(buffer_view(&r->answer).p, buffer_len(&r->answer), 0, NULL);
+    if (r->code != 200) {
+        (void)snprintf(error, size, "the server answers with status %u", r->code);
+        return NULL;
+    }
+    json = json_text_read(buffer_view(&r->answer), 0, NULL);
     if (jwt_keys_of_jwks(json, &keys) != ST_OK)
-        (void)snprintf(error, size, "no usable key in the answer");
+        (void)snprintf(error, size, "the answer is not a JSON object with a list of keys");
     json_decref(json);
     return keys;
 }
@@ -54,10 +66,13 @@ static void answered(struct letter *l, void *nobody)
     char             error[160] = "";
     struct jwt_keys *keys = read_answer(&j->request, error, sizeof(error));
     struct jwt_keys *old = NULL;
+    struct jwks_waiter *waiters;
 
     (void)nobody;
     if (!keys && j->request.st != ST_CLOSED)
         log_warn(NULL, "jwks_not_read url=%s reason=\"%s\"", j->shown, error);
+    if (keys && keys->count == 0)
+        log_warn(NULL, "jwks_empty url=%s consequence=\"no token is accepted\"", j->shown);
     http_request_fini(&j->request);
     (void)pthread_mutex_lock(&j->lock);
     if (keys) {
@@ -66,29 +81,64 @@ static void answered(struct letter *l, void *nobody)
     }
     j->next_ms = clock_monotonic_ms() + (keys ? j->refresh_ms : min_u64(RETRY_MS, j->refresh_ms));
     j->asking = false;
+    j->failed = !keys;
+    waiters = j->waiters;
+    j->waiters = NULL;
+    j->waiter_count = 0;
     (void)pthread_cond_broadcast(&j->changed);
     (void)pthread_mutex_unlock(&j->lock);
     jwt_keys_unref(old);
+    while (waiters) {
+        struct jwks_waiter *w = waiters;
+
+        waiters = w->_next;
+        mailbox_post(w->home, &w->letter);
+    }
 }
 
 /* Under lock. */
-static void ask(struct jwks *j, uint64_t now_ms)
+static void ask(struct jwks *j)
 {
     j->asking = http_client_send(j->http, &j->request);
-    j->asked_ms = now_ms;
 }
 
-struct jwt_keys *jwks_keys(struct jwks *j, bool missing)
+void jwks_tick(struct jwks *j)
 {
-    uint64_t         now_ms = clock_monotonic_ms();
+    (void)pthread_mutex_lock(&j->lock);
+    if (!j->asking && clock_monotonic_ms() >= j->next_ms)
+        ask(j);
+    (void)pthread_mutex_unlock(&j->lock);
+}
+
+struct jwt_keys *jwks_keys(struct jwks *j)
+{
     struct jwt_keys *keys;
 
     (void)pthread_mutex_lock(&j->lock);
-    if (!j->asking && (now_ms >= j->next_ms || (missing && now_ms >= j->asked_ms + MISSING_MS)))
-        ask(j, now_ms);
     keys = j->keys ? jwt_keys_ref(j->keys) : NULL;
     (void)pthread_mutex_unlock(&j->lock);
     return keys;
+}
+
+bool jwks_await(struct jwks *j, struct jwks_waiter *w)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+    bool     waits;
+
+    (void)pthread_mutex_lock(&j->lock);
+    if (!j->asking && j->missing_ms <= now_ms + (uint64_t)(MISSING_BURST - 1) * MISSING_MS) {
+        j->missing_ms = max_u64(j->missing_ms, now_ms) + MISSING_MS;
+        ask(j);
+    }
+    /* After a failure no login waits for the next attempt. */
+    waits = j->asking && !j->failed && j->waiter_count < services_waiting_max();
+    if (waits) {
+        w->_next = j->waiters;
+        j->waiters = w;
+        j->waiter_count++;
+    }
+    (void)pthread_mutex_unlock(&j->lock);
+    return waits;
 }
 
 static void wait_for_first(struct jwks *j)
@@ -140,9 +190,10 @@ struct jwks *jwks_open(const struct conf_authenticator *conf, struct conf *snaps
                                         .timeout_ms = (uint32_t)conf->request_timeout,
                                         .connect_timeout_ms = (uint32_t)conf->connect_timeout,
                                         .answer_max = JWKS_BYTES_MAX,
+                                        .follows_redirects = true,
                                         .tls = &j->tls.tls };
     (void)pthread_mutex_lock(&j->lock);
-    ask(j, clock_monotonic_ms());
+    ask(j);
     (void)pthread_mutex_unlock(&j->lock);
     wait_for_first(j);
     return j;

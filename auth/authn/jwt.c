@@ -11,6 +11,7 @@
 
 #include "auth/authn/jwt_keys.h"
 #include "broker/lib/base/base64.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/mem.h"
 
 enum { TOKEN_MAX = 65536 };    /* of CONNECT */
@@ -38,7 +39,7 @@ static const struct algorithm {
 static const struct algorithm *algorithm_of(const json_t *name)
 {
     for (size_t i = 0; json_is_string(name) && i < ARRAY_LEN(algorithms); i++) {
-        if (strcmp(algorithms[i].name, json_string_value(name)) == 0)
+        if (view_eq_str(json_string_view(name), algorithms[i].name))
             return &algorithms[i];
     }
     return NULL;
@@ -136,7 +137,7 @@ static enum jwt_result check_signature(const struct jwt_keys *keys, const struct
     for (size_t i = 0; i < keys->count; i++) {
         const struct jwt_key *k = &keys->keys[i];
 
-        if (!fits(k, a) || (kid && k->kid && strcmp(json_string_value(kid), k->kid) != 0))
+        if (!fits(k, a) || (kid && k->kid && !view_eq_str(json_string_view(kid), k->kid)))
             continue;
         if (a->form == FORM_HMAC ? verify_hmac(k, a, text, signature) : verify_public(k, a, text, signature))
             return JWT_VERIFIED;
@@ -154,7 +155,7 @@ static json_t *read_part(struct view part)
 
     buffer_init(&text);
     if (base64_read(part, &text))
-        o = json_loadb(buffer_view(&text).p, buffer_len(&text), JSON_REJECT_DUPLICATES, NULL);
+        o = json_text_read(buffer_view(&text), JSON_REJECT_DUPLICATES, NULL);
     buffer_fini(&text);
     if (!json_is_object(o)) {
         json_decref(o);

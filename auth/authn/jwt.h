@@ -20,7 +20,8 @@ struct jwt_keys;
 struct jwt_keys *jwt_keys_of_secret(struct view secret);
 /* A public key or a certificate as PEM. ST_INVALID: it is neither, or of a kind no token is signed with. */
 MUST_USE enum status jwt_keys_of_pem(struct view pem, struct jwt_keys **out);
-/* A JWKS; keys of kinds that are not known, or not for signatures, are passed over. ST_INVALID: it has none. */
+/* A JWKS; keys of kinds that are not known, or not for signatures, are passed over, so the set may be empty.
+ * ST_INVALID: it has no list of keys. */
 MUST_USE enum status jwt_keys_of_jwks(const json_t *jwks, struct jwt_keys **out);
 struct jwt_keys     *jwt_keys_ref(struct jwt_keys *k);
 void                 jwt_keys_unref(struct jwt_keys *k);    /* NULL does nothing */

@@ -225,7 +225,7 @@ enum status jwt_keys_of_jwks(const json_t *jwks, struct jwt_keys **out)
     for (size_t i = 0; i < json_array_size(list) && i < JWKS_KEYS_MAX; i++)
         read_jwk(k, json_array_get(list, i));
     ERR_clear_error();
-    if (k->count == 0) {
+    if (!json_is_array(list)) {
         jwt_keys_unref(k);
         return ST_INVALID;
     }

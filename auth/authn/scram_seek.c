@@ -163,11 +163,14 @@ static bool placeholder(void *arg, struct view name, struct buffer *out)
 bool scram_seek_server(struct scram_exchange *x)
 {
     struct asking *a = mem_zalloc(sizeof(*a));
+    bool           sendable = http_question_init(&a->http, x->of->server, placeholder, x, x->waiter.home) == ST_OK;
 
-    http_question_init(&a->http, x->of->server, placeholder, x, x->waiter.home);
     a->search.exchange = x;
     a->http.request.letter.open = answered;
-    if (!http_question_send(x->of->server, &a->http)) {
+    if (!sendable) { /* answered like a user whom the server does not know */
+        a->http.request.code = 404;
+        mailbox_post(x->waiter.home, &a->http.request.letter);
+    } else if (!http_question_send(x->of->server, &a->http)) {
         http_question_fini(&a->http);
         free(a);
         return false;

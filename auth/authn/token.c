@@ -8,6 +8,7 @@
 #include "auth/authn/jwt.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/fields.h"
 
@@ -129,23 +130,16 @@ static enum status token_open(const struct authn_place *place, void **state, cha
 
 /* ---- claims ---- */
 
-/* A claim that is there must hold; one that is not says nothing. */
+/* A claim that is there must hold; one that is not says nothing. "iat" is no condition (RFC 7519 4.1.6). */
 static enum auth_refusal check_times(const json_t *claims, uint64_t *expires_unix_ms)
 {
-    static const char *const begins[] = { "nbf", "iat" };
-    uint64_t                 now_ms = clock_unix_ms(), t;
-    const json_t            *exp = json_object_get(claims, "exp");
+    uint64_t      now_ms = clock_unix_ms(), begins_unix_ms;
+    const json_t *exp = json_object_get(claims, "exp"), *nbf = json_object_get(claims, "nbf");
 
-    if (exp) {
-        if (!grants_time(exp, expires_unix_ms) || *expires_unix_ms <= now_ms)
-            return REFUSED_TOKEN_EXPIRED;
-    }
-    for (size_t i = 0; i < ARRAY_LEN(begins); i++) {
-        const json_t *begin = json_object_get(claims, begins[i]);
-
-        if (begin && (!grants_time(begin, &t) || t > now_ms))
-            return REFUSED_TOKEN_NOT_YET;
-    }
+    if (exp && (!grants_time(exp, expires_unix_ms) || *expires_unix_ms <= now_ms))
+        return REFUSED_TOKEN_EXPIRED;
+    if (nbf && (!grants_time(nbf, &begins_unix_ms) || begins_unix_ms > now_ms))
+        return REFUSED_TOKEN_NOT_YET;
     return REFUSED_NOT;
 }
 
@@ -161,6 +155,18 @@ static bool claim_is(const json_t *claim, struct view wanted)
     return view_eq_str(wanted, number);
 }
 
+/* "aud" may be a list, of which one element has to match (RFC 7519 4.1.3). */
+static bool has_claim(const json_t *claims, const char *name, struct view wanted)
+{
+    const json_t *claim = json_object_get(claims, name);
+
+    for (size_t i = 0; strcmp(name, "aud") == 0 && i < json_array_size(claim); i++) {
+        if (claim_is(json_array_get(claim, i), wanted))
+            return true;
+    }
+    return claim_is(claim, wanted);
+}
+
 static bool check_claims(const struct token_authn *t, struct auth_login *l, const json_t *claims)
 {
     for (size_t i = 0; i < t->claims.count; i++) {
@@ -169,7 +175,7 @@ static bool check_claims(const struct token_authn *t, struct auth_login *l, cons
 
         buffer_init(&wanted);
         same = template_render(t->claims.items[i].value, login_placeholder, l, TEMPLATE_FAIL, &wanted) &&
-               claim_is(json_object_get(claims, t->claims.items[i].name), buffer_view(&wanted));
+               has_claim(claims, t->claims.items[i].name, buffer_view(&wanted));
         buffer_fini(&wanted);
         if (!same)
             return false;
@@ -189,6 +195,8 @@ static enum verdict check_verified(const struct token_authn *t, struct auth_logi
     if (!check_claims(t, l, claims))
         return login_refuse(l, REFUSED_TOKEN_CLAIM);
     v = grants_take(l, claims, acl, expires_unix_ms);
+    if (v == VERDICT_ACCEPT)
+        grants_take_override(l->client, json_string_view(json_object_get(claims, "clientid_override")), VIEW_NONE);
     if (v == VERDICT_ACCEPT && !t->conf->disconnect_after_expire)
         client_info_set_expires(l->client, 0);    /* the rules end all the same */
     return v;
@@ -196,19 +204,22 @@ static enum verdict check_verified(const struct token_authn *t, struct auth_logi
 
 /* ---- one login ---- */
 
-static enum verdict token_check(void *state, struct auth_login *l)
+/* *key_is_missing: the verdict may be another with newer keys. */
+static enum verdict check_token(const struct token_authn *t, struct auth_login *l, bool *key_is_missing)
 {
-    const struct token_authn *t = state;
     struct view      token = t->conf->from == CONF_JWT_FROM_USERNAME ? l->client->username : l->password;
     struct jwt_keys *keys;
     json_t          *claims = NULL;
     enum verdict     v = VERDICT_IGNORE;
 
+    *key_is_missing = false;
     if (token.len == 0)
         return login_ignore(l, REFUSED_TOKEN_MISSING);
-    keys = t->keys ? jwt_keys_ref(t->keys) : jwks_keys(t->jwks, false);
-    if (!keys)
+    keys = t->keys ? jwt_keys_ref(t->keys) : jwks_keys(t->jwks);
+    if (!keys) {
+        *key_is_missing = true;
         return login_backend_failed(l, REFUSED_BACKEND_FAILED);
+    }
     /* As in EMQX, what is no token of ours may be a password for the next in the chain. */
     switch (jwt_verify(token, keys, &claims)) {
     case JWT_VERIFIED:      v = check_verified(t, l, claims); break;
@@ -216,8 +227,7 @@ static enum verdict token_check(void *state, struct auth_login *l)
     case JWT_BAD_SIGNATURE: v = login_ignore(l, REFUSED_TOKEN_SIGNATURE); break;
     case JWT_UNKNOWN_KEY:
         v = login_ignore(l, REFUSED_TOKEN_SIGNATURE);
-        if (t->jwks)
-            jwt_keys_unref(jwks_keys(t->jwks, true));    /* so that the next attempt may find it */
+        *key_is_missing = true;
         break;
     }
     json_decref(claims);
@@ -225,4 +235,50 @@ static enum verdict token_check(void *state, struct auth_login *l)
     return v;
 }
 
-const struct authn_ops authn_token = { .open = token_open, .check = token_check, .close = token_close };
+/* A login that waits for newer keys. */
+struct waiting_login {
+    struct jwks_waiter        waiter;
+    const struct token_authn *authenticator;
+    struct auth_login        *login;
+};
+
+static void on_keys_read(struct letter *letter, void *worker)
+{
+    struct waiting_login *w = CONTAINER_OF(letter, struct waiting_login, waiter.letter);
+    struct auth_login    *l = w->login;
+    bool                  key_is_missing;
+    enum verdict v = login_is_cancelled(l) ? VERDICT_IGNORE : check_token(w->authenticator, l, &key_is_missing);
+
+    (void)worker;
+    free(w);
+    login_resume(l, v);
+}
+
+static enum verdict token_check(void *state, struct auth_login *l)
+{
+    const struct token_authn *t = state;
+    bool                      key_is_missing;
+    enum verdict              v = check_token(t, l, &key_is_missing);
+    struct waiting_login     *w;
+
+    if (!key_is_missing || !t->jwks)
+        return v;
+    w = mem_alloc(sizeof(*w));
+    *w = (struct waiting_login){ { .letter.open = on_keys_read, .home = l->home }, t, l };
+    if (jwks_await(t->jwks, &w->waiter))
+        return VERDICT_WAIT;
+    free(w);
+    return v;
+}
+
+static void token_tick(void *state)
+{
+    const struct token_authn *t = state;
+
+    if (t->jwks)
+        jwks_tick(t->jwks);
+}
+
+const struct authn_ops authn_token = {
+    .open = token_open, .check = token_check, .close = token_close, .tick = token_tick
+};

@@ -126,7 +126,7 @@ static enum acl_answer judge_entry(const struct database *d, const struct acl_qu
     enum acl_answer answer = ACL_IGNORE;
 
     for (size_t i = 0; answer == ACL_IGNORE && i < ARRAY_LEN(lists); i++) {
-        json_t *topics = json_object_get(entry, lists[i].attribute);
+        json_t *topics = backend_attribute(entry, lists[i].attribute);
 
         if (json_is_string(topics) || json_array_size(topics) > 0)
             answer = judge(d, q, json_pack("{s:s, s:s, s:O}", "permission", "allow", "action", lists[i].action, "topic",

@@ -11,6 +11,7 @@
 #include "auth/client_info.h"
 #include "auth/http_service.h"
 #include "auth/services.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 
 struct asked {
@@ -42,17 +43,17 @@ static enum acl_answer judge(const struct http_request *r)
 {
     enum acl_answer answer = ACL_IGNORE;
     json_t         *body;
-    const char     *result;
+    struct view     result;
 
     if (r->code == 204)
         return ACL_ALLOW;
     if (r->code != 200)
         return ACL_IGNORE;
     body = http_answer_read(view_of(r->content_type), buffer_view(&r->answer));
-    result = json_string_value(json_object_get(body, "result"));
-    if (result && strcmp(result, "allow") == 0)
+    result = json_string_view(json_object_get(body, "result"));
+    if (view_eq_str(result, "allow"))
         answer = ACL_ALLOW;
-    else if (result && strcmp(result, "deny") == 0)
+    else if (view_eq_str(result, "deny"))
         answer = ACL_DENY;
     json_decref(body);
     return answer;
@@ -87,7 +88,11 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
     a = mem_alloc(sizeof(*a));
     a->service = state;
     a->inquiry = inquiry;
-    http_question_init(&a->http, a->service, acl_question_placeholder, q, q->access->home);
+    if (http_question_init(&a->http, a->service, acl_question_placeholder, q, q->access->home) != ST_OK) {
+        http_question_fini(&a->http);
+        free(a);
+        return ACL_DENY; /* a client must not get past the server by its choice of name or topic */
+    }
     a->http.request.letter.open = answered;
     if (http_question_send(a->service, &a->http))
         return ACL_LATER;

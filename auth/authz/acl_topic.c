@@ -85,6 +85,12 @@ static bool is(struct view level, char wildcard)
     return level.len == 1 && level.p[0] == wildcard;
 }
 
+/* A filter that starts with a wildcard matches nothing that starts with $ [MQTT-4.7.2-1]. */
+static bool is_out_of_reach(struct view topic, struct view filter)
+{
+    return topic.len && topic.p[0] == '$' && filter.len && (filter.p[0] == '+' || filter.p[0] == '#');
+}
+
 /* EMQX's: level by level, a filter that is asked for being a topic like any other. */
 static bool matches_as_topic(struct view filter, struct view topic)
 {
@@ -126,8 +132,8 @@ static bool overlaps(struct view filter, struct view wanted)
 {
     struct view f, w;
 
-    if (wanted.len && (wanted.p[0] == '+' || wanted.p[0] == '#') && filter.len && filter.p[0] == '$')
-        return false;    /* [MQTT-4.7.2-1] */
+    if (is_out_of_reach(filter, wanted))
+        return false;
     for (;;) {
         bool more_f = topic_next_level(&filter, &f), more_w = topic_next_level(&wanted, &w);
 
@@ -146,6 +152,8 @@ static bool compare(const struct acl_question *q, struct view text, bool exact, 
 
     if (exact)
         return view_eq(text, topic);
+    if (is_out_of_reach(topic, text))
+        return false;
     if (q->access->action == AUTH_PUBLISH || !q->settings->strict_filters)
         return matches_as_topic(text, topic);
     return allow ? covers(text, topic) : overlaps(text, topic);

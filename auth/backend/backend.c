@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "auth/backend/backend_driver.h"
 #include "auth/services.h"
@@ -180,7 +181,7 @@ static bool recall(struct backend *b, struct backend_request *r)
     r->_key = reply_key_of(cache, (struct view[]){ view_of(b->name), template_text(b->question), buffer_view(&r->_text) }, 3);
     buffer_init(&text);
     if (reply_cache_get(cache, &r->_key, clock_monotonic_ms(), &text))
-        r->rows = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
+        r->rows = json_loadb(buffer_view(&text).p, buffer_len(&text), JSON_ALLOW_NUL, NULL);
     buffer_fini(&text);
     return r->rows != NULL;
 }
@@ -347,6 +348,18 @@ void backend_close(struct backend *b)
     free(b->host);
     free(b->name);
     free(b);
+}
+
+json_t *backend_attribute(const json_t *row, const char *name)
+{
+    const char *attribute;
+    json_t     *value;
+
+    json_object_foreach((json_t *)(uintptr_t)row, attribute, value) {
+        if (strcasecmp(attribute, name) == 0)
+            return value;
+    }
+    return NULL;
 }
 
 bool backend_is_healthy(const struct backend *b)

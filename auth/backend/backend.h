@@ -91,6 +91,9 @@ enum backend_step {
 MUST_USE enum backend_step backend_ask(struct backend *b, struct backend_request *r, placeholder_fn *lookup, void *arg);
 void backend_request_fini(struct backend_request *r);
 
+/* The value of an attribute in a row from LDAP, whose names ignore case (RFC 4512 2.5). Borrowed; NULL: none. */
+json_t *backend_attribute(const json_t *row, const char *name);
+
 /* Whether the last attempt to reach the server succeeded. */
 bool backend_is_healthy(const struct backend *b);
 const char *backend_name(const struct backend *b);    /* "postgresql 10.0.0.7:5432", for the log */

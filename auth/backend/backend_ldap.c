@@ -5,8 +5,12 @@
  * bind_password a single entry is also bound as: "bound" is then "1" or "0".
  */
 #include <ldap.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "auth/backend/backend_driver.h"
 #include "broker/lib/base/clock.h"
@@ -85,38 +89,63 @@ static bool name_value(void *values, struct view name, struct buffer *out)
     return true;
 }
 
-static char *render(const struct text_template *t, placeholder_fn *lookup, struct backend_values *values)
+/* A NUL follows the text in `out`; the result is the text without it. */
+static struct view render(const struct text_template *t, placeholder_fn *lookup, struct backend_values *values,
+                          struct buffer *out)
 {
-    struct buffer text;
-    char         *made;
-
-    buffer_init(&text);
-    if (!template_render(t, lookup, values, TEMPLATE_EMPTY, &text))
+    buffer_init(out);
+    if (!template_render(t, lookup, values, TEMPLATE_EMPTY, out))
         assert(false && "a value is always found");
-    made = mem_strndup(buffer_view(&text));
-    buffer_fini(&text);
-    return made;
+    buffer_append(out, "", 1);
+    return (struct view){ buffer_view(out).p, buffer_len(out) - 1 };
 }
 
 /* ---- connections ---- */
 
-static void set_tls(LDAP *ld, const struct http_tls *tls)
+/* libldap takes no password for a key. Returns a file in memory with the decrypted key, or -1. */
+static int open_decrypted_key(const struct http_tls *tls)
+{
+    BIO      *in = BIO_new_file(tls->key_file, "r");
+    EVP_PKEY *key = in ? PEM_read_bio_PrivateKey(in, NULL, NULL, (void *)(uintptr_t)tls->key_password) : NULL;
+    int       fd = key ? memfd_create("ldap-key", MFD_CLOEXEC) : -1;
+    BIO      *out = fd >= 0 ? BIO_new_fd(fd, BIO_NOCLOSE) : NULL;
+
+    if (fd >= 0 && (!out || PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL) != 1)) {
+        (void)close(fd);
+        fd = -1;
+    }
+    BIO_free(out);
+    EVP_PKEY_free(key);
+    BIO_free(in);
+    ERR_clear_error();
+    return fd;
+}
+
+/* False: a certificate or the key cannot be used. */
+static bool set_tls(LDAP *ld, const struct http_tls *tls)
 {
     int demand = tls->verify ? LDAP_OPT_X_TLS_HARD : LDAP_OPT_X_TLS_NEVER, client = 0;
+    int  key_fd = tls->cert_file[0] && tls->key_password[0] ? open_decrypted_key(tls) : -1;
+    char key_path[40];
+    bool usable;
 
     (void)ldap_set_option(ld, LDAP_OPT_X_TLS_REQUIRE_CERT, &demand);
     (void)ldap_set_option(ld, LDAP_OPT_X_TLS_CACERTFILE,
                           tls->ca_file[0] ? tls->ca_file : "/etc/ssl/certs/ca-certificates.crt");
     if (tls->cert_file[0]) {
         (void)ldap_set_option(ld, LDAP_OPT_X_TLS_CERTFILE, tls->cert_file);
-        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_KEYFILE, tls->key_file);
+        (void)snprintf(key_path, sizeof(key_path), "/proc/self/fd/%d", key_fd);
+        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_KEYFILE, key_fd >= 0 ? key_path : tls->key_file);
     }
-    (void)ldap_set_option(ld, LDAP_OPT_X_TLS_NEWCTX, &client);
+    usable = ldap_set_option(ld, LDAP_OPT_X_TLS_NEWCTX, &client) == LDAP_OPT_SUCCESS; /* reads the files */
+    if (key_fd >= 0)
+        (void)close(key_fd);
+    return usable;
 }
 
-static int bind_as(LDAP *ld, const char *dn, const char *password)
+static int bind_as(LDAP *ld, const char *dn, struct view password)
 {
-    struct berval secret = { .bv_val = (char *)(uintptr_t)password, .bv_len = strlen(password) };
+    struct berval secret = { .bv_val = (char *)(uintptr_t)password.p, .bv_len = password.len };
 
     return ldap_sasl_bind_s(ld, dn, LDAP_SASL_SIMPLE, &secret, NULL, NULL, NULL);
 }
@@ -143,9 +172,10 @@ static LDAP *reach(struct backend *b)
     (void)ldap_set_option(ld, LDAP_OPT_NETWORK_TIMEOUT, &connect);
     (void)ldap_set_option(ld, LDAP_OPT_TIMEOUT, &answer);
     (void)ldap_set_option(ld, LDAP_OPT_REFERRALS, LDAP_OPT_OFF);
-    if (b->o.ssl->enable)
-        set_tls(ld, &b->tls.tls);
-    return ld;
+    if (!b->o.ssl->enable || set_tls(ld, &b->tls.tls))
+        return ld;
+    (void)ldap_unbind_ext_s(ld, NULL, NULL);
+    return NULL;
 }
 
 static void disconnect(void *connection)
@@ -156,29 +186,40 @@ static void disconnect(void *connection)
 static void *connect_ldap(struct backend *b, char *error, size_t error_size)
 {
     LDAP *ld = reach(b);
-    int   result = ld ? bind_as(ld, b->o.username, b->o.password) : LDAP_PARAM_ERROR;
+    int   result = ld ? bind_as(ld, b->o.username, view_of(b->o.password)) : LDAP_PARAM_ERROR;
     char *more = NULL;
 
     if (result == LDAP_SUCCESS)
         return ld;
-    if (ld)    /* what TLS did not like, for instance */
-        (void)ldap_get_option(ld, LDAP_OPT_DIAGNOSTIC_MESSAGE, &more);
+    if (!ld) {
+        (void)snprintf(error, error_size, "server, ssl.cacertfile, ssl.certfile, ssl.keyfile or ssl.password is wrong");
+        return NULL;
+    }
+    (void)ldap_get_option(ld, LDAP_OPT_DIAGNOSTIC_MESSAGE, &more);    /* of TLS, for instance */
     (void)snprintf(error, error_size, "%s%s%s", ldap_err2string(result), more && *more ? ": " : "", more ? more : "");
     ldap_memfree(more);
-    if (ld)
-        disconnect(ld);
+    disconnect(ld);
     return NULL;
 }
 
-/* Whether the entry's password is this one. An empty one would succeed: as a bind of nobody [RFC 4513 5.1.2]. */
-static bool is_password_of(struct backend *b, const char *dn, const char *password)
+/* Binds as the entry and sets its "bound". Only invalidCredentials says that the password is wrong (RFC 4511 4.1.9);
+ * any other result is a failure of the directory. */
+static enum status check_password(struct backend *b, json_t *row, struct view password, char *error, size_t error_size)
 {
-    LDAP *ld = password[0] ? reach(b) : NULL;
-    bool  right = ld && bind_as(ld, dn, password) == LDAP_SUCCESS;
+    int result = LDAP_INVALID_CREDENTIALS; /* an empty password would succeed, as an anonymous bind (RFC 4513 5.1.2) */
 
-    if (ld)
-        disconnect(ld);
-    return right;
+    if (password.len > 0) {
+        LDAP *ld = reach(b);
+
+        result = ld ? bind_as(ld, json_string_value(json_object_get(row, "dn")), password) : LDAP_PARAM_ERROR;
+        if (ld)
+            disconnect(ld);
+    }
+    backend_set(row, "bound", result == LDAP_SUCCESS ? VIEW("1") : VIEW("0"));
+    if (result == LDAP_SUCCESS || result == LDAP_INVALID_CREDENTIALS)
+        return ST_OK;
+    (void)snprintf(error, error_size, "bind as the user: %s", ldap_err2string(result));
+    return result == LDAP_TIMEOUT ? ST_AGAIN : ST_INVALID;
 }
 
 /* ---- answers ---- */
@@ -234,8 +275,10 @@ static enum status ask(struct backend *b, void *connection, const struct backend
 {
     const struct search  *s = b->prepared;
     struct backend_values values = { r, 0 };
-    char                 *base = render(s->base, name_value, &values), *filter = render(s->filter, filter_value, &values);
-    char                 *password = render(s->bind_password, backend_next_value, &values);
+    struct buffer         texts[3];
+    const char           *base = render(s->base, name_value, &values, &texts[0]).p;
+    const char           *filter = render(s->filter, filter_value, &values, &texts[1]).p;
+    struct view           password = render(s->bind_password, backend_next_value, &values, &texts[2]);
     struct timeval        limit = span(max_u64(deadline_ms - min_u64(clock_monotonic_ms(), deadline_ms), 1));
     LDAPMessage          *found = NULL;
     int            result = ldap_search_ext_s(connection, base, LDAP_SCOPE_SUBTREE, filter, NULL, 0, NULL, NULL, &limit,
@@ -246,19 +289,15 @@ static enum status ask(struct backend *b, void *connection, const struct backend
         *rows = json_array();
         for (LDAPMessage *e = ldap_first_entry(connection, found); e; e = ldap_next_entry(connection, e))
             (void)json_array_append_new(*rows, read_entry(connection, e));
-        if (b->o.bind_password[0] && json_array_size(*rows) == 1) {
-            json_t *row = json_array_get(*rows, 0);
-            bool    right = is_password_of(b, json_string_value(json_object_get(row, "dn")), password);
-
-            backend_set(row, "bound", right ? VIEW("1") : VIEW("0"));
-        }
+        if (b->o.bind_password[0] && json_array_size(*rows) == 1)
+            st = check_password(b, json_array_get(*rows, 0), password, error, error_size);
     } else {
         (void)snprintf(error, error_size, "%s", ldap_err2string(result));
     }
     (void)ldap_msgfree(found);
-    free(base);
-    free(filter);
-    free(password);
+    OPENSSL_cleanse(texts[2].data, texts[2].capacity);
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++)
+        buffer_fini(&texts[i]);
     return st;
 }
 

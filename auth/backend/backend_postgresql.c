@@ -88,8 +88,13 @@ static enum status ask(struct backend *b, void *connection, const struct backend
 
     if (st != ST_OK)
         return st;
-    for (int i = 0; i < n; i++)
+    for (int i = 0; i < n; i++) {
         values[i] = r->_params[i].p;
+        if (values[i] && strlen(values[i]) != r->_params[i].len) { /* libpq would cut it, and no text has a NUL */
+            *rows = json_array();
+            return ST_OK;
+        }
+    }
     if (b->o.unprepared)
         sent = PQsendQueryParams(c->pg, b->prepared, n, NULL, values, NULL, NULL, 0);
     else

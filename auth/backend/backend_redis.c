@@ -1,11 +1,11 @@
-/* backend_redis.c - HGET, HMGET and HGETALL; one server, or the master that sentinels name. */
+/* backend_redis.c - HGET, HMGET and HGETALL; one server, the master that sentinels name, or a cluster. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 
 #include "auth/backend/backend_driver.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/db/redis.h"
+#include "broker/lib/db/redis_cluster.h"
 
 enum { WORDS_MAX = 64 };
 
@@ -33,10 +33,6 @@ static enum status prepare(struct backend *b, char *error, size_t error_size)
     char            verb[16] = "";
 
     b->prepared = c;
-    if (b->o.redis_type == CONF_REDIS_CLUSTER) {
-        (void)snprintf(error, error_size, "Redis clusters are not supported, only single servers and sentinels");
-        return ST_UNSUPPORTED;
-    }
     while (c->count < WORDS_MAX && redis_next_word(&rest, &word))
         c->words[c->count++] = template_new(word);
     if (c->count > 0 && template_text(c->words[0]).len < sizeof(verb))
@@ -51,9 +47,19 @@ static enum status prepare(struct backend *b, char *error, size_t error_size)
 
 /* ---- connections ---- */
 
+/* One of the two is set. */
+struct connection {
+    struct redis         *server;
+    struct redis_cluster *cluster;
+};
+
 static void disconnect(void *connection)
 {
-    redis_disconnect(connection);
+    struct connection *c = connection;
+
+    redis_disconnect(c->server);
+    redis_cluster_disconnect(c->cluster);
+    free(c);
 }
 
 static void *connect_redis(struct backend *b, char *error, size_t error_size)
@@ -61,8 +67,34 @@ static void *connect_redis(struct backend *b, char *error, size_t error_size)
     struct redis_server s = { .server = backend_server(b),
                               .sentinel = b->o.redis_type == CONF_REDIS_SENTINEL ? b->o.sentinel : NULL,
                               .sentinels = b->o.servers };
+    struct connection  *c = mem_zalloc(sizeof(*c));
 
-    return redis_connect(&s, error, error_size);
+    if (b->o.redis_type == CONF_REDIS_CLUSTER) {
+        s.server.database = "";    /* a cluster has only database 0 */
+        c->cluster = redis_cluster_connect(&s, &b->o.servers, error, error_size);
+    } else {
+        c->server = redis_connect(&s, error, error_size);
+    }
+    if (c->server || c->cluster)
+        return c;
+    free(c);
+    return NULL;
+}
+
+/* ST_CLOSED also when the slot of the key has moved or its master is away: the caller connects again, which reads the
+ * slots anew, and repeats the command once. */
+static enum status call_owner(const struct connection *c, int argc, const char *const *argv, const size_t *lengths,
+                              uint64_t deadline_ms, redisReply **reply, char *error, size_t error_size)
+{
+    struct redis *server = c->server;
+    enum status   st;
+
+    if (c->cluster)
+        server = redis_cluster_node(c->cluster, (struct view){ argv[1], lengths[1] }, error, error_size);
+    if (!server)
+        return ST_CLOSED;
+    st = redis_call(server, argc, argv, lengths, deadline_ms, reply, error, error_size);
+    return st == ST_INVALID && c->cluster && strncmp(error, "MOVED ", 6) == 0 ? ST_CLOSED : st;
 }
 
 /* ---- the question ---- */
@@ -117,7 +149,7 @@ static enum status ask(struct backend *b, void *connection, const struct backend
         argv[i] = buffer_view(&words[i]).p;
         lengths[i] = buffer_len(&words[i]);
     }
-    st = redis_call(connection, (int)cmd->count, argv, lengths, deadline_ms, &reply, error, error_size);
+    st = call_owner(connection, (int)cmd->count, argv, lengths, deadline_ms, &reply, error, error_size);
     if (st == ST_OK)
         *rows = read_reply(cmd, reply);
     freeReplyObject(reply);

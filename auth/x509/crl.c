@@ -8,10 +8,12 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "auth/x509/crl_read.h"
+#include "auth/x509/crl_scope.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
@@ -28,8 +30,6 @@ struct crl {
     char            name[NAME_LEN + 1];    /* of its copy on disk; "": it is a file itself */
     X509_CRL       *list;                  /* NULL: none yet */
     uint64_t        end_unix_ms;           /* of the list */
-    bool            has_clients;           /* which certificates it is about; some lists have only one kind */
-    bool            has_authorities;
     X509           *issuer;                /* who has to have signed it; NULL: not looked at yet */
     bool            is_signed;             /* it did */
     struct inquiry *inquiry;               /* NULL: none is on its way */
@@ -66,12 +66,6 @@ static void crl_free(struct crl *l)
 
 static void set_list(struct crl *l, X509_CRL *list)
 {
-    ISSUING_DIST_POINT *part = X509_CRL_get_ext_d2i(list, NID_issuing_distribution_point, NULL, NULL);
-    bool                whole = !part || (!part->indirectCRL && !part->onlyattr && !part->onlysomereasons);
-
-    l->has_clients = whole && !(part && part->onlyCA);
-    l->has_authorities = whole && !(part && part->onlyuser);
-    ISSUING_DIST_POINT_free(part);
     X509_CRL_free(l->list);
     l->list = list;
     l->end_unix_ms = asn1_time_unix_ms(X509_CRL_get0_nextUpdate(list));
@@ -413,7 +407,7 @@ static void make_room(void)
 }
 
 /* The list of that URL, known or not. */
-static struct crl *find_named(const char *url, X509 *issuer)
+static struct crl *find_named(const char *url, X509 *issuer, bool is_delta)
 {
     struct crl *l = NULL;
     char        name[NAME_LEN + 1];
@@ -434,7 +428,8 @@ static struct crl *find_named(const char *url, X509 *issuer)
         }
     }
     if (!l) {
-        make_room();
+        if (!is_delta)    /* a delta list must not push out its own complete list */
+            make_room();
         l = add_named(name);
     }
     if (!l->source)
@@ -450,56 +445,74 @@ static struct crl *find_named(const char *url, X509 *issuer)
 
 /* ---- checking ---- */
 
-static enum revocation look_up(const struct crl *l, X509 *cert)
-{
-    X509_REVOKED *entry = NULL;
-    uint64_t      now = clock_unix_ms();
+/* One certificate against all lists that may name it. */
+struct check {
+    struct crl_evidence evidence;
+    X509               *issuer;
+    CRL_DIST_POINTS    *deltas;       /* from Freshest CRL of the complete lists that cover it */
+    bool                is_named;
+    struct inquiry     *asking;       /* for a complete list that is not there yet */
+    struct inquiry     *asking_delta;
+};
 
-    if (X509_CRL_get0_by_cert(l->list, &entry, cert) == 1)
-        return REVOCATION_REVOKED;
-    if (now > l->end_unix_ms && now - l->end_unix_ms >= limits.failure_threshold)
-        return REVOCATION_UNKNOWN;
-    return (X509_check_ca(cert) > 0 ? l->has_authorities : l->has_clients) ? REVOCATION_GOOD : REVOCATION_UNKNOWN;
+/* Takes the points over. */
+static void add_delta_points(struct check *c, CRL_DIST_POINTS *points)
+{
+    while (sk_DIST_POINT_num(points) > 0) {
+        DIST_POINT *point = sk_DIST_POINT_shift(points);
+
+        if (sk_DIST_POINT_push(c->deltas, point) <= 0)
+            DIST_POINT_free(point);
+    }
+    CRL_DIST_POINTS_free(points);
 }
 
-static void check_files(X509 *cert, X509 *issuer, struct crl_finding *found)
+/* False: the list is not there, is not the issuer's, or has ended. */
+static bool consult(struct check *c, struct crl *l, bool is_delta)
+{
+    uint64_t now = clock_unix_ms();
+    bool     in_force = now <= l->end_unix_ms || now - l->end_unix_ms < limits.failure_threshold;
+
+    if (!l->list || !is_from(l, c->issuer))
+        return false;
+    if (crl_evidence_add(&c->evidence, l->list, in_force) && !is_delta)
+        add_delta_points(c, X509_CRL_get_ext_d2i(l->list, NID_freshest_crl, NULL, NULL));
+    return in_force;
+}
+
+static void check_files(struct check *c)
 {
     LIST_FOREACH(n, &from_files) {
-        struct crl     *l = NODE_OWNER(n, struct crl, link);
-        enum revocation status;
+        struct crl *l = NODE_OWNER(n, struct crl, link);
 
-        if (X509_NAME_cmp(X509_CRL_get_issuer(l->list), X509_get_subject_name(issuer)) != 0 || !is_from(l, issuer))
+        if (X509_NAME_cmp(X509_CRL_get_issuer(l->list), X509_get_subject_name(c->issuer)) != 0 || !is_from(l, c->issuer))
             continue;
-        found->is_named = true;
-        status = look_up(l, cert);
-        if (status != REVOCATION_UNKNOWN && found->status != REVOCATION_REVOKED)
-            found->status = status;
+        c->is_named = true;
+        (void)consult(c, l, false);
     }
 }
 
-static void check_url(const char *url, X509 *cert, X509 *issuer, struct crl_finding *found)
+static void check_url(struct check *c, const char *url, bool is_delta)
 {
-    struct crl     *l = find_named(url, issuer);
-    enum revocation status;
+    struct crl *l = find_named(url, c->issuer, is_delta);
+    bool        usable = consult(c, l, is_delta);
 
-    found->is_named = true;
-    status = l->list && is_from(l, issuer) ? look_up(l, cert) : REVOCATION_UNKNOWN;
+    c->is_named = c->is_named || !is_delta;
     if (!l->inquiry && clock_monotonic_ms() >= l->ask_ms)
         ask(l);
-    if (status == REVOCATION_REVOKED || (status == REVOCATION_GOOD && found->status != REVOCATION_REVOKED)) {
-        found->status = status;
-    } else if (found->status == REVOCATION_UNKNOWN && l->inquiry && !l->failed) {
-        found->status = REVOCATION_ASKING;    /* after a failure nobody waits for the next attempt */
-        found->asking = l->inquiry;
-    }
+    if (!l->inquiry || l->failed)    /* after a failure nobody waits for the next attempt */
+        return;
+    if (!is_delta)
+        c->asking = l->inquiry;
+    else if (!usable)
+        c->asking_delta = l->inquiry;
 }
 
-struct crl_finding crl_check(X509 *cert, X509 *issuer)
+/* Returns how many of the names are HTTP URLs. */
+static unsigned check_points(struct check *c, const CRL_DIST_POINTS *points, bool is_delta)
 {
-    CRL_DIST_POINTS   *points = X509_get_ext_d2i(cert, NID_crl_distribution_points, NULL, NULL);
-    struct crl_finding found = { .status = REVOCATION_UNKNOWN };
+    unsigned urls = 0;
 
-    check_files(cert, issuer, &found);
     for (int i = 0; i < sk_DIST_POINT_num(points); i++) {
         const DIST_POINT *point = sk_DIST_POINT_value(points, i);
 
@@ -509,10 +522,44 @@ struct crl_finding crl_check(X509 *cert, X509 *issuer)
             const GENERAL_NAME *name = sk_GENERAL_NAME_value(point->distpoint->name.fullname, k);
             const char         *url = name->type == GEN_URI ? (const char *)ASN1_STRING_get0_data(name->d.ia5) : "";
 
-            if (strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0)
-                check_url(url, cert, issuer, &found);
+            if (strncasecmp(url, "http://", 7) != 0 && strncasecmp(url, "https://", 8) != 0)
+                continue;
+            check_url(c, url, is_delta);
+            urls++;
         }
     }
+    return urls;
+}
+
+/* Delta lists are optional (RFC 5280 6.3.3): where one cannot be had, the complete list decides. */
+static void check_deltas(struct check *c, X509 *cert)
+{
+    char issuer[200];
+
+    add_delta_points(c, X509_get_ext_d2i(cert, NID_freshest_crl, NULL, NULL));
+    if (sk_DIST_POINT_num(c->deltas) <= 0 || check_points(c, c->deltas, true) > 0)
+        return;
+    log_limited(LOG_WARN, NULL, "crl_delta_not_fetched issuer=\"%s\" reason=\"Freshest CRL has no HTTP URL\"",
+                X509_NAME_oneline(X509_get_issuer_name(cert), issuer, sizeof(issuer)));
+}
+
+struct crl_finding crl_check(X509 *cert, X509 *issuer)
+{
+    CRL_DIST_POINTS   *points = X509_get_ext_d2i(cert, NID_crl_distribution_points, NULL, NULL);
+    struct check       c = { .issuer = issuer, .deltas = sk_DIST_POINT_new_null() };
+    struct crl_finding found;
+
+    crl_evidence_init(&c.evidence, cert);
+    check_files(&c);
+    (void)check_points(&c, points, false);
+    check_deltas(&c, cert);
+    found = (struct crl_finding){ .status = crl_evidence_status(&c.evidence), .is_named = c.is_named };
+    if (!c.evidence.revoked)
+        found.asking = found.status == REVOCATION_UNKNOWN && c.asking ? c.asking : c.asking_delta;
+    if (found.asking)
+        found.status = REVOCATION_ASKING;
+    crl_evidence_fini(&c.evidence);
+    CRL_DIST_POINTS_free(c.deltas);
     CRL_DIST_POINTS_free(points);
     return found;
 }

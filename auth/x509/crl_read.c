@@ -23,7 +23,9 @@ X509_CRL *crl_read_next(BIO *pem, struct view *der)
 bool crl_is_understood(const X509_CRL *list)
 {
     for (int at = -1; (at = X509_CRL_get_ext_by_critical(list, 1, at)) >= 0;) {
-        if (OBJ_obj2nid(X509_EXTENSION_get_object(X509_CRL_get_ext(list, at))) != NID_issuing_distribution_point)
+        int nid = OBJ_obj2nid(X509_EXTENSION_get_object(X509_CRL_get_ext(list, at)));
+
+        if (nid != NID_issuing_distribution_point && nid != NID_delta_crl)
             return false;
     }
     return true;
@@ -39,10 +41,22 @@ bool crl_is_signed_by(X509_CRL *list, X509 *issuer)
     return good;
 }
 
+static bool has_lower_number(const X509_CRL *list, const X509_CRL *than)
+{
+    ASN1_INTEGER *a = X509_CRL_get_ext_d2i(list, NID_crl_number, NULL, NULL);
+    ASN1_INTEGER *b = X509_CRL_get_ext_d2i(than, NID_crl_number, NULL, NULL);
+    bool          lower = a && b && ASN1_INTEGER_cmp(a, b) < 0;
+
+    ASN1_INTEGER_free(a);
+    ASN1_INTEGER_free(b);
+    return lower;
+}
+
 bool crl_is_newer(const X509_CRL *list, const X509_CRL *than)
 {
-    return X509_CRL_match(list, than) != 0 &&
-           ASN1_TIME_compare(X509_CRL_get0_lastUpdate(list), X509_CRL_get0_lastUpdate(than)) >= 0;
+    int order = ASN1_TIME_compare(X509_CRL_get0_lastUpdate(list), X509_CRL_get0_lastUpdate(than));
+
+    return X509_CRL_match(list, than) != 0 && (order > 0 || (order == 0 && !has_lower_number(list, than)));
 }
 
 bool crl_read_file(const char *path, struct buffer *out)

@@ -6,7 +6,7 @@
 
 /* The next list in PEM, or the only one in DER; NULL: there is none, or no more. *der is empty after the first call. */
 MUST_USE X509_CRL *crl_read_next(BIO *pem, struct view *der);
-/* Has it no critical extension that we do not follow? A delta is no list of its own. */
+/* Has it no critical extension that we do not follow? */
 MUST_USE bool crl_is_understood(const X509_CRL *list);
 /* By this authority, which may sign lists. Takes as long as the list is. */
 MUST_USE bool crl_is_signed_by(X509_CRL *list, X509 *issuer);

@@ -109,6 +109,7 @@ struct inquiry *inquiry_send(enum inquiry_kind kind, const char *url, struct vie
                                         .timeout_ms = (uint32_t)min_u64(timeout_ms, UINT32_MAX),
                                         .connect_timeout_ms = (uint32_t)min_u64(timeout_ms, UINT32_MAX),
                                         .answer_max = kinds[kind].answer_max,
+                                        .follows_redirects = true,
                                         .tls = &unverified };
     if (clients[kind] && http_client_send(clients[kind], &q->request))
         return q;

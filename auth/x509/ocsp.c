@@ -8,6 +8,7 @@
 #include "broker/lib/base/mem.h"
 
 #define CLOCKS_DIFFER_S 300    /* at most, between a responder and us */
+#define AGE_MAX_S       86400  /* of an answer without nextUpdate; RFC 6960 3.2 wants a recent thisUpdate */
 
 /* No nonce: responders that sign ahead do not answer to one, and ours are remembered anyway. */
 bool ocsp_write_request(OCSP_CERTID *id, struct buffer *out)
@@ -50,15 +51,18 @@ static struct ocsp_reply judge(OCSP_BASICRESP *basic, OCSP_CERTID *id, X509 *iss
     int                   reason = 0;
 
     if (!is_signed_by(basic, issuer))
-        return (struct ocsp_reply){ REVOCATION_UNKNOWN, 0, "not signed by the certificate's issuer" };
+        return (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "not signed by the certificate's issuer" };
     if (OCSP_resp_find_status(basic, id, &status, &reason, NULL, &from, &until) != 1)
-        return (struct ocsp_reply){ REVOCATION_UNKNOWN, 0, "about another certificate" };
-    if (OCSP_check_validity(from, until, CLOCKS_DIFFER_S, -1) != 1)
-        return (struct ocsp_reply){ REVOCATION_UNKNOWN, 0, "not valid now" };
+        return (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "about another certificate" };
+    /* A revocation other than a hold is final, however old the answer is. */
+    if ((status != V_OCSP_CERTSTATUS_REVOKED || reason == OCSP_REVOKED_STATUS_CERTIFICATEHOLD) &&
+        OCSP_check_validity(from, until, CLOCKS_DIFFER_S, until ? -1 : AGE_MAX_S) != 1)
+        return (struct ocsp_reply){ .status = REVOCATION_UNKNOWN,
+                                    .why = until ? "not valid now" : "no nextUpdate, and not made in the last 24 hours" };
     if (status == V_OCSP_CERTSTATUS_UNKNOWN)
-        return (struct ocsp_reply){ REVOCATION_UNKNOWN, asn1_time_unix_ms(until), "the responder does not know it" };
+        return (struct ocsp_reply){ REVOCATION_UNKNOWN, asn1_time_unix_ms(until), "the responder does not know it", 0 };
     return (struct ocsp_reply){ status == V_OCSP_CERTSTATUS_GOOD ? REVOCATION_GOOD : REVOCATION_REVOKED,
-                                asn1_time_unix_ms(until), "" };
+                                asn1_time_unix_ms(until), "", asn1_time_unix_ms(from) };
 }
 
 struct ocsp_reply ocsp_read_reply(struct view der, OCSP_CERTID *id, X509 *issuer)
@@ -66,7 +70,7 @@ struct ocsp_reply ocsp_read_reply(struct view der, OCSP_CERTID *id, X509 *issuer
     const unsigned char *p = (const unsigned char *)der.p;
     OCSP_RESPONSE       *response = der.len ? d2i_OCSP_RESPONSE(NULL, &p, (long)der.len) : NULL;
     OCSP_BASICRESP      *basic = NULL;
-    struct ocsp_reply    reply = { REVOCATION_UNKNOWN, 0, "not an OCSP response" };
+    struct ocsp_reply    reply = { .status = REVOCATION_UNKNOWN, .why = "not an OCSP response" };
 
     if (response && OCSP_response_status(response) != OCSP_RESPONSE_STATUS_SUCCESSFUL)
         reply.why = OCSP_response_status_str(OCSP_response_status(response));

@@ -12,6 +12,7 @@ struct ocsp_reply {
     enum revocation status;                 /* _UNKNOWN: `why` says what is wrong with it */
     uint64_t        next_update_unix_ms;    /* 0: it does not say */
     const char     *why;
+    uint64_t        this_update_unix_ms;    /* of _GOOD and _REVOKED */
 };
 /* What an answer says of that certificate. It counts when `issuer` signed it, or whom `issuer` appointed. */
 struct ocsp_reply ocsp_read_reply(struct view der, OCSP_CERTID *id, X509 *issuer);

@@ -24,6 +24,7 @@ struct answer {
     bool              failed;                /* the last question had no answer */
     uint64_t          refresh_ms;
     uint64_t          ask_ms;                /* monotonic: not before this again */
+    uint64_t          made_unix_ms;          /* thisUpdate of what is known */
     uint64_t          end_unix_ms;           /* of what is known */
     struct view       key;                   /* DER of the id */
 };
@@ -63,13 +64,13 @@ void ocsp_status_stop(void)
 static void answered(void *about, const struct http_request *r)
 {
     struct answer    *s = about;    /* stays while it is asked about */
-    struct ocsp_reply reply = { REVOCATION_UNKNOWN, 0, r->error };
+    struct ocsp_reply reply = { .status = REVOCATION_UNKNOWN, .why = r->error };
     uint64_t          now_ms = clock_monotonic_ms();
     bool              revoked;
 
     if (r->st == ST_OK)
         reply = r->code == 200 ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
-                               : (struct ocsp_reply){ REVOCATION_UNKNOWN, 0, "the server does not answer with 200" };
+                               : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
     if (reply.status == REVOCATION_UNKNOWN && r->st != ST_CLOSED) {
         char *shown = http_url_shown(s->url);
 
@@ -78,7 +79,9 @@ static void answered(void *about, const struct http_request *r)
     }
     (void)pthread_mutex_lock(&revocation_lock);
     s->inquiry = NULL;
-    s->failed = reply.status == REVOCATION_UNKNOWN;
+    /* An answer from before the revocation, which a cache may still have, does not undo it. */
+    s->failed = reply.status == REVOCATION_UNKNOWN || (s->known == REVOCATION_REVOKED && reply.status == REVOCATION_GOOD &&
+                                                       reply.this_update_unix_ms <= s->made_unix_ms);
     revoked = reply.status == REVOCATION_REVOKED && s->known != REVOCATION_REVOKED;
     if (s->failed) {
         s->ask_ms = now_ms + INQUIRY_RETRY_MS;
@@ -86,6 +89,7 @@ static void answered(void *about, const struct http_request *r)
         uint64_t now_unix_ms = clock_unix_ms();
 
         s->known = reply.status;
+        s->made_unix_ms = reply.this_update_unix_ms;
         s->end_unix_ms = reply.next_update_unix_ms ? reply.next_update_unix_ms : now_unix_ms + s->refresh_ms;
         s->ask_ms = now_ms + inquiry_pause(s->refresh_ms, s->end_unix_ms, now_unix_ms);
     }

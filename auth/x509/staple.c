@@ -53,12 +53,12 @@ void staple_unref(struct staple *s)
 static void answered(void *about, const struct http_request *r)
 {
     struct staple    *s = about;
-    struct ocsp_reply reply = { REVOCATION_UNKNOWN, 0, r->error };
+    struct ocsp_reply reply = { .status = REVOCATION_UNKNOWN, .why = r->error };
     uint64_t          now_unix_ms = clock_unix_ms();
 
     if (r->st == ST_OK)
         reply = r->code == 200 ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
-                               : (struct ocsp_reply){ REVOCATION_UNKNOWN, 0, "the server does not answer with 200" };
+                               : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
     if (reply.status != REVOCATION_GOOD && r->st != ST_CLOSED) {
         char *shown = http_url_shown(s->url);
 

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "auth/auth.h"
+#include "auth/authn/removed.h"
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
@@ -191,6 +192,7 @@ static enum status apply_once(struct admin *a, const struct conf_change *change,
 {
     struct broker           *b = admin_broker(a);
     struct inspection        in = { .broker = b, .errors = errors, .changed = json_object() };
+    struct conf             *before = conf_ref(b->conf);
     char                    *path = settings_file(b);
     struct conf_cluster_file file = { .source = &b->source, .path = path, .error = add_error, .check = check, .agree = agree, .arg = &in };
     enum status              st;
@@ -202,6 +204,9 @@ static enum status apply_once(struct admin *a, const struct conf_change *change,
         shared_settings_follow();
     if (st == ST_OK)
         st = admin_reload(a);
+    if (st == ST_OK && auth_removed_delete_data(before, b->conf) != ST_OK)
+        st = ST_IN_DOUBT;
+    conf_unref(before);
     json_decref(in.changed);
     free(path);
     return st;

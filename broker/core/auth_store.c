@@ -2,6 +2,7 @@
 #include "broker/core/auth_store.h"
 
 #include "auth/auth_tables.h"
+#include "broker/lib/base/buffer.h"
 #include "cluster/tables/tables.h"
 
 static enum tables_id id_of(enum auth_table table)
@@ -43,7 +44,53 @@ static enum status put_many(void *tables, enum auth_table table, const struct vi
     return ST_OK;
 }
 
-static const struct auth_tables_ops ops = { watch, put, take_out, put_many };
+static bool has_row(void *tables, enum auth_table table, struct view key)
+{
+    struct buffer value;
+    bool          found;
+
+    buffer_init(&value);
+    found = tables_get(tables, id_of(table), key, &value);
+    buffer_fini(&value);
+    return found;
+}
+
+struct deletion {
+    struct tables_request *request;
+    enum tables_id         table;
+    size_t                 count;
+};
+
+static bool add_to_deletion(void *arg, struct view key, struct view value)
+{
+    struct deletion *d = arg;
+
+    (void)value;
+    if (!tables_request_has_room(d->request, key.len, 0))
+        return false;
+    tables_request_delete(d->request, d->table, TABLES_ALWAYS, key);
+    d->count++;
+    return true;
+}
+
+static enum status remove_all(void *tables, enum auth_table table, struct view prefix)
+{
+    enum status st = ST_OK;
+
+    while (st == ST_OK) {
+        struct deletion d = { .request = tables_request_new(), .table = id_of(table) };
+
+        tables_each(tables, d.table, prefix, NULL, add_to_deletion, &d);
+        if (d.count == 0) {
+            tables_request_free(d.request);
+            break;
+        }
+        st = tables_commit_wait(tables, d.request);
+    }
+    return st;
+}
+
+static const struct auth_tables_ops ops = { watch, put, take_out, put_many, has_row, remove_all };
 
 void auth_store_attach(struct tables *t)
 {

@@ -50,6 +50,8 @@ static struct {
     struct table     exact;          /* under lock */
     struct list      patterns;       /* under lock */
     atomic_uint      count;
+    struct worker   *workers[TOPIC_WORKERS_MAX];        /* under lock: those that run */
+    atomic_bool      sweep_due[TOPIC_WORKERS_MAX];
 } bans = { .lock = PTHREAD_RWLOCK_INITIALIZER, .patterns = LIST_INIT(bans.patterns) };
 
 const char *ban_as_name(enum ban_as as)
@@ -220,6 +222,23 @@ static struct entry *read_row(const struct key *k, struct view value)
     return e;
 }
 
+static void disconnect_banned(struct worker *w, void *arg);
+
+/* The flapping detector only delays new connections: its ban must not end a session that holds messages. */
+static bool is_operator_ban(const struct ban *ban)
+{
+    return !view_eq_str(ban->by, BAN_BY_FLAPPING);
+}
+
+/* Many bans in a row share one sweep. Under the lock. */
+static void request_sweeps(void)
+{
+    for (size_t i = 0; i < ARRAY_LEN(bans.workers); i++) {
+        if (bans.workers[i] && !atomic_exchange(&bans.sweep_due[i], true))
+            worker_call(bans.workers[i], disconnect_banned, NULL);
+    }
+}
+
 /* A ban came, changed or went, here or on another node. Thread: the state thread. */
 static void on_row(void *arg, struct view row, const struct view *value)
 {
@@ -236,6 +255,8 @@ static void on_row(void *arg, struct view row, const struct view *value)
         take_out(old);
     if (e)
         put_in(e);
+    if (e && is_operator_ban(&e->ban))
+        request_sweeps();
     (void)pthread_rwlock_unlock(&bans.lock);
     entry_free(old);
 }
@@ -287,6 +308,7 @@ bool ban_is_valid(const struct ban *ban)
 
 enum status banned_put(struct broker *b, const struct ban *ban)
 {
+    enum status st;
     char       text[PEER_TEXT_MAX];
     struct ban spelt = *ban;
 
@@ -294,7 +316,12 @@ enum status banned_put(struct broker *b, const struct ban *ban)
         return ST_INVALID;
     if (atomic_load(&bans.count) >= BANS_MAX)
         return ST_LIMIT;
-    return store(b->state->tables, &(struct key){ spelt.as, spelt.who }, &spelt);
+    st = store(b->state->tables, &(struct key){ spelt.as, spelt.who }, &spelt);
+    /* The session of an offline client ends, too. A bootstrap file is read before there are workers. */
+    if (st == ST_OK && ban->as == BAN_CLIENTID && is_operator_ban(ban) && b->workers &&
+        clock_unix_ms() / 1000 < ban->until_s)
+        broker_kick(b, ban->who);
+    return st;
 }
 
 enum status banned_remove(struct broker *b, enum ban_as as, struct view who)
@@ -347,14 +374,14 @@ static struct sockaddr_storage address_of(const struct client_info *ci)
 }
 
 /* The ban that holds for a client, or NULL. Under the lock. */
-static const struct entry *ban_of(const struct client_info *ci, uint64_t now_s)
+static const struct entry *ban_of(const struct client_info *ci, uint64_t now_s, bool operators_only)
 {
     const struct key        id = { BAN_CLIENTID, ci->client_id }, name = { BAN_USERNAME, ci->username };
     struct sockaddr_storage peer = address_of(ci);
     char                    text[PEER_TEXT_MAX];
     struct entry           *e = find(&id);
 
-    if (in_force(e, now_s))
+    if (in_force(e, now_s) && (!operators_only || is_operator_ban(&e->ban)))
         return e;
     e = ci->has_username ? find(&name) : NULL;
     if (in_force(e, now_s))
@@ -379,7 +406,7 @@ static bool on_arriving(struct connection *c, enum mqtt_reason *reason)
     if (LIKELY(atomic_load_explicit(&bans.count, memory_order_relaxed) == 0))
         return true;
     (void)pthread_rwlock_rdlock(&bans.lock);
-    e = ban_of(c->client, clock_unix_ms() / 1000);
+    e = ban_of(c->client, clock_unix_ms() / 1000, false);
     if (e) {
         ctx = connection_log(c);
         log_limited(LOG_WARN, &ctx, "client_banned as=%s by=\"%.*s\" reason=\"%.*s\"", as_names[e->ban.as],
@@ -392,6 +419,78 @@ static bool on_arriving(struct connection *c, enum mqtt_reason *reason)
     *reason = RC_BANNED;
     return false;
 }
+
+/* ---- clients that are connected ---- */
+
+/* The kind of the operator's ban that holds for the client, or BAN_KINDS. */
+static enum ban_as operator_ban_of(const struct client_info *ci, uint64_t now_s)
+{
+    const struct entry *e;
+    enum ban_as         as;
+
+    (void)pthread_rwlock_rdlock(&bans.lock);
+    e = ban_of(ci, now_s, true);
+    as = e ? e->ban.as : BAN_KINDS;
+    (void)pthread_rwlock_unlock(&bans.lock);
+    return as;
+}
+
+/* As in EMQX, the will of a banned client is not published, and a ban of its client ID ends its session. */
+static void disconnect(struct connection *c, enum ban_as as)
+{
+    struct log_context ctx = connection_log(c);
+
+    if (c->state != CONN_CONNECTED) {
+        metric_inc(METRIC_CONNECTIONS_REFUSED_BANNED);
+        connection_close(c, RC_BANNED, "banned");
+        return;
+    }
+    log_limited(LOG_WARN, &ctx, "client_disconnected reason=banned as=%s", as_names[as]);
+    c->flags |= CONN_CLEAN_CLOSE;
+    if (as == BAN_CLIENTID)
+        broker_kick(c->worker->broker, c->client->client_id);
+    connection_close(c, RC_ADMINISTRATIVE_ACTION, as == BAN_CLIENTID ? "kicked" : "banned");
+}
+
+/* A worker opens its mailbox before it reads, so nothing that a client sends after the ban is handled. */
+static void disconnect_banned(struct worker *w, void *arg)
+{
+    uint64_t    now_s = clock_unix_ms() / 1000;
+    struct list left = LIST_INIT(left);
+
+    (void)arg;
+    atomic_store(&bans.sweep_due[w->index], false);
+    /* Closing one connection can take others off the list, so no pointer into it is kept. */
+    list_splice_back(&left, &w->connections);
+    while (!list_empty(&left)) {
+        struct connection *c = NODE_OWNER(list_pop_front(&left), struct connection, link);
+        bool               known = c->client && c->state >= CONN_AUTHENTICATING && c->state <= CONN_CONNECTED;
+        enum ban_as        as = known ? operator_ban_of(c->client, now_s) : BAN_KINDS;
+
+        list_push_back(&w->connections, &c->link);
+        if (as != BAN_KINDS)
+            disconnect(c, as);
+    }
+}
+
+static void set_worker(unsigned index, struct worker *w)
+{
+    (void)pthread_rwlock_wrlock(&bans.lock);
+    bans.workers[index] = w;
+    (void)pthread_rwlock_unlock(&bans.lock);
+}
+
+static void on_worker_started(struct worker *w)
+{
+    set_worker(w->index, w);
+}
+
+static void on_worker_stopped(struct worker *w)
+{
+    set_worker(w->index, NULL);
+}
+
+/* ---- listing ---- */
 
 void banned_each(void (*fn)(void *arg, const struct ban *ban), void *arg)
 {
@@ -524,6 +623,9 @@ void banned_start(struct broker *b)
     (void)b;
     hook_add_store_ready(on_store_ready);
     hook_add_client_arriving(on_arriving);
+    hook_add_client_renamed(on_arriving);
+    hook_add_worker_started(on_worker_started);
+    hook_add_worker_stopped(on_worker_stopped);
     hook_add_worker_tick(on_tick);
 }
 

@@ -3,7 +3,8 @@
  * banned.h - who may not connect: by client id, user name, address, or a pattern of them, until some time.
  *
  * Asked when a client says who it is, before authentication: it is told 0x8A
- * (3.x: 5). Who is connected already stays until kicked, as in EMQX.
+ * (3.x: 5). A new ban disconnects the clients that it matches on all nodes, with 0x98 and without their wills.
+ * A ban of a client ID also ends the session, as in EMQX. Bans of the flapping detector do neither.
  *
  * Bans are a replicated table: they are there after a restart.
  *
@@ -22,7 +23,8 @@ struct client_info;
 /* As GET /banned and the bootstrap file spell them. */
 enum ban_as { BAN_CLIENTID, BAN_USERNAME, BAN_PEERHOST, BAN_CLIENTID_RE, BAN_USERNAME_RE, BAN_PEERHOST_NET, BAN_KINDS };
 
-#define BAN_FOR_EVER UINT64_MAX
+#define BAN_FOR_EVER    UINT64_MAX
+#define BAN_BY_FLAPPING "flapping detector"
 
 struct ban {
     enum ban_as as;

@@ -4,6 +4,7 @@
  * Whenever a new revocation list, or a responder, says that somebody was revoked, each worker looks at all its
  * connections again, some thousand a second: it takes the first of the list, and puts it at the end.
  */
+#include "auth/auth.h"
 #include "auth/x509/revocation.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/feature/feature.h"
@@ -23,7 +24,7 @@ static void on_tick(struct worker *w)
     unsigned now = revocation_generation();
 
     if (w->index == 0)
-        revocation_tick();
+        auth_tick();
     if (sweep.generation != now) {
         sweep.generation = now;
         sweep.left = w->connection_count;

@@ -104,7 +104,7 @@ static void ban(struct connection *c, const struct conf_flapping_detect *f)
     uint64_t           now_s = clock_unix_ms() / 1000;
     const struct ban   ban = { .as = BAN_CLIENTID,
                                .who = c->client->client_id,
-                               .by = VIEW("flapping detector"),
+                               .by = VIEW(BAN_BY_FLAPPING),
                                .reason = VIEW("flapping is detected"),
                                .at_s = now_s,
                                .until_s =

@@ -1,5 +1,6 @@
 /* api_listeners.c - listeners: what they are, and making, changing, starting and stopping them while others serve on. */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
@@ -8,6 +9,7 @@
 #include "broker/admin/together.h"
 #include "broker/core/broker.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/lib/base/log.h"
 #include "conf/as_json.h"
 
 /* ---- showing; on main ---- */
@@ -147,16 +149,50 @@ static void start(struct call *c) { act(c, broker_listener_start); }
 static void stop(struct call *c) { act(c, broker_listener_stop); }
 static void restart(struct call *c) { act(c, broker_listener_restart); }
 
-static void act_everywhere(struct call *c, void (*here)(struct call *c))
+/* Stores `enable` for all nodes, as EMQX does, so that a stopped listener stays stopped after a restart. The
+ * configuration file and the environment overrule what is stored; then the action holds until the node ends. */
+static void store_enable(struct call *c, bool enable)
 {
-    settings_change(c, here);
-    if (c->response->status == 200)
-        elsewhere_too(c);
+    const struct conf_listener *l;
+    enum conf_listener_type     type;
+    const char                 *name;
+    json_t                     *all, *errors;
+    char                       *text;
+    enum status                 st;
+
+    l = conf_listener_parse(c->path[0].p, &type, &name) ? conf_listener_find(c->conf, type, name) : NULL;
+    if (!l || l->enable == enable)
+        return;
+    all = json_pack("{s:{s:{s:{s:b}}}}", "listeners", conf_listener_type_name(type), name, "enable", enable);
+    text = json_dumps(all, JSON_COMPACT);
+    errors = json_object();
+    st = settings_apply(c->admin, &(struct conf_change){ .text = view_of(text) }, errors);
+    if (st == ST_INVALID)
+        log_warn(NULL, "listener_state_not_stored listener=%s enable=%s reason=\"%s\"", c->path[0].p,
+                 enable ? "true" : "false", json_string_value(json_object_iter_value(json_object_iter(errors))));
+    else if (st != ST_OK)
+        reply_status(c, st, "settings");
+    json_decref(errors);
+    free(text);
+    json_decref(all);
 }
 
-void api_listener_start(struct call *c) { act_everywhere(c, start); }
-void api_listener_stop(struct call *c) { act_everywhere(c, stop); }
-void api_listener_restart(struct call *c) { act_everywhere(c, restart); }
+static void store_enabled(struct call *c) { store_enable(c, true); }
+static void store_disabled(struct call *c) { store_enable(c, false); }
+
+/* All nodes act before the setting changes, because a listener that a setting closes disconnects its clients. */
+static void act_everywhere(struct call *c, void (*here)(struct call *c), void (*store)(struct call *c))
+{
+    settings_change(c, here);
+    if (c->response->status != 200 || c->request->relayed)
+        return;
+    elsewhere_too(c);
+    settings_change(c, store);
+}
+
+void api_listener_start(struct call *c) { act_everywhere(c, start, store_enabled); }
+void api_listener_stop(struct call *c) { act_everywhere(c, stop, store_disabled); }
+void api_listener_restart(struct call *c) { act_everywhere(c, restart, store_enabled); }
 
 /* ---- making and changing ---- */
 

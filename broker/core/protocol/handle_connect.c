@@ -20,6 +20,7 @@
 #include "broker/core/protocol/login_guard.h"
 #include "broker/core/protocol/pending_connect.h"
 #include "broker/core/protocol/redirect.h"
+#include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/transport/client_certificate.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
@@ -196,9 +197,17 @@ static void admit(struct connection *c)
     struct pending_connect    *pending = c->extra->connect;
     const struct connect_will *will = &pending->packet.will;
     struct auth_access         a = { AUTH_PUBLISH, will->topic, will->qos, will->retain, c->worker->now_ms, &c->worker->mailbox };
+    enum mqtt_reason           reason = RC_SUCCESS;
 
-    if (identity_follow_login(c))
+    if (identity_follow_login(c)) {
         set_connection(c, &pending->packet);    /* its zone may be another */
+        if (!hook_client_renamed(c, &reason)) {
+            connect_refuse(c, reason, reason_name((uint8_t)reason));
+            return;
+        }
+    }
+    if (c->conf->delayed.enable)
+        a.topic = delayed_real_topic(a.topic);
     if (!identity_mount(c)) {
         connect_refuse(c, RC_NOT_AUTHORIZED, "mountpoint_invalid");
         return;

@@ -84,6 +84,14 @@ static bool set_headers(struct http_request *r)
     return list && curl_easy_setopt(r->_easy, CURLOPT_HTTPHEADER, list) == CURLE_OK;
 }
 
+static void follow_redirects(CURL *easy, const char *url)
+{
+    (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
+    (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, 5L);
+    (void)curl_easy_setopt(easy, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
+    (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, curl_strnequal(url, "https:", 6) ? "https" : "http,https");
+}
+
 static bool prepare(struct http_request *r, uint64_t left_ms)
 {
     CURL *easy = curl_easy_init();
@@ -107,6 +115,8 @@ static bool prepare(struct http_request *r, uint64_t left_ms)
         (void)curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE, (long)r->body.len);
         (void)curl_easy_setopt(easy, CURLOPT_POSTFIELDS, r->body.len ? r->body.p : "");
     }
+    if (r->follows_redirects)
+        follow_redirects(easy, r->url);
     set_tls(easy, r->tls);
     return true;
 }

@@ -36,6 +36,7 @@ struct http_request {
     uint32_t               connect_timeout_ms;
     size_t                 answer_max;      /* more than that fails the request */
     bool                   status_suffices; /* ... but then, and when its end does not come, the status counts */
+    bool                   follows_redirects; /* up to five, and never from https to http */
     const struct http_tls *tls;             /* NULL: the system's authorities, and they are asked */
     const atomic_bool     *given_up;        /* NULL, or set by anybody: it ends within a second, with ST_CLOSED */
     /* the answer */

@@ -187,13 +187,13 @@ def test_what_a_client_says_is_escaped_in_a_url():
             assert code(b, "u/?admin=1", "a&b=c") == 0    # remembered
             assert len(server.asked) == 1
             assert code(b, "..", "x") == NOT_AUTHORIZED    # no way to another place
-            assert server.asked[1][1] == "/auth/?fixed=1&password=x"
+            assert len(server.asked) == 1
 
             api = Api(b).login()
             known = api.get("/authentication/node_cache/status").json["metrics"]
             assert known["count"] == known["hits"]["value"] == 1 and known["memory"] > 0
             assert api.post("/authentication/node_cache/reset").status == 204
-            assert code(b, "u/?admin=1", "a&b=c") == 0 and len(server.asked) == 3
+            assert code(b, "u/?admin=1", "a&b=c") == 0 and len(server.asked) == 2
 
 
 def test_a_server_that_hangs_holds_up_nobody_else():

@@ -96,9 +96,11 @@ class Authority:
     def revoke(self, name):
         openssl("ca", "-config", "ca.conf", "-revoke", f"{name}.pem", cwd=self.folder)
 
-    def crl(self, seconds=86400):
-        """DER of a list that ends then."""
-        openssl("ca", "-config", "ca.conf", "-gencrl", "-crlsec", seconds, "-out", "crl.pem", cwd=self.folder)
+    def crl(self, seconds=86400, extensions=""):
+        """DER of a list that ends then; extensions as in openssl's configuration."""
+        (self.folder / "crl.conf").write_text(CONF.format(folder=self.folder) + "[list]\n" + extensions)
+        openssl("ca", "-config", "crl.conf", "-gencrl", "-crlsec", seconds, "-out", "crl.pem",
+                *(("-crlexts", "list") if extensions else ()), cwd=self.folder)
         return openssl("crl", "-in", "crl.pem", "-outform", "DER", cwd=self.folder)
 
     def ocsp(self, request, minutes=None):

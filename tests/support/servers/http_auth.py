@@ -31,6 +31,8 @@ class HttpAuth:
                     body = (json.dumps(body) if isinstance(body, (dict, list)) else body or "").encode()
                 try:
                     self.send_response(status)
+                    if 300 <= status < 400:    # the body is where it leads
+                        self.send_header("location", body.decode())
                     if status != 204:
                         self.send_header("content-type", kind[0] if kind else "application/json")
                         self.send_header("content-length", str(len(body)))

@@ -231,7 +231,9 @@ static void test_keys_of_a_jwks(void **state)
     jwt_keys_unref(keys);
     json_decref(json);
     json = json_loads("{\"keys\":[{\"kty\":\"new\"}]}", 0, NULL);
-    assert_int_equal(jwt_keys_of_jwks(json, &keys), ST_INVALID);
+    assert_int_equal(jwt_keys_of_jwks(json, &keys), ST_OK);
+    assert_int_equal(jwt_verify(VIEW("eyJhbGciOiJIUzI1NiJ9.e30.AAAA"), keys, &claims), JWT_UNKNOWN_KEY);
+    jwt_keys_unref(keys);
     assert_int_equal(jwt_keys_of_jwks(NULL, &keys), ST_INVALID);
     json_decref(json);
 }

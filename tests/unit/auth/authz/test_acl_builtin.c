@@ -37,7 +37,7 @@ static enum status take_out(void *tables, enum auth_table table, struct view key
     return ST_OK;
 }
 
-static const struct auth_tables_ops ops = { watch, put, take_out, NULL };
+static const struct auth_tables_ops ops = { .watch = watch, .put = put, .remove = take_out };
 
 static void put_rules(enum acl_for whom, const char *who, const char *json)
 {

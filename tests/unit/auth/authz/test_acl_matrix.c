@@ -138,11 +138,11 @@ static bool topic_applies(const char *text, const struct person *p, bool subscri
     if (!fill(text, p, filter, sizeof(filter)))
         return false;
     if (!subscribe || !strict)
-        return fits(filter, topic, false);
+        return fits(filter, topic, true);
     for (size_t i = 0; i < world_size; i++) {
         if (!fits(topic, world[i], true))
             continue;
-        if (fits(filter, world[i], false) != allow)
+        if (fits(filter, world[i], true) != allow)
             return !allow;    /* allowed, but not all of it; or denied, and reached */
     }
     return allow;

@@ -1,0 +1,30 @@
+#pragma once
+/*
+ * json_text.h - JSON that other programs wrote, read into jansson values.
+ *
+ * jansson refuses some valid JSON. This reader takes it:
+ *
+ *      \u0000 in a string              kept; use json_string_length(), not strlen()
+ *      \u0000 in a key                 becomes U+FFFD, and so does half a surrogate pair anywhere
+ *      a number beyond 64 bits         becomes a string with the digits of the number
+ *
+ * Threads    any.
+ */
+#include <jansson.h>
+
+#include "broker/lib/base/view.h"
+
+/* A flag beside jansson's: json_text_write() writes the numbers beyond 64 bits as numbers again. Until then each is a
+ * string that starts with a NUL. For documents that are only passed on. */
+#define JSON_TEXT_KEEP_NUMBERS ((size_t)1 << 20)
+
+/* `flags` are those of json_loadb(). NULL: the text is not JSON, and *error, unless NULL, says why. */
+MUST_USE json_t *json_text_read(struct view text, size_t flags, json_error_t *error);
+/* As json_dumps(); the caller frees the result. */
+MUST_USE char *json_text_write(const json_t *value, size_t flags);
+
+/* The bytes of a string. Empty, with p == NULL, for any other value and for NULL. */
+static inline struct view json_string_view(const json_t *value)
+{
+    return (struct view){ json_string_value(value), json_string_length(value) };
+}
