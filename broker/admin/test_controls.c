@@ -19,7 +19,7 @@
 
 enum {
     BARRIER_TIMEOUT_MS = 50000,
-    QUIET_ROUNDS = 4,    /* a message passes the reading worker, the log, and the worker of the subscriber */
+    QUIET_ROUNDS = 8,    /* a delivery takes several hops between workers, the state thread and the disk readers */
     TICK_ROUNDS = 3,     /* expiry has stages: one tick finds what is due, the next proposes, the third reclaims */
 };
 
@@ -70,6 +70,8 @@ static bool barrier(struct broker *b)
             quiet_rounds = 0;
             (void)usleep(1000);
         }
+        if (b->durable)
+            durable_barrier_pass_readers(b->durable);
     }
     return true;
 }

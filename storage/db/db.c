@@ -4,6 +4,7 @@
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/log.h"
@@ -239,6 +240,7 @@ static enum status open_families(struct db *db, const char *const *names, size_t
     rocksdb_column_family_handle_t *handles[DB_FAMILIES_MAX] = { NULL };
     struct family                  *families[DB_FAMILIES_MAX] = { NULL };
     char                           *err = NULL;
+    char thread_name[16] = "";
 
     if (count > DB_FAMILIES_MAX)
         return too_many_families(db, count);
@@ -248,7 +250,11 @@ static enum status open_families(struct db *db, const char *const *names, size_t
             families[i] = family_add(db, names[i]);
         options[i] = families[i]->options;
     }
+    /* RocksDB starts a timer thread here and does not name it, so it inherits the name of this thread. */
+    (void)prctl(PR_GET_NAME, thread_name);
+    (void)prctl(PR_SET_NAME, "rocksdb:timer");
     db->rocks = rocksdb_open_column_families(db->options, db->path, (int)count, names, options, handles, &err);
+    (void)prctl(PR_SET_NAME, thread_name);
     for (size_t i = 0; !err && i < count; i++)
         families[i]->handle = handles[i];
     return db_check(db, "open", err);

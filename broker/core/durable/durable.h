@@ -109,6 +109,8 @@ void durable_tick(struct worker *w);
 /* Test builds only: proposes the progress of this worker's sessions now; proposes a no-op to every shard of a cluster. */
 void durable_barrier_flush(struct worker *w);
 void durable_barrier_catch_up(struct worker *w);
+/* Test builds only: waits until the state thread and the disk readers have handled what was posted to them. Thread: admin. */
+void durable_barrier_pass_readers(struct durable *d);
 /* More waits for the disk than should: publishers are not read. */
 bool durable_is_behind(const struct worker *w);
 /* The disk has no room for more than sessions and subscriptions: what would go to the log is refused. */

@@ -62,14 +62,8 @@ class DurableBroker(Broker):
         """After SIGKILL, before the next start."""
 
     def settle(self):
-        """Waits until the log has what clients did until now. It gets their progress once a second of the broker's, however
-        long that takes; what is retained then lies behind it. Wants HEARTBEAT."""
-        with Client(self.port(), timeout=60) as c:
-            c.connect("settle")
-            c.subscribe("$SYS/brokers/+/uptime")
-            for _ in range(3):
-                c.message()
-            c.publish("settled", b"x", 1, retain=True)
+        """Waits until the log has what clients did until now."""
+        self.barrier()
 
     def ctl(self, *words):
         return subprocess.run([binary(), "ctl", "--data", self.data_dir, *words], capture_output=True, text=True,

@@ -1,11 +1,13 @@
 """Steps that tests of durable sessions share."""
 from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Client, Silence, ack
+from support.nodes.broker import has_test_controls
 
 KEPT = [("session_expiry_interval", 3600)]
 
 
 def come(b, name, version=5, *, clean=False, properties=KEPT, present=None, **how):
     c = Client(b.port(), version)
+    c.broker = b
     answer = c.connect(name, clean=clean, properties=properties if version == 5 else (), **how)
     assert answer.code == 0 and present in (None, answer.session_present), answer
     return c
@@ -18,14 +20,21 @@ def crash(b, *clients):
     b.start()
 
 
-def all_messages(c, awaited=0, quiet=0.5):
+def all_messages(c, awaited=0, quiet=None):
     """Takes and acknowledges everything: what is awaited however long it takes, then what else comes. awaited: how many, or
-    who says of those that came whether they are all."""
+    who says of those that came whether they are all. The end is a barrier and a PINGRESP with nothing before it; for a client
+    that come() did not make, or with `quiet`, it is so many seconds of silence."""
     got = []
+    by_barrier = quiet is None and hasattr(c, "broker") and has_test_controls()
     while True:
         is_all = awaited(got) if callable(awaited) else len(got) >= awaited
+        if is_all and by_barrier and not c.inbox:
+            c.broker.barrier()
+            c.inbox.extend(c.drain())
+            if not c.inbox:
+                return got
         try:
-            p = c.recv_packet(quiet if is_all else None)
+            p = c.recv_packet((quiet or 0.5) if is_all else None)
         except Silence:
             return got
         if p.type == PUBLISH:

@@ -27,6 +27,7 @@ ROOT = Path(__file__).resolve().parents[3]
 START_TIMEOUT = 120.0    # sanitizer builds on a busy machine are slow
 STOP_TIMEOUT = 60.0
 PROGRESS_SECONDS = 2.5    # two ticks of the broker, which commits session progress once a second
+CLOCK_OFFSET = "MAINSPRING_TEST_CLOCK_OFFSET_MS"
 REPORTS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "Assertion `")
 SANITIZERS = {
     "ASAN_OPTIONS": "detect_leaks=1:abort_on_error=0",
@@ -196,7 +197,9 @@ class Broker:
 
     def advance_clock(self, seconds):
         """Moves the broker's clocks forward and runs the timers that are due. Timers have a resolution of one second."""
-        if self.control("advance-clock", round(seconds * 1000)) is None:
+        ms = round(seconds * 1000)
+        self.env[CLOCK_OFFSET] = str(int(self.env.get(CLOCK_OFFSET, 0)) + ms)    # for the next start
+        if self.control("advance-clock", ms) is None:
             assert seconds <= STOP_TIMEOUT, "this test needs a build with test controls"
             time.sleep(seconds + PROGRESS_SECONDS)
 
