@@ -1,5 +1,4 @@
 """MQTT 5.0 section 3.1: CONNECT."""
-import itertools
 import string
 import time
 
@@ -226,19 +225,12 @@ def test_mqtt_3_1_2_22_silence_for_one_and_a_half_keep_alives_ends_the_connectio
     assert sub.message().payload == b"silent"    # as if the network had failed
 
 
-def test_mqtt_3_1_2_22_any_packet_keeps_the_connection_alive(connect, topic):
-    longest = 9
-    while longest > 2:    # this machine stood still, and the client was silent
-        sent = [time.monotonic()]
-        c = connect(keepalive=2)
-        for _ in range(9):    # longer than silence may last, and each pause far shorter
-            time.sleep(0.5)
-            c.send_bytes(raw.publish(topic, version=5))
-            sent.append(time.monotonic())
-        is_open = c.is_open()
-        sent.append(time.monotonic())
-        longest = max(later - earlier for earlier, later in zip(sent, sent[1:]))
-    assert is_open
+def test_mqtt_3_1_2_22_any_packet_keeps_the_connection_alive(broker, connect, topic):
+    c = connect(keepalive=20)
+    for _ in range(7):    # longer than silence may last, and each pause far shorter
+        broker.advance_clock(5)
+        c.send_bytes(raw.publish(topic, version=5))
+    assert c.is_open()
 
 
 def test_mqtt_3_1_2_23_the_session_outlives_the_connection_while_its_expiry_lasts(connect, client_id, topic):
@@ -382,18 +374,14 @@ def test_mqtt_3_1_3_8_a_client_id_that_is_not_allowed_is_refused(broker_with, di
     assert_refused(c, 0x85)
 
 
-def test_mqtt_3_1_3_9_coming_back_in_time_cancels_the_will(connect, client_id, topic):
+def test_mqtt_3_1_3_9_coming_back_in_time_cancels_the_will(broker, connect, client_id, topic):
     sub = connect()
     sub.subscribe(topic)
-    for will in (b"%d" % i for i in itertools.count()):
-        left = time.monotonic()
-        connect(client_id, will=dict(topic=topic, payload=will, properties={"will_delay_interval": 3}), properties=KEEP).close()
-        c = connect(client_id, clean=False, properties=KEEP)
-        if time.monotonic() - left < 3:    # else this machine stood still
-            break
-    time.sleep(3.5)
+    connect(client_id, will=dict(topic=topic, payload=b"gone", properties={"will_delay_interval": 20}), properties=KEEP).close()
+    c = connect(client_id, clean=False, properties=KEEP)
+    broker.advance_clock(22)
     assert c.is_open()
-    assert will not in payloads(heard(sub, c))
+    assert heard(sub, c) == []
 
 
 def test_mqtt_3_1_3_10_user_properties_of_the_will_keep_their_order(connect, topic):
@@ -484,7 +472,7 @@ def test_mqtt_3_1_4_5_packets_may_follow_connect_at_once(dial, topic):
 def test_mqtt_4_1_0_2_the_session_ends_when_its_expiry_has_passed(broker, connect, client_id):
     connect(client_id, properties={"session_expiry_interval": 100}).disconnect()
     assert session_present(broker, client_id, properties={"session_expiry_interval": 1})
-    time.sleep(1.6)
+    broker.advance_clock(1.6)
     assert not session_present(broker, client_id, properties={})
 
 

@@ -1,5 +1,4 @@
 """MQTT 5.0 sections 3.12 to 3.15: PINGREQ, DISCONNECT, AUTH."""
-import time
 
 import pytest
 
@@ -122,7 +121,7 @@ def test_mqtt_3_14_4_1_nothing_after_the_clients_disconnect_is_processed(connect
 
 def test_mqtt_3_1_2_23_disconnect_may_change_the_session_expiry(broker, connect, client_id):
     connect(client_id, properties={"session_expiry_interval": 1}).disconnect(0, {"session_expiry_interval": 100})
-    time.sleep(1.3)
+    broker.advance_clock(1.3)
     assert session_present(broker, client_id)
     connect(client_id, clean=False, properties=KEEP).disconnect(0, {"session_expiry_interval": 0})
     assert eventually(lambda: not session_present(broker, client_id, properties={}))

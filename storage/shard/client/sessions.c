@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 
 /*
@@ -413,7 +414,7 @@ static uint64_t will_due(const struct session_row *row, uint64_t time_ms)
 
     if (row->will.len == 0)
         return 0;
-    return row->state == SESSION_ROW_LOST ? max_u64(due_ms, time_ms + LOST_MS) : due_ms;
+    return row->state == SESSION_ROW_LOST ? max_u64(due_ms, time_ms + FAILURE_TIMEOUT_MS(LOST_MS)) : due_ms;
 }
 
 void apply_detach(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out)

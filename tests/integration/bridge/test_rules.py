@@ -456,11 +456,13 @@ def test_windows_as_their_page_shows_them():
             connected(b) as c:
         c.subscribe("kpi/+")
         c.subscribe("alarm")
-        ts = int(time.time() + 6) * 1000    # a window to come: the machine may stand still meanwhile
+        ts = int(time.time() + 6) * 1000    # a window to come
         for good in (True, False):
             c.publish("plant/press/piece", json.dumps({"ts": ts, "cycle_s": 12.5, "ok": good}), qos=1)
         for i in range(100):
             c.publish("plant/saw/bearing", json.dumps({"t": 20 + i}), qos=1)
+        for _ in range(9):
+            b.advance_clock(1)
         found = {}
         while len(found) < 2:
             m = c.message(timeout=30)

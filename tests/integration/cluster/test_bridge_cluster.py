@@ -37,7 +37,7 @@ rule_engine.rules.seen {{ sql = "SELECT from_clientid AS who FROM \\"$events/mes
     actions = [{{ function = republish, args {{ topic = who, payload = "${{who}}", qos = 1 }} }}] }}
 rule_engine.rules.all {{ sql = "SELECT payload.machine AS machine, payload.seq AS seq FROM \\"plant\\"", actions = ["http:a"] }}
 """
-        with Cluster(2, conf, make=make, timeout_scale=1) as (one, two):
+        with Cluster(2, conf, make=make) as (one, two):
             api = {node: Api(node).login() for node in (one, two)}
 
             def waits(node, figure="queuing"):

@@ -173,23 +173,27 @@ def test_sessions_that_are_not_durable_hear_all_nodes(topic):
 
 
 def test_wills_survive_their_node_and_come_once(topic):
-    with Cluster(3, timeout_scale=1) as (one, two, three):
+    with Cluster(3) as (one, two, three):
         watcher = Client(one.port(), timeout=PATIENCE)
-        watcher.connect("watcher")
+        watcher.connect("watcher", keepalive=0)
         watcher.subscribe(f"{topic}/#", qos=1)
         clients = [Client(three.port(), timeout=PATIENCE) for _ in range(3)]
         for client, who, how in zip(clients, ("stays", "moves", "plain"), (DURABLE, DURABLE, {})):
             client.connect(who, will={"topic": f"{topic}/{who}", "payload": b"", "qos": 1}, **how)
-        died = time.monotonic()
+        one.barrier()
         three.kill9()
         moved = Client(two.port(), timeout=PATIENCE)
-        moved.connect("moves", **DURABLE)    # its node went, it did not
-        is_late = time.monotonic() - died > 3    # the others give it 5 s
+        moved.connect("moves", keepalive=0, **DURABLE)    # its node went, it did not
+        assert eventually(lambda: running(one) == running(two) == 2)
         due, heard = {"stays", "plain"}, []
-        while not due <= set(heard):
-            heard.append(watcher.message(timeout=PATIENCE).topic.rpartition("/")[2])
-        assert len(heard) == len(set(heard)) and (is_late or set(heard) == due)
-        if not is_late:
-            watcher.expect_nothing(1)
+
+        def all_came():
+            one.advance_clock(55)    # the node has 5 s to come back, and then its clients have, times the timeout scale
+            heard.extend(m.topic.rpartition("/")[2] for m in watcher.drain())
+            return due <= set(heard)
+        eventually(all_came)
+        assert sorted(heard) == sorted(due)
+        one.advance_clock(55)
+        assert watcher.drain() == []
         assert moved.is_open()
         three.start()

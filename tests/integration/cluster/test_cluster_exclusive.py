@@ -4,7 +4,7 @@ import re
 from support.waiting import eventually
 from support.nodes.cluster import Cluster
 from support.mqtt.mqtt_raw import Client
-from support.nodes.cluster_steps import DURABLE, PATIENCE, ctl
+from support.nodes.cluster_steps import DURABLE, PATIENCE, ctl, running
 
 HELD, TAKEN, UNSURE = [1], [0x97], [0x83]
 
@@ -40,6 +40,8 @@ def test_an_exclusive_topic_has_one_holder_wherever_he_is(topic):
         assert (ask(here, held), ask(there, kept)) == (TAKEN, TAKEN)
 
         three.kill9()    # with one session in its memory, and one in the log
+        assert eventually(lambda: running(one) == running(two) == 2)
+        one.advance_clock(6)    # past the grace period for clients of a node that died
         assert eventually(lambda: ask(here, held) == HELD), "the topic of a node that died is not free"
         assert ask(there, kept) == TAKEN
         assert eventually(lambda: f"topic:{topic}/kept -> ClientId:away" in ctl(one, "exclusive", "list")), "nobody tells who has it"

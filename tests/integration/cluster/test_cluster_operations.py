@@ -28,7 +28,7 @@ def leads(node):
 
 
 def test_a_node_is_evacuated_at_a_rate_and_its_clients_go_on_elsewhere(topic):
-    with Cluster(3, timeout_scale=1) as (one, two, three):
+    with Cluster(3) as (one, two, three):
         new, old = [], []
         for i in range(6):
             new.append(Client(one.port(), timeout=PATIENCE))

@@ -1,13 +1,11 @@
 """Sessions whose clients are away: rows on disk that expire, have wills, are listed and come back."""
 import contextlib
-import itertools
 import subprocess
-import time
 
 import pytest
 
 from support.waiting import eventually
-from support.faults.crash import HEARTBEAT, DurableBroker
+from support.faults.crash import DurableBroker
 from support.nodes.login import metrics
 from support.nodes.broker import Broker
 from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Client, Silence, ack, disconnect, publish, subscribe
@@ -28,8 +26,10 @@ def will(name, delay=None, **how):
     return dict(topic=f"wills/{name}", payload=name.encode(), qos=1, properties=properties, **how)
 
 
-def wills(reader, quiet=1.0, awaited=0):
-    return payloads(all_messages(reader, awaited, quiet))
+def wills(reader, seconds=1, awaited=0):
+    """The wills that have come when so many more seconds have passed."""
+    reader.broker.advance_clock(seconds)
+    return payloads(all_messages(reader, awaited))
 
 
 def clients(b):
@@ -54,7 +54,7 @@ def test_what_is_published_while_it_is_away_waits_for_every_kind_of_subscription
     with come(b, "reader") as c:
         for topic_filter, qos in (("a/b", 1), ("a/+/c", 2), ("#", 1)):
             c.subscribe(topic_filter, qos)
-    time.sleep(0.5)
+    b.barrier()
     send(b, "a/b", numbered(3))
     send(b, "a/x/c", numbered(3), 2)
     with come(b, "reader", present=True) as c:
@@ -70,26 +70,15 @@ def test_it_expires_without_being_in_memory(b):
     come(b, "brief", present=False).close()
 
 
-def returns_in_time(b, name):
-    """Whether it was back before its will was due: this machine may have stood still."""
-    left = time.monotonic()
-    come(b, name, will=will(name, 2)).close()
-    come(b, name, present=True).close()
-    return time.monotonic() - left < 2
-
-
 def test_a_will_waits_for_its_delay_and_is_cancelled_by_a_return(b):
-    with come(b, "reader") as r:
+    with come(b, "reader", keepalive=0) as r:
         r.subscribe("wills/#", 1)
-        left = time.monotonic()
-        come(b, "patient", will=will("patient", 2)).close()
-        back = next(name for name in (f"back{i}" for i in itertools.count()) if returns_in_time(b, name))
-        heard = []
-        while b"patient" not in heard:    # before it, perhaps, those that were late
-            heard.append(r.message(timeout=SOON).payload)
-        assert time.monotonic() - left > 1.5
-        heard += wills(r, 3)
-        assert back.encode() not in heard and heard.count(b"patient") == 1, heard
+        come(b, "patient", will=will("patient", 600)).close()
+        come(b, "back", will=will("back", 600)).close()
+        assert wills(r, 500) == []
+        come(b, "back", present=True).close()
+        assert wills(r, 102, awaited=1) == [b"patient"]
+        assert wills(r, 600) == []
 
 
 def test_a_clean_start_ends_the_session_and_publishes_its_will(b):
@@ -97,11 +86,11 @@ def test_a_clean_start_ends_the_session_and_publishes_its_will(b):
     with come(b, "reader") as r:
         r.subscribe("wills/#", 1)
         come(b, "owner", will=will("owner", 600)).close()
-        time.sleep(0.5)
+        b.barrier()
         come(b, "owner", clean=True, present=False).close()
         assert r.message(timeout=SOON).payload == b"owner"
         come(b, "owner", will=will("owner", 600)).close()
-        time.sleep(0.5)
+        b.barrier()
         come(b, "owner", clean=True, properties=(), present=False).close()    # ... and one without a session of its own
         assert r.message(timeout=SOON).payload == b"owner"
         assert wills(r) == []
@@ -114,6 +103,7 @@ def test_owner_lost_starts_expiry_and_will_p(b):
     late = come(b, "late", properties=[("session_expiry_interval", 600)], will=will("late", 1))
     crash(b, brief, late)
     with come(b, "reader", present=True) as r:
+        b.advance_clock(GRACE + 2)
         assert {r.message(timeout=SOON).payload, r.message(timeout=SOON).payload} == {b"brief", b"late"}
         assert wills(r, 2) == []
     assert eventually(lambda: not any("brief" in c for c in clients(b)))
@@ -124,7 +114,7 @@ def test_owner_lost_starts_expiry_and_will_p(b):
 @pytest.mark.parametrize("kept", (True, False))
 def test_will_once_over_leader_kill_s(kept):
     """The will of a client without a session survives the node, and comes once however often the node dies."""
-    with DurableBroker(f"durable.keep_wills = {str(kept).lower()}\n{HEARTBEAT}") as b:
+    with DurableBroker(f"durable.keep_wills = {str(kept).lower()}") as b:
         subscribed(b, "reader", "wills/#", 1)
         c = come(b, "transient", clean=True, properties=(), will=will("transient"))
         quiet = come(b, "polite", clean=True, properties=(), will=will("polite"))
@@ -141,24 +131,14 @@ def test_will_once_over_leader_kill_s(kept):
             assert wills(r, GRACE + 3) == []
 
 
-def are_back_in_time(b, durable, transient):
-    """Two clients with wills lose their node and come back. False: the wills were due by then, since this machine is slow."""
-    clients = come(b, durable, will=will(durable)), come(b, transient, clean=True, properties=(), will=will(transient))
-    left = time.monotonic()
-    crash(b, *clients)
-    come(b, durable, present=True).close()
-    come(b, transient, clean=True, properties=()).close()
-    return time.monotonic() - left < GRACE
-
-
 def test_will_cancelled_by_reconnect_after_node_death_p(b):
+    b.env["MAINSPRING_TEST_TIMEOUT_SCALE"] = "10"    # from the next start on: the clients are back within the grace period
     subscribed(b, "reader", "wills/#", 1)
-    attempts = ((f"durable{i}", f"transient{i}") for i in range(10))
-    names = next((names for names in attempts if are_back_in_time(b, *names)), None)
-    if not names:
-        pytest.skip("this machine is too slow to come back in time")
-    with come(b, "reader") as r:
-        assert not {name.encode() for name in names} & set(wills(r, GRACE + 3))
+    crash(b, come(b, "durable", will=will("durable")), come(b, "transient", clean=True, properties=(), will=will("transient")))
+    come(b, "durable", present=True).close()
+    come(b, "transient", clean=True, properties=()).close()
+    with come(b, "reader", keepalive=0) as r:
+        assert wills(r, 10 * GRACE + 3) == []
 
 
 def test_a_message_of_qos_2_in_flight_survives_rest_and_return(b):
@@ -167,7 +147,7 @@ def test_a_message_of_qos_2_in_flight_survives_rest_and_return(b):
     c = come(b, "reader", present=True)
     first = [c.expect(PUBLISH) for _ in range(3)]
     c.close()
-    time.sleep(1)
+    b.advance_clock(1)
     with come(b, "reader", present=True) as c:
         again = all_messages(c, 3)
     assert [(m.packet_id, m.payload) for m in again] == [(m.packet_id, m.payload) for m in first]
@@ -230,12 +210,12 @@ class Taker:
 
 @pytest.mark.parametrize("qos, count, conf", ((1, 10_000, ""), (2, 4_000, ""), (1, 1_500, FOUND_ON_DISK),
                                                (2, 300, FOUND_ON_DISK)))
-def test_retained_10k_window_8_resume_midway_p(qos, count, conf):
+def test_retained_up_to_10k_window_8_resume_midway_p(qos, count, conf):
     """The node dies while the client is being sent them, a few at a time: it goes on where it was, and at QoS 2 it gets
     none twice."""
     window = KEPT + [("receive_maximum", 8)]
     taker = Taker()
-    with DurableBroker(HEARTBEAT + "mqtt.upgrade_qos = true\nretainer.max_publish_rate = infinity\n" + conf) as b:
+    with DurableBroker("mqtt.upgrade_qos = true\nretainer.max_publish_rate = infinity\n" + conf) as b:
         retain(b, count)
         c = come(b, "reader", properties=window)
         assert c.subscribe("state/#", qos).codes == [qos]

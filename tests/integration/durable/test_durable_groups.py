@@ -5,7 +5,7 @@ import time
 import pytest
 
 from support.waiting import eventually
-from support.faults.crash import HEARTBEAT, DurableBroker
+from support.faults.crash import DurableBroker
 from support.mqtt.groups import GROUP, PATIENCE, Member, Writer, admitted, all_of, answer_one, judge, send, take_all
 from support.nodes.login import metrics
 from support.mqtt.mqtt_raw import PUBLISH, Client, Silence, publish
@@ -13,7 +13,7 @@ from support.mqtt.mqtt_raw import PUBLISH, Client, Silence, publish
 
 @pytest.fixture
 def b():
-    with DurableBroker(HEARTBEAT) as broker:
+    with DurableBroker() as broker:
         yield broker
 
 

@@ -90,8 +90,8 @@ def test_a_kill_in_the_middle_of_an_upload_leaves_nothing_or_one(b, part):
         assert payloads(all_messages(c, 3)) == [b"first", text, b"last"]
 
 
-def test_blob_256MB_rss_bounded_orphan_collected_p():
-    """Scaled to 32 MB. In: what is read and its one copy; out: one copy, whatever the number of sessions. (The orphan
+def test_blob_32MB_rss_bounded_p():
+    """In: what is read and its one copy; out: one copy, whatever the number of sessions. (The orphan
     is collected in test_blobs.c, which has the ten minutes.)"""
     size = 32 * MB
     text = pattern(size)
@@ -153,6 +153,7 @@ def test_what_is_older_than_the_retention_period_goes_and_is_counted():
         send(b, "a/b", numbered(5))
         b.conf_file.write_text(b.conf_file.read_text().replace(period % "2h", period % "3s"))    # for the next start
         crash(b)
+        b.advance_clock(5)
         assert wait_for_metric(b, "durable.trimmed.retention", 5) == 5
         b.change(period % "3s", period % "1h")
         assert eventually(lambda: "1h" in b.ctl("conf", "show", "durable_sessions.message_retention_period"))
@@ -171,7 +172,7 @@ def test_what_several_filters_want_counts_once():
                 c.subscribe(f, 1)
         send(b, "a/x/x/x/x", [bytes(20_000) for _ in range(10)])
         assert 200_000 <= wait_for_metric(b, "durable.kept_bytes", 200_000) <= MB    # filters have 3.2 MB
-        time.sleep(2.5)
+        b.advance_clock(2.5)
         assert metric(b, "durable.trimmed.quota") == 0
 
 
@@ -186,7 +187,7 @@ def test_above_the_quota_the_largest_backlog_loses_its_oldest():
         with come(b, "small", present=True) as c:
             assert payloads(all_messages(c, 5)) == numbered(5)
         with come(b, "large", present=True) as c:
-            got = [int(text[:4]) for text in payloads(all_messages(c, 30, quiet=3))]
+            got = [int(text[:4]) for text in payloads(all_messages(c, 30))]
         assert 30 <= len(got) <= 55 and got == list(range(80 - len(got), 80))
 
 
@@ -209,8 +210,8 @@ def test_priority_within_lookahead_p():
 # --- bytes -----------------------------------------------------------------------
 
 
-def test_fanout_100k_offline_two_copies_at_most_p():
-    """Scaled to 60 sessions. Once to the log, once to the state, whoever reads it; a fifth of the log lives until its
+def test_fanout_to_60_offline_sessions_writes_two_copies_at_most_p():
+    """Once to the log, once to the state, whoever reads it; a fifth of the log lives until its
     buffer is flushed, and is written again."""
     b = PowerCutBroker(seed=1)
     with b:

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from support.waiting import eventually
-from support.faults.crash import HEARTBEAT, DurableBroker, PowerCutBroker
+from support.faults.crash import DurableBroker, PowerCutBroker
 from support.nodes.api import Api
 from support.mqtt.mqtt_raw import (
     PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, SUBACK, Client, ack, connect, disconnect, publish, subscribe)
@@ -262,7 +262,7 @@ def test_wide_and_narrow_same_session_b(b):
 
 
 def test_acks_out_of_order_crash_resends_only_holes_p():
-    with DurableBroker(HEARTBEAT) as b:
+    with DurableBroker() as b:
         subscribed(b, "reader", "a/b", 1)
         send(b, "a/b", numbered(20))
         c = come(b, "reader", present=True)
@@ -345,7 +345,7 @@ def test_message_expiry_over_restart_and_skew_p(b):
     send(b, "a/b", [b"short"], properties=[("message_expiry_interval", 2)])
     send(b, "a/b", [b"long"], properties=[("message_expiry_interval", 100)])
     b.kill9()
-    time.sleep(2.5)
+    b.advance_clock(2.5)
     b.start()
     with come(b, "reader", present=True) as c:
         got = all_messages(c, 1)
@@ -376,7 +376,7 @@ def test_expiry_runs_while_cluster_is_off_p(b):
             c.subscribe("a/b", 1)
             c.disconnect()
     b.stop()
-    time.sleep(3)
+    b.advance_clock(3)
     b.start()
     come(b, "short", present=False).close()
     come(b, "long", present=True).close()
@@ -386,28 +386,34 @@ def subscriptions(b):
     return int(re.search(r"^emqx_subscriptions_count\S* (\d+)", Api(b).get("/prometheus/stats").text, re.M)[1])
 
 
-def published_while_subscriptions_go(b):
-    """How many, of a session that had 10,000. 0: perhaps this machine looked away meanwhile."""
-    with come(b, "many") as c:
-        for n in range(0, 10000, 2500):
-            c.send_bytes(subscribe(1, [(f"plant/{i}/x", 1) for i in range(n, n + 2500)], 5))
-            assert set(c.expect(SUBACK).codes) == {1}
-    assert eventually(lambda: subscriptions(b) == 10001)
-    between = 0
-    with come(b, "writer", clean=True) as w, come(b, "many", clean=True, present=False):
-        while subscriptions(b) > 1:
-            assert w.publish("a/b", b"%d" % between, 1).code == 0
-            between += 1
-    return between
+def log_syncs(b):
+    return int(re.search(r"^emqx_durable_sync_seconds_count\S* (\d+)", Api(b).get("/prometheus/stats").text, re.M)[1])
 
 
-def test_million_subscriptions_clean_start_no_stall_p(b):
-    """They go in slices: messages of others are committed between them. (The whole million: ./dev bench.)"""
+def test_a_clean_start_removes_10k_subscriptions_in_slices_p(b):
+    """Each slice is a commit of its own, so messages of others are committed between them. ./dev bench has a million."""
     subscribed(b, "reader", "a/b", 1)
-    between = next(filter(None, (published_while_subscriptions_go(b) for _ in range(5))), 0)
-    assert between > 0
+
+    def subscribe_to_many():
+        with come(b, "many") as c:
+            for n in range(0, 10000, 2500):
+                c.send_bytes(subscribe(1, [(f"plant/{i}/x", 1) for i in range(n, n + 2500)], 5))
+                assert set(c.expect(SUBACK).codes) == {1}
+        b.barrier()
+        assert eventually(lambda: subscriptions(b) == 10001)
+
+    subscribe_to_many()
+    before = log_syncs(b)
+    with come(b, "many", clean=True, present=False):
+        b.barrier()
+        assert eventually(lambda: subscriptions(b) == 1)
+        assert log_syncs(b) - before >= 10
+    subscribe_to_many()
+    with come(b, "writer", clean=True) as w, come(b, "many", clean=True, present=False):
+        for text in numbered(20):
+            assert w.publish("a/b", text, 1).code == 0
     with come(b, "reader", present=True) as c:
-        assert payloads(all_messages(c, between)) == numbered(between)
+        assert payloads(all_messages(c, 20)) == numbered(20)
 
 
 def test_a_session_with_thousands_of_filters_comes_and_goes(b):
@@ -424,14 +430,16 @@ def test_a_session_with_thousands_of_filters_comes_and_goes(b):
         assert sorted(set(payloads(got)), key=int) == numbered(12)
 
 
-def test_clean_start_with_1M_backlog_is_constant_time_p(b):
-    """CONNACK comes although thousands of messages are not touched; they never come, also not after a crash."""
+def test_clean_start_reads_none_of_a_backlog_of_10k_p(b):
+    """The messages are not read from the store, and they never come, also not after a crash."""
     subscribed(b, "reader", "a/b", 1)
     with come(b, "writer", clean=True) as w:
         w.send_bytes(*(publish("a/b", b"%d" % i, 1, i + 1, 5) for i in range(10000)))
         for _ in range(10000):
             w.expect(PUBACK)
     come(b, "reader", clean=True, present=False).close()
+    b.barrier()
+    assert re.search(r"^durable\.read +: 0$", b.ctl("broker", "metrics"), re.M)
     crash(b)
     with come(b, "reader", present=True) as c:
         assert all_messages(c) == []
@@ -453,12 +461,13 @@ def written_for_each_byte(b, c, w):
 
 
 def test_caught_up_writes_log_only_p():
-    """What an online session acknowledges at once is written once: to the log. Where this machine stands still for a second the
-    broker takes it for a rest, and writes its state: then it is looked at again."""
-    with PowerCutBroker(seed=1) as b, come(b, "reader") as c, come(b, "writer", clean=True) as w:
+    """What an online session acknowledges at once is written once: to the log."""
+    b = PowerCutBroker(seed=1)
+    b.env["MAINSPRING_TEST_TIMEOUT_SCALE"] = "100"    # a stall of the machine is not an idle shard, which would write its state
+    with b, come(b, "reader") as c, come(b, "writer", clean=True) as w:
         c.subscribe("a/b", 1)
-        written = (written_for_each_byte(b, c, w) for _ in range(5))
-        assert any(1 <= log <= 1.6 and state <= 0.05 for log, state in written)
+        log, state = written_for_each_byte(b, c, w)
+        assert 1 <= log <= 1.6 and state <= 0.05
 
 
 # --- retained, wills ----------------------------------------------------------
@@ -508,11 +517,13 @@ def test_the_will_of_a_durable_session_is_sent_once_though_the_broker_dies_with_
     c = come(b, "owner", will=dict(topic="wills/owner", payload=b"gone", qos=1))
     crash(b, c)
     with come(b, "reader", present=True) as r:
+        b.advance_clock(7)    # past the grace period for clients of a node that died
         assert r.message().payload == b"gone"
         assert all_messages(r) == []
         crash(b, r)
     with come(b, "reader", present=True) as r:
-        assert [m.payload for m in all_messages(r, quiet=3) if not m.dup] == []
+        b.advance_clock(7)
+        assert [m.payload for m in all_messages(r) if not m.dup] == []
 
 
 # --- real clients -------------------------------------------------------------
@@ -610,7 +621,8 @@ def test_a_connect_that_is_read_late_leaves_the_client_its_newer_connection(b):
         b.go_on()
         assert c.message().payload == b"x"
         assert eventually(lambda: re.search(r"client\.connect_abandoned +: 1\n", b.ctl("broker", "metrics")))
-        c.expect_nothing(1)
+        b.barrier()
+        assert c.drain() == []
 
 
 def test_a_full_queue_gives_up_qos_0_first():

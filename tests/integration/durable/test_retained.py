@@ -88,7 +88,7 @@ def test_they_are_what_they_were_after_a_crash(kept):
             w.publish("twice", b"old", 1, retain=True)
             owner.publish("twice", b"", 2, packet_id=3, finish=False, retain=True)
             w.publish("twice", b"new", 1, retain=True)
-        time.sleep(1.1)
+        b.advance_clock(1.1)
         crash(b, owner)
         with come(b, "owner", present=True) as owner:
             owner.publish("twice", b"", 2, packet_id=3, dup=True, retain=True)    # was taken, and is not again
@@ -192,6 +192,7 @@ def test_when_its_life_is_over_a_message_leaves_the_disk(kept):
         with plain(b, "writer") as w:
             w.publish("over", b"x", 1, retain=True)
             w.publish("stays", b"x", 1, retain=True, properties=[("message_expiry_interval", 1000)])
+        b.advance_clock(3)
         assert eventually(lambda: "retained_messages_ended" in b.log_text())
         b.conf_file.write_text(b.conf_file.read_text().replace(life, ""))
         crash(b)

@@ -93,7 +93,8 @@ def test_a_refusal_keeps_its_place_among_acknowledgements(full):
 def test_a_3_1_1_client_waits_and_goes_on_by_itself(full, qos, kind):
     with connected(full, "v4", version=4) as c:
         c.send_bytes(publish("disk/v4", b"patience", qos, 7), publish("elsewhere", b"behind it", 1, 8))
-        c.expect_nothing(2.5)
+        full.advance_clock(2.5)
+        c.expect_nothing()
         recover(full)
         assert c.expect(kind).packet_id == 7
         assert c.expect(PUBACK).packet_id == 8

@@ -169,6 +169,6 @@ def test_every_row_of_emqx_is_known_here():
         assert api.post("/nodes/other@host/connectors/http:x/start").status == 404
         for path in ("/api-docs/swagger.json", "/api-spec.json"):
             assert "/clients" in Api(b, base="").get(path).json["paths"]
-        assert "| GET | `/clients/{clientid}` | One session. |" in Api(b, base="").get("/api-spec.md").text
+        assert "| GET | `/clients/{clientid}` | Get the session of one client. |" in Api(b, base="").get("/api-spec.md").text
         for path in ("/api-docs", "/api-docs/", "/api-docs/index.html", "/api-spec.html"):
             assert "api-docs.js" in Api(b, base="").get(path).text

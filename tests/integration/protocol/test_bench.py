@@ -93,17 +93,13 @@ def test_help_has_every_verb():
 
 
 def test_bench_compares_us_with_mosquitto():
-    """One round of one row. A run during which the machine stood still does not count, and is made again."""
+    """One round of one row."""
     folder = Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)
     environment = {**os.environ, "MAINSPRING_BIN": str(binary()), "MAINSPRING_BENCH": str(folder / "mainspring-bench")}
     figure = r"[\d.]+ \[[\d.]+–[\d.]+\] +"
-    for _ in range(4):
-        done = subprocess.run(["/usr/bin/python3", "-B", ROOT / "loadtest" / "bench.py", "--quick", "--only", "pairs-qos1"],
-                              env=environment, capture_output=True, text=True, timeout=500)
-        if re.search(rf"100→100 QoS 1 +\| us/msg +\| {figure}\| {figure}\| {figure}\|", done.stdout):
-            break
-    else:
-        pytest.fail(done.stdout + done.stderr)
+    done = subprocess.run(["/usr/bin/python3", "-B", ROOT / "loadtest" / "bench.py", "--quick", "--only", "pairs-qos1"],
+                          env=environment, capture_output=True, text=True, timeout=500)
+    assert re.search(rf"100→100 QoS 1 +\| us/msg +\| {figure}\| {figure}\| {figure}\|", done.stdout), done.stdout + done.stderr
     assert done.returncode == 0
 
 

@@ -1,5 +1,4 @@
 """The same scenarios with every client library over every transport."""
-import time
 
 import pytest
 
@@ -9,6 +8,13 @@ from support.nodes.api import Api
 
 every_way = pytest.mark.parametrize(("kind", "transport"), EVERY_WAY, ids=[f"{k}-{t}" for k, t in EVERY_WAY])
 every_version = pytest.mark.parametrize("version", (V31, V311, V5), ids=("v31", "v311", "v5"))
+
+
+def assert_nothing_more(broker, sub, pub, topic):
+    """The next message of `sub` is a marker that is published after all else has been handled."""
+    broker.barrier()
+    pub.publish(topic, "marker", qos=2)
+    assert sub.message().payload == "marker"
 
 
 @every_way
@@ -25,7 +31,7 @@ def test_each_qos_arrives_once_and_in_order(broker, make, topic, kind, transport
         pub.publish(topic, f"message {qos}", qos=qos)
     got += sub.messages(3 - len(got))
     assert [(m.topic, m.payload, m.qos) for m in got] == [(topic, f"message {qos}", qos) for qos in (0, 1, 2)]
-    sub.nothing(0.1)
+    assert_nothing_more(broker, sub, pub, topic)
     sub.disconnect()
 
 
@@ -50,7 +56,7 @@ def test_a_retained_message_waits_for_subscribers_until_it_is_deleted(broker, ma
     pub.publish(topic, "", qos=1, retain=True)
     late = make(kind, broker, transport)
     late.subscribe(topic, qos=1)
-    late.nothing()
+    assert_nothing_more(broker, late, pub, topic)
 
 
 @every_way
@@ -67,7 +73,7 @@ def test_the_will_is_published_when_a_client_is_gone_without_goodbye(broker, mak
     polite = make(kind, broker, transport, will=will, version=V311)
     polite.subscribe(topic)
     polite.disconnect()
-    watcher.nothing()
+    assert_nothing_more(broker, watcher, make(kind, broker, transport), f"{topic}/will")
 
 
 @every_way
@@ -90,7 +96,7 @@ def test_a_persistent_session_gets_what_it_missed(broker, make, topic, client_id
     got = again.messages(10)    # some libraries hand QoS 2 over only at PUBREL, so each QoS has an order of its own
     for qos in (1, 2):
         assert [m.payload for m in got if m.qos == qos] == [str(n) for n in range(10) if 1 + n % 2 == qos]
-    again.nothing(0.1)
+    assert_nothing_more(broker, again, pub, topic)
     again.disconnect()
     make(kind, broker, transport, version=version, client_id=client_id).close()
 
@@ -144,14 +150,14 @@ def test_user_properties_keep_their_order_and_expiry_counts_down(broker, make, t
 
     pub.publish(topic, "short", qos=1, expiry=1)
     pub.publish(topic, "long", qos=1, expiry=100)
-    time.sleep(2.1)
+    broker.advance_clock(2.1)
     again = make(kind, broker, transport, client_id=client_id, clean=False, expiry=60)
     if kind == "mosquitto":
         again.subscribe(topic, qos=1)
     got = again.message()
     assert got.payload == "long"
     assert 50 <= got.expiry <= 98
-    again.nothing(0.1)
+    assert_nothing_more(broker, again, pub, topic)
 
 
 @pytest.mark.parametrize(("kind", "transport"), [w for w in EVERY_WAY if w[0] != "mosquitto"],

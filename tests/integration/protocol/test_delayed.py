@@ -71,29 +71,22 @@ def test_a_will_may_be_delayed():
         assert sys_value(b, "metrics/messages/delayed") == 2
 
 
-def fires_after_restart(delay_s):
-    """False: they were due before this machine was through with the restart."""
+def test_delayed_fires_once_after_restart_p():
     stay = [("session_expiry_interval", 600)]
     with started() as b:
-        began = time.monotonic()
         with client(b, "later", clean=True, properties=stay) as sub, client(b) as pub:
             sub.subscribe("late/#", qos=2)
-            assert pub.publish(f"$delayed/{delay_s}/late/a", b"one", qos=1).code == 0x10    # on disk; nobody has it yet
-            pub.publish(f"$delayed/{delay_s}/late/b", b"two", qos=2)
+            assert pub.publish("$delayed/300/late/a", b"one", qos=1).code == 0x10    # on disk; nobody has it yet
+            pub.publish("$delayed/300/late/b", b"two", qos=2)
         b.kill9()
         b.restart()
         with client(b, "later", clean=False, properties=stay) as sub, client(b) as other:
             other.subscribe("late/#")
-            if time.monotonic() - began >= delay_s:
-                return False
+            b.advance_clock(301)
             for c in sub, other:
-                assert sorted(m.payload for m in messages(c, 2, delay_s + 30)) == [b"one", b"two"]
-            sub.expect_nothing()
-    return True
-
-
-def test_delayed_fires_once_after_restart_p():
-    assert fires_after_restart(3) or fires_after_restart(20) or fires_after_restart(60)
+                assert sorted(m.payload for m in messages(c, 2, 30)) == [b"one", b"two"]
+            b.advance_clock(2)
+            assert sub.drain() == []
 
 
 def test_a_delayed_message_gets_the_mountpoint_of_its_publisher():

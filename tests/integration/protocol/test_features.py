@@ -346,18 +346,11 @@ def test_the_servers_keep_alive_wins():
 
 
 def test_a_ping_keeps_a_client_alive():
-    """Longer than it might be silent. Where a pause was too long this machine stood still, and it tries again."""
-    with started() as b:
-        longest = 9
-        while longest > 2:
-            longest, last = 0, time.monotonic()
-            with client(b, keepalive=2) as c:
-                for _ in range(9):
-                    time.sleep(0.5)
-                    asked = time.monotonic()
-                    is_open = c.is_open()
-                    longest, last = max(longest, time.monotonic() - last), asked
-        assert is_open
+    """Longer than it might be silent."""
+    with started() as b, client(b, keepalive=20) as c:
+        for _ in range(9):
+            b.advance_clock(5)
+            assert c.is_open()
 
 
 def test_a_client_changes_its_keep_alive():

@@ -166,7 +166,7 @@ def test_what_expired_in_the_queue_is_dropped_and_counted():
             sub.subscribe("a", qos=1)
             sub.disconnect()
         pub.publish("a", b"x", qos=1, properties={"message_expiry_interval": 1})
-        time.sleep(1.2)
+        b.advance_clock(1.2)
         with client(b, "s", clean=False, properties=stay) as sub:
             silent(sub)
         assert sys_value(b, "metrics/delivery/dropped/expired") == 1

@@ -94,25 +94,23 @@ def test_max_publish_rate_leaves_the_excess_unstored():
 def test_the_remaining_expiry_is_told():
     with started() as b, client(b) as pub, client(b) as sub:
         pub.publish("a", b"x", qos=1, retain=True, properties={"message_expiry_interval": 100})
-        time.sleep(2.1)
+        b.advance_clock(2.1)
         sub.subscribe("a")
         assert 50 <= sub.message().get("message_expiry_interval") <= 98
 
 
 @pytest.mark.parametrize("conf, properties", [
-    ("", {"message_expiry_interval": 3}),
-    ("retainer.msg_expiry_interval = 3s", {}),
-    ("retainer.msg_expiry_interval_override = 3s", {"message_expiry_interval": 100}),
+    ("", {"message_expiry_interval": 30}),
+    ("retainer.msg_expiry_interval = 30s", {}),
+    ("retainer.msg_expiry_interval_override = 30s", {"message_expiry_interval": 100}),
 ], ids=["property", "default", "override"])
 def test_an_expired_message_is_not_sent_and_leaves_the_store(conf, properties):
     with started(conf) as b, client(b) as pub, client(b) as sub:
-        def is_sent():    # again where this machine stood still for three seconds
-            pub.publish("a", b"x", qos=1, retain=True, properties=properties)
-            sub.subscribe("a")
-            return [m.payload for m in sub.drain() if m.type == PUBLISH and m.retain] == [b"x"]
-
-        assert eventually(is_sent)
-        time.sleep(3.5)
+        pub.publish("a", b"x", qos=1, retain=True, properties=properties)
+        b.barrier()
+        sub.subscribe("a")
+        assert [m.payload for m in sub.drain() if m.type == PUBLISH and m.retain] == [b"x"]
+        b.advance_clock(30.5)
         assert becomes(b, "stats/retained/count", 4)    # with the three of $SYS
         sub.subscribe("a")
         silent(sub)

@@ -7,7 +7,6 @@ import socket
 import ssl
 import struct
 import subprocess
-import time
 
 import pytest
 
@@ -487,6 +486,7 @@ def test_a_handshake_that_takes_too_long_is_ended(kind, sent):
     conf = f"mqtt.idle_timeout = 10m\nlisteners.{kind}.default.ssl_options.handshake_timeout = 1s"
     with Broker(conf, listeners=(kind,)) as b, Client(b.port(f"{kind}:default"), tls=None) as c:
         c.send_bytes(sent)
+        b.advance_clock(3)
         assert c.expect_close() == []
 
 
@@ -503,9 +503,9 @@ def test_whoever_broke_off_a_handshake_is_named():
 
 @pytest.mark.parametrize("kind", ("ssl", "wss"))
 def test_after_the_handshake_there_is_the_time_for_connect(kind, client_id):
-    conf = f"mqtt.idle_timeout = 10m\nlisteners.{kind}.default.ssl_options.handshake_timeout = 8s"
+    conf = f"mqtt.idle_timeout = 10m\nlisteners.{kind}.default.ssl_options.handshake_timeout = 60s"
     with Broker(conf, listeners=(kind,)) as b:
         port = b.port(f"{kind}:default")
         with Client(port, tls=context()) if kind == "ssl" else Stream(port, tls=context()) as c:
-            time.sleep(10)
+            b.advance_clock(62)
             assert c.connect(client_id).code == 0

@@ -29,7 +29,6 @@ retainer.backend.storage_type = disc
 mqtt.max_inflight = 32
 """
 MOSQUITTO = "/usr/sbin/mosquitto"
-HEARTBEAT = "sys_topics.sys_heartbeat_interval = 1s\n"    # for DurableBroker.settle()
 
 
 def shim(name="power_cut"):

@@ -2,6 +2,7 @@
 import time
 
 from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Client, Closed, Silence, ack, publish
+from support.nodes.broker import has_test_controls
 
 KEPT = [("session_expiry_interval", 3600)]
 GROUP = "$share/work/jobs/#"
@@ -73,14 +74,28 @@ class Member:
         return True
 
 
+def is_settled(members):
+    """True if the members' single node has nothing more for them."""
+    b = members[0].b
+    if hasattr(b, "cluster") or not has_test_controls() or not b.running:
+        return False
+    b.barrier()
+    for m in members:
+        if m.client.is_open() and m.client.inbox:
+            return False
+    return True
+
+
 def take_all(*members, count=None, numbers=()):
-    """Until so many have come in all, and each of the numbers, and then nothing for a while."""
+    """Until so many have come in all, and each of the numbers, and then nothing more: behind a barrier on a single node, else for a while."""
     deadline = time.monotonic() + 4 * PATIENCE
     last = time.monotonic()
     while time.monotonic() < deadline:
         if any([m.take(0.01 / len(members)) for m in members]):
             last = time.monotonic()
         enough = (count is None or sum(len(set(m.got)) for m in members) >= count) and set(numbers) <= set(all_of(*members))
+        if enough and is_settled(members):
+            return
         if time.monotonic() - last > (QUIET if enough else PATIENCE / 2):
             return
 

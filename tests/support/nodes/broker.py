@@ -199,9 +199,11 @@ class Broker:
         """Moves the broker's clocks forward and runs the timers that are due. Timers have a resolution of one second."""
         ms = round(seconds * 1000)
         self.env[CLOCK_OFFSET] = str(int(self.env.get(CLOCK_OFFSET, 0)) + ms)    # for the next start
-        if self.control("advance-clock", ms) is None:
+        if not has_test_controls():
             assert seconds <= STOP_TIMEOUT, "this test needs a build with test controls"
             time.sleep(seconds + PROGRESS_SECONDS)
+        elif self.running:
+            self.control("advance-clock", ms)
 
     def log_text(self):
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
