@@ -113,6 +113,8 @@ ms_optional(AMQP "RabbitMQ connector" LIBRARY qpid-proton    # Debian's .pc file
     SOURCES bridge/connectors/amqp*.c bridge/connectors/*rabbitmq*.c)
 ms_optional(JQ "The rule SQL function jq()" LIBRARY jq
     SOURCES bridge/sql/jq_serve.c)
+ms_optional(ARCHIVE "Import of EMQX's export archives" PACKAGE libarchive
+    SOURCES broker/admin/migrate/unpack.c)
 
 set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT ${EVENT_SSL} PkgConfig::JANSSON Threads::Threads m)
 if(MAINSPRING_JEMALLOC)
@@ -198,7 +200,7 @@ ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LIN
 ms_library(bridge             LOG BRIDGE  USES bridge/connectors)
 
 ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
-ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature bridge)
+ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature bridge LINK ${ARCHIVE_LIBS} ZLIB::ZLIB)
 ms_library(broker/ctl         LOG ADMIN   USES broker/lib/client)
 ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
 

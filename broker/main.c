@@ -10,6 +10,8 @@
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
+#include "broker/admin/migrate/emqx_archive.h"
+#include "broker/admin/migrate/emqx_import.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/test_controls.h"
 #include "broker/lib/base/hash.h"
@@ -216,6 +218,28 @@ static enum status import_data(struct broker *b, const char *path, struct buffer
     return st;
 }
 
+static enum status import_emqx(struct broker *b, const char *path, bool dry_run, bool as_json, struct buffer *out)
+{
+    json_t     *report = NULL;
+    enum status st;
+    char       *text;
+
+    if (!emqx_archive_is_at(path)) {
+        st = archive_check(b, path);
+        buffer_printf(out, "%s", st == ST_OK ? "It is a complete export of Mainspring.\n" : status_text(st));
+        return st;
+    }
+    st = emqx_import(admin_there(), path, dry_run, &report, out);
+    text = report && as_json ? json_dumps(report, JSON_INDENT(2)) : NULL;
+    if (text)
+        buffer_printf(out, "%s\n", text);
+    else if (report)
+        emqx_import_print(report, out);
+    free(text);
+    json_decref(report);
+    return st;
+}
+
 /* What an operator may ask of this node, and where the answer is. */
 static void start_admin(struct broker *b)
 {
@@ -256,6 +280,8 @@ static void start_admin(struct broker *b)
         .rotate_key = broker_rotate_key,
         .export_data = export_data,
         .import_data = import_data,
+        .is_emqx_archive = emqx_archive_is_at,
+        .import_emqx = import_emqx,
         .listeners = inspect_listeners,
         .listener_start = broker_listener_start,
         .listener_stop = broker_listener_stop,

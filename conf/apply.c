@@ -3,6 +3,7 @@
 
 #include "conf/convert.h"
 #include "conf/unknown.h"
+#include "conf/edit.h"
 
 /* ---- where we are ---- */
 
@@ -121,6 +122,16 @@ static void store_elements(const struct conf_row *row, void *out, void *elements
     memcpy((char *)out + row->count_offset, &count, sizeof(count));
 }
 
+/* An authenticator or access source of a type that Mainspring lacks has keys of its own, which the rows would misread. */
+static const struct conf_value *without_foreign_keys(struct conf_apply *a, const struct conf_value *element)
+{
+    const char *type = conf_member_text(element, conf_member(element, "backend") ? "backend" : "type");
+
+    if (!type || !conf_key_is_listed("mongodb kerberos", type))
+        return element;
+    return conf_only(a->arena, element, "mechanism backend type enable");
+}
+
 static void apply_list(struct conf_apply *a, const struct conf_row *row, const struct conf_value *v, void *out)
 {
     const struct conf_value *list = conf_value_as_array(a->arena, (struct conf_value *)(uintptr_t)v);
@@ -135,7 +146,7 @@ static void apply_list(struct conf_apply *a, const struct conf_row *row, const s
 
         (void)snprintf(name, sizeof(name), "%zu", i + 1);
         mark = enter(a, name);
-        apply_child(a, row, list->items[i], elements + i * row->sub()->size);
+        apply_child(a, row, without_foreign_keys(a, list->items[i]), elements + i * row->sub()->size);
         leave(a, mark);
     }
     store_elements(row, out, elements, count);

@@ -12,6 +12,7 @@
 #include "conf/load.h"
 #include "conf/secret.h"
 #include "conf/write.h"
+#include "conf/old_forms.h"
 
 struct put {
     const struct conf_cluster_file *file;
@@ -40,7 +41,9 @@ static void refuse_all(struct put *p, const struct conf_report *report)
 /* What cannot be changed here. */
 static void refuse_or_pass(struct put *p, const char *key, const char *why)
 {
-    if (p->change->pass_over)
+    if (p->change->pass_over && p->file->passed_over)
+        p->file->passed_over(p->file->arg, key, why);
+    else if (p->change->pass_over)
         log_warn(NULL, "setting_passed_over key=%s reason=\"%s\"", key, why);
     else
         refuse(p, key, why);
@@ -347,7 +350,8 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     if (asked)
         before = read_file(&p.before, f->path);
     if (before) {
-        asked = without_read_only(&p, asked);
+        asked = conf_upgrade(&p.wanted.arena, without_read_only(&p, asked));
+        before = conf_upgrade(&p.wanted.arena, before);
         keep_secrets(&p, asked, before, "");
         if (c->depth)
             before = without(&p, before, c->place, c->depth);

@@ -28,7 +28,8 @@ struct conf_cluster_file {
     bool (*check)(void *arg, struct conf *candidate);
     /* Last of all, with the file as it will be: other nodes are told. Not ST_OK: nothing changes. NULL: there are none. */
     enum status (*agree)(void *arg, const char *file);
-    void *arg;    /* of all three */
+    conf_error_fn *passed_over; /* told what `pass_over` lets pass, in place of the log; may be NULL */
+    void *arg;    /* of all of them */
 };
 
 struct conf_change {

@@ -10,6 +10,7 @@
 #include "conf/check.h"
 #include "conf/layers.h"
 #include "conf/load.h"
+#include "conf/old_forms.h"
 
 /* ---- folders ---- */
 
@@ -126,6 +127,7 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     struct conf      *c = conf_arena_alloc(&h->arena, sizeof(*c));
     struct conf_apply a;
 
+    root = conf_add_local_topic_rules(&h->arena, conf_upgrade(&h->arena, root));
     name_log_files(h, root);
     conf_apply_init(&a, &h->arena, h->report);
     a.profile = (enum conf_profile)early_choice(root, "profile");
@@ -206,6 +208,8 @@ enum status conf_load(const struct conf_source *src, struct conf **out, struct c
     char       *cluster_file = conf_find_cluster_file(src);
     enum status st = conf_load_trial(src, cluster_file, NULL, out, report);
 
+    if (src->file && report->errors + report->warnings > 0 && conf_file_is_of_emqx_4(src->file))
+        conf_report_add(report, st == ST_OK ? CONF_WARNING : CONF_ERROR, src->file, 0, NULL, CONF_EMQX_4_ADVICE);
     free(cluster_file);
     return st;
 }

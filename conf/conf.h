@@ -210,6 +210,12 @@ void         conf_unref(struct conf *c);    /* NULL does nothing */
 /* The zone of that name, else zones[0]; never NULL. */
 const struct conf_zone *conf_zone_find(const struct conf *c, const char *name);
 
+/* mqtt.idle_timeout for a timer: "infinity" is ten years, so that sums do not overflow. */
+static inline uint64_t conf_idle_timeout_ms(const struct conf_zone *zone)
+{
+    return min_u64(zone->mqtt.idle_timeout, UINT64_C(3650) * 86400 * 1000);
+}
+
 /* durable_sessions.enable, node-wide or of some zone. */
 MUST_USE bool conf_keeps_sessions(const struct conf *c);
 

@@ -9,7 +9,6 @@ static const struct {
     const char *path;
     const char *now;
 } renamed[] = {
-    { "mqtt.keepalive_backoff", "replaced by mqtt.keepalive_multiplier, which is twice its value" },
     { "mqtt.shared_dispatch_ack_enabled", "now broker.shared_dispatch_ack_enabled" },
     { "mqtt.max_topic_aliases", "now mqtt.max_topic_alias" },
     { "mqtt.enable_acl", "now authorization.sources" },
@@ -27,8 +26,6 @@ static const struct {
     { "listeners.*.*.ssl", "now ssl_options" },
     { "listeners.*.*.idle_timeout", "now mqtt.idle_timeout" },
     { "listeners.*.*.max_conn_per_sec", "now max_conn_rate" },
-    { "log.file_handlers", "now log.file" },
-    { "log.console_handler", "now log.console" },
     { "log.to", "now log.console.enable and log.file.enable" },
     { "log.level", "now log.console.level and log.file.level" },
     { "log.dir", "now log.file.path" },

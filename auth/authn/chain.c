@@ -70,8 +70,8 @@ static enum status element_open(struct element *e, const struct authn_place *pla
                    conf_authn_mechanism_word(a->mechanism), conf_authn_backend_word(a->backend));
 
     (void)snprintf(error, error_size,
-                   "Mainspring does not support it; password_based has built_in_database, http, "
-                   "postgresql, mysql, redis and ldap; others are jwt, scram and cinfo");
+                   "%s: Mainspring does not support it; password_based has built_in_database, http, "
+                   "postgresql, mysql, redis and ldap; others are jwt, scram and cinfo", e->id);
     if (st == ST_OK && a->precondition[0])
         st = variform_parse(view_of(a->precondition), error, error_size, &e->precondition);
     if (st == ST_OK)

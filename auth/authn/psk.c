@@ -8,6 +8,7 @@
 #include "auth/authn/user_store.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/text_file.h"
+#include "auth/authn/scram_parts.h"
 
 #define STORE "psk_authentication"
 
@@ -86,6 +87,9 @@ size_t psk_find(struct view identity, void *key, size_t size)
     if (user_store_find(user_store_get(STORE), identity, &text, &u) && u.hash.len <= size) {
         memcpy(key, u.hash.p, u.hash.len);
         len = u.hash.len;
+    } else if (user_store_find(user_store_get(PSK_IMPORTED_STORE), identity, &text, &u) && u.hash.len / 2 <= size &&
+               scram_from_hex(u.hash, key, u.hash.len / 2)) {
+        len = u.hash.len / 2;
     }
     if (text.data)
         OPENSSL_cleanse(text.data, text.capacity);

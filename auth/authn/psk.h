@@ -9,6 +9,9 @@
 #include "broker/lib/base/status.h"
 #include "conf/conf.h"
 
+/* Keys imported from EMQX are rows of the users' table under this name, as hex. A key of init_file wins. */
+#define PSK_IMPORTED_STORE "psk/imported"
+
 /* Replaces what was known; a file that cannot be read leaves it, and is logged. */
 void psk_load(struct conf *conf);
 

@@ -148,11 +148,12 @@ static enum look_up look_up_own(struct scram_exchange *x)
         found->is_superuser = u.is_superuser;
         if (u.is_quick) {
             result = scram_seek_password(x, u.hash) ? SEEKING : TOO_MANY_SEEK;
-        } else if (u.hash.len == 4 * len) {
+        } else if (u.hash.len == 4 * len && u.salt.len / 2 <= SCRAM_SALT_MAX) {
+            found->salt_len = u.salt.len / 2;
             found->is_known = scram_from_hex((struct view){ u.hash.p, 2 * len }, found->keys.stored, len) &&
                               scram_from_hex(view_skip(u.hash, 2 * len), found->keys.server, len) &&
-                              scram_from_hex(u.salt, found->salt, SCRAM_SALT_BYTES);
-            found->iterations = u.iterations;
+                              scram_from_hex(u.salt, found->salt, found->salt_len);
+            found->iterations = u.iterations ? u.iterations : s->conf->iteration_count; /* 0: imported from EMQX */
         }
     }
     if (text.data)

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * scram_parts.h - what the two files of the mechanism scram share; nobody else includes it.
+ * scram_parts.h - what the two files of the mechanism scram share. psk.c borrows scram_from_hex().
  *
  *      scram.c         the messages
  *      scram_seek.c    keys that take their time: made of a password, or had from an HTTP server

@@ -198,6 +198,7 @@ static bool read_action(struct parsing *p, const struct term *t, struct acl_rule
     rule->actions = term_is_atom(word, "publish")     ? 1u << AUTH_PUBLISH
                     : term_is_atom(word, "subscribe") ? 1u << AUTH_SUBSCRIBE
                     : term_is_atom(word, "all")       ? 1u << AUTH_PUBLISH | 1u << AUTH_SUBSCRIBE
+                    : term_is_atom(word, "pubsub")    ? 1u << AUTH_PUBLISH | 1u << AUTH_SUBSCRIBE /* EMQX 3 and 4 */
                                                       : 0;
     if (!rule->actions)
         return complain(p, t, "is none of publish, subscribe, all");
@@ -205,6 +206,26 @@ static bool read_action(struct parsing *p, const struct term *t, struct acl_rule
 }
 
 /* ---- topics ---- */
+
+/* EMQX 3 and 4 write the levels %c and %u for ${clientid} and ${username}. */
+static struct view with_placeholders(struct parsing *p, struct view filter)
+{
+    struct buffer text;
+    struct view   out;
+
+    buffer_init(&text);
+    while (filter.len > 0) {
+        struct view level = { filter.p, view_find(filter, '/') };
+        bool        is_last = level.len == filter.len;
+
+        buffer_append_view(&text, view_eq_str(level, "%c") ? VIEW("${clientid}") : view_eq_str(level, "%u") ? VIEW("${username}") : level);
+        buffer_append(&text, "/", !is_last);
+        filter = view_skip(filter, level.len + !is_last);
+    }
+    out = arena_copy(acl_builder_arena(p->builder), buffer_view(&text));
+    buffer_fini(&text);
+    return out;
+}
 
 static bool add_topic(struct parsing *p, const struct term *t, struct acl_topic ***last)
 {
@@ -214,7 +235,7 @@ static bool add_topic(struct parsing *p, const struct term *t, struct acl_topic 
 
     if (text->kind != TERM_TEXT)
         return complain(p, t, "is neither a topic filter nor {eq, \"filter\"}");
-    topic = acl_builder_topic(p->builder, text->text);
+    topic = acl_builder_topic(p->builder, exact || view_find(text->text, '%') == text->text.len ? text->text : with_placeholders(p, text->text));
     topic->exact |= exact;
     **last = topic;
     *last = &topic->next;

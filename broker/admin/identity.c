@@ -3,6 +3,8 @@
  *
  *   dashboard_users   name     { "hash", "salt", "rounds", "role", "description" }
  *   api_keys          key      { "name", "hash", "salt", "role", "desc", "enable", "expires", "created_at" }
+ *
+ * A row imported from EMQX has "emqx_hash" (emqx_hash.h) and an empty "hash".
  */
 #include "broker/admin/identity.h"
 
@@ -24,8 +26,9 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/tables/tables.h"
+#include "broker/admin/emqx_hash.h"
 
-enum { HASH_LEN = 32, SALT_TEXT = TOKEN_SALT, ROUNDS = 20000 };
+enum { HASH_LEN = 32, SALT_TEXT = TOKEN_SALT, ROUNDS = IDENTITY_ROUNDS };
 
 static struct tables *tables;
 
@@ -170,6 +173,7 @@ enum status users_put(const char *name, const char *password, enum role role, co
     if (password) {
         random_text(salt, SALT_TEXT / 2);
         hash_password(password, salt, ROUNDS, hash);
+        (void)json_object_del(row, "emqx_hash");
         (void)json_object_set_new(row, "hash", json_string(hash));
         (void)json_object_set_new(row, "salt", json_string(salt));
         (void)json_object_set_new(row, "rounds", json_integer(ROUNDS));
@@ -218,7 +222,7 @@ bool users_password_is(const char *name, const char *password)
     bool    right;
 
     hash_password(password, text_of(row, "salt"), rounds, hash);    /* also for nobody: it takes as long */
-    right = row && same_hash(hash, text_of(row, "hash"));
+    right = row && (same_hash(hash, text_of(row, "hash")) || emqx_hash_matches(text_of(row, "emqx_hash"), view_of(password)));
     json_decref(row);
     return right;
 }
@@ -415,7 +419,8 @@ static bool key_is_right(const json_t *row, struct view secret)
     char hash[2 * HASH_LEN + 1];
 
     hash_secret(secret, text_of(row, "salt"), hash);
-    return same_hash(hash, text_of(row, "hash")) && json_is_true(json_object_get(row, "enable")) && !has_expired(row);
+    return (same_hash(hash, text_of(row, "hash")) || emqx_hash_matches(text_of(row, "emqx_hash"), secret)) &&
+           json_is_true(json_object_get(row, "enable")) && !has_expired(row);
 }
 
 /* "key:secret" */

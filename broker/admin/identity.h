@@ -18,6 +18,8 @@
 
 struct tables;
 
+enum { IDENTITY_ROUNDS = 20000 }; /* of PBKDF2 */
+
 enum role { ROLE_ADMINISTRATOR, ROLE_VIEWER, ROLE_PUBLISHER, ROLES };
 const char *role_name(enum role r);
 bool role_parse(const char *name, enum role *out);

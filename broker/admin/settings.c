@@ -221,6 +221,61 @@ enum status settings_apply(struct admin *a, const struct conf_change *change, js
     return st;
 }
 
+struct previewing {
+    struct inspection        inspection; /* first */
+    struct settings_preview *out;
+};
+
+static void note_passed_over(void *arg, const char *key, const char *why)
+{
+    (void)json_object_set_new(((struct previewing *)arg)->out->passed_over, key, json_string(why));
+}
+
+static enum status abandon(void *arg, const char *file)
+{
+    (void)arg;
+    (void)file;
+    return ST_AGAIN;
+}
+
+static bool check_and_keep(void *arg, struct conf *candidate)
+{
+    bool is_usable = check(arg, candidate);
+
+    if (is_usable)
+        ((struct previewing *)arg)->out->conf = conf_ref(candidate);
+    return is_usable;
+}
+
+enum status settings_preview(struct admin *a, const struct conf_change *change, struct settings_preview *out)
+{
+    struct broker           *b = admin_broker(a);
+    struct previewing        p = { { .broker = b, .errors = json_object(), .changed = json_object() }, out };
+    char                    *path = settings_file(b);
+    struct conf_cluster_file file = { .source = &b->source,
+                                      .path = path,
+                                      .error = add_error,
+                                      .check = check_and_keep,
+                                      .agree = abandon,
+                                      .passed_over = note_passed_over,
+                                      .arg = &p };
+    enum status              st;
+
+    *out = (struct settings_preview){ p.inspection.errors, json_object(), p.inspection.changed, NULL };
+    st = conf_cluster_file_change(&file, change);
+    free(path);
+    return out->conf ? ST_OK : st;
+}
+
+void settings_preview_fini(struct settings_preview *p)
+{
+    json_decref(p->errors);
+    json_decref(p->passed_over);
+    json_decref(p->changed);
+    conf_unref(p->conf);
+    *p = (struct settings_preview){ 0 };
+}
+
 static bool overtaken;    /* within a settings_change(): what it was about is no longer what there is. Thread: main */
 
 struct errand {

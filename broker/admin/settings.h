@@ -29,6 +29,16 @@ void settings_try(struct call *c, const char *setting);
 /* Any change, for who says himself what became of it. `errors`: { key: why not }. */
 MUST_USE enum status settings_apply(struct admin *a, const struct conf_change *change, json_t *errors);
 
+/* What a change would do. The objects are keyed by setting. */
+struct settings_preview {
+    json_t      *errors, *passed_over; /* why */
+    json_t      *changed;              /* the new value as text; null: removed */
+    struct conf *conf;                 /* the resulting snapshot; set with ST_OK */
+};
+/* Checks a change as settings_apply() does and changes nothing. Call settings_preview_fini() whatever the result. */
+MUST_USE enum status settings_preview(struct admin *a, const struct conf_change *change, struct settings_preview *out);
+void                 settings_preview_fini(struct settings_preview *p); /* all zero is fine */
+
 /* <data>/configs/cluster.hocon, whose folder is made; to be freed. */
 char *settings_file(const struct broker *b);
 

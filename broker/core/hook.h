@@ -46,6 +46,7 @@ struct publish_request {
     bool                      replaces;    /* message_published: the retained store is full, and takes it only in place of its topic's */
     struct hold              *hold;        /* message_published: its acknowledgement waits for this, too (hold.h); or NULL */
     bool                      direct;      /* to its subscribers and nowhere else: message_published is not asked */
+    bool                      imported;    /* a retained message of an archive: no rule runs, and no rate limits it */
     bool                      queue_full;  /* message_arriving: no room in a queue that it has to go to; nobody has it */
     struct will_receipt      *will;        /* a will that is on disk: the log takes it once, and tells */
 };

@@ -423,7 +423,7 @@ static const struct ctl_command commands[] = {
     { "log components",     "[<name> <level>]", "Show or set log levels per component", 0, 2, false, ctl_log_components },
     { "data backup",        "<path>",      "Back up the store of the running node",     1, 1, false, ctl_data_backup },
     { "data export",        "<path>",      "Export sessions, retained messages and tables as text", 1, 1, false, ctl_data_export },
-    { "data import",        "<path>",      "Import an exported file",         1, 1, false, ctl_data_import },
+    { "data import",        "[--dry-run] <path>", "Import an export of Mainspring, or of EMQX 5 or 6", 1, 2, false, ctl_data_import },
     { "data rotate_key",    "",            "Encrypt later writes with a new data key", 0, 0, false, ctl_data_rotate_key },
     { "backup",             "<path>",      "Alias of data backup",          1, 1, false, ctl_data_backup },
 };

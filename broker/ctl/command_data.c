@@ -1,4 +1,8 @@
 /* command_data.c - `data ...`: copies of what the node has, as files. */
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
 #include "broker/ctl/command.h"
 
 static const char *backup_failure(enum status st)
@@ -66,9 +70,43 @@ void ctl_data_export(const struct ctl_request *r, struct ctl_reply *reply)
     carry(r, reply, r->node->export_data, "Data has been successfully exported to", export_failure);
 }
 
+static void import_with_report(const struct ctl_request *r, struct ctl_reply *reply, const char *path, bool dry_run)
+{
+    struct buffer report;
+
+    buffer_init(&report);
+    if (r->node->import_emqx(r->node->broker, path, dry_run, r->json, &report) != ST_OK) {
+        buffer_printf(&reply->text, "Error: %.*s.\n", VIEW_ARG(buffer_view(&report)));
+        reply->exit_code = 1;
+    } else {
+        buffer_append_view(&reply->text, buffer_view(&report));
+        if (!r->json)
+            buffer_printf(&reply->text, dry_run ? "Dry run: nothing was imported.\n" : "Data has been imported successfully.\n");
+    }
+    buffer_fini(&report);
+}
+
 void ctl_data_import(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    carry(r, reply, r->node->import_data, "Data has been imported successfully from", backup_failure);
+    size_t             path_at = strcmp(r->args[0], "--dry-run") == 0;
+    bool               dry_run = r->arg_count == 2 && strcmp(r->args[1 - path_at], "--dry-run") == 0;
+    struct ctl_request of_path = *r;
+    char               in_backup[PATH_MAX];
+    const char        *path;
+
+    if (!dry_run && (r->arg_count == 2 || path_at == 1)) {
+        ctl_fail(reply, "Usage: data import [--dry-run] <path>");
+        return;
+    }
+    path = r->args[path_at];
+    (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->node->data_dir, path);
+    if (!strchr(path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
+        path = in_backup;
+    of_path.args = &path;
+    if (dry_run || r->node->is_emqx_archive(path))
+        import_with_report(r, reply, path, dry_run);
+    else
+        carry(&of_path, reply, r->node->import_data, "Data has been imported successfully from", backup_failure);
 }
 
 void ctl_data_rotate_key(const struct ctl_request *r, struct ctl_reply *reply)

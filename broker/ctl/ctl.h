@@ -66,6 +66,9 @@ struct ctl_node {
     /* Sessions, retained messages and tables; appends how many there were. */
     enum status (*export_data)(struct broker *b, const char *path, struct buffer *counts);
     enum status (*import_data)(struct broker *b, const char *path, struct buffer *counts);
+    /* Imports an archive of EMQX, or checks an archive of either kind; appends the report, or why it is refused. */
+    bool (*is_emqx_archive)(const char *path);
+    enum status (*import_emqx)(struct broker *b, const char *path, bool dry_run, bool as_json, struct buffer *out);
     /* on main's thread */
     /* The words behind `acl explain`; the answer, or what is wrong with them, goes to `out`. */
     enum status (*explain)(struct broker *b, const char *const *words, size_t count, struct buffer *out);

@@ -16,6 +16,8 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/admin/migrate/emqx_archive.h"
+#include "broker/admin/migrate/emqx_import.h"
 
 enum { EXPORT_WAIT_MS = 10 * 60 * 1000 };
 
@@ -157,15 +159,37 @@ void api_data_upload(struct call *c)
     free(text);
 }
 
-void api_data_import(struct call *c)
+static void import_emqx_archive(struct call *c, const char *path, bool dry_run)
 {
-    char                 *path = path_of(c, call_string(c, "filename", ""));
-    struct archive_counts n;
-    enum status           st = path ? archive_import(c->broker, path, &n) : ST_NOT_FOUND;
+    json_t       *report = NULL;
+    struct buffer why;
+    enum status   st;
 
-    free(path);
-    if (st == ST_OK)
+    buffer_init(&why);
+    st = emqx_import(c->admin, path, dry_run, &report, &why);
+    if (st == ST_OK && dry_run)
+        reply_json(c, 200, json_incref(report));
+    else if (st == ST_OK)
         reply_nothing(c);
+    else if (st == ST_AGAIN || st == ST_CLOSED)
+        reply_error(c, 503, "SERVICE_UNAVAILABLE", "%.*s", VIEW_ARG(buffer_view(&why)));
+    else
+        reply_error(c, 400, "BAD_REQUEST", "%.*s", VIEW_ARG(buffer_view(&why)));
+    json_decref(report);
+    buffer_fini(&why);
+}
+
+static void import_own_archive(struct call *c, const char *path, bool dry_run)
+{
+    struct archive_counts n;
+    enum status           st = !path ? ST_NOT_FOUND : dry_run ? archive_check(c->broker, path) : archive_import(c->broker, path, &n);
+
+    if (st == ST_OK && dry_run)
+        reply_json(c, 200, json_pack("{s:b}", "dry_run", 1));
+    else if (st == ST_OK)
+        reply_nothing(c);
+    else if (st == ST_NOT_FOUND)
+        reply_error(c, 400, "BAD_REQUEST", "no such file or directory");
     else if (st == ST_CORRUPT)
         reply_error(c, 400, "BAD_REQUEST",
                     "It is damaged, of another format, or has settings that cannot be used here; the log has the line");
@@ -173,4 +197,16 @@ void api_data_import(struct call *c)
         reply_error(c, 500, "INTERNAL_ERROR", "This node could not read or write a file; the log says which");
     else
         reply_status(c, st, "import");
+}
+
+void api_data_import(struct call *c)
+{
+    char *path = path_of(c, call_string(c, "filename", ""));
+    bool  dry_run = view_eq_str(call_query(c, "dry_run"), "true");
+
+    if (path && emqx_archive_is_at(path))
+        import_emqx_archive(c, path, dry_run);
+    else
+        import_own_archive(c, path, dry_run);
+    free(path);
 }

@@ -1,6 +1,8 @@
 /* upload.c - see upload.h. */
 #include "broker/admin/api/upload.h"
 
+#include <stdio.h>
+
 /* A quoted value of a header: filename="x". */
 static struct view quoted_value(struct view text, const char *name)
 {
@@ -20,6 +22,7 @@ bool upload_find(const struct http_request *q, struct view *name, struct view *c
     struct view mark;
     size_t      head;
     const char *end;
+    char        delimiter[80];    /* a boundary has at most 70 characters (RFC 2046) */
 
     if (!boundary)
         return false;
@@ -31,9 +34,10 @@ bool upload_find(const struct http_request *q, struct view *name, struct view *c
     if (head == 0 || mark.len == 0 || !name->p)
         return false;
     *content = view_skip(q->body, head);
-    end = memmem(content->p, content->len, mark.p, mark.len);
-    if (!end || end - content->p < 4)
+    (void)snprintf(delimiter, sizeof(delimiter), "\r\n--%.*s", VIEW_ARG(mark));
+    end = memmem(content->p, content->len, delimiter, strlen(delimiter));
+    if (!end)
         return false;
-    content->len = (size_t)(end - content->p) - 4;    /* CR LF and two dashes */
+    content->len = (size_t)(end - content->p);
     return true;
 }

@@ -50,3 +50,5 @@ struct archive_counts {
 MUST_USE enum status archive_export(struct broker *b, const char *path, struct archive_counts *out);
 /* ST_NOT_FOUND, ST_CORRUPT: nothing was done; logged. Else: the rest was not, *out says how far it came. */
 MUST_USE enum status archive_import(struct broker *b, const char *path, struct archive_counts *out);
+/* What an import would say of the file before it changes anything: ST_OK, ST_NOT_FOUND or ST_CORRUPT. */
+MUST_USE enum status archive_check(struct broker *b, const char *path);

@@ -497,3 +497,14 @@ enum status archive_import(struct broker *b, const char *path, struct archive_co
     conf_unref(conf);
     return st;
 }
+
+enum status archive_check(struct broker *b, const char *path)
+{
+    struct reader r = { .broker = b, .path = path, .file = fopen(path, "re") };
+    enum status   st = r.file ? check_file(&r) : ST_NOT_FOUND;
+
+    if (r.file)
+        (void)fclose(r.file);
+    free(r.line);
+    return st;
+}

@@ -72,7 +72,7 @@ struct connection *connection_new(struct worker *w, struct listener *l)
     node_init(&c->turn);
     node_init(&c->more);
     timer_init(&c->timer, TIMER_CONNECTION);
-    timer_start(&w->wheel, &c->timer, w->now_s + (uint32_t)((c->zone->mqtt.idle_timeout + 999) / 1000));
+    timer_start(&w->wheel, &c->timer, w->now_s + (uint32_t)((conf_idle_timeout_ms(c->zone) + 999) / 1000));
     list_push_back(&w->connections, &c->link);
     count_connection(w, 1);
     metric_inc(METRIC_CONNECTIONS_ACCEPTED);

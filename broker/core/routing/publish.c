@@ -373,6 +373,11 @@ unsigned publish_parts(struct worker *w, const struct message_parts *parts)
     return outcome.reason == RC_SUCCESS;
 }
 
+struct publish_outcome publish_imported(struct worker *w, struct publish_request *r)
+{
+    return route(w, r);
+}
+
 unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts)
 {
     struct publish_request r = { .parts = *parts, .direct = true };

@@ -34,7 +34,9 @@ MUST_USE bool publish_later(struct worker *w, struct publish_request *r, struct 
 void publish_fired(struct worker *w, struct message *m);
 /* For the broker itself and for wills: the topic is complete. Returns matched filters. */
 unsigned publish_parts(struct worker *w, const struct message_parts *parts);
-/* The same for subscribers alone: neither rules nor the retained store see it. */
+/* For r->imported: the topic is complete, and nothing rewrites, validates or delays the message. */
+struct publish_outcome publish_imported(struct worker *w, struct publish_request *r);
+/* publish_parts() for subscribers alone: neither rules nor the retained store see it. */
 unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts);
 /* From now on messages say which client published them (message_sender()); false: not any more. Counted: for those who
  * watch deliveries. Thread: any. */

@@ -43,7 +43,7 @@ static enum revocation ask(struct connection *c, X509 *cert)
     if (status == REVOCATION_ASKING) {
         connection_extra(c)->revocation = wait;
         /* What a download may take is not the client's fault. */
-        transport_tls_give_time(c, c->conf->crl_cache.http_timeout + c->zone->mqtt.idle_timeout);
+        transport_tls_give_time(c, c->conf->crl_cache.http_timeout + conf_idle_timeout_ms(c->zone));
     }
     return status;
 }

@@ -151,7 +151,7 @@ static void on_proxy_header(struct connection *c, short events)
             return;
         }
         connection_set_opening(c, NULL);
-        lengthen_timer(c, c->zone->mqtt.idle_timeout);
+        lengthen_timer(c, conf_idle_timeout_ms(c->zone));
         start_transport(c, fd, proxied);
         /* What follows the header may have come with it, and then raises no new edge. */
         if (!(c->flags & CONN_GONE) && !uses_websocket(c->listener->type))

@@ -297,7 +297,7 @@ static void handshake_step(struct connection *c)
     result = SSL_do_handshake(c->transport.handle);
     if (result == 1) {
         transport_tls_established(c->transport.handle);
-        transport_tls_give_time(c, c->zone->mqtt.idle_timeout);
+        transport_tls_give_time(c, conf_idle_timeout_ms(c->zone));
         connection_opened(c);
         return;
     }

@@ -104,7 +104,7 @@ static void on_established(struct ws_session *s)
     metric_inc(METRIC_CONNECTIONS_WS_UPGRADES);
     s->last_rx_s = s->connection->worker->now_s;
     if (s->connection->kind == CONF_WSS)    /* the handshake had its own, which the upgrade request shared */
-        transport_tls_give_time(s->connection, s->connection->zone->mqtt.idle_timeout);
+        transport_tls_give_time(s->connection, conf_idle_timeout_ms(s->connection->zone));
     ws_await_first_frame(s);
 }
 

@@ -246,8 +246,8 @@ static bool acceptable(struct worker *w, struct publish_request *r, const struct
 {
     const struct conf_retainer *conf = &w->conf->retainer;
 
-    if (m->flags & MESSAGE_SYS)
-        return true;    /* what limits clients must not silence the broker */
+    if (m->flags & MESSAGE_SYS || r->imported)
+        return true;    /* what limits clients must not silence the broker; an import has checked the limits */
     if (conf->max_payload_size && m->payload_len > conf->max_payload_size) {
         refuse(METRIC_RETAINED_DROPPED_TOO_LARGE, "max_payload_size", m);
         return false;

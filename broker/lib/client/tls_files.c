@@ -1,13 +1,59 @@
 /* tls_files.c - see tls_files.h. */
 #include "broker/lib/client/tls_files.h"
 
+#include <fcntl.h>
+#include <openssl/sha.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "broker/lib/base/mem.h"
+
+/* Writes a file that only the node's user may read, under its final name only when it is complete. */
+static bool write_private_file(const char *path, const char *text)
+{
+    char *draft = NULL;
+    int   fd = asprintf(&draft, "%s.XXXXXX", path) < 0 ? -1 : mkostemp(draft, O_CLOEXEC);
+    bool  ok = fd >= 0 && dprintf(fd, "%s", text) == (int)strlen(text) && fsync(fd) == 0 && rename(draft, path) == 0;
+
+    if (fd >= 0 && !ok)
+        (void)unlink(draft);
+    if (fd >= 0)
+        (void)close(fd);
+    free(draft);
+    return ok;
+}
+
+/* EMQX's API and its exports carry PEM text in place of a path. Client libraries want files: <data>/certs/SHA256.pem. */
+static char *path_of(const struct conf *snapshot, const char *setting)
+{
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    struct buffer name;
+    char         *path;
+
+    if (!strstr(setting, "-----BEGIN "))
+        return conf_expand_path(snapshot, setting);
+    (void)SHA256((const unsigned char *)setting, strlen(setting), digest);
+    buffer_init(&name);
+    buffer_printf(&name, "%s/certs/", snapshot->data_dir);
+    path = mem_strndup(buffer_view(&name));
+    (void)mkdir(path, 0700);
+    free(path);
+    for (size_t i = 0; i < sizeof(digest); i++)
+        buffer_printf(&name, "%02x", digest[i]);
+    buffer_printf(&name, ".pem");
+    path = mem_strndup(buffer_view(&name));
+    buffer_fini(&name);
+    if (access(path, R_OK) != 0)
+        (void)write_private_file(path, setting); /* else the library reports the missing file */
+    return path;
+}
 
 void tls_files_init(struct tls_files *t, const struct conf_tls_client *conf, struct conf *snapshot)
 {
-    t->tls = (struct http_tls){ .ca_file = conf_expand_path(snapshot, conf->cacertfile),
-                                .cert_file = conf_expand_path(snapshot, conf->certfile),
-                                .key_file = conf_expand_path(snapshot, conf->keyfile),
+    t->tls = (struct http_tls){ .ca_file = path_of(snapshot, conf->cacertfile),
+                                .cert_file = path_of(snapshot, conf->certfile),
+                                .key_file = path_of(snapshot, conf->keyfile),
                                 .key_password = conf->password,
                                 .verify = conf->verify == CONF_VERIFY_PEER };
 }

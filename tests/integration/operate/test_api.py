@@ -540,7 +540,7 @@ def test_data_goes_to_another_node(durable, tmp_path):
         assert failed.status == 500 and "could not read or write" in failed.json["message"], failed.text
         trial.rmdir()
         assert other.put("/configs/mqtt", {"max_topic_levels": 71}).status == 200
-        assert other.post("/data/import", {"filename": "../pid"}).status == 404
+        assert other.post("/data/import", {"filename": "../pid"}).status == 400
         assert other.delete("/data/files/a.jsonl").status == 204
 
 

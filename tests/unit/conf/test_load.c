@@ -370,12 +370,9 @@ static void test_unknown_keys_warn_and_stop_nothing(void **state)
         { "zones.z.mqtt.max_inflite = 1", "zones.z.mqtt.max_inflite", "zones.z.mqtt.max_inflight" },
         { "zones.z.retainer.enable = true", "zones.z.retainer", "unknown key" },
         { "zones.z.name = x", "zones.z.name", "unknown key" },
-        { "mqtt.keepalive_backoff = 0.75", "mqtt.keepalive_backoff", "replaced by mqtt.keepalive_multiplier" },
-        { "zones.z.mqtt.keepalive_backoff = 1", "zones.z.mqtt.keepalive_backoff", "mqtt.keepalive_multiplier" },
         { "broker.shared_subscription_strategy = random", "broker.shared_subscription_strategy", "now mqtt.shared" },
         { "broker.sys_msg_interval = 1m", "broker.sys_msg_interval", "now sys_topics.sys_msg_interval" },
         { "listeners.tcp.default.limiter.connection = x", "listeners.tcp.default.limiter", "replaced by messages_rate" },
-        { "log.file_handlers.default.enable = true", "log.file_handlers", "now log.file" },
         { "log.console.overload_kill.enable = true", "log.console.overload_kill", "not needed" },
         { "listener.tcp.external = 1883", "listener", "EMQX 4: now listeners.TYPE.NAME" },
         { "allow_anonymous = true", "allow_anonymous", "EMQX 4: now authentication" },
@@ -407,7 +404,7 @@ static void test_keys_not_used_yet_are_accepted_with_a_notice(void **state)
 {
     struct loaded l = load_text("gateway { stomp { enable = true } }\ndashboard.listeners.http.bind = 18083\n"
                                 "rule_engine { rules { a { sql = \"SELECT * FROM t\" } } }\nlisteners.quic.default.bind = 14567\n"
-                                "bridges {}\nprometheus {}\n");
+                                "bridges.pulsar {}\nprometheus {}\n");
     (void)state;
 
     assert_int_equal(l.status, ST_OK);
@@ -628,7 +625,7 @@ static void test_settings_that_contradict_each_other(void **state)
         { CONF_ERROR, "listeners.tcp.default.access_rules = [\"allow 10.0.0.0/33\"]", "listeners.tcp.default.access_rules", "/33" },
         { CONF_ERROR, "listeners.tcp.default.tcp_options.keepalive = often", "listeners.tcp.default.tcp_options.keepalive", "idle" },
         { CONF_ERROR, "listeners.ws.default.websocket.mqtt_path = mqtt", "listeners.ws.default.websocket.mqtt_path", "begin with /" },
-        { CONF_ERROR, "node.name = alone", "node.name", "is not name@host" },
+        { CONF_ERROR, "node.name = \"alone@\"", "node.name", "is not name@host" },
         { CONF_ERROR, "rewrite = [{source_topic = x}]", "rewrite", "element 1 wants" },
         { CONF_ERROR, "auto_subscribe.topics = [{qos = 1}]", "auto_subscribe.topics", "wants a topic" },
         { CONF_ERROR, "mqtt.client_attrs_init = [{expression = x}]", "mqtt.client_attrs_init", "set_as_attr" },
@@ -717,7 +714,7 @@ static void test_an_error_leaves_out_alone(void **state)
 
 static void test_all_errors_are_reported_at_once(void **state)
 {
-    struct loaded l = load_text("mqtt { max_inflight = 0, max_topic_levels = x }\nnode.name = y\nmqqt {}\n");
+    struct loaded l = load_text("mqtt { max_inflight = 0, max_topic_levels = x }\nnode.name = \"y@\"\nmqqt {}\n");
     (void)state;
 
     assert_int_equal(l.report.errors, 3);

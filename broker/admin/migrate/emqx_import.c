@@ -1,0 +1,251 @@
+/* emqx_import.c - see emqx_import.h. */
+#include "broker/admin/migrate/emqx_import.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "broker/admin/admin.h"
+#include "broker/admin/migrate/emqx_archive.h"
+#include "broker/admin/migrate/import_plan.h"
+#include "broker/admin/settings.h"
+#include "broker/admin/shared_settings.h"
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "broker/lib/base/log.h"
+#include "conf/edit.h"
+#include "conf/hocon.h"
+
+#define TABLE_FOLDER "mnesia/"
+
+enum { COMMIT_BYTES = 256 * 1024, VERSION_BYTES = 40 };
+
+static const char *const kind_names[IMPORT_KINDS] = { "users", "access_rules", "dashboard_users", "api_keys", "bans", "psks", "retained_messages" };
+
+static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER;
+
+/* ---- planning ---- */
+
+static enum status read_version(struct import_plan *p, const struct emqx_file *meta, char version[static VERSION_BYTES])
+{
+    struct conf_report report;
+    struct hocon       h;
+    const char        *text = NULL;
+
+    conf_report_init(&report);
+    hocon_init(&h, &report);
+    if (hocon_add_text(&h, "META.hocon", buffer_view(&meta->content)) == ST_OK)
+        text = conf_member_text(hocon_resolve(&h), "version");
+    (void)snprintf(version, VERSION_BYTES, "%s", text ? text : "unknown");
+    hocon_fini(&h);
+    conf_report_fini(&report);
+    if (strncmp(version, "5.", 2) == 0 || strncmp(version, "6.", 2) == 0)
+        return ST_OK;
+    buffer_printf(&p->error, "the archive is of EMQX version %s; expected 5.x or 6.x", version);
+    return ST_INVALID;
+}
+
+static enum status make_plan(struct import_plan *p, const char *path, char version[static VERSION_BYTES])
+{
+    struct emqx_archive     archive;
+    enum status             st = emqx_archive_read(path, &archive, &p->error);
+    const struct emqx_file *settings = emqx_archive_file(&archive, "cluster.hocon");
+
+    if (st == ST_OK)
+        st = read_version(p, emqx_archive_file(&archive, "META.hocon"), version);
+    if (st == ST_OK && settings)
+        st = import_plan_settings(p, settings);
+    for (size_t i = 0; st == ST_OK && i < archive.count; i++) {
+        struct emqx_file *file = &archive.files[i];
+        struct view       name = view_of(file->name);
+
+        if (view_starts_with(name, VIEW(TABLE_FOLDER)))
+            st = import_plan_table(p, view_skip(name, strlen(TABLE_FOLDER)), buffer_view(&file->content));
+        else if (file != settings && !view_eq_str(name, "META.hocon"))
+            import_plan_leave_out(p, name,
+                                  "the file belongs to a namespace or a feature that Mainspring does not have");
+    }
+    emqx_archive_fini(&archive);
+    return st;
+}
+
+/* ---- changing ---- */
+
+/* Commits the first `count` rows, or what they replaced, in batches. *attempted includes a batch that failed. */
+static enum status commit_rows(struct import_plan *p, size_t count, bool undo, size_t *attempted)
+{
+    const struct planned_row *rows = (const void *)buffer_view(&p->rows).p;
+    enum status               st = ST_OK;
+
+    for (*attempted = 0; st == ST_OK && *attempted < count;) {
+        struct tables_request *request = tables_request_new();
+
+        for (size_t bytes = 0; *attempted < count && bytes < COMMIT_BYTES; ++*attempted) {
+            const struct planned_row *row = &rows[*attempted];
+            struct view               value = undo ? row->value_before : row->value;
+
+            if (value.p)
+                tables_request_put(request, row->table, TABLES_ALWAYS, row->key, value);
+            else
+                tables_request_delete(request, row->table, TABLES_ALWAYS, row->key);
+            bytes += row->key.len + value.len + 8;
+        }
+        st = tables_commit_wait(p->broker->state->tables, request);
+    }
+    return st;
+}
+
+struct settings_step {
+    struct import_plan *plan;
+    struct buffer       before; /* the text of cluster.hocon */
+    enum status         status;
+};
+
+static void apply_settings(void *arg)
+{
+    struct settings_step *s = arg;
+    json_t               *errors = json_object();
+
+    shared_settings_text(s->plan->broker, &s->before);
+    s->status = settings_apply(s->plan->admin, &(struct conf_change){ .text = buffer_view(&s->plan->settings), .pass_over = true }, errors);
+    json_decref(errors);
+}
+
+static bool restore_settings(const struct settings_step *s)
+{
+    struct buffer now;
+    bool          is_restored;
+
+    buffer_init(&now);
+    shared_settings_text(s->plan->broker, &now);
+    is_restored = view_eq(buffer_view(&now), buffer_view(&s->before)) ||
+                  shared_settings_replace(buffer_view(&s->before)) == ST_OK;
+    buffer_fini(&now);
+    return is_restored;
+}
+
+static enum status carry_out(struct import_plan *p)
+{
+    struct settings_step settings = { .plan = p, .status = ST_CLOSED };
+    size_t               rows;
+    const char          *step = "users, rules, keys and bans";
+    bool                 is_undone = true, has_settings = false;
+    enum status          st = commit_rows(p, buffer_len(&p->rows) / sizeof(struct planned_row), false, &rows);
+
+    buffer_init(&settings.before);
+    if (st == ST_OK && buffer_len(&p->settings) > 0) {
+        step = "settings";
+        has_settings = admin_on_main(p->admin, apply_settings, &settings);
+        st = settings.status;
+    }
+    if (st == ST_OK && (st = import_store_retained(p, false)) != ST_OK) {
+        step = "retained messages";
+        is_undone = import_store_retained(p, true) == ST_OK;
+    }
+    if (st != ST_OK) {
+        is_undone &= !has_settings || restore_settings(&settings);
+        is_undone &= commit_rows(p, rows, true, &rows) == ST_OK;
+        buffer_printf(&p->error, "the %s could not be stored (%s); %s", step, status_text(st),
+                      is_undone ? "the import was undone"
+                                : "a part of the import may remain: repeat it when the cluster is healthy");
+    }
+    buffer_fini(&settings.before);
+    return st == ST_OK ? ST_OK : ST_AGAIN;
+}
+
+/* ---- reporting ---- */
+
+static json_t *make_report(const struct import_plan *p, const char *version, bool dry_run)
+{
+    json_t *counts = json_object();
+    json_t *report = json_pack("{s:b, s:o*, s:o, s:O}", "dry_run", (int)dry_run, "version", json_string(version), "counts", counts,
+                               "settings", p->changed_settings);
+
+    for (unsigned i = 0; i < IMPORT_KINDS; i++)
+        (void)json_object_set_new(counts, kind_names[i],
+                                  json_pack("{s:I, s:I, s:I}", "added", (json_int_t)p->counts[i].added, "changed",
+                                            (json_int_t)p->counts[i].changed, "unchanged",
+                                            (json_int_t)p->counts[i].unchanged));
+    (void)json_object_update(report, p->notes);
+    return report;
+}
+
+static long long number_at(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static void print_notes(json_t *notes, const char *title, struct buffer *out)
+{
+    const char *reason;
+    json_t     *note, *example;
+    size_t      i;
+
+    if (json_object_size(notes) > 0)
+        buffer_printf(out, "%s:\n", title);
+    json_object_foreach(notes, reason, note) {
+        json_t   *examples = json_object_get(note, "examples");
+        long long more = number_at(note, "count") - (long long)json_array_size(examples);
+
+        buffer_printf(out, "  %s:\n", reason);
+        json_array_foreach(examples, i, example)
+            buffer_printf(out, "    %s\n", json_string_value(example));
+        if (more > 0)
+            buffer_printf(out, "    and %lld more\n", more);
+    }
+}
+
+void emqx_import_print(const json_t *report, struct buffer *out)
+{
+    json_t     *settings = json_object_get(report, "settings"), *v;
+    const char *key;
+
+    json_object_foreach(json_object_get(report, "counts"), key, v)
+        buffer_printf(out, "%s: %lld added, %lld changed, %lld unchanged\n", key, number_at(v, "added"),
+                      number_at(v, "changed"), number_at(v, "unchanged"));
+    buffer_printf(out, "settings: %zu changed\n", json_object_size(settings));
+    json_object_foreach(settings, key, v)
+        buffer_printf(out, "  %s = %s\n", key, json_is_string(v) ? json_string_value(v) : "(removed)");
+    print_notes(json_object_get(report, "changed"), "Imported with a difference", out);
+    print_notes(json_object_get(report, "left_out"), "Left out", out);
+}
+
+/* The REST API answers 204 as EMQX does, so the log is where its caller finds these. */
+static void log_notes(const struct import_plan *p, const char *path)
+{
+    const char *effect, *reason;
+    json_t     *notes, *note;
+
+    log_info(NULL, "emqx_archive_imported path=%s", path);
+    json_object_foreach(p->notes, effect, notes) {
+        json_object_foreach(notes, reason, note) {
+            const char *first = json_string_value(json_array_get(json_object_get(note, "examples"), 0));
+
+            log_warn(NULL, "emqx_import_incomplete effect=%s count=%lld first=\"%s\" reason=\"%s\"", effect,
+                     number_at(note, "count"), first ? first : "", reason);
+        }
+    }
+}
+
+enum status emqx_import(struct admin *a, const char *path, bool dry_run, json_t **report, struct buffer *why)
+{
+    struct import_plan plan;
+    char               version[VERSION_BYTES] = "";
+    enum status        st;
+
+    (void)pthread_mutex_lock(&one_at_a_time);
+    import_plan_init(&plan, a);
+    st = make_plan(&plan, path, version);
+    if (st != ST_OK)
+        buffer_printf(&plan.error, "%s; nothing was imported", buffer_len(&plan.error) ? "" : status_text(st));
+    else if (!dry_run)
+        st = carry_out(&plan);
+    if (st == ST_OK)
+        *report = make_report(&plan, version, dry_run);
+    if (st == ST_OK && !dry_run)
+        log_notes(&plan, path);
+    buffer_append_view(why, buffer_view(&plan.error));
+    import_plan_fini(&plan);
+    (void)pthread_mutex_unlock(&one_at_a_time);
+    return st;
+}

@@ -1,0 +1,182 @@
+/*
+ * import_settings.c - which settings of an archive's cluster.hocon this node takes.
+ *
+ * A listener, connector, action, source, rule or schema that the node cannot use is left out and reported. Any other setting that
+ * it cannot use refuses the import, so that a node never runs with a part of an access policy.
+ */
+#include <stdio.h>
+
+#include "broker/admin/admin.h"
+#include "broker/admin/migrate/emqx_archive.h"
+#include "broker/admin/migrate/import_plan.h"
+#include "broker/admin/settings.h"
+#include "conf/edit.h"
+#include "conf/hocon.h"
+#include "conf/old_forms.h"
+#include "conf/schema.h"
+#include "conf/write.h"
+
+#define ROOTS_OF_A_NODE "node rpc cluster dashboard"
+#define ROOTS_OF_ENTRIES "listeners connectors actions sources rule_engine schema_registry"
+
+struct trial {
+    struct import_plan     *plan;
+    struct hocon            hocon;
+    struct conf_value      *tree;
+    struct settings_preview preview;
+    enum status             status;
+};
+
+static void select_roots(struct trial *t)
+{
+    const struct conf_value *all = t->tree;
+
+    for (uint32_t i = 0; i < all->count; i++) {
+        struct view name = view_of(all->keys[i]);
+
+        if (conf_key_is_listed(ROOTS_OF_A_NODE, all->keys[i]))
+            import_plan_leave_out(t->plan, name, "these settings belong in the configuration file of each node");
+        else if (conf_root_is_later(name) || !conf_schema_find(conf_schema_root(), name))
+            import_plan_leave_out(t->plan, name, "Mainspring does not have the feature that these settings configure");
+        else
+            continue;
+        t->tree = conf_with(&t->hocon.arena, t->tree, all->keys[i], NULL);
+    }
+}
+
+static bool has_same_text(const struct conf_value *a, const struct conf_value *b, const char *key)
+{
+    const char *x = conf_member_text(a, key), *y = conf_member_text(b, key);
+
+    return x && y ? strcmp(x, y) == 0 : x == y;
+}
+
+static bool has_same_identity(const struct conf_value *a, const struct conf_value *b)
+{
+    return has_same_text(a, b, "mechanism") && has_same_text(a, b, "backend") && has_same_text(a, b, "type");
+}
+
+/* An import adds: authenticators and access sources of this node that the archive lacks stay, behind those of the archive. */
+static struct conf_value *merged_chain(struct conf_arena *a, struct conf_value *imported,
+                                       const struct conf_value *present)
+{
+    struct conf_value *all;
+
+    if (!imported || imported->type != CONF_V_ARRAY || !present || present->type != CONF_V_ARRAY)
+        return imported;
+    all = conf_value_new(a, CONF_V_ARRAY, imported->file, imported->line);
+    for (uint32_t i = 0; i < imported->count; i++)
+        conf_value_append(a, all, imported->items[i]);
+    for (uint32_t i = 0; i < present->count; i++) {
+        bool is_replaced = false;
+
+        for (uint32_t k = 0; k < imported->count; k++)
+            is_replaced |= has_same_identity(present->items[i], imported->items[k]);
+        if (!is_replaced)
+            conf_value_append(a, all, present->items[i]);
+    }
+    return all;
+}
+
+static void merge_chains(struct trial *t, const struct conf_value *present)
+{
+    struct conf_arena *a = &t->hocon.arena;
+    struct conf_value *authorization = conf_member(t->tree, "authorization");
+    struct conf_value *chain =
+        merged_chain(a, conf_member(t->tree, "authentication"), conf_member(present, "authentication"));
+    struct conf_value *sources =
+        merged_chain(a, conf_member(authorization, "sources"), conf_value_at(present, "authorization.sources"));
+
+    t->tree = conf_with(a, t->tree, "authentication", chain);
+    t->tree = conf_with(a, t->tree, "authorization", conf_with(a, authorization, "sources", sources));
+}
+
+/* Takes the entry that the error at `key` is about out of the tree. False: it is about something else. */
+static bool leave_out_entry(struct trial *t, const char *key, const char *why)
+{
+    char root[64], type[128], name[256], entry[512];
+
+    if (sscanf(key, "%63[^.].%127[^.].\"%255[^\"]", root, type, name) != 3 &&
+        sscanf(key, "%63[^.].%127[^.].%255[^.]", root, type, name) != 3)
+        return false;
+    if (!conf_key_is_listed(ROOTS_OF_ENTRIES, root) ||
+        !conf_member(conf_member(conf_member(t->tree, root), type), name))
+        return false;
+    (void)snprintf(entry, sizeof(entry), "%s.%s.%s", root, type, name);
+    if (strncmp(key + strlen(entry), ".authentication", strlen(".authentication")) == 0)
+        return false;
+    t->tree = conf_with_entry(&t->hocon.arena, t->tree, root, type, name, NULL);
+    import_plan_leave_out(t->plan, view_of(entry), why);
+    return true;
+}
+
+static void try_on_main(void *arg)
+{
+    struct trial *t = arg;
+
+    buffer_clear(&t->plan->settings);
+    conf_value_write(t->tree, &t->plan->settings, false);
+    settings_preview_fini(&t->preview);
+    t->status = settings_preview(t->plan->admin, &(struct conf_change){ .text = buffer_view(&t->plan->settings), .pass_over = true },
+                                 &t->preview);
+}
+
+static enum status find_usable_part(struct trial *t)
+{
+    const char *key;
+    json_t     *why;
+    bool        has_shrunk = true;
+
+    while (has_shrunk) {
+        if (!admin_on_main(t->plan->admin, try_on_main, t))
+            return ST_CLOSED;
+        has_shrunk = false;
+        json_object_foreach(t->preview.errors, key, why)
+            has_shrunk |= leave_out_entry(t, key, json_string_value(why));
+    }
+    json_object_foreach(t->preview.errors, key, why)
+        buffer_printf(&t->plan->error, "%s%s: %s",
+                      buffer_len(&t->plan->error) ? "; " : "this node cannot use the settings: ", key,
+                      json_string_value(why));
+    return t->status;
+}
+
+static void adopt_preview(struct trial *t)
+{
+    const char *key;
+    json_t     *why;
+
+    json_object_foreach(t->preview.passed_over, key, why)
+        import_plan_leave_out(t->plan, view_of(key), json_string_value(why));
+    (void)json_object_update(t->plan->changed_settings, t->preview.changed);
+    conf_unref(t->plan->conf);
+    t->plan->conf = conf_ref(t->preview.conf);
+}
+
+enum status import_plan_settings(struct import_plan *p, const struct emqx_file *cluster_hocon)
+{
+    struct trial       t = { .plan = p };
+    struct conf_report report;
+    enum status        st = ST_CORRUPT;
+
+    conf_report_init(&report);
+    hocon_init(&t.hocon, &report);
+    if (hocon_add_text(&t.hocon, "cluster.hocon", buffer_view(&cluster_hocon->content)) == ST_OK)
+        t.tree = hocon_resolve(&t.hocon);
+    if (t.tree) {
+        t.tree = conf_upgrade(&t.hocon.arena, t.tree);
+        select_roots(&t);
+        merge_chains(&t, p->conf->_tree);
+        st = find_usable_part(&t);
+    } else {
+        buffer_printf(&p->error, "cluster.hocon cannot be read");
+        if (report.count > 0)
+            buffer_printf(&p->error, ": line %u: %s", report.items[0].line, report.items[0].message);
+    }
+    if (st == ST_OK)
+        adopt_preview(&t);
+    settings_preview_fini(&t.preview);
+    hocon_fini(&t.hocon);
+    conf_report_fini(&report);
+    return st;
+}

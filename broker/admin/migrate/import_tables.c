@@ -1,0 +1,474 @@
+/*
+ * import_tables.c - rows of EMQX's Mnesia tables as rows of the replicated tables.
+ *
+ * A row of Mnesia is a tuple: the table's name, then the columns in the order that each function's comment gives. The formats
+ * written here are the stored ones of auth/authn/users.c, acl_builtin.h, identity.c and banned.c.
+ */
+#include <arpa/inet.h>
+#include <stdio.h>
+
+#include "auth/authn/psk.h"
+#include "auth/client_acl.h"
+#include "broker/admin/emqx_hash.h"
+#include "broker/admin/identity.h"
+#include "broker/admin/migrate/import_plan.h"
+#include "broker/admin/token.h"
+#include "broker/feature/banned.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/expr/regex.h"
+
+#define GLOBAL_CHAIN "mqtt:global"
+
+/* One row on its way; the arena is reset after it. */
+struct conversion {
+    struct import_plan *plan;
+    struct arena       *arena;
+    const struct eterm *row;
+};
+
+static const struct eterm *column(const struct conversion *c, uint32_t number)
+{
+    return eterm_at(c->row, number);
+}
+
+static bool are_binaries(const struct conversion *c, uint32_t first, uint32_t last)
+{
+    for (uint32_t i = first; i <= last; i++)
+        if (column(c, i)->kind != ETERM_BINARY)
+            return false;
+    return true;
+}
+
+static json_t *json_of(struct view v)
+{
+    return view_find(v, '\0') == v.len ? json_stringn(v.p, v.len) : NULL;
+}
+
+static struct view hex_of(struct conversion *c, struct view bytes)
+{
+    char *text = arena_alloc(c->arena, 2 * bytes.len + 1);
+
+    for (size_t i = 0; i < bytes.len; i++)
+        (void)snprintf(text + 2 * i, 3, "%02x", (uint8_t)bytes.p[i]);
+    return (struct view){ text, 2 * bytes.len };
+}
+
+/* prefix, NUL, name */
+static struct view key_of(struct conversion *c, struct view prefix, struct view name)
+{
+    char *key = arena_alloc(c->arena, prefix.len + 1 + name.len);
+
+    memcpy(key, prefix.p, prefix.len);
+    key[prefix.len] = '\0';
+    memcpy(key + prefix.len + 1, name.p, name.len);
+    return (struct view){ key, prefix.len + 1 + name.len };
+}
+
+static struct view named(struct conversion *c, const char *kind, struct view name)
+{
+    return arena_printf(c->arena, "%s %.*s", kind, VIEW_ARG(name));
+}
+
+/* ---- MQTT users and PSKs ---- */
+
+static bool has_built_in(const struct conf_authenticator *chain, size_t count, bool scram)
+{
+    for (size_t i = 0; i < count; i++)
+        if (chain[i].backend == CONF_BACKEND_BUILT_IN && (chain[i].mechanism != CONF_MECHANISM_PASSWORD) == scram)
+            return true;
+    return false;
+}
+
+static json_t *user_row(struct view hash, struct view salt, bool is_superuser)
+{
+    return json_pack("{s:o, s:o, s:i, s:b}", "hash", json_of(hash), "salt", json_of(salt), "iterations", 0, "is_superuser",
+                     (int)is_superuser);
+}
+
+static void put_user(struct conversion *c, bool scram, json_t *row)
+{
+    const struct conf          *conf = c->plan->conf;
+    struct view                 group = eterm_text(eterm_at(column(c, 1), 0)), id = eterm_text(eterm_at(column(c, 1), 1));
+    const char                 *chain = arena_printf(c->arena, "%.*s%c", VIEW_ARG(group), '\0').p, *name;
+    const struct conf_listener *listener = NULL;
+    enum conf_listener_type     type;
+    struct view                 store;
+
+    if (strstr(chain, ":built_in_database")) /* early 5.0 named the authenticator, not the chain */
+        chain = GLOBAL_CHAIN;
+    if (conf_listener_parse(chain, &type, &name)) {
+        listener = conf_listener_find(conf, type, name);
+    } else if (strcmp(chain, GLOBAL_CHAIN) != 0) {
+        import_plan_leave_out(c->plan, named(c, "user", id), "the user belongs to a gateway or a QUIC listener");
+        json_decref(row);
+        return;
+    }
+    if (listener ? !has_built_in(listener->authentication, listener->authentication_count, scram)
+                 : !has_built_in(conf->authentication, conf->authentication_count, scram))
+        import_plan_note_difference(
+            c->plan, named(c, "user", id),
+            "no built_in_database authenticator asks for this user; copy `authentication` from emqx.conf");
+    store = arena_printf(c->arena, "%s/%s:built_in_database", chain, scram ? "scram" : "password_based");
+    import_plan_put(c->plan, IMPORT_USERS, TABLES_AUTH_USERS, key_of(c, store, id), row, named(c, "user", id));
+}
+
+/* {chain, user id}, hash, salt, is_superuser */
+static bool convert_user(struct conversion *c)
+{
+    if (eterm_at(column(c, 1), 1)->kind != ETERM_BINARY || !are_binaries(c, 2, 3))
+        return false;
+    put_user(c, false, user_row(column(c, 2)->bytes, column(c, 3)->bytes, eterm_is_atom(column(c, 4), "true")));
+    return true;
+}
+
+/* {chain, user id}, stored key, server key, salt, is_superuser. The authenticator has the iteration count. */
+static bool convert_scram_user(struct conversion *c)
+{
+    struct view stored, server;
+
+    if (eterm_at(column(c, 1), 1)->kind != ETERM_BINARY || !are_binaries(c, 2, 4))
+        return false;
+    stored = hex_of(c, column(c, 2)->bytes);
+    server = hex_of(c, column(c, 3)->bytes);
+    put_user(c, true,
+             user_row(arena_printf(c->arena, "%.*s%.*s", VIEW_ARG(stored), VIEW_ARG(server)),
+                      hex_of(c, column(c, 4)->bytes), eterm_is_atom(column(c, 5), "true")));
+    return true;
+}
+
+/* identity, secret */
+static bool convert_psk(struct conversion *c)
+{
+    if (!are_binaries(c, 1, 2))
+        return false;
+    import_plan_put(c->plan, IMPORT_PSKS, TABLES_AUTH_USERS, key_of(c, VIEW(PSK_IMPORTED_STORE), column(c, 1)->bytes),
+                    user_row(hex_of(c, column(c, 2)->bytes), VIEW(""), false), named(c, "PSK", column(c, 1)->bytes));
+    return true;
+}
+
+/* ---- access rules ---- */
+
+/* [{qos, [0, 1]}, {retain, all}] */
+static void add_rule_options(json_t *rule, const struct eterm *options)
+{
+    for (uint32_t i = 0; i < options->count; i++) {
+        const struct eterm *name = eterm_at(&options->items[i], 0), *value = eterm_at(&options->items[i], 1);
+
+        if (eterm_is_atom(name, "qos")) {
+            json_t *levels = json_array();
+
+            for (uint32_t k = 0; k < (value->kind == ETERM_LIST ? value->count : 1); k++) {
+                const struct eterm *level = value->kind == ETERM_LIST ? &value->items[k] : value;
+
+                (void)json_array_append_new(levels, json_integer(level->kind == ETERM_INTEGER ? level->integer : -1));
+            }
+            (void)json_object_set_new(rule, "qos", levels);
+        } else if (eterm_is_atom(name, "retain")) {
+            (void)json_object_set_new(rule, "retain",
+                                      eterm_is_atom(value, "all") ? json_string("all")
+                                                                  : json_boolean(eterm_is_atom(value, "true")));
+        }
+    }
+}
+
+/* {permission, action, topic} or {permission, condition, action, topic}. NULL: it has another shape. */
+static json_t *access_rule(struct conversion *c, const struct eterm *t)
+{
+    const struct eterm *action = eterm_at(t, t->count - 2), *topic = eterm_at(t, t->count - 1);
+    struct view         filter = eterm_text(topic);
+    json_t             *rule;
+
+    if (eterm_is_atom(eterm_at(topic, 0), "eq"))
+        filter = named(c, "eq", eterm_text(eterm_at(topic, 1)));
+    rule = json_pack("{s:o, s:o, s:o}", "topic", json_of(filter), "permission", json_of(eterm_text(eterm_at(t, 0))), "action",
+                     json_of(eterm_text(action->kind == ETERM_TUPLE ? eterm_at(action, 0) : action)));
+    add_rule_options(rule, eterm_at(action, 1));
+    return rule;
+}
+
+/* 0, {1, user name} or {2, client id}; the rules */
+static bool convert_access_rules(struct conversion *c)
+{
+    const struct eterm *who = column(c, 1), *list = column(c, 2), *type = eterm_at(who, 0);
+    struct view         name = eterm_text(eterm_at(who, 1)), key = VIEW("all"), what = VIEW("access rules of all");
+    struct client_acl  *checked = NULL;
+    json_t             *rules;
+    char                error[160];
+    bool                ok = true;
+
+    if (list->kind != ETERM_LIST || (who->kind != ETERM_INTEGER && type->kind != ETERM_INTEGER))
+        return false;
+    if (who->kind == ETERM_TUPLE) {
+        key = key_of(c, type->integer == 1 ? VIEW("username") : VIEW("clientid"), name);
+        what = named(c, "access rules of", name);
+    }
+    rules = json_array();
+    for (uint32_t i = 0; ok && i < list->count; i++) {
+        const struct eterm *rule = &list->items[i];
+
+        if (rule->count == 4 &&
+            !eterm_is_atom(&rule->items[1], "all")) { /* of two wrong answers, take the stricter one */
+            import_plan_note_difference(
+                c->plan, what,
+                "built-in rules cannot have conditions on the client: such an allow rule is left out, and "
+                "such a deny rule holds without its condition; move them to acl.conf");
+            if (eterm_is_atom(&rule->items[0], "allow"))
+                continue;
+        }
+        ok = json_array_append_new(rules, access_rule(c, rule)) == 0;
+    }
+    ok = ok && client_acl_read(rules, NULL, 0, &checked, error, sizeof(error)) == ST_OK;
+    client_acl_free(checked);
+    if (ok) /* otherwise the import is refused: without its deny rules a client would get more than it had */
+        import_plan_put(c->plan, IMPORT_ACCESS_RULES, TABLES_AUTH_RULES, key, json_incref(rules), what);
+    json_decref(rules);
+    return ok;
+}
+
+/* ---- dashboard users and API keys ---- */
+
+static bool has_scope(const struct eterm *scopes, const char *name)
+{
+    for (uint32_t i = 0; i < scopes->count; i++)
+        if (view_eq_str(eterm_text(&scopes->items[i]), name))
+            return true;
+    return false;
+}
+
+/* Why a login cannot be imported without getting more rights than it has in EMQX; NULL: it can. */
+static const char *login_obstacle(struct view role_text, const struct eterm *extra, enum role *role)
+{
+    static const char *const full_scope[] = { "connections",    "publish",    "data_integration",
+                                              "access_control", "monitoring", "cluster_operations",
+                                              "system",         "audit" };
+    const struct eterm      *scopes = eterm_get(extra, "scopes");
+    char                     name[32];
+
+    (void)snprintf(name, sizeof(name), "%.*s", VIEW_ARG(role_text));
+    *role = ROLE_ADMINISTRATOR; /* the only one before EMQX 5.3 */
+    if (eterm_get(extra, "namespace")->kind == ETERM_BINARY ||
+        (*name && strcmp(name, "undefined") != 0 && !role_parse(name, role)))
+        return "its role is limited to a namespace, or unknown";
+    for (size_t i = 0; scopes->kind == ETERM_LIST && i < ARRAY_LEN(full_scope); i++)
+        if (!has_scope(scopes, *role == ROLE_PUBLISHER ? "publish" : full_scope[i]))
+            return "it is limited by scopes, and Mainspring has only roles";
+    return NULL;
+}
+
+/* What identity.c verifies. The salt only ties tokens to this password. */
+static json_t *login_row(struct conversion *c, struct view hash, enum role role)
+{
+    struct view text = hex_of(c, hash);
+
+    return json_pack("{s:o, s:s, s:o, s:i, s:s}", "emqx_hash", json_of(text), "hash", "", "salt",
+                     json_of(view_skip(text, text.len - TOKEN_SALT)), "rounds", IDENTITY_ROUNDS, "role",
+                     role_name(role));
+}
+
+/* user name, hash, description, role, extra */
+static bool convert_dashboard_user(struct conversion *c)
+{
+    const struct eterm *name = column(c, 1);
+    struct view         what = named(c, "dashboard user", eterm_text(name->kind == ETERM_TUPLE ? eterm_at(name, 1) : name));
+    enum role           role;
+    const char         *obstacle = login_obstacle(eterm_text(column(c, 4)), column(c, 5), &role);
+    json_t             *row;
+
+    if (name->kind == ETERM_TUPLE)
+        obstacle = "it logs in by single sign-on";
+    else if (!are_binaries(c, 1, 2))
+        return false;
+    else if (!emqx_hash_is_known(column(c, 2)->bytes))
+        obstacle = "its hash has an unknown format";
+    if (obstacle) {
+        import_plan_leave_out(c->plan, what, obstacle);
+        return true;
+    }
+    if (eterm_get(column(c, 5), "mfa_state")->kind == ETERM_MAP)
+        import_plan_note_difference(c->plan, what, "Mainspring has no second factor: the password alone logs in");
+    row = login_row(c, column(c, 2)->bytes, role);
+    (void)json_object_set_new(row, "description", json_of(eterm_text(column(c, 3))));
+    import_plan_put(c->plan, IMPORT_DASHBOARD_USERS, TABLES_DASHBOARD_USERS, name->bytes, row, what);
+    return true;
+}
+
+/* Names are unique: a key of this node that has the name gives way. */
+static void replace_key_of_name(struct conversion *c, struct view name, struct view key)
+{
+    json_t     *present = keys_get(arena_printf(c->arena, "%.*s%c", VIEW_ARG(name), '\0').p);
+    const char *its_key = json_string_value(json_object_get(present, "api_key"));
+
+    if (its_key && !view_eq_str(key, its_key)) {
+        import_plan_delete(c->plan, TABLES_API_KEYS, view_of(its_key));
+        import_plan_note_difference(c->plan, named(c, "API key", name), "it replaces a key of the same name");
+    }
+    json_decref(present);
+}
+
+static json_int_t integer_of(const struct eterm *t)
+{
+    return t->kind == ETERM_INTEGER ? t->integer : 0;
+}
+
+/* name, key, hash, enable, extra (the description before EMQX 5.4), expired_at, created_at */
+static bool convert_api_key(struct conversion *c)
+{
+    const struct eterm *extra = column(c, 5), *expiry = column(c, 6);
+    struct view         what = named(c, "API key", eterm_text(column(c, 1)));
+    enum role           role;
+    const char         *obstacle = login_obstacle(eterm_text(eterm_get(extra, "role")), extra, &role);
+    json_t             *row;
+
+    if (!are_binaries(c, 1, 3))
+        return false;
+    if (obstacle || !emqx_hash_is_known(column(c, 3)->bytes)) {
+        import_plan_leave_out(c->plan, what, obstacle ? obstacle : "its hash has an unknown format");
+        return true;
+    }
+    row = login_row(c, column(c, 3)->bytes, role);
+    (void)json_object_set_new(row, "name", json_of(column(c, 1)->bytes));
+    (void)json_object_set_new(row, "desc",
+                              json_of(eterm_text(extra->kind == ETERM_MAP ? eterm_get(extra, "desc") : extra)));
+    (void)json_object_set_new(row, "enable", json_boolean(eterm_is_atom(column(c, 4), "true")));
+    /* Here 0 means never; there it means 1970. */
+    (void)json_object_set_new(
+        row, "expires", json_integer(expiry->kind == ETERM_INTEGER && expiry->integer <= 0 ? 1 : integer_of(expiry)));
+    (void)json_object_set_new(row, "created_at", json_integer(integer_of(column(c, 7))));
+    replace_key_of_name(c, column(c, 1)->bytes, column(c, 2)->bytes);
+    import_plan_put(c->plan, IMPORT_API_KEYS, TABLES_API_KEYS, column(c, 2)->bytes, row, what);
+    return true;
+}
+
+/* ---- bans ---- */
+
+/* A tuple of 4 bytes or 8 words. Empty: it is neither. */
+static struct view address_text(struct conversion *c, const struct eterm *t, bool unmap)
+{
+    struct in6_addr address = { 0 };
+    char            text[INET6_ADDRSTRLEN];
+    bool            is_v6 = t->count == 8;
+
+    if (t->kind != ETERM_TUPLE || (t->count != 4 && !is_v6))
+        return VIEW("");
+    for (uint32_t i = 0; i < t->count; i++) {
+        uint16_t part = (uint16_t)integer_of(&t->items[i]);
+
+        if (is_v6)
+            address.s6_addr16[i] = htons(part);
+        else
+            address.s6_addr[i] = (uint8_t)part;
+    }
+    if (is_v6 && unmap && IN6_IS_ADDR_V4MAPPED(&address))
+        (void)inet_ntop(AF_INET, address.s6_addr + 12, text, sizeof(text));
+    else
+        (void)inet_ntop(is_v6 ? AF_INET6 : AF_INET, &address, text, sizeof(text));
+    return arena_copy(c->arena, view_of(text));
+}
+
+/* Empty: the term has another shape. */
+static struct view banned_text(struct conversion *c, enum ban_as as, const struct eterm *who)
+{
+    struct regex *compiled = NULL;
+    char          error[120];
+    struct view   text;
+
+    switch (as) {
+    case BAN_PEERHOST: return address_text(c, who, true);
+    case BAN_PEERHOST_NET: /* {first, last, bits} */
+        text = address_text(c, eterm_at(who, 0), false);
+        return text.len ? arena_printf(c->arena, "%.*s/%d", VIEW_ARG(text), (int)integer_of(eterm_at(who, 2))) : text;
+    case BAN_CLIENTID_RE:
+    case BAN_USERNAME_RE: /* {compiled, source} */
+        text = eterm_text(eterm_at(who, 1));
+        if (regex_compile(text, error, sizeof(error), &compiled) != ST_OK)
+            return VIEW("");
+        regex_free(compiled);
+        return text;
+    default: return eterm_text(who);
+    }
+}
+
+/* {as, who}, by, reason, at, until */
+static bool convert_ban(struct conversion *c)
+{
+    const struct eterm *until = column(c, 5);
+    enum ban_as         as;
+    struct view         who;
+    json_t             *row;
+
+    if (!ban_as_parse(eterm_text(eterm_at(column(c, 1), 0)), &as))
+        return false;
+    who = banned_text(c, as, eterm_at(column(c, 1), 1));
+    if (who.len == 0) {
+        import_plan_leave_out(c->plan, named(c, "ban of a", view_of(ban_as_name(as))),
+                              "what it bans is empty or cannot be read");
+        return true;
+    }
+    if (until->kind == ETERM_INTEGER && until->integer <= (int64_t)(clock_unix_ms() / 1000)) {
+        import_plan_leave_out(c->plan, named(c, "ban", who), "it has expired");
+        return true;
+    }
+    row = json_pack("{s:o*, s:o*, s:I}", "by", json_of(eterm_text(column(c, 2))), "reason", json_of(eterm_text(column(c, 3))), "at",
+                    integer_of(column(c, 4)));
+    if (until->kind == ETERM_INTEGER)
+        (void)json_object_set_new(row, "until", json_integer(until->integer));
+    import_plan_put(c->plan, IMPORT_BANS, TABLES_BANNED, key_of(c, view_of(ban_as_name(as)), who), row,
+                    named(c, "ban", who));
+    return true;
+}
+
+/* ---- tables ---- */
+
+static const struct {
+    const char *name;
+    bool (*convert)(struct conversion *c); /* false: the row has another shape */
+} tables[] = {
+    { "emqx_authn_mnesia", convert_user },
+    { "emqx_authn_scram_mnesia", convert_scram_user },
+    { "emqx_enhanced_authn_scram_mnesia", convert_scram_user },
+    { "emqx_psk", convert_psk },
+    { "emqx_acl", convert_access_rules },
+    { "emqx_admin", convert_dashboard_user },
+    { "emqx_app", convert_api_key },
+    { "emqx_banned", convert_ban },
+    { "emqx_banned_rules", convert_ban },
+};
+
+static enum status convert_row(struct conversion *c, struct view table_name)
+{
+    if (c->row->kind != ETERM_TUPLE)
+        return ST_CORRUPT;
+    if (eterm_is_atom(column(c, 0), "log_header") || eterm_is_atom(column(c, 0), "schema") || c->row->count == 2)
+        return ST_OK; /* a pair marks a row that was deleted during the export */
+    if (view_eq_str(table_name, "emqx_retainer_message"))
+        return import_plan_retained(c->plan, c->row);
+    for (size_t i = 0; i < ARRAY_LEN(tables); i++)
+        if (view_eq_str(table_name, tables[i].name))
+            return tables[i].convert(c) ? ST_OK : ST_CORRUPT;
+    import_plan_leave_out(c->plan, VIEW("row"),
+                          arena_printf(c->arena, "the table %.*s belongs to a feature that Mainspring does not have%c",
+                                       VIEW_ARG(table_name), '\0')
+                              .p);
+    return ST_OK;
+}
+
+enum status import_plan_table(struct import_plan *p, struct view table_name, struct view log)
+{
+    struct arena      arena;
+    struct eterm      row;
+    struct conversion c = { p, &arena, &row };
+    enum status       st = disk_log_open(&log) ? ST_OK : ST_CORRUPT;
+    size_t            item = 0;
+
+    arena_init(&arena);
+    while (st == ST_OK && log.len > 0) {
+        item++;
+        st = disk_log_next(&log, &arena, &row) ? convert_row(&c, table_name) : ST_CORRUPT;
+        arena_reset(&arena);
+    }
+    arena_fini(&arena);
+    if (st == ST_CORRUPT)
+        buffer_printf(&p->error, "the table %.*s is damaged or has an unknown format at item %zu", VIEW_ARG(table_name),
+                      item);
+    return st;
+}
