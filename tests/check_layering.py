@@ -11,6 +11,7 @@ import sys
 import tempfile
 
 import check_readmes
+import reference_docs
 
 RULES = pathlib.Path(__file__).resolve().parent / "layering.txt"
 INCLUDE = re.compile(r'^\s*#\s*include\s*(["<])([^">]+)[">]')
@@ -175,6 +176,7 @@ def main():
     count, found = offences(root, rules)
     found += structure_offences(root, rules)
     readmes, untrue = check_readmes.offences(root)
+    untrue += reference_docs.offences(root)
     print("\n".join(found + untrue + [f"{count} files read, {len(found)} offences against the layering",
                                       f"{readmes} READMEs read, {len(untrue)} things not so"]))
     return 1 if found or untrue or not count else 0

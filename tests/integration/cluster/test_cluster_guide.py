@@ -1,0 +1,8 @@
+"""The three-node guide works as printed."""
+from support.faults.network import Network
+from support.nodes.guide import run_guide
+
+
+def test_three_nodes_guide(tmp_path):
+    with Network(1) as network, network.hosts[0]:
+        run_guide("three-nodes.md", tmp_path)

@@ -1,0 +1,40 @@
+"""The single-node guides work as printed."""
+import json
+import re
+
+import pytest
+
+from support.faults.network import Network
+from support.nodes.broker import ROOT
+from support.nodes.guide import GUIDES, run_guide
+from support.servers.databases import Postgres
+from support.servers.targets import HttpServer
+
+
+@pytest.fixture
+def own_network():
+    with Network(1) as network, network.hosts[0]:
+        yield
+
+
+def test_device_certificates_guide(own_network, tmp_path):
+    run_guide("device-certificates.md", tmp_path)
+
+
+def test_backup_and_restore_guide(own_network, tmp_path):
+    run_guide("backup-and-restore.md", tmp_path)
+
+
+def test_postgresql_and_http_guide(own_network, tmp_path):
+    database, hooks = Postgres(["SELECT 1"]), HttpServer()
+    database.port, database.database, database.password = 5432, "plant", "change-me"
+    hooks.port = 8080
+    with database, hooks:
+        run_guide("postgresql-and-http.md", tmp_path)
+    assert [(method, path, json.loads(body)) for method, path, _, body, _ in hooks.requests] == [
+        ("POST", "/alerts/press", {"machine": "press", "temperature": 93.5})]
+
+
+def test_every_guide_has_a_test():
+    tests = "".join(path.read_text() for path in (ROOT / "tests/integration").rglob("test_*guide*.py"))
+    assert set(re.findall(r'run_guide\("([\w.-]+)"', tests)) == {page.name for page in GUIDES.glob("*.md")}

@@ -1,0 +1,268 @@
+#!/usr/bin/python3
+"""Keeps docs/reference/ in step with the source. It reads C as text, so it needs no build.
+
+connectors.md is generated whole. In log-events.md and sql-functions.md the first two columns of each table are generated, and
+the other columns are written by hand; a new event or function gets a row with TODO, which fails the check.
+
+    reference_docs.py           reports stale and incomplete pages; check_layering.py does so too
+    reference_docs.py --write   regenerates the pages
+"""
+import re
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+PRODUCT = ("auth", "bridge", "broker", "cluster", "conf", "storage")
+REGENERATE = "run `./dev docs`, or without a build `python3 tests/reference_docs.py --write`"
+TODO = "TODO"
+
+STRING = r'"(?:[^"\\\n]|\\.)*"'
+COMMENT_OR_LITERAL = re.compile(STRING + r"|'(?:[^'\\\n]|\\.)'|/\*.*?\*/", re.DOTALL)
+TABLE = re.compile(r"(<!-- generated rows: (\w+) -->\n\|.*\n\|.*\n)((?:\|.*\n)*)")
+
+
+def read_sources(root):
+    """The product's C files by path, without comments and line continuations."""
+    files = sorted(p for top in PRODUCT for p in (root / top).rglob("*.[ch]"))
+    return {p.relative_to(root).as_posix():
+            COMMENT_OR_LITERAL.sub(lambda m: " " if m[0].startswith("/*") else m[0], p.read_text()).replace("\\\n", " ")
+            for p in files}
+
+
+def string_value(code):
+    """The text of adjacent C string literals."""
+    return re.sub(r"\\(.)", r"\1", "".join(literal[1:-1] for literal in re.findall(STRING, code)))
+
+
+# ---- log events ----
+
+LOG_CALL = re.compile(rf'\blog_(warn|error|limited|at)\(((?:{STRING}|[^;"])*)\);')
+# Events whose name is not at the start of a format string: the format's first word, and where the names are in that file.
+COMPUTED_EVENTS = {
+    ("bridge/rules/gate.c", "%s_invalid"): r'\[GATE_\w+\] = \{ "(\w+)"',
+    ("bridge/rules/gate.c", "%s_failed"): r'\[GATE_\w+\] = \{ "(\w+)"',
+    ("bridge/rules/rule_run.c", "%s"): r'\bcomplain\(\w+, "(\w+)"',
+    ("broker/feature/monitoring/alarms.c", "%s"): r'"(alarm_is_\w+)"',
+}
+
+
+def levels_of_call(function, before_format):
+    if function in ("warn", "error"):
+        return {"warning" if function == "warn" else "error"}
+    named = set(re.findall(r"\bLOG_(DEBUG|INFO|NOTICE|WARN|ERROR)\b", before_format))
+    if not named:
+        return {"varies"}
+    return {word for level, word in (("WARN", "warning"), ("ERROR", "error")) if level in named}
+
+
+def log_events(sources, problems):
+    """Maps each warning and error event to its levels."""
+    events = {}
+    for path, code in sources.items():
+        if path.startswith("broker/lib/base/log."):
+            continue
+        for function, arguments in LOG_CALL.findall(code):
+            before_format, _, rest = arguments.partition('"')
+            levels = levels_of_call(function, before_format)
+            word = re.match(r'[^ "]*', rest)[0]
+            if not levels:
+                continue
+            if re.fullmatch(r"[a-z]\w*", word):
+                names = [word]
+            else:
+                names = [word.replace("%s", name) for name in re.findall(COMPUTED_EVENTS.get((path, word), "(?!)"), code)]
+            if not names:
+                problems.append(f"{path}: a log format begins with {word!r}; begin it with the event's name, or add it to "
+                                "COMPUTED_EVENTS in tests/reference_docs.py")
+            for name in names:
+                events.setdefault(name, set()).update(levels)
+    return {"log_events": {name: ", ".join(sorted(levels)) for name, levels in events.items()}}
+
+
+# ---- SQL functions ----
+
+def argument_count(least, most):
+    return least if least == most else f"{least} or more" if most == "ANY" else f"{least} to {most}"
+
+
+def sql_functions(sources):
+    """Maps each function table to its functions, and each function to its number of arguments."""
+    return {table: {name: argument_count(least, most) for name, least, most in re.findall(r'\{ *"(\w+)",\s*(\d+),\s*(\w+),', rows)}
+            for code in sources.values()
+            for table, rows in re.findall(r"^const struct function (\w+)\[\] = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)}
+
+
+def with_current_rows(page, text, tables, problems):
+    """The page with one sorted row per name in each table; the hand-written columns are kept."""
+    def rebuild(match):
+        head, table, rows = match.groups()
+        written = dict(re.findall(r"^\| `(\w+)` \|[^|]*\| (.*)$", rows, re.MULTILINE))
+        lines = []
+        for name, generated in sorted(tables.get(table, {}).items()):
+            cells = written.get(name, f"{TODO} | {TODO} |")
+            if TODO in cells or not re.fullmatch(r"[^|]*\w[^|]*\|[^|]*\w[^|]*\|", cells.replace(r"\|", "")):
+                problems.append(f"{page}: fill in the last two columns of the row | `{name}` | {generated} | ... | ... |")
+            lines.append(f"| `{name}` | {generated} | {cells}\n")
+        return head + "".join(lines)
+
+    for table in sorted(tables.keys() - {match[2] for match in TABLE.finditer(text)}):
+        problems.append(f"{page}: add a table under the line <!-- generated rows: {table} -->")
+    return TABLE.sub(rebuild, text)
+
+
+# ---- connectors ----
+
+PARAMETER = re.compile(rf"\bF\(\s*(\w+),\s*(\w+),\s*(NULL|(?:{STRING}\s*)+),\s*(?:NULL|{STRING}),\s*((?:{STRING}\s*)+)\)")
+TYPE_NAMES = {"UINT": "integer", "BOOL": "boolean", "BYTES": "size", "DURATION_S": "duration", "STRINGS": "strings",
+              "RAW": "object or array", "TLS": "[TLS](#tls)"}
+# Sections that a connector reads from one of its own keys: the connector types and that key.
+NESTED_SECTIONS = {
+    "elasticsearch_authentication": (("elasticsearch",), "authentication"),
+    "influxdb_parameters": (("influxdb",), "parameters"),
+    "kafka_authentication": (("kafka_consumer", "kafka_producer"), "authentication"),
+    "oauth2_settings": (("http",), "oauth2"),
+    "redis_parameters": (("redis",), "parameters"),
+}
+# Sections of keys that EMQX writes, and where they are accepted.
+EMQX_SECTIONS = {"emqx_entry": "every connector, action and source", "emqx_options": "resource_opts", "emqx_parameters": "parameters"}
+CONNECTORS_HEAD = """# Connector reference
+
+This page is generated from the source by `./dev docs`; do not edit it. [Rules and connectors](../rules.md) explains queues,
+retries and delivery guarantees.
+
+```hocon
+connectors.TYPE.NAME { ... }
+actions.TYPE.NAME { connector = NAME, parameters { ... }, resource_opts { ... } }
+sources.TYPE.NAME { connector = NAME, parameters { ... } }
+```
+
+In an action's templates, `${field}` is a field of the rule's result, and `${.}` is the whole result as JSON.
+
+## TLS
+
+The `ssl` section of every connector has the keys `enable`, `cacertfile`, `certfile`, `keyfile`, `password` and `verify`. They are
+described in the [settings reference](../../conf/reference.md), under the `ssl` section of an authenticator.
+"""
+
+
+def parameter_sections(sources, problems):
+    """Maps each settings section of bridge/ to its rows (type, key, default, description)."""
+    bridge = {path: code for path, code in sources.items() if path.startswith("bridge/")}
+    macros = {path: dict(re.findall(r"^#define (\w+)\(F\)(.*)$", code, re.MULTILINE)) for path, code in bridge.items()}
+    shared = {name: rows for path in macros if path.endswith(".h") for name, rows in macros[path].items()}
+    sections = {}
+    for path, code in bridge.items():
+        visible = {**shared, **macros[path]}
+        for tag, macro in re.findall(r"^CONF_SECTION(?:_SCHEMA)?\((\w+), (\w+)\)", code, re.MULTILINE):
+            rows = re.sub(r"\b(\w+)\(F\)", lambda m: visible[m[1]], visible[macro])
+            sections[tag] = PARAMETER.findall(rows)
+            if len(sections[tag]) != len(re.findall(r"\bF\(", re.sub(STRING, "", rows))):
+                problems.append(f"{path}: a row of {macro} is not F(TYPE, key, literal, literal, literal)")
+    return sections
+
+
+def parameter_table(heading, rows):
+    lines = [f"\n{heading}\n\n| key | type | default | description |\n|---|---|---|---|"]
+    for kind, key, default, text in rows:
+        default = string_value(default)
+        cells = (f"`{key}`", TYPE_NAMES.get(kind, kind.lower()), f"`{default}`" if default else "", string_value(text))
+        lines.append("| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |")
+    return "\n".join(lines) + "\n"
+
+
+def connector_types(sources):
+    """The fields of each struct connector_type, sorted by name."""
+    bodies = [body for code in sources.values()
+              for body in re.findall(r"^const struct connector_type \w+ = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)]
+    macros = dict(pair for code in sources.values()
+                  for pair in re.findall(r"^#define (\w+_CONNECTOR)\(name_, title_\)(.*)$", code, re.MULTILINE))
+    bodies += [macros[macro].replace("= #name_", f'= "{name}"').replace("title_", title) for code in sources.values()
+               for macro, name, title in re.findall(rf"^(\w+_CONNECTOR)\((\w+), ({STRING})\);", code, re.MULTILINE)]
+    types = [{key: string_value(value) or value for key, value in re.findall(rf"\.(\w+)\s*=\s*({STRING}|\w+)", body)} for body in bodies]
+    return sorted(types, key=lambda fields: fields["name"])
+
+
+def connectors_page(sources, problems):
+    sections = parameter_sections(sources, problems)
+    unused = set(sections)
+
+    def table(heading, tag):
+        tag = tag if tag in sections else re.sub(r"_(schema|settings)$", "", tag)
+        unused.discard(tag)
+        return parameter_table(heading, sections[tag])
+
+    page = CONNECTORS_HEAD + table("## Keys of every connector, action and source", "conduit_common")
+    page += table("## resource_opts", "conduit_options")
+    for fields in connector_types(sources):
+        name = fields["name"]
+        page += f"\n## {name}\n\n{fields['title']}."
+        page += f" The default `inflight_window` is {fields['inflight']}.\n" if "action" in fields and "inflight" in fields else "\n"
+        page += table(f"### connectors.{name}.NAME", fields["server"])
+        for tag, (types, key) in NESTED_SECTIONS.items():
+            if name in types and tag in sections:
+                page += table(f"### connectors.{name}.NAME.{key}", tag)
+        for role in ("action", "source"):
+            if role in fields:
+                page += table(f"### {role}s.{name}.NAME.parameters", fields[role])
+    for tag, place in EMQX_SECTIONS.items():
+        if tag in sections:
+            page += table(f"## EMQX keys accepted in {place}", tag)
+    problems += [f"the settings section {tag} belongs to no connector type; add it to NESTED_SECTIONS in tests/reference_docs.py"
+                 for tag in sorted(unused)]
+    return page
+
+
+# ---- all pages ----
+
+def current_pages(root, sources):
+    """Returns what each page should contain, and the problems that regenerating does not solve."""
+    problems = []
+    pages = {"docs/reference/connectors.md": connectors_page(sources, problems)}
+    for page, tables in (("docs/reference/log-events.md", log_events(sources, problems)),
+                         ("docs/reference/sql-functions.md", sql_functions(sources))):
+        pages[page] = with_current_rows(page, (root / page).read_text(), tables, problems)
+    return pages, problems
+
+
+def offences(root, sources=None):
+    pages, problems = current_pages(root, sources or read_sources(root))
+    return [f"{page} is out of date: {REGENERATE}" for page, text in pages.items() if (root / page).read_text() != text] + problems
+
+
+def self_test():
+    """Changes the real source in memory, and expects each change to be reported."""
+    sources = read_sources(ROOT)
+    function = '\nconst struct function sql_term_functions[] = {\n    { "made_up", 1, 2, false, 0, fn },\n};\n'
+    cases = (
+        ("broker/main.c", r"\Z", 'log_warn(NULL, "made_up a=%d", 1);', "| `made_up` | warning |"),
+        ("broker/main.c", r"\Z", 'log_limited(LOG_ERROR, &c,\n "made_up");', "| `made_up` | error |"),
+        ("broker/main.c", r"\Z", 'log_error(NULL, "%s", name);', "a log format begins with '%s'"),
+        ("broker/main.c", r"\Z", 'log_limited(LOG_INFO, NULL, "made_up");', None),
+        ("storage/db/wal_check.c", "wal_damaged", "wal_check_failed", "log-events.md is out of date"),
+        ("storage/db/wal_check.c", r"\Z", function, "| `made_up` | 1 to 2 |"),
+        ("bridge/connectors/pgsql.c", "127.0.0.1:5432", "db:5432", "connectors.md is out of date"),
+        ("bridge/connectors/pgsql.c", r"\Z", "CONF_SECTION(made_up, SERVER)\n", "made_up belongs to no connector type"),
+    )
+    wrong = 0
+    for path, pattern, replacement, expected in cases:
+        found = offences(ROOT, {**sources, path: re.sub(pattern, lambda _: replacement, sources[path])})
+        if not (any(expected in message for message in found) if expected else found == []):
+            wrong += 1
+            print(f"{replacement!r}: expected {expected}, found {found}")
+    print(f"{len(cases)} changes, {wrong} judged wrongly")
+    return 1 if wrong else 0
+
+
+def main():
+    if sys.argv[1:] == ["--self-test"]:
+        return self_test()
+    if sys.argv[1:] == ["--write"]:
+        for page, text in current_pages(ROOT, read_sources(ROOT))[0].items():
+            (ROOT / page).write_text(text)
+    found = offences(ROOT)
+    print("\n".join(found or ["docs/reference is up to date"]))
+    return 1 if found else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

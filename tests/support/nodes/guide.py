@@ -1,0 +1,55 @@
+"""Runs the commands of a page in docs/guides as they are printed.
+
+All `sh` blocks of a page run in one bash, which stops at the first command that fails. A `text` block lists lines that the `sh`
+block before it must print.
+"""
+import os
+import re
+import signal
+import subprocess
+from contextlib import suppress
+
+from support.nodes.broker import ROOT, _die_with_parent, binary
+
+GUIDES = ROOT / "docs" / "guides"
+TIMEOUT_S = 180
+END_OF_BLOCK = "--- end of block ---"
+
+
+def blocks_of(page):
+    """Pairs of commands and the lines that they must print."""
+    blocks = []
+    for language, body in re.findall(r"^```(\w*)\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL):
+        assert language in ("sh", "text"), f"{page.name} has a block that is neither run nor compared: {body}"
+        if language == "sh":
+            blocks.append((body, []))
+        else:
+            blocks[-1][1].extend(body.splitlines())
+    return blocks
+
+
+def run_guide(name, folder):
+    """Call it inside a network namespace, because the guides use fixed ports."""
+    blocks = blocks_of(GUIDES / name)
+    work, tools, transcript = folder / "work", folder / "bin", folder / "transcript"
+    work.mkdir()
+    tools.mkdir()
+    (tools / "mainspring").symlink_to(os.path.abspath(binary()))
+    script = "".join(f"{commands}echo '{END_OF_BLOCK}'\n" for commands, _ in blocks) + "wait\n"
+    with transcript.open("w") as output:
+        shell = subprocess.Popen(["bash", "-e", "-c", script], cwd=work, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+                                 env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}", "HOME": str(work)},
+                                 start_new_session=True, preexec_fn=_die_with_parent)
+    try:
+        with suppress(subprocess.TimeoutExpired):
+            shell.wait(TIMEOUT_S)
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(shell.pid, signal.SIGKILL)    # the brokers of a guide that failed
+    printed = transcript.read_text()
+    logs = "".join(f"\n{log.name}:\n{log.read_text()}" for log in sorted(work.glob("*.log")))
+    assert shell.wait() == 0, printed[-3000:] + logs
+    assert not re.search(r"Sanitizer|runtime error:", logs), logs
+    for (_, expected), output in zip(blocks, printed.split(END_OF_BLOCK)):
+        for line in expected:
+            assert line in output, output + logs
