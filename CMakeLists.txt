@@ -247,6 +247,9 @@ include(GNUInstallDirs)
 
 if(TARGET mainspring)
     install(TARGETS mainspring RUNTIME)
+    if(TARGET mainspring-bench)
+        install(TARGETS mainspring-bench RUNTIME OPTIONAL)    # if it was built
+    endif()
     install(CODE "set(PROGRAM \"$<TARGET_FILE:mainspring>\")
         set(SOURCE \"${CMAKE_SOURCE_DIR}\")
         set(BUILD \"${CMAKE_BINARY_DIR}\")

@@ -9,9 +9,9 @@
 #include "broker/lib/base/mem.h"
 
 #define SERVER(F)                                                                             \
-    F(STRING, filepath, "",          NULL, "The file; older ones get .1, .2 ... behind their name.") \
-    F(BYTES,  max_file_size, "10MB", NULL, "A larger file is put aside.")                     \
-    F(UINT,   max_file_number, "10", NULL, "Files kept.")
+    F(STRING, filepath, "",          NULL, "File path. Rotated files get the suffixes .1, .2 ...")   \
+    F(BYTES,  max_file_size, "10MB", NULL, "Size at which the file is rotated.")              \
+    F(UINT,   max_file_number, "10", NULL, "Number of files to keep.")
 CONF_SECTION(disk_log_server, SERVER)
 
 #define ACTION(F)                                                                             \

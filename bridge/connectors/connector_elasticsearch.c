@@ -13,27 +13,27 @@
 #include "broker/lib/client/tls_files.h"
 
 #define SERVER(F)                                                                              \
-    F(STRING,   server, "127.0.0.1:9200", NULL, "HOST[:PORT].")                                \
+    F(STRING,   server, "127.0.0.1:9200", NULL, "Server address, as HOST[:PORT].")             \
     F(RAW,      authentication, NULL,     NULL, "{ username, password }.")                     \
-    F(DURATION, connect_timeout, "15s",   NULL, "How long connecting may take.")               \
+    F(DURATION, connect_timeout, "15s",   NULL, "Connection timeout.")                         \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action sends in batches.")    \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(elasticsearch_server, SERVER)
 
 #define AUTHENTICATION(F)                                                                      \
-    F(STRING, username, "",               NULL, "User.")                                       \
+    F(STRING, username, "",               NULL, "User name.")                                  \
     F(SECRET, password, "",               NULL, "Password; file://PATH reads it from a file.")
 CONF_SECTION(elasticsearch_authentication, AUTHENTICATION)
 
 #define ACTION(F)                                                                              \
     F(STRING, action, "create",           NULL, "create, update or delete.")                   \
     F(STRING, index, "",                  NULL, "Index; may have placeholders.")               \
-    F(STRING, id, "",                     NULL, "Of the document; update and delete need it.") \
+    F(STRING, id, "",                     NULL, "Document ID; required for update and delete.") \
     F(STRING, doc, "${.}",                NULL, "The document, as JSON.")                      \
     F(STRING, routing, "",                NULL, "Routing value.")                              \
     F(BOOL,   overwrite, "true",          NULL, "create: whether a document of that id is replaced.") \
-    F(BOOL,   doc_as_upsert, "false",     NULL, "update: makes a document that is missing.")   \
-    F(UINT,   max_retries, "2",           NULL, "No effect: a record is sent until it arrives, or is refused for good.")
+    F(BOOL,   doc_as_upsert, "false",     NULL, "update: create the document if it is missing.") \
+    F(UINT,   max_retries, "2",           NULL, "No effect: a record is retried until accepted or refused.")
 CONF_SECTION(elasticsearch_action, ACTION)
 
 enum { ANSWER_MAX = 64 * 1024 * 1024 };

@@ -15,20 +15,20 @@ enum { HEADERS_MAX = 64, ANSWER_MAX = 64 * 1024 };
 #define SERVER(F)                                                                              \
     F(STRING,   url, "",                      NULL, "http(s)://HOST[:PORT][/PATH].")           \
     F(RAW,      headers, NULL,                NULL, "Headers of every request; values may have placeholders.") \
-    F(DURATION, connect_timeout, "15s",       NULL, "How long connecting may take.")           \
-    F(UINT,     pool_size, "8",               NULL, "Connections.")                            \
+    F(DURATION, connect_timeout, "15s",       NULL, "Connection timeout.")                     \
+    F(UINT,     pool_size, "8",               NULL, "Number of connections.")                  \
     F(UINT,     enable_pipelining, "100",     NULL, "No effect.")                              \
     F(DURATION, max_inactive, "10s",          NULL, "No effect.")                              \
-    F(RAW,      oauth2, NULL,                 NULL, "{ endpoint_uri, client_id, client_secret, scope }: where a token comes from.") \
-    F(TLS,      ssl, NULL,                    NULL, "TLS towards the server.")
+    F(RAW,      oauth2, NULL,                 NULL, "OAuth 2.0: { endpoint_uri, client_id, client_secret, scope }.")                \
+    F(TLS,      ssl, NULL,                    NULL, "TLS settings.")
 CONF_SECTION(http_server, SERVER)
 
 #define ACTION(F)                                                                              \
     F(STRING, path, "",                       NULL, "Goes behind url; may have placeholders, whose values are escaped.") \
     F(STRING, method, "post",                 NULL, "post, put, get or delete.")               \
-    F(RAW,    headers, NULL,                  NULL, "Further headers; values may have placeholders.") \
-    F(STRING, body, "${.}",                   NULL, "The body; ${.} is all that was selected, as JSON.") \
-    F(UINT,   max_retries, "2",               NULL, "No effect: a record is sent until it arrives, or is refused for good.")
+    F(RAW,    headers, NULL,                  NULL, "Additional headers; values may have placeholders.") \
+    F(STRING, body, "${.}",                   NULL, "Body template; ${.} is the whole result as JSON.")  \
+    F(UINT,   max_retries, "2",               NULL, "No effect: a record is retried until accepted or refused.")
 CONF_SECTION(http_action, ACTION)
 
 struct link_http {

@@ -22,7 +22,7 @@ enum { PAIRS_MAX = 256, ANSWER_MAX = 64 * 1024 };
     F(RAW,      parameters, NULL,         NULL, "influxdb_type, and database, username, password (v1) or bucket, org, token (v2).") \
     F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")               \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action sends in batches.")    \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(influxdb_server, SERVER)
 
 #define PARAMETERS(F)                                                                          \

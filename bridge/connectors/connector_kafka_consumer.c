@@ -13,11 +13,11 @@
     F(STRING,   topic, "",                     NULL, "Topic there.")                                  \
     F(STRING,   group_id, "",                  NULL, "Consumer group; empty: one made of our names.") \
     F(STRING,   offset_reset_policy, "latest", NULL, "Where a new group begins: latest or earliest.") \
-    F(BYTES,    max_batch_bytes, "896KB",      NULL, "Largest answer asked for.")                     \
+    F(BYTES,    max_batch_bytes, "896KB",      NULL, "Maximum size of a fetch response.")             \
     F(DURATION, max_wait_time, "1s",           NULL, "How long the server may wait for more.")        \
     F(STRING,   key_encoding_mode, "none",     NULL, "none; a rule can encode what it selects.")      \
     F(STRING,   value_encoding_mode, "none",   NULL, "As key_encoding_mode.")                         \
-    F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: as soon as messages are ours.")
+    F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: committed once stored.")
 CONF_SECTION(kafka_source, SOURCE)
 
 enum { GATHERED_MAX = 500, HEADERS_MAX = 64 };

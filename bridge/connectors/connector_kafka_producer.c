@@ -12,18 +12,18 @@
 #include "broker/lib/base/mem.h"
 
 #define ACTION(F)                                                                                     \
-    F(STRING,   topic, "",                          NULL, "Topic there; may have placeholders.")      \
+    F(STRING,   topic, "",                          NULL, "Kafka topic; may have placeholders.")      \
     F(RAW,      message, NULL,                      NULL, "{ key = \"${.clientid}\", value = \"${.}\", timestamp = \"${.timestamp}\" }.") \
     F(STRING,   compression, "no_compression",      NULL, "no_compression, snappy or gzip.")          \
     F(STRING, partition_strategy, "random", NULL,                                                               \
       "random, or key_dispatch: equal keys to one partition, and so in order.")                                 \
     F(STRING,   required_acks, "all_isr",           NULL, "all_isr, leader_only or none.")            \
-    F(STRING,   kafka_headers, "",                  NULL, "A placeholder of a map: ${pub_props.User-Property}.") \
+    F(STRING,   kafka_headers, "",                  NULL, "Headers from a map: ${pub_props.User-Property}.")     \
     F(RAW,      kafka_ext_headers, NULL,            NULL, "[{ kafka_ext_header_key, kafka_ext_header_value }].") \
     F(BYTES,    max_batch_bytes, "896KB",           NULL, "Largest request.")                         \
     F(DURATION, max_linger_time, "0ms",             NULL, "How long the client waits for more.")      \
     F(BYTES,    max_linger_bytes, "10MB",           NULL, "No effect.")                               \
-    F(UINT,     max_inflight, "10",                 NULL, "No effect: five, as an idempotent producer may have.") \
+    F(UINT,     max_inflight, "10",                 NULL, "No effect: an idempotent producer uses five.")         \
     F(STRING,   kafka_header_value_encode_mode, "none", NULL, "No effect.")                           \
     F(DURATION, partition_count_refresh_interval, "60s", NULL, "No effect.")                          \
     F(STRING,   partitions_limit, "all_partitions", NULL, "No effect.")                               \

@@ -21,10 +21,10 @@
 enum { LANES_MAX = STREAMS_MAX };
 
 #define ACTION(F)                                                                              \
-    F(STRING, topic, "${topic}",           NULL, "Topic there.")                               \
+    F(STRING, topic, "${topic}",           NULL, "Topic on the remote server.")                \
     F(STRING, qos, "1",                    NULL, "0, 1, 2, or a placeholder.")                 \
     F(STRING, retain, "false",             NULL, "true, false, or a placeholder.")             \
-    F(STRING, payload, "${.}",             NULL, "Payload; ${.} is all that was selected, as JSON.")
+    F(STRING, payload, "${.}",             NULL, "Payload template; ${.} is the whole result as JSON.")
 CONF_SECTION(mqtt_action, ACTION)
 
 /* ---- connections ---- */

@@ -12,13 +12,13 @@
 #include "broker/lib/client/tls_files.h"
 
 #define SERVER(F)                                                                              \
-    F(STRING,   server, "127.0.0.1:3306", NULL, "HOST[:PORT].")                                \
+    F(STRING,   server, "127.0.0.1:3306", NULL, "Server address, as HOST[:PORT].")             \
     F(STRING,   database, "",             NULL, "Name of the database.")                       \
-    F(STRING,   username, "root",         NULL, "User.")                                       \
+    F(STRING,   username, "root",         NULL, "User name.")                                  \
     F(SECRET,   password, "",             NULL, "Password; file://PATH reads it from a file.") \
-    F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")               \
+    F(DURATION, connect_timeout, "10s",   NULL, "Connection timeout.")                         \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action has a connection and sends in batches.") \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(mysql_server, SERVER)
 
 #define ACTION(F)                                                                                        \

@@ -12,8 +12,8 @@ enum { WORDS_MAX = 64, AHEAD_MAX = 128 };    /* commands written before an answe
 
 #define SERVER(F)                                                                              \
     F(RAW,      parameters, NULL,         NULL, "The server: redis_type, server, servers, sentinel, database, username, password.") \
-    F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")               \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(DURATION, connect_timeout, "10s",   NULL, "Connection timeout.")                         \
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(redis_connector, SERVER)
 
 #define PARAMETERS(F)                                                                          \
@@ -22,7 +22,7 @@ CONF_SECTION(redis_connector, SERVER)
     F(STRINGS, servers, "",               NULL, "sentinel: the sentinels; cluster: some of its servers.") \
     F(STRING,  sentinel, "",              NULL, "sentinel: the name they know the master by.") \
     F(STRING,  database, "0",             NULL, "Number of the database.")                     \
-    F(STRING,  username, "",              NULL, "User, where the server has users.")           \
+    F(STRING,  username, "",              NULL, "User name, if the server uses ACLs.")         \
     F(SECRET,  password, "",              NULL, "Password; file://PATH reads it from a file.") \
     F(UINT,    pool_size, "8",            NULL, "No effect: each action has a connection and sends in batches.")
 CONF_SECTION(redis_parameters, PARAMETERS)

@@ -11,17 +11,17 @@
 #include "broker/lib/client/tls_files.h"
 
 #define SERVER(F)                                                                              \
-    F(STRING,   server, "127.0.0.1:514",  NULL, "HOST[:PORT], over TCP.")                      \
-    F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")               \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(STRING,   server, "127.0.0.1:514",  NULL, "TCP address, as HOST[:PORT].")                \
+    F(DURATION, connect_timeout, "10s",   NULL, "Connection timeout.")                         \
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(syslog_server, SERVER)
 
 #define ACTION(F)                                                                              \
     F(UINT,     facility, "1",            NULL, "0 to 23; 1 is user, 16 to 23 are local.")     \
     F(STRING,   severity, "6",            NULL, "0 (emergency) to 7 (debug), or a placeholder.") \
-    F(STRING,   app_name, "mainspring",   NULL, "May have placeholders.")                      \
-    F(STRING,   msgid, "-",               NULL, "May have placeholders.")                      \
-    F(STRING,   message, "${.}",          NULL, "The text.")
+    F(STRING,   app_name, "mainspring",   NULL, "APP-NAME; may have placeholders.")            \
+    F(STRING,   msgid, "-",               NULL, "MSGID; may have placeholders.")               \
+    F(STRING,   message, "${.}",          NULL, "Message template.")
 CONF_SECTION(syslog_action, ACTION)
 
 struct link_syslog {

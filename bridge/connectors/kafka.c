@@ -10,8 +10,8 @@
 CONF_SECTION_SCHEMA(kafka_server, KAFKA_SERVER)
 
 #define AUTHENTICATION(F)                                              \
-    F(STRING, mechanism, "plain", NULL, "How we say who we are.")      \
-    F(STRING, username, "",       NULL, "User.")                       \
+    F(STRING, mechanism, "plain", NULL, "SASL mechanism.")             \
+    F(STRING, username, "",       NULL, "User name.")                  \
     F(SECRET, password, "",       NULL, "Password.")
 CONF_SECTION(kafka_authentication, AUTHENTICATION)
 

@@ -8,15 +8,15 @@
 #include "broker/lib/client/tls_files.h"
 
 #define KAFKA_SERVER(F)                                                                                       \
-    F(STRINGS,  bootstrap_hosts, "127.0.0.1:9092", NULL, "HOST[:PORT], ...")                                  \
+    F(STRINGS,  bootstrap_hosts, "127.0.0.1:9092", NULL, "Bootstrap servers, each HOST[:PORT].")              \
     F(RAW,      authentication, NULL,              NULL, "none, or { mechanism = plain | scram_sha_256 | scram_sha_512, username, password }.") \
-    F(DURATION, connect_timeout, "5s",             NULL, "How long connecting may take.")                     \
-    F(DURATION, metadata_request_timeout, "5s",    NULL, "How long a question about topics may take.")        \
+    F(DURATION, connect_timeout, "5s",             NULL, "Connection timeout.")                               \
+    F(DURATION, metadata_request_timeout, "5s",    NULL, "Timeout of a metadata request.")                    \
     F(DURATION, min_metadata_refresh_interval, "3s", NULL, "No effect.")                                      \
-    F(BOOL,     allow_auto_topic_creation, "false", NULL, "Whether the server may make a topic that is missing.") \
+    F(BOOL,     allow_auto_topic_creation, "false", NULL, "Whether missing topics may be created.")               \
     F(RAW,      socket_opts, NULL,                 NULL, "No effect.")                                        \
     F(STRING,   health_check_topic, "",            NULL, "No effect.")                                        \
-    F(TLS,      ssl, NULL,                         NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                         NULL, "TLS settings.")
 struct kafka_server {
     KAFKA_SERVER(CONF_SECTION_FIELD)
 };

@@ -11,10 +11,10 @@ enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody sa
 
 #define SETTINGS(F)                                                                                       \
     F(BOOL,     enable, "true",                    NULL, "Whether tokens are fetched.")                   \
-    F(STRING,   grant_type, "client_credentials",  NULL, "client_credentials; there is no other.")        \
-    F(STRING,   endpoint_uri, "",                  NULL, "Who gives tokens: http(s)://...")               \
-    F(STRING,   client_id, "",                     NULL, "Our name there.")                               \
-    F(SECRET,   client_secret, "",                 NULL, "Our secret; file://PATH reads it from a file.") \
+    F(STRING,   grant_type, "client_credentials",  NULL, "Only client_credentials is supported.")         \
+    F(STRING,   endpoint_uri, "",                  NULL, "URL of the token endpoint.")                    \
+    F(STRING,   client_id, "",                     NULL, "OAuth 2.0 client ID.")                          \
+    F(SECRET,   client_secret, "",                 NULL, "Client secret; file://PATH reads it from a file.") \
     F(STRING,   scope, "",                         NULL, "What the token is to be for.")                  \
     F(DURATION, timeout, "10s",                    NULL, "How long fetching one may take.")
 CONF_SECTION(oauth2_settings, SETTINGS)

@@ -24,14 +24,14 @@
 enum { PARAMS_MAX = 256 };
 
 #define SERVER(F)                                                                                         \
-    F(STRING,   server, "127.0.0.1:5432", NULL, "HOST[:PORT].")                                           \
+    F(STRING,   server, "127.0.0.1:5432", NULL, "Server address, as HOST[:PORT].")                        \
     F(STRING,   database, "",             NULL, "Name of the database.")                                  \
-    F(STRING,   username, "",             NULL, "User.")                                                  \
+    F(STRING,   username, "",             NULL, "User name.")                                             \
     F(SECRET,   password, "",             NULL, "Password; file://PATH reads it from a file.")            \
-    F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")                          \
-    F(BOOL,     disable_prepared_statements, "false", NULL, "For poolers that cannot keep them.")         \
+    F(DURATION, connect_timeout, "10s",   NULL, "Connection timeout.")                                    \
+    F(BOOL,     disable_prepared_statements, "false", NULL, "For poolers without prepared statements.")   \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action has a connection and sends in batches.") \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(pgsql_server, SERVER)
 
 #define ACTION(F)                                                                                         \

@@ -22,13 +22,13 @@ enum conduit_state { CONDUIT_CONNECTING, CONDUIT_CONNECTED, CONDUIT_DISCONNECTED
 
 /* What may stand beside the settings of a type. */
 #define CONDUIT_COMMON(F)                                                                                             \
-    F(BOOL,    enable,           "true", NULL, "Whether it is used.")                                              \
+    F(BOOL,    enable,           "true", NULL, "Whether it is enabled.")                                           \
     F(STRING,  connector,        "",     NULL, "Actions, sources: the connector of the same type.")                \
-    F(STRING,  description,      "",     NULL, "A text for people.")                                               \
-    F(STRINGS, tags,             "",     NULL, "Words for people.")                                                \
-    F(RAW,     parameters,       NULL,   NULL, "Actions, sources: what is sent or taken, by the type.")            \
+    F(STRING,  description,      "",     NULL, "Free-text description.")                                           \
+    F(STRINGS, tags,             "",     NULL, "Free-text tags.")                                                  \
+    F(RAW,     parameters,       NULL,   NULL, "Actions, sources: parameters of the connector type.")              \
     F(RAW,     resource_opts,    NULL,   NULL, "Queue, batches, health checks.")                                   \
-    F(RAW,     fallback_actions, NULL,   NULL, "Actions: who gets what the server refuses.")
+    F(RAW,     fallback_actions, NULL,   NULL, "Actions: fallback actions for refused records.")
 struct conduit_common {
     CONDUIT_COMMON(CONF_SECTION_FIELD)
 };
@@ -36,15 +36,15 @@ conf_schema_fn conduit_common_schema;
 
 /* resource_opts. What is not here EMQX has and we need not; it is accepted. */
 #define CONDUIT_OPTIONS(F)                                                                                            \
-    F(DURATION, health_check_interval, "15s",  NULL, "How often an idle server is asked whether it is there.")     \
+    F(DURATION, health_check_interval, "15s",  NULL, "Interval between health checks of an idle connection.")      \
     F(DURATION, request_timeout, "30s", "infinity", "How long one exchange with the server may take.")             \
     F(DURATION, request_ttl, "infinity", "infinity", "Records older than that are dropped; only where it is written.") \
-    F(UINT,     inflight_window, "0",    NULL, "Records on their way at once; 0: as the type has it.")             \
-    F(UINT,     batch_size, "1",         NULL, "Records that are waited for, up to batch_time.")                   \
-    F(BYTES,    batch_bytes, "1MB",      NULL, "Bytes of records on their way at once; one of them goes however large it is.") \
-    F(DURATION, batch_time, "0ms",       NULL, "How long the first record waits for more.")                        \
-    F(BYTES,    max_buffer_bytes, "infinity", "infinity", "Bytes that may wait on disk.")                          \
-    F(UINT,     max_buffer_records, "infinity", "infinity", "Records that may wait.")                              \
+    F(UINT,     inflight_window, "0",    NULL, "Maximum records in flight. 0: the type's default.")                \
+    F(UINT,     batch_size, "1",         NULL, "Batch size to wait for, for up to batch_time.")                    \
+    F(BYTES,    batch_bytes, "1MB",      NULL, "Maximum bytes in flight. A single larger record is still sent.")               \
+    F(DURATION, batch_time, "0ms",       NULL, "Maximum time to wait for a batch to fill.")                        \
+    F(BYTES,    max_buffer_bytes, "infinity", "infinity", "Maximum size of the queue on disk.")                    \
+    F(UINT,     max_buffer_records, "infinity", "infinity", "Maximum number of queued records.")                   \
     F(DURATION, max_buffer_age, "infinity", "infinity", "How old the oldest may be before it is dropped.")         \
     F(STRING,   overflow, "backpressure", NULL, "A full queue: backpressure refuses the publish, drop_oldest, drop_new.")
 struct conduit_options {

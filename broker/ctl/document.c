@@ -32,8 +32,8 @@ void ctl_write_man(const struct ctl_verb *verbs, size_t count, const char *versi
 {
     static const char *const files[][2] = {
         { "/etc/mainspring/mainspring.conf", "The configuration, unless -c names another." },
-        { "DATA/ctl.sock", "Where ctl reaches the node. Who may open it may do everything." },
-        { "DATA/initial_admin_password", "Of the REST API's user admin, written at the first start." },
+        { "DATA/ctl.sock", "Control socket. Anyone who can open it has full access." },
+        { "DATA/initial_admin_password", "Password of the API user admin, written at the first start." },
     };
     size_t                    commands;
     const struct ctl_command *c = ctl_commands(&commands);
