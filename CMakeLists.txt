@@ -111,6 +111,10 @@ ms_optional(KAFKA "Kafka connectors" PACKAGE rdkafka
     SOURCES bridge/connectors/*kafka*.c)
 ms_optional(AMQP "RabbitMQ connector" LIBRARY qpid-proton    # Debian's .pc file names a folder that does not exist
     SOURCES bridge/connectors/amqp*.c bridge/connectors/*rabbitmq*.c)
+if(MAINSPRING_WITH_AMQP)    # Proton has AMQP 1.0, librabbitmq has AMQP 0-9-1
+    pkg_check_modules(RABBITMQ REQUIRED IMPORTED_TARGET librabbitmq)
+    list(APPEND AMQP_LIBS PkgConfig::RABBITMQ)
+endif()
 ms_optional(JQ "The rule SQL function jq()" LIBRARY jq
     SOURCES bridge/sql/jq_serve.c)
 ms_optional(ARCHIVE "Import of EMQX's export archives" PACKAGE libarchive

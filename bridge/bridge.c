@@ -5,24 +5,25 @@
 #include <unistd.h>
 
 #include "auth/client_info.h"
-#include "bridge/sql/completion.h"
-#include "bridge/rules/gate.h"
-#include "bridge/queue/handover.h"
+#include "bridge/data_path_alarms.h"
 #include "bridge/integration.h"
-#include "bridge/sql/jq_pool.h"
-#include "bridge/sql/schema/registry.h"
+#include "bridge/queue/handover.h"
+#include "bridge/queue/sink.h"
+#include "bridge/rules/gate.h"
 #include "bridge/rules/rule.h"
 #include "bridge/rules/rule_slow.h"
 #include "bridge/rules/rule_watch.h"
+#include "bridge/sql/completion.h"
+#include "bridge/sql/jq_pool.h"
+#include "bridge/sql/schema/registry.h"
 #include "bridge/sql/schema/schema.h"
-#include "bridge/queue/sink.h"
 #include "bridge/sql/value_store.h"
-#include "broker/lib/base/log.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/hold.h"
 #include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
 
 /* Clients of this worker wait for room in a queue. */
 static _Thread_local bool     somebody_waits;
@@ -61,6 +62,7 @@ static void on_tick(struct worker *w)
     outbox_tick(w);
     if (w->index == 0) {
         sinks_sample();
+        data_path_alarms_sample();
         rules_sample();
         gates_sample();
         rules_close_windows(w);
@@ -156,6 +158,7 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
     gates_load(after);
     integration_load(b, (struct conf *)(uintptr_t)after);
     rules_load(after);
+    data_path_alarms_load(after);
     rule_watch_follow();
     (void)atomic_fetch_add(&times_changed, 1);
 }
@@ -302,6 +305,7 @@ static bool somebody_hangs;    /* bridge_close() could not wait for it */
 void bridge_open(struct broker *b)
 {
     integration_start(b);
+    data_path_alarms_load(b->conf);
     handover_start(b);
 }
 
@@ -320,6 +324,7 @@ void bridge_stop(struct broker *b)
         _exit(EXIT_SUCCESS);
     }
     (void)!integration_stop();    /* of a node that did not start */
+    data_path_alarms_load(NULL);
     rules_unload();
     gates_unload();
     schemas_unload();

@@ -7,10 +7,10 @@
 #include "bridge/delivery/receiver.h"
 #include "bridge/delivery/sender.h"
 #include "bridge/queue/sink.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
 
 enum { STOP_MS = 5000 };    /* for threads that wait for their servers */
 
@@ -71,6 +71,9 @@ static void set_up_sink(const struct integration_entry *e)
     if (e->link) {
         const struct conduit_options *o = conduit_options(e->link);
 
+        /* Waiting for a batch to fill is no delay; `infinity` stays as it is when the sum wraps around. */
+        atomic_store(&s->stall_alarm_ms, max_u64(o->stall_alarm_after, o->stall_alarm_after + o->batch_time));
+        atomic_store(&s->age_alarm_ms, max_u64(o->age_alarm_after, o->age_alarm_after + o->batch_time));
         atomic_store(&s->max_bytes, o->max_buffer_bytes);
         atomic_store(&s->max_records, o->max_buffer_records == CONF_INFINITY_U32 ? UINT64_MAX : o->max_buffer_records);
         atomic_store(&s->overflow, strcmp(o->overflow, "drop_oldest") == 0 ? SINK_DROP_OLDEST
@@ -225,22 +228,27 @@ void integration_check(struct conf *conf, void (*wrong)(void *arg, const char *k
 }
 
 /* Nothing is thrown away because a name went from a file: it may have been a slip. */
-static void tell_of_orphan(void *arg, struct queue *q)
+static void tell_of_orphan(void *names, struct queue *q)
 {
     uint64_t waiting = atomic_load(&q->waiting), failed = atomic_load(&q->failed);
 
-    (void)arg;
-    if (waiting + failed > 0 && !integration_find(CONDUIT_ACTION, view_of(q->name)))
-        log_warn(
-            NULL,
-            "queue_without_action action=%s waiting=%llu failed=%llu hint=\"they are sent when the action is back\"",
-            q->name, (unsigned long long)waiting, (unsigned long long)failed);
+    if (waiting + failed == 0 || integration_find(CONDUIT_ACTION, view_of(q->name)))
+        return;
+    (void)json_array_append_new(names, json_string(q->name));
+    log_warn(NULL,
+             "queue_without_action action=%s waiting=%llu failed=%llu hint=\"they are sent when the action is back\"",
+             q->name, (unsigned long long)waiting, (unsigned long long)failed);
 }
 
 void integration_start(struct broker *b)
 {
+    json_t *orphans = json_array();
+
     running = true;
-    queues_each(sinks_queues(), tell_of_orphan, NULL);
+    queues_each(sinks_queues(), tell_of_orphan, orphans);
+    for (size_t i = 0; i < json_array_size(orphans); i++)    /* a sink gives such a queue its alarms */
+        (void)sink_of(view_of(json_string_value(json_array_get(orphans, i))));
+    json_decref(orphans);
     for (size_t i = 0; i < now.count; i++)
         start(b, &now.items[i]);
 }

@@ -4,13 +4,14 @@
 #include <stdlib.h>
 
 #include "bridge/bridge.h"
-#include "bridge/queue/errand.h"
 #include "bridge/integration.h"
-#include "bridge/sql/record.h"
+#include "bridge/queue/errand.h"
 #include "bridge/queue/sink.h"
 #include "bridge/rules/trial.h"
-#include "broker/lib/base/mem.h"
+#include "bridge/sql/record.h"
 #include "broker/core/broker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/unicode.h"
 #include "cluster/consensus/cluster.h"
 
 /* ---- settings ---- */
@@ -71,18 +72,24 @@ static json_t *as_json(struct listing *l, struct view record)
     eval_again(&l->eval);
     text_begin(&l->eval);
     if (record_get(&l->eval, record, &key, &v) && text_add_json(&l->eval, &v))
-        j = json_loadb(buffer_view(&l->eval.text).p, buffer_len(&l->eval.text), JSON_DECODE_ANY, NULL);
+        j = json_loadb(buffer_view(&l->eval.text).p, buffer_len(&l->eval.text), JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
+    if (!j &&
+        buffer_len(&l->eval.text) > 0) /* jansson refuses long integers and NUL in keys: the JSON goes as a string */
+        j = json_stringn(buffer_view(&l->eval.text).p, buffer_len(&l->eval.text));
     return j ? j : json_null();
 }
 
 static bool add_failure(void *arg, uint64_t n, const struct queue_failure *f)
 {
     struct listing *l = arg;
+    char           *reason = mem_strndup(f->reason);
 
+    unicode_repair(reason);
     (void)json_array_append_new(l->rows, json_pack("{s:I, s:I, s:I, s:i, s:o, s:o}", "id", (json_int_t)n, "first_at",
-                                                   (json_int_t)f->first_ms, "last_at", (json_int_t)f->last_ms, "attempts",
-                                                   (int)f->attempts, "reason", json_stringn(f->reason.p, f->reason.len),
+                                                   (json_int_t)f->first_ms, "last_at", (json_int_t)f->last_ms,
+                                                   "attempts", (int)f->attempts, "reason", json_string(reason),
                                                    "record", as_json(l, f->record)));
+    free(reason);
     return json_array_size(l->rows) < l->limit;
 }
 

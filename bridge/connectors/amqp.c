@@ -151,6 +151,29 @@ bool amqp_answers(struct amqp *a, uint64_t deadline_ms)
     return ok;
 }
 
+unsigned amqp_rabbitmq_version(struct amqp *a)
+{
+    pn_data_t *properties = pn_connection_remote_properties(a->_driver.connection);
+    bool       is_rabbitmq = false;
+    unsigned   major = 0;
+
+    pn_data_rewind(properties);
+    if (!pn_data_next(properties) || pn_data_type(properties) != PN_MAP || !pn_data_enter(properties))
+        return 0;
+    while (pn_data_next(properties)) {
+        pn_bytes_t  key = pn_data_get_bytes(properties);
+        pn_bytes_t  text = pn_data_next(properties) ? pn_data_get_bytes(properties) : pn_bytes_null;
+        struct view name = { key.start, key.size };
+
+        is_rabbitmq |= view_eq_str(name, "product") && view_eq_str((struct view){ text.start, text.size }, "RabbitMQ");
+        for (size_t i = 0;
+             view_eq_str(name, "version") && i < text.size && i < 4 && text.start[i] >= '0' && text.start[i] <= '9';
+             i++)
+            major = 10 * major + (unsigned)(text.start[i] - '0');
+    }
+    return is_rabbitmq ? major : 0;
+}
+
 pn_link_t *amqp_attach(struct amqp *a, const char *name, const char *address, bool is_source, uint64_t deadline_ms)
 {
     pn_link_t *l = is_source ? pn_receiver(a->_session, name) : pn_sender(a->_session, name);
@@ -211,7 +234,11 @@ struct amqp *amqp_connect(const struct server *s, const char *virtual_host, char
     introduce(a, s, virtual_host);
     if (await(a, session_state, a->_session, deadline_ms))
         return a;
-    (void)snprintf(error, error_size, "%s", a->error);
+    (void)snprintf(error, error_size, "%s%s",
+                   strstr(a->error, "framing-error")
+                       ? "the server does not speak AMQP 1.0 (RabbitMQ 3 needs the plugin rabbitmq_amqp1_0): "
+                       : "",
+                   a->error);
     amqp_close(a);
     return NULL;
 }

@@ -36,5 +36,7 @@ void         amqp_close(struct amqp *a);    /* NULL does nothing */
 pn_link_t *amqp_attach(struct amqp *a, const char *name, const char *address, bool is_source, uint64_t deadline_ms);
 /* Waits until the deadline at most. ST_OK: the server said something; ST_AGAIN: nothing; ST_CLOSED: the connection is lost. */
 MUST_USE enum status amqp_step(struct amqp *a, uint64_t deadline_ms);
+/* The major version of the server, if it is RabbitMQ; else 0. */
+unsigned amqp_rabbitmq_version(struct amqp *a);
 /* Asks the server for a sign of life. */
 MUST_USE bool amqp_answers(struct amqp *a, uint64_t deadline_ms);

@@ -1,12 +1,21 @@
-/* connector_disk_log.c - each record is a line of a file, which is changed for a new one when it is large. */
+/*
+ * connector_disk_log.c - each record is a line of a file, which is rotated when it is large.
+ *
+ * Several actions may write to one file. A writer holds flock() on it while it rotates and appends, and follows the path
+ * when another writer or program has renamed the file.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bridge/delivery/connector.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/client/server.h"
 
 #define SERVER(F)                                                                             \
     F(STRING, filepath, "",          NULL, "File path. Rotated files get the suffixes .1, .2 ...")   \
@@ -15,7 +24,7 @@
 CONF_SECTION(disk_log_server, SERVER)
 
 #define ACTION(F)                                                                             \
-    F(STRING, template, "${.}",      NULL, "The line.")                                       \
+    F(STRING, template, "${.}",      NULL, "The line; each placeholder is written as JSON.")                               \
     F(STRING, write_mode, "sync", NULL,            \
       "sync: on disk before the record leaves the queue; async: handed to the system.")
 CONF_SECTION(disk_log_action, ACTION)
@@ -24,7 +33,8 @@ struct link_file {
     const struct disk_log_server *server;
     char                         *path;
     int                           fd;
-    uint64_t                      size;
+    uint64_t                      size;    /* valid while the file is locked */
+    uint64_t                      timeout_ms;
     bool                          synced;
     struct text_template         *line;
 };
@@ -42,53 +52,81 @@ static void close_link(void *link)
 
 static bool open_file(struct link_file *l)
 {
-    off_t end;
-
+    if (l->fd >= 0)
+        (void)close(l->fd);
     l->fd = open(l->path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
-    if (l->fd < 0)
-        return false;
-    end = lseek(l->fd, 0, SEEK_END);
-    l->size = end < 0 ? 0 : (uint64_t)end;
+    return l->fd >= 0;
+}
+
+static bool take_lock(const struct link_file *l, uint64_t deadline_ms)
+{
+    while (flock(l->fd, LOCK_EX | LOCK_NB) != 0) {
+        if (errno != EWOULDBLOCK || clock_monotonic_ms() >= deadline_ms || server_is_given_up())
+            return false;
+        (void)usleep(1000);
+    }
     return true;
 }
 
-static void rename_file(const struct link_file *l, unsigned from)
+/* Locks the file that the path names now. */
+static bool lock_file(struct link_file *l)
+{
+    uint64_t    deadline_ms = clock_monotonic_ms() + l->timeout_ms;
+    struct stat ours, named;
+
+    while (take_lock(l, deadline_ms) && fstat(l->fd, &ours) == 0) {
+        if (stat(l->path, &named) == 0 && named.st_dev == ours.st_dev && named.st_ino == ours.st_ino) {
+            l->size = (uint64_t)ours.st_size;
+            return true;
+        }
+        if (!open_file(l))
+            break;
+    }
+    return false;
+}
+
+static bool rename_file(const struct link_file *l, unsigned from)
 {
     char *a = NULL, *b = NULL;
+    bool  ok;
 
     if ((from ? asprintf(&a, "%s.%u", l->path, from) : asprintf(&a, "%s", l->path)) < 0 ||
         asprintf(&b, "%s.%u", l->path, from + 1) < 0)
         abort();
-    (void)rename(a, b);
+    ok = rename(a, b) == 0 || errno == ENOENT;
     free(a);
     free(b);
+    return ok;
 }
 
 static bool rotate(struct link_file *l)
 {
-    if (l->size < l->server->max_file_size)
+    if (l->size == 0 || l->size < l->server->max_file_size)
         return true;
     for (unsigned i = l->server->max_file_number > 1 ? l->server->max_file_number - 1 : 0; i-- > 0;)
-        rename_file(l, i);
+        if (!rename_file(l, i))
+            return false;
     if (l->server->max_file_number <= 1 && unlink(l->path) != 0)
         return false;
-    (void)close(l->fd);
-    return open_file(l);
+    return lock_file(l);
 }
 
+/* A write that fails leaves no part of a line. */
 static bool write_all(struct link_file *l, struct view text)
 {
     while (text.len > 0) {
         ssize_t n = write(l->fd, text.p, text.len);
+        int     problem = errno;
 
-        if (n < 0 && errno != EINTR)
+        if (n < 0 && problem != EINTR) {
+            (void)!ftruncate(l->fd, (off_t)l->size);
+            errno = problem;
             return false;
-        if (n > 0) {
-            text = view_skip(text, (size_t)n);
-            l->size += (uint64_t)n;
         }
+        if (n > 0)
+            text = view_skip(text, (size_t)n);
     }
-    return !l->synced || fdatasync(l->fd) == 0;
+    return true;
 }
 
 static bool send_batch(void *link, struct batch *d)
@@ -99,15 +137,20 @@ static bool send_batch(void *link, struct batch *d)
 
     buffer_init(&text);
     for (size_t i = 0; i < d->count; i++) {
-        delivery_text(d, &d->items[i], l->line, &text);
-        buffer_append_view(&text, VIEW("\n"));
+        if (delivery_json(d, &d->items[i], l->line, &text))
+            buffer_append_view(&text, VIEW("\n"));
+        else
+            delivery_judge(d, &d->items[i], DELIVERY_REFUSED, "a value is too large");
     }
-    ok = rotate(l) && write_all(l, buffer_view(&text));
-    buffer_fini(&text);
+    ok = lock_file(l) && rotate(l) && write_all(l, buffer_view(&text)) && flock(l->fd, LOCK_UN) == 0 &&
+         (!l->synced || fdatasync(l->fd) == 0);
     if (!ok)
         (void)snprintf(d->error, sizeof(d->error), "%s: %s", l->path, strerror(errno));
+    buffer_fini(&text);
     for (size_t i = 0; ok && i < d->count; i++)
-        d->items[i].outcome = DELIVERY_DONE;
+        if (d->items[i].outcome == DELIVERY_AGAIN)
+            d->items[i].outcome = DELIVERY_DONE;
+    d->reconnect = !ok;    /* closing releases the lock */
     return ok;
 }
 
@@ -115,7 +158,7 @@ static bool check(void *link, char *error, size_t error_size)
 {
     struct link_file *l = link;
 
-    if (access(l->path, W_OK) == 0)
+    if (access(l->path, W_OK) == 0 || open_file(l))    /* another writer may be rotating it */
         return true;
     (void)snprintf(error, error_size, "%s: %s", l->path, strerror(errno));
     return false;
@@ -131,6 +174,8 @@ static enum status open_link(const struct connector_place *p, void **out, char *
         return ST_INVALID;
     }
     l = mem_zalloc(sizeof(*l));
+    l->fd = -1;
+    l->timeout_ms = min_u64(p->timeout_ms, 3600 * 1000);
     l->server = p->server;
     l->path = conf_expand_path(p->conf, l->server->filepath);
     l->line = template_new(view_of(a && *a->template ? a->template : "${.}"));

@@ -6,9 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/delivery/connector.h"
 #include "bridge/connectors/http_caller.h"
+#include "bridge/connectors/http_status.h"
+#include "bridge/delivery/connector.h"
+#include "bridge/sql/sql_parts.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/unicode.h"
 #include "broker/lib/client/server.h"
 #include "broker/lib/client/tls_files.h"
 
@@ -64,16 +67,19 @@ static void close_link(void *link)
 
 /* ---- lines ---- */
 
-static void set_text(struct batch *d, const struct delivery_item *item, const struct text_template *t, json_t *o,
+/* False: the text is not UTF-8. */
+static bool set_text(struct batch *d, const struct delivery_item *item, const struct text_template *t, json_t *o,
                      const char *name)
 {
     struct buffer text;
+    bool          ok;
 
     buffer_init(&text);
     delivery_text(d, item, t, &text);
-    if (buffer_len(&text))
-        (void)json_object_set_new(o, name, json_stringn(buffer_view(&text).p, buffer_len(&text)));
+    ok = buffer_len(&text) == 0 ||
+         json_object_set_new(o, name, json_stringn(buffer_view(&text).p, buffer_len(&text))) == 0;
     buffer_fini(&text);
+    return ok;
 }
 
 static void put_json(struct buffer *out, json_t *o)
@@ -85,23 +91,38 @@ static void put_json(struct buffer *out, json_t *o)
     json_decref(o);
 }
 
-/* False: the document is no JSON. */
+static bool is_json_object(struct view text)
+{
+    char         unused[8];
+    struct eval  e;
+    struct value v;
+    bool         is;
+
+    eval_begin(&e, unused, sizeof(unused));
+    e.allowed = SIZE_MAX / 2;    /* it takes a multiple of the text's size at most */
+    is = unicode_is_valid(text) && json_read(&e, text, &v) == ST_OK && v.type == VALUE_MAP;
+    eval_end(&e);
+    return is;
+}
+
+/* The user's bytes go as they are, on one line: in JSON a line break can only be white space. False: it is no JSON object. */
 static bool put_document(struct link_es *l, struct batch *d, struct delivery_item *item, struct buffer *out)
 {
-    struct buffer text;
-    json_t       *doc;
+    bool   is_update = strcmp(l->verb, "update") == 0;
+    size_t from;
 
     if (strcmp(l->verb, "delete") == 0)
         return true;
-    buffer_init(&text);
-    delivery_text(d, item, l->doc, &text);
-    doc = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
-    buffer_fini(&text);
-    if (!doc)
+    if (is_update)
+        buffer_printf(out, "{\"doc_as_upsert\":%s,\"doc\":", l->action->doc_as_upsert ? "true" : "false");
+    from = buffer_len(out);
+    delivery_text(d, item, l->doc, out);
+    if (!is_json_object(view_skip(buffer_view(out), from)))
         return false;
-    if (strcmp(l->verb, "update") == 0)
-        doc = json_pack("{s:o, s:b}", "doc", doc, "doc_as_upsert", l->action->doc_as_upsert);
-    put_json(out, doc);
+    for (char *c = out->data + out->start + from; c < out->data + out->end; c++)
+        if (*c == '\n' || *c == '\r')
+            *c = ' ';
+    buffer_append_view(out, is_update ? VIEW("}\n") : VIEW("\n"));
     return true;
 }
 
@@ -110,60 +131,65 @@ static void put_lines(struct link_es *l, struct batch *d, struct delivery_item *
     size_t  before = buffer_len(out);
     json_t *head = json_object();
     char    identity[300];
+    bool    is_text = set_text(d, item, l->index, head, "_index") && set_text(d, item, l->id, head, "_id") &&
+                   set_text(d, item, l->routing, head, "routing");
 
-    set_text(d, item, l->index, head, "_index");
-    set_text(d, item, l->id, head, "_id");
-    set_text(d, item, l->routing, head, "routing");
     delivery_identity(l->place, item, identity, sizeof(identity));
     if (!json_object_get(head, "_id"))
         (void)json_object_set_new(head, "_id", json_string(identity));
     if (strcmp(l->verb, "update") == 0)    /* of one document in one batch; after the batch it would come too late */
         (void)json_object_set_new(head, "retry_on_conflict", json_integer(100));
     put_json(out, json_pack("{s:o}", l->verb, head));
-    if (put_document(l, d, item, out))
+    if (is_text && put_document(l, d, item, out))
         return;
     out->end = out->start + before;
-    delivery_judge(d, item, DELIVERY_REFUSED, "the document is no JSON object");
+    delivery_judge(d, item, DELIVERY_REFUSED, "%s",
+                   is_text ? "the document is no JSON object" : "index, id or routing is not UTF-8");
 }
 
 /* ---- answers ---- */
 
-static enum delivery_outcome outcome_of(const struct link_es *l, json_int_t status)
+static enum delivery_outcome outcome_of(const struct link_es *l, json_int_t status, struct view type)
 {
-    if (status >= 200 && status < 300)
-        return DELIVERY_DONE;
     if (status == 409 && template_text(l->id).len == 0)    /* its own id: it came before */
         return DELIVERY_DONE;
     if (status == 404 && strcmp(l->verb, "delete") == 0)
         return DELIVERY_DONE;
-    if (status == 400 || status == 409)
-        return DELIVERY_REFUSED;
-    return status == 429 || status >= 500 ? DELIVERY_AGAIN : DELIVERY_DOUBTED;
+    if (view_eq_str(type, "cluster_block_exception") || status >= 500)
+        return DELIVERY_AGAIN;
+    if (view_eq_str(type, "index_closed_exception") || view_eq_str(type, "validation_exception"))    /* both are 400 */
+        return DELIVERY_DOUBTED;
+    return status == 409 ? DELIVERY_REFUSED : http_status_outcome((unsigned)status);
 }
 
-/* { items: [{ index: { status, error { reason } } }] }, in the order of what was sent. */
-static void judge_all(struct link_es *l, struct batch *d, const json_t *answer)
+/* { items: [{ index: { status, error { type, reason } } }] }, in the order of what was sent. */
+static void judge_all(struct link_es *l, struct batch *d, struct delivery_item *const *items, size_t count,
+                      struct view body)
 {
-    size_t at = 0;
+    json_t *answer = json_loadb(body.p, body.len, JSON_ALLOW_NUL, NULL);
+    size_t  at = 0;
 
-    for (size_t i = 0; i < d->count; i++) {
-        const json_t *one, *error;
-        json_int_t    status;
-        const char   *why;
+    for (size_t i = 0; i < count; i++) {
+        const json_t         *one, *error;
+        json_int_t            status;
+        const char           *why;
+        enum delivery_outcome outcome;
 
-        if (d->items[i].outcome != DELIVERY_AGAIN)    /* it was not sent */
+        if (items[i]->outcome != DELIVERY_AGAIN)    /* it was not sent */
             continue;
         one = json_object_iter_value(json_object_iter(json_array_get(json_object_get(answer, "items"), at++)));
         error = json_object_get(one, "error");
         status = json_integer_value(json_object_get(one, "status"));
         why = json_string_value(json_object_get(error, "reason"));
+        outcome = outcome_of(l, status, view_of(json_string_value(json_object_get(error, "type"))));
         if (status == 0)
-            continue;
-        if (outcome_of(l, status) == DELIVERY_DONE)
-            d->items[i].outcome = DELIVERY_DONE;
+            delivery_judge(d, items[i], DELIVERY_AGAIN, "the answer to _bulk has no status for the document");
+        else if (outcome == DELIVERY_DONE)
+            items[i]->outcome = DELIVERY_DONE;
         else
-            delivery_judge(d, &d->items[i], outcome_of(l, status), "status %d %s", (int)status, why ? why : "");
+            delivery_judge(d, items[i], outcome, "status %d %s", (int)status, why ? why : "");
     }
+    json_decref(answer);
 }
 
 static void ask(struct link_es *l, const char *method, const char *path, struct view body, struct http_request *r)
@@ -188,30 +214,30 @@ static void ask(struct link_es *l, const char *method, const char *path, struct 
     free(url);
 }
 
-static bool send_batch(void *link, struct batch *d)
+static enum request_result send_bulk(void *link, struct batch *d, struct delivery_item *const *items, size_t count)
 {
     struct link_es     *l = link;
     struct http_request r;
     struct buffer       lines;
-    json_t             *answer = NULL;
-    bool                too_much = false;
+    enum request_result result = REQUEST_JUDGED;
 
     buffer_init(&lines);
-    for (size_t i = 0; i < d->count; i++)
-        put_lines(l, d, &d->items[i], &lines);
-    if (buffer_len(&lines)) {
+    for (size_t i = 0; i < count; i++)
+        put_lines(l, d, items[i], &lines);
+    if (buffer_len(&lines) > 0) {
         ask(l, "POST", "/_bulk", buffer_view(&lines), &r);
-        if (r.st == ST_OK && r.code == 200)
-            answer = json_loadb(buffer_view(&r.answer).p, buffer_len(&r.answer), 0, NULL);
-        too_much = r.code == 400 || r.code == 413;
-        d->wait_ms = r.retry_after_ms;
-        (void)snprintf(d->error, sizeof(d->error), "HTTP %u %s", r.code, r.error);
+        result = http_batch_result(d, &r);
+        if (result == REQUEST_ACCEPTED)
+            judge_all(l, d, items, count, buffer_view(&r.answer));
         http_request_fini(&r);
     }
-    judge_all(l, d, answer);
-    json_decref(answer);
     buffer_fini(&lines);
-    return l->http.client != NULL && !too_much;
+    return result == REQUEST_ACCEPTED ? REQUEST_JUDGED : result;
+}
+
+static bool send_batch(void *link, struct batch *d)
+{
+    return bisect_send(link, d, send_bulk);
 }
 
 /* ---- life ---- */

@@ -3,17 +3,19 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "bridge/delivery/connector.h"
 #include "bridge/connectors/http_caller.h"
+#include "bridge/connectors/http_status.h"
 #include "bridge/connectors/oauth2.h"
+#include "bridge/delivery/connector.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/fields.h"
 #include "broker/lib/client/tls_files.h"
 
-enum { HEADERS_MAX = 64, ANSWER_MAX = 64 * 1024 };
+enum { OWN_HEADERS = 3 };    /* authorization, content-type, idempotency-key */
+enum { HEADERS_MAX = 64 + OWN_HEADERS, ANSWER_MAX = 64 * 1024 };
 
 #define SERVER(F)                                                                              \
-    F(STRING,   url, "",                      NULL, "http(s)://HOST[:PORT][/PATH].")           \
+    F(STRING,   url, "",                      NULL, "http(s)://HOST[:PORT][/PATH]; PATH may have placeholders.") \
     F(RAW,      headers, NULL,                NULL, "Headers of every request; values may have placeholders.") \
     F(DURATION, connect_timeout, "15s",       NULL, "Connection timeout.")                     \
     F(UINT,     pool_size, "8",               NULL, "Number of connections.")                  \
@@ -24,7 +26,7 @@ enum { HEADERS_MAX = 64, ANSWER_MAX = 64 * 1024 };
 CONF_SECTION(http_server, SERVER)
 
 #define ACTION(F)                                                                              \
-    F(STRING, path, "",                       NULL, "Goes behind url; may have placeholders, whose values are escaped.") \
+    F(STRING, path, "",                       NULL, "Goes behind url; may have placeholders, whose values are escaped except for slashes.") \
     F(STRING, method, "post",                 NULL, "post, put, get or delete.")               \
     F(RAW,    headers, NULL,                  NULL, "Additional headers; values may have placeholders.") \
     F(STRING, body, "${.}",                   NULL, "Body template; ${.} is the whole result as JSON.")  \
@@ -36,11 +38,13 @@ struct link_http {
     const struct http_server     *server;
     struct tls_files              tls;
     struct http_caller            http;
-    struct text_template         *path, *body;
+    struct text_template         *url, *path, *body;
+    char                         *check_url;  /* the part of the URL before any placeholder */
     struct fields                 headers[2];
     struct oauth2                 oauth2;
     const char                   *token;      /* its header, or NULL */
     bool                          token_refused;
+    bool                          lost;       /* a connection of this batch failed */
     char                          method[8];
 };
 
@@ -50,6 +54,7 @@ struct flight {
     struct delivery_item *item;
     struct buffer         url, body;
     char                 *headers[HEADERS_MAX];
+    bool                  has_nul;    /* in a header */
     enum { FLIGHT_WAITS, FLIGHT_ON_ITS_WAY, FLIGHT_OVER } state;
 };
 
@@ -58,6 +63,8 @@ static void close_link(void *link)
     struct link_http *l = link;
 
     http_caller_close(&l->http);
+    free(l->check_url);
+    template_free(l->url);
     template_free(l->path);
     template_free(l->body);
     fields_fini(&l->headers[0]);
@@ -82,32 +89,47 @@ static void put_url(struct buffer *out, struct view text)
     }
 }
 
-/* Behind a host a path begins with a slash, or it could name another: http://10.0.0.7:80 and @elsewhere. False: a value
- * of the record leads to another resource. */
+/* URL and path are joined with one slash, as in EMQX. The slash also keeps a path from naming another host:
+ * http://10.0.0.7:80 and @elsewhere. False: a value of the record leads to another resource. */
 static bool write_url(struct link_http *l, struct batch *d, struct flight *f)
 {
-    const char   *url = l->server->url;
-    const char   *host = strstr(url, "://");
     struct view   path = template_text(l->path);
     struct buffer whole;
     bool          ok;
 
     buffer_init(&whole);
-    buffer_append_view(&whole, view_of(url));
-    if (path.len > 0 && path.p[0] != '/' && path.p[0] != '?' && host && !strpbrk(host + 3, "/?#"))
-        buffer_append(&whole, "/", 1);
-    ok = delivery_url(d, f->item, l->path, &whole);
+    ok = delivery_url(d, f->item, l->url, &whole);
+    if (path.len > 0 && path.p[0] != '?') {
+        size_t slash;
+
+        if (buffer_view(&whole).p[buffer_len(&whole) - 1] != '/')
+            buffer_append(&whole, "/", 1);
+        slash = buffer_len(&whole);
+        ok &= delivery_url(d, f->item, l->path, &whole);
+        put_url(&f->url, (struct view){ buffer_view(&whole).p, slash });
+        buffer_consume(&whole, slash);
+        if (view_starts_with(buffer_view(&whole), VIEW("/")))
+            buffer_consume(&whole, 1);
+    } else {
+        ok &= delivery_url(d, f->item, l->path, &whole);
+    }
     put_url(&f->url, buffer_view(&whole));
     buffer_append(&f->url, "", 1);
     buffer_fini(&whole);
     return ok;
 }
 
+/* libcurl leaves out "Name:" without a value, and sends it for "Name;". */
 static void add_header(struct flight *f, const char *name, struct view value)
 {
-    if (f->request.header_count == HEADERS_MAX)
-        return;
-    if (asprintf(&f->headers[f->request.header_count], "%s: %.*s", name, VIEW_ARG(value)) < 0)
+    size_t blanks = 0;
+
+    assert(f->request.header_count < HEADERS_MAX);
+    while (blanks < value.len && (value.p[blanks] == ' ' || value.p[blanks] == '\t'))
+        blanks++;
+    f->has_nul |= view_find(value, '\0') < value.len;
+    if (asprintf(&f->headers[f->request.header_count], "%s%s%.*s", name, blanks == value.len ? ";" : ": ",
+                 VIEW_ARG(view_skip(value, blanks))) < 0)
         abort();
     f->request.header_count++;
 }
@@ -145,11 +167,20 @@ static void open_answered(struct letter *letter, void *owner)
     f->state = FLIGHT_OVER;
 }
 
+/* False: the item was judged. */
 static bool take_off(struct link_http *l, struct batch *d, struct flight *f)
 {
+    if (!write_url(l, d, f)) {
+        delivery_judge(d, f->item, DELIVERY_REFUSED, "a value in the path is . or ..");
+        return false;
+    }
     if (strcmp(l->method, "GET") != 0)
         delivery_text(d, f->item, l->body, &f->body);
     put_headers(l, d, f);
+    if (f->has_nul) {
+        delivery_judge(d, f->item, DELIVERY_REFUSED, "a header contains NUL");
+        return false;
+    }
     f->request.letter.open = open_answered;
     f->request.method = l->method;
     f->request.url = buffer_view(&f->url).p;
@@ -160,8 +191,12 @@ static bool take_off(struct link_http *l, struct batch *d, struct flight *f)
     f->request.answer_max = ANSWER_MAX;
     f->request.status_suffices = true;
     f->request.tls = &l->tls.tls;
+    if (!http_caller_send(&l->http, &f->request)) {
+        delivery_judge(d, f->item, DELIVERY_AGAIN, "too many requests wait");
+        return false;
+    }
     f->state = FLIGHT_ON_ITS_WAY;
-    return http_caller_send(&l->http, &f->request);
+    return true;
 }
 
 static void land(struct flight *f)
@@ -174,40 +209,27 @@ static void land(struct flight *f)
     buffer_fini(&f->body);
 }
 
-/* What is not listed is tried again. */
-static enum delivery_outcome outcome_of(unsigned code)
-{
-    static const unsigned refused[] = { 400, 413, 414, 415, 422, 431 };
-    static const unsigned later[] = { 408, 425, 429, 502, 503, 504 };
-
-    if (code >= 200 && code < 300)
-        return DELIVERY_DONE;
-    for (size_t i = 0; i < ARRAY_LEN(refused); i++)
-        if (code == refused[i])
-            return DELIVERY_REFUSED;
-    for (size_t i = 0; i < ARRAY_LEN(later); i++)
-        if (code == later[i])
-            return DELIVERY_AGAIN;
-    return DELIVERY_DOUBTED;
-}
-
 static void judge(struct link_http *l, struct batch *d, struct flight *f)
 {
     const struct http_request *r = &f->request;
-    struct view                said = buffer_view(&f->request.answer);
-    bool                       is_token = l->token && r->code == 401;
-    enum delivery_outcome      outcome = is_token ? DELIVERY_AGAIN : outcome_of(r->code);
+    enum delivery_outcome      outcome = http_status_outcome(r->code);
+    char                       why[sizeof(d->error)];
 
-    if (r->st != ST_OK) {
-        delivery_judge(d, f->item, r->st == ST_INVALID ? DELIVERY_REFUSED : DELIVERY_AGAIN, "%s", r->error);
+    if (r->st != ST_OK)
+        outcome = r->st == ST_INVALID ? DELIVERY_REFUSED : DELIVERY_AGAIN;
+    if (outcome == DELIVERY_DONE) {
+        f->item->outcome = DELIVERY_DONE;
         return;
     }
-    d->wait_ms = max_u64(d->wait_ms, r->retry_after_ms);
-    l->token_refused |= is_token;
-    if (outcome == DELIVERY_DONE)
-        f->item->outcome = DELIVERY_DONE;
-    else
-        delivery_judge(d, f->item, outcome, "HTTP %u %.*s", r->code, (int)min_size(said.len, 120), said.p);
+    http_describe_answer(r, why, sizeof(why));
+    delivery_judge(d, f->item, outcome, "%s", why);
+    if (outcome == DELIVERY_AGAIN)
+        d->wait_ms = max_u64(d->wait_ms, r->retry_after_ms);
+    l->token_refused |= l->token && r->code == 401;
+    if (r->st == ST_IO) {    /* a server may close the connection because of one record */
+        l->lost = true;
+        (void)snprintf(d->error, sizeof(d->error), "%s", why);
+    }
 }
 
 /* ---- a batch ---- */
@@ -237,14 +259,7 @@ static bool send_batch(void *link, struct batch *d)
         for (size_t i = 0; i < d->count && !atomic_load(l->place->stopping); i++) {
             if (flights[i].state != FLIGHT_WAITS || flights[i].item->why || !may_go(flights, i))
                 continue;
-            if (!write_url(l, d, &flights[i])) {
-                delivery_judge(d, flights[i].item, DELIVERY_REFUSED, "a value in the path is . or ..");
-            } else if (take_off(l, d, &flights[i])) {
-                under_way++;
-            } else {
-                flights[i].state = FLIGHT_WAITS;
-                delivery_judge(d, flights[i].item, DELIVERY_AGAIN, "too many requests wait");
-            }
+            under_way += take_off(l, d, &flights[i]);
         }
         if (under_way == 0)
             break;
@@ -262,7 +277,7 @@ static bool send_batch(void *link, struct batch *d)
     if (l->token_refused)
         oauth2_forget(&l->oauth2);
     l->token_refused = false;
-    return l->http.client != NULL;
+    return l->http.client != NULL && !l->lost;
 }
 
 /* Any answer will do: the server is there. */
@@ -270,7 +285,7 @@ static bool check(void *link, char *error, size_t error_size)
 {
     struct link_http   *l = link;
     struct http_request r = { .method = "HEAD",
-                              .url = l->server->url,
+                              .url = l->check_url,
                               .timeout_ms = (uint32_t)min_u64(l->place->timeout_ms, 3600 * 1000),
                               .connect_timeout_ms = (uint32_t)min_u64(l->server->connect_timeout, 3600 * 1000),
                               .answer_max = ANSWER_MAX,
@@ -285,18 +300,41 @@ static bool check(void *link, char *error, size_t error_size)
 
 /* ---- life ---- */
 
+static uint32_t header_count(const struct conf_value *headers)
+{
+    return headers && !conf_value_is_scalar(headers) ? headers->count : 0;
+}
+
+static bool validate(const struct connector_place *p, struct buffer *why)
+{
+    const struct http_server *s = p->server;
+    const struct http_action *a = p->parameters;
+    const char               *host = strstr(s->url, "://");
+
+    if (strncmp(s->url, "http", 4) != 0 || !host)
+        buffer_printf(why, "url should be http(s)://HOST[:PORT][/PATH]");
+    else if (memmem(host + 3, strcspn(host + 3, "/?#"), "${", 2))
+        buffer_printf(why, "url may have placeholders in its path and query only");
+    else if (header_count(s->headers) + header_count(a ? a->headers : NULL) > HEADERS_MAX - OWN_HEADERS)
+        buffer_printf(why, "there are more than %d headers", HEADERS_MAX - OWN_HEADERS);
+    else
+        return true;
+    return false;
+}
+
 static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
 {
     const struct http_action *a = p->parameters;
     struct link_http         *l;
+    char                     *placeholder;
 
-    if (strncmp(((const struct http_server *)p->server)->url, "http", 4) != 0) {
-        (void)snprintf(error, error_size, "url should be http(s)://HOST[:PORT][/PATH]");
-        return ST_INVALID;
-    }
     l = mem_zalloc(sizeof(*l));
     l->place = p;
     l->server = p->server;
+    l->url = template_new(view_of(l->server->url));
+    l->check_url = mem_strdup(l->server->url);
+    if ((placeholder = strstr(l->check_url, "${")))
+        *placeholder = '\0';
     tls_files_init(&l->tls, &l->server->ssl, (struct conf *)(uintptr_t)p->conf);
     fields_read(l->server->headers, &l->headers[0]);
     if (a) {
@@ -326,6 +364,7 @@ const struct connector_type connector_http = {
     .server = http_server_schema,
     .action = http_action_schema,
     .inflight = 100,
+    .validate = validate,
     .open = open_link,
     .close = close_link,
     .check = check,

@@ -1,37 +1,42 @@
 /*
  * connector_kafka_consumer.c - Kafka's messages come to the rules. An offset is committed when what rules made of
- * the messages before it is on disk; so a crash brings a few again, and loses none.
+ * the messages before it is on disk; so a crash brings a few again, and loses none. The first position of a partition is
+ * committed when it is assigned, or a restart before its first message would skip what came meanwhile.
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bridge/connectors/kafka.h"
+#include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 
 #define SOURCE(F)                                                                                     \
     F(STRING,   topic, "",                     NULL, "Topic there.")                                  \
-    F(STRING,   group_id, "",                  NULL, "Consumer group; empty: one made of our names.") \
+    F(STRING,   group_id, "",                  NULL, "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX.") \
     F(STRING,   offset_reset_policy, "latest", NULL, "Where a new group begins: latest or earliest.") \
     F(BYTES,    max_batch_bytes, "896KB",      NULL, "Maximum size of a fetch response.")             \
     F(DURATION, max_wait_time, "1s",           NULL, "How long the server may wait for more.")        \
-    F(STRING,   key_encoding_mode, "none",     NULL, "none; a rule can encode what it selects.")      \
+    F(STRING,   key_encoding_mode, "none",     NULL, "none or base64.")                               \
     F(STRING,   value_encoding_mode, "none",   NULL, "As key_encoding_mode.")                         \
     F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: committed once stored.")
 CONF_SECTION(kafka_source, SOURCE)
 
-enum { GATHERED_MAX = 500, HEADERS_MAX = 64 };
+enum { GATHERED_MAX = 500, OFFSETS_TIMEOUT_MS = 5000 };
 
 struct link_kafka {
     const struct connector_place *place;
     rd_kafka_t                   *consumer;
     struct tls_files              tls;
+    bool                          assigned, closing;
+    rd_kafka_resp_err_t           assign_error;
 };
 
 static void close_link(void *link)
 {
     struct link_kafka *l = link;
 
+    l->closing = true;
     if (l->consumer) {
         (void)rd_kafka_consumer_close(l->consumer);    /* others of the group take over at once */
         rd_kafka_destroy(l->consumer);
@@ -42,15 +47,26 @@ static void close_link(void *link)
 
 /* ---- receiving ---- */
 
-static void take(struct inflow *to, const rd_kafka_message_t *m)
+/* `encoded` is room for the result. */
+static struct value encode(const char *mode, const void *bytes, size_t len, struct buffer *encoded)
+{
+    struct view raw = { bytes ? bytes : "", len };
+
+    if (strcmp(mode, "base64") != 0)
+        return value_string(raw);
+    base64_write(raw, encoded);
+    return value_string(buffer_view(encoded));
+}
+
+static void take(const struct kafka_source *source, struct inflow *to, const rd_kafka_message_t *m)
 {
     static const char *const ts_types[] = {
         [RD_KAFKA_TIMESTAMP_NOT_AVAILABLE] = "undefined",
         [RD_KAFKA_TIMESTAMP_CREATE_TIME] = "create",
         [RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME] = "append",
     };
-    struct member           named[HEADERS_MAX];
-    struct value            headers = { .type = VALUE_MAP, .members = named };
+    struct buffer           key, payload;
+    struct value            headers = { .type = VALUE_MAP };
     rd_kafka_headers_t     *all = NULL;
     rd_kafka_timestamp_type_t type = RD_KAFKA_TIMESTAMP_NOT_AVAILABLE;
     const int64_t           ts = rd_kafka_message_timestamp(m, &type);
@@ -59,14 +75,16 @@ static void take(struct inflow *to, const rd_kafka_message_t *m)
     size_t                  len;
 
     (void)rd_kafka_message_headers(m, &all);
-    while (all && headers.count < HEADERS_MAX &&
-           rd_kafka_header_get_all(all, headers.count, &name, &value, &len) == RD_KAFKA_RESP_ERR_NO_ERROR)
-        named[headers.count++] = (struct member){ view_of(name), value_string((struct view){ value ? value : "", len }) };
+    headers.members = mem_alloc((all ? rd_kafka_header_cnt(all) + 1 : 1) * sizeof(*headers.members));
+    while (all && rd_kafka_header_get_all(all, headers.count, &name, &value, &len) == RD_KAFKA_RESP_ERR_NO_ERROR)
+        headers.members[headers.count++] = (struct member){ view_of(name), value_string((struct view){ value ? value : "", len }) };
+    buffer_init(&key);
+    buffer_init(&payload);
 
     const struct member columns[] = {
         { VIEW("topic"), value_string(view_of(rd_kafka_topic_name(m->rkt))) },
-        { VIEW("key"), value_string((struct view){ m->key ? m->key : "", m->key_len }) },
-        { VIEW("value"), value_string((struct view){ m->payload ? m->payload : "", m->len }) },
+        { VIEW("key"), encode(source->key_encoding_mode, m->key, m->key_len, &key) },
+        { VIEW("value"), encode(source->value_encoding_mode, m->payload, m->len, &payload) },
         { VIEW("partition"), value_int(m->partition) },
         { VIEW("offset"), value_int(m->offset) },
         { VIEW("ts"), value_int(ts) },
@@ -75,6 +93,9 @@ static void take(struct inflow *to, const rd_kafka_message_t *m)
     };
 
     inflow_take(to, columns, ARRAY_LEN(columns));
+    free(headers.members);
+    buffer_fini(&key);
+    buffer_fini(&payload);
 }
 
 static bool receive(void *link, struct inflow *to, char *error, size_t error_size)
@@ -89,14 +110,15 @@ static bool receive(void *link, struct inflow *to, char *error, size_t error_siz
         /* What is there already comes along; else it is looked every now and then whether the node stops. */
         rd_kafka_message_t *m = rd_kafka_consumer_poll(l->consumer, count ? 1 : 100);
 
+        e = l->assign_error;
         if (!m && (count > 0 || clock_monotonic_ms() >= until_ms))
             break;
         if (!m)
             continue;
         if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR) {
-            take(to, m);
+            take(l->place->parameters, to, m);
             count++;
-        } else if (m->err != RD_KAFKA_RESP_ERR__PARTITION_EOF && m->err != RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART) {
+        } else if (m->err != RD_KAFKA_RESP_ERR__PARTITION_EOF) {
             e = m->err;
         }
         rd_kafka_message_destroy(m);
@@ -111,23 +133,115 @@ static bool receive(void *link, struct inflow *to, char *error, size_t error_siz
     return e == RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 
+/* ---- where a partition begins ---- */
+
+static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *error, size_t error_size);
+
+static bool lacks_offset(const rd_kafka_topic_partition_list_t *partitions)
+{
+    for (int i = 0; i < partitions->cnt; i++)
+        if (partitions->elems[i].offset < 0)
+            return true;
+    return false;
+}
+
+/* Version 0.1.0 named the default group mainspring:TYPE:NAME. A source goes on where that group stopped. */
+static rd_kafka_resp_err_t adopt_legacy_offsets(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
+{
+    rd_kafka_topic_partition_list_t *legacy = rd_kafka_topic_partition_list_copy(partitions);
+    rd_kafka_resp_err_t              e = RD_KAFKA_RESP_ERR__TRANSPORT;
+    char                             group[300], error[200];
+    rd_kafka_t                      *reader;
+
+    (void)snprintf(group, sizeof(group), "mainspring:%s", l->place->id);
+    reader = open_consumer(l, group, error, sizeof(error));
+    if (reader) {
+        e = rd_kafka_committed(reader, legacy, OFFSETS_TIMEOUT_MS);
+        rd_kafka_destroy_flags(reader, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+    }
+    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
+        rd_kafka_topic_partition_t *p = &partitions->elems[i];
+
+        if (p->offset < 0)
+            p->offset = rd_kafka_topic_partition_list_find(legacy, p->topic, p->partition)->offset;
+    }
+    rd_kafka_topic_partition_list_destroy(legacy);
+    return e == RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED ? RD_KAFKA_RESP_ERR_NO_ERROR : e;
+}
+
+static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
+{
+    const struct kafka_source *source = l->place->parameters;
+    rd_kafka_resp_err_t        e = rd_kafka_committed(l->consumer, partitions, OFFSETS_TIMEOUT_MS);
+
+    if (e != RD_KAFKA_RESP_ERR_NO_ERROR || !lacks_offset(partitions))
+        return e;
+    if (!*source->group_id)
+        e = adopt_legacy_offsets(l, partitions);
+    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
+        rd_kafka_topic_partition_t *p = &partitions->elems[i];
+        int64_t                     earliest = 0, latest = 0;
+
+        if (p->offset >= 0)
+            continue;
+        e = rd_kafka_query_watermark_offsets(l->consumer, p->topic, p->partition, &earliest, &latest,
+                                             OFFSETS_TIMEOUT_MS);
+        p->offset = strcmp(source->offset_reset_policy, "earliest") == 0 ? earliest : latest;
+    }
+    return e == RD_KAFKA_RESP_ERR_NO_ERROR ? rd_kafka_commit(l->consumer, partitions, 0) : e;
+}
+
+static void on_rebalance(rd_kafka_t *k, rd_kafka_resp_err_t event, rd_kafka_topic_partition_list_t *partitions,
+                         void *opaque)
+{
+    struct link_kafka *l = opaque;
+    bool               assigns = event == RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS && !l->closing;
+
+    if (assigns && partitions->cnt > 0)
+        l->assign_error = commit_first_positions(l, partitions);
+    assigns = assigns && l->assign_error == RD_KAFKA_RESP_ERR_NO_ERROR;
+    (void)rd_kafka_assign(k, assigns ? partitions : NULL);
+    l->assigned |= assigns;
+}
+
 /* ---- life ---- */
 
-static void read_source(struct kafka_settings *s, const struct connector_place *p)
+static bool is_encoding_mode(const char *mode)
+{
+    return strcmp(mode, "none") == 0 || strcmp(mode, "base64") == 0;
+}
+
+static bool validate(const struct connector_place *p, struct buffer *why)
 {
     const struct kafka_source *source = p->parameters;
-    char                       group[300];
 
-    (void)snprintf(group, sizeof(group), "mainspring:%s", p->id);
-    kafka_set(s, "group.id", source && *source->group_id ? source->group_id : group);
-    kafka_set(s, "enable.auto.commit", "false");
-    kafka_set_number(s, "session.timeout.ms", 10000);    /* after a crash nobody has our partitions for so long */
-    kafka_set_number(s, "queued.max.messages.kbytes", 16 * 1024);    /* fetched, and not taken yet */
-    if (!source)
-        return;
-    kafka_set(s, "auto.offset.reset", strcmp(source->offset_reset_policy, "earliest") == 0 ? "earliest" : "latest");
-    kafka_set_number(s, "fetch.wait.max.ms", source->max_wait_time);
-    kafka_set_number(s, "fetch.message.max.bytes", max_u64(source->max_batch_bytes, 1000));
+    if (source && !*source->topic)
+        buffer_printf(why, "topic is missing");
+    else if (source && (!is_encoding_mode(source->key_encoding_mode) || !is_encoding_mode(source->value_encoding_mode)))
+        buffer_printf(why, "key_encoding_mode and value_encoding_mode should be none or base64");
+    else
+        return kafka_validate(p, why);
+    return false;
+}
+
+static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *error, size_t error_size)
+{
+    const struct kafka_source *source = l->place->parameters;
+    struct kafka_settings      s = { .conf = rd_kafka_conf_new() };
+
+    kafka_set_server(&s, l->place, l->place->server, &l->tls);
+    kafka_set(&s, "group.id", group);
+    kafka_set(&s, "enable.auto.commit", "false");
+    kafka_set(&s, "auto.offset.reset", "earliest");    /* applies only when retention has passed the committed offset */
+    kafka_set_number(&s, "session.timeout.ms", 10000);    /* after a crash nobody has our partitions for so long */
+    kafka_set_number(&s, "queued.max.messages.kbytes", 16 * 1024);    /* fetched, and not taken yet */
+    if (source) {
+        kafka_set_number(&s, "fetch.wait.max.ms", source->max_wait_time);
+        kafka_set_number(&s, "fetch.message.max.bytes", max_u64(source->max_batch_bytes, 1000));
+    }
+    rd_kafka_conf_set_opaque(s.conf, l);
+    rd_kafka_conf_set_rebalance_cb(s.conf, on_rebalance);
+    return kafka_open(&s, RD_KAFKA_CONSUMER, l->place, error, error_size);
 }
 
 static bool subscribe(struct link_kafka *l, char *error, size_t error_size)
@@ -148,26 +262,26 @@ static enum status open_link(const struct connector_place *p, void **out, char *
 {
     const struct kafka_server *server = p->server;
     const struct kafka_source *source = p->parameters;
-    struct kafka_settings      s = { .conf = NULL };
-    struct link_kafka         *l;
+    struct link_kafka         *l = mem_zalloc(sizeof(*l));
+    char                       group[300];
 
-    if (source && !*source->topic) {
-        (void)snprintf(error, error_size, "topic is missing");
-        return ST_INVALID;
-    }
-    l = mem_zalloc(sizeof(*l));
     l->place = p;
-    s.conf = rd_kafka_conf_new();
     tls_files_init(&l->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
-    kafka_set_server(&s, p, server, &l->tls);
-    read_source(&s, p);
-    l->consumer = kafka_open(&s, RD_KAFKA_CONSUMER, p, error, error_size);
+    (void)snprintf(group, sizeof(group), "emqx-kafka-consumer-%s", strchr(p->id, ':') + 1);
+    l->consumer = open_consumer(l, source && *source->group_id ? source->group_id : group, error, error_size);
     if (l->consumer && (!source || subscribe(l, error, error_size))) {
         *out = l;
         return ST_OK;
     }
     close_link(l);
-    return s.error[0] ? ST_INVALID : ST_IO;
+    return ST_IO;
+}
+
+static bool is_ready(const void *link)
+{
+    const struct link_kafka *l = link;
+
+    return l->assigned || !l->place->is_source;
 }
 
 static bool check(void *link, char *error, size_t error_size)
@@ -183,6 +297,8 @@ const struct connector_type connector_kafka_consumer = {
     .server = kafka_server_schema,
     .source = kafka_source_schema,
     .inflight = 1,
+    .validate = validate,
+    .is_ready = is_ready,
     .open = open_link,
     .close = close_link,
     .check = check,

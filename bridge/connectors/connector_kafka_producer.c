@@ -3,11 +3,15 @@
  *
  * The producer is idempotent: what librdkafka repeats arrives once, and in order. What we
  * repeat, after a crash, has the same header record-id.
+ *
+ * Kafka accepts or rejects a record batch as a whole, and librdkafka reports the error for each of its messages. So no more is
+ * handed over at once than fits into one batch for each partition: a rejected batch is then not overtaken by a later one.
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bridge/connectors/kafka.h"
+#include "bridge/delivery/bisect.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 
@@ -20,8 +24,8 @@
     F(STRING,   required_acks, "all_isr",           NULL, "all_isr, leader_only or none.")            \
     F(STRING,   kafka_headers, "",                  NULL, "Headers from a map: ${pub_props.User-Property}.")     \
     F(RAW,      kafka_ext_headers, NULL,            NULL, "[{ kafka_ext_header_key, kafka_ext_header_value }].") \
-    F(BYTES,    max_batch_bytes, "896KB",           NULL, "Largest request.")                         \
-    F(DURATION, max_linger_time, "0ms",             NULL, "How long the client waits for more.")      \
+    F(BYTES,    max_batch_bytes, "896KB",           NULL, "Largest batch; a larger record goes alone.") \
+    F(DURATION, max_linger_time, "0ms",             NULL, "No effect: see resource_opts.batch_time.") \
     F(BYTES,    max_linger_bytes, "10MB",           NULL, "No effect.")                               \
     F(UINT,     max_inflight, "10",                 NULL, "No effect: an idempotent producer uses five.")         \
     F(STRING,   kafka_header_value_encode_mode, "none", NULL, "No effect.")                           \
@@ -32,7 +36,14 @@
     F(DURATION, sync_query_timeout, "5s",           NULL, "No effect.")
 CONF_SECTION(kafka_action, ACTION)
 
-enum { HEADERS_MAX = 32 };
+enum {
+    HEADERS_MAX = 32,
+    TOPIC_NAME_MAX = 249,
+    RECORD_OVERHEAD = 64,      /* bytes of lengths, offset and time; more than enough also for a batch's header */
+    HEADER_OVERHEAD = 10,
+    MESSAGE_MAX = 1000000000,  /* librdkafka's highest limit: the server decides */
+    LINGER_MS = 900,           /* rd_kafka_flush() ends it; it has to be below message.timeout.ms */
+};
 
 struct link_kafka {
     const struct connector_place *place;
@@ -45,7 +56,8 @@ struct link_kafka {
     size_t                        more_count;
     /* of the batch at hand */
     struct batch              *delivery;
-    size_t                        under_way;
+    size_t                        under_way, bytes_under_way;
+    enum request_result           result;
 };
 
 static void close_link(void *link)
@@ -73,16 +85,31 @@ static void close_link(void *link)
 
 /* ---- one record ---- */
 
-static enum delivery_outcome outcome_of(rd_kafka_resp_err_t e)
+static enum request_result classify(rd_kafka_resp_err_t e)
 {
     switch (e) {
-    case RD_KAFKA_RESP_ERR_NO_ERROR: return DELIVERY_DONE;
     case RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE:
+    case RD_KAFKA_RESP_ERR_RECORD_LIST_TOO_LARGE:
     case RD_KAFKA_RESP_ERR_INVALID_MSG_SIZE:
     case RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP:
-    case RD_KAFKA_RESP_ERR_INVALID_RECORD: return DELIVERY_REFUSED;
-    default: return DELIVERY_AGAIN;
+    case RD_KAFKA_RESP_ERR_INVALID_RECORD: return REQUEST_REFUSED;
+    case RD_KAFKA_RESP_ERR__UNKNOWN_TOPIC:
+    case RD_KAFKA_RESP_ERR_UNKNOWN_TOPIC_OR_PART:
+    case RD_KAFKA_RESP_ERR_TOPIC_EXCEPTION:
+    case RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED:
+    case RD_KAFKA_RESP_ERR_POLICY_VIOLATION:
+    case RD_KAFKA_RESP_ERR_UNKNOWN: return REQUEST_DOUBTED;
+    default: return REQUEST_UNAVAILABLE;    /* librdkafka has retried it until message.timeout.ms */
     }
+}
+
+/* Of several errors, the one that blames the record least counts. */
+static void note_error(struct link_kafka *l, rd_kafka_resp_err_t e)
+{
+    if (classify(e) <= l->result)
+        return;
+    l->result = classify(e);
+    (void)snprintf(l->delivery->error, sizeof(l->delivery->error), "%s", rd_kafka_err2str(e));
 }
 
 static void on_delivered(rd_kafka_t *k, const rd_kafka_message_t *m, void *opaque)
@@ -93,10 +120,10 @@ static void on_delivered(rd_kafka_t *k, const rd_kafka_message_t *m, void *opaqu
     if (!l->delivery)
         return;    /* of a batch that was given up */
     l->under_way--;
-    if (outcome_of(m->err) == DELIVERY_DONE)
+    if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR)
         ((struct delivery_item *)m->_private)->outcome = DELIVERY_DONE;
     else
-        delivery_judge(l->delivery, m->_private, outcome_of(m->err), "%s", rd_kafka_err2str(m->err));
+        note_error(l, m->err);
 }
 
 static void add_header(rd_kafka_headers_t *all, struct view name, struct view value)
@@ -141,56 +168,119 @@ static rd_kafka_headers_t *make_headers(struct link_kafka *l, struct batch *d, s
     return all;
 }
 
-static void produce(struct link_kafka *l, struct batch *d, struct delivery_item *item)
+static bool is_topic_name(struct view name)
 {
-    rd_kafka_headers_t *headers = make_headers(l, d, item);
-    struct buffer       topic, key, value, time;
-    rd_kafka_resp_err_t e;
-    double              ms;
+    static const char legal[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
 
-    buffer_init(&topic);
+    for (size_t i = 0; i < name.len; i++)
+        if (!name.p[i] || !strchr(legal, name.p[i]))
+            return false;
+    return name.len > 0 && name.len <= TOPIC_NAME_MAX && !view_eq_str(name, ".") && !view_eq_str(name, "..");
+}
+
+static size_t headers_size(const rd_kafka_headers_t *all)
+{
+    const char *name;
+    const void *value;
+    size_t      len, bytes = 0;
+
+    for (size_t i = 0; rd_kafka_header_get_all(all, i, &name, &value, &len) == RD_KAFKA_RESP_ERR_NO_ERROR; i++)
+        bytes += strlen(name) + len + HEADER_OVERHEAD;
+    return bytes;
+}
+
+/* Each message ends in time: message.timeout.ms. */
+static void flush(struct link_kafka *l)
+{
+    while (l->under_way > 0 && !atomic_load(l->place->stopping))
+        (void)rd_kafka_flush(l->producer, 100);
+    l->bytes_under_way = 0;
+}
+
+static int64_t timestamp_of(struct link_kafka *l, struct batch *d, const struct delivery_item *item)
+{
+    struct buffer text;
+    double        ms;
+    bool          given;
+
+    buffer_init(&text);
+    delivery_text(d, item, l->timestamp, &text);
+    given = text_is_number(buffer_view(&text), &ms) && ms > -9e18 && ms < 9e18;
+    buffer_fini(&text);
+    return given ? (int64_t)ms : (int64_t)item->time_ms;
+}
+
+static void produce(struct link_kafka *l, struct batch *d, struct delivery_item *item, const char *topic)
+{
+    const struct kafka_action *a = l->place->parameters;
+    rd_kafka_headers_t        *headers = make_headers(l, d, item);
+    struct buffer              key, value;
+    size_t                     bytes;
+
     buffer_init(&key);
     buffer_init(&value);
-    buffer_init(&time);
-    delivery_text(d, item, l->topic, &topic);
-    buffer_append(&topic, "", 1);
     delivery_text(d, item, l->key, &key);
     delivery_text(d, item, l->value, &value);
-    delivery_text(d, item, l->timestamp, &time);
-    if (!text_is_number(buffer_view(&time), &ms))
-        ms = (double)item->time_ms;
-    e = rd_kafka_producev(
-        l->producer, RD_KAFKA_V_TOPIC(buffer_view(&topic).p), RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
-        RD_KAFKA_V_KEY(buffer_view(&key).p, buffer_len(&key)),
-        RD_KAFKA_V_VALUE((void *)(uintptr_t)buffer_view(&value).p, buffer_len(&value)),
-        RD_KAFKA_V_TIMESTAMP((int64_t)ms), RD_KAFKA_V_HEADERS(headers), RD_KAFKA_V_OPAQUE(item), RD_KAFKA_V_END);
-    if (e == RD_KAFKA_RESP_ERR_NO_ERROR) {
-        l->under_way++;
-    } else {
-        rd_kafka_headers_destroy(headers);
-        delivery_judge(d, item, outcome_of(e), "%s", rd_kafka_err2str(e));
+    bytes = buffer_len(&key) + buffer_len(&value) + headers_size(headers) + RECORD_OVERHEAD;
+    if (l->bytes_under_way + bytes + RECORD_OVERHEAD > a->max_batch_bytes)
+        flush(l);
+    if (l->result == REQUEST_ACCEPTED) {
+        rd_kafka_resp_err_t e =
+            rd_kafka_producev(l->producer, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
+                              RD_KAFKA_V_KEY(buffer_view(&key).p, buffer_len(&key)),
+                              RD_KAFKA_V_VALUE((void *)(uintptr_t)buffer_view(&value).p, buffer_len(&value)),
+                              RD_KAFKA_V_TIMESTAMP(timestamp_of(l, d, item)), RD_KAFKA_V_HEADERS(headers),
+                              RD_KAFKA_V_OPAQUE(item), RD_KAFKA_V_END);
+
+        if (e == RD_KAFKA_RESP_ERR_NO_ERROR) {
+            headers = NULL;    /* now librdkafka's */
+            l->under_way++;
+            l->bytes_under_way += bytes;
+        } else {
+            note_error(l, e);
+        }
     }
-    buffer_fini(&topic);
+    if (headers)
+        rd_kafka_headers_destroy(headers);
     buffer_fini(&key);
     buffer_fini(&value);
-    buffer_fini(&time);
+}
+
+static enum request_result produce_all(void *link, struct batch *d, struct delivery_item *const *items, size_t count)
+{
+    struct link_kafka *l = link;
+    struct buffer      topic;
+
+    buffer_init(&topic);
+    l->delivery = d;
+    l->result = REQUEST_ACCEPTED;
+    for (size_t i = 0; i < count && l->result == REQUEST_ACCEPTED; i++) {
+        buffer_clear(&topic);
+        delivery_text(d, items[i], l->topic, &topic);
+        if (is_topic_name(buffer_view(&topic))) {
+            buffer_append(&topic, "", 1);
+            produce(l, d, items[i], buffer_view(&topic).p);
+        } else {
+            delivery_judge(d, items[i], DELIVERY_REFUSED,
+                           "a Kafka topic name has only letters, digits and ._-, not \"%.*s\"",
+                           (int)min_size(buffer_len(&topic), 80), buffer_view(&topic).p);
+        }
+    }
+    flush(l);
+    l->delivery = NULL;
+    buffer_fini(&topic);
+    if (l->under_way > 0) {
+        (void)snprintf(d->error, sizeof(d->error), "the node stops");
+        return REQUEST_RECONNECT;
+    }
+    if (rd_kafka_fatal_error(l->producer, d->error, sizeof(d->error)) != RD_KAFKA_RESP_ERR_NO_ERROR)
+        return REQUEST_RECONNECT;
+    return l->result;
 }
 
 static bool send_batch(void *link, struct batch *d)
 {
-    struct link_kafka *l = link;
-    char               why[160];
-
-    l->delivery = d;
-    for (size_t i = 0; i < d->count; i++)
-        produce(l, d, &d->items[i]);
-    while (l->under_way > 0 && !atomic_load(l->place->stopping))    /* each ends in time: message.timeout.ms */
-        (void)rd_kafka_poll(l->producer, 100);
-    l->delivery = NULL;
-    if (l->under_way == 0 && rd_kafka_fatal_error(l->producer, why, sizeof(why)) == RD_KAFKA_RESP_ERR_NO_ERROR)
-        return true;
-    (void)snprintf(d->error, sizeof(d->error), "%s", l->under_way ? "the node stops" : why);
-    return false;
+    return bisect_send(link, d, produce_all);
 }
 
 /* ---- life ---- */
@@ -211,7 +301,21 @@ static void read_more_headers(struct link_kafka *l, const struct conf_value *lis
     }
 }
 
-static bool read_action(struct link_kafka *l, struct kafka_settings *s, char *error, size_t error_size)
+static bool validate(const struct connector_place *p, struct buffer *why)
+{
+    const struct kafka_action *a = p->parameters;
+
+    if (a && !strstr(a->topic, "${") && !is_topic_name(view_of(a->topic)))
+        buffer_printf(why, "topic should have 1 to %d letters, digits and ._-", TOPIC_NAME_MAX);
+    else if (a && a->kafka_ext_headers && a->kafka_ext_headers->type == CONF_V_ARRAY &&
+             a->kafka_ext_headers->count > HEADERS_MAX)
+        buffer_printf(why, "kafka_ext_headers has more than %d entries", HEADERS_MAX);
+    else
+        return kafka_validate(p, why);
+    return false;
+}
+
+static void read_action(struct link_kafka *l, struct kafka_settings *s)
 {
     const struct kafka_action *a = l->place->parameters;
     bool                       all = !a || strcmp(a->required_acks, "all_isr") == 0;
@@ -220,24 +324,22 @@ static bool read_action(struct link_kafka *l, struct kafka_settings *s, char *er
     kafka_set(s, "enable.idempotence", all ? "true" : "false");
     kafka_set(s, "queue.buffering.max.messages", "100000");
     if (!a)
-        return true;
-    if (!*a->topic) {
-        (void)snprintf(error, error_size, "topic is missing");
-        return false;
-    }
+        return;
     if (!all)
         kafka_set(s, "acks", strcmp(a->required_acks, "none") == 0 ? "0" : "1");
     kafka_set(s, "compression.codec", strcmp(a->compression, "no_compression") == 0 ? "none" : a->compression);
     kafka_set(s, "partitioner", strcmp(a->partition_strategy, "key_dispatch") == 0 ? "murmur2_random" : "random");
-    kafka_set_number(s, "linger.ms", a->max_linger_time);
-    kafka_set_number(s, "message.max.bytes", max_u64(a->max_batch_bytes, 1000));
+    kafka_set_number(s, "linger.ms", LINGER_MS);
+    kafka_set_number(s, "batch.size", min_u64(max_u64(a->max_batch_bytes, 1000), MESSAGE_MAX));
+    kafka_set_number(s, "message.max.bytes", MESSAGE_MAX);
+    kafka_set_number(s, "topic.metadata.propagation.max.ms",
+                     5000); /* a record for a missing topic delays its batch so long */
     l->topic = template_new(view_of(a->topic));
     l->key = member(a->message, "key", "${.clientid}");
     l->value = member(a->message, "value", "${.}");
     l->timestamp = member(a->message, "timestamp", "${.timestamp}");
     l->headers = *a->kafka_headers ? template_new(view_of(a->kafka_headers)) : NULL;
     read_more_headers(l, a->kafka_ext_headers);
-    return true;
 }
 
 static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
@@ -245,22 +347,19 @@ static enum status open_link(const struct connector_place *p, void **out, char *
     const struct kafka_server *server = p->server;
     struct kafka_settings      s = { .conf = rd_kafka_conf_new() };
     struct link_kafka         *l = mem_zalloc(sizeof(*l));
-    enum status                st = ST_INVALID;
+    enum status                st;
 
     l->place = p;
     tls_files_init(&l->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
     kafka_set_server(&s, p, server, &l->tls);
     rd_kafka_conf_set_opaque(s.conf, l);
     rd_kafka_conf_set_dr_msg_cb(s.conf, on_delivered);
-    if (read_action(l, &s, error, error_size)) {
-        st = s.error[0] ? ST_INVALID : ST_IO;
-        l->producer = kafka_open(&s, RD_KAFKA_PRODUCER, p, error, error_size);
-        if (l->producer) {
-            *out = l;
-            return ST_OK;
-        }
-    } else {
-        rd_kafka_conf_destroy(s.conf);
+    read_action(l, &s);
+    st = s.error[0] ? ST_INVALID : ST_IO;
+    l->producer = kafka_open(&s, RD_KAFKA_PRODUCER, p, error, error_size);
+    if (l->producer) {
+        *out = l;
+        return ST_OK;
     }
     close_link(l);
     return st;
@@ -279,6 +378,7 @@ const struct connector_type connector_kafka_producer = {
     .server = kafka_server_schema,
     .action = kafka_action_schema,
     .inflight = 1000,
+    .validate = validate,
     .open = open_link,
     .close = close_link,
     .check = check,

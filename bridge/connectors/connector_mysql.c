@@ -1,15 +1,16 @@
-/* connector_mysql.c - a prepared statement, a batch in one transaction; should a record be refused, each by itself. MariaDB gets the
- * records of a batch together, MySQL one after the other. */
+/* connector_mysql.c - a prepared statement, and a batch in one transaction. MariaDB gets the records of a batch together,
+ * MySQL one after the other. */
 #include <errmsg.h>
 #include <mysqld_error.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/delivery/connector.h"
+#include "bridge/connectors/sql_action.h"
+#include "bridge/delivery/bisect.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/db/mysql.h"
 #include "broker/lib/client/sql_statement.h"
 #include "broker/lib/client/tls_files.h"
+#include "broker/lib/db/mysql.h"
 
 #define SERVER(F)                                                                              \
     F(STRING,   server, "127.0.0.1:3306", NULL, "Server address, as HOST[:PORT].")             \
@@ -34,7 +35,8 @@ struct link_mysql {
     struct tls_files      tls;
     char                 *host;
     struct text_template *sql;
-    size_t                rows_max;    /* bytes of records that go together; 0: the server or the statement is not of that kind */
+    size_t                rows_max;    /* bytes of records that go together; 0: the server takes one at a time */
+    bool                  one_by_one;  /* the server takes this statement for one record at a time */
 };
 
 static void close_link(void *link)
@@ -53,117 +55,161 @@ static void close_link(void *link)
 
 /* ---- sending ---- */
 
-enum taken { TAKEN, NOT_TAKEN, LOST };
-
-static bool is_lost(unsigned number)
+/* Many errors have the SQLSTATE HY000 or 01000, so the number decides first. Numbers without a name are MySQL 8's. */
+static enum request_result classify(unsigned number, const char *state)
 {
-    return number >= CR_MIN_ERROR && number <= CR_MAX_ERROR;
+    static const struct {
+        unsigned            number;
+        enum request_result result;
+    } known[] = {
+        { WARN_DATA_TRUNCATED, REQUEST_REFUSED },
+        { ER_TRUNCATED_WRONG_VALUE_FOR_FIELD, REQUEST_REFUSED },
+        { ER_INVALID_CHARACTER_STRING, REQUEST_REFUSED },
+        { ER_SIGNAL_EXCEPTION, REQUEST_REFUSED },
+        { 3819, REQUEST_REFUSED },                           /* a CHECK constraint is violated */
+        { 3854, REQUEST_REFUSED },                           /* a string cannot be converted */
+        { ER_OPTION_PREVENTS_STATEMENT, REQUEST_RECONNECT }, /* read_only: no longer the primary */
+        { ER_CANT_EXECUTE_IN_READ_ONLY_TRANSACTION, REQUEST_RECONNECT },
+        { ER_READ_ONLY_MODE, REQUEST_RECONNECT },
+        { ER_OPEN_AS_READONLY, REQUEST_RECONNECT },
+        { ER_UNKNOWN_COM_ERROR, REQUEST_RECONNECT },         /* a Galera node outside the primary component */
+        { ER_SERVER_SHUTDOWN, REQUEST_RECONNECT },
+        { ER_NEED_REPREPARE, REQUEST_RECONNECT },
+        { ER_UNKNOWN_STMT_HANDLER, REQUEST_RECONNECT },
+        { ER_NO_SUCH_TABLE, REQUEST_UNAVAILABLE },
+        { ER_BAD_FIELD_ERROR, REQUEST_UNAVAILABLE },
+        { ER_SP_DOES_NOT_EXIST, REQUEST_UNAVAILABLE },
+        { ER_TABLEACCESS_DENIED_ERROR, REQUEST_UNAVAILABLE },
+        { ER_LOCK_DEADLOCK, REQUEST_UNAVAILABLE },
+        { ER_LOCK_WAIT_TIMEOUT, REQUEST_UNAVAILABLE },
+        { ER_RECORD_FILE_FULL, REQUEST_UNAVAILABLE },
+        { ER_DISK_FULL, REQUEST_UNAVAILABLE },
+        { ER_OUT_OF_RESOURCES, REQUEST_UNAVAILABLE },
+        { ER_NO_DEFAULT_FOR_FIELD, REQUEST_UNAVAILABLE },    /* the table has a column that the statement lacks */
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (number == known[i].number)
+            return known[i].result;
+    if ((number >= CR_MIN_ERROR && number <= CR_MAX_ERROR) || strncmp(state, "08", 2) == 0)
+        return REQUEST_LOST;
+    if (strncmp(state, "22", 2) == 0 || strncmp(state, "23", 2) == 0)    /* data, constraints */
+        return REQUEST_REFUSED;
+    return REQUEST_DOUBTED;
 }
 
-/* Class 22, data, and 23, constraints, will not be taken later either. */
-static enum delivery_outcome outcome_of(const char *state)
-{
-    return strncmp(state, "22", 2) == 0 || strncmp(state, "23", 2) == 0 ? DELIVERY_REFUSED : DELIVERY_AGAIN;
-}
-
-static enum taken say_why(struct link_mysql *l, struct batch *d, enum delivery_outcome *why)
+static enum request_result statement_error(struct link_mysql *l, struct batch *d)
 {
     (void)snprintf(d->error, sizeof(d->error), "%s", mysql_stmt_error(l->statement));
-    *why = outcome_of(mysql_stmt_sqlstate(l->statement));
-    return is_lost(mysql_stmt_errno(l->statement)) ? LOST : NOT_TAKEN;
+    return classify(mysql_stmt_errno(l->statement), mysql_stmt_sqlstate(l->statement));
 }
 
-static enum taken execute(struct link_mysql *l, struct batch *d, struct delivery_item *item, enum delivery_outcome *why)
+/* CALL and RETURNING give results, which have to be read before the next command. */
+static bool discard_results(MYSQL_STMT *s)
 {
-    struct view values[MYSQL_PARAMETERS_MAX];
+    int next = 0;
 
-    if (!delivery_parameters(d, item, l->sql, values) ||
-        mysql_execute(l->statement, values, template_name_count(l->sql)))
-        return TAKEN;
-    return say_why(l, d, why);
-}
-
-static enum taken execute_each(struct link_mysql *l, struct batch *d, size_t from, size_t to,
-                               enum delivery_outcome *why)
-{
-    enum taken taken = TAKEN;
-
-    for (size_t i = from; taken == TAKEN && i < to; i++)
-        if (d->items[i].outcome == DELIVERY_AGAIN)
-            taken = execute(l, d, &d->items[i], why);
-    return taken;
-}
-
-static enum taken execute_together(struct link_mysql *l, struct batch *d, size_t from, size_t to,
-                                   enum delivery_outcome *why)
-{
-    size_t       count = template_name_count(l->sql), rows = 0;
-    struct view *values = mem_alloc((to - from) * count * sizeof(*values));
-    bool         fit, ok;
-
-    for (size_t i = from; i < to; i++)
-        if (d->items[i].outcome == DELIVERY_AGAIN &&
-            delivery_parameters(d, &d->items[i], l->sql, &values[rows * count]))
-            rows++;
-    fit = mysql_rows_size(values, count, rows) <= l->rows_max;
-    ok = rows == 0 || (fit && mysql_execute_rows(l->statement, values, count, rows));
-    free(values);
-    if (ok)
-        return TAKEN;
-    if (fit && mysql_stmt_errno(l->statement) != ER_UNSUPPORTED_PS)
-        return say_why(l, d, why);
-    if (fit)
-        l->rows_max = 0;
-    return execute_each(l, d, from, to, why);
-}
-
-/* [from, to) in one transaction. */
-static enum taken send_together(struct link_mysql *l, struct batch *d, size_t from, size_t to)
-{
-    enum delivery_outcome why = DELIVERY_AGAIN;
-    enum taken            taken = mysql_query(l->mysql, "START TRANSACTION") == 0 ? TAKEN : LOST;
-
-    if (taken == TAKEN)
-        taken = l->rows_max > 0 && to - from > 1 ? execute_together(l, d, from, to, &why)
-                                                 : execute_each(l, d, from, to, &why);
-    if (taken != LOST && mysql_query(l->mysql, taken == TAKEN ? "COMMIT" : "ROLLBACK") != 0)
-        taken = LOST;
-    if (taken == LOST && !d->error[0])
-        (void)snprintf(d->error, sizeof(d->error), "%s", mysql_error(l->mysql));
-    for (size_t i = from; taken != LOST && i < to; i++) {
-        if (d->items[i].outcome != DELIVERY_AGAIN)
-            continue;
-        if (taken == TAKEN)
-            d->items[i].outcome = DELIVERY_DONE;
-        else if (to - from == 1)
-            delivery_judge(d, &d->items[i], why, "%s", d->error);
+    while (next == 0) {
+        if (mysql_stmt_field_count(s) > 0 && (mysql_stmt_store_result(s) != 0 || mysql_stmt_free_result(s)))
+            return false;
+        next = mysql_stmt_more_results(s) ? mysql_stmt_next_result(s) : -1;
     }
-    return taken;
+    return next < 0;
+}
+
+/* False: the item was refused. */
+static bool fill(struct link_mysql *l, struct batch *d, struct delivery_item *item, struct view *values)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < template_name_count(l->sql); i++) {
+        struct value v;
+
+        if (!delivery_value(d, item, l->sql, i, &v))
+            v = (struct value){ .type = VALUE_NULL };
+        if (v.type == VALUE_BOOL)    /* BOOLEAN is a number there */
+            v = value_int(v.truth);
+        if (!delivery_parameter(d, item, &v, &values[i]))
+            return false;
+        bytes += values[i].len;
+    }
+    if (l->rows_max == 0 || bytes < l->rows_max)
+        return true;
+    delivery_judge(d, item, DELIVERY_REFUSED, "the record is larger than the server's max_allowed_packet of %zu bytes",
+                   l->rows_max);
+    return false;
+}
+
+static enum request_result execute(struct link_mysql *l, struct batch *d, const struct view *values, size_t rows)
+{
+    size_t count = template_name_count(l->sql);
+
+    if (rows > 1 && !l->one_by_one && mysql_rows_size(values, count, rows) <= l->rows_max) {
+        if (mysql_execute_rows(l->statement, values, count, rows) && discard_results(l->statement))
+            return REQUEST_ACCEPTED;
+        if (mysql_stmt_errno(l->statement) != ER_UNSUPPORTED_PS)
+            return statement_error(l, d);
+        l->one_by_one = true;
+    }
+    for (size_t i = 0; i < rows; i++)
+        if (!mysql_execute(l->statement, &values[i * count], count) || !discard_results(l->statement))
+            return statement_error(l, d);
+    return REQUEST_ACCEPTED;
+}
+
+static enum request_result connection_error(struct link_mysql *l, struct batch *d)
+{
+    (void)snprintf(d->error, sizeof(d->error), "%s", mysql_error(l->mysql));
+    return REQUEST_RECONNECT;
+}
+
+static enum request_result send_transaction(void *link, struct batch *d, struct delivery_item *const *items,
+                                            size_t count)
+{
+    struct link_mysql  *l = link;
+    size_t              width = template_name_count(l->sql), rows = 0;
+    struct view        *values;
+    enum request_result result;
+
+    if (mysql_query(l->mysql, "START TRANSACTION") != 0)
+        return connection_error(l, d);
+    values = mem_alloc(max_size(count * width, 1) * sizeof(*values));
+    for (size_t i = 0; i < count; i++)
+        rows += fill(l, d, items[i], &values[rows * width]);
+    result = execute(l, d, values, rows);
+    free(values);
+    if (result == REQUEST_ACCEPTED)
+        return mysql_query(l->mysql, "COMMIT") == 0 ? result : connection_error(l, d);
+    if (result == REQUEST_LOST || result == REQUEST_RECONNECT || mysql_query(l->mysql, "ROLLBACK") == 0)
+        return result;
+    return REQUEST_LOST;
 }
 
 static bool send_batch(void *link, struct batch *d)
 {
-    struct link_mysql *l = link;
-    enum taken         taken = send_together(l, d, 0, d->count);
-
-    for (size_t i = 0; taken == NOT_TAKEN && d->count > 1 && i < d->count; i++) {
-        if (d->items[i].outcome != DELIVERY_AGAIN)
-            continue;
-        if (send_together(l, d, i, i + 1) == LOST)
-            return false;
-        if (d->items[i].outcome == DELIVERY_AGAIN)    /* those behind it wait: they are in order */
-            break;
-    }
-    return taken != LOST;
+    return bisect_send(link, d, send_transaction);
 }
 
 /* ---- life ---- */
+
+static bool validate(const struct connector_place *p, struct buffer *why)
+{
+    const struct mysql_action *a = p->parameters;
+
+    return !a || sql_action_validate(a->sql, DIALECT_MYSQL, MYSQL_PARAMETERS_MAX, why);
+}
 
 static bool prepare(struct link_mysql *l, char *error, size_t error_size)
 {
     struct buffer sql;
     bool          ok;
 
+    /* Without a strict mode the server truncates or replaces a value that does not fit, and reports success. */
+    if (mysql_query(l->mysql, "SET SESSION sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES')") !=
+        0) {
+        (void)snprintf(error, error_size, "%s", mysql_error(l->mysql));
+        return false;
+    }
     buffer_init(&sql);
     sql_statement_render(l->sql, false, &sql);
     l->statement = mysql_stmt_init(l->mysql);
@@ -171,6 +217,11 @@ static bool prepare(struct link_mysql *l, char *error, size_t error_size)
     if (!ok)
         (void)snprintf(error, error_size, "%s", l->statement ? mysql_stmt_error(l->statement) : "no memory");
     buffer_fini(&sql);
+    if (ok && mysql_stmt_param_count(l->statement) != template_name_count(l->sql)) {
+        (void)snprintf(error, error_size, "sql has %zu placeholders, but the server finds %lu parameters",
+                       template_name_count(l->sql), mysql_stmt_param_count(l->statement));
+        return false;
+    }
     return ok;
 }
 
@@ -191,8 +242,6 @@ static enum status open_link(const struct connector_place *p, void **out, char *
         l->sql = template_new(view_of(((const struct mysql_action *)p->parameters)->sql));
     if (!server_split_address(s->server, 3306, &l->host, &server.port)) {
         (void)snprintf(error, error_size, "server should be HOST[:PORT]");
-    } else if (l->sql && template_name_count(l->sql) > MYSQL_PARAMETERS_MAX) {
-        (void)snprintf(error, error_size, "the statement has more than %d placeholders", MYSQL_PARAMETERS_MAX);
     } else {
         server.host = l->host;
         l->mysql = mysql_connect_to(&server, error, error_size);
@@ -223,6 +272,7 @@ const struct connector_type connector_mysql = {
     .server = mysql_server_schema,
     .action = mysql_action_schema,
     .inflight = 1000,
+    .validate = validate,
     .open = open_link,
     .close = close_link,
     .check = check,

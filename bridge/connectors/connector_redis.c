@@ -1,13 +1,15 @@
 /* connector_redis.c - a command for each record; a batch is written before the first answer is read. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "bridge/delivery/connector.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/db/redis_cluster.h"
 #include "broker/lib/client/tls_files.h"
+#include "broker/lib/db/redis_cluster.h"
 
+enum { REDIRECTS_MAX = 5 };
 enum { WORDS_MAX = 64, AHEAD_MAX = 128 };    /* commands written before an answer is read: both sides have room for so many */
 
 #define SERVER(F)                                                                              \
@@ -21,6 +23,8 @@ CONF_SECTION(redis_connector, SERVER)
     F(STRING,  server, "127.0.0.1:6379",  NULL, "single: HOST[:PORT].")                        \
     F(STRINGS, servers, "",               NULL, "sentinel: the sentinels; cluster: some of its servers.") \
     F(STRING,  sentinel, "",              NULL, "sentinel: the name they know the master by.") \
+    F(STRING,  sentinel_username, "",     NULL, "sentinel: user at the sentinels, where they have users.") \
+    F(SECRET,  sentinel_password, "",     NULL, "sentinel: password at the sentinels.")        \
     F(STRING,  database, "0",             NULL, "Number of the database.")                     \
     F(STRING,  username, "",              NULL, "User name, if the server uses ACLs.")         \
     F(SECRET,  password, "",              NULL, "Password; file://PATH reads it from a file.") \
@@ -35,7 +39,7 @@ struct link_redis {
     const struct connector_place *place;
     struct redis                 *redis;        /* or */
     struct redis_cluster         *cluster;
-    bool                          has_moved;    /* keys have, from one server of the cluster to another */
+    int                           key_word;     /* which word of the command chooses the cluster's server */
     struct tls_files              tls;
     struct conf_section           settings;
     char                         *host;
@@ -59,100 +63,178 @@ static void close_link(void *link)
 
 /* ---- sending ---- */
 
-/* Of a command the word after its name says where it goes. False: nobody there, with d->error. */
-static bool write_one(struct link_redis *l, struct batch *d, struct delivery_item *item, struct redis **to,
-                      uint64_t deadline_ms)
+/* One record's command, and the server's answer. */
+struct exchange {
+    struct delivery_item *item;
+    struct redis         *server;      /* NULL: not written */
+    char                 *redirect;    /* "MOVED SLOT HOST:PORT" or "ASK ..."; owned */
+};
+
+/* With x->server NULL it chooses the server. False: the batch has to end, with d->error. */
+static bool write_command(struct link_redis *l, struct batch *d, struct exchange *x, uint64_t deadline_ms)
 {
     struct buffer words[WORDS_MAX];
     const char   *argv[WORDS_MAX];
     size_t        lengths[WORDS_MAX];
-    enum status   st = ST_CLOSED;
+    bool          written;
 
     for (int i = 0; i < l->count; i++) {
         buffer_init(&words[i]);
-        delivery_text(d, item, l->words[i], &words[i]);
+        delivery_text(d, x->item, l->words[i], &words[i]);
         argv[i] = buffer_view(&words[i]).p;
         lengths[i] = buffer_len(&words[i]);
     }
-    *to = l->cluster ? redis_cluster_node(l->cluster, buffer_view(&words[l->count > 1]), d->error, sizeof(d->error))
-                     : l->redis;
-    if (*to) {
-        st = redis_write(*to, l->count, argv, lengths, deadline_ms);
-        if (st != ST_OK)
-            (void)snprintf(d->error, sizeof(d->error), "the server ended the connection");
-    }
+    if (!x->server)
+        x->server = l->cluster
+                        ? redis_cluster_node(l->cluster, buffer_view(&words[l->key_word]), d->error, sizeof(d->error))
+                        : l->redis;
+    d->reconnect |= !x->server;
+    written = x->server && redis_write(x->server, l->count, argv, lengths, deadline_ms) == ST_OK;
+    if (x->server && !written)
+        (void)snprintf(d->error, sizeof(d->error), "the server ended the connection");
     for (int i = 0; i < l->count; i++)
         buffer_fini(&words[i]);
-    return st == ST_OK;
+    return written;
 }
 
-/* Full memory, a replica, loading: that passes. What is said of the command itself does not. */
-static enum delivery_outcome outcome_of(const char *error)
+static void judge_error(struct batch *d, struct delivery_item *item, const char *error)
 {
-    static const char *const refused[] = { "WRONGTYPE",        "ERR wrong number", "ERR unknown command",
-                                           "ERR value is not", "ERR syntax",       "ERR hash value" };
+    static const struct {
+        const char           *prefix;
+        enum delivery_outcome outcome;
+        bool                  reconnect;    /* another server has taken over, or may have */
+    } known[] = {
+        { "WRONGTYPE", DELIVERY_REFUSED, false },
+        { "CROSSSLOT", DELIVERY_REFUSED, false },
+        { "ERR value is not", DELIVERY_REFUSED, false },
+        { "ERR syntax", DELIVERY_REFUSED, false },
+        { "ERR hash value", DELIVERY_REFUSED, false },
+        { "READONLY", DELIVERY_AGAIN, true },
+        { "MASTERDOWN", DELIVERY_AGAIN, true },
+        { "CLUSTERDOWN", DELIVERY_AGAIN, true },
+        { "NOAUTH", DELIVERY_AGAIN, true },
+        { "MOVED", DELIVERY_AGAIN, true },
+        { "ASK", DELIVERY_AGAIN, true },
+        { "OOM", DELIVERY_AGAIN, false },
+        { "LOADING", DELIVERY_AGAIN, false },
+        { "BUSY ", DELIVERY_AGAIN, false },
+        { "MISCONF", DELIVERY_AGAIN, false },
+        { "NOREPLICAS", DELIVERY_AGAIN, false },
+        { "NOSCRIPT", DELIVERY_AGAIN, false },
+        { "TRYAGAIN", DELIVERY_AGAIN, false },
+        { "ERR unknown command", DELIVERY_AGAIN, false },
+        { "ERR wrong number", DELIVERY_AGAIN, false },    /* all records have the same number of words */
+    };
+    enum delivery_outcome outcome = DELIVERY_DOUBTED;
+    bool                  reconnect = strstr(error, "-READONLY ") != NULL;    /* from a script, before Redis 7 */
 
-    for (size_t i = 0; i < ARRAY_LEN(refused); i++)
-        if (strncmp(error, refused[i], strlen(refused[i])) == 0)
-            return i == 2 ? DELIVERY_AGAIN
-                          : DELIVERY_REFUSED; /* an unknown command is the statement's fault, not the record's */
-    return DELIVERY_AGAIN;
+    for (size_t i = 0; i < ARRAY_LEN(known); i++) {
+        if (!view_starts_with(view_of(error), view_of(known[i].prefix)))
+            continue;
+        outcome = known[i].outcome;
+        reconnect = known[i].reconnect;
+    }
+    delivery_judge(d, item, reconnect ? DELIVERY_AGAIN : outcome, "%s", error);
+    if (reconnect)
+        (void)snprintf(d->error, sizeof(d->error), "%s", error);
+    d->reconnect |= reconnect;
 }
 
-static bool read_one(struct link_redis *l, struct batch *d, struct delivery_item *item, struct redis *from,
-                     uint64_t deadline_ms)
+static bool read_answer(struct link_redis *l, struct batch *d, struct exchange *x, uint64_t deadline_ms)
 {
     redisReply *reply = NULL;
 
-    if (redis_read(from, deadline_ms, &reply, d->error, sizeof(d->error)) != ST_OK)
+    if (redis_read(x->server, deadline_ms, &reply, d->error, sizeof(d->error)) != ST_OK)
         return false;
-    if (reply->type == REDIS_REPLY_ERROR && strncmp(reply->str, "MOVED ", 6) == 0)
-        l->has_moved = true;
-    if (reply->type == REDIS_REPLY_ERROR)
-        delivery_judge(d, item, outcome_of(reply->str), "%s", reply->str);
+    if (reply->type != REDIS_REPLY_ERROR)
+        x->item->outcome = DELIVERY_DONE;
+    else if (l->cluster && (strncmp(reply->str, "MOVED ", 6) == 0 || strncmp(reply->str, "ASK ", 4) == 0))
+        x->redirect = mem_strdup(reply->str);
     else
-        item->outcome = DELIVERY_DONE;
+        judge_error(d, x->item, reply->str);
     freeReplyObject(reply);
+    return true;
+}
+
+static bool follow_redirects(struct link_redis *l, struct batch *d, struct exchange *x, uint64_t deadline_ms)
+{
+    for (unsigned i = 0; x->redirect && i < REDIRECTS_MAX; i++) {
+        x->server = redis_cluster_follow(l->cluster, x->redirect, deadline_ms, d->error, sizeof(d->error));
+        free(x->redirect);
+        x->redirect = NULL;
+        d->reconnect |= !x->server;
+        if (!x->server || !write_command(l, d, x, deadline_ms) || !read_answer(l, d, x, deadline_ms))
+            return false;
+    }
+    if (x->redirect)
+        judge_error(d, x->item, x->redirect);
+    return true;
+}
+
+/* The answers to what was written are read also when a later write fails; those commands must not run twice. */
+static bool send_pipelined(struct link_redis *l, struct batch *d, struct delivery_item *items, size_t count)
+{
+    uint64_t        deadline_ms = clock_monotonic_ms() + l->place->timeout_ms;
+    struct exchange all[AHEAD_MAX];
+    size_t          written = 0;
+    bool            alive = true;
+
+    for (; written < count; written++) {
+        all[written] = (struct exchange){ .item = &items[written] };
+        if (!write_command(l, d, &all[written], deadline_ms))
+            break;
+    }
+    for (size_t i = 0; i < written; i++)
+        alive &= read_answer(l, d, &all[i], deadline_ms);
+    for (size_t i = 0; i < written; i++) {
+        alive = alive && follow_redirects(l, d, &all[i], deadline_ms);
+        free(all[i].redirect);
+    }
+    return alive && written == count && !d->reconnect;
+}
+
+static bool all_settled(const struct delivery_item *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (items[i].outcome != DELIVERY_DONE && items[i].outcome != DELIVERY_REFUSED)
+            return false;
     return true;
 }
 
 static bool send_batch(void *link, struct batch *d)
 {
-    struct link_redis *l = link;
-    uint64_t           deadline_ms = clock_monotonic_ms() + l->place->timeout_ms;
-    struct redis      *to[AHEAD_MAX];
+    for (size_t from = 0; from < d->count; from += AHEAD_MAX) {
+        size_t count = min_size(d->count - from, AHEAD_MAX);
 
-    for (size_t from = 0; from < d->count && !l->has_moved; from += AHEAD_MAX) {
-        size_t n = min_size(d->count - from, AHEAD_MAX);
-
-        for (size_t i = 0; i < n; i++)
-            if (!write_one(l, d, &d->items[from + i], &to[i], deadline_ms))
-                return false;
-        for (size_t i = 0; i < n; i++)
-            if (!read_one(l, d, &d->items[from + i], to[i], deadline_ms))
-                return false;
+        if (!send_pipelined(link, d, &d->items[from], count))
+            return false;
+        if (!all_settled(&d->items[from], count))
+            break;
     }
-    if (!l->has_moved)
-        return true;
-    (void)snprintf(d->error, sizeof(d->error), "the cluster's keys have moved");    /* who has them is asked anew */
-    return false;
+    return true;
 }
 
 /* ---- life ---- */
 
-static bool read_command(struct link_redis *l, char *error, size_t error_size)
+static bool validate(const struct connector_place *p, struct buffer *why)
 {
-    const struct redis_action *a = l->place->parameters;
+    const struct redis_action *a = p->parameters;
 
-    if (!a)
+    if (!a || (a->command_template.count > 0 && a->command_template.count <= WORDS_MAX))
         return true;
-    if (a->command_template.count == 0 || a->command_template.count > WORDS_MAX) {
-        (void)snprintf(error, error_size, "command_template should have 1 to %d words", WORDS_MAX);
-        return false;
-    }
+    buffer_printf(why, "command_template should have 1 to %d words", WORDS_MAX);
+    return false;
+}
+
+/* A wrong guess of the key's position only costs a redirect. */
+static void read_command(struct link_redis *l, const struct redis_action *a)
+{
+    const char *name = a->command_template.items[0];
+    bool        is_script = strncasecmp(name, "EVAL", 4) == 0 || strncasecmp(name, "FCALL", 5) == 0;
+
     for (size_t i = 0; i < a->command_template.count; i++)
         l->words[l->count++] = template_new(view_of(a->command_template.items[i]));
-    return true;
+    l->key_word = is_script && l->count > 3 ? 3 : l->count > 1;
 }
 
 static enum status connect_link(struct link_redis *l, char *error, size_t error_size)
@@ -166,7 +248,9 @@ static enum status connect_link(struct link_redis *l, char *error, size_t error_
                                                .tls = s->ssl.enable ? &l->tls.tls : NULL,
                                                .connect_timeout_ms = s->connect_timeout },
                                    .sentinel = sentinel ? p->sentinel : NULL,
-                                   .sentinels = p->servers };
+                                   .sentinels = p->servers,
+                                   .sentinel_username = p->sentinel_username,
+                                   .sentinel_password = p->sentinel_password };
 
     if (cluster) {
         l->cluster = redis_cluster_connect(&server, &p->servers, error, error_size);
@@ -194,10 +278,12 @@ static enum status open_link(const struct connector_place *p, void **out, char *
 
     buffer_init(&why);
     l->place = p;
+    if (p->parameters)
+        read_command(l, p->parameters);
     tls_files_init(&l->tls, &s->ssl, (struct conf *)(uintptr_t)p->conf);
     if (conf_section_read(redis_parameters_schema(), p->conf, s->parameters, &l->settings, &why) != ST_OK)
         (void)snprintf(error, error_size, "%.*s", VIEW_ARG(buffer_view(&why)));
-    else if (read_command(l, error, error_size))
+    else
         st = connect_link(l, error, error_size);
     buffer_fini(&why);
     if (st == ST_OK)
@@ -228,6 +314,7 @@ const struct connector_type connector_redis = {
     .server = redis_connector_schema,
     .action = redis_action_schema,
     .inflight = 1000,
+    .validate = validate,
     .open = open_link,
     .close = close_link,
     .check = check,

@@ -79,6 +79,15 @@ static bool is_simple(struct view after)
     return (after.len == 0 || after.p[0] != ',') && !memchr(after.p, '$', after.len);
 }
 
+/* In a statement for many rows, a subquery would not see the rows before its own. */
+static bool has_subquery(struct view row)
+{
+    for (size_t i = 0; i < row.len; i++)
+        if (is_word_at(row, i, "select"))
+            return true;
+    return false;
+}
+
 bool insert_rows_statement(struct view statement, const char *const *types, size_t count, struct buffer *out)
 {
     struct parts p;
@@ -87,7 +96,7 @@ bool insert_rows_statement(struct view statement, const char *const *types, size
     while (start < statement.len && isspace((unsigned char)statement.p[start]))
         start++;
     if (count == 0 || !is_word_at(statement, start, "insert") || is_beyond_us(statement) || !split(statement, &p) ||
-        !is_simple(p.after) || memchr(p.before.p, '$', p.before.len))
+        !is_simple(p.after) || has_subquery(p.row) || memchr(p.before.p, '$', p.before.len))
         return false;
     buffer_append_view(out, p.before);
     buffer_append_view(out, VIEW("SELECT "));

@@ -31,6 +31,40 @@ void kafka_set_number(struct kafka_settings *s, const char *name, uint64_t value
     kafka_set(s, name, text);
 }
 
+/* librdkafka's name for the mechanism; NULL: this build does not have it. */
+static const char *sasl_mechanism(const char *setting)
+{
+    static const char *const names[][2] = { { "plain", "PLAIN" },
+                                            { "scram_sha_256", "SCRAM-SHA-256" },
+                                            { "scram_sha_512", "SCRAM-SHA-512" } };
+
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (strcasecmp(setting, names[i][0]) == 0)
+            return names[i][1];
+    return NULL;
+}
+
+bool kafka_validate(const struct connector_place *p, struct buffer *why)
+{
+    const struct conf_value *login = ((const struct kafka_server *)p->server)->authentication;
+    const struct conf_value *mechanism = conf_value_get(login, VIEW("mechanism"));
+    const char              *wanted = NULL;
+
+    if (conf_value_is_scalar(login) && strcmp(login->text, "none") != 0)
+        wanted = login->text;
+    else if (conf_value_is_scalar(mechanism) && !sasl_mechanism(mechanism->text))
+        wanted = mechanism->text;
+    else if (conf_value_get(login, VIEW("kerberos_principal")))
+        wanted = "Kerberos";
+    else if (login && login->type == CONF_V_OBJECT && !conf_value_get(login, VIEW("username")))
+        wanted = "without a username";
+    if (wanted)
+        buffer_printf(
+            why, "authentication %s is not supported; use none, or the mechanism plain, scram_sha_256 or scram_sha_512",
+            wanted);
+    return !wanted;
+}
+
 static void set_authentication(struct kafka_settings *s, const struct connector_place *p,
                                const struct kafka_server *server)
 {
@@ -41,10 +75,7 @@ static void set_authentication(struct kafka_settings *s, const struct connector_
     buffer_init(&why);
     if (conf_section_read(kafka_authentication_schema(), p->conf, server->authentication, &section, &why) == ST_OK) {
         a = section.settings;
-        kafka_set(s, "sasl.mechanisms",
-                  strcmp(a->mechanism, "scram_sha_256") == 0   ? "SCRAM-SHA-256"
-                  : strcmp(a->mechanism, "scram_sha_512") == 0 ? "SCRAM-SHA-512"
-                                                               : "PLAIN");
+        kafka_set(s, "sasl.mechanisms", sasl_mechanism(a->mechanism));
         kafka_set(s, "sasl.username", a->username);
         kafka_set(s, "sasl.password", a->password);
     } else {

@@ -22,6 +22,9 @@ struct kafka_server {
 };
 conf_schema_fn kafka_server_schema;
 
+/* Refuses a way to log in that this build does not have: connector_type.validate. */
+bool kafka_validate(const struct connector_place *p, struct buffer *why);
+
 /* Settings of librdkafka's own, one after the other. */
 struct kafka_settings {
     rd_kafka_conf_t *conf;

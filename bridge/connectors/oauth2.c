@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
 
 enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody says how long it holds */
@@ -16,7 +17,8 @@ enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody sa
     F(STRING,   client_id, "",                     NULL, "OAuth 2.0 client ID.")                          \
     F(SECRET,   client_secret, "",                 NULL, "Client secret; file://PATH reads it from a file.") \
     F(STRING,   scope, "",                         NULL, "What the token is to be for.")                  \
-    F(DURATION, timeout, "10s",                    NULL, "How long fetching one may take.")
+    F(DURATION, timeout, "10s",                    NULL, "How long fetching one may take.")              \
+    F(TLS,      ssl, NULL,                         NULL, "TLS towards the token server; without it, the connector's applies.")
 CONF_SECTION(oauth2_settings, SETTINGS)
 
 static const struct oauth2_settings *settings_of(const struct oauth2 *o)
@@ -42,6 +44,10 @@ bool oauth2_init(struct oauth2 *o, const struct conf *conf, const struct conf_va
     if (buffer_len(&why))
         (void)snprintf(error, error_size, "%.*s", VIEW_ARG(buffer_view(&why)));
     ok = ok && buffer_len(&why) == 0;
+    if (ok && conf_value_get(settings, VIEW("ssl"))) {
+        tls_files_init(&o->_own_tls, &settings_of(o)->ssl, (struct conf *)(uintptr_t)conf);
+        o->_tls = &o->_own_tls.tls;
+    }
     buffer_fini(&why);
     return ok;
 }
@@ -49,6 +55,7 @@ bool oauth2_init(struct oauth2 *o, const struct conf *conf, const struct conf_va
 void oauth2_fini(struct oauth2 *o)
 {
     oauth2_forget(o);
+    tls_files_fini(&o->_own_tls);
     conf_section_free(&o->_settings);
 }
 
@@ -79,25 +86,47 @@ static bool take_token(struct oauth2 *o, struct view answer)
     return token != NULL;
 }
 
-static bool fetch(struct oauth2 *o, struct http_caller *http, char *error, size_t error_size)
+/* RFC 6749, 2.3.1: name and secret are form-encoded before they are joined. */
+static void put_basic_header(const struct oauth2_settings *s, struct buffer *out)
 {
-    static const char *const      headers[] = { "content-type: application/x-www-form-urlencoded", "accept: application/json" };
+    struct buffer pair;
+
+    buffer_init(&pair);
+    http_escape(view_of(s->client_id), &pair);
+    buffer_append(&pair, ":", 1);
+    http_escape(view_of(s->client_secret), &pair);
+    buffer_append_view(out, VIEW("authorization: Basic "));
+    base64_write(buffer_view(&pair), out);
+    buffer_append(out, "", 1);
+    buffer_fini(&pair);
+}
+
+/* Returns the HTTP status, or 0. With a token, o->_header is set. */
+static unsigned request_token(struct oauth2 *o, struct http_caller *http, char *error, size_t error_size)
+{
+    const char                   *headers[] = { "content-type: application/x-www-form-urlencoded", "accept: application/json", NULL };
     const struct oauth2_settings *s = settings_of(o);
     struct http_request           r = { .method = "POST",
                                         .url = s->endpoint_uri,
                                         .headers = headers,
-                                        .header_count = ARRAY_LEN(headers),
+                                        .header_count = o->_uses_basic ? 3 : 2,
                                         .timeout_ms = (uint32_t)min_u64(s->timeout, 3600 * 1000),
                                         .connect_timeout_ms = (uint32_t)min_u64(s->timeout, 3600 * 1000),
                                         .answer_max = ANSWER_MAX,
                                         .tls = o->_tls };
-    struct buffer                 body;
+    struct buffer                 body, basic;
     bool                          ok;
 
     buffer_init(&body);
+    buffer_init(&basic);
     buffer_printf(&body, "grant_type=%s", s->grant_type);
-    put_field(&body, "client_id", s->client_id);
-    put_field(&body, "client_secret", s->client_secret);
+    if (o->_uses_basic) {
+        put_basic_header(s, &basic);
+        headers[2] = buffer_view(&basic).p;
+    } else {
+        put_field(&body, "client_id", s->client_id);
+        put_field(&body, "client_secret", s->client_secret);
+    }
     if (*s->scope)
         put_field(&body, "scope", s->scope);
     r.body = buffer_view(&body);
@@ -107,7 +136,20 @@ static bool fetch(struct oauth2 *o, struct http_caller *http, char *error, size_
         (void)snprintf(error, error_size, "no token: %s %u", r.st == ST_OK ? "HTTP" : r.error, r.code);
     http_request_fini(&r);
     buffer_fini(&body);
-    return ok;
+    buffer_fini(&basic);
+    return r.code;
+}
+
+/* A token server must take the secret as Basic authentication and may take it in the body; some take only the body. */
+static bool fetch(struct oauth2 *o, struct http_caller *http, char *error, size_t error_size)
+{
+    unsigned status = request_token(o, http, error, error_size);
+
+    if (status == 400 || status == 401 || status == 403) {
+        o->_uses_basic = !o->_uses_basic;
+        (void)request_token(o, http, error, error_size);
+    }
+    return o->_header != NULL;
 }
 
 bool oauth2_header(struct oauth2 *o, struct http_caller *http, const char **header, char *error, size_t error_size)

@@ -7,11 +7,14 @@
  * Threads    one.
  */
 #include "bridge/connectors/http_caller.h"
+#include "broker/lib/client/tls_files.h"
 #include "conf/section.h"
 
 struct oauth2 {
     struct conf_section    _settings;
     const struct http_tls *_tls;
+    struct tls_files       _own_tls;     /* where oauth2 has an `ssl` block */
+    bool                   _uses_basic;  /* the token server wants the secret in a header */
     char                  *_header;      /* "authorization: Bearer ..."; NULL: none */
     uint64_t               _renew_ms;    /* monotonic */
 };

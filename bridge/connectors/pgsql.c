@@ -1,10 +1,9 @@
 /*
- * pgsql.c - a whole batch in one transaction and one round trip.
+ * pgsql.c - a batch in one transaction.
  *
- *   INSERT of n rows              all arrived; or the server refuses one: nothing did,
- *   n / 2 rows | n / 2 rows ...   and each half goes by itself, until the bad one is alone
- *
- * Where the statement is no simple INSERT (insert_rows.h), it is executed n times between BEGIN and COMMIT.
+ * A simple INSERT becomes one statement for all rows (insert_rows.h); any other statement is executed once for each record.
+ * The server is asked for the types of the parameters before each batch: a prepared statement keeps its types through
+ * ALTER TABLE, and would round or refuse values that the new column takes.
  */
 #include "bridge/connectors/pgsql.h"
 
@@ -13,11 +12,14 @@
 #include <stdlib.h>
 
 #include "bridge/connectors/insert_rows.h"
+#include "bridge/connectors/pgsql_values.h"
+#include "bridge/connectors/sql_action.h"
+#include "bridge/delivery/bisect.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/db/postgresql.h"
 #include "broker/lib/client/sql_statement.h"
 #include "broker/lib/client/tls_files.h"
+#include "broker/lib/db/postgresql.h"
 
 #define STATEMENT      "mainspring"
 #define ROWS_STATEMENT "mainspring_rows"
@@ -48,8 +50,11 @@ struct link_pg {
     char                         *host;
     struct text_template         *sql;
     char                         *statement;    /* with $1, $2 ... */
+    size_t                        count;        /* of its parameters */
+    struct buffer                 oids;         /* their types as an array; empty: not known yet */
+    struct pgsql_type             types[PARAMS_MAX];
     bool                          has_rows;     /* ROWS_STATEMENT is prepared */
-    struct buffer                *arrays;       /* its parameters */
+    struct buffer                 arrays[PARAMS_MAX];    /* its parameters */
 };
 
 const struct conf_schema *pgsql_server_settings(void)
@@ -67,9 +72,9 @@ void pgsql_close(void *link)
     struct link_pg *l = link;
 
     PQfinish(l->pg);
-    for (size_t i = 0; l->arrays && i < template_name_count(l->sql); i++)
+    for (size_t i = 0; i < l->count; i++)
         buffer_fini(&l->arrays[i]);
-    free(l->arrays);
+    buffer_fini(&l->oids);
     tls_files_fini(&l->tls);
     template_free(l->sql);
     free(l->statement);
@@ -87,228 +92,282 @@ static uint64_t deadline(const struct link_pg *l)
     return clock_monotonic_ms() + l->place->timeout_ms;
 }
 
-/* ---- one record ---- */
+/* ---- errors ---- */
 
-struct parameters {
-    const char *values[PARAMS_MAX];
-};
-
-static bool fill(struct link_pg *l, struct batch *d, struct delivery_item *item, struct parameters *p)
+static bool field_starts_with(const PGresult *r, int field, const char *prefix)
 {
-    struct view texts[PARAMS_MAX];
-
-    if (!delivery_parameters(d, item, l->sql, texts))
-        return false;
-    for (size_t i = 0; i < template_name_count(l->sql); i++) {
-        p->values[i] = texts[i].p;
-        if (!texts[i].p || !memchr(texts[i].p, '\0', texts[i].len))
-            continue;
-        delivery_judge(d, item, DELIVERY_REFUSED, "a value has a NUL in it, which PostgreSQL does not take as text");
-        return false;
-    }
-    return true;
+    return view_starts_with(view_of(PQresultErrorField(r, field)), view_of(prefix));
 }
 
-static bool execute(struct link_pg *l, const struct parameters *p)
+/* By SQLSTATE: the manual's appendix "PostgreSQL Error Codes". The first row that fits counts. */
+static enum request_result classify(const PGresult *r)
 {
-    int n = (int)template_name_count(l->sql);
+    static const struct {
+        const char         *state, *function;    /* prefixes; the function is the server's that reports the error */
+        enum request_result result;
+    } known[] = {
+        { "23514", "ExecFindPartition", REQUEST_DOUBTED },    /* a partition is missing, or the record's key is absurd */
+        { "54000", "GetNew", REQUEST_UNAVAILABLE },           /* transaction ID wraparound */
+        { "22", "", REQUEST_REFUSED },                        /* data exception */
+        { "23", "", REQUEST_REFUSED },                        /* constraint */
+        { "44", "", REQUEST_REFUSED },                        /* WITH CHECK OPTION */
+        { "54", "", REQUEST_REFUSED },                        /* a value above a limit */
+        { "P0001", "", REQUEST_REFUSED },                     /* RAISE in a trigger or function */
+        { "25006", "", REQUEST_RECONNECT },                   /* read-only: no longer the primary */
+        { "08", "", REQUEST_RECONNECT },
+        { "26000", "", REQUEST_RECONNECT },                   /* a pooler has lost the prepared statement */
+        { "57P", "", REQUEST_RECONNECT },                     /* shutdown */
+        { "42501", "ExecWithCheckOptions", REQUEST_DOUBTED }, /* row-level security */
+        { "28", "", REQUEST_UNAVAILABLE },
+        { "3D", "", REQUEST_UNAVAILABLE },
+        { "3F", "", REQUEST_UNAVAILABLE },
+        { "40", "", REQUEST_UNAVAILABLE },                    /* deadlock, serialization */
+        { "42501", "", REQUEST_UNAVAILABLE },                 /* privileges */
+        { "53", "", REQUEST_UNAVAILABLE },                    /* disk full, out of memory */
+        { "55P03", "", REQUEST_UNAVAILABLE },                 /* lock not available */
+        { "58", "", REQUEST_UNAVAILABLE },                    /* I/O */
+    };
 
-    if (server_of(l)->disable_prepared_statements)
-        return PQsendQueryParams(l->pg, l->statement, n, NULL, p->values, NULL, NULL, 0) == 1;
-    return PQsendQueryPrepared(l->pg, STATEMENT, n, p->values, NULL, NULL, 0) == 1;
+    for (size_t i = 0; i < ARRAY_LEN(known); i++)
+        if (field_starts_with(r, PG_DIAG_SQLSTATE, known[i].state) &&
+            field_starts_with(r, PG_DIAG_SOURCE_FUNCTION, known[i].function))
+            return known[i].result;
+    return REQUEST_DOUBTED;
 }
 
-/* Data that no table of that shape will ever take: class 22, and constraints, class 23. The rest may be mended there. */
-static enum delivery_outcome outcome_of(const char *state)
-{
-    return state && (strncmp(state, "22", 2) == 0 || strncmp(state, "23", 2) == 0) ? DELIVERY_REFUSED : DELIVERY_AGAIN;
-}
+/* ---- a transaction ---- */
 
-/* ---- a batch ---- */
-
-/* How the transaction went; false: the link is lost. */
 struct answer_pg {
-    bool                  taken;
-    enum delivery_outcome why;
-    char                  error[200];
+    enum request_result result;
+    PGresult           *last;    /* of the statements that succeeded; the caller clears it */
+    char                error[200];
 };
+
+static void note_lost(struct link_pg *l, struct answer_pg *a)
+{
+    if (a->result == REQUEST_ACCEPTED)
+        pg_take_error(PQerrorMessage(l->pg), a->error, sizeof(a->error));
+    if (!a->error[0])
+        (void)snprintf(a->error, sizeof(a->error), "no answer in time");
+    if (a->result != REQUEST_RECONNECT)
+        a->result = REQUEST_LOST;
+}
 
 static bool read_results(struct link_pg *l, struct answer_pg *a)
 {
     uint64_t until_ms = deadline(l);
 
-    for (;;) {
-        PGresult      *r;
-        ExecStatusType st;
+    while (pg_wait(l->pg, until_ms) && PQstatus(l->pg) == CONNECTION_OK) {
+        PGresult      *r = PQgetResult(l->pg);
+        ExecStatusType st = PQresultStatus(r);
 
-        if (!pg_wait(l->pg, until_ms)) {
-            pg_take_error(PQerrorMessage(l->pg), a->error, sizeof(a->error));
-            if (!a->error[0])
-                (void)snprintf(a->error, sizeof(a->error), "no answer in time");
-            return false;
-        }
-        r = PQgetResult(l->pg);
-        if (!r && PQstatus(l->pg) == CONNECTION_OK)
+        if (!r)
             continue;    /* the end of one statement */
-        st = PQresultStatus(r);
-        if (st == PGRES_FATAL_ERROR && a->taken) {
-            a->taken = false;
-            a->why = outcome_of(PQresultErrorField(r, PG_DIAG_SQLSTATE));
-            pg_take_error(r ? PQresultErrorMessage(r) : PQerrorMessage(l->pg), a->error, sizeof(a->error));
+        if (st == PGRES_COMMAND_OK || st == PGRES_TUPLES_OK) {
+            PQclear(a->last);
+            a->last = r;
+            continue;
+        }
+        if (st == PGRES_FATAL_ERROR && a->result == REQUEST_ACCEPTED) {
+            a->result = classify(r);
+            pg_take_error(PQresultErrorMessage(r), a->error, sizeof(a->error));
         }
         PQclear(r);
-        if (st == PGRES_PIPELINE_SYNC || PQstatus(l->pg) != CONNECTION_OK)
-            return PQstatus(l->pg) == CONNECTION_OK;
+        if (st == PGRES_PIPELINE_SYNC)
+            return true;
     }
+    return false;
 }
 
-static bool execute_each(struct link_pg *l, struct batch *d, size_t from, size_t to)
+/* Ends the transaction that PQenterPipelineMode() began. `sent`: libpq took all statements. */
+static struct answer_pg end_pipeline(struct link_pg *l, bool sent)
 {
-    struct parameters p;
-    bool              alive = true;
+    struct answer_pg a = { .result = REQUEST_ACCEPTED };
 
-    for (size_t i = from; alive && i < to; i++)
-        if (d->items[i].outcome == DELIVERY_AGAIN && fill(l, d, &d->items[i], &p))
-            alive = execute(l, &p);
-    return alive;
+    if (!sent || PQpipelineSync(l->pg) != 1 || !read_results(l, &a) || PQexitPipelineMode(l->pg) != 1)
+        note_lost(l, &a);
+    return a;
 }
 
-static bool execute_rows(struct link_pg *l, struct batch *d, size_t from, size_t to)
-{
-    size_t            n = template_name_count(l->sql);
-    struct parameters p;
+/* ---- preparing ---- */
 
-    for (size_t k = 0; k < n; k++)
-        insert_rows_begin(&l->arrays[k]);
-    for (size_t i = from; i < to; i++)
-        if (d->items[i].outcome == DELIVERY_AGAIN && fill(l, d, &d->items[i], &p))
-            for (size_t k = 0; k < n; k++)
-                insert_rows_add(&l->arrays[k], view_of(p.values[k]));
-    for (size_t k = 0; k < n; k++) {
-        insert_rows_end(&l->arrays[k]);
-        p.values[k] = buffer_view(&l->arrays[k]).p;
+static struct answer_pg prepare_as(struct link_pg *l, const char *name, const char *sql)
+{
+    return end_pipeline(l, PQenterPipelineMode(l->pg) == 1 && PQsendPrepare(l->pg, name, sql, 0, NULL) == 1 &&
+                               PQsendDescribePrepared(l->pg, name) == 1);
+}
+
+/* A row for each parameter: its type as SQL writes it, whether it is an array, the output function of the type or of its
+ * elements (a domain has that of its base type), and whether an array of it can be written with commas.
+ * The modifier -1 gives bpchar and "bit"; `character` and `bit` would mean a length of 1. */
+static struct answer_pg read_types(struct link_pg *l, const char *oids)
+{
+    static const char query[] = "SELECT format_type(t.oid, -1), t.typcategory = 'A', coalesce(e.typoutput, "
+                                "t.typoutput)::text, t.typdelim = ',' "
+                                "FROM unnest($1::oid[]) WITH ORDINALITY AS p(type, n) JOIN pg_type t ON t.oid = p.type "
+                                "LEFT JOIN pg_type e ON t.typcategory = 'A' AND e.oid = t.typelem ORDER BY p.n";
+
+    return end_pipeline(l, PQenterPipelineMode(l->pg) == 1 &&
+                               PQsendQueryParams(l->pg, query, 1, NULL, &oids, NULL, NULL, 0) == 1);
+}
+
+/* Where there is no statement for many rows, records go one by one. */
+static void prepare_rows(struct link_pg *l, const PGresult *types)
+{
+    const char   *names[PARAMS_MAX];
+    struct buffer sql;
+
+    for (size_t i = 0; i < l->count; i++) {
+        if (l->types[i].is_array || *PQgetvalue(types, (int)i, 3) != 't')
+            return;
+        names[i] = PQgetvalue(types, (int)i, 0);
     }
-    return PQsendQueryPrepared(l->pg, ROWS_STATEMENT, (int)n, p.values, NULL, NULL, 0) == 1;
+    buffer_init(&sql);
+    if (insert_rows_statement(view_of(l->statement), names, l->count, &sql)) {
+        struct answer_pg a;
+
+        buffer_append(&sql, "", 1);
+        a = prepare_as(l, ROWS_STATEMENT, buffer_view(&sql).p);
+        l->has_rows = a.result == REQUEST_ACCEPTED;
+        PQclear(a.last);
+    }
+    buffer_fini(&sql);
 }
 
-/* [from, to) in one transaction: that is what lies between two syncs. */
-static bool send_together(struct link_pg *l, struct batch *d, size_t from, size_t to, bool *taken)
+static struct answer_pg adopt_types(struct link_pg *l, const char *oids)
 {
-    struct answer_pg a = { .taken = true };
-    bool             alive = PQenterPipelineMode(l->pg) == 1 &&
-                 (l->has_rows && to - from > 1 ? execute_rows(l, d, from, to) : execute_each(l, d, from, to));
+    struct answer_pg a = read_types(l, oids);
+    PGresult        *types = a.last;
+    bool             complete = a.result == REQUEST_ACCEPTED && (size_t)PQntuples(types) == l->count;
 
-    alive = alive && PQpipelineSync(l->pg) == 1 && read_results(l, &a) && PQexitPipelineMode(l->pg) == 1;
-    (void)snprintf(d->error, sizeof(d->error), "%s", a.error[0] || alive ? a.error : PQerrorMessage(l->pg));
-    for (size_t i = from; alive && i < to; i++) {
-        if (d->items[i].outcome != DELIVERY_AGAIN)
+    a.last = NULL;
+    for (size_t i = 0; complete && i < l->count; i++) {
+        const char *output = PQgetvalue(types, (int)i, 2);
+
+        l->types[i] =
+            (struct pgsql_type){ .is_array = *PQgetvalue(types, (int)i, 1) == 't',
+                                 .is_bytea = strcmp(output, "byteaout") == 0,
+                                 .is_json = strcmp(output, "json_out") == 0 || strcmp(output, "jsonb_out") == 0 };
+    }
+    if (a.result != REQUEST_LOST)    /* a server that only speaks PostgreSQL's protocol may lack the catalog */
+        a.result = REQUEST_ACCEPTED;
+    if (a.result == REQUEST_ACCEPTED && !server_of(l)->disable_prepared_statements) {
+        a = prepare_as(l, STATEMENT, l->statement);
+        if (complete && a.result == REQUEST_ACCEPTED)
+            prepare_rows(l, types);
+    }
+    PQclear(types);
+    return a;
+}
+
+/* Learns the types on a new connection; asks for another connection if they have changed since. */
+static enum request_result follow_types(struct link_pg *l, char *error, size_t error_size)
+{
+    struct answer_pg a = prepare_as(l, "", l->statement);
+    struct buffer    oids;
+
+    buffer_init(&oids);
+    insert_rows_begin(&oids);
+    for (int i = 0; i < PQnparams(a.last); i++)
+        buffer_printf(&oids, "%s%u", i ? "," : "", PQparamtype(a.last, i));
+    insert_rows_end(&oids);
+    if (a.result == REQUEST_ACCEPTED && (size_t)PQnparams(a.last) != l->count) {
+        a.result = REQUEST_UNAVAILABLE;
+        (void)snprintf(a.error, sizeof(a.error), "sql has %zu placeholders, but the server finds %d parameters",
+                       l->count, PQnparams(a.last));
+    } else if (a.result == REQUEST_ACCEPTED && buffer_len(&l->oids) == 0) {
+        PQclear(a.last);
+        buffer_append_view(&l->oids, buffer_view(&oids));
+        a = adopt_types(l, buffer_view(&oids).p);
+    } else if (a.result == REQUEST_ACCEPTED && !view_eq(buffer_view(&oids), buffer_view(&l->oids))) {
+        a.result = REQUEST_RECONNECT;
+        (void)snprintf(a.error, sizeof(a.error), "the types of the statement's parameters have changed");
+    }
+    PQclear(a.last);
+    buffer_fini(&oids);
+    if (a.result != REQUEST_ACCEPTED)
+        (void)snprintf(error, error_size, "%s", a.error);
+    return a.result;
+}
+
+/* ---- sending ---- */
+
+static bool fill(struct link_pg *l, struct batch *d, struct delivery_item *item, const char **values)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        struct value v;
+
+        if (!delivery_value(d, item, l->sql, i, &v))
+            v = (struct value){ .type = VALUE_NULL };
+        if (!pgsql_encode(d, item, l->types[i], &v, &values[i]))
+            return false;
+    }
+    return true;
+}
+
+static bool execute_each(struct link_pg *l, struct batch *d, struct delivery_item *const *items, size_t count)
+{
+    const char *values[PARAMS_MAX];
+    int         sent = 1;
+
+    for (size_t i = 0; sent == 1 && i < count; i++) {
+        if (!fill(l, d, items[i], values))
             continue;
-        if (a.taken)
-            d->items[i].outcome = DELIVERY_DONE;
-        else if (to - from == 1)
-            delivery_judge(d, &d->items[i], a.why, "%s", a.error);
+        sent = server_of(l)->disable_prepared_statements
+                   ? PQsendQueryParams(l->pg, l->statement, (int)l->count, NULL, values, NULL, NULL, 0)
+                   : PQsendQueryPrepared(l->pg, STATEMENT, (int)l->count, values, NULL, NULL, 0);
     }
-    *taken = a.taken;
-    return alive;
+    return sent == 1;
 }
 
-/* Those before and behind a bad one arrive; *waits: one is to come again, and holds back the rest, since they are in order. */
-static bool send_range(struct link_pg *l, struct batch *d, size_t from, size_t to, bool *waits)
+static bool execute_rows(struct link_pg *l, struct batch *d, struct delivery_item *const *items, size_t count)
 {
-    size_t middle = from + (to - from) / 2;
-    bool   taken;
+    const char *values[PARAMS_MAX];
 
-    if (!send_together(l, d, from, to, &taken))
-        return false;
-    if (taken)
-        return true;
-    if (to - from == 1) {
-        *waits = d->items[from].outcome == DELIVERY_AGAIN;
-        return true;
+    for (size_t k = 0; k < l->count; k++)
+        insert_rows_begin(&l->arrays[k]);
+    for (size_t i = 0; i < count; i++)
+        if (fill(l, d, items[i], values))
+            for (size_t k = 0; k < l->count; k++)
+                insert_rows_add(&l->arrays[k], view_of(values[k]));
+    for (size_t k = 0; k < l->count; k++) {
+        insert_rows_end(&l->arrays[k]);
+        values[k] = buffer_view(&l->arrays[k]).p;
     }
-    return send_range(l, d, from, middle, waits) && (*waits || send_range(l, d, middle, to, waits));
+    return PQsendQueryPrepared(l->pg, ROWS_STATEMENT, (int)l->count, values, NULL, NULL, 0) == 1;
+}
+
+static enum request_result send_transaction(void *link, struct batch *d, struct delivery_item *const *items,
+                                            size_t count)
+{
+    struct link_pg     *l = link;
+    enum request_result described = follow_types(l, d->error, sizeof(d->error));
+    struct answer_pg    a;
+
+    if (described == REQUEST_LOST || described == REQUEST_RECONNECT)
+        return REQUEST_RECONNECT;
+    if (described != REQUEST_ACCEPTED)
+        return REQUEST_UNAVAILABLE;
+    a = end_pipeline(l,
+                     PQenterPipelineMode(l->pg) == 1 && (l->has_rows && count > 1 ? execute_rows(l, d, items, count)
+                                                                                  : execute_each(l, d, items, count)));
+    PQclear(a.last);
+    (void)snprintf(d->error, sizeof(d->error), "%s", a.error);
+    return a.result;
 }
 
 bool pgsql_send(void *link, struct batch *d)
 {
-    bool waits = false;
-
-    return send_range(link, d, 0, d->count, &waits);
+    return bisect_send(link, d, send_transaction);
 }
 
 /* ---- life ---- */
 
-/* As SQL writes the types that the server found for the parameters. False: there are arrays among them, or it does not say. */
-static bool read_types(struct link_pg *l, PGresult **out)
+bool pgsql_validate(const struct connector_place *p, struct buffer *why)
 {
-    static const char question[] = "SELECT format_type(t.oid, NULL) FROM unnest($1::oid[]) WITH ORDINALITY AS p(type, "
-                                   "n) JOIN pg_type t ON t.oid = p.type "
-                                   "WHERE t.typcategory <> 'A' AND t.typdelim = ',' ORDER BY p.n";
-    char          error[200];
-    int           n = (int)template_name_count(l->sql);
-    PGresult     *described = NULL;
-    struct buffer types;
-    const char   *text;
-    enum status   st;
+    const struct pgsql_action *a = p->parameters;
 
-    if (pg_exchange(l->pg, PQsendDescribePrepared(l->pg, STATEMENT), deadline(l), &described, error, sizeof(error)) !=
-        ST_OK)
-        return false;
-    buffer_init(&types);
-    insert_rows_begin(&types);
-    for (int i = 0; i < PQnparams(described); i++) {
-        char oid[16];
-
-        (void)snprintf(oid, sizeof(oid), "%u", PQparamtype(described, i));
-        insert_rows_add(&types, view_of(oid));
-    }
-    insert_rows_end(&types);
-    text = buffer_view(&types).p;
-    st = pg_exchange(l->pg, PQsendQueryParams(l->pg, question, 1, NULL, &text, NULL, NULL, 0), deadline(l), out, error,
-                     sizeof(error));
-    PQclear(described);
-    buffer_fini(&types);
-    return st == ST_OK && PQntuples(*out) == n;
-}
-
-/* Where that cannot be, records go one by one; whether the connection has ended shows soon enough. */
-static void prepare_rows(struct link_pg *l)
-{
-    size_t        n = template_name_count(l->sql);
-    const char   *types[PARAMS_MAX];
-    PGresult     *found = NULL, *r = NULL;
-    struct buffer sql;
-    char          error[200];
-
-    buffer_init(&sql);
-    if (n > 0 && read_types(l, &found)) {
-        for (size_t i = 0; i < n; i++)
-            types[i] = PQgetvalue(found, (int)i, 0);
-        if (insert_rows_statement(view_of(l->statement), types, n, &sql)) {
-            buffer_append(&sql, "", 1);
-            l->has_rows = pg_exchange(l->pg, PQsendPrepare(l->pg, ROWS_STATEMENT, buffer_view(&sql).p, 0, NULL),
-                                      deadline(l), &r, error, sizeof(error)) == ST_OK;
-        }
-    }
-    if (l->has_rows)
-        l->arrays = mem_zalloc(n * sizeof(*l->arrays));
-    PQclear(r);
-    PQclear(found);
-    buffer_fini(&sql);
-}
-
-static bool prepare(struct link_pg *l, char *error, size_t error_size)
-{
-    PGresult   *r = NULL;
-    enum status st;
-
-    if (server_of(l)->disable_prepared_statements || !l->statement)
-        return true;
-    st = pg_exchange(l->pg, PQsendPrepare(l->pg, STATEMENT, l->statement, 0, NULL), deadline(l), &r, error, error_size);
-    PQclear(r);
-    if (st == ST_OK)
-        prepare_rows(l);
-    return st == ST_OK;
+    return !a || sql_action_validate(a->sql, DIALECT_POSTGRESQL, PARAMS_MAX, why);
 }
 
 static void read_statement(struct link_pg *l)
@@ -318,6 +377,7 @@ static void read_statement(struct link_pg *l)
 
     buffer_init(&sql);
     l->sql = template_new(view_of(a->sql));
+    l->count = template_name_count(l->sql);
     sql_statement_render(l->sql, true, &sql);
     l->statement = mem_strndup(buffer_view(&sql));
     buffer_fini(&sql);
@@ -341,12 +401,10 @@ enum status pgsql_open(const struct connector_place *p, void **out, char *error,
         read_statement(l);
     if (!server_split_address(s->server, 5432, &l->host, &server.port)) {
         (void)snprintf(error, error_size, "server should be HOST[:PORT]");
-    } else if (l->sql && template_name_count(l->sql) > PARAMS_MAX) {
-        (void)snprintf(error, error_size, "the statement has more than %d placeholders", PARAMS_MAX);
     } else {
         server.host = l->host;
         l->pg = pg_connect(&server, error, error_size);
-        st = l->pg && prepare(l, error, error_size) ? ST_OK : ST_IO;
+        st = l->pg && (!l->sql || follow_types(l, error, error_size) == REQUEST_ACCEPTED) ? ST_OK : ST_IO;
     }
     if (st == ST_OK)
         *out = l;

@@ -9,6 +9,7 @@
         .server = pgsql_server_settings,              \
         .action = pgsql_action_settings,              \
         .inflight = 1000,                             \
+        .validate = pgsql_validate,                   \
         .open = pgsql_open,                           \
         .close = pgsql_close,                         \
         .check = pgsql_check,                         \
@@ -16,6 +17,7 @@
     }
 
 conf_schema_fn pgsql_server_settings, pgsql_action_settings;
+bool           pgsql_validate(const struct connector_place *p, struct buffer *why);
 enum status    pgsql_open(const struct connector_place *p, void **out, char *error, size_t error_size);
 void           pgsql_close(void *link);
 bool           pgsql_check(void *link, char *error, size_t error_size);

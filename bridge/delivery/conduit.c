@@ -6,10 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/random.h"
+#include "broker/lib/base/text/unicode.h"
 #include "broker/lib/client/server.h"
 
 enum {
@@ -107,10 +109,14 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
                                          .parameters = l->parameters.settings,
                                          .is_source = role == CONDUIT_SOURCE,
                                          .inflight = conduit_options(l)->inflight_window,
-                                         .timeout_ms = conduit_options(l)->request_timeout,
+                                         .timeout_ms = min_u64(conduit_options(l)->request_timeout, INT32_MAX),
                                          .stopping = &l->stopping };
     if (l->place.inflight == 0)
         l->place.inflight = max_u32(t->inflight, conduit_options(l)->batch_size);
+    if (t->validate && !t->validate(&l->place, why)) {
+        conduit_free(l);
+        return NULL;
+    }
     return l;
 }
 
@@ -124,6 +130,7 @@ static void set_state(struct conduit *l, enum conduit_state state, const char *r
     before = l->_state;
     l->_state = state;
     (void)snprintf(l->_reason, sizeof(l->_reason), "%s", reason);
+    unicode_repair(l->_reason);
     (void)pthread_mutex_unlock(&l->_lock);
     if (before == state)
         return;
@@ -140,8 +147,47 @@ enum conduit_state conduit_status(struct conduit *l, char *reason, size_t size)
     (void)pthread_mutex_lock(&l->_lock);
     state = l->_state;
     (void)snprintf(reason, size, "%s", l->_reason);
+    if (state == CONDUIT_CONNECTED && l->_stall[0]) {
+        state = CONDUIT_DISCONNECTED;
+        (void)snprintf(reason, size, "%s", l->_stall);
+    }
     (void)pthread_mutex_unlock(&l->_lock);
     return state;
+}
+
+void conduit_set_stalled(struct conduit *l, const char *why)
+{
+    bool begins;
+
+    (void)pthread_mutex_lock(&l->_lock);
+    begins = why && !l->_stall[0];
+    (void)snprintf(l->_stall, sizeof(l->_stall), "%s%.180s", why ? "stalled: " : "", why ? why : "");
+    unicode_repair(l->_stall);
+    (void)pthread_mutex_unlock(&l->_lock);
+    if (begins)
+        log_warn(NULL, "action_stalled action=%s reason=\"%s\"", l->id, why);
+}
+
+char *conduit_raise_alarm(enum conduit_role role, const char *id, const char *why)
+{
+    char *name = NULL;
+    char  reason[400];
+
+    if (asprintf(&name, "%s:%s", role_words[role], id) < 0)
+        abort();
+    (void)snprintf(reason, sizeof(reason), "%s", why);
+    unicode_repair(reason);
+    (void)alarm_activate(name, json_pack("{s:s, s:s}", "resource_id", name, "reason", "resource_down"),
+                         "resource down: %s", reason);
+    return name;
+}
+
+static void clear_alarm(struct conduit *l)
+{
+    if (l->_alarm)
+        (void)alarm_deactivate(l->_alarm);
+    free(l->_alarm);
+    l->_alarm = NULL;
 }
 
 const char *conduit_state_word(enum conduit_state state)
@@ -189,12 +235,19 @@ void conduit_worked(struct conduit *l)
     if (!is_ready(l))
         return;
     l->_failures = 0;
+    clear_alarm(l);
     set_state(l, CONDUIT_CONNECTED, "");
 }
 
 void conduit_pause(struct conduit *l, uint64_t ms)
 {
     conduit_worked(l);
+    l->_next_ms = clock_monotonic_ms() + min_u64(ms, ASKED_REST_MAX_MS);
+}
+
+void conduit_reconnect(struct conduit *l, uint64_t ms)
+{
+    close_handle(l);
     l->_next_ms = clock_monotonic_ms() + ms;
 }
 
@@ -212,7 +265,10 @@ void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *
         close_handle(l);
     l->_next_ms = clock_monotonic_ms() + (wait_ms ? min_u64(wait_ms, ASKED_REST_MAX_MS) : rest_ms(l->_failures));
     l->_failures++;
+    l->_open_failed = false;
     set_state(l, CONDUIT_DISCONNECTED, why);
+    if (l->_failures > 1 && !l->_alarm)    /* a single reconnect is no outage */
+        l->_alarm = conduit_raise_alarm(l->role, l->id, why);
 }
 
 bool conduit_up(struct conduit *l)
@@ -229,11 +285,17 @@ bool conduit_up(struct conduit *l)
         l->_checked_ms = clock_monotonic_ms();
         if (is_ready(l))
             set_state(l, CONDUIT_CONNECTED, "");
+        if (is_ready(l) && l->_open_failed)
+            clear_alarm(l);
         return true;
     }
     l->handle = NULL;
-    if (!atomic_load(&l->stopping))
-        conduit_failed(l, true, st == ST_INVALID ? SETTINGS_REST_MS : 0, error);
+    if (atomic_load(&l->stopping))
+        return false;
+    conduit_failed(l, true, st == ST_INVALID ? SETTINGS_REST_MS : 0, error);
+    l->_open_failed = true;
+    if (!l->_alarm)
+        l->_alarm = conduit_raise_alarm(l->role, l->id, error);
     return false;
 }
 
@@ -283,6 +345,8 @@ enum status conduit_probe(struct conduit *l, const atomic_bool *given_up, char *
         st = ST_IO;
     close_handle(l);
     server_wait_unless(NULL);
+    if (st != ST_OK)
+        unicode_repair(error);
     return st;
 }
 
@@ -340,6 +404,7 @@ static void *run(void *arg)
     (void)pthread_setname_np(pthread_self(), name);
     server_wait_unless(&l->stopping);
     l->_run(l);
+    clear_alarm(l);
     close_handle(l);
     return NULL;
 }

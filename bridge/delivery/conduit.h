@@ -46,6 +46,9 @@ conf_schema_fn conduit_common_schema;
     F(BYTES,    max_buffer_bytes, "infinity", "infinity", "Maximum size of the queue on disk.")                    \
     F(UINT,     max_buffer_records, "infinity", "infinity", "Maximum number of queued records.")                   \
     F(DURATION, max_buffer_age, "infinity", "infinity", "How old the oldest may be before it is dropped.")         \
+    F(DURATION, stall_alarm_after, "1m", "infinity",                                                                   \
+      "Raise an alarm when records wait and none has left the queue for this long.")                                   \
+    F(DURATION, age_alarm_after, "10m",  "infinity", "Raise an alarm when the oldest record has waited this long.") \
     F(STRING,   overflow, "backpressure", NULL, "A full queue: backpressure refuses the publish, drop_oldest, drop_new.")
 struct conduit_options {
     CONDUIT_OPTIONS(CONF_SECTION_FIELD)
@@ -71,9 +74,12 @@ struct conduit {
     unsigned                     _failures;     /* since the last success */
     uint64_t                     _next_ms;      /* monotonic: not before */
     uint64_t                     _checked_ms;
+    char                        *_alarm;        /* the name of its alarm while that is active */
+    bool                         _open_failed;  /* the last failure was one to connect */
     pthread_mutex_t              _lock;
     enum conduit_state              _state;        /* GUARDED_BY(_lock) */
     char                         _reason[200];  /* GUARDED_BY(_lock) */
+    char                         _stall[200];   /* GUARDED_BY(_lock); "": it is not stalled */
 };
 
 static inline const struct conduit_common  *conduit_common(const struct conduit *l) { return l->common.settings; }
@@ -91,6 +97,9 @@ MUST_USE bool conduit_join(struct conduit *l, uint64_t deadline_ms);
 void conduit_free(struct conduit *l);    /* waits for its thread; NULL does nothing */
 /* Nobody is left who could post a letter. */
 void conduits_end(void);
+
+/* Raises EMQX's alarm for a resource that is down, and returns its name ("action:pgsql:plant"), to be freed. Thread: any. */
+MUST_USE char *conduit_raise_alarm(enum conduit_role role, const char *id, const char *why);
 
 /* Copies the reason, "" when all is well. */
 enum conduit_state conduit_status(struct conduit *l, char *reason, size_t size);
@@ -112,6 +121,10 @@ void conduit_worked(struct conduit *l);
 void conduit_pause(struct conduit *l, uint64_t ms);
 /* It did not. The handle is closed when `lost`; not before wait_ms it is tried again (0: as the back-off says). */
 void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *why);
+/* Closes the handle because of a record; the status stays. It connects again after `ms`. */
+void conduit_reconnect(struct conduit *l, uint64_t ms);
+/* The server answers but rejects every record, for this reason; NULL: no longer. The status is `disconnected` meanwhile. */
+void conduit_set_stalled(struct conduit *l, const char *why);
 /* Asks an idle server, as often as the settings say. */
 void conduit_check(struct conduit *l);
 /* The life of a connector by itself: it is there, or not. */

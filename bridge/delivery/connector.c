@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "bridge/rules/action_parts.h"
+#include "broker/lib/base/text/unicode.h"
 
 /* CONNECTOR_TYPES is CONNECTOR(http) CONNECTOR(mqtt) ...: CMakeLists.txt makes it of the files' names. */
 #define CONNECTOR(name) extern const struct connector_type connector_##name;
@@ -58,22 +59,46 @@ bool delivery_value(struct batch *d, const struct delivery_item *item, const str
     return value_find_path(d->eval, &item->selected, name, out) && out->type != VALUE_UNDEFINED;
 }
 
-bool delivery_parameters(struct batch *d, struct delivery_item *item, const struct text_template *t,
-                         struct view *values)
-{
-    for (size_t i = 0; i < template_name_count(t); i++) {
-        struct value v, text;
+struct json_values {
+    struct batch               *batch;
+    const struct delivery_item *item;
+    const struct text_template *template;
+    size_t                      next;    /* placeholders are rendered in order */
+};
 
-        values[i] = VIEW_NONE;
-        if (!delivery_value(d, item, t, i, &v) || v.type == VALUE_NULL)
-            continue;
-        text_begin(d->eval);
-        if (!text_add_value(d->eval, &v) || !text_add(d->eval, (struct view){ "", 1 }) || !text_keep(d->eval, &text)) {
-            delivery_judge(d, item, DELIVERY_REFUSED, "a value is too large");
-            return false;
-        }
-        values[i] = (struct view){ text.string.p, text.string.len - 1 };
+static bool put_json_value(void *arg, struct view name, struct buffer *out)
+{
+    struct json_values *j = arg;
+    struct value        v;
+
+    (void)name;
+    if (!delivery_value(j->batch, j->item, j->template, j->next++, &v))
+        v = (struct value){ .type = VALUE_NULL };
+    text_begin(j->batch->eval);
+    if (!text_add_json(j->batch->eval, &v))
+        return false;
+    buffer_append_view(out, buffer_view(&j->batch->eval->text));
+    return true;
+}
+
+bool delivery_json(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out)
+{
+    return template_render(t, put_json_value, &(struct json_values){ d, item, t, 0 }, TEMPLATE_FAIL, out);
+}
+
+bool delivery_parameter(struct batch *d, struct delivery_item *item, const struct value *v, struct view *out)
+{
+    struct value text;
+
+    *out = VIEW_NONE;
+    if (v->type == VALUE_UNDEFINED || v->type == VALUE_NULL)
+        return true;
+    text_begin(d->eval);
+    if (!text_add_value(d->eval, v) || !text_keep(d->eval, &text)) {
+        delivery_judge(d, item, DELIVERY_REFUSED, "a value is too large");
+        return false;
     }
+    *out = text.string;
     return true;
 }
 
@@ -91,6 +116,7 @@ void delivery_judge(struct batch *d, struct delivery_item *item, enum delivery_o
     va_start(args, fmt);
     (void)vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
+    unicode_repair(text);
     item->outcome = outcome;
     item->why = arena_printf(&d->eval->arena, "%s", text).p;
 }

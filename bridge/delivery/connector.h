@@ -33,12 +33,13 @@ struct connector_place {
     const atomic_bool  *stopping;
 };
 
-/* How it went for one record. What nobody decided is tried again; AGAIN without a `why` says that it was not tried yet. */
+/* A connector only classifies the server's answers; error_policy.h and bisect.h decide what follows. List the errors that are
+ * known to be the server's or the record's fault, and doubt all others. AGAIN without a `why` means not tried yet. */
 enum delivery_outcome {
-    DELIVERY_AGAIN,       /* nobody knows, or not now: again, for as long as it takes */
+    DELIVERY_AGAIN,       /* the server's fault: retried for as long as it takes */
     DELIVERY_DONE,
-    DELIVERY_DOUBTED,     /* the server does not want this one: again, but not for ever */
-    DELIVERY_REFUSED,     /* ... and never will */
+    DELIVERY_DOUBTED,     /* the record's fault or the server's */
+    DELIVERY_REFUSED,     /* the record's fault: a dead letter */
 };
 
 struct delivery_item {
@@ -57,6 +58,7 @@ struct batch {
     size_t                count;
     char                  error[200];  /* of all that have no `why` */
     uint64_t              wait_ms;     /* the server asks not to be tried before; 0: it does not */
+    bool                  reconnect;   /* send() returned false, and none of the undecided records is the cause */
 };
 
 /* What the item's template says; a name that is not there reads "undefined", as in EMQX. */
@@ -68,10 +70,12 @@ MUST_USE bool delivery_url(struct batch *d, const struct delivery_item *item, co
 /* The value of a template's i-th name; false: undefined. */
 MUST_USE bool delivery_value(struct batch *d, const struct delivery_item *item, const struct text_template *t, size_t i,
                              struct value *out);
-/* The values of all names of a statement's template, as text with a NUL behind it; p NULL: undefined, or null. They lie in the
- * arena. False: the item was judged. */
-MUST_USE bool delivery_parameters(struct batch *d, struct delivery_item *item, const struct text_template *t,
-                                  struct view *values);
+/* Renders the template with each value as JSON, and null for a missing one. False: a value is too large. */
+MUST_USE bool delivery_json(struct batch *d, const struct delivery_item *item, const struct text_template *t,
+                            struct buffer *out);
+/* A statement's parameter as text in the arena, with a NUL behind it; p is NULL for undefined and null. False: the value is
+ * too large, and the item was refused. */
+MUST_USE bool delivery_parameter(struct batch *d, struct delivery_item *item, const struct value *v, struct view *out);
 /* "NODE:ACTION:TIME:N", the same whenever it is sent. */
 void delivery_identity(const struct connector_place *p, const struct delivery_item *item, char *out, size_t size);
 void delivery_judge(struct batch *d, struct delivery_item *item, enum delivery_outcome outcome, const char *fmt, ...)
@@ -93,6 +97,8 @@ struct connector_type {
     conf_schema_fn *source;      /* of sources.TYPE.NAME.parameters; NULL: it gives nothing */
     uint32_t        inflight;    /* resource_opts.inflight_window where nobody says anything */
 
+    /* False: the settings cannot work, and `why` says why. It connects to nothing. NULL: the schemas check everything. */
+    bool (*validate)(const struct connector_place *p, struct buffer *why);
     /* ST_INVALID: the settings cannot work. Else a server that cannot be reached, or does not let us in. */
     enum status (*open)(const struct connector_place *p, void **link, char *error, size_t error_size);
     void (*close)(void *link);
@@ -100,8 +106,7 @@ struct connector_type {
     bool (*is_ready)(const void *link);
     /* False: the link is lost. */
     bool (*check)(void *link, char *error, size_t error_size);
-    /* Judges the items; false: the link is lost, or the server does not take the batch as a whole, with d->error. Fewer go the
-     * next time. */
+    /* Judges the items. False: the link is lost, with d->error; fewer records go the next time, unless d->reconnect is set. */
     bool (*send)(void *link, struct batch *d);
     /* Waits for a second at most. False: the link is lost. */
     bool (*receive)(void *link, struct inflow *to, char *error, size_t error_size);

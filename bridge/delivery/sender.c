@@ -5,171 +5,200 @@
 #include <stdlib.h>
 
 #include "bridge/delivery/fallback.h"
-#include "bridge/queue/handover.h"
-#include "bridge/sql/record.h"
 #include "bridge/delivery/sender_parts.h"
+#include "bridge/queue/handover.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/unicode.h"
 #include "cluster/consensus/cluster.h"
 
 enum {
-    DOUBTED_MAX = 8,                       /* attempts at one that the server does not want */
-    DOUBTED_REST_MS = 100,                 /* before the second; then twice as long each time, up to eight times */
-    BREAKS_MAX = 5,                        /* connections that one record may end by itself */
+    REJECTED_REST_MS = 100,    /* after a batch that settled nothing */
     EVAL_MAX = 256 * 1024 * 1024,
 };
 
-/* ---- one batch ---- */
+/* ---- one record ---- */
 
-static void refuse(struct sender *s, struct pending *p, const char *why)
+void sender_refuse(struct sender *s, struct pending *p, const char *why)
 {
     p->outcome = DELIVERY_REFUSED;
     free(p->why);
     p->why = mem_strdup(why);
     sink_count(&s->sink->failed, 1);
+    if (p->attempts > 1)
+        sink_count(&s->sink->retried_failed, 1);
     log_limited(LOG_WARN, NULL, "action_record_refused action=%s record=%llu attempts=%u reason=\"%s\"", s->sink->id,
                 (unsigned long long)p->n, p->attempts, why);
     if (fallback_publish(s->fallback, p->record) && s->fallback_count == 0)
         p->outcome = DELIVERY_DONE;    /* somebody has it */
 }
 
-static void gather(struct sender *s)
+static void end_stall(struct sender *s)
 {
-    struct batch *d = &s->delivery;
-    uint64_t      room = conduit_options(s->link)->batch_bytes;
-
-    eval_again(&s->eval);
-    d->count = 0;
-    d->error[0] = '\0';
-    d->wait_ms = 0;
-    for (size_t i = s->at; i < s->count && d->count < s->most; i++) {
-        struct pending       *p = &s->items[i];
-        struct delivery_item *item = &d->items[d->count];
-
-        if (is_settled(p))
-            continue;
-        if (d->count > 0 && p->record.len > room)
-            break;
-        room -= min_u64(room, p->record.len);
-        *item = (struct delivery_item){ .n = p->n, .time_ms = p->time_ms };
-        if (record_get(&s->eval, p->record, &item->key, &item->selected))
-            s->sent[d->count++] = p;
-        else
-            refuse(s, p, "the record cannot be read");
-        (void)eval_recover(&s->eval);
-    }
+    if (s->stalled)
+        conduit_set_stalled(s->link, NULL);
+    s->stalled = false;
+    s->probe = (struct probe){ 0 };
 }
 
-/* The server answers, but does not want this one. Two of these without one that arrives between them are the server's
- * problem: then the second waits. */
-static bool is_hopeless(struct sender *s, const struct pending *p)
+static void accept_record(struct sender *s, struct pending *p)
 {
-    uint64_t successes = atomic_load(&s->sink->success);
+    p->outcome = DELIVERY_DONE;
+    sink_count(&s->sink->success, 1);
+    if (p->attempts > 1)
+        sink_count(&s->sink->retried_success, 1);
+    policy_note_accepted(&s->policy, p->n, p->key_hash);
+    s->fell_back = false;
+    end_stall(s);
+}
 
-    if ((p->attempts < DOUBTED_MAX && p->breaks < BREAKS_MAX) || (s->gave_one_up && successes == s->successes))
+static bool waits_behind(const struct sender *s, uint64_t n)
+{
+    for (size_t i = s->count; i > s->at && s->items[i - 1].n > n; i--)
+        if (!is_settled(&s->items[i - 1]))
+            return true;
+    return false;
+}
+
+/* A fallback takes the last record of the queue without evidence, since no other record can provide any. */
+static bool falls_back(struct sender *s, const struct pending *p)
+{
+    if ((!s->fallback && s->fallback_count == 0) || s->fell_back || waits_behind(s, p->n))
         return false;
-    s->gave_one_up = true;
-    s->successes = successes;
-    return true;
+    return s->fell_back = true;
 }
 
-/* Whether it is settled. */
-static bool judge(struct sender *s, const struct delivery_item *item, struct pending *p)
+static void doubt_record(struct sender *s, struct pending *p, struct acceptance before, const char *why)
 {
-    bool again = p->attempts++ > 0;
+    const struct rejection r = { .n = p->n,
+                                 .key_hash = p->key_hash,
+                                 .before = before,
+                                 .newer_waits = waits_behind(s, before.newest_n),
+                                 .now_ms = clock_monotonic_ms() };
+    enum policy_verdict    verdict = policy_judge(&s->policy, &p->suspicion, &r);
 
-    if (!again)
-        p->first_ms = clock_unix_ms();
-    else
-        sink_count(&s->sink->retried, 1);
-    if (item->outcome == DELIVERY_DONE) {
-        p->outcome = DELIVERY_DONE;
-        sink_count(&s->sink->success, 1);
-        if (again)
-            sink_count(&s->sink->retried_success, 1);
-    } else if (item->outcome == DELIVERY_REFUSED || (item->outcome == DELIVERY_DOUBTED && is_hopeless(s, p))) {
-        refuse(s, p, item->why ? item->why : s->delivery.error);
-        if (again)
-            sink_count(&s->sink->retried_failed, 1);
+    if (verdict == POLICY_DEAD_LETTER || (verdict == POLICY_STALLED && falls_back(s, p))) {
+        sender_refuse(s, p, why);
+    } else if (verdict == POLICY_STALLED) {
+        s->stalled = true;
+        conduit_set_stalled(s->link, why);
     }
-    return is_settled(p);
 }
 
-/* A connection that ends may be the fault of a record. Half as many go the next time, so that those beside it arrive and do
- * not come again and again; one that ends it alone, time after time, although the server has just answered, is given up. */
-static void find_the_breaker(struct sender *s, uint64_t took_ms)
+/* ---- one batch ---- */
+
+/* What came of a batch. */
+struct batch_result {
+    size_t      tried, settled;
+    const char *server_fault;    /* why a record has to wait for the server; NULL: none has to */
+};
+
+static struct batch_result judge_batch(struct sender *s, struct acceptance before, bool alive, bool probing)
 {
-    struct batch   *d = &s->delivery;
-    struct pending *p = s->sent[0];
-    bool            alone = s->most == 1 && s->broke;
-    bool            ended = took_ms < s->link->place.timeout_ms;    /* else it may be slowness */
-    uint64_t        rest_ms = alone ? 0 : DOUBTED_REST_MS;          /* 0: as the back-off says */
+    struct batch       *d = &s->delivery;
+    struct batch_result result = { 0 };
 
-    s->most = max_size(d->count / 2, 1);
-    s->broke = true;
-    if (alone && ended && !is_settled(p)) {
-        rest_ms = (uint64_t)DOUBTED_REST_MS << min_u32(p->breaks, 3);
-        if (++p->breaks >= BREAKS_MAX && is_hopeless(s, p))
-            refuse(s, p, d->error);
+    for (size_t i = 0; i < d->count; i++) {
+        const struct delivery_item *item = &d->items[i];
+        struct pending             *p = s->sent[i];
+        const char                 *why = item->why ? item->why : d->error;
+
+        if (alive && item->outcome == DELIVERY_AGAIN && !item->why)
+            continue;    /* an earlier record held it back */
+        if (p->attempts++ == 0)
+            p->first_ms = clock_unix_ms();
+        else
+            sink_count(&s->sink->retried, 1);
+        if (item->outcome == DELIVERY_DONE)
+            accept_record(s, p);
+        else if (item->outcome == DELIVERY_REFUSED)
+            sender_refuse(s, p, why);
+        else if (item->outcome == DELIVERY_AGAIN && !result.server_fault)
+            result.server_fault = why;
+        else if (item->outcome == DELIVERY_DOUBTED && !probing)
+            doubt_record(s, p, before, why);
+        result.tried++;
+        result.settled += is_settled(p);
     }
-    conduit_failed(s->link, true, rest_ms, d->error);
+    return result;
 }
 
-/* Before one that may be the breaker goes alone: does the server answer at all? */
-static bool answers(struct sender *s)
+static void wait_for_server(struct sender *s, bool lost, const char *why)
+{
+    sender_end_probe(s);
+    conduit_failed(s->link, lost, s->delivery.wait_ms, why);
+}
+
+static bool server_answers(struct sender *s)
 {
     char error[200] = "";
 
-    if (s->most > 1 || !s->broke || s->link->type->check(s->link->handle, error, sizeof(error)))
+    if (s->link->type->check(s->link->handle, error, sizeof(error)))
         return true;
-    conduit_failed(s->link, true, 0, error);
+    wait_for_server(s, true, error);
     return false;
+}
+
+/* A record may be what ends the connection, so the next batch is half as large. */
+static void shrink_batch(struct sender *s, bool was_alone)
+{
+    s->most = max_size(s->delivery.count / 2, 1);
+    s->broke = true;
+    sender_end_probe(s);
+    conduit_failed(s->link, true, was_alone ? 0 : REJECTED_REST_MS, s->delivery.error);
 }
 
 static void deliver(struct sender *s)
 {
-    struct batch            *d = &s->delivery;
-    const struct delivery_item *waits = NULL;
-    uint32_t                    doubted = UINT32_MAX;    /* fewest attempts at one, if the server has spoken of all */
-    size_t                      untried = 0;
-    uint64_t                    began_ms = clock_monotonic_ms();
-    bool                        alive;
+    struct batch       *d = &s->delivery;
+    struct pending     *first = s->sent[0];
+    struct acceptance   before = s->policy.accepted;
+    bool                probing = s->probe.left > 0;
+    bool                on_trial = d->count == 1 && (s->broke || first->ends_connection || probing);
+    struct batch_result result;
+    uint64_t            began_ms;
+    bool                alive;
 
-    if (!answers(s))
+    if (on_trial && !server_answers(s))
         return;
-    gather(s);
-    if (d->count == 0)
-        return;
+    began_ms = clock_monotonic_ms();
     atomic_store(&s->sink->inflight, (unsigned)d->count);
     alive = s->link->type->send(s->link->handle, d);
     atomic_store(&s->sink->inflight, 0);
-    for (size_t i = 0; i < d->count; i++) {
-        if (alive && d->items[i].outcome == DELIVERY_AGAIN && !d->items[i].why) {
-            untried++;    /* one before it waits, and keeps it back */
-            continue;
-        }
-        if (judge(s, &d->items[i], s->sent[i]))
-            continue;
-        waits = waits ? waits : &d->items[i];
-        doubted = d->items[i].outcome == DELIVERY_DOUBTED ? min_u32(doubted, s->sent[i]->attempts) : 0;
-    }
+    unicode_repair(d->error);
+    result = judge_batch(s, before, alive, probing);
+    s->others_first = result.settled == 0 && !s->others_first;
     if (is_stopping(s))
         return;
-    if (!alive) {
-        find_the_breaker(s, clock_monotonic_ms() - began_ms);
-        return;
+    if (alive) {
+        s->most = min_size(2 * s->most, s->link->place.inflight);
+        s->broke = false;
+        if (result.tried == 0 || result.server_fault)
+            wait_for_server(s, false, result.server_fault ? result.server_fault : d->error);
+        else
+            conduit_pause(s->link, result.settled > 0 || probing ? 0 : max_u64(REJECTED_REST_MS, d->wait_ms));
+    } else if (!result.server_fault) {    /* the connector has judged every record */
+        conduit_reconnect(s->link, REJECTED_REST_MS);
+    } else if (d->reconnect) {
+        wait_for_server(s, true, d->error);
+    } else if (on_trial && clock_monotonic_ms() - began_ms < s->link->place.timeout_ms) {    /* else it may be slowness */
+        first->ends_connection = true;
+        if (!probing)
+            doubt_record(s, first, before, d->error);
+        conduit_reconnect(s->link, REJECTED_REST_MS);
+    } else {
+        shrink_batch(s, on_trial);
     }
-    s->most = min_size(2 * s->most, s->link->place.inflight);
-    s->broke = false;
-    if (untried == d->count)
-        conduit_failed(s->link, false, d->wait_ms, d->error);
-    else if (!waits)
-        conduit_worked(s->link);
-    else if (doubted > 0)
-        conduit_pause(s->link, (uint64_t)DOUBTED_REST_MS << min_u32(doubted, 3));
+}
+
+static void send_next(struct sender *s)
+{
+    if (sender_choose_batch(s))
+        deliver(s);
     else
-        conduit_failed(s->link, false, d->wait_ms, waits->why ? waits->why : d->error);
+        (void)sender_read_ahead(s, s->due_ms);
+    sender_commit(s);
 }
 
 /* ---- life ---- */
@@ -222,6 +251,8 @@ static void finish(struct sender *s)
     s->has_read = s->lingered = false;
     s->count = s->at = 0;
     s->next = 0;
+    sender_release_runs(s, UINT64_MAX);
+    end_stall(s);
 }
 
 /* Another node gets what waits. */
@@ -260,11 +291,12 @@ void sender_run(struct conduit *l)
         }
         sender_commit_again(s);
         sender_obey_limits(s);
+        if (s->at == s->count)
+            end_stall(s);
         if (!conduit_up(l)) {
             conduit_rest(l);
         } else if (s->at < s->count || sender_fill(s)) {
-            deliver(s);
-            sender_commit(s);
+            send_next(s);
         } else {
             conduit_check(l);
         }
@@ -272,6 +304,7 @@ void sender_run(struct conduit *l)
     finish(s);
     atomic_store(&s->sink->sending, false);
     fallback_free(s->fallback);
+    free(s->held);
     free(s->items);
     free(s->sent);
     free(s->delivery.items);

@@ -5,8 +5,8 @@
  *   queue ── read ──► [ window: done . done . again . again . new ... ] ── send ──► server
  *                       └── the done ones at its front leave the queue ──► on disk
  *
- * Sent again after a crash is at most what was on its way in the last two batches.
- * Records of equal keys keep their order: one that waits holds back those behind it.
+ * A crash repeats the last two batches, and what was delivered behind a record that is being retried.
+ * Records of equal keys keep their order. A rejected record holds back its own key only: error_policy.h.
  *
  * Nothing is dropped but by a limit that somebody wrote down; what the server refuses
  * for good lies aside with the reason, or goes to the action's fallback.

@@ -1,9 +1,10 @@
 #pragma once
 /*
- * sender_parts.h - what sender.c (a batch to the server) and sender_window.c (from the queue, and back to it) are to one another.
+ * sender_parts.h - shared by sender.c (sends a batch), sender_batch.c (chooses it) and sender_window.c (reads and commits).
  * Nobody else includes it.
  */
 #include "bridge/delivery/conduit.h"
+#include "bridge/delivery/error_policy.h"
 #include "bridge/queue/sink.h"
 #include "cluster/raft/proposal.h"
 
@@ -15,7 +16,9 @@ struct pending {
     struct view           record;      /* in the window's runs */
     uint64_t              first_ms;    /* of its attempts, UTC */
     uint32_t              attempts;
-    uint32_t              breaks;      /* connections that ended when it went alone */
+    uint64_t              key_hash;
+    struct suspicion      suspicion;
+    bool                  ends_connection;    /* it did so alone, and so it goes alone again */
     enum delivery_outcome outcome;     /* DONE and REFUSED are for good */
     char                 *why;         /* REFUSED */
 };
@@ -29,6 +32,21 @@ struct look {
     uint64_t      records, bytes;
     uint64_t      head;                /* the answer: records below are done with */
     uint64_t      expired, excess;     /* ... and those below these are to go */
+};
+
+/* Runs of an earlier read that the window still points into. */
+struct held_runs {
+    struct buffer runs;
+    uint64_t      last_n;
+};
+
+/* While the action is stalled, records are sent one by one in queue order, also past a rejected one of their key, until the
+ * server accepts one. */
+struct probe {
+    size_t   length;       /* records in a pass; doubles */
+    size_t   left;         /* of this pass; 0: none is under way */
+    uint64_t next_n;
+    uint64_t began_ms, not_before_ms;    /* monotonic */
 };
 
 struct sender {
@@ -46,6 +64,8 @@ struct sender {
     struct pending     *items;
     size_t              count, room;
     size_t              at;            /* those before are known to the disk, or on their way there */
+    struct held_runs   *held;          /* oldest first */
+    size_t              held_count, held_bytes;
     /* to the disk */
     struct proposal     proposal;
     struct buffer       commands;
@@ -54,9 +74,13 @@ struct sender {
     uint64_t            done;          /* records below are done with */
     struct look         look;
     struct letter       wake;
-    /* records that were given up because the server doubts them */
-    bool                gave_one_up;
-    uint64_t            successes;     /* when the last of them was */
+    /* rejected records */
+    struct error_policy policy;
+    struct probe        probe;
+    bool                stalled;
+    bool                others_first;  /* the last batch settled nothing: the next one leaves out rejected records */
+    bool                fell_back;     /* a record went to the fallback without evidence, and none was accepted since */
+    uint64_t            due_ms;        /* monotonic: the earliest retry that was not due for the last batch */
     /* one batch */
     struct eval         eval;
     char                eval_error[200];
@@ -76,8 +100,24 @@ static inline bool is_stopping(const struct sender *s)
     return atomic_load(&s->link->stopping);
 }
 
+/* ---- sender_batch.c ---- */
+
+/* Fills s->delivery and s->sent. False: nothing may be sent before s->due_ms, or before more is read. */
+MUST_USE bool sender_choose_batch(struct sender *s);
+void          sender_end_probe(struct sender *s);
+
+/* ---- sender.c ---- */
+
+/* Makes a dead letter of the record, or gives it to the fallbacks. */
+void sender_refuse(struct sender *s, struct pending *p, const char *why);
+
 /* ---- sender_window.c ---- */
 
+/* Extends a window that waits for rejected records, up to a limit. Waits for new records until `until_ms` (monotonic) at
+ * most. False: none were added. */
+bool sender_read_ahead(struct sender *s, uint64_t until_ms);
+/* Frees the runs of earlier reads whose records are all below `n`. */
+void sender_release_runs(struct sender *s, uint64_t n);
 /* False: nothing came within a second. */
 MUST_USE bool sender_fill(struct sender *s);
 /* What is settled at the window's front leaves the queue. */

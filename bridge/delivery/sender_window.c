@@ -2,7 +2,9 @@
 #include <stdlib.h>
 
 #include "bridge/delivery/sender_parts.h"
+#include "bridge/sql/record.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -10,6 +12,8 @@
 
 enum {
     READ_BYTES = 1024 * 1024,
+    AHEAD_BYTES = 16 * 1024 * 1024,    /* limits of a window that waits for a rejected record */
+    AHEAD_RECORDS = 50000,
     LINGER_STEP_MS = 20,
     FAILURES_MAX = 200,    /* in one command */
 };
@@ -58,16 +62,45 @@ static void add_item(struct sender *s, uint64_t n, uint64_t time_ms, struct view
     s->items[s->count++] = (struct pending){ .n = n, .time_ms = time_ms, .record = record };
 }
 
+void sender_release_runs(struct sender *s, uint64_t n)
+{
+    size_t gone = 0;
+
+    for (; gone < s->held_count && s->held[gone].last_n < n; gone++) {
+        s->held_bytes -= buffer_len(&s->held[gone].runs);
+        buffer_fini(&s->held[gone].runs);
+    }
+    s->held_count -= gone;
+    if (gone > 0)
+        memmove(s->held, s->held + gone, s->held_count * sizeof(*s->held));
+}
+
+/* The next read must not overwrite what the window points into. */
+static void hold_runs(struct sender *s)
+{
+    s->held = mem_realloc(s->held, (s->held_count + 1) * sizeof(*s->held));
+    s->held[s->held_count++] = (struct held_runs){ s->read.runs, s->items[s->count - 1].n };
+    s->held_bytes += buffer_len(&s->read.runs);
+    buffer_init(&s->read.runs);
+}
+
+/* Appends what was read to the part of the window that is still in the queue. */
 static void take_runs(struct sender *s)
 {
     struct queue_cursor c = { .runs = cursor_of(buffer_view(&s->read.runs)) };
 
     s->has_read = false;
-    s->count = s->at = 0;
+    s->count -= s->at;
+    if (s->count > 0)
+        memmove(s->items, s->items + s->at, s->count * sizeof(*s->items));
+    s->at = 0;
+    sender_release_runs(s, s->count > 0 ? s->items[0].n : UINT64_MAX);
     s->done = max_u64(s->done, s->read.head);
     while (queue_next(&c)) {
-        if (c.n >= s->done)
-            add_item(s, c.n, c.time_ms, c.record);
+        if (c.n < s->done)
+            continue;
+        add_item(s, c.n, c.time_ms, c.record);
+        s->items[s->count - 1].key_hash = hash_view(record_key(c.record));
     }
 }
 
@@ -226,6 +259,26 @@ bool sender_fill(struct sender *s)
     s->lingered = false;
     s->next = s->read.next;
     return s->count > 0;
+}
+
+bool sender_read_ahead(struct sender *s, uint64_t until_ms)
+{
+    size_t before = s->count - s->at;
+
+    if (before == 0)
+        return false;
+    sender_release_runs(s, s->items[s->at].n);
+    if (!s->reading && !s->has_read && before < AHEAD_RECORDS && s->held_bytes < AHEAD_BYTES) {
+        hold_runs(s);
+        start_reading(s);
+    }
+    if (!s->has_read)
+        conduit_wait(s->link, until_ms);
+    if (!s->has_read)
+        return false;
+    take_runs(s);
+    s->next = s->read.next;
+    return s->count > before;
 }
 
 /* ---- limits ---- */

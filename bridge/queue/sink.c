@@ -4,10 +4,10 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/mem.h"
 
 static struct {
     pthread_mutex_t lock;
@@ -57,6 +57,8 @@ struct sink *sink_of(struct view id)
         s = mem_zalloc(sizeof(*s));
         s->id = mem_strndup(id);
         s->queue = all.queues ? queues_get(all.queues, id) : NULL;
+        atomic_init(&s->stall_alarm_ms, SINK_STALL_ALARM_MS);
+        atomic_init(&s->age_alarm_ms, SINK_AGE_ALARM_MS);
         s->next = all.first;
         all.first = s;
     }

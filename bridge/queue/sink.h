@@ -30,6 +30,16 @@ enum sink_overflow { SINK_BACKPRESSURE, SINK_DROP_OLDEST, SINK_DROP_NEW };
     C(retried_failed) C(late_reply) C(held_back) C(handed_over)
 /* clang-format on */
 
+/* Defaults of resource_opts.stall_alarm_after and age_alarm_after, also for a queue without an action. */
+enum { SINK_STALL_ALARM_MS = 60 * 1000, SINK_AGE_ALARM_MS = 10 * 60 * 1000 };
+
+/* What data_path_alarms.c saw last. Thread: worker 0. */
+struct sink_watch {
+    uint64_t left, dropped;                  /* records so far */
+    uint64_t moved_ms, dropping_until_ms;    /* monotonic */
+    unsigned alarms;                         /* a bit for each active one */
+};
+
 struct sink {
     struct sink   *next;
     const char    *id;            /* "http:plant" */
@@ -38,6 +48,8 @@ struct sink {
     atomic_bool    is_known;      /* it has settings */
     atomic_uint    overflow;      /* enum sink_overflow */
     atomic_ullong  max_records, max_bytes;    /* UINT64_MAX: no limit */
+    atomic_ullong  stall_alarm_ms, age_alarm_ms;
+    struct sink_watch watch;
     atomic_bool    full;
     atomic_uint    inflight;      /* records being sent */
     atomic_bool    sending;       /* a sender reads the queue: handover.h */

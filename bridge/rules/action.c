@@ -113,7 +113,7 @@ void action_render(const struct text_template *t, const struct action_call *call
 
 bool action_render_url(const struct text_template *t, const struct action_call *call, struct buffer *out)
 {
-    return url_render(t, put, (void *)call, out);
+    return url_render_levels(t, put, (void *)call, out);
 }
 
 /* Straight into the evaluation's text. */

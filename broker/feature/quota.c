@@ -13,16 +13,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/limiter.h"
-#include "broker/core/worker.h"
 
 struct tenant {
     struct table_item item;
@@ -205,6 +205,8 @@ static bool on_message(struct worker *w, struct publish_request *r)
         return true;
     metric_inc(METRIC_MESSAGES_DROPPED);
     metric_inc(METRIC_MESSAGES_DROPPED_QUOTA_EXCEEDED);
+    log_limited(LOG_WARN, client_info_log(r->client), "publish_refused reason=quota_exceeded topic=\"%.*s\"",
+                VIEW_ARG(r->parts.topic));
     r->refused = RC_QUOTA_EXCEEDED;
     return false;
 }

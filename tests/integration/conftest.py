@@ -40,7 +40,7 @@ def pytest_configure(config):
 
 
 # Fixtures that take long to make: database servers, many certificates. Whoever uses one runs in the process that has it.
-DEAR = ("databases", "named")
+DEAR = ("databases", "named", "targets")
 
 
 @pytest.hookimpl(tryfirst=True)

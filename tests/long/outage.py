@@ -184,7 +184,8 @@ class Arrivals:
     def extend(self, messages):
         for message in messages:
             record = json.loads(message["value"])
-            self._seqs[record["machine"]].append(record["seq"])
+            if record["seq"] != "none":
+                self._seqs[record["machine"]].append(record["seq"])
 
     def __iter__(self):
         return ({"machine": machine, "seq": seq} for machine, seqs in list(self._seqs.items()) for seq in seqs)
@@ -193,7 +194,7 @@ class Arrivals:
 class Kafka(Target):
     """It tells clients its address itself: no gate can stand before it. It forgets what is older than some megabytes, so that all is
     read as it arrives, and comes compressed."""
-    name = "kafka_producer"
+    name, aside = "kafka_producer", 0
 
     def __init__(self):
         self.server = KafkaServer()
@@ -383,7 +384,7 @@ class File(Here):
 
     def read(self):
         words = map(str.split, (self.folder / "here/plant").read_text().splitlines())
-        return [{"machine": machine, "seq": int(seq)} for machine, seq in words if seq != "none"]
+        return [{"machine": json.loads(machine), "seq": int(seq)} for machine, seq in words if seq != '"none"']
 
 
 class Republished(Here):

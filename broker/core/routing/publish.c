@@ -9,18 +9,18 @@
 #include "broker/core/routing/publish.h"
 
 #include "auth/client_info.h"
-#include "broker/core/protocol/ack_queue.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
-#include "broker/core/node_state.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/hold.h"
-#include "broker/lib/mqtt/topic.h"
+#include "broker/core/node_state.h"
+#include "broker/core/protocol/ack_queue.h"
 #include "broker/core/routing/router.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/topic.h"
 #include "cluster/link/links.h"
 
 enum { KEPT_FLAGS = MESSAGE_RETAIN | MESSAGE_RETAINED };
@@ -108,6 +108,7 @@ static bool goes_by_log(struct worker *w, const struct message *m)
         return true;
     metric_add(METRIC_DELIVERY_DROPPED, wish.away);
     metric_add(METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
+    log_limited(LOG_INFO, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
     return false;
 }
 

@@ -3,18 +3,19 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/buffer.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
-#include "broker/lib/base/random.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/log_group.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/routing/router.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
 /* The lock is taken before a group's own. */
@@ -593,4 +594,5 @@ void shared_redispatch(struct worker *w, struct shared_group *g, struct message 
     }
     metric_inc(METRIC_DELIVERY_DROPPED);
     metric_inc(METRIC_DELIVERY_DROPPED_NO_MEMBER);
+    log_limited(LOG_WARN, NULL, "message_dropped reason=no_member topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
 }

@@ -3,20 +3,21 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/routing/shared_sub.h"
-#include "broker/core/session/takeover.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/traffic.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/takeover.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "storage/shard/placement.h"
 
 #define LEAVE_PER_TURN 1024u    /* subscriptions of a session that ended */
@@ -139,10 +140,13 @@ static void redispatch_queued(struct session *s)
     struct queued item;
 
     while (mqueue_pop(s->mqueue, &item)) {
-        if (item.group && item.qos > 0)
+        if (item.group && item.qos > 0) {
             shared_redispatch(s->worker, item.group, item.message);
-        else
+        } else {
             metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
+            log_limited(LOG_INFO, NULL, "message_dropped reason=session_ended topic=\"%.*s\"",
+                        VIEW_ARG(message_topic(item.message)));
+        }
         metric_dec(METRIC_MQUEUE_MESSAGES);
         shared_group_unref(item.group);
         message_unref(item.message);

@@ -2,10 +2,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/feature/monitoring/otel.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/feature/monitoring/otel.h"
+#include "broker/lib/base/text/unicode.h"
 
 enum { LINES_MAX = 2048 };
 
@@ -60,8 +61,15 @@ static void keep_line(const struct log_line *line)
 static json_t *text(const char *p, size_t len)
 {
     json_t *j = json_stringn(p, len);
+    char   *repaired;
 
-    return j ? j : json_string("");    /* cut off within a character */
+    if (j)
+        return j;
+    repaired = mem_strndup((struct view){ p, len });
+    unicode_repair(repaired);
+    j = json_string(repaired);
+    free(repaired);
+    return j;
 }
 
 static json_t *line_json(const struct kept_line *k)

@@ -28,19 +28,19 @@
 #include <event2/event_struct.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
 #include "broker/feature/retainer/retained_asked.h"
 #include "broker/feature/retainer/retained_order.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retained_topics.h"
 #include "broker/feature/retainer/retainer.h"
-#include "broker/core/hook.h"
-#include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 #define NODES_PER_TURN 2000u    /* looked at before others have their turn */
 #define FOUND_MAX      64u      /* messages a job holds */
@@ -83,6 +83,7 @@ static struct turn turns[TOPIC_WORKERS_MAX];
 static void give(struct session *s, const struct sub_options *o, struct message *m)
 {
     if (o->no_local && durable_is_publisher(s, m)) {
+        hook_delivery_dropped(s, m, "no_local");
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_NO_LOCAL);
         message_unref(m);

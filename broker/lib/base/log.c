@@ -11,6 +11,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log_sink.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/unicode.h"
 
 #define LINE_MAX_BYTES    4096
 #define MESSAGE_END_BYTES 3000    /* here the message is cut, so that the context and JSON's last brace always fit: */
@@ -228,33 +229,25 @@ static void PRINTF_LIKE(2, 3) line_printf(struct line *l, const char *fmt, ...)
     va_end(args);
 }
 
-/* Takes back a character of which only the first bytes were written. */
-static void line_drop_partial(struct line *l)
-{
-    while (l->len > 0 && ((unsigned char)l->text[l->len - 1] & 0xc0) == 0x80)
-        l->len--;
-    if (l->len > 0 && (unsigned char)l->text[l->len - 1] >= 0xc0)
-        l->len--;
-}
-
 /* What a peer chose must not be able to forge a line: control characters are escaped, and
  * quotes where the text stands between quotes. Stops before the line is `end` bytes long. */
 static void line_escaped(struct line *l, struct view v, bool quotes, size_t end)
 {
     for (size_t i = 0; i < v.len; i++) {
         unsigned char c = (unsigned char)v.p[i];
+        size_t        length = unicode_character_length(view_skip(v, i));
 
-        if (l->len + 6 > end) {
-            if ((c & 0xc0) == 0x80)
-                line_drop_partial(l);
+        if (l->len + 6 > end)
             return;
-        }
-        if (quotes && (c == '"' || c == '\\'))
+        if (quotes && (c == '"' || c == '\\')) {
             line_printf(l, "\\%c", c);
-        else if (c < 0x20 || c == 0x7f)
-            line_printf(l, l->json ? "\\u%04x" : "\\x%02x", c);
-        else
-            l->text[l->len++] = (char)c;
+        } else if (length == 0 || c < 0x20 || c == 0x7f) {
+            line_printf(l, l->json ? "\\u%04x" : "\\x%02x", l->json && length == 0 ? 0xfffdu : c);
+        } else {
+            memcpy(l->text + l->len, v.p + i, length);
+            l->len += length;
+            i += length - 1;
+        }
     }
 }
 

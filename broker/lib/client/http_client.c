@@ -60,8 +60,8 @@ static void set_tls(CURL *easy, const struct http_tls *t)
         (void)curl_easy_setopt(easy, CURLOPT_SSLCERT, t->cert_file);
     if (t->key_file && *t->key_file)
         (void)curl_easy_setopt(easy, CURLOPT_SSLKEY, t->key_file);
-    if (t->key_password && *t->key_password)
-        (void)curl_easy_setopt(easy, CURLOPT_KEYPASSWD, t->key_password);
+    /* Also an empty one: without it, OpenSSL prompts on the terminal. */
+    (void)curl_easy_setopt(easy, CURLOPT_KEYPASSWD, t->key_password ? t->key_password : "");
 }
 
 /* A value from a client that ends the header would begin another one. */
@@ -89,7 +89,8 @@ static void follow_redirects(CURL *easy, const char *url)
     (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
     (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, 5L);
     (void)curl_easy_setopt(easy, CURLOPT_POSTREDIR, (long)CURL_REDIR_POST_ALL);
-    (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, curl_strnequal(url, "https:", 6) ? "https" : "http,https");
+    (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR,
+                           curl_strnequal(url, "https:", 6) ? "https" : "http,https");
 }
 
 static bool prepare(struct http_request *r, uint64_t left_ms)
@@ -148,6 +149,17 @@ static void unlink_running(struct http_client *c, const struct http_request *r)
     c->running_count--;
 }
 
+static void note_location(struct http_request *r, CURL *easy)
+{
+    const char *url = NULL;
+    char       *shown;
+
+    (void)curl_easy_getinfo(easy, CURLINFO_REDIRECT_URL, &url);
+    shown = url ? http_url_shown(url) : NULL;
+    (void)snprintf(r->location, sizeof(r->location), "%s", shown ? shown : "");
+    free(shown);
+}
+
 static void finished(struct http_client *c, CURL *easy, CURLcode result)
 {
     struct http_request *r = NULL;
@@ -162,7 +174,8 @@ static void finished(struct http_client *c, CURL *easy, CURLcode result)
     r->code = (unsigned)code;
     if (r->status_suffices && code >= 200 && (result == CURLE_WRITE_ERROR || result == CURLE_OPERATION_TIMEDOUT))
         result = CURLE_OK;
-    r->retry_after_ms = (uint64_t)after_s * 1000;
+    r->retry_after_ms = after_s > 0 ? min_u64((uint64_t)after_s, UINT32_MAX) * 1000 : 0;    /* a past date is negative */
+    note_location(r, easy);
     (void)snprintf(r->content_type, sizeof(r->content_type), "%s", type ? type : "");
     (void)curl_multi_remove_handle(c->multi, easy);
     unlink_running(c, r);

@@ -44,6 +44,7 @@ struct http_request {
     char                   error[160];      /* for the log; neither URL nor headers */
     unsigned               code;            /* 200 ... */
     char                   content_type[80];
+    char                   location[160];   /* where a redirect leads, without secrets; "": it is none */
     uint64_t               retry_after_ms;  /* the server asks to be left alone for so long; 0: it does not */
     struct buffer          answer;
     /* the client's */

@@ -103,6 +103,8 @@ static bool set_up_tls(struct stream *s, const char *host, const struct http_tls
                              : SSL_CTX_set_default_verify_paths(s->context)) != 1)
             return false;
     }
+    /* Also an empty one: without it, OpenSSL prompts on the terminal. */
+    SSL_CTX_set_default_passwd_cb_userdata(s->context, (void *)(uintptr_t)(tls->key_password ? tls->key_password : ""));
     if (tls->cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, tls->cert_file) != 1 ||
                               SSL_CTX_use_PrivateKey_file(s->context, tls->key_file, SSL_FILETYPE_PEM) != 1))
         return false;
@@ -121,7 +123,8 @@ static bool start_tls(struct stream *s, const char *host, const struct http_tls 
     int  result;
 
     if (!set_up_tls(s, host, tls)) {
-        (void)snprintf(error, error_size, "TLS: a file cannot be used");
+        (void)snprintf(error, error_size,
+                       "TLS: cacertfile, certfile or keyfile cannot be read, or ssl.password is wrong");
         return false;
     }
     while ((result = SSL_connect(s->ssl)) != 1) {

@@ -6,6 +6,7 @@
 struct values {
     placeholder_fn *lookup;
     void           *arg;
+    bool            keeps_slashes;
     bool            way_out;
 };
 
@@ -28,6 +29,37 @@ static bool is_way_out(struct view value, struct view url)
     return begun + value.len <= 2 && all_dots(view_skip(url, url.len - begun));
 }
 
+static struct view first_level(struct view value)
+{
+    return (struct view){ value.p, view_find(value, '/') };
+}
+
+static bool has_dot_level(struct view value)
+{
+    for (;;) {
+        struct view level = first_level(value);
+
+        if (level.len > 0 && level.len <= 2 && all_dots(level))
+            return true;
+        if (level.len == value.len)
+            return false;
+        value = view_skip(value, level.len + 1);
+    }
+}
+
+static void put_value(const struct values *v, struct view value, struct buffer *out)
+{
+    bool in_path = view_find(buffer_view(out), '?') == buffer_len(out);
+
+    if (v->keeps_slashes && in_path && !has_dot_level(value)) {
+        for (struct view level; (level = first_level(value)).len < value.len; value = view_skip(value, level.len + 1)) {
+            http_escape(level, out);
+            buffer_append(out, "/", 1);
+        }
+    }
+    http_escape(value, out);
+}
+
 static bool escaped(void *arg, struct view name, struct buffer *out)
 {
     struct values *v = arg;
@@ -41,17 +73,26 @@ static bool escaped(void *arg, struct view name, struct buffer *out)
         has = false;
     }
     if (has)
-        http_escape(buffer_view(&value), out);
+        put_value(v, buffer_view(&value), out);
     buffer_fini(&value);
     return has;
 }
 
-bool url_render(const struct text_template *t, placeholder_fn *lookup, void *arg, struct buffer *out)
+static bool render(const struct text_template *t, struct values v, struct buffer *out)
 {
-    struct values v = { .lookup = lookup, .arg = arg };
-    bool          ok = template_render(t, escaped, &v, TEMPLATE_EMPTY, out);
+    bool ok = template_render(t, escaped, &v, TEMPLATE_EMPTY, out);
 
     assert(ok);    /* only TEMPLATE_FAIL fails */
     (void)ok;
     return !v.way_out;
+}
+
+bool url_render(const struct text_template *t, placeholder_fn *lookup, void *arg, struct buffer *out)
+{
+    return render(t, (struct values){ .lookup = lookup, .arg = arg }, out);
+}
+
+bool url_render_levels(const struct text_template *t, placeholder_fn *lookup, void *arg, struct buffer *out)
+{
+    return render(t, (struct values){ .lookup = lookup, .arg = arg, .keeps_slashes = true }, out);
 }

@@ -24,6 +24,8 @@ static void set_tls(MYSQL *m, const struct http_tls *tls)
         (void)mysql_options(m, MYSQL_OPT_SSL_CERT, tls->cert_file);
     if (tls->key_file[0])
         (void)mysql_options(m, MYSQL_OPT_SSL_KEY, tls->key_file);
+    /* Also an empty one: without it, OpenSSL prompts on the terminal. */
+    (void)mysql_options(m, MARIADB_OPT_TLS_PASSPHRASE, tls->key_password ? tls->key_password : "");
 }
 
 static unsigned seconds(uint64_t ms)

@@ -58,12 +58,13 @@ PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
     PUT("user", s->username);
     PUT("password", s->password);
     PUT("application_name", s->application_name);
+    PUT("client_encoding", "UTF8");    /* the default is the database's, which would misread our text */
     PUT("gssencmode", "disable");
     PUT("sslmode", !secure ? "disable" : tls->verify ? "verify-full" : "require");
     PUT("sslrootcert", !secure || !tls->verify ? "" : tls->ca_file[0] ? tls->ca_file : system_authorities);
     PUT("sslcert", secure ? tls->cert_file : "");
     PUT("sslkey", secure ? tls->key_file : "");
-    PUT("sslpassword", secure ? tls->key_password : "");
+    PUT("sslpassword", secure && tls->key_password[0] ? tls->key_password : "-");    /* without one, OpenSSL prompts */
     PUT(NULL, NULL);
 #undef PUT
     pg = PQconnectStartParams(keys, values, 0);

@@ -132,20 +132,29 @@ static struct redis *reach(const struct redis_server *s, const char *host, uint1
     return c;
 }
 
+static enum status log_in(struct redis *c, const char *username, const char *password, uint64_t deadline_ms,
+                          char *error, size_t error_size)
+{
+    const char *with_name[] = { "AUTH", username, password }, *without[] = { "AUTH", password };
+    redisReply *reply = NULL;
+    enum status st;
+
+    if (!password || !password[0])
+        return ST_OK;
+    st = username && username[0] ? call_words(c, with_name, 3, deadline_ms, &reply, error, error_size)
+                                 : call_words(c, without, 2, deadline_ms, &reply, error, error_size);
+    freeReplyObject(reply);
+    return st;
+}
+
 /* AUTH and SELECT, where the settings say so. */
 static bool introduce(const struct redis_server *s, struct redis *c, uint64_t deadline_ms, char *error,
                       size_t error_size)
 {
-    const char *with_name[] = { "AUTH", s->server.username, s->server.password }, *without[] = { "AUTH", s->server.password };
     const char *database[] = { "SELECT", s->server.database };
     redisReply *reply = NULL;
-    enum status st = ST_OK;
+    enum status st = log_in(c, s->server.username, s->server.password, deadline_ms, error, error_size);
 
-    if (s->server.password[0])
-        st = s->server.username[0] ? call_words(c, with_name, 3, deadline_ms, &reply, error, error_size)
-                                   : call_words(c, without, 2, deadline_ms, &reply, error, error_size);
-    freeReplyObject(reply);
-    reply = NULL;
     if (st == ST_OK && s->server.database[0] && strcmp(s->server.database, "0") != 0)
         st = call_words(c, database, 2, deadline_ms, &reply, error, error_size);
     freeReplyObject(reply);
@@ -175,14 +184,16 @@ static bool find_master(const struct redis_server *s, uint64_t deadline_ms, char
     for (size_t i = 0; i < s->sentinels.count; i++) {
         struct redis *c = NULL;
         redisReply        *reply = NULL;
-        bool               found;
+        bool               answered, found;
+        char               why[160] = "";
 
         if (split_address(s->sentinels.items[i], host, size, port))
             c = reach(s, host, *port, deadline_ms, error, error_size);
         if (!c)
             continue;
-        found = call_words(c, question, 3, deadline_ms, &reply, error, error_size) == ST_OK &&
-                reply->type == REDIS_REPLY_ARRAY && reply->elements == 2;
+        answered = log_in(c, s->sentinel_username, s->sentinel_password, deadline_ms, why, sizeof(why)) == ST_OK &&
+                   call_words(c, question, 3, deadline_ms, &reply, why, sizeof(why)) == ST_OK;
+        found = answered && reply->type == REDIS_REPLY_ARRAY && reply->elements == 2;
         if (found) {
             (void)snprintf(host, size, "%s", reply->element[0]->str);
             *port = (uint16_t)strtoul(reply->element[1]->str, NULL, 10);
@@ -191,7 +202,8 @@ static bool find_master(const struct redis_server *s, uint64_t deadline_ms, char
         redis_disconnect(c);
         if (found)
             return true;
-        (void)snprintf(error, error_size, "no sentinel knows the master");
+        (void)snprintf(error, error_size, "sentinel %s: %s", s->sentinels.items[i],
+                       answered ? "it does not know the master" : why);
     }
     return false;
 }

@@ -18,6 +18,7 @@ struct redis_server {
     struct server       server;       /* database is a number */
     const char         *sentinel;     /* the name they know the master by; NULL: no sentinels */
     struct conf_strings sentinels;    /* HOST[:PORT] */
+    const char         *sentinel_username, *sentinel_password;    /* NULL or "": none */
 };
 
 /* Let in, and the database chosen. NULL: `error` says why. */

@@ -140,9 +140,8 @@ struct redis_cluster *redis_cluster_connect(const struct redis_server *s, const 
     return NULL;
 }
 
-struct redis *redis_cluster_node(struct redis_cluster *c, struct view key, char *error, size_t error_size)
+static struct redis *connection_to(struct redis_cluster *c, uint16_t i, char *error, size_t error_size)
 {
-    uint16_t     i = c->node_of[redis_cluster_slot(key)];
     struct node *n;
 
     if (i == NOBODY) {
@@ -155,4 +154,37 @@ struct redis *redis_cluster_node(struct redis_cluster *c, struct view key, char 
     if (!n->redis)
         n->redis = redis_connect(&c->server, error, error_size);
     return n->redis;
+}
+
+struct redis *redis_cluster_node(struct redis_cluster *c, struct view key, char *error, size_t error_size)
+{
+    return connection_to(c, c->node_of[redis_cluster_slot(key)], error, error_size);
+}
+
+struct redis *redis_cluster_follow(struct redis_cluster *c, const char *redirect, uint64_t deadline_ms, char *error,
+                                   size_t error_size)
+{
+    const char   *asking = "ASKING", *colon = strrchr(redirect, ':');
+    char         *address = NULL, *host;
+    unsigned long slot = strtoul(redirect + strcspn(redirect, " "), &address, 10);
+    redisReply   *reply = NULL;
+    struct redis *redis;
+    uint16_t      node;
+
+    if (slot >= SLOTS || *address != ' ' || !colon || colon <= address || c->count == 0) {
+        (void)snprintf(error, error_size, "%s", redirect);
+        return NULL;
+    }
+    /* A cluster that does not announce its hosts names only the port. */
+    host = colon > address + 1 ? mem_strndup((struct view){ address + 1, (size_t)(colon - address - 1) })
+                               : mem_strdup(c->nodes[0].host);
+    node = add_node(c, host, (uint16_t)strtoul(colon + 1, NULL, 10));
+    free(host);
+    redis = connection_to(c, node, error, error_size);
+    if (redirect[0] == 'M')
+        c->node_of[slot] = node;
+    else if (redis && redis_call(redis, 1, &asking, &(size_t){ 6 }, deadline_ms, &reply, error, error_size) != ST_OK)
+        redis = NULL;
+    freeReplyObject(reply);
+    return redis;
 }

@@ -2,8 +2,7 @@
 /*
  * redis_cluster.h - the masters of a Redis cluster, each with the keys it has.
  *
- * What it knows is from when it was connected. A server that answers MOVED says that
- * this is no longer so: then all begin anew.
+ * The slot map is read when it connects; redis_cluster_follow() corrects it slot by slot.
  *
  * Ownership  redis_cluster_connect() returns it; its connections are its own.
  * Threads    one.
@@ -18,5 +17,9 @@ struct redis_cluster *redis_cluster_connect(const struct redis_server *s, const 
 void                  redis_cluster_disconnect(struct redis_cluster *c);    /* NULL does nothing */
 /* Who has the key; connected when it is first asked for. NULL: `error` says why. */
 struct redis *redis_cluster_node(struct redis_cluster *c, struct view key, char *error, size_t error_size);
+/* The server that the error "MOVED SLOT HOST:PORT" or "ASK SLOT HOST:PORT" names, ready for the command. No answers may be
+ * outstanding. NULL: `error` says why. */
+struct redis *redis_cluster_follow(struct redis_cluster *c, const char *redirect, uint64_t deadline_ms, char *error,
+                                   size_t error_size);
 /* 0 to 16383, from the key or what stands between the first { } in it. */
 unsigned redis_cluster_slot(struct view key);

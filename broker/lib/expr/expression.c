@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/text/unicode.h"
+
 /* ---- one evaluation ---- */
 
 void eval_begin(struct eval *e, char *error, size_t error_size)
@@ -148,10 +150,15 @@ static bool add_json_string(struct eval *e, struct view s)
         return false;
     for (size_t i = 0; i < s.len; i++) {
         unsigned char c = (unsigned char)s.p[i];
+        size_t        length = c < 0x80 ? 1 : unicode_character_length(view_skip(s, i));
 
-        if (c >= 0x20 && c != '"' && c != '\\')
+        if (length > 0 && c >= 0x20 && c != '"' && c != '\\') {
+            i += length - 1;
             continue;
-        if (!text_add(e, (struct view){ s.p + from, i - from }) || !add_escaped(e, c))
+        }
+        /* JSON is UTF-8 (RFC 8259, 8.1): any other byte becomes U+FFFD, as in EMQX. */
+        if (!text_add(e, (struct view){ s.p + from, i - from }) ||
+            !(length > 0 ? add_escaped(e, c) : text_add(e, VIEW("\xef\xbf\xbd"))))
             return false;
         from = i + 1;
     }

@@ -98,9 +98,53 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot ask a server who its clients are"
+      # --- rules and connectors
+      - alert: MainspringConnectorDown
+        expr: emqx_alarms_active{name=~"(connector|action|source):.*"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} is down"
+          action: "its status_reason and the alarm say why; records wait in the action's queue"
+      - alert: MainspringActionStalled
+        expr: emqx_alarms_active{name="action_stalled"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: an action delivers none of its waiting records"
+          action: "GET /api/v5/actions, status_reason"
+      - alert: MainspringActionQueueOld
+        expr: emqx_alarms_active{name="action_queue_old"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: records have waited too long in an action's queue"
+          action: "the server is too slow or was away; see queuing in the action's metrics"
+      - alert: MainspringActionQueueFull
+        expr: emqx_alarms_active{name="action_queue_full"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: an action's queue is full"
+          action: "publishes are refused or records dropped, as resource_opts.overflow says"
+      - alert: MainspringActionDropsRecords
+        expr: emqx_alarms_active{name="action_dropping"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: an action drops records"
+          action: "dropped.* in the action's metrics gives the reason"
+      - alert: MainspringDeadLetters
+        expr: emqx_alarms_active{name="action_dead_letters"} > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }}: an action has dead letters"
+          action: "GET /api/v5/actions/ID/failed lists them; retry or delete them"
+      - alert: MainspringActionMissing
+        expr: emqx_alarms_active{name="action_missing"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: a rule or fallback names an action that does not exist"
+          action: "`mainspring ctl alarms list` names both"
       # --- what the node itself calls wrong
       - alert: MainspringAlarm
-        expr: emqx_alarms_active{name!="conn_congestion"} > 0
+        expr: emqx_alarms_active{name!~"conn_congestion|(connector|action|source):.*|action_.*"} > 0
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -96,3 +96,64 @@ tests:
             exp_annotations:
               summary: "a has the alarm high_cpu_usage"
               action: "`mainspring ctl alarms list`, or the dashboard, say more"
+  - interval: 1m
+    input_series:
+      - { series: 'emqx_alarms_active{name="action:pgsql:plant", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_stalled", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_queue_old", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_queue_full", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_dropping", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_dead_letters", instance="a"}', values: "1x5" }
+      - { series: 'emqx_alarms_active{name="action_missing", instance="a"}', values: "1x5" }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: MainspringConnectorDown
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: "action:pgsql:plant" }
+            exp_annotations:
+              summary: "action:pgsql:plant on a is down"
+              action: "its status_reason and the alarm say why; records wait in the action's queue"
+      - eval_time: 2m
+        alertname: MainspringActionStalled
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: "action_stalled" }
+            exp_annotations:
+              summary: "a: an action delivers none of its waiting records"
+              action: "GET /api/v5/actions, status_reason"
+      - eval_time: 2m
+        alertname: MainspringActionQueueOld
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: "action_queue_old" }
+            exp_annotations:
+              summary: "a: records have waited too long in an action's queue"
+              action: "the server is too slow or was away; see queuing in the action's metrics"
+      - eval_time: 2m
+        alertname: MainspringActionQueueFull
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: "action_queue_full" }
+            exp_annotations:
+              summary: "a: an action's queue is full"
+              action: "publishes are refused or records dropped, as resource_opts.overflow says"
+      - eval_time: 2m
+        alertname: MainspringActionDropsRecords
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: "action_dropping" }
+            exp_annotations:
+              summary: "a: an action drops records"
+              action: "dropped.* in the action's metrics gives the reason"
+      - eval_time: 2m
+        alertname: MainspringDeadLetters
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, name: "action_dead_letters" }
+            exp_annotations:
+              summary: "a: an action has dead letters"
+              action: "GET /api/v5/actions/ID/failed lists them; retry or delete them"
+      - eval_time: 2m
+        alertname: MainspringActionMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a, name: "action_missing" }
+            exp_annotations:
+              summary: "a: a rule or fallback names an action that does not exist"
+              action: "`mainspring ctl alarms list` names both"
+      - eval_time: 2m
+        alertname: MainspringAlarm

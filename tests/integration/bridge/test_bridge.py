@@ -90,7 +90,7 @@ actions.syslog.a {{ connector = a, parameters {{ facility = 16, severity = 4, ms
             tell(b, "plant", *({"machine": "press", "seq": seq} for seq in (1, "none", 3)))
             log = tmp_path / "plant.log"
             assert eventually(lambda: log.exists() and log.read_text().count("\n") == 3)
-            assert log.read_text().splitlines()[0] == "press 1 undefined"
+            assert log.read_text().splitlines()[0] == '"press" 1 null'
             assert eventually(lambda: len(syslog.frames) == 3)
             assert syslog.frames[0].startswith("<132>1 20") and syslog.frames[0].endswith(" mainspring - press - no 1")
 
@@ -316,7 +316,7 @@ sources.kafka_consumer.a {{ connector = a, parameters {{ topic = orders, offset_
                 kafka.tell(f"write orders press {order} order")
                 m = c.message(timeout=60)
                 assert (m.topic, m.payload) == ("orders/press", f"{order} order create".encode())
-            assert eventually(lambda: kafka.tell("committed mainspring:kafka_consumer:a orders") == [2])
+            assert eventually(lambda: kafka.tell("committed emqx-kafka-consumer-a orders") == [2])
 
 
 def test_kafka_asks_who_we_are_over_tls():

@@ -157,7 +157,8 @@ class MariaDB(Database):
         return ["mariadbd", "--no-defaults", f"--datadir={self.data}", f"--port={self.port}", "--bind-address=127.0.0.1",
                 f"--socket={self.folder}/socket", f"--pid-file={self.folder}/pid", "--innodb-log-file-size=4M",
                 "--innodb-buffer-pool-size=8M", "--innodb-flush-log-at-trx-commit=0", f"--ssl-cert={self.folder}/server.pem",
-                f"--ssl-key={self.folder}/server.key", *([f"--init-file={self.folder}/setup.sql"] if first is not None else [])]
+                f"--ssl-key={self.folder}/server.key", f"--ssl-ca={self.folder}/ca.pem",
+                *([f"--init-file={self.folder}/setup.sql"] if first is not None else [])]
 
 
 class Redis(Database):

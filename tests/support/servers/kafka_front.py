@@ -97,6 +97,7 @@ class Connection:
             self.asked_versions.add(number)
         elif not self.login or not self.login.user:
             return False
+        self.front.inspect(key, frame)
         self.cluster.sendall(frame)
         return True
 
@@ -151,6 +152,7 @@ class KafkaFront:
     def __init__(self, cluster, users):
         host, port = cluster.split(":")
         self.cluster, self.users, self.known, self.refused = (host, int(port)), users, set(), 0
+        self.inspect = lambda key, frame: None    # sees each request before the cluster does
         certs = certificates()
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.load_cert_chain(certs.server_cert, certs.server_key)

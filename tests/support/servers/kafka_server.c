@@ -7,6 +7,8 @@
  *                                                                   what is older than some megabytes
  *   committed GROUP NAME     how many messages of a topic a group is done with
  *   down    up               fail COUNT               so many requests to produce are refused, for now; 0: no more
+ *   too_large                the next request to produce exceeds the topic's max.message.bytes
+ *   commit GROUP NAME OFFSET sets the group's offset on partition 0
  *   slow MS                  each answer takes so long
  */
 #include <jansson.h>
@@ -16,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PARTITIONS_MAX = 16, TOPICS_MAX = 8, PRODUCE = 0 };
+enum { PARTITIONS_MAX = 16, TOPICS_MAX = 32, PRODUCE = 0 };
 
 struct topic {
     char    name[100];
@@ -39,6 +41,7 @@ static rd_kafka_t *client(rd_kafka_type_t type, const char *group)
     (void)rd_kafka_conf_set(conf, "log_level", "2", NULL, 0);
     if (type == RD_KAFKA_CONSUMER) {
         (void)rd_kafka_conf_set(conf, "group.id", group, NULL, 0);
+        (void)rd_kafka_conf_set(conf, "fetch.wait.max.ms", "10", NULL, 0);
         (void)rd_kafka_conf_set(conf, "enable.partition.eof", "true", NULL, 0);
         (void)rd_kafka_conf_set(conf, "enable.auto.commit", "false", NULL, 0);
         (void)rd_kafka_conf_set(conf, "auto.offset.reset", "earliest", NULL, 0);    /* where some was forgotten */
@@ -49,6 +52,19 @@ static rd_kafka_t *client(rd_kafka_type_t type, const char *group)
         exit(1);
     }
     return k;
+}
+
+/* A value that is not UTF-8 is a list of bytes. */
+static json_t *value_of(const rd_kafka_message_t *m)
+{
+    json_t *value = json_stringn(m->payload ? m->payload : "", m->len);
+
+    if (value)
+        return value;
+    value = json_array();
+    for (size_t i = 0; i < m->len; i++)
+        (void)json_array_append_new(value, json_integer(((const unsigned char *)m->payload)[i]));
+    return value;
 }
 
 static void print(const rd_kafka_message_t *m)
@@ -64,8 +80,8 @@ static void print(const rd_kafka_message_t *m)
     (void)rd_kafka_message_headers(m, &all);
     for (size_t i = 0; all && rd_kafka_header_get_all(all, i, &name, &value, &len) == RD_KAFKA_RESP_ERR_NO_ERROR; i++)
         (void)json_object_set_new(headers, name, json_stringn(value, len));
-    row = json_pack("{s:i, s:I, s:s%, s:s%, s:o}", "partition", m->partition, "offset", (json_int_t)m->offset, "key",
-                    m->key ? m->key : "", m->key_len, "value", m->payload ? m->payload : "", m->len, "headers", headers);
+    row = json_pack("{s:i, s:I, s:s%, s:o, s:o}", "partition", m->partition, "offset", (json_int_t)m->offset, "key",
+                    m->key ? m->key : "", m->key_len, "value", value_of(m), "headers", headers);
     text = json_dumps(row, JSON_COMPACT);
     (void)printf("%s\n", text);
     free(text);
@@ -124,6 +140,17 @@ static void print_committed(const char *group, const char *topic, int partitions
     rd_kafka_destroy(k);
 }
 
+static void commit(const char *group, const char *topic, int64_t offset)
+{
+    rd_kafka_t                      *k = client(RD_KAFKA_CONSUMER, group);
+    rd_kafka_topic_partition_list_t *one = rd_kafka_topic_partition_list_new(1);
+
+    rd_kafka_topic_partition_list_add(one, topic, 0)->offset = offset;
+    (void)rd_kafka_commit(k, one, 0);
+    rd_kafka_topic_partition_list_destroy(one);
+    rd_kafka_destroy(k);
+}
+
 static void write_topic(const char *topic, const char *key, const char *value)
 {
     rd_kafka_t *k = client(RD_KAFKA_PRODUCER, NULL);
@@ -151,6 +178,10 @@ static void obey(const char *line)
         print_committed(a, b, topic_of(b)->partitions);
     } else if (strcmp(word, "write") == 0) {
         write_topic(a, b, rest);
+    } else if (strcmp(word, "commit") == 0) {
+        commit(a, b, atoi(rest));
+    } else if (strcmp(word, "too_large") == 0) {
+        rd_kafka_mock_push_request_errors(cluster, PRODUCE, 1, RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE);
     } else if (strcmp(word, "down") == 0) {
         (void)rd_kafka_mock_broker_set_down(cluster, 1);
     } else if (strcmp(word, "up") == 0) {

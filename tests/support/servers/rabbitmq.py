@@ -16,9 +16,9 @@ class RabbitMQ(Database):
     patience = 300.0    # Erlang takes six seconds of a core to start, which is a minute on a very busy machine
     program = next(iter(sorted(glob.glob("/usr/lib/rabbitmq/lib/*/sbin/rabbitmq-server"))), "")
 
-    def __init__(self, queues=()):
+    def __init__(self, queues=(), settings=""):
         super().__init__()
-        self.queues, self.names = queues, None
+        self.queues, self.settings, self.names = queues, settings, None
 
     def prepare(self):
         everything = {"configure": ".*", "write": ".*", "read": ".*"}
@@ -32,6 +32,7 @@ class RabbitMQ(Database):
                           "routing_key": name + ".#", "arguments": {}} for name in self.queues]}))
         (self.folder / "rabbitmq.conf").write_text(f"""listeners.tcp.default = 127.0.0.1:{self.port}
 load_definitions = {self.folder}/definitions.json
+{self.settings}
 """)
         (self.folder / "enabled_plugins").write_text("[rabbitmq_amqp1_0].")
         # Erlang's node wants somebody who keeps names; on the usual port there may be another.

@@ -27,6 +27,7 @@ class HttpServer:
     def __init__(self):
         self.port, self.requests, self.answer, self._server = free_port(), [], None, None
         self.checks = 0
+        self.headers = {}    # of every answer
 
     @property
     def url(self):
@@ -51,6 +52,8 @@ class HttpServer:
                 try:
                     self.send_response(status)
                     self.send_header("content-length", str(len(body)))
+                    for name, value in owner.headers.items():
+                        self.send_header(name, value)
                     self.end_headers()
                     self.wfile.write(body)
                 except OSError:
@@ -259,7 +262,7 @@ class SyslogServer:
 
     def _read(self, stream):
         while length := b"".join(iter(lambda: stream.read(1).strip(), b"")):
-            self.frames.append(stream.read(int(length)).decode())
+            self.frames.append(stream.read(int(length)).decode(errors="surrogateescape"))
 
     def __enter__(self):
         return self

@@ -112,11 +112,15 @@ async function rules(place, [id]) {
     }
     const { data } = await get("/rules", { limit: 1000 });
     const metrics = new Map(await Promise.all(data.slice(0, 100).map(async (r) => [r, (await get(`${at("rules", r.id)}/metrics`)).metrics])));
-    const figure = (name) => [(r) => number(metrics.get(r)?.[name]), "number"];
+    const figure = (...names) => [(r) => number(metrics.has(r) ? names.reduce((sum, name) => sum + (metrics.get(r)[name] ?? 0), 0) : undefined), "number"];
+    const known = new Set((await get("/actions")).map(idOf));
+    const missing = (r) => r.actions.filter((a) => typeof a === "string" && !known.has(a));
+    const ruleState = (r) => !r.enable ? pill("off") : missing(r).length > 0 ? pill(`missing action: ${missing(r).join(", ")}`, "bad") : pill("on", "good");
 
     place.append(h("div.bar", {}, h("a.button", { href: "#/rules/" }, "New rule")), h("section.card", {}, table([
-        ["Rule", (r) => h("a", { href: `#/rules/${encodeURIComponent(r.id)}` }, r.id)], ["State", (r) => r.enable ? pill("on", "good") : pill("off")],
-        ["SQL", (r) => h("code", {}, r.sql)], ["Matched", ...figure("matched")], ["Passed", ...figure("passed")], ["Failed", ...figure("failed")],
+        ["Rule", (r) => h("a", { href: `#/rules/${encodeURIComponent(r.id)}` }, r.id)], ["State", ruleState],
+        ["SQL", (r) => h("code", {}, r.sql)], ["Matched", ...figure("matched")], ["Passed", ...figure("passed")],
+        ["No result", ...figure("failed.no_result")], ["Error", ...figure("failed.exception")], ["Action failed", ...figure("actions.failed", "actions.discarded")],
         ["Actions", (r) => r.actions.map((a) => typeof a === "string" ? a : a.function).join(", ")],
         ["", (r) => [button(place, r.enable ? "Turn off" : "Turn on", () => api("PUT", at("rules", r.id), { enable: !r.enable })), " ",
             button(place, "Remove", () => api("DELETE", at("rules", r.id)), { kind: "danger", sure: `Remove the rule ${r.id}?` })]],

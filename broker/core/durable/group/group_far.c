@@ -3,13 +3,14 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/durable/group/group_roll.h"
 #include "broker/core/durable/group/group_word.h"
 #include "broker/core/durable/group/log_group_parts.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 
 /* ---- giving ---- */
 
@@ -41,6 +42,7 @@ void group_far_give(struct worker *w, struct shared_group *g, const struct far_g
     } else {
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_EXPIRED);
+        log_limited(LOG_INFO, NULL, "message_dropped reason=expired topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
         (void)log_group_done(w, g, m);
     }
     message_unref(m);

@@ -3,17 +3,18 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
 /* ---- what is done ---- */
@@ -391,6 +392,11 @@ void cursor_skip_to(struct durable_cursor *c, uint64_t n)
             continue;
         c->gaps -= c->gaps > 0;
         session_count_drops(c->sub->owner->session, why[c->trimmed_by], 1);
+        log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"",
+                    c->trimmed_by == TRIM_RETENTION ? "retention"
+                    : c->trimmed_by == TRIM_QUOTA   ? "quota"
+                                                    : "queue_full",
+                    VIEW_ARG(session_client_id(c->sub->owner->session)));
         cursor_mark(c, c->next);
     }
 }

@@ -6,10 +6,12 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/durable_parts.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/hook.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 
 /* ---- length ---- */
 
@@ -38,12 +40,22 @@ static uint64_t waiting_in_all(const struct durable_session *ds)
     return sum;
 }
 
+static void report_drop(const struct durable_cursor *c, struct message *m)
+{
+    struct session *s = c->sub->owner->session;
+
+    hook_delivery_dropped(s, m, "queue_full");
+    session_count_drops(s, DROP_QUEUE_FULL, 1);
+    log_limited(LOG_WARN, NULL, "message_dropped reason=queue_full clientid=\"%.*s\" topic=\"%.*s\"",
+                VIEW_ARG(session_client_id(s)), VIEW_ARG(message_topic(m)));
+}
+
 static void drop_first(struct durable_cursor *c)
 {
     struct feed_message fm = c->held[c->held_first];
 
     if (!cursor_is_done(c, fm.n) && !cursor_is_in_window(c, fm.n)) {
-        session_count_drops(c->sub->owner->session, DROP_QUEUE_FULL, 1);
+        report_drop(c, fm.message);
         cursor_mark(c, fm.n);
     }
     message_unref(fm.message);
@@ -106,7 +118,7 @@ static bool drop_at(struct durable_cursor *c, uint32_t at, void *arg)
     struct feed_message fm = c->held[c->held_first + at];
 
     (void)arg;
-    session_count_drops(c->sub->owner->session, DROP_QUEUE_FULL, 1);
+    report_drop(c, fm.message);
     cursor_mark(c, fm.n);
     message_unref(fm.message);
     unhold(c, at);

@@ -3,25 +3,25 @@
 
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_limits.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/session/takeover.h"
+#include "broker/core/session/will.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/durable/durable_limits.h"
-#include "broker/core/durable/durable_parts.h"
-#include "broker/core/durable/group/log_group.h"
-#include "broker/core/durable/session/durable_import.h"
-#include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/session/session.h"
-#include "broker/core/session/takeover.h"
-#include "broker/core/session/will.h"
-#include "broker/core/worker.h"
 #include "storage/shard/placement.h"
 
 enum { WALKS_AT_ONCE = 64 };
@@ -500,6 +500,8 @@ static void discard_assigned(struct durable_session *ds)
             continue;
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
+        log_limited(LOG_INFO, NULL, "message_dropped reason=session_ended clientid=\"%.*s\"",
+                    VIEW_ARG(session_client_id(ds->session)));
     }
 }
 

@@ -1,0 +1,67 @@
+#pragma once
+/*
+ * rabbitmq.h - the settings of the rabbitmq connector, and its clients for AMQP 0-9-1 and AMQP 1.0.
+ * connector_rabbitmq.c chooses one of them for each connection.
+ */
+#include "bridge/delivery/connector.h"
+#include "broker/lib/client/server.h"
+
+#define RABBITMQ_SERVER(F)                                                                      \
+    F(STRING,   server, "localhost",      NULL, "HOST[:PORT].")                                 \
+    F(UINT,     port, "5672",             NULL, "Port, where server has none.")                 \
+    F(STRING, protocol, "auto", NULL,                                                                              \
+      "amqp091, amqp10, or auto: AMQP 0-9-1 unless there is an address or the server lacks it.")                   \
+    F(STRING,   username, "",             NULL, "User; empty: nobody, or who the certificate says.") \
+    F(SECRET,   password, "",             NULL, "Password; file://PATH reads it from a file.")  \
+    F(STRING,   virtual_host, "/",        NULL, "RabbitMQ's virtual host.")                     \
+    F(DURATION, timeout, "5s",            NULL, "How long connecting may take.")                \
+    F(UINT,     pool_size, "8",           NULL, "No effect: each action has a connection and sends in batches.") \
+    F(DURATION, heartbeat, "30s",         NULL, "A source asks a server that is silent for this long for a sign of life.") \
+    F(DURATION, auto_reconnect, "2s",     NULL, "No effect.")                                   \
+    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+struct rabbitmq_server {
+    RABBITMQ_SERVER(CONF_SECTION_FIELD)
+};
+
+#define RABBITMQ_ACTION(F)                                                                      \
+    F(STRING, exchange, "",               NULL, "Exchange; empty: straight to the queue of routing_key's name.") \
+    F(STRING, routing_key, "",            NULL, "May have placeholders.") \
+    F(STRING, address, "",                NULL, "Instead of an exchange: an AMQP 1.0 address, of any server.") \
+    F(STRING, delivery_mode, "persistent", NULL, "persistent or non_persistent.")               \
+    F(STRING, payload_template, "${.}",   NULL, "The message; ${.} is all that was selected, as JSON.") \
+    F(RAW,    headers_template, NULL,     NULL, "[{ key, value }], values may have placeholders.") \
+    F(RAW,    properties_template, NULL,  NULL, "The same, for properties such as content_type and correlation_id.") \
+    F(BOOL,   wait_for_publish_confirmations, "true", NULL, "No effect: they are always waited for.")
+struct rabbitmq_action {
+    RABBITMQ_ACTION(CONF_SECTION_FIELD)
+};
+
+#define RABBITMQ_SOURCE(F)                                                                      \
+    F(STRING, queue, "",                  NULL, "A queue that is there.")                       \
+    F(STRING, address, "",                NULL, "Instead of a queue: an AMQP 1.0 address, of any server.") \
+    F(BOOL,   no_ack, "false",            NULL, "No effect: a message is taken from the queue when it is ours.") \
+    F(BOOL,   wait_for_publish_confirmations, "true", NULL, "No effect.")
+struct rabbitmq_source {
+    RABBITMQ_SOURCE(CONF_SECTION_FIELD)
+};
+
+conf_schema_fn rabbitmq_server_schema, rabbitmq_action_schema, rabbitmq_source_schema;
+
+/* As struct connector_type. open() gives ST_INVALID when the server speaks another protocol. */
+struct rabbitmq_client {
+    enum status (*open)(const struct connector_place *p, const struct server *s, void **link, char *error,
+                        size_t error_size);
+    void (*close)(void *link);
+    bool (*check)(void *link, char *error, size_t error_size);
+    bool (*send)(void *link, struct batch *d);
+    bool (*receive)(void *link, struct inflow *to, char *error, size_t error_size);
+};
+
+/* AMQP 0-9-1; the publisher also serves a connector by itself. */
+extern const struct rabbitmq_client rabbitmq_publisher, rabbitmq_consumer;
+extern const struct rabbitmq_client rabbitmq_amqp10;
+
+/* Whether properties_template may name it. */
+bool rabbitmq_has_property(const char *name);
+/* Replaces the encoded sections of an AMQP 1.0 body with the value that they hold, if that is a single one. */
+void rabbitmq_amqp10_decode_body(struct arena *arena, struct value *payload);

@@ -1,0 +1,141 @@
+/* data_path_alarms.c - see data_path_alarms.h. */
+#include "bridge/data_path_alarms.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/integration.h"
+#include "bridge/queue/sink.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+
+enum { DROPPING_MS = 5 * 60 * 1000 };    /* how long the alarm stays after the last drop */
+
+/* ---- settings ---- */
+
+static json_t *raised;    /* the names of the active alarms about settings, as keys; thread: main */
+
+static void note_missing_action(json_t *names, const char *kind, const char *owner, const char *action)
+{
+    char name[600];
+
+    if (integration_find(CONDUIT_ACTION, view_of(action)))
+        return;
+    (void)snprintf(name, sizeof(name), "action_missing/%s/%s", owner, action);
+    (void)json_object_set_new(names, name, json_true());
+    (void)alarm_activate(name, json_pack("{s:s, s:s}", kind, owner, "action", action),
+                         "%s %s names the action %s, which does not exist", kind, owner, action);
+}
+
+static void check_rule(json_t *names, const struct conf_rule *rule)
+{
+    const struct conf_value *actions = rule->actions;
+
+    for (size_t i = 0; rule->enable && actions && actions->type == CONF_V_ARRAY && i < actions->count; i++)
+        if (conf_value_is_scalar(actions->items[i]))
+            note_missing_action(names, "rule", rule->id, actions->items[i]->text);
+}
+
+static void check_fallbacks(json_t *names, const struct conduit *action)
+{
+    const struct conf_value *list = conduit_common(action)->fallback_actions;
+
+    for (size_t i = 0; list && list->type == CONF_V_ARRAY && i < list->count; i++) {
+        const struct conf_value *type = conf_value_get(list->items[i], VIEW("type"));
+        const struct conf_value *name = conf_value_get(list->items[i], VIEW("name"));
+        char                     id[300];
+
+        if (!conf_value_is_scalar(type) || !conf_value_is_scalar(name))
+            continue;
+        (void)snprintf(id, sizeof(id), "%s:%s", type->text, name->text);
+        note_missing_action(names, "fallback_of", action->id, id);
+    }
+}
+
+static void check_entry(void *names, const struct integration_entry *e)
+{
+    char  id[300];
+    char *name;
+
+    if (e->link && e->role == CONDUIT_ACTION)
+        check_fallbacks(names, e->link);
+    if (!e->wrong)
+        return;
+    (void)snprintf(id, sizeof(id), "%s:%s", e->type, e->name);
+    name = conduit_raise_alarm(e->role, id, e->wrong);
+    (void)json_object_set_new(names, name, json_true());
+    free(name);
+}
+
+void data_path_alarms_load(const struct conf *conf)
+{
+    json_t     *names = conf ? json_object() : NULL, *unused;
+    const char *name;
+
+    for (size_t i = 0; conf && i < conf->rule_engine.rules_count; i++)
+        check_rule(names, &conf->rule_engine.rules[i]);
+    for (unsigned role = 0; conf && role < CONDUIT_ROLES; role++)
+        integration_each((enum conduit_role)role, check_entry, names);
+    json_object_foreach(raised, name, unused) {
+        if (!json_object_get(names, name))
+            (void)alarm_deactivate(name);
+    }
+    json_decref(raised);
+    raised = names;
+}
+
+/* ---- queues ---- */
+
+enum queue_alarm { QUEUE_STALLED, QUEUE_OLD, QUEUE_FULL, QUEUE_DEAD_LETTERS, QUEUE_DROPPING };
+
+static void set_alarm(struct sink *s, enum queue_alarm which, bool active)
+{
+    static const struct {
+        const char *name, *text;
+    } alarms[] = {
+        [QUEUE_STALLED] = { "action_stalled", "delivers none of its waiting records; its status_reason says why" },
+        [QUEUE_OLD] = { "action_queue_old", "has records that have waited longer than resource_opts.age_alarm_after" },
+        [QUEUE_FULL] = { "action_queue_full", "has a full queue; resource_opts.overflow decides what happens to new records" },
+        [QUEUE_DEAD_LETTERS] = { "action_dead_letters", "has dead letters; retry or delete them to end this alarm" },
+        [QUEUE_DROPPING] = { "action_dropping", "has dropped records in the last 5 minutes; its dropped.* metrics say why" },
+    };
+    char name[600];
+
+    if (active == ((s->watch.alarms >> which & 1) != 0))
+        return;
+    s->watch.alarms ^= 1u << which;
+    (void)snprintf(name, sizeof(name), "%s/%s", alarms[which].name, s->id);
+    if (active)
+        (void)alarm_activate(name, json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)atomic_load(&s->queue->waiting)),
+                             "action %s %s", s->id, alarms[which].text);
+    else
+        (void)alarm_deactivate(name);
+}
+
+static void sample_queue(void *arg, struct sink *s)
+{
+    struct sink_watch *w = &s->watch;
+    uint64_t           now_ms = clock_monotonic_ms(), unix_ms = clock_unix_ms();
+    uint64_t           oldest_ms = atomic_load(&s->queue->oldest_ms), dropped = atomic_load(&s->dropped);
+    uint64_t           left = atomic_load(&s->success) + atomic_load(&s->failed) + atomic_load(&s->handed_over);
+    bool               waits = atomic_load(&s->queue->waiting) > 0;
+
+    (void)arg;
+    if (!waits || left != w->left || w->moved_ms == 0)
+        w->moved_ms = now_ms;
+    if (dropped > w->dropped)
+        w->dropping_until_ms = now_ms + DROPPING_MS;
+    w->left = left;
+    w->dropped = dropped;
+    set_alarm(s, QUEUE_STALLED, waits && now_ms - w->moved_ms > atomic_load(&s->stall_alarm_ms));
+    set_alarm(s, QUEUE_OLD,
+              waits && oldest_ms > 0 && unix_ms - min_u64(unix_ms, oldest_ms) > atomic_load(&s->age_alarm_ms));
+    set_alarm(s, QUEUE_FULL, atomic_load(&s->full));
+    set_alarm(s, QUEUE_DEAD_LETTERS, atomic_load(&s->queue->failed) > 0);
+    set_alarm(s, QUEUE_DROPPING, dropped > 0 && now_ms < w->dropping_until_ms);
+}
+
+void data_path_alarms_sample(void)
+{
+    sinks_each(sample_queue, NULL);
+}

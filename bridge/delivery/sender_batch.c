@@ -1,0 +1,131 @@
+/* sender_batch.c - chooses the records of the next batch from the sender's window. */
+#include "bridge/delivery/sender_parts.h"
+#include "bridge/sql/record.h"
+#include "broker/lib/base/clock.h"
+
+enum {
+    PROBE_FIRST_LENGTH = 4,
+    PROBE_REST_FACTOR = 20,    /* see sender_end_probe() */
+    KEY_SET_BITS = 1 << 16,
+};
+
+/* Keys that wait for a rejected record. A collision only makes another key wait as well. */
+struct key_set {
+    bool    used;    /* `bits` is not initialised before */
+    uint8_t bits[KEY_SET_BITS / 8];
+};
+
+static bool key_set_has(const struct key_set *set, uint64_t hash)
+{
+    return set->used && (set->bits[hash % KEY_SET_BITS / 8] >> hash % 8 & 1);
+}
+
+static void key_set_add(struct key_set *set, uint64_t hash)
+{
+    if (!set->used)
+        memset(set->bits, 0, sizeof(set->bits));
+    set->used = true;
+    set->bits[hash % KEY_SET_BITS / 8] |= (uint8_t)(1u << hash % 8);
+}
+
+static void add_record(struct sender *s, struct pending *p)
+{
+    struct batch         *d = &s->delivery;
+    struct delivery_item *item = &d->items[d->count];
+
+    *item = (struct delivery_item){ .n = p->n, .time_ms = p->time_ms };
+    if (record_get(&s->eval, p->record, &item->key, &item->selected))
+        s->sent[d->count++] = p;
+    else
+        sender_refuse(s, p, "the record cannot be read");
+    (void)eval_recover(&s->eval);
+}
+
+/* Takes records in queue order, without those behind a rejected record of their key. */
+static bool gather(struct sender *s, bool with_retries)
+{
+    struct batch  *d = &s->delivery;
+    uint64_t       room = conduit_options(s->link)->batch_bytes, now_ms = clock_monotonic_ms();
+    struct key_set held;
+
+    held.used = false;
+    s->due_ms = now_ms + 1000;
+    for (size_t i = s->at; i < s->count && d->count < s->most; i++) {
+        struct pending *p = &s->items[i];
+
+        if (is_settled(p) || key_set_has(&held, p->key_hash))
+            continue;
+        if (p->suspicion.rejections > 0) {
+            key_set_add(&held, p->key_hash);
+            s->due_ms = min_u64(s->due_ms, p->suspicion.due_ms);
+            if (!with_retries || !policy_is_due(&s->policy, &p->suspicion, now_ms))
+                continue;
+        }
+        if (d->count > 0 && (p->record.len > room || p->ends_connection))
+            break;
+        room -= min_u64(room, p->record.len);
+        add_record(s, p);
+        if (p->ends_connection)
+            break;
+    }
+    return d->count > 0;
+}
+
+/* If the server recovers in the middle of a pass, one record overtakes earlier ones of its key. The rest between passes
+ * keeps that unlikely. */
+void sender_end_probe(struct sender *s)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    if (s->probe.left > 0)
+        s->probe.not_before_ms = now_ms + PROBE_REST_FACTOR * (now_ms - s->probe.began_ms);
+    s->probe.left = 0;
+}
+
+static bool gather_probe(struct sender *s)
+{
+    size_t i = s->at;
+
+    while (i < s->count && (s->items[i].n < s->probe.next_n || is_settled(&s->items[i])))
+        i++;
+    if (i < s->count && s->probe.left > 1) {
+        s->probe.left--;
+        s->probe.next_n = s->items[i].n + 1;
+        add_record(s, &s->items[i]);
+        return s->delivery.count > 0;
+    }
+    if (i < s->count)
+        s->probe.length *= 2;
+    sender_end_probe(s);
+    return false;
+}
+
+static bool begin_probe(struct sender *s)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+
+    if (!s->stalled || s->count - s->at < 2 || now_ms < s->probe.not_before_ms)
+        return false;
+    s->probe.length = max_size(s->probe.length, PROBE_FIRST_LENGTH);
+    s->probe.left = s->probe.length + 1;    /* the last step ends the pass */
+    s->probe.next_n = 0;
+    s->probe.began_ms = now_ms;
+    return gather_probe(s);
+}
+
+bool sender_choose_batch(struct sender *s)
+{
+    struct batch *d = &s->delivery;
+
+    eval_again(&s->eval);
+    d->count = 0;
+    d->error[0] = '\0';
+    d->wait_ms = 0;
+    d->reconnect = false;
+    if (s->probe.left > 0 && gather_probe(s))
+        return true;
+    if (s->others_first && (gather(s, false) || (sender_read_ahead(s, 0) && gather(s, false)) || begin_probe(s)))
+        return true;
+    s->others_first = false;
+    return gather(s, true);
+}

@@ -1,0 +1,47 @@
+/* unicode.c - see unicode.h. The byte ranges are those of RFC 3629, section 4. */
+#include "broker/lib/base/text/unicode.h"
+
+size_t unicode_character_length(struct view text)
+{
+    const uint8_t *p = (const uint8_t *)text.p;
+    size_t         length;
+    uint8_t        low, high;
+
+    if (text.len == 0)
+        return 0;
+    if (p[0] < 0x80)
+        return 1;
+    if (p[0] < 0xc2 || p[0] > 0xf4)
+        return 0;
+    length = p[0] < 0xe0 ? 2 : p[0] < 0xf0 ? 3 : 4;
+    low = p[0] == 0xe0 ? 0xa0 : p[0] == 0xf0 ? 0x90 : 0x80;     /* no overlong forms */
+    high = p[0] == 0xed ? 0x9f : p[0] == 0xf4 ? 0x8f : 0xbf;    /* no surrogates, nothing above U+10FFFF */
+    if (text.len < length || p[1] < low || p[1] > high)
+        return 0;
+    for (size_t i = 2; i < length; i++)
+        if ((p[i] & 0xc0) != 0x80)
+            return 0;
+    return length;
+}
+
+bool unicode_is_valid(struct view text)
+{
+    size_t length;
+
+    while ((length = unicode_character_length(text)) > 0)
+        text = view_skip(text, length);
+    return text.len == 0;
+}
+
+void unicode_repair(char *text)
+{
+    size_t end = strlen(text);
+
+    for (size_t at = 0; at < end;) {
+        size_t length = unicode_character_length((struct view){ text + at, end - at });
+
+        if (length == 0)
+            text[at] = '?';
+        at += max_size(length, 1);
+    }
+}

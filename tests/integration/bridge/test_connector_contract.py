@@ -1,0 +1,127 @@
+"""What every connector has to do. A new type of action needs a target in support/servers/contract_targets.py.
+
+Each scenario runs on one broker for all targets at once; the tests then look at one target each.
+"""
+import pytest
+
+from support.nodes.data_path import DataPath, one_batch
+from support.servers.contract_targets import TARGETS
+from support.waiting import eventually
+
+every_target = pytest.mark.parametrize("label", TARGETS)
+REJECTING = [label for label, target in TARGETS.items() if target.poison]
+WITH_TLS = [label for label, target in TARGETS.items() if target.has_tls]
+
+TEXTS = [b"PRESS-02", "Gr\u00fc\u00dfe \U0001f3ed".encode(), b"89410123456789012345", b"21.10", b"NULL", b" {a,b} ", b"x'); --", b"${n} $1 ? %s"]
+AWKWARD = [b"\\x41", b"a\\\\b", b"C:\\temp\\", b'say "hi"', b"two\nlines\r\n", b"a\0b", b"\xff\xfe", bytes(range(256))]
+
+
+def records(name, values, first=1):
+    return [(f"{name}/ok/{n}", value) for n, value in enumerate(values, first)]
+
+
+def action_id(label, scenario):
+    return f"{TARGETS[label].type}:{scenario}_{label}"
+
+
+def assert_stored(target, name, values):
+    """Syslog acknowledges nothing, so its last records may still be on their way."""
+    eventually(lambda: len(target.read(name)) >= len(values))
+    assert target.read(name) == [target.stored_as(value) for value in values]
+
+
+@pytest.fixture(scope="module")
+def steady(targets):
+    """The scenarios in which servers stay up."""
+    values, large = TEXTS + AWKWARD, [b"%01000d" % n for n in range(150)]
+    ssl = targets.encrypted_key()
+    conf = ""
+    for label in TARGETS:
+        t = targets[label]
+        conf += t.action(f"single_{label}", "inflight_window = 1") + t.action(f"batch_{label}", one_batch(len(values)))
+        conf += t.action(f"large_{label}", one_batch(len(large)) + ", inflight_window = 1000")
+        conf += t.action(f"key_{label}", port=t.tls_port(), ssl=ssl) if t.has_tls else ""
+        conf += t.action(f"poison_{label}") + t.action(f"alone_{label}") if t.poison else ""
+    with DataPath(conf) as b:
+        for label in REJECTING:
+            place, value = TARGETS[label].poison
+            for name, others in ((f"poison_{label}", "good"), (f"alone_{label}", "odd")):
+                b.publish("odd", (f"{name}/{place}/1", value), (f"{name}/{place}/2", value))
+                b.publish(others, *records(name, [b"first", b"second"], 3))
+                b.publish("odd", *records(name, [b"third"], 5))
+        for label in TARGETS:
+            b.publish("device", *records(f"single_{label}", values), *records(f"batch_{label}", values),
+                      *records(f"large_{label}", large), *records(f"key_{label}", [b"secret"]))
+        b.values, b.large = values, large
+        yield b
+
+
+def test_every_type_of_action_has_a_target(steady):
+    assert set(steady.api.get("/action_types").json) == {target.type for target in TARGETS.values()}
+
+
+@every_target
+@pytest.mark.parametrize("scenario", ["single", "batch"])
+def test_a_value_arrives_unchanged_or_is_refused_with_a_reason(targets, steady, label, scenario):
+    refused = {letter["record"]["n"]: letter["reason"] for letter in steady.drained(action_id(label, scenario))}
+    assert all(n > len(TEXTS) and reason for n, reason in refused.items()), refused
+    assert_stored(targets[label], f"{scenario}_{label}", [v for n, v in enumerate(steady.values, 1) if n not in refused])
+    assert bool(refused) == (label in ("influxdb", "elasticsearch"))    # the others can store any bytes
+
+
+@every_target
+def test_a_batch_stores_what_single_records_store(targets, steady, label):
+    reasons = [[letter["reason"] for letter in steady.drained(action_id(label, scenario))] for scenario in ("single", "batch")]
+    assert reasons[0] == reasons[1]
+    eventually(lambda: targets[label].read(f"single_{label}") == targets[label].read(f"batch_{label}") != [])
+
+
+@every_target
+def test_a_batch_above_the_servers_limit_arrives_whole_and_in_order(targets, steady, label):
+    assert steady.drained(action_id(label, "large")) == []
+    assert_stored(targets[label], f"large_{label}", steady.large)
+
+
+@pytest.mark.parametrize("label", WITH_TLS)
+def test_an_encrypted_client_key(targets, steady, label):
+    assert steady.drained(action_id(label, "key")) == []
+    assert_stored(targets[label], f"key_{label}", [b"secret"])
+    assert "pass phrase" not in steady.log_text()
+
+
+@pytest.mark.parametrize("label", REJECTING)
+@pytest.mark.parametrize("scenario", ["poison", "alone"])
+def test_two_poison_records_in_a_row_become_dead_letters(targets, steady, label, scenario):
+    """`poison`: another device sends good records. `alone`: all records have one key."""
+    letters = steady.drained(action_id(label, scenario))
+    assert [letter["record"]["n"] for letter in letters] == [1, 2] and all(letter["reason"] for letter in letters)
+    stored = targets[label].read(f"{scenario}_{label}")
+    assert (list(dict.fromkeys(stored)) if targets[label].repeats else stored) == [b"first", b"second", b"third"]
+    eventually(lambda: steady.status(action_id(label, scenario))[0] == "connected")
+
+
+@pytest.fixture(scope="class")
+def failed_over(targets):
+    """Each server is away, or a demoted primary that keeps its connections, until every action has noticed it."""
+    conf = "".join(targets[label].action(f"over_{label}", "request_timeout = 2s" if label == "kafka" else "",
+                                         port=targets[label].failing_port(f"over_{label}")) for label in TARGETS)
+    with DataPath(conf) as b:
+        try:
+            for label in TARGETS:
+                b.publish("device", *records(f"over_{label}", TEXTS))
+            for label in TARGETS:
+                eventually(lambda: b.status(action_id(label, "over"))[0] == "disconnected")
+        finally:
+            for label in TARGETS:
+                targets[label].recover(f"over_{label}")
+        for label in TARGETS:
+            b.api.post(f"/actions/{action_id(label, 'over')}/start")    # ends the back-off
+        yield b
+
+
+class TestFailover:
+    @every_target
+    def test_nothing_is_lost_or_dead_lettered(self, targets, failed_over, label):
+        assert failed_over.drained(action_id(label, "over")) == []
+        assert_stored(targets[label], f"over_{label}", TEXTS)
+        eventually(lambda: f"action:{action_id(label, 'over')}" not in failed_over.alarms())

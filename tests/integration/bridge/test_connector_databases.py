@@ -1,0 +1,158 @@
+"""What is particular to PostgreSQL, MariaDB, Redis and InfluxDB as targets, against the real servers."""
+import pytest
+
+from support.nodes.data_path import DataPath, action, one_batch
+from support.servers.databases import RedisCluster, RedisMaster
+from support.waiting import eventually
+
+
+def sql_action(target, name, sql, options="", more=""):
+    return action(target.type, name, target.connector(name, target.server.port, False) + more, f'sql = """{sql} """', options)
+
+
+def reasons(letters):
+    return [letter["reason"] for letter in letters]
+
+
+@pytest.mark.parametrize("prepared", [True, False])
+def test_postgresql_stores_values_by_the_type_of_their_column(targets, prepared):
+    pg, name = targets["pgsql"], f"typed_{int(prepared)}"
+    pg.server.query(f"CREATE DOMAIN {name}_blob AS bytea; CREATE TABLE {name} (n serial, c char(8), b bit(4), d {name}_blob);"
+                    f"CREATE TABLE {name}_a (n serial, i int[], t text[], j jsonb[]); CREATE TABLE {name}_s (n int)")
+    more = f", disable_prepared_statements = {str(not prepared).lower()}"
+    conf = (sql_action(pg, name, f"INSERT INTO {name} (c, b, d) VALUES (${{payload.c}}, ${{payload.b}}, ${{payload.c}})", one_batch(2), more) +
+            sql_action(pg, f"{name}_a", f"INSERT INTO {name}_a (i, t, j) VALUES (${{payload.i}}, ${{payload.t}}, ${{payload.j}})", "", more) +
+            sql_action(pg, f"{name}_s", f"INSERT INTO {name}_s VALUES (${{payload}}::int + (SELECT count(*) FROM {name}_s))", one_batch(2), more))
+    with DataPath(conf) as b:
+        b.publish("d", (name, {"c": "PRESS-02", "b": "1010"}), (name, {"c": "\\x41", "b": "0001"}), (f"{name}_s", "0"), (f"{name}_s", "0"),
+                  (f"{name}_a", {"i": [[1, 2], [3, None]], "t": ['a,"b"', "NULL"], "j": [[1], "x"]}), (f"{name}_a", {"i": "{7}", "t": []}))
+        assert [b.drained(f"pgsql:{name}{suffix}") for suffix in ("", "_a", "_s")] == [[], [], []]
+    assert pg.server.query(f"SELECT trim(c), b, convert_from(d, 'UTF8') FROM {name} ORDER BY n") == [
+        ["PRESS-02", "1010", "PRESS-02"], ["\\x41", "0001", "\\x41"]]
+    assert pg.server.query(f"SELECT to_json(i), to_json(t), to_json(j) FROM {name}_a ORDER BY n") == [
+        ["[[1,2],[3,null]]", '["a,\\"b\\"","NULL"]', '[[1],"x"]'], ["[7]", "[]", ""]]
+    assert pg.server.query(f"SELECT n FROM {name}_s ORDER BY n") == [["0"], ["1"]]
+
+
+def test_postgresql_refuses_single_records_and_follows_the_schema(targets):
+    pg = targets["pgsql"]
+    incompressible = pg.server.query("SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i")[0][0]
+    pg.server.query("CREATE TABLE limited (t text PRIMARY KEY); CREATE FUNCTION positive() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN "
+                    "IF NEW.t LIKE '-%' THEN RAISE 'negative'; END IF; RETURN NEW; END $$; "
+                    "CREATE TRIGGER positive BEFORE INSERT ON limited FOR EACH ROW EXECUTE FUNCTION positive();"
+                    "CREATE TABLE altered (v real); CREATE TABLE parted (day int) PARTITION BY RANGE (day)")
+    pg.server.query("CREATE DATABASE latin TEMPLATE template0 ENCODING LATIN1")
+    conf = (sql_action(pg, "limited", "INSERT INTO limited VALUES (${payload}) ON CONFLICT (t) DO UPDATE SET t = excluded.t", one_batch(4)) +
+            sql_action(pg, "altered", "INSERT INTO altered VALUES (${payload})") +
+            sql_action(pg, "parted", "INSERT INTO parted VALUES (${payload})") +
+            sql_action(pg, "latin", "SELECT 1 / (length(${payload}::text) = 1)::int", more=", database = latin"))
+    with DataPath(conf) as b:
+        b.publish("d", *(("limited", t) for t in (incompressible, "twice", "twice", "-1")), ("altered", "1.5"), ("latin", "\u00fc"),
+                  ("parted", "1"), ("parted", "2"))
+        too_long, raised = reasons(b.drained("pgsql:limited"))
+        assert "index row" in too_long and "negative" in raised and pg.server.query("TABLE limited") == [["twice"]]
+        assert b.drained("pgsql:altered") == [] and b.drained("pgsql:latin") == []
+        pg.server.query("ALTER TABLE altered ALTER v TYPE numeric")
+        b.publish("d", ("altered", "89410123456789012345"))
+        assert b.drained("pgsql:altered") == []
+        assert pg.server.query("SELECT v FROM altered ORDER BY v") == [["1.5"], ["89410123456789012345"]]
+        eventually(lambda: b.metric("pgsql:parted", "retried") > 0)
+        pg.server.query("CREATE TABLE part PARTITION OF parted DEFAULT")
+        assert b.drained("pgsql:parted") == [] and pg.server.query("TABLE parted") == [["1"], ["2"]]
+
+
+def test_mariadb_procedures_booleans_and_values_that_do_not_fit(targets):
+    my = targets["mysql"]
+    my.as_root("CREATE TABLE readings (n serial, t double, ok boolean);; CREATE TABLE called (v text);; "
+               "CREATE PROCEDURE p(v text) BEGIN INSERT INTO called VALUES (v); SELECT 1; SELECT 2; END")
+    conf = (sql_action(my, "readings", "INSERT INTO readings (t, ok) VALUES (${payload.t}, ${payload.ok})", one_batch(3)) +
+            sql_action(my, "called", "CALL p(${payload})", one_batch(2)))
+    with DataPath(conf) as b:
+        b.publish("d", ("readings", {"t": 21.5, "ok": True}), ("readings", {"t": "21.5C"}), ("readings", {"t": 3, "ok": False}),
+                  ("called", "a"), ("called", "b"))
+        assert [letter["record"]["payload"] for letter in b.drained("mysql:readings")] == ['{"t": "21.5C"}']
+        assert b.drained("mysql:called") == []
+    assert my.server.query("SELECT t, ok FROM readings ORDER BY n") == [["21.5", "1"], ["3", "0"]]
+    assert my.server.query("SELECT v FROM called") == [["a"], ["b"]]
+
+
+def test_a_redis_cluster_with_scripts_a_migrating_slot_and_a_master_that_is_down():
+    with RedisCluster() as cluster:
+        server = f'parameters {{ redis_type = cluster, servers = ["127.0.0.1:{cluster.nodes[0].port}"] }}'
+        conf = (action("redis", "script", server, '''command_template = [EVAL, "return redis.call('INCR', KEYS[1])", 1, "s:${payload}"]''') +
+                action("redis", "third", server, 'command_template = [BITOP, NOT, "{${payload}}:not", "{${payload}}"]') +
+                action("redis", "count", server, 'command_template = [INCR, "c:${payload}"]', one_batch(30)))
+        keys = [str(i) for i in range(30)]
+        with DataPath(conf) as b:
+            slot = cluster.get("cluster", "keyslot", "s:0")[0]
+            owner, other, _ = sorted(cluster.nodes, key=lambda node: "MOVED" in cluster.cli("-p", str(node.port), "exists", "s:0"))
+            for node, state, peer in ((other, "importing", owner), (owner, "migrating", other)):
+                cluster.cli("-p", str(node.port), "cluster", "setslot", slot, state, cluster.cli("-p", str(peer.port), "cluster", "myid").strip())
+            b.publish("d", *((name, key) for name in ("script", "third") for key in keys))
+            assert b.drained("redis:script") == [] and b.drained("redis:third") == []
+            assert cluster.cli("-p", str(other.port), "cluster", "countkeysinslot", slot).strip() == "1"
+            assert [cluster.get("GET", f"s:{key}") for key in keys] == [["1"]] * 30
+
+            b.await_connected("redis:count")
+            cluster.nodes[2].stop()
+            b.publish("d", *(("count", key) for key in keys))
+            eventually(lambda: "action:redis:count" in b.alarms())
+            cluster.nodes[2].start()
+            assert b.drained("redis:count") == []
+            assert [cluster.get("GET", f"c:{key}") for key in keys] == [["1"]] * 30
+
+
+class Sentinel(RedisMaster):
+    def __init__(self, master):
+        super().__init__()
+        (self.folder / "sentinel.conf").write_text(f"sentinel monitor plant 127.0.0.1 {master.port} 1\nrequirepass watching\n"
+                                                   f"sentinel auth-pass plant {master.password}\n")
+
+    def command(self):
+        return ["redis-server", self.folder / "sentinel.conf", "--sentinel", "--port", self.port, "--bind", "127.0.0.1"]
+
+
+def test_redis_sentinels_with_a_password(targets):
+    master = targets["redis"].server
+    with Sentinel(master) as sentinel:
+        server = (f'parameters {{ redis_type = sentinel, sentinel = plant, servers = ["127.0.0.1:{sentinel.port}"], '
+                  f'database = {master.database}, password = "{master.password}" }}')
+        conf = (action("redis", "known", server + ", parameters.sentinel_password = watching", 'command_template = [RPUSH, watched, "${payload}"]') +
+                f"connectors.redis.stranger {{ {server} }}")
+        with DataPath(conf) as b:
+            b.publish("d", ("known", "x"))
+            assert b.drained("redis:known") == [] and master.list("watched") == ["x"]
+            eventually(lambda: "NOAUTH" in b.status("redis:stranger", "connectors")[1])
+
+
+def influx_action(influx, name, syntax, precision="ms", select="*"):
+    return action("influxdb", name, influx.connector(name, influx.server.port, False),
+                  f'precision = {precision}, write_syntax = """{syntax} """', select=select)
+
+
+def test_influxdb_converts_the_timestamp_to_each_precision(targets):
+    influx = targets["influxdb"]
+    nanoseconds = {"s": 10 ** 9, "ms": 10 ** 6, "us": 10 ** 3, "ns": 1}
+    conf = "".join(influx_action(influx, f"at_{p}", f"at_{p},of=message v=1 ${{timestamp}}\n at_{p},of=payload v=2 ${{own}}", p,
+                                 "1700000000123 AS timestamp, payload AS own") for p in nanoseconds)
+    with DataPath(conf) as b:
+        for p, unit in nanoseconds.items():
+            b.publish("d", (f"at_{p}", str(1800000000 * 10 ** 9 // unit)))
+            assert b.drained(f"influxdb:at_{p}") == []
+            assert influx.server.query(f"SELECT v FROM at_{p}", epoch="ns")[0]["values"] == [
+                [1700000000 * 10 ** 9 + (0 if p == "s" else 123 * 10 ** 6), 1], [1800000000 * 10 ** 9, 2]]
+
+
+def test_influxdb_syntax_and_values_that_line_protocol_cannot_carry(targets):
+    influx = targets["influxdb"]
+    syntax = ("${payload.m},line=${payload.line},site=hall\\ 1 ${payload.k}_v=1,unit=celsius,id=id-${payload.k},on=true,"
+              "n=${payload.n}i,f=${payload.f} ${payload.at}")
+    good = {"m": "oven 1", "line": "a\\b, c=d", "k": "t", "n": 9007199254740993, "f": 21.1, "at": 1000}
+    bad = [({"m": "#1 press"}, "begins with #"), ({"line": "line1\\"}, "backslash"), ({"line": "a\nb"}, "line break"),
+           ({"n": "many"}, "not an integer"), ({"f": 9007199254740993}, "lose digits"), ({"at": "noon"}, "the time")]
+    with DataPath(influx_action(influx, "lines", syntax)) as b:
+        b.publish("d", *(("lines", {**good, **change}) for change, _ in bad), ("lines", good))
+        found = reasons(b.drained("influxdb:lines"))
+    assert len(found) == len(bad) and all(words in reason for (_, words), reason in zip(bad, found)), found
+    assert influx.server.query('SELECT line, site, t_v, unit, id, "on", n, f FROM "oven 1"', epoch="ms")[0]["values"] == [
+        [1000, "a\\b, c=d", "hall 1", 1, "celsius", "id-t", True, 9007199254740993, 21.1]]

@@ -1,0 +1,151 @@
+"""Requests as EMQX sends them, text that stays text, and whose fault an HTTP status is."""
+import base64
+import email.utils
+import json
+import time
+
+import pytest
+
+from support.nodes.data_path import DataPath, action, rule
+from support.servers.gate import Gate
+from support.servers.targets import HttpServer
+from support.waiting import eventually
+
+
+@pytest.fixture
+def server():
+    with HttpServer() as started:
+        yield started
+
+
+def http(server, name, parameters="", base="", options="", more=""):
+    return action("http", name, f'url = "{server.url}{base}"\n{more}', parameters, options)
+
+
+def test_urls_headers_and_bodies(server):
+    conf = (http(server, "events", base="/events/${clientid}") + http(server, "joined", 'path = "/${topic}?t=${topic}"', "/topics/") +
+            http(server, "bare", 'path = "${payload}"', "/base") + http(server, "headers", 'path = "/h", headers.x-v = "${payload}"'))
+    with DataPath(conf) as b:
+        b.publish("dev1", ("events", b"\xbf\x01"), ("joined/1", ""), ("bare", "a b/c?d#e"), ("bare", "a/../../etc"), ("bare", ".."),
+                  ("headers", ""), ("headers", b"a\0b"))
+        letters = {name: [letter["reason"] for letter in b.drained(f"http:{name}")] for name in ("events", "joined", "bare", "headers")}
+    assert letters == {"events": [], "joined": [], "bare": ["a value in the path is . or .."], "headers": ["a header contains NUL"]}
+    requests = {path: (headers, body) for _, path, headers, body, _ in server.requests}
+    assert set(requests) == {"/events/dev1", "/topics/joined/1?t=joined%2F1", "/base/a%20b/c%3Fd%23e", "/base/a%2F..%2F..%2Fetc", "/h"}
+    assert json.loads(requests["/events/dev1"][1].decode())["payload"] == "\ufffd\x01"
+    assert requests["/h"][0]["x-v"] == ""
+
+
+def test_json_that_the_broker_writes_is_valid(server, tmp_path):
+    server.answer = lambda request: (400, b"x" * 159 + "\u00fc".encode() + b"\xff")
+    conf = (http(server, "cut") + "log.console { formatter = json, level = info }\n" +
+            'rule_engine.rules.shown { sql = """SELECT payload FROM "cut" """, actions = [{ function = console }] }')
+    with DataPath(conf) as b:
+        b.publish("d", ("cut", b"\xff\xfe\0"))
+        letter, = b.drained("http:cut")
+        assert (letter["reason"], letter["record"]["payload"]) == ("HTTP 400 " + "x" * 159, "\ufffd\ufffd\0")
+        eventually(lambda: "action_record_refused" in b.log_text())
+        lines = [json.loads(line.decode()) for line in b.log_file.read_bytes().splitlines() if line.startswith(b"{")]
+        assert any("rule_console" in line["msg"] and "\ufffd\ufffd" in line["msg"] for line in lines)
+
+
+def test_a_server_that_rejects_everything_stalls_the_action_and_loses_nothing(server):
+    statuses = {"/401": 401, "/404": 404, "/500": 500, "/308": 308}
+    server.answer = lambda request: statuses.get(request[1], 200)
+    server.headers = {"location": "/elsewhere?token=secret"}
+    names = [f"s{status}" for status in statuses.values()]
+    with DataPath("".join(http(server, name, f'path = "/{name[1:]}", body = "${{payload}}"') for name in names)) as b:
+        for name in names:
+            b.publish("a", (name, "a1"), (name, "a2"))
+            b.publish("b", (name, "b1"))
+        eventually(lambda: b.status("http:s401") == ("disconnected", "HTTP 401 "))
+        for name, reason in (("s404", "HTTP 404 "), ("s500", "HTTP 500 "), ("s308", f"HTTP 308 redirects to {server.url}/elsewhere")):
+            eventually(lambda: b.status(f"http:{name}") == ("disconnected", f"stalled: {reason}"))
+            eventually(lambda: any(r[1] == f"/{name[1:]}" and r[3] == b"a2" for r in server.requests))    # it has tried a later record
+        statuses.clear()
+        b.api.post("/actions/http:s401/start")
+        for name in names:
+            assert b.drained(f"http:{name}") == []
+            assert sorted(r[3] for r in server.requests if r[1] == f"/{name[1:]}" and r[4] == 200) == [b"a1", b"a2", b"b1"]
+            b.await_connected(f"http:{name}")
+
+
+def test_other_keys_flow_past_a_device_whose_records_all_fail(server):
+    """The rejected records fill more than one read of the queue. One more record closes the connection."""
+    server.answer = lambda request: 404 if request[1] == "/odd" else 200
+    with Gate(server.port) as gate:
+        gate.unbearable = b"fatal"
+        with DataPath(action("http", "flow", f'url = "http://127.0.0.1:{gate.port}"', 'path = "/${clientid}", body = "${payload}"')) as b:
+            b.publish("odd", *(("flow", "x" * 30_000) for _ in range(40)))
+            b.publish("worse", ("flow", "fatal"))
+            b.publish("good", *(("flow", str(n)) for n in range(5)))
+            letters = b.drained("http:flow")
+            assert [letter["record"]["clientid"] for letter in letters] == ["odd"] * 40 + ["worse"]
+    assert server.taken() == [b"%d" % n for n in range(5)]
+
+
+def test_a_retry_after_in_the_past_means_now(server):
+    answers = [200, 503]
+    server.answer = lambda request: answers.pop()
+    server.headers = {"retry-after": email.utils.formatdate(time.time() - 2, usegmt=True)}
+    with DataPath(http(server, "late")) as b:
+        b.publish("d", ("late", "x"))
+        assert b.drained("http:late") == [] and answers == []
+
+
+def test_a_token_server_that_takes_basic_authentication_only(server):
+    def answer(request):
+        if request[1] != "/token":
+            return 200 if request[2]["authorization"] == "Bearer t" else 401
+        known = request[2].get("authorization") == "Basic " + base64.b64encode(b"plant:a%26b").decode() and b"secret" not in request[3]
+        return (200, b'{"access_token": "t"}') if known else 401
+
+    server.answer = answer
+    with DataPath(http(server, "basic", more=f'oauth2 {{ endpoint_uri = "{server.url}/token", client_id = plant, client_secret = "a&b" }}')) as b:
+        b.publish("d", ("basic", "x"))
+        assert b.drained("http:basic") == []
+
+
+def test_elasticsearch_gets_the_users_bytes_and_influxdb_3_its_own_path(server):
+    server.answer = lambda request: (200, b'{"items": [{"index": {"status": 201}}]}')
+    address = f'server = "127.0.0.1:{server.port}"'
+    conf = (action("elasticsearch", "es", address, 'index = i, doc = "${payload}"') +
+            action("influxdb", "v3", address + ", parameters { influxdb_type = influxdb_api_v3, database = plant, token = t }",
+                   'write_syntax = "m v=1 5"'))
+    with DataPath(conf) as b:
+        b.publish("d", ("es", '{"t": 21.1,\r\n"n": 18446744073709551615, "z": "\\u0000"}'), ("es", "[1]"), ("v3", ""))
+        assert [letter["reason"] for letter in b.drained("elasticsearch:es")] == ["the document is no JSON object"]
+        assert b.drained("influxdb:v3") == []
+    posts = {path: (headers, body) for method, path, headers, body, _ in server.requests if method == "POST"}
+    assert posts["/_bulk"][1].split(b"\n")[1] == b'{"t": 21.1,  "n": 18446744073709551615, "z": "\\u0000"}'
+    headers, body = posts["/api/v3/write_lp?db=plant&precision=millisecond"]
+    assert (headers["authorization"], body) == ("Bearer t", b"m v=1 5\n")
+
+
+def test_two_actions_share_a_rotating_file(tmp_path):
+    conf = f'connectors.disk_log.f {{ filepath = "{tmp_path}/log", max_file_size = 1KB, max_file_number = 2 }}\n' + "".join(
+        f'actions.disk_log.{name} {{ connector = f, parameters.template = "${{payload}}" }}\n' +
+        rule(name, f'SELECT payload FROM "{name}"', f"disk_log:{name}") for name in ("busy", "rare"))
+    with DataPath(conf) as b:
+        b.await_connected("disk_log:rare")
+        for name, line in [("busy", "x" * 1100)] * 4 + [("rare", "ALARM")]:
+            b.publish("d", (name, line))
+            assert b.drained(f"disk_log:{name}") == []
+    assert (tmp_path / "log").read_text() == '"ALARM"\n'
+
+
+def test_settings_that_cannot_work_are_refused():
+    wrong = [("pgsql", {}, {"sql": "INSERT INTO t VALUES ('dev-${clientid}')"}, "placeholder inside a quoted text"),
+             ("mysql", {}, {"sql": "INSERT INTO t VALUES ('it\\'s ${clientid}')"}, "placeholder inside a quoted text"),
+             ("influxdb", {}, {"write_syntax": "m v=1\nm"}, "write_syntax"),
+             ("influxdb", {}, {"write_syntax": "m v=1", "precision": "m"}, "precision"),
+             ("kafka_producer", {}, {"topic": "a:b"}, "topic"),
+             ("kafka_producer", {"authentication": "msk_iam"}, None, "msk_iam is not supported"),
+             ("kafka_consumer", {"authentication": {"mechanism": "oauth"}}, None, "oauth is not supported"),
+             ("http", {"url": "http://${clientid}/"}, None, "placeholders in its path")]
+    with DataPath() as b:
+        for n, (kind, connector, parameters, words) in enumerate(wrong):
+            answer = b.api.post("/connectors", {"type": kind, "name": f"c{n}", **(connector or {"enable": False})})
+            if parameters:
+                answer = b.api.post("/actions", {"type": kind, "name": f"a{n}", "connector": f"c{n}", "parameters": parameters})
+            assert answer.status == 400 and words in answer.text, answer.text

@@ -1,0 +1,51 @@
+"""A data path that does not deliver raises an alarm, which ends with its cause."""
+from support.nodes.data_path import DataPath, action, rule
+from support.servers.gate import Gate
+from support.servers.targets import HttpServer
+from support.waiting import eventually
+
+
+def data_path_alarms(b):
+    return {name for name in b.alarms() if name.startswith(("action", "connector", "source"))}
+
+
+def test_an_outage_a_full_queue_drops_and_dead_letters():
+    with HttpServer() as server:
+        gate = Gate(server.port)
+        server.answer = lambda request: 400 if request[3] == b"bad" else 200
+        conf = action("http", "a", f'url = "http://127.0.0.1:{gate.port}"', 'body = "${payload}"', "max_buffer_records = 2, overflow = drop_new")
+        with DataPath(conf) as b:
+            down = {"connector:http:a", "action:http:a"}
+            eventually(lambda: data_path_alarms(b) == down)
+            assert b.alarms()["connector:http:a"].startswith("resource down: ")
+            b.publish("d", ("a", "good"), ("a", "bad"))
+            eventually(lambda: data_path_alarms(b) == down | {"action_queue_full/http:a"})
+            b.advance_clock(62)
+            eventually(lambda: data_path_alarms(b) == down | {"action_queue_full/http:a", "action_stalled/http:a"})
+            b.advance_clock(600)
+            b.publish("d", ("a", "too many"))
+            eventually(lambda: {"action_queue_old/http:a", "action_dropping/http:a"} <= data_path_alarms(b))
+            assert b.metric("http:a", "dropped.queue_full") == 1 and "the queue of http:a is full" in b.log_text()
+            figures = b.api.get("/prometheus/stats").text.splitlines()
+            assert {f'emqx_alarms_active{{name="{name}"}} 1' for name in ("connector:http:a", "action_stalled", "action_queue_old")} <= set(figures)
+
+            with gate:
+                b.advance_clock(302)
+                for kind in ("connectors", "actions"):
+                    b.api.post(f"/{kind}/http:a/start")
+                eventually(lambda: data_path_alarms(b) == {"action_dead_letters/http:a"})
+                b.api.delete("/actions/http:a/failed")
+                eventually(lambda: data_path_alarms(b) == set())
+
+
+def test_a_missing_action_and_settings_that_cannot_work(tmp_path):
+    conf = rule("hot", 'SELECT * FROM "t"', "disk_log:hott") + f"""
+connectors.disk_log.f.filepath = "{tmp_path}/log"
+actions.disk_log.hot {{ connector = f, fallback_actions = [{{ kind = reference, type = disk_log, name = hott }}] }}
+actions.disk_log.orphan.connector = nobody
+"""
+    with DataPath(conf) as b:
+        eventually(lambda: data_path_alarms(b) == {"action_missing/hot/disk_log:hott", "action_missing/disk_log:hot/disk_log:hott",
+                                                   "action:disk_log:orphan"})
+        b.change("actions.disk_log.orphan.connector = nobody", "actions.disk_log.hott.connector = f")
+        eventually(lambda: data_path_alarms(b) == set())
