@@ -156,6 +156,7 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
     registries_load(after);
     completions_load(after);
     gates_load(after);
+    bridge_log_ignored_keys((struct conf *)(uintptr_t)after);
     integration_load(b, (struct conf *)(uintptr_t)after);
     rules_load(after);
     data_path_alarms_load(after);
@@ -244,6 +245,7 @@ void bridge_start(struct broker *b)
     registries_load(b->conf);
     completions_load(b->conf);
     gates_load(b->conf);
+    bridge_log_ignored_keys(b->conf);
     integration_load(b, b->conf);
     rules_load(b->conf);
     rule_watch_start();

@@ -38,6 +38,12 @@ bool bridge_start_part(enum bridge_part part, struct view id);
 struct conf;
 typedef void bridge_wrong_fn(void *arg, const char *key, const char *why);
 void bridge_check_parts(struct conf *conf, bridge_wrong_fn *wrong, void *arg);
+/* Logs each key of a connector, action or source that is unknown or has no effect. */
+void bridge_log_ignored_keys(struct conf *conf);
+/* For `mainspring check`: everything that is wrong with connectors, actions, sources, rules, schemas and validations.
+ * `is_offline`: the process has no network (offline.h), so connectors can be opened to validate their settings. */
+struct conf_report;
+void bridge_dry_run(struct conf *conf, bool is_offline, struct conf_report *report);
 
 /* ---- for the control surface; any thread ---- */
 

@@ -12,8 +12,10 @@
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/migrate/emqx_archive.h"
 #include "broker/admin/migrate/emqx_import.h"
+#include "broker/admin/dry_run.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/test_controls.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -28,6 +30,7 @@
 #include "broker/feature/monitoring/trace.h"
 #include "broker/core/inspect/inspect.h"
 #include "broker/core/logging.h"
+#include "broker/core/transport/tls_watch.h"
 #include "conf/origins.h"
 
 #define DEFAULT_FILE "/etc/mainspring/mainspring.conf"
@@ -104,11 +107,15 @@ static int check(const struct options *o)
 
     conf_report_init(&report);
     st = conf_load(&source, &conf, &report);
+    if (st == ST_OK)
+        dry_run(conf, &report);
     conf_report_print(&report, stdout);
     if (st == ST_NOT_FOUND)
         (void)printf("error %s: no such file\n", o->file);
     else
         (void)printf("%zu errors, %zu warnings\n", report.errors, report.warnings);
+    if (report.errors > 0)
+        st = ST_INVALID;
     conf_report_fini(&report);
     conf_unref(conf);
     return st == ST_OK ? 0 : 1;
@@ -307,9 +314,14 @@ static void stop_admin(struct broker *b)
 
 static void wait_for_the_end(struct broker *b, const sigset_t *signals)
 {
-    for (;;) {
-        int sig = sigwaitinfo(signals, NULL);
+    for (uint64_t polled_ms = clock_monotonic_ms();;) {
+        int sig = sigtimedwait(signals, NULL, &(struct timespec){ .tv_sec = TLS_WATCH_POLL_MS / 1000 });
 
+        if (clock_monotonic_ms() - polled_ms >= TLS_WATCH_POLL_MS) {
+            polled_ms = clock_monotonic_ms();
+            broker_poll_certificates(b);
+            admin_poll_certificate(admin);
+        }
         if (sig == SIGHUP) {
             (void)reload(b);
         } else if (sig == SIGUSR1) {
@@ -399,6 +411,7 @@ static char *data_dir_of(const struct options *o)
 
     if (o->data_dir)
         return mem_strdup(o->data_dir);
+    source.skips_secret_files = true;
     conf_report_init(&report);
     if (conf_load(&source, &conf, &report) == ST_OK)
         dir = mem_strdup(conf->data_dir);
@@ -515,7 +528,7 @@ static const struct verb {
 } verbs[] = {
     { { "foreground", "start", "console" }, run, NO_WORDS, "[-c FILE] [--data DIR] [--set KEY=VALUE]...",
       "run the broker in the foreground" },
-    { { "check", "check_config" }, check, NO_WORDS, "-c FILE", "read a configuration, print what is wrong with it" },
+    { { "check", "check_config" }, check, NO_WORDS, "-c FILE", "dry run of the start: read every file, connect to nothing, print what is wrong" },
     { { "ctl" }, ctl, ALL_WORDS, NODE_OPTIONS " COMMAND", "talk to a running node; `ctl help` lists the commands" },
     { { "ping" }, ping, NO_WORDS, NODE_OPTIONS, "pong, when the node runs" },
     { { "pid" }, print_pid, NO_WORDS, NODE_OPTIONS, "its process id" },

@@ -2,6 +2,7 @@
 #include "conf/apply.h"
 
 #include "conf/convert.h"
+#include "conf/ignored.h"
 #include "conf/unknown.h"
 #include "conf/edit.h"
 
@@ -91,6 +92,8 @@ static void apply_scalar(struct conf_apply *a, const struct conf_schema *s, cons
         complain(a, CONF_ERROR, v, why.data + why.start);
         if (v)    /* the struct is complete all the same */
             apply_scalar(a, s, row, NULL, field);
+    } else if (v && !a->quiet && conf_value_is_ignored(a, s, row, v, field)) {
+        complain(a, CONF_WARNING, v, row->text);
     }
     buffer_fini(&why);
 }
@@ -232,7 +235,7 @@ static void apply_listeners(struct conf_apply *a, const struct conf_row *row, co
         size_t mark = enter(a, v->keys[i]);
 
         if (strcmp(v->keys[i], "quic") == 0)
-            complain(a, CONF_NOTICE, v->items[i], "not used yet by this build");
+            conf_report_missing_feature(a->report, "listeners.quic", v->items[i]);
         else if (strcmp(v->keys[i], "tcp") != 0 && strcmp(v->keys[i], "ssl") != 0 && strcmp(v->keys[i], "ws") != 0 &&
                  strcmp(v->keys[i], "wss") != 0)
             complain(a, CONF_WARNING, v->items[i], "unknown type of listener; there are tcp, ssl, ws and wss");

@@ -2,37 +2,12 @@
 #include "conf/check.h"
 
 #include <arpa/inet.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 #include "broker/lib/expr/variform.h"
 #include "conf/report.h"
 
 enum { PACKET_SIZE_MAX = 268435455 };    /* what a Remaining Length can say [MQTT-1.5.5] */
-
-/* An issue about a key, at the line where it was set. */
-static void complain(struct conf_report *r, const struct conf *c, enum conf_severity severity, const char *key,
-                     const char *fmt, ...) PRINTF_LIKE(5, 6);
-
-static void complain(struct conf_report *r, const struct conf *c, enum conf_severity severity, const char *key,
-                     const char *fmt, ...)
-{
-    const struct conf_value *v = NULL;
-    char                     message[512], at[256];
-    va_list                  args;
-
-    va_start(args, fmt);
-    (void)vsnprintf(message, sizeof(message), fmt, args);
-    va_end(args);
-    (void)snprintf(at, sizeof(at), "%s", key);
-    for (char *dot = at; !v && dot;) {    /* the key, or the nearest thing around it that the file has */
-        v = conf_value_at(c->_tree, at);
-        dot = strrchr(at, '.');
-        if (dot)
-            *dot = '\0';
-    }
-    conf_report_add(r, severity, v ? v->file : NULL, v ? v->line : 0, key, "%s", message);
-}
 
 /* ---- authentication ---- */
 
@@ -46,13 +21,13 @@ static void check_chain(const struct conf *c, const char *prefix, const struct c
 
         (void)snprintf(key, sizeof(key), "%sauthentication.%zu", prefix, i + 1);
         if (a->mechanism == CONF_MECHANISM_PASSWORD && a->backend == CONF_BACKEND_NONE)
-            complain(r, c, CONF_ERROR, key, "wants a backend");
+            conf_report_at(r, c, CONF_ERROR, key, "wants a backend");
         for (size_t k = 0; k < i; k++)
             if (chain[k].mechanism == a->mechanism && chain[k].backend == a->backend)
-                complain(r, c, CONF_ERROR, key, "the chain has a %s of this backend already",
-                         conf_authn_mechanism_word(a->mechanism));
+                conf_report_at(r, c, CONF_ERROR, key, "the chain has a %s of this backend already",
+                               conf_authn_mechanism_word(a->mechanism));
         if (a->precondition[0] && variform_parse(view_of(a->precondition), error, sizeof(error), &v) != ST_OK)
-            complain(r, c, CONF_ERROR, key, "precondition: %s", error);
+            conf_report_at(r, c, CONF_ERROR, key, "precondition: %s", error);
         variform_free(v);
     }
 }
@@ -89,7 +64,7 @@ static void check_binds(const struct conf *c, struct conf_report *r)
                 continue;
             key_of(&c->listeners[i], "bind", key, sizeof(key));
             key_of(&c->listeners[k], "", other, sizeof(other));
-            complain(r, c, CONF_ERROR, key, "port %u is taken by %s already", c->listeners[i].bind.port, other);
+            conf_report_at(r, c, CONF_ERROR, key, "port %u is taken by %s already", c->listeners[i].bind.port, other);
         }
     }
 }
@@ -150,24 +125,48 @@ static void check_revocation(const struct conf *c, const char *prefix, const str
         return;
     (void)snprintf(key, sizeof(key), "%s.enable_crl_check", prefix);
     if (o->enable_crl_check)
-        complain(r, c, CONF_WARNING, key, "%s", why);
+        conf_report_at(r, c, CONF_WARNING, key, "%s", why);
     (void)snprintf(key, sizeof(key), "%s.ocsp.check_clients", prefix);
     if (o->ocsp.check_clients)
-        complain(r, c, CONF_WARNING, key, "%s", why);
+        conf_report_at(r, c, CONF_WARNING, key, "%s", why);
+}
+
+static bool is_old_tls_version(const char *v)
+{
+    return strcmp(v, "tlsv1.1") == 0 || strcmp(v, "tlsv1") == 0;
+}
+
+static void warn_of_weak_tls(const struct conf *c, const char *prefix, const struct conf_ssl_options *o,
+                             struct conf_report *r)
+{
+    char key[300];
+
+    (void)snprintf(key, sizeof(key), "%s.versions", prefix);
+    for (size_t i = 0; i < o->versions.count; i++)
+        if (is_old_tls_version(o->versions.items[i]))
+            conf_report_at(r, c, CONF_WARNING, key,
+                           "%s is offered, and it is insecure: keep it to a listener for old devices",
+                           o->versions.items[i]);
+    (void)snprintf(key, sizeof(key), "%s.allow_weak_certificates", prefix);
+    if (o->allow_weak_certificates)
+        conf_report_at(
+            r, c, CONF_WARNING, key,
+            "SHA-1 signatures and 1024-bit keys are accepted, and they can be forged: keep this to a listener for "
+            "old devices");
 }
 
 static void check_tls(const struct conf *c, const struct conf_listener *l, struct conf_report *r)
 {
     const struct conf_ssl_options *o = &l->ssl_options;
     char                           key[256];
-    size_t                         usable = 0;
 
     if (o->fail_if_no_peer_cert && o->verify != CONF_VERIFY_PEER) {
         key_of(l, "ssl_options.fail_if_no_peer_cert", key, sizeof(key));
-        complain(r, c, CONF_WARNING, key, "has no effect without verify = verify_peer");
+        conf_report_at(r, c, CONF_WARNING, key, "has no effect without verify = verify_peer");
     }
     key_of(l, "ssl_options", key, sizeof(key));
     check_revocation(c, key, o, true, r);
+    warn_of_weak_tls(c, key, o, r);
     for (size_t i = 0; i < o->sni_certs_count; i++) {
         char field[64];
 
@@ -175,21 +174,17 @@ static void check_tls(const struct conf *c, const struct conf_listener *l, struc
             continue;
         (void)snprintf(field, sizeof(field), "ssl_options.sni_certs.%zu", i + 1);
         key_of(l, field, key, sizeof(key));
-        complain(r, c, CONF_WARNING, key, "is never shown: it needs certfile and keyfile");
+        conf_report_at(r, c, CONF_WARNING, key, "is never shown: it needs certfile and keyfile");
     }
     key_of(l, "ssl_options.versions", key, sizeof(key));
     for (size_t i = 0; i < o->versions.count; i++) {
         const char *v = o->versions.items[i];
 
-        if (strcmp(v, "tlsv1.3") == 0 || strcmp(v, "tlsv1.2") == 0)
-            usable++;
-        else if (strcmp(v, "tlsv1.1") == 0 || strcmp(v, "tlsv1") == 0)
-            complain(r, c, CONF_WARNING, key, "%s is not offered: only tlsv1.2 and tlsv1.3 are safe", v);
-        else
-            complain(r, c, CONF_ERROR, key, "\"%s\" is not one of tlsv1.3, tlsv1.2", v);
+        if (!is_old_tls_version(v) && strcmp(v, "tlsv1.3") != 0 && strcmp(v, "tlsv1.2") != 0)
+            conf_report_at(r, c, CONF_ERROR, key, "\"%s\" is not one of tlsv1.3, tlsv1.2, tlsv1.1, tlsv1", v);
     }
-    if (usable == 0)
-        complain(r, c, CONF_ERROR, key, "names neither tlsv1.3 nor tlsv1.2");
+    if (o->versions.count == 0)
+        conf_report_at(r, c, CONF_ERROR, key, "names no TLS version");
 }
 
 static void check_listener(const struct conf *c, const struct conf_listener *l, struct conf_report *r)
@@ -198,15 +193,16 @@ static void check_listener(const struct conf *c, const struct conf_listener *l, 
 
     key_of(l, "zone", key, sizeof(key));
     if (strcmp(l->zone, "default") != 0 && strcmp(conf_zone_find(c, l->zone)->name, l->zone) != 0)
-        complain(r, c, CONF_WARNING, key, "there is no zone \"%s\": the default one is used", l->zone);
+        conf_report_at(r, c, CONF_WARNING, key, "there is no zone \"%s\": the default one is used", l->zone);
     key_of(l, "access_rules", key, sizeof(key));
     for (size_t i = 0; i < l->access_rules.count; i++)
         if (!is_access_rule(l->access_rules.items[i]))
-            complain(r, c, CONF_ERROR, key, "\"%s\" is not \"allow|deny all|ADDRESS[/BITS]\"",
-                     l->access_rules.items[i]);
+            conf_report_at(r, c, CONF_ERROR, key, "\"%s\" is not \"allow|deny all|ADDRESS[/BITS]\"",
+                           l->access_rules.items[i]);
     key_of(l, "tcp_options.keepalive", key, sizeof(key));
     if (!is_keepalive(l->tcp_options.keepalive))
-        complain(r, c, CONF_ERROR, key, "\"%s\" is not none or \"idle,interval,count\"", l->tcp_options.keepalive);
+        conf_report_at(r, c, CONF_ERROR, key, "\"%s\" is not none or \"idle,interval,count\"",
+                       l->tcp_options.keepalive);
     key_of(l, "", key, sizeof(key));
     (void)snprintf(prefix, sizeof(prefix), "%s.", key);
     check_chain(c, prefix, l->authentication, l->authentication_count, r);
@@ -214,7 +210,7 @@ static void check_listener(const struct conf *c, const struct conf_listener *l, 
         check_tls(c, l, r);
     key_of(l, "websocket.mqtt_path", key, sizeof(key));
     if ((l->type == CONF_WS || l->type == CONF_WSS) && l->websocket.mqtt_path[0] != '/')
-        complain(r, c, CONF_ERROR, key, "\"%s\" does not begin with /", l->websocket.mqtt_path);
+        conf_report_at(r, c, CONF_ERROR, key, "\"%s\" does not begin with /", l->websocket.mqtt_path);
 }
 
 /* ---- mqtt ---- */
@@ -227,14 +223,14 @@ static void check_mqtt(const struct conf *c, struct conf_mqtt *m, const char *pr
     for (size_t i = 0; i < m->client_attrs_init_count; i++) {
         (void)snprintf(key, sizeof(key), "%smqtt.client_attrs_init", prefix);
         if (!*m->client_attrs_init[i].expression || !*m->client_attrs_init[i].set_as_attr)
-            complain(r, c, CONF_ERROR, key, "element %zu wants expression and set_as_attr", i + 1);
+            conf_report_at(r, c, CONF_ERROR, key, "element %zu wants expression and set_as_attr", i + 1);
     }
     for (size_t i = 0; i < m->subscription_max_qos_rules_count; i++) {
         const struct conf_max_qos_topic *t = &m->subscription_max_qos_rules[i].topic;
 
         (void)snprintf(key, sizeof(key), "%smqtt.subscription_max_qos_rules", prefix);
         if (!*t->matches == !*t->equals)
-            complain(r, c, CONF_ERROR, key, "element %zu wants one of topic.matches and topic.equals", i + 1);
+            conf_report_at(r, c, CONF_ERROR, key, "element %zu wants one of topic.matches and topic.equals", i + 1);
     }
 }
 
@@ -244,10 +240,10 @@ static void check_features(const struct conf *c, struct conf_report *r)
 {
     for (size_t i = 0; i < c->rewrite_count; i++)
         if (!*c->rewrite[i].source_topic || !*c->rewrite[i].re || !*c->rewrite[i].dest_topic)
-            complain(r, c, CONF_ERROR, "rewrite", "element %zu wants source_topic, re and dest_topic", i + 1);
+            conf_report_at(r, c, CONF_ERROR, "rewrite", "element %zu wants source_topic, re and dest_topic", i + 1);
     for (size_t i = 0; i < c->auto_subscribe.topics_count; i++)
         if (!*c->auto_subscribe.topics[i].topic)
-            complain(r, c, CONF_ERROR, "auto_subscribe.topics", "element %zu wants a topic", i + 1);
+            conf_report_at(r, c, CONF_ERROR, "auto_subscribe.topics", "element %zu wants a topic", i + 1);
 }
 
 static void check_node(const struct conf *c, struct conf_report *r)
@@ -255,7 +251,7 @@ static void check_node(const struct conf *c, struct conf_report *r)
     const char *at = strchr(c->node.name, '@');
 
     if (!at || at == c->node.name || !at[1] || strchr(at + 1, '@'))
-        complain(r, c, CONF_ERROR, "node.name", "\"%s\" is not name@host", c->node.name);
+        conf_report_at(r, c, CONF_ERROR, "node.name", "\"%s\" is not name@host", c->node.name);
 }
 
 /* ---- cluster ---- */
@@ -263,7 +259,7 @@ static void check_node(const struct conf *c, struct conf_report *r)
 static void check_replicas(const struct conf *c, struct conf_report *r)
 {
     if (c->durable.replicas != 0 && c->durable.replicas != 3 && c->durable.replicas != 5)
-        complain(r, c, CONF_ERROR, "durable.replicas", "is 3, 5, or 0 for all nodes");
+        conf_report_at(r, c, CONF_ERROR, "durable.replicas", "is 3, 5, or 0 for all nodes");
 }
 
 static void check_cluster(const struct conf *c, struct conf_report *r)
@@ -272,16 +268,16 @@ static void check_cluster(const struct conf *c, struct conf_report *r)
     const enum conf_discovery  how = k->discovery_strategy;
 
     if (how == CONF_DISCOVERY_ETCD)
-        complain(r, c, CONF_ERROR, "cluster.discovery_strategy", "etcd is not supported: use static, dns or k8s");
+        conf_report_at(r, c, CONF_ERROR, "cluster.discovery_strategy", "etcd is not supported: use static, dns or k8s");
     if (how == CONF_DISCOVERY_STATIC && k->static_nodes.seeds.count == 0 && k->bootstrap_expect == 0)
-        complain(r, c, CONF_ERROR, "cluster.static.seeds",
-                 "is empty, and cluster.bootstrap_expect does not say how many "
-                 "nodes there are");
+        conf_report_at(r, c, CONF_ERROR, "cluster.static.seeds",
+                       "is empty, and cluster.bootstrap_expect does not say how many "
+                       "nodes there are");
     if (how != CONF_DISCOVERY_MANUAL && how != CONF_DISCOVERY_SINGLETON &&
         c->durable.durability == CONF_DURABILITY_RELAXED)
-        complain(r, c, CONF_ERROR, "durable.durability",
-                 "relaxed is for a node that is alone: a follower would forget "
-                 "what it said it has");
+        conf_report_at(r, c, CONF_ERROR, "durable.durability",
+                       "relaxed is for a node that is alone: a follower would forget "
+                       "what it said it has");
 }
 
 /* ---- log ---- */
@@ -296,7 +292,7 @@ static void check_time_offset(const struct conf *c, const char *key, const char 
     if (strlen(text) == 6 && sscanf(text, "%c%2u:%2u%c", &sign, &hours, &minutes, &end) == 3 &&
         (sign == '+' || sign == '-') && hours < 20 && minutes < 60)
         return;
-    complain(r, c, CONF_ERROR, key, "\"%s\" is not system, utc or an offset such as +02:00", text);
+    conf_report_at(r, c, CONF_ERROR, key, "\"%s\" is not system, utc or an offset such as +02:00", text);
 }
 
 static void check_log(const struct conf *c, struct conf_report *r)
@@ -313,8 +309,8 @@ static void check_log(const struct conf *c, struct conf_report *r)
         (void)snprintf(key, sizeof(key), "log.file.%s.path", f->name);
         for (size_t k = 0; k < i && f->enable; k++)
             if (log->file[k].enable && strcmp(log->file[k].path, f->path) == 0)
-                complain(r, c, CONF_WARNING, key, "is written by log.file.%s too: each rotates what the other wrote",
-                         log->file[k].name);
+                conf_report_at(r, c, CONF_WARNING, key,
+                               "is written by log.file.%s too: each rotates what the other wrote", log->file[k].name);
     }
 }
 
@@ -331,6 +327,7 @@ void conf_check(struct conf *c, struct conf_report *r)
     for (size_t i = 0; i < c->listeners_count; i++)
         check_listener(c, &c->listeners[i], r);
     check_revocation(c, "dashboard.listeners.https.ssl_options", &c->dashboard.listeners.https.ssl_options, false, r);
+    warn_of_weak_tls(c, "dashboard.listeners.https.ssl_options", &c->dashboard.listeners.https.ssl_options, r);
     check_binds(c, r);
     check_chain(c, "", c->authentication, c->authentication_count, r);
     check_features(c, r);

@@ -8,9 +8,12 @@
 #include "broker/lib/base/mem.h"
 #include "conf/apply.h"
 #include "conf/check.h"
+#include "conf/ignored.h"
 #include "conf/layers.h"
 #include "conf/load.h"
 #include "conf/old_forms.h"
+#include "conf/renamed_keys.h"
+#include "conf/secret_file.h"
 
 /* ---- folders ---- */
 
@@ -138,7 +141,10 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     conf_apply_zones(&a, root, c);
     conf_apply_fini(&a);
     set_folders(c, src, &h->arena);
+    if (!src->skips_secret_files)
+        conf_secret_files_read(c, &h->arena, h->report);
     conf_check(c, h->report);
+    conf_check_ignored(c, &h->arena, h->report);
     return c;
 }
 
@@ -189,7 +195,7 @@ enum status conf_load_trial(const struct conf_source *src, const char *cluster_f
     root = conf_layers_read(&h, src, cluster_file, LAYER_ALL);
     if (!root)
         goto out;
-    c = build(&h, src, conf_value_merge(&h.arena, root, over));
+    c = build(&h, src, conf_copy_renamed_keys(&h.arena, conf_value_merge(&h.arena, root, over), report));
     if (report->errors != errors)
         goto out;
 
@@ -256,6 +262,19 @@ const struct conf_listener *conf_listener_find(const struct conf *c, enum conf_l
         if (c->listeners[i].type == type && strcmp(c->listeners[i].name, name) == 0)
             return &c->listeners[i];
     return NULL;
+}
+
+void conf_listener_key(const struct conf_listener *l, char *out, size_t size)
+{
+    const char *quote = strchr(l->name, '.') ? "\"" : "";
+
+    (void)snprintf(out, size, "listeners.%s.%s%s%s", conf_listener_type_name(l->type), quote, l->name, quote);
+}
+
+bool conf_listener_names_certificate(const struct conf *c, const struct conf_listener *l)
+{
+    return strcmp(l->name, "default") != 0 ||
+           conf_key_is_set(c, l->type == CONF_SSL ? "listeners.ssl.default.ssl_options" : "listeners.wss.default.ssl_options");
 }
 
 const struct conf_shared_group *conf_shared_group_find(const struct conf *c, struct view name)

@@ -99,8 +99,13 @@ MUST_USE bool conf_listener_parse(const char *id, enum conf_listener_type *type,
 /* A row without text does not compile. */
 #define CONF_HAS_TEXT(name, text) _Static_assert(sizeof("" text) > 1, "the setting " #name " has no text")
 
-#define FIELD(name, TYPE, dflt, min, max, applies, text) CONF_HAS_TEXT(name, text); CONF_C_##TYPE name;
-#define CHOICE(name, tag, dflt, applies, text)           CONF_HAS_TEXT(name, text); enum tag name;
+/* tests/long/test_settings_are_read.py defines this, so that the compiler names every use of a field. */
+#ifndef CONF_FIELD_MARK
+#define CONF_FIELD_MARK
+#endif
+
+#define FIELD(name, TYPE, dflt, min, max, applies, text) CONF_HAS_TEXT(name, text); CONF_C_##TYPE name CONF_FIELD_MARK;
+#define CHOICE(name, tag, dflt, applies, text)           CONF_HAS_TEXT(name, text); enum tag name CONF_FIELD_MARK;
 #define CHILD(name, tag, text)                           CONF_HAS_TEXT(name, text); struct conf_##tag name;
 #define CHILD_AS(field, name, tag, text)                 CHILD(field, tag, text)
 #define LIST(name, tag, applies, text) \
@@ -129,6 +134,21 @@ MUST_USE bool conf_listener_parse(const char *id, enum conf_listener_type *type,
 #undef SECTION
 #undef SECTION_END
 
+/* What refuses everybody because a setting that guards it is not supported. */
+enum conf_guard_scope {
+    CONF_GUARD_NOTHING,    /* there is only an alarm */
+    CONF_GUARD_CLIENTS,    /* every MQTT listener */
+    CONF_GUARD_LOGINS,     /* logins to the dashboard with a password */
+    CONF_GUARD_BACKEND,    /* one authenticator or authorization source */
+};
+
+struct conf_missing_guard {
+    enum conf_guard_scope scope;
+    const void           *owner;      /* BACKEND: its struct conf_authenticator or conf_authz_source; otherwise NULL */
+    const char           *key;
+    const char           *message;    /* the consequence, and what to do */
+};
+
 /*
  * The snapshot. Its fields are the rows of conf/schema/root.def:
  *   node mqtt listeners[listeners_count] zones[zones_count] retainer delayed
@@ -144,6 +164,8 @@ struct conf {
     char              *etc_dir;     /* ${EMQX_ETC_DIR}: where the main file is */
     char              *log_dir;     /* ${EMQX_LOG_DIR} */
     char              *data_dir;    /* ${EMQX_DATA_DIR}: from the command line, else node.data_dir, else ./data */
+    struct conf_missing_guard *missing_guards;
+    size_t                     missing_guard_count;
 #define SECTION(tag, text)
 #define SECTION_END(tag)
 #include "conf/schema/root.def"
@@ -189,6 +211,10 @@ void conf_report_fini(struct conf_report *r);
 /* One line each: `error mainspring.conf:12 mqtt.max_qos_allowed: 3 is above 2`. */
 void conf_report_print(const struct conf_report *r, FILE *to);
 
+/* Adds an issue about a key, at the line of the key or of the nearest section around it that is set. */
+void conf_report_at(struct conf_report *r, const struct conf *c, enum conf_severity severity, const char *key,
+                    const char *fmt, ...) PRINTF_LIKE(5, 6);
+
 /* Borrowed for the call; zero is built-in defaults and nothing else. */
 struct conf_source {
     const char        *file;              /* main file; NULL: none. base.hocon is looked for beside it */
@@ -196,6 +222,7 @@ struct conf_source {
     char *const       *environment;       /* as environ; NULL: none */
     const char *const *overrides;         /* "mqtt.max_inflight=10", laid over everything else */
     size_t             override_count;
+    bool               skips_secret_files;    /* "file://" secrets stay unread: for commands that only need the data folder */
 };
 
 /* Adds to the report (initialised by the caller) and writes *out when it holds no error. ST_NOT_FOUND: no such main
@@ -220,6 +247,16 @@ static inline uint64_t conf_idle_timeout_ms(const struct conf_zone *zone)
 MUST_USE bool conf_keeps_sessions(const struct conf *c);
 
 const struct conf_listener *conf_listener_find(const struct conf *c, enum conf_listener_type type, const char *name);
+
+/* Writes "listeners.tcp.default". A name with a dot is quoted. */
+void conf_listener_key(const struct conf_listener *l, char *out, size_t size);
+
+/* False for a default ssl or wss listener without ssl_options, which only opens if the default certificate exists. */
+bool conf_listener_names_certificate(const struct conf *c, const struct conf_listener *l);
+
+/* The first missing guard with this scope and owner, or NULL. */
+const struct conf_missing_guard *conf_missing_guard_find(const struct conf *c, enum conf_guard_scope scope,
+                                                         const void *owner);
 
 /* The override for a shared group, or NULL. */
 const struct conf_shared_group *conf_shared_group_find(const struct conf *c, struct view name);

@@ -7,11 +7,6 @@
 
 /* ---- both pages ---- */
 
-static bool is_idle(const struct conf_row *row)
-{
-    return strncmp(row->text, "No effect", 9) == 0;
-}
-
 static const char *other_default(const struct conf_schema *s, const struct conf_row *row, enum conf_kind kind)
 {
     for (size_t i = 0; i < s->count; i++)
@@ -224,7 +219,7 @@ static void example_rows(const struct conf_schema *s, unsigned indent, bool is_t
         const struct conf_row *row = &s->rows[i];
 
         if (!conf_row_is_setting(row) || (row->sub && row->kind != CONF_KIND_CHILD && !is_never_empty(row)) ||
-            (!row->sub && !row->dflt) || is_idle(row))
+            (!row->sub && !row->dflt) || conf_row_has_no_effect(row))
             continue;
         if (!row->sub) {
             example_row(row, indent, out);

@@ -24,13 +24,22 @@ void conf_report_fini(struct conf_report *r)
     conf_report_init(r);
 }
 
+/* A setting that zones inherit is one issue under all its keys. Two settings on one line are two issues. */
+static const char *last_name(const char *key)
+{
+    const char *dot = strrchr(key, '.');
+
+    return dot ? dot + 1 : key;
+}
+
 static bool is_known(const struct conf_report *r, const struct conf_issue *n)
 {
     for (size_t i = 0; i < r->count; i++) {
         const struct conf_issue *o = &r->items[i];
 
         if (o->severity == n->severity && o->line == n->line && strcmp(o->file, n->file) == 0 &&
-            strcmp(o->message, n->message) == 0 && (n->line || strcmp(o->key, n->key) == 0))
+            strcmp(o->message, n->message) == 0 && (n->line || strcmp(o->key, n->key) == 0) &&
+            strcmp(last_name(o->key), last_name(n->key)) == 0)
             return true;
     }
     return false;
@@ -60,6 +69,48 @@ void conf_report_add(struct conf_report *r, enum conf_severity severity, const c
     if ((r->count & (r->count + 1)) == 0)    /* room for 1, 3, 7 ... is used up */
         r->items = mem_realloc(r->items, (r->count + 1) * 2 * sizeof(*r->items));
     r->items[r->count++] = issue;
+}
+
+/* Takes one name off a dotted key. A name in quotes may contain dots. */
+static struct view take_key_name(struct view *key)
+{
+    bool        quoted = key->p[0] == '"';
+    struct view name = view_skip(*key, quoted);
+
+    name.len = view_find(name, quoted ? '"' : '.');
+    *key = view_skip(*key, min_size(name.len + (quoted ? 3 : 1), key->len));
+    return name;
+}
+
+/* The value of a key, or of the nearest section or list element around it; NULL where the tree has none of them. */
+static const struct conf_value *nearest_value(const struct conf_value *root, const char *key)
+{
+    const struct conf_value *found = NULL, *at = root;
+
+    for (struct view left = view_of(key); at && left.len > 0;) {
+        struct view   name = take_key_name(&left);
+        unsigned long index = strtoul(name.p, NULL, 10);
+
+        if (at->type == CONF_V_ARRAY)
+            at = index >= 1 && index <= at->count ? at->items[index - 1] : NULL;
+        else
+            at = conf_value_get(at, name);
+        found = at ? at : found;
+    }
+    return found;
+}
+
+void conf_report_at(struct conf_report *r, const struct conf *c, enum conf_severity severity, const char *key,
+                    const char *fmt, ...)
+{
+    const struct conf_value *v = nearest_value(c->_tree, key);
+    char                     message[1024];
+    va_list                  args;
+
+    va_start(args, fmt);
+    (void)vsnprintf(message, sizeof(message), fmt, args);
+    va_end(args);
+    conf_report_add(r, severity, v ? v->file : NULL, v ? v->line : 0, key, "%s", message);
 }
 
 void conf_report_print(const struct conf_report *r, FILE *to)

@@ -98,6 +98,11 @@ bool conf_row_is_setting(const struct conf_row *row)
     return row->kind < CONF_KIND_KEY;
 }
 
+bool conf_row_has_no_effect(const struct conf_row *row)
+{
+    return row->text && view_starts_with(view_of(row->text), VIEW("No effect"));
+}
+
 const struct conf_row *conf_schema_find(const struct conf_schema *s, struct view name)
 {
     for (size_t i = 0; i < s->count; i++)

@@ -69,6 +69,8 @@ conf_schema_fn conf_schema_root, conf_schema_zone, conf_schema_listener, conf_sc
 const struct conf_row *conf_schema_find(const struct conf_schema *s, struct view name);
 /* Whether the row is a setting, and not something said about one. */
 bool conf_row_is_setting(const struct conf_row *row);
+/* Whether the setting is only accepted for compatibility: its text begins with "No effect". */
+bool conf_row_has_no_effect(const struct conf_row *row);
 /* Whether a listener of this type has the row. */
 bool conf_listener_has_row(enum conf_listener_type type, const struct conf_row *row);
 const char *conf_word_of(const struct conf_word *words, unsigned value);

@@ -1,58 +1,96 @@
 /* section.c - see section.h. */
 #include "conf/section.h"
 
-#include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
 #include "conf/apply.h"
 #include "conf/convert.h"
+#include "conf/ignored.h"
+#include "conf/report.h"
+#include "conf/secret_file.h"
 
-enum { SECRET_MAX = 64 * 1024 };
+static _Thread_local struct {
+    const char         *path;
+    struct conf_report *report;
+} watcher;
 
-/* The secret in a file, to be freed; NULL: errno says why. */
-static char *read_secret(const char *path)
-{
-    FILE  *f = fopen(path, "re");
-    char  *text;
-    size_t n;
-
-    if (!f)
-        return NULL;
-    text = mem_alloc(SECRET_MAX);
-    n = fread(text, 1, SECRET_MAX - 1, f);
-    (void)fclose(f);
-    while (n > 0 && (text[n - 1] == '\n' || text[n - 1] == '\r'))
-        n--;
-    text[n] = '\0';
-    return text;
-}
-
-static bool fetch_secrets(const struct conf_schema *s, const struct conf *snapshot, struct conf_arena *arena,
+/* Reads secrets from their files, and refuses a TLS restriction that would not be enforced. */
+static bool complete_rows(const struct conf_schema *s, const struct conf *snapshot, struct conf_arena *arena,
                           void *settings, struct buffer *why)
 {
-    bool ok = true;
+    const char   *unenforced = s == conf_schema_tls_client() ? conf_tls_unenforced_key(settings) : NULL;
+    struct buffer cause;
+    bool          ok = !unenforced;
 
+    if (unenforced)
+        buffer_printf(why, "%sssl.%s: this TLS restriction cannot be enforced; remove the key to connect without it",
+                      buffer_len(why) ? "; " : "", unenforced);
+    buffer_init(&cause);
     for (size_t i = 0; i < s->count; i++) {
         char **field = (char **)((char *)settings + s->rows[i].offset);
-        char  *path, *text;
 
+        buffer_clear(&cause);
         if (s->rows[i].kind == CONF_KIND_CHILD)
-            ok &= fetch_secrets(s->rows[i].sub(), snapshot, arena, field, why);
-        if (s->rows[i].kind != CONF_KIND_SECRET || strncmp(*field, "file://", 7) != 0)
+            ok &= complete_rows(s->rows[i].sub(), snapshot, arena, field, why);
+        if (s->rows[i].kind != CONF_KIND_SECRET || conf_secret_file_read(snapshot, arena, field, &cause))
             continue;
-        path = conf_expand_path(snapshot, *field + 7);
-        text = read_secret(path);
-        if (text)
-            *field = conf_arena_text(arena, view_of(text));
-        else
-            buffer_printf(why, "%s%s: %s: %s", buffer_len(why) ? "; " : "", s->rows[i].name, path, strerror(errno));
-        ok &= text != NULL;
-        free(text);
-        free(path);
+        buffer_printf(why, "%s%s: %.*s", buffer_len(why) ? "; " : "", s->rows[i].name, VIEW_ARG(buffer_view(&cause)));
+        ok = false;
     }
+    buffer_fini(&cause);
     return ok;
+}
+
+/* The first schema that knows a key; the very first for a key that none knows. */
+static size_t schema_of_key(const struct conf_schema *const *schemas, size_t count, const char *key)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (conf_schema_find(schemas[i], view_of(key)))
+            return i;
+    }
+    return 0;
+}
+
+void conf_section_inspect(const struct conf_schema *const *schemas, size_t count, const struct conf *snapshot,
+                          const struct conf_value *v, const char *path, struct conf_report *report)
+{
+    struct conf_arena  arena;
+    struct conf_report found;
+    struct conf_apply  a;
+
+    if (!v || v->type != CONF_V_OBJECT)
+        return;
+    conf_report_init(&found);
+    conf_arena_init(&arena);
+    conf_apply_init(&a, &arena, &found);
+    a.profile = snapshot->profile;
+    a.compat = snapshot->compat;
+    buffer_append_view(&a.path, view_of(path));
+    for (size_t i = 0; i < count; i++) {
+        struct conf_value *own = conf_value_new(&arena, CONF_V_OBJECT, v->file, v->line);
+
+        for (uint32_t k = 0; k < v->count; k++) {
+            if (schema_of_key(schemas, count, v->keys[k]) == i)
+                conf_value_put(&arena, own, view_of(v->keys[k]), v->items[k]);
+        }
+        conf_apply_section(&a, schemas[i], own, conf_arena_alloc(&arena, schemas[i]->size));
+    }
+    for (size_t i = 0; i < found.count; i++) {
+        const struct conf_issue *n = &found.items[i];
+
+        if (n->severity == CONF_WARNING)
+            conf_report_add(report, CONF_WARNING, n->file, n->line, n->key, "%s", n->message);
+    }
+    conf_apply_fini(&a);
+    conf_arena_fini(&arena);
+    conf_report_fini(&found);
+}
+
+void conf_section_watch(const char *path, struct conf_report *report)
+{
+    watcher.path = path;
+    watcher.report = report;
 }
 
 enum status conf_section_read(const struct conf_schema *s, const struct conf *snapshot, const struct conf_value *v,
@@ -63,6 +101,8 @@ enum status conf_section_read(const struct conf_schema *s, const struct conf *sn
     struct conf_apply   a;
     bool                ok;
 
+    if (watcher.report)
+        conf_section_inspect(&s, 1, snapshot, v, watcher.path, watcher.report);
     conf_report_init(&report);
     conf_arena_init(read._arena);
     conf_apply_init(&a, read._arena, &report);
@@ -74,7 +114,7 @@ enum status conf_section_read(const struct conf_schema *s, const struct conf *sn
         if (report.items[i].severity == CONF_ERROR)
             buffer_printf(why, "%s%s: %s", buffer_len(why) ? "; " : "", report.items[i].key, report.items[i].message);
     }
-    ok = report.errors == 0 && fetch_secrets(s, snapshot, read._arena, read.settings, why);
+    ok = report.errors == 0 && complete_rows(s, snapshot, read._arena, read.settings, why);
     conf_apply_fini(&a);
     conf_report_fini(&report);
     if (!ok) {

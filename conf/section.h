@@ -9,7 +9,7 @@
  *
  *      st = conf_section_read(&pgsql_schema, snapshot, value, &section, &why);      ((struct pgsql *)section.settings)->server
  *
- * A SECRET may be "file://PATH": what the file has, without the line break at its end.
+ * A SECRET may be "file://PATH": what the file has, without trailing white space.
  *
  * Ownership  conf_section_free(). RAW fields point into the snapshot.
  * Threads    any.
@@ -26,10 +26,17 @@ struct conf_section {
 };
 
 /* Defaults where v (NULL: all of it) says nothing. ST_INVALID: `why` has a sentence for each setting that is wrong. What no
- * row knows is passed over. */
+ * row knows is passed over: conf_section_inspect() warns of it. */
 MUST_USE enum status conf_section_read(const struct conf_schema *s, const struct conf *snapshot,
                                        const struct conf_value *v, struct conf_section *out, struct buffer *why);
 void conf_section_free(struct conf_section *s);    /* all zero is fine */
+/* Adds a warning for each key of `v` that none of the schemas knows, and for each that has no effect. `path` is the key of
+ * `v`. Wrong values are left to conf_section_read(). */
+void conf_section_inspect(const struct conf_schema *const *schemas, size_t count, const struct conf *snapshot,
+                          const struct conf_value *v, const char *path, struct conf_report *report);
+/* Until it is called with NULL, conf_section_read() on this thread also inspects what it reads, as a part of `path`. This
+ * reaches the sections that only a connector's open() knows. */
+void conf_section_watch(const char *path, struct conf_report *report);
 /* All settings with what is in force, secrets as ******. */
 json_t *conf_section_as_json(const struct conf_schema *s, const struct conf_section *section);
 

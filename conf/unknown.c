@@ -2,6 +2,8 @@
 #include "conf/unknown.h"
 
 #include "broker/lib/base/mem.h"
+#include "conf/ignored.h"
+#include "conf/section.h"
 
 /* ---- what EMQX removed or renamed; * stands for one name ---- */
 
@@ -196,6 +198,13 @@ static bool is_common_name(const char *key)
     return strcmp(key, "enable") == 0 || strcmp(key, "name") == 0 || strcmp(key, "type") == 0;
 }
 
+/* What is said about another server does not belong in a section of the broker that has a key of the same name. */
+static bool is_in_server_settings(const struct conf_schema *s, const char *path)
+{
+    return s == conf_schema_tls_client() || view_starts_with(view_of(path), VIEW("connectors.")) ||
+           view_starts_with(view_of(path), VIEW("actions.")) || view_starts_with(view_of(path), VIEW("sources."));
+}
+
 static void warn_unknown(struct conf_report *r, const struct conf_schema *s, const char *path, const char *key,
                          const char *full, const struct conf_value *v)
 {
@@ -206,7 +215,7 @@ static void warn_unknown(struct conf_report *r, const struct conf_schema *s, con
     if (near_key)
         conf_report_add(r, CONF_WARNING, v->file, v->line, full, "unknown key; the nearest known one is %s%s%s", path,
                         *path ? "." : "", near_key);
-    else if (!is_common_name(key) && find_elsewhere(conf_schema_root(), key, &elsewhere))
+    else if (!is_common_name(key) && !is_in_server_settings(s, path) && find_elsewhere(conf_schema_root(), key, &elsewhere))
         conf_report_add(r, CONF_WARNING, v->file, v->line, full, "unknown key here; there is %.*s",
                         VIEW_ARG(buffer_view(&elsewhere)));
     else
@@ -228,7 +237,7 @@ void conf_unknown_check(struct conf_report *r, const struct conf_schema *s, cons
         if (strcmp(row->name, key) != 0 || row->kind == CONF_KIND_KEY || row->kind == CONF_KIND_TYPE_KEY)
             continue;
         if (row->kind == CONF_KIND_LATER)
-            conf_report_add(r, CONF_NOTICE, v->file, v->line, key, "not used yet by this build");
+            conf_report_missing_feature(r, key, v);
         return;
     }
     buffer_init(&full);

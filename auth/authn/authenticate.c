@@ -12,6 +12,7 @@
 #include "auth/x509/revocation.h"
 #include "auth/services.h"
 #include "auth/authn/user_store.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 
@@ -54,6 +55,7 @@ void auth_start(struct conf *conf)
 {
     revocation_start(conf);
     psk_load(conf);
+    (void)alarm_deactivate(CHAINS_ALARM);
     if (!has_authenticators(conf)) {
         put_in_force(NULL);
         return;

@@ -5,6 +5,7 @@
 
 #include "auth/authn/predicate.h"
 #include "auth/services.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/pace.h"
 
@@ -64,6 +65,7 @@ static enum status element_open(struct element *e, const struct authn_place *pla
 {
     const struct conf_authenticator *a = place->self;
     const struct authn_ops          *ops = ops_of(a);
+    const struct conf_missing_guard *guard = conf_missing_guard_find(place->conf, CONF_GUARD_BACKEND, a);
     enum status                      st = ops ? ST_OK : ST_UNSUPPORTED;
 
     (void)snprintf(e->id, sizeof(e->id), a->backend == CONF_BACKEND_NONE ? "%s" : "%s:%s",
@@ -72,6 +74,10 @@ static enum status element_open(struct element *e, const struct authn_place *pla
     (void)snprintf(error, error_size,
                    "%s: Mainspring does not support it; password_based has built_in_database, http, "
                    "postgresql, mysql, redis and ldap; others are jwt, scram and cinfo", e->id);
+    if (guard) {
+        (void)snprintf(error, error_size, "%s is not supported", guard->key);
+        st = ST_UNSUPPORTED;
+    }
     if (st == ST_OK && a->precondition[0])
         st = variform_parse(view_of(a->precondition), error, error_size, &e->precondition);
     if (st == ST_OK)
@@ -92,6 +98,8 @@ static void element_open_or_refuse(struct element *e, const struct authn_place *
               "authenticator_not_available chain=%s mechanism=%s backend=%s reason=\"%s\" consequence=\"clients that "
               "come to it are refused\"",
               place->group, conf_authn_mechanism_word(a->mechanism), conf_authn_backend_word(a->backend), error);
+    (void)alarm_activate(CHAINS_ALARM, json_pack("{s:s, s:s}", "chain", place->group, "id", e->id),
+                         "authenticator %s of %s refuses every client: %s", e->id, place->group, error);
 }
 
 static void chain_open(struct chain *c, struct conf *conf, const char *group, const struct conf_authenticator *rows,

@@ -10,6 +10,8 @@
 #include "auth/authn/authenticator.h"
 #include "auth/authn/users.h"
 
+#define CHAINS_ALARM "authenticator_unavailable"    /* raised by chains_new() for one that cannot be set up */
+
 struct chain;
 struct auth_chains;
 

@@ -136,7 +136,7 @@ static void read_file(struct making *m, struct acl_step *step, const char *where
 
 static void open_source(struct making *m, struct acl_step *step, const struct conf_authz_source *source)
 {
-    char reason[300] = "there is no such source in this build";
+    char reason[300] = "there is no such type; the types are file, built_in_database, http, postgresql, mysql, redis and ldap";
 
     for (unsigned i = 0; i < registered_count; i++) {
         if (strcmp(registered[i]->type, source->type) != 0)
@@ -164,15 +164,18 @@ static struct acl_step *add_step(struct making *m, const char *kind, const char 
 
 static void read_source(struct making *m, const struct conf_authz_source *source)
 {
-    struct acl_step *step;
-    char             reason[200];
+    const struct conf_missing_guard *guard = conf_missing_guard_find(m->conf, CONF_GUARD_BACKEND, source);
+    struct acl_step                 *step;
+    char                             reason[200];
 
     if (!source->enable || strcmp(source->type, "client_info") == 0)
         return;    /* the rules of a login are always asked, and first */
     step = add_step(m, source->type, "");
     step->counted = counted_of(source->type);
-    if (*source->precondition &&
-        variform_parse(view_of(source->precondition), reason, sizeof(reason), &step->precondition) != ST_OK)
+    if (guard)
+        (void)snprintf(reason, sizeof(reason), "%.150s is not supported", guard->key);
+    if (guard || (*source->precondition &&
+                  variform_parse(view_of(source->precondition), reason, sizeof(reason), &step->precondition) != ST_OK))
         unusable(m, step, reason);
     else if (strcmp(source->type, "file") == 0)
         read_file(m, step, source->path, source->rules);

@@ -9,6 +9,7 @@
 #include "auth/authz/acl_policy.h"
 #include "auth/client_acl.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/expr/variform.h"
@@ -423,14 +424,32 @@ static void put_in_force(struct acl_policy *p)
         qsbr_defer(&old->retired, retire);
 }
 
+/* Compiles the policy, and keeps an alarm up while a part of the configured one cannot be used. */
+static struct acl_policy *load_policy(struct conf *conf, bool strict)
+{
+    struct buffer      error;
+    struct acl_policy *p;
+
+    buffer_init(&error);
+    p = acl_policy_new(conf, strict, &error);
+    if (buffer_len(&error) == 0)
+        (void)alarm_deactivate("authorization_unusable");
+    else
+        (void)alarm_activate("authorization_unusable", NULL, "%s; %.*s",
+                             p ? "an access rule source denies everything" : "the previous access rules stay in force",
+                             VIEW_ARG(buffer_view(&error)));
+    buffer_fini(&error);
+    return p;
+}
+
 void authorization_start(struct conf *conf)
 {
-    put_in_force(acl_policy_new(conf, false, NULL));
+    put_in_force(load_policy(conf, false));
 }
 
 enum status authorization_reload(struct conf *conf)
 {
-    struct acl_policy *p = acl_policy_new(conf, true, NULL);
+    struct acl_policy *p = load_policy(conf, true);
 
     if (!p) {
         log_error(NULL, "authorization_not_reloaded in_force=\"the rules of before\"");

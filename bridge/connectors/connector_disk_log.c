@@ -173,6 +173,8 @@ static enum status open_link(const struct connector_place *p, void **out, char *
         (void)snprintf(error, error_size, "filepath is missing");
         return ST_INVALID;
     }
+    if (p->is_dry_run)
+        return ST_IO;
     l = mem_zalloc(sizeof(*l));
     l->fd = -1;
     l->timeout_ms = min_u64(p->timeout_ms, 3600 * 1000);

@@ -88,7 +88,9 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
     struct conduit                 *l;
 
     if (!t) {
-        buffer_printf(why, "connector type %s is not in this build", type);
+        buffer_printf(why, "connector type %s is not in this build; the types are", type);
+        for (size_t i = 0; connector_types[i]; i++)
+            buffer_printf(why, "%s %s", i ? "," : "", connector_types[i]->name);
         return NULL;
     }
     l = mem_zalloc(sizeof(*l));

@@ -28,6 +28,7 @@ struct connector_place {
     const void         *server;        /* the struct of connector_type.server */
     const void         *parameters;    /* of .action or .source; NULL: it is only to be seen whether the server is there */
     bool                is_source;
+    bool                is_dry_run;    /* `mainspring check`: there is no network, and open() must create no file */
     uint32_t            inflight;      /* most records on their way at once */
     uint64_t            timeout_ms;    /* what one exchange may take */
     const atomic_bool  *stopping;

@@ -24,6 +24,9 @@
 #include "broker/core/node_state.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
+#include "broker/core/transport/tls_watch.h"
+
+#define HTTPS_ID "https:dashboard"
 
 enum {
     LOCAL_CONNECTIONS = 32,
@@ -42,6 +45,7 @@ struct admin {
     struct admin_config config;
     struct http_server *server;
     char               *ports;       /* <data>/dashboard */
+    bool                serves_https;
     pthread_mutex_t     lock;
     pthread_cond_t      done;
     /* under lock */
@@ -152,20 +156,27 @@ static void listen_on(struct admin *a, const struct conf_addr *bind_to, uint32_t
     log_info(NULL, "dashboard_listener_started name=%s bind=%s", l.name, text);
 }
 
-static bool is_on(bool enable, const struct conf_addr *bind_to)
+bool admin_listener_is_on(bool enable, const struct conf_addr *bind_to)
 {
     return enable && (bind_to->port != 0 || *bind_to->host);    /* 0 alone is off, HOST:0 any port */
 }
 
 /* Passwords and tokens pass here: in the secure profile not over a wire that others can read. */
-static bool may_do_without_tls(const struct conf *conf)
+bool admin_http_needs_tls(const struct conf *conf)
 {
     const struct conf_dashboard_http *http = &conf->dashboard.listeners.http;
     struct sockaddr_storage           address;
 
     if (conf->profile != CONF_PROFILE_SECURE || http->behind_tls)
-        return true;
-    if (peer_parse_host(view_of(http->bind.host), http->bind.port, &address) && peer_is_loopback(&address))
+        return false;
+    return !peer_parse_host(view_of(http->bind.host), http->bind.port, &address) || !peer_is_loopback(&address);
+}
+
+static bool may_do_without_tls(const struct conf *conf)
+{
+    const struct conf_dashboard_http *http = &conf->dashboard.listeners.http;
+
+    if (!admin_http_needs_tls(conf))
         return true;
     log_error(NULL,
               "dashboard_needs_tls name=http bind=%s:%u consequence=\"not served\" hint=\"set "
@@ -181,21 +192,41 @@ static void listen_as_configured(struct admin *a, const struct conf *conf, struc
     const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
     struct tls_context                *tls;
 
-    if (is_on(http->enable, &http->bind) && may_do_without_tls(conf))
+    if (admin_listener_is_on(http->enable, &http->bind) && may_do_without_tls(conf))
         listen_on(a, &http->bind, http->backlog,
                   (struct http_listen){ .name = "http",
                                         .max_connections = http->max_connections,
                                         .max_body = BODY_MAX,
                                         .behind_proxy = http->behind_tls },
                   ports);
-    if (!is_on(https->enable, &https->bind) ||
-        tls_context_new(conf, &https->ssl_options, "https:dashboard", &tls) != ST_OK)
+    if (!admin_listener_is_on(https->enable, &https->bind))
         return;
+    tls_watch_record(HTTPS_ID, conf, &https->ssl_options);
+    if (tls_context_new(conf, &https->ssl_options, HTTPS_ID, &tls) != ST_OK) {
+        tls_watch_set_alarm(HTTPS_ID, TLS_WATCH_CLOSED);
+        return;
+    }
+    a->serves_https = true;
     listen_on(a, &https->bind, https->backlog,
               (struct http_listen){
                   .name = "https", .max_connections = https->max_connections, .max_body = BODY_MAX, .tls = tls },
               ports);
     tls_context_unref(tls);
+}
+
+void admin_poll_certificate(struct admin *a)
+{
+    const struct conf             *conf = a->config.broker->conf;
+    const struct conf_ssl_options *o = &conf->dashboard.listeners.https.ssl_options;
+    struct tls_context            *tls = NULL;
+
+    if (!a->serves_https || !tls_watch_poll(HTTPS_ID, conf, o))
+        return;
+    if (tls_context_new(conf, o, HTTPS_ID, &tls) == ST_OK) {
+        http_server_replace_tls(a->server, tls);
+        log_info(NULL, "listener_certificates_reloaded name=" HTTPS_ID);
+    }
+    tls_watch_set_alarm(HTTPS_ID, tls ? NULL : TLS_WATCH_STALE);
 }
 
 /* One line per listener that is up, as <data>/listeners has them for MQTT: "http 127.0.0.1:18083". */

@@ -40,3 +40,13 @@ json_t *admin_command_elsewhere(struct admin *a, const json_t *words, json_t *mi
 /* Runs fn(arg) on main's thread, which owns listeners and configuration, and waits for it. False: the node stops, and
  * it was not run. Thread: a handler. */
 MUST_USE bool admin_on_main(struct admin *a, void (*fn)(void *arg), void *arg);
+
+/* Loads the HTTPS listener's certificate again if its files have changed (tls_watch.h). Thread: main. */
+void admin_poll_certificate(struct admin *a);
+
+struct conf;
+struct conf_addr;
+/* Whether a dashboard listener with these settings is opened. */
+bool admin_listener_is_on(bool enable, const struct conf_addr *bind_to);
+/* Whether the secure profile keeps the HTTP listener closed. */
+bool admin_http_needs_tls(const struct conf *conf);

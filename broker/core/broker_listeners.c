@@ -4,10 +4,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/data_dir.h"
+#include "broker/core/transport/tls_watch.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 /* One line per listener that is up: whoever started us reads the ports there. */
 static bool write_listeners(const struct broker *b)
@@ -40,13 +41,29 @@ static void listener_remove(struct broker *b, size_t i, bool disconnect)
     b->listeners[i] = b->listeners[--b->listener_count];
 }
 
+enum { ID_MAX = 300 };
+
+/* Writes the id of an ssl or wss listener. False for the other types. */
+static bool tls_listener_id(const struct conf_listener *conf, char id[static ID_MAX])
+{
+    (void)snprintf(id, ID_MAX, "%s:%s", conf_listener_type_name(conf->type), conf->name);
+    return conf->type == CONF_SSL || conf->type == CONF_WSS;
+}
+
 /* ST_INVALID (no usable certificate) leaves the listener down and goes on. */
 static enum status listener_open(struct broker *b, struct conf *snapshot, const struct conf_listener *conf)
 {
     struct listener *l;
-    enum status      st = listener_start(b, conf, snapshot, &l);
-    char             address[128];
+    char             address[128], id[ID_MAX];
+    bool             has_tls = tls_listener_id(conf, id);
+    enum status      st;
 
+    if (has_tls)
+        tls_watch_record(id, snapshot, &conf->ssl_options);
+    st = listener_start(b, conf, snapshot, &l);
+    if (has_tls)
+        tls_watch_set_alarm(id, st == ST_INVALID && conf_listener_names_certificate(snapshot, conf) ? TLS_WATCH_CLOSED
+                                                                                                    : NULL);
     if (st != ST_OK)
         return st == ST_INVALID ? ST_OK : st;
     listener_add(b, l);
@@ -110,9 +127,13 @@ static void forget_held(struct broker *b, const struct conf *before, const struc
     for (size_t i = 0; i < before->listeners_count; i++) {
         const struct conf_listener *was = &before->listeners[i];
         const struct conf_listener *is = conf_listener_find(after, was->type, was->name);
+        char                        id[ID_MAX];
 
-        if (!is || !is->enable)
-            let_go(b, find_held(b, was));
+        if (is && is->enable)
+            continue;
+        let_go(b, find_held(b, was));
+        if (tls_listener_id(was, id))
+            tls_watch_set_alarm(id, NULL);
     }
 }
 
@@ -155,6 +176,31 @@ void broker_listeners_reload(struct broker *b, const struct conf *before, struct
                       conf->listeners[i].name);
     }
     (void)write_listeners(b);
+}
+
+/* A listener that is closed for want of a certificate opens when the files arrive. */
+static void reload_certificate(struct broker *b, const struct conf_listener *conf, const char *id)
+{
+    for (size_t i = 0; i < b->listener_count; i++) {
+        if (strcmp(listener_id(b->listeners[i]), id) == 0) {
+            (void)listener_reload_certificates(b->listeners[i], conf, b->conf);
+            return;
+        }
+    }
+    if (find_held(b, conf) == b->held_count && listener_open(b, b->conf, conf) == ST_OK)
+        (void)write_listeners(b);
+}
+
+void broker_poll_certificates(struct broker *b)
+{
+    char id[ID_MAX];
+
+    for (size_t i = 0; i < b->conf->listeners_count; i++) {
+        const struct conf_listener *conf = &b->conf->listeners[i];
+
+        if (conf->enable && tls_listener_id(conf, id) && tls_watch_poll(id, b->conf, &conf->ssl_options))
+            reload_certificate(b, conf, id);
+    }
 }
 
 enum status broker_listener_start(struct broker *b, enum conf_listener_type type, const char *name)
@@ -202,6 +248,7 @@ enum status broker_listener_restart(struct broker *b, enum conf_listener_type ty
 
 void broker_listeners_free(struct broker *b)
 {
+    tls_watch_clear();
     free(b->listeners);
     while (b->held_count > 0)
         let_go(b, b->held_count - 1);

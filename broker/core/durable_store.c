@@ -42,6 +42,14 @@ static enum status read_master(const char *file, const char *variable, struct ma
     return *file ? master_key_from_file(file, out) : master_key_from_environment(variable, out);
 }
 
+void durable_store_check_key(const struct conf_durable_encryption *conf)
+{
+    struct master_key master;
+
+    if (conf->enable && read_master(conf->key_file, conf->key_env, &master) == ST_OK)
+        explicit_bzero(&master, sizeof(master));
+}
+
 /* The keyring is still under the master key of before, if that is given: it goes under the new one. */
 static enum status change_master(const char *keyring, const struct conf_durable_encryption *conf,
                                  const struct master_key *master, struct crypt **out)

@@ -69,3 +69,6 @@ static inline bool durable_store_is_full(const struct durable_store *s)
 {
     return disk_reserve_is_low(&s->reserve);
 }
+
+/* Logs why the master key cannot be read, if encryption is on. For `mainspring check`. */
+void durable_store_check_key(const struct conf_durable_encryption *conf);

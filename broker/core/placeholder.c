@@ -145,6 +145,12 @@ static struct zone_expressions *expressions_new(struct conf *conf, const struct 
     return e;
 }
 
+void placeholder_check(struct conf *conf)
+{
+    for (size_t i = 0; i < conf->zones_count; i++)
+        expressions_free(expressions_new(conf, &conf->zones[i]));
+}
+
 /* Those of the connection's zone; what older snapshots left behind for a zone of that name goes. */
 static const struct zone_expressions *expressions_of(const struct connection *c)
 {

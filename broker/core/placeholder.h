@@ -19,3 +19,7 @@ void placeholder_set_attrs(struct connection *c, const struct connect *p);
 struct view placeholder_username_override(struct connection *c, const struct connect *p);
 /* mqtt.clientid_override; empty: keep the client id. Into the worker's arena. */
 struct view placeholder_client_id_override(struct connection *c, const struct connect *p);
+
+/* Logs the expressions of all zones that cannot be compiled. For `mainspring check`; thread: any. */
+struct conf;
+void placeholder_check(struct conf *conf);

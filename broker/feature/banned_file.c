@@ -3,6 +3,7 @@
 #include <time.h>
 
 #include "broker/feature/banned.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/csv.h"
 #include "broker/lib/base/log.h"
@@ -186,6 +187,8 @@ void banned_load(struct broker *b, const struct conf *conf)
         log_info(NULL, "bans_loaded file=%s count=%u", path, taken);
     else
         log_error(NULL, "bans_not_loaded file=%s reason=\"%s\"", path, f.error);
+    if (st != ST_OK && b)
+        (void)alarm_activate("bans_not_loaded", NULL, "the bans of %s are not in force: %s", path, f.error);
     text_file_close(&f);
     free(path);
 }

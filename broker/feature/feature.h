@@ -9,6 +9,10 @@ struct broker;
 void features_start(struct broker *b);
 void features_stop(struct broker *b);
 
+/* Logs the rewrite rules that cannot be compiled. For `mainspring check`. */
+struct conf;
+void rewrite_check(const struct conf *conf);
+
 #define FEATURE(name)                      \
     void name##_start(struct broker *b);   \
     void name##_stop(struct broker *b);

@@ -196,6 +196,14 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
         qsbr_defer(&old->retired, set_free);
 }
 
+void rewrite_check(const struct conf *conf)
+{
+    struct rule_set *set = compile_all(conf);
+
+    if (set)
+        set_free(&set->retired);
+}
+
 void rewrite_start(struct broker *b)
 {
     atomic_store_explicit(&current, compile_all(b->conf), memory_order_release);

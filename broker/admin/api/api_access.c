@@ -6,12 +6,27 @@
 #include "broker/admin/token.h"
 #include "broker/core/broker.h"
 
+/* dashboard.default_mfa asks for a second factor, which this build cannot check. */
+static bool refuse_without_mfa(struct call *c)
+{
+    struct conf                     *conf = broker_conf(c->broker);
+    const struct conf_missing_guard *guard = conf_missing_guard_find(conf, CONF_GUARD_LOGINS, NULL);
+    bool                             refused = guard != NULL;
+
+    if (refused)
+        reply_error(c, 401, "BAD_USERNAME_OR_PWD", "%s: %s", guard->key, guard->message);
+    conf_unref(conf);
+    return refused;
+}
+
 void api_login(struct call *c)
 {
     const char *username = call_string(c, "username", "");
     char        token[TOKEN_TEXT + 1];
     enum role   role;
 
+    if (refuse_without_mfa(c))
+        return;
     switch (identity_login(username, call_string(c, "password", ""), c->request->peer, token, &role)) {
     case LOGIN_LOCKED:
         reply_error(c, 401, "LOGIN_LOCKED", "Login attempts exceeded; try again in some minutes");

@@ -78,6 +78,7 @@ struct http_server {
     struct list          connections;
     struct http_listener listeners[LISTENERS_MAX];
     unsigned             listener_count;
+    _Atomic(struct tls_context *) next_tls;    /* from any thread; the next TLS connection puts it in force */
     size_t               reading_bytes;    /* sum of `wanted` */
     unsigned             working;          /* requests with the crews */
     struct crew_job     *(*due)(void *arg);
@@ -379,6 +380,10 @@ static struct bufferevent *make_bev(struct http_listener *l, evutil_socket_t fd)
 
     if (!l->options.tls)
         return bufferevent_socket_new(l->server->base, fd, BEV_OPT_CLOSE_ON_FREE);
+    if (atomic_load(&l->server->next_tls)) {
+        tls_context_unref(l->options.tls);    /* open connections hold their SSL_CTX */
+        l->options.tls = atomic_exchange(&l->server->next_tls, NULL);
+    }
     ssl = SSL_new(tls_context_ssl(l->options.tls));
     bev =
         ssl ? bufferevent_openssl_socket_new(l->server->base, fd, ssl, BUFFEREVENT_SSL_ACCEPTING, BEV_OPT_CLOSE_ON_FREE)
@@ -526,6 +531,11 @@ bool http_server_listen(struct http_server *s, const struct http_listen *options
     return true;
 }
 
+void http_server_replace_tls(struct http_server *s, struct tls_context *tls)
+{
+    tls_context_unref(atomic_exchange(&s->next_tls, tls));
+}
+
 void http_server_lanes(struct http_server *s, enum http_lane (*lane_of)(const struct http_head *h))
 {
     s->lane_of = lane_of;
@@ -566,6 +576,7 @@ void http_server_stop(struct http_server *s)
         evconnlistener_free(s->listeners[i].socket);
         tls_context_unref(s->listeners[i].options.tls);
     }
+    http_server_replace_tls(s, NULL);
     event_free(s->mail);
     event_free(s->tick);
     event_base_free(s->base);

@@ -42,3 +42,6 @@ void http_server_every_second(struct http_server *s, struct crew_job *(*due)(voi
 MUST_USE bool http_server_start(struct http_server *s);
 /* Answers what is being handled, as far as clients take it at once. NULL does nothing. */
 void http_server_stop(struct http_server *s);
+
+/* New connections of the listener with TLS use this context. Takes the reference over. Thread: any. */
+void http_server_replace_tls(struct http_server *s, struct tls_context *tls);

@@ -20,6 +20,8 @@
 #include "broker/core/protocol/subscribe_job.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/worker.h"
+#include "broker/lib/mqtt/strict_fault.h"
+#include "broker/core/transport/listener.h"
 
 #define ANSWERS_MAX       4096u    /* waiting to be written, beside the send window: what we stop reading at */
 #define ANSWERS_MAX_BYTES (1024u * KIB)
@@ -85,6 +87,18 @@ static enum mqtt_reason handle_watched(struct connection *c, const struct frame 
     return reason;
 }
 
+void connection_log_strict_fault(struct connection *c, const struct frame *f, struct view body)
+{
+    const char        *fault = c->zone->mqtt.strict_mode ? packet_strict_fault(f, body, c->version) : NULL;
+    struct log_context ctx = connection_log(c);
+
+    if (fault)
+        log_limited(LOG_WARN, &ctx,
+                    "packet_refused_by_strict_mode type=%s listener=%s field=\"%s\" hint=\"mqtt.strict_mode = false "
+                    "accepts it\"",
+                    packet_name(f->type), listener_id(c->listener), fault);
+}
+
 static void run_packet(struct connection *c, const struct frame *f, struct view body)
 {
     enum mqtt_reason reason;
@@ -103,6 +117,8 @@ static void run_packet(struct connection *c, const struct frame *f, struct view 
 
     metric_inc(reason == RC_MALFORMED_PACKET ? METRIC_PACKETS_MALFORMED : METRIC_PACKETS_PROTOCOL_ERROR);
     log_limited(LOG_WARN, &ctx, "packet_refused type=%s reason=%s", packet_name(f->type), reason_name((uint8_t)reason));
+    if (f->type == PACKET_CONNECT || c->state != CONN_AWAIT_CONNECT)
+        connection_log_strict_fault(c, f, body);
     connection_close(c, reason, reason_name((uint8_t)reason));
 }
 

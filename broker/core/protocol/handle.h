@@ -44,3 +44,6 @@ const struct connect *connect_packet(const struct connection *c);
 const struct disconnect *disconnect_packet(const struct connection *c);
 /* Frees what a CONNECT left on the connection while it was being answered. */
 void connect_pending_free(struct connection *c);
+
+/* Names the field in the log, if only mqtt.strict_mode refuses this packet. */
+void connection_log_strict_fault(struct connection *c, const struct frame *f, struct view body);

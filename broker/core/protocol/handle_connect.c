@@ -43,6 +43,15 @@ const struct connect *connect_packet(const struct connection *c)
 
 /* ---- refusing ---- */
 
+static const char *refusal_hint(const struct connection *c, const char *why)
+{
+    if (strcmp(why, "no_credentials") != 0)
+        return "";
+    if (c->extra && c->extra->connect && buffer_len(&c->extra->connect->certificate) > 0)
+        return " hint=\"the client has a valid certificate; set the listener's enable_authn = false to rely on it\"";
+    return " hint=\"the client needs a user name, and the listener an authenticator\"";
+}
+
 void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *why)
 {
     struct buffer      b;
@@ -55,7 +64,7 @@ void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *w
     metric_inc(METRIC_PACKETS_CONNACK_ERROR);
     if (reason == RC_BAD_USERNAME_OR_PASSWORD || reason == RC_NOT_AUTHORIZED)
         metric_inc(METRIC_PACKETS_CONNACK_AUTH_ERROR);
-    log_limited(LOG_WARN, &ctx, "connect_refused reason=%s listener=%s", why, listener_id(c->listener));
+    log_limited(LOG_WARN, &ctx, "connect_refused reason=%s listener=%s%s", why, listener_id(c->listener), refusal_hint(c, why));
     buffer_init(&b);
     buffer_init(&props);
     redirect_put(&props, reason);
@@ -382,7 +391,6 @@ enum mqtt_reason handle_connect(struct connection *c, const struct frame *f, str
     struct view             certificate = VIEW_NONE;
     enum mqtt_reason        reason;
 
-    (void)f;
     metric_inc(METRIC_PACKETS_CONNECT_RECEIVED);
     metric_inc(METRIC_CLIENT_CONNECT);
     if (c->state != CONN_AWAIT_CONNECT)
@@ -390,8 +398,10 @@ enum mqtt_reason handle_connect(struct connection *c, const struct frame *f, str
     pending = keep_packet(c, body);
     p = &pending->packet;
     reason = decode_connect((struct view){ pending->body, pending->body_len }, c->zone->mqtt.strict_mode, p);
-    if (reason != RC_SUCCESS)
+    if (reason != RC_SUCCESS) {
+        connection_log_strict_fault(c, f, body);
         return refuse_undecoded(c, p, reason);
+    }
     c->version = p->version;
     connection_move(c, CONN_AUTHENTICATING);
     set_connection(c, p);

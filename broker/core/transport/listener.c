@@ -10,6 +10,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/transport/tls_context.h"
+#include "broker/core/transport/tls_watch.h"
 #include "broker/core/transport/ws_door.h"
 #include "broker/core/worker.h"
 
@@ -288,11 +289,17 @@ bool listener_reload(struct listener *l, const struct conf_listener *conf, struc
 {
     const struct conf_listener *was = settings_of(l)->conf;
     struct settings *s = NULL;
+    enum status      st;
 
     if (conf->type != l->type || strcmp(conf->bind.host, was->bind.host) != 0 || conf->bind.port != was->bind.port ||
         !same_tcp_options(&conf->tcp_options, &was->tcp_options))
         return false;
-    if (settings_new(conf, snapshot, l->id, &s) != ST_OK) {
+    if (uses_tls(l->type))
+        tls_watch_record(l->id, snapshot, &conf->ssl_options);
+    st = settings_new(conf, snapshot, l->id, &s);
+    if (uses_tls(l->type))
+        tls_watch_set_alarm(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
+    if (st != ST_OK) {
         log_error(NULL, "listener_reload_failed name=%s left_as=before", l->id);
         return true;
     }
@@ -303,19 +310,20 @@ bool listener_reload(struct listener *l, const struct conf_listener *conf, struc
     return true;
 }
 
-enum status listener_reload_certificates(struct listener *l)
+enum status listener_reload_certificates(struct listener *l, const struct conf_listener *conf, struct conf *snapshot)
 {
-    struct settings *now = settings_of(l);
     struct settings *s = NULL;
     enum status      st;
 
     if (!uses_tls(l->type))
         return ST_OK;
-    st = settings_new(now->conf, now->snapshot, l->id, &s);
+    st = settings_new(conf, snapshot, l->id, &s);
+    tls_watch_set_alarm(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
     if (st != ST_OK) {
         log_error(NULL, "listener_certificates_not_reloaded name=%s left_as=before", l->id);
         return st;
     }
+    rate_gate_set(&l->rate, conf);
     settings_replace(l, s);
     if (uses_websocket(l->type))
         st = ask_workers(l->broker, 0, l->socket_count, reopen_door, l);

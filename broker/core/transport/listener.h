@@ -38,8 +38,9 @@ void listener_adopt(struct listener *l, struct worker *w, int fd);
 /* New limits, TLS files and options; false: it must be stopped and started (bind or type changed).
  * Connections that are up keep what they were accepted with. */
 MUST_USE bool listener_reload(struct listener *l, const struct conf_listener *conf, struct conf *snapshot);
-/* Reads certificate, key and CA files again; the old ones stay in force when that fails. */
-enum status listener_reload_certificates(struct listener *l);
+/* Reads certificate, key and CA files again; the old ones stay in force when that fails. `conf` is the listener's
+ * entry in the newest snapshot, which a reload with unusable files has not put in force. */
+enum status listener_reload_certificates(struct listener *l, const struct conf_listener *conf, struct conf *snapshot);
 
 struct listener *listener_ref(struct listener *l);
 void listener_unref(struct listener *l);

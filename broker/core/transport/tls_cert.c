@@ -2,6 +2,7 @@
 #include "broker/core/transport/tls_cert.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <openssl/bio.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -11,28 +12,56 @@
 
 /* ---- names ---- */
 
+/* Several Common Names are joined by commas, in the certificate's order, as EMQX joins them. */
 bool tls_cert_common_name(const X509 *cert, char *out, size_t size)
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
-    int              last = -1;
-    unsigned char   *utf8 = NULL;
-    int              len;
-    bool             fits;
+    size_t           used = 0;
 
-    /* The last one is the most specific, as EMQX and browsers read it. */
-    for (int at; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, last)) >= 0;)
-        last = at;
-    if (last < 0)
-        return false;
-    len = ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, last)));
-    /* A NUL inside would let "admin\0.example" pass for "admin". */
-    fits = len > 0 && (size_t)len < size && !memchr(utf8, '\0', (size_t)len);
-    if (fits) {
-        memcpy(out, utf8, (size_t)len);
-        out[len] = '\0';
+    for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
+        unsigned char *utf8 = NULL;
+        int            len = ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+        /* A NUL inside would let "admin\0.example" pass for "admin". */
+        bool fits = len > 0 && used + (size_t)len < size && !memchr(utf8, '\0', (size_t)len);
+
+        if (fits) {
+            memcpy(out + used, utf8, (size_t)len);
+            used += (size_t)len;
+            out[used++] = ',';
+        }
+        OPENSSL_free(utf8);
+        if (!fits)
+            return false;
     }
-    OPENSSL_free(utf8);
-    return fits;
+    if (used > 0)
+        out[used - 1] = '\0';
+    return used > 0;
+}
+
+/* Copies an RFC 2253 name with its attribute types as EMQX spells them: in capitals, and GIVENNAME for OpenSSL's GN. */
+static bool copy_with_emqx_types(struct view name, char *out, size_t size)
+{
+    size_t used = 0;
+    bool   in_type = true, escaped = false;
+
+    for (; name.len > 0; name = view_skip(name, 1)) {
+        char c = name.p[0];
+        bool is_given_name =
+            in_type && view_starts_with(name, VIEW("GN=")) && (used == 0 || strchr(",+", out[used - 1]));
+
+        if (used + (is_given_name ? sizeof("GIVENNAME") : 2) > size)
+            return false;
+        if (is_given_name) {
+            used += (size_t)snprintf(out + used, size - used, "GIVENNAME");
+            name = view_skip(name, 1);
+            continue;
+        }
+        out[used++] = (char)(in_type ? toupper((unsigned char)c) : c);
+        in_type = in_type ? c != '=' : !escaped && (c == ',' || c == '+');
+        escaped = !escaped && c == '\\';
+    }
+    out[used] = '\0';
+    return true;
 }
 
 static bool print_name(const X509_NAME *name, char *out, size_t size)
@@ -44,11 +73,7 @@ static bool print_name(const X509_NAME *name, char *out, size_t size)
 
     if (bio && X509_NAME_print_ex(bio, name, 0, XN_FLAG_RFC2253 & ~ASN1_STRFLGS_ESC_MSB) >= 0)
         len = BIO_get_mem_data(bio, &text);
-    fits = len > 0 && (size_t)len < size;
-    if (fits) {
-        memcpy(out, text, (size_t)len);
-        out[len] = '\0';
-    }
+    fits = len > 0 && copy_with_emqx_types((struct view){ text, (size_t)len }, out, size);
     BIO_free(bio);
     return fits;
 }

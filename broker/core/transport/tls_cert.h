@@ -11,7 +11,7 @@
 
 /* NUL-terminated into out; false when there is none or it does not fit. */
 MUST_USE bool tls_cert_common_name(const X509 *cert, char *out, size_t size);
-/* RFC 2253: "CN=device-7,O=Example". */
+/* RFC 2253 with attribute types in capitals, as EMQX writes it: "EMAILADDRESS=a@example.org,CN=device-7,O=Example". */
 MUST_USE bool tls_cert_subject(const X509 *cert, char *out, size_t size);
 /* The subject of who issued it, written the same way. */
 MUST_USE bool tls_cert_issuer(const X509 *cert, char *out, size_t size);

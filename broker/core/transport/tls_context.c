@@ -1,6 +1,7 @@
 /* tls_context.c - see tls_context.h. */
 #include "broker/core/transport/tls_context.h"
 
+#include <limits.h>
 #include <openssl/bio.h>
 #include <openssl/core_names.h>
 #include <openssl/err.h>
@@ -11,13 +12,13 @@
 #include <stdlib.h>
 
 #include "auth/authn/psk.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/transport/tls_names.h"
 #include "broker/core/transport/tls_pem.h"
 #include "broker/core/transport/tls_staple.h"
 #include "broker/core/transport/tls_verify.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 struct tls_context {
     atomic_uint refs;
@@ -28,11 +29,8 @@ struct tls_context {
 
 static enum status refuse(const char *name, const char *option, const char *value)
 {
-    unsigned long code = ERR_peek_last_error();
-    const char   *reason = code ? ERR_reason_error_string(code) : NULL;
-
     log_warn(NULL, "tls_option_invalid name=%s option=%s value=\"%.200s\" reason=\"%s\"", name, option, value,
-             reason ? reason : "not usable");
+             tls_pem_failure());
     ERR_clear_error();
     return ST_INVALID;
 }
@@ -69,23 +67,48 @@ static enum status set_verification(SSL_CTX *ctx, const struct conf_ssl_options 
 
 static enum status set_versions(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *name)
 {
-    bool v12 = false;
-    bool v13 = false;
+    static const struct {
+        const char *word;
+        int         version;
+        uint64_t    off;
+    } versions[] = {
+        { "tlsv1", TLS1_VERSION, SSL_OP_NO_TLSv1 },
+        { "tlsv1.1", TLS1_1_VERSION, SSL_OP_NO_TLSv1_1 },
+        { "tlsv1.2", TLS1_2_VERSION, SSL_OP_NO_TLSv1_2 },
+        { "tlsv1.3", TLS1_3_VERSION, SSL_OP_NO_TLSv1_3 },
+    };
+    int lowest = INT_MAX, highest = 0;
 
+    (void)SSL_CTX_set_options(ctx, SSL_OP_NO_SSL_MASK);
     for (size_t i = 0; i < o->versions.count; i++) {
-        if (strcmp(o->versions.items[i], "tlsv1.2") == 0)
-            v12 = true;
-        else if (strcmp(o->versions.items[i], "tlsv1.3") == 0)
-            v13 = true;
-        else if (strcmp(o->versions.items[i], "tlsv1.1") == 0 || strcmp(o->versions.items[i], "tlsv1") == 0)
-            log_warn(NULL, "tls_version_ignored name=%s version=%s", name, o->versions.items[i]);
-        else
+        size_t k = 0;
+
+        while (k < ARRAY_LEN(versions) && strcmp(o->versions.items[i], versions[k].word) != 0)
+            k++;
+        if (k == ARRAY_LEN(versions))
             return refuse(name, "versions", o->versions.items[i]);
+        (void)SSL_CTX_clear_options(ctx, versions[k].off);
+        lowest = versions[k].version < lowest ? versions[k].version : lowest;
+        highest = versions[k].version > highest ? versions[k].version : highest;
     }
-    if (!v12 && !v13)
-        return refuse(name, "versions", "neither tlsv1.2 nor tlsv1.3");
-    (void)SSL_CTX_set_min_proto_version(ctx, v12 ? TLS1_2_VERSION : TLS1_3_VERSION);
-    (void)SSL_CTX_set_max_proto_version(ctx, v13 ? TLS1_3_VERSION : TLS1_2_VERSION);
+    if (highest == 0)
+        return refuse(name, "versions", "");
+    (void)SSL_CTX_set_min_proto_version(ctx, lowest);
+    (void)SSL_CTX_set_max_proto_version(ctx, highest);
+    return ST_OK;
+}
+
+/*
+ * OpenSSL speaks TLS 1.0 and 1.1, and uses SHA-1 and 1024-bit keys in a handshake, only at security level 0. Clients'
+ * certificates are still held to the level of before: tls_verify.c makes the exceptions of allow_weak_certificates.
+ */
+static enum status set_security_level(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *name)
+{
+    (void)name;
+    if (!o->allow_weak_certificates && SSL_CTX_get_min_proto_version(ctx) >= TLS1_2_VERSION)
+        return ST_OK;
+    X509_VERIFY_PARAM_set_auth_level(SSL_CTX_get0_param(ctx), SSL_CTX_get_security_level(ctx));
+    SSL_CTX_set_security_level(ctx, 0);
     return ST_OK;
 }
 
@@ -298,7 +321,7 @@ enum status tls_context_configure(SSL_CTX *ctx, const struct conf *conf, const s
                                   const char *name)
 {
     static enum status (*const steps[])(SSL_CTX *, const struct conf_ssl_options *, const char *) = {
-        set_versions, set_ciphers, set_groups, set_certificates, set_verification, set_sessions,
+        set_versions, set_ciphers, set_security_level, set_groups, set_certificates, set_verification, set_sessions,
     };
     struct conf_ssl_options o = with_paths(conf, options);
     enum status             st = ST_OK;

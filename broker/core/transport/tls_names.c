@@ -113,11 +113,8 @@ static struct view own_names(const X509 *cert)
 
 static void leave_out(const char *name, size_t number, const char *option, const char *value)
 {
-    unsigned long code = ERR_peek_last_error();
-    const char   *reason = code ? ERR_reason_error_string(code) : NULL;
-
     log_warn(NULL, "tls_sni_certificate_left_out name=%s number=%zu option=%s value=\"%.200s\" reason=\"%s\"", name,
-             number, option, value, reason ? reason : "not usable");
+             number, option, value, tls_pem_failure());
     ERR_clear_error();
 }
 
@@ -127,6 +124,8 @@ static bool read_one(SSL_CTX *ctx, const struct conf_sni_cert *conf, const char 
     SSL_CTX                   *holder = SSL_CTX_new(TLS_server_method());
     struct view                names;
 
+    if (holder)
+        SSL_CTX_set_security_level(holder, SSL_CTX_get_security_level(ctx));
     if (!holder || !tls_pem_use_chain(holder, conf->certfile)) {
         leave_out(name, number, "certfile", tls_pem_shown(conf->certfile));
         goto failed;

@@ -103,3 +103,16 @@ void tls_pem_complete_chain(SSL_CTX *ctx)
     (void)SSL_CTX_build_cert_chain(ctx, SSL_BUILD_CHAIN_FLAG_NO_ROOT | SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR |
                                             SSL_BUILD_CHAIN_FLAG_CLEAR_ERROR);
 }
+
+const char *tls_pem_failure(void)
+{
+    unsigned long first = ERR_peek_error(), last = ERR_peek_last_error();
+    const char   *reason = last ? ERR_reason_error_string(last) : NULL;
+    int           code = ERR_GET_LIB(last) == ERR_LIB_SSL ? ERR_GET_REASON(last) : 0;
+
+    if (ERR_SYSTEM_ERROR(first))
+        return strerror(ERR_GET_REASON(first));
+    if (code == SSL_R_CA_MD_TOO_WEAK || code == SSL_R_EE_KEY_TOO_SMALL || code == SSL_R_CA_KEY_TOO_SMALL)
+        return "the certificate has a weak signature or key; renew it, or set ssl_options.allow_weak_certificates";
+    return reason ? reason : "not usable";
+}

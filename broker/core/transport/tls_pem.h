@@ -25,3 +25,6 @@ MUST_USE bool tls_pem_use_authorities(SSL_CTX *ctx, const char *source);
 /* What is missing between certificate and authority is taken from the authorities, as EMQX users are used to; once,
  * here, and not at every handshake, which is what OpenSSL would do (SSL_MODE_NO_AUTO_CHAIN). */
 void tls_pem_complete_chain(SSL_CTX *ctx);
+
+/* Why the last of these functions failed on this thread, as a constant text. */
+const char *tls_pem_failure(void);

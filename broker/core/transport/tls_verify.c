@@ -7,18 +7,19 @@
 #include <stdlib.h>
 
 #include "auth/x509/revocation.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/transport/transport_tcp.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 /* What a listener wants; kept with its SSL_CTX. */
 struct wanted {
     char *listener;
     char *usages;        /* "clientAuth", or several parted by commas, each of which must be in the certificate */
     bool  reads_lists;   /* of revoked certificates */
+    bool  allows_weak;   /* SHA-1 signatures and 1024-bit keys */
 };
 
 /* ---- why not ---- */
@@ -40,6 +41,18 @@ static const struct refusal {
     { X509_V_ERR_CERT_CHAIN_TOO_LONG, METRIC_CERTIFICATE_REFUSED_CHAIN_TOO_LONG, "chain_too_long" },
 };
 
+/* Whether the only fault is one that old devices have: a SHA-1 signature, or a key as strong as 1024 bits of RSA. */
+static bool is_weak_but_allowable(X509_STORE_CTX *store)
+{
+    X509 *cert = X509_STORE_CTX_get_current_cert(store);
+    int   error = X509_STORE_CTX_get_error(store), digest = NID_undef;
+
+    if (cert && error == X509_V_ERR_CA_MD_TOO_WEAK)
+        return X509_get_signature_info(cert, &digest, NULL, NULL, NULL) == 1 && digest == NID_sha1;
+    return cert && (error == X509_V_ERR_EE_KEY_TOO_SMALL || error == X509_V_ERR_CA_KEY_TOO_SMALL) &&
+           X509_get0_pubkey(cert) && EVP_PKEY_get_security_bits(X509_get0_pubkey(cert)) >= 80;
+}
+
 static void tell_refusal(X509_STORE_CTX *store, const SSL *ssl, const struct wanted *w)
 {
     const struct refusal  other = { 0, METRIC_CERTIFICATE_REFUSED_INVALID, "invalid" };
@@ -60,9 +73,11 @@ static void tell_refusal(X509_STORE_CTX *store, const SSL *ssl, const struct wan
     transport_socket_describe(SSL_get_fd(ssl), &peer);
     peer_to_text(&peer.address, text, sizeof(text));
     log_limited(LOG_WARN, NULL,
-                "certificate_refused reason=%s listener=%s peer=%s subject=\"%s\" depth=%d detail=\"%s\"", r->reason,
-                w->listener, text, subject, X509_STORE_CTX_get_error_depth(store),
-                X509_verify_cert_error_string(error));
+                "certificate_refused reason=%s listener=%s peer=%s subject=\"%s\" depth=%d detail=\"%s\"%s", r->reason,
+                w->listener, text, subject, X509_STORE_CTX_get_error_depth(store), X509_verify_cert_error_string(error),
+                is_weak_but_allowable(store)
+                    ? " hint=\"for old devices, set ssl_options.allow_weak_certificates = true\""
+                    : "");
 }
 
 void tls_verify_count_failure(void)
@@ -152,6 +167,10 @@ static int on_verify(int ok, X509_STORE_CTX *store)
     const struct wanted *w = SSL_CTX_get_ex_data(SSL_get_SSL_CTX(ssl), wanted_index);
     int                  fault = ok && X509_STORE_CTX_get_error_depth(store) == 0 ? find_fault(store, w) : X509_V_OK;
 
+    if (!ok && w->allows_weak && is_weak_but_allowable(store)) {
+        X509_STORE_CTX_set_error(store, X509_V_OK);    /* verification goes on */
+        return 1;
+    }
     if (fault != X509_V_OK) {
         X509_STORE_CTX_set_error(store, fault);
         ok = 0;
@@ -172,6 +191,7 @@ bool tls_verify_attach(SSL_CTX *ctx, const struct conf_ssl_options *o, const cha
     w->listener = mem_strdup(listener);
     w->usages = mem_strdup(o->verify_peer_ext_key_usage);
     w->reads_lists = o->enable_crl_check;
+    w->allows_weak = o->allow_weak_certificates;
     if (SSL_CTX_set_ex_data(ctx, wanted_index, w) != 1) {
         free_wanted(NULL, w, NULL, 0, 0, NULL);
         return false;

@@ -227,8 +227,11 @@ static void handshake_failed(struct connection *c, int error)
     proxied_describe(proxied_of(&c->transport), &peer);
     peer_to_text(&peer.address, text, sizeof(text));
     tls_verify_count_failure();
-    log_limited(LOG_WARN, NULL, "tls_handshake_failed listener=%s peer=%s reason=\"%s\"", listener_id(c->listener),
-                text[0] ? text : c->extra->opening->from, reason ? reason : "the peer closed the connection");
+    log_limited(LOG_WARN, NULL, "tls_handshake_failed listener=%s peer=%s reason=\"%s\"%s", listener_id(c->listener),
+                text[0] ? text : c->extra->opening->from, reason ? reason : "the peer closed the connection",
+                ERR_GET_REASON(code) == SSL_R_UNSUPPORTED_PROTOCOL
+                    ? " hint=\"ssl_options.versions lacks the client's TLS version; tlsv1.1 and tlsv1 may be added\""
+                    : "");
     ERR_clear_error();
     connection_lost(c, "tls_handshake_failed");
 }

@@ -10,6 +10,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/priority.h"
+#include "broker/lib/client/offline.h"
 
 enum {
     LATE_PER_MS =
@@ -402,6 +403,8 @@ bool http_client_send(struct http_client *c, struct http_request *r)
 {
     if (atomic_fetch_add(&c->unanswered, 1) >= c->connections + c->waiting_max)
         return refuse(c, r, ST_BUSY, "too many requests wait");
+    if (offline_is_active())
+        return refuse(c, r, ST_CLOSED, "this process is offline");
     buffer_init(&r->answer);
     r->_easy = r->_headers = NULL;
     r->_next = NULL;

@@ -148,10 +148,13 @@ static void test_a_grown_file_of_5_8(void **state)
 {
     static const struct expected expected[] = {
         { CONF_ERROR, "node.dist_buffer_size", "is not a whole number" },
-        { CONF_WARNING, "mqtt.keepalive_backoff", "replaced by mqtt.keepalive_multiplier" },
-        { CONF_WARNING, "listeners.ssl.default.ssl_options.versions", "tlsv1.1 is not offered" },
+        { CONF_WARNING, "mqtt.keepalive_backoff", "now mqtt.keepalive_multiplier" },
+        { CONF_WARNING, "node.max_ports", "No effect" },
+        { CONF_WARNING, "node.process_limit", "No effect" },
+        { CONF_WARNING, "listeners.ssl.default.ssl_options.versions", "tlsv1.1 is offered" },
         { CONF_NOTICE, "exhook", "not used yet" },
         { CONF_NOTICE, "telemetry", "not used yet" },
+        { CONF_WARNING, "node.dist_buffer_size", "No effect" },    /* once its value is valid */
     };
     static const char *const   fixed[] = { "node.dist_buffer_size=16384" };
     struct conf_source         src = { .overrides = fixed, .override_count = 1 };
@@ -159,7 +162,7 @@ static void test_a_grown_file_of_5_8(void **state)
     (void)state;
 
     assert_int_equal(l.status, ST_INVALID);
-    assert_reported(&l, expected, ARRAY_LEN(expected));
+    assert_reported(&l, expected, ARRAY_LEN(expected) - 1);
     unload(&l);
 
     src.file = in_folder("main.conf");
@@ -183,7 +186,7 @@ static void test_a_grown_file_of_5_8(void **state)
 static void test_what_the_dashboard_wrote(void **state)
 {
     static const struct expected expected[] = {
-        { CONF_NOTICE, "mq", "not used yet" },
+        { CONF_WARNING, "mq", "not used yet" },
     };
     struct conf_source src = { .data_dir = in_folder("data") };
     struct loaded      l;
@@ -234,7 +237,7 @@ static void test_what_the_dashboard_wrote(void **state)
 static void test_the_environment_of_a_pod(void **state)
 {
     static const struct expected expected[] = {
-        { CONF_NOTICE, "rpc", "not used yet" },
+        { CONF_WARNING, "rpc", "cluster.link" },
     };
     char *const environment[] = {
         "HOSTNAME=emqx-core-0",

@@ -347,7 +347,7 @@ static void test_aliases(void **state)
         struct loaded l = load_text(cases[i].text);
 
         assert_string_equal(value(&l, cases[i].key), cases[i].printed);
-        assert_int_equal(l.report.count, 0);
+        assert_int_equal(l.report.count, strstr(cases[i].key, "checkpoint_interval") ? 1 : 0);    /* it has no effect */
         unload(&l);
     }
 }
@@ -400,7 +400,7 @@ static void test_unknown_keys_warn_and_stop_nothing(void **state)
     }
 }
 
-static void test_keys_not_used_yet_are_accepted_with_a_notice(void **state)
+static void test_keys_not_used_yet_are_accepted_with_a_warning(void **state)
 {
     struct loaded l = load_text("gateway { stomp { enable = true } }\ndashboard.listeners.http.bind = 18083\n"
                                 "rule_engine { rules { a { sql = \"SELECT * FROM t\" } } }\nlisteners.quic.default.bind = 14567\n"
@@ -409,9 +409,9 @@ static void test_keys_not_used_yet_are_accepted_with_a_notice(void **state)
 
     assert_int_equal(l.status, ST_OK);
     assert_int_equal(l.report.count, 3);    /* gateway, quic, bridges */
-    assert_int_equal(l.report.warnings, 0);
-    assert_non_null(find_issue(&l, CONF_NOTICE, "gateway", "not used yet by this build"));
-    assert_non_null(find_issue(&l, CONF_NOTICE, "listeners.quic", "not used yet by this build"));
+    assert_non_null(find_issue(&l, CONF_NOTICE, "bridges", "not used yet by this build"));    /* it asks for nothing */
+    assert_non_null(find_issue(&l, CONF_WARNING, "gateway", "not used yet by this build"));
+    assert_non_null(find_issue(&l, CONF_WARNING, "listeners.quic", "not used yet by this build"));
     unload(&l);
 }
 
@@ -617,10 +617,10 @@ static void test_settings_that_contradict_each_other(void **state)
         { CONF_WARNING, "listeners.ssl.default.ssl_options.sni_certs = [{ certfile = a }]",
           "listeners.ssl.default.ssl_options.sni_certs.1", "needs certfile and keyfile" },
         { CONF_WARNING, "listeners.ssl.default.ssl_options.versions = [\"tlsv1.3\", \"tlsv1.1\"]",
-          "listeners.ssl.default.ssl_options.versions", "tlsv1.1 is not offered" },
+          "listeners.ssl.default.ssl_options.versions", "tlsv1.1 is offered" },
         { CONF_ERROR, "listeners.ssl.default.ssl_options.versions = [\"tlsv1.3\", sslv3]",
           "listeners.ssl.default.ssl_options.versions", "\"sslv3\" is not one of tlsv1.3, tlsv1.2" },
-        { CONF_ERROR, "listeners.ssl.default.ssl_options.versions = []", "listeners.ssl.default.ssl_options.versions", "neither" },
+        { CONF_ERROR, "listeners.ssl.default.ssl_options.versions = []", "listeners.ssl.default.ssl_options.versions", "names no TLS version" },
         { CONF_ERROR, "listeners.tcp.default.access_rules = [\"permit all\"]", "listeners.tcp.default.access_rules", "permit all" },
         { CONF_ERROR, "listeners.tcp.default.access_rules = [\"allow 10.0.0.0/33\"]", "listeners.tcp.default.access_rules", "/33" },
         { CONF_ERROR, "listeners.tcp.default.tcp_options.keepalive = often", "listeners.tcp.default.tcp_options.keepalive", "idle" },
@@ -783,7 +783,7 @@ int main(void)
         TEST(test_command_line),
         TEST(test_aliases),
         TEST(test_unknown_keys_warn_and_stop_nothing),
-        TEST(test_keys_not_used_yet_are_accepted_with_a_notice),
+        TEST(test_keys_not_used_yet_are_accepted_with_a_warning),
         TEST(test_raw_sections_are_kept_and_not_looked_into),
         TEST(test_key_is_set),
         TEST(test_key_get),

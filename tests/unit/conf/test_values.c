@@ -57,7 +57,7 @@ static void test_durations(void **state)
         { "retainer.msg_expiry_interval_override=disabled", "disabled", NULL },
         { "retainer.msg_expiry_interval_override=1h", "1h", NULL },
         { "sys_topics.sys_msg_interval=disabled", "disabled", NULL },
-        { "mqtt.idle_timeout=infinity", NULL, "a duration" },
+        { "mqtt.idle_timeout=infinity", "infinity", NULL },
         { "mqtt.idle_timeout=15x", NULL, "a duration" },
         { "mqtt.idle_timeout=10sss", NULL, "a duration" },
         { "mqtt.idle_timeout=s", NULL, "a duration" },

@@ -1,0 +1,246 @@
+/* bridge_check.c - what is wrong with connectors, actions, sources and rules, found without any server. */
+#include <stdio.h>
+
+#include "bridge/bridge.h"
+#include "bridge/delivery/conduit.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/client/tls_check.h"
+
+enum { KEY_MAX = 600 };
+
+/* Keys that EMQX's dashboard writes into every entry, with EMQX's defaults. */
+#define EMQX_ENTRY(F)                                                     \
+    F(STRING, local_topic, "", NULL, "The settings loader turns this into a rule.") \
+    F(STRING, created_at, "", NULL, "When the entry was created.")         \
+    F(STRING, last_modified_at, "", NULL, "When the entry was last saved.")
+CONF_SECTION(emqx_entry, EMQX_ENTRY)
+
+#define EMQX_OPTIONS(F)                                                                                     \
+    F(UINT, worker_pool_size, "16", NULL, "No effect: each action has one sender; see inflight_window.")    \
+    F(STRING, query_mode, "async", NULL, "No effect: records always pass through the queue on disk.")       \
+    F(BOOL, start_after_created, "true", NULL, "No effect: use enable = false to keep an entry stopped.")   \
+    F(DURATION, start_timeout, "5s", NULL, "No effect.")                                                    \
+    F(DURATION, health_check_timeout, "60s", "infinity", "No effect: request_timeout limits health checks.") \
+    F(DURATION, health_check_interval_jitter, "0ms", NULL, "No effect.")
+CONF_SECTION(emqx_options, EMQX_OPTIONS)
+
+#define EMQX_PARAMETERS(F) F(RAW, local, NULL, NULL, "The settings loader turns this into a rule.")
+CONF_SECTION(emqx_parameters, EMQX_PARAMETERS)
+
+struct entry {
+    enum conduit_role        role;
+    const char              *type, *name;
+    const struct conf_value *value;
+    char                     key[KEY_MAX];
+};
+
+typedef void entry_fn(struct conf *conf, const struct entry *e, struct conf_report *report);
+
+static bool is_disabled(const struct conf_value *entry)
+{
+    const struct conf_value *enable = conf_value_get(entry, VIEW("enable"));
+
+    return conf_value_is_scalar(enable) && (strcmp(enable->text, "false") == 0 || strcmp(enable->text, "off") == 0);
+}
+
+static void each_enabled_entry(struct conf *conf, entry_fn *fn, struct conf_report *report)
+{
+    const struct conf_value *const roots[CONDUIT_ROLES] = { conf->connectors, conf->actions, conf->sources };
+
+    for (unsigned role = 0; role < CONDUIT_ROLES; role++) {
+        if (roots[role] && roots[role]->type != CONF_V_OBJECT)
+            conf_report_at(report, conf, CONF_WARNING, conduit_roots[role], "ignored: expected TYPE.NAME { ... }");
+        for (uint32_t t = 0; roots[role] && roots[role]->type == CONF_V_OBJECT && t < roots[role]->count; t++) {
+            const struct conf_value *names = roots[role]->items[t];
+            struct entry             e = { .role = (enum conduit_role)role, .type = roots[role]->keys[t] };
+
+            (void)snprintf(e.key, sizeof(e.key), "%s.%.100s", conduit_roots[role], e.type);
+            if (names->type != CONF_V_OBJECT)
+                conf_report_at(report, conf, CONF_WARNING, e.key, "ignored: expected NAME { ... }");
+            for (uint32_t n = 0; names->type == CONF_V_OBJECT && n < names->count; n++) {
+                e.name = names->keys[n];
+                e.value = names->items[n];
+                (void)snprintf(e.key, sizeof(e.key), "%s.%.100s.%.400s", conduit_roots[role], e.type, e.name);
+                if (!is_disabled(e.value))
+                    fn(conf, &e, report);
+            }
+        }
+    }
+}
+
+/* ---- keys that are unknown or have no effect ---- */
+
+static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    const struct connector_type *t = connector_type_find(view_of(e->type));
+    const struct conf_schema    *options[] = { conduit_options_schema(), emqx_options_schema() };
+    const struct conf_schema    *own[] = { t ? t->server() : NULL, conduit_common_schema(), emqx_entry_schema() };
+    size_t                       first = e->role == CONDUIT_CONNECTOR ? 0 : 1;
+    conf_schema_fn              *parameters;
+    char                         key[KEY_MAX + 20];
+
+    if (!t)
+        return; /* conduit_new() reports that */
+    conf_section_inspect(own + first, ARRAY_LEN(own) - first, conf, e->value, e->key, report);
+    (void)snprintf(key, sizeof(key), "%s.resource_opts", e->key);
+    conf_section_inspect(options, ARRAY_LEN(options), conf, conf_value_get(e->value, VIEW("resource_opts")), key,
+                         report);
+    parameters = e->role == CONDUIT_ACTION ? t->action : e->role == CONDUIT_SOURCE ? t->source : NULL;
+    if (!parameters)
+        return;
+    own[0] = parameters();
+    own[1] = emqx_parameters_schema();
+    (void)snprintf(key, sizeof(key), "%s.parameters", e->key);
+    conf_section_inspect(own, e->role == CONDUIT_SOURCE ? 2 : 1, conf, conf_value_get(e->value, VIEW("parameters")),
+                         key, report);
+}
+
+void bridge_log_ignored_keys(struct conf *conf)
+{
+    struct conf_report report;
+
+    conf_report_init(&report);
+    each_enabled_entry(conf, inspect_keys, &report);
+    for (size_t i = 0; i < report.count; i++)
+        log_warn(NULL, "setting_ignored key=%s file=%s line=%u reason=\"%s\"", report.items[i].key,
+                 report.items[i].file, report.items[i].line, report.items[i].message);
+    conf_report_fini(&report);
+}
+
+/* ---- entries ---- */
+
+static void check_tls_files(const struct conduit *c, const struct entry *e, struct conf_report *report)
+{
+    const struct conf_schema *s = c->type->server();
+
+    for (size_t i = 0; i < s->count; i++) {
+        if (s->rows[i].sub == conf_schema_tls_client)
+            tls_check_client_files(c->conf, (const void *)((const char *)c->server.settings + s->rows[i].offset),
+                                   e->key, report);
+    }
+}
+
+static struct conduit *read_entry(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    struct buffer   why;
+    struct conduit *c;
+
+    buffer_init(&why);
+    c = conduit_new(e->role, e->type, e->name, e->value, conf, conf->node.name, &why);
+    if (!c)
+        conf_report_at(report, conf, CONF_ERROR, e->key, "%.*s", VIEW_ARG(buffer_view(&why)));
+    else if (e->role == CONDUIT_CONNECTOR)
+        check_tls_files(c, e, report);
+    buffer_fini(&why);
+    return c;
+}
+
+static void check_settings(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    conduit_free(read_entry(conf, e, report));
+}
+
+/* A type validates most of its settings in open(), before it connects. Without a network it gets no further. */
+static void check_by_opening(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    static const atomic_bool given_up = true;
+    struct conduit          *c = read_entry(conf, e, report);
+    char                     error[400] = "", key[KEY_MAX + 20];
+
+    if (!c)
+        return;
+    c->place.is_dry_run = true;
+    (void)snprintf(key, sizeof(key), "%s.*", e->key);
+    conf_section_watch(key, e->role == CONDUIT_CONNECTOR ? report : NULL);
+    if (conduit_probe(c, &given_up, error, sizeof(error)) == ST_INVALID)
+        conf_report_at(report, conf, CONF_ERROR, e->key, "%s", error);
+    conf_section_watch(NULL, NULL);
+    conduit_free(c);
+}
+
+/* ---- rules ---- */
+
+static const struct conf_value *entry_of_id(const struct conf_value *root, struct view id)
+{
+    size_t colon = view_find(id, ':');
+
+    return conf_value_get(conf_value_get(root, (struct view){ id.p, colon }), view_skip(id, min_size(colon + 1, id.len)));
+}
+
+static void check_named_actions(const struct conf *conf, const struct conf_rule *r, const char *key,
+                                struct conf_report *report)
+{
+    for (uint32_t i = 0; r->actions && r->actions->type == CONF_V_ARRAY && i < r->actions->count; i++) {
+        const struct conf_value *id = r->actions->items[i], *action;
+
+        if (!conf_value_is_scalar(id))
+            continue;
+        action = entry_of_id(conf->actions, view_of(id->text));
+        if (!action)
+            conf_report_at(report, conf, CONF_ERROR, key, "there is no action %s, so its records are discarded",
+                           id->text);
+        else if (is_disabled(action))
+            conf_report_at(report, conf, CONF_WARNING, key, "the action %s is disabled, so its records are discarded",
+                           id->text);
+    }
+}
+
+static void check_named_sources(const struct conf *conf, const struct conf_rule *r, const char *key,
+                                struct conf_report *report)
+{
+    const struct view prefix = VIEW("$bridges/");
+    json_t           *topics = bridge_sql_topics(view_of(r->sql));
+
+    for (size_t i = 0; i < json_array_size(topics); i++) {
+        const char *from = json_string_value(json_array_get(topics, i));
+
+        if (view_starts_with(view_of(from), prefix) && !strpbrk(from, "+#*") &&
+            !entry_of_id(conf->sources, view_skip(view_of(from), prefix.len)))
+            conf_report_at(report, conf, CONF_WARNING, key, "there is no source %s", from + prefix.len);
+    }
+    json_decref(topics);
+}
+
+static void check_rule(const struct conf *conf, const struct conf_rule *r, struct conf_report *report)
+{
+    char key[KEY_MAX], error[400];
+
+    (void)snprintf(key, sizeof(key), strchr(r->id, '.') ? "rule_engine.rules.\"%.400s\"" : "rule_engine.rules.%.400s",
+                   r->id);
+    if (bridge_rule_check(r, error, sizeof(error)) != ST_OK)
+        conf_report_at(report, conf, CONF_ERROR, key, "%s", error);
+    check_named_actions(conf, r, key, report);
+    check_named_sources(conf, r, key, report);
+}
+
+/* ---- everything ---- */
+
+struct reporting {
+    const struct conf  *conf;
+    struct conf_report *report;
+};
+
+static void report_wrong(void *arg, const char *key, const char *why)
+{
+    const struct reporting *r = arg;
+
+    conf_report_at(r->report, r->conf, CONF_ERROR, key, "%s", why);
+}
+
+void bridge_dry_run(struct conf *conf, bool is_offline, struct conf_report *report)
+{
+    char key[KEY_MAX], error[400];
+
+    each_enabled_entry(conf, inspect_keys, report);
+    each_enabled_entry(conf, is_offline ? check_by_opening : check_settings, report);
+    for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
+        if (conf->rule_engine.rules[i].enable)
+            check_rule(conf, &conf->rule_engine.rules[i], report);
+    }
+    for (size_t i = 0; i < conf->schema_registry.schemas_count; i++) {
+        (void)snprintf(key, sizeof(key), "schema_registry.schemas.%.400s", conf->schema_registry.schemas[i].name);
+        if (bridge_schema_check(&conf->schema_registry.schemas[i], error, sizeof(error)) != ST_OK)
+            conf_report_at(report, conf, CONF_ERROR, key, "%s", error);
+    }
+    bridge_check_gates(conf, report_wrong, &(struct reporting){ conf, report });
+}

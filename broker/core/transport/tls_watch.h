@@ -1,0 +1,23 @@
+#pragma once
+/*
+ * tls_watch.h - notices that the files of a listener's ssl_options were replaced, as certbot and cert-manager do.
+ *
+ * Files are compared by stat(), which follows symbolic links. A change is reported once it has stayed the same between two
+ * polls, so that a new certificate is not loaded with the old key.
+ *
+ * Threads    main.
+ */
+#include "conf/conf.h"
+
+#define TLS_WATCH_POLL_MS 1000u
+
+/* Records the state of the files. To be called just before they are loaded. `id` is "ssl:default". */
+void tls_watch_record(const char *id, const struct conf *conf, const struct conf_ssl_options *o);
+/* True once for each change since then. */
+bool tls_watch_poll(const char *id, const struct conf *conf, const struct conf_ssl_options *o);
+/* Raises the listener's alarm with `problem`, or ends it if that is NULL. */
+void tls_watch_set_alarm(const char *id, const char *problem);
+void tls_watch_clear(void);
+
+#define TLS_WATCH_CLOSED "its TLS files or options cannot be used, so it is closed"
+#define TLS_WATCH_STALE  "its changed TLS files cannot be used, so it keeps the previous ones"

@@ -1,0 +1,6 @@
+#pragma once
+/* strict_fault.h - which field made mqtt.strict_mode refuse a packet. For the log, off the hot path. Threads: any. */
+#include "broker/lib/mqtt/packet.h"
+
+/* Returns the field and its fault, or NULL if the packet is valid or would be refused without strict mode as well. */
+const char *packet_strict_fault(const struct frame *f, struct view body, uint8_t version);
