@@ -3,6 +3,7 @@
 
 #include <unistd.h>
 
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/mem.h"
 
 static struct {
@@ -15,7 +16,7 @@ static struct {
 
 static unsigned hash_threads(const struct conf_authn_settings *s)
 {
-    long cores = sysconf(_SC_NPROCESSORS_ONLN);
+    long cores = container_cpus();
 
     return s->hash_threads ? s->hash_threads : cores < 4 ? 1 : (unsigned)cores / 2;
 }

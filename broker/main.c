@@ -29,7 +29,10 @@
 #include "broker/feature/rebalance.h"
 #include "broker/feature/monitoring/trace.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/health.h"
 #include "broker/core/logging.h"
+#include "broker/core/node_state.h"
+#include "broker/core/peers/node_departure.h"
 #include "broker/core/transport/tls_watch.h"
 #include "conf/origins.h"
 
@@ -148,19 +151,9 @@ static struct ctl_node node;
 static struct conf    *started_with;
 static char          **own_argv;    /* for a restart in place */
 
-/* For handlers, which may be at work before admin_start() has come back. */
-static struct admin *admin_there(void)
-{
-    struct admin *a;
-
-    while (!(a = admin))
-        (void)usleep(1000);
-    return a;
-}
-
 static bool on_main(void (*fn)(void *arg), void *arg)
 {
-    return admin_on_main(admin_there(), fn, arg);
+    return admin_on_main(admin, fn, arg);
 }
 
 static int rest(const char *method, const char *path, const json_t *body, json_t **answer)
@@ -169,7 +162,7 @@ static int rest(const char *method, const char *path, const json_t *body, json_t
     int           status;
 
     buffer_init(&text);
-    status = admin_request(admin_there(), method, path, body, &text);
+    status = admin_request(admin, method, path, body, &text);
     *answer = json_loadb(buffer_view(&text).p, buffer_len(&text), JSON_DECODE_ANY, NULL);
     buffer_fini(&text);
     return status;
@@ -177,11 +170,21 @@ static int rest(const char *method, const char *path, const json_t *body, json_t
 
 static json_t *elsewhere(const json_t *words, json_t *missing)
 {
-    return admin_command_elsewhere(admin_there(), words, missing);
+    return admin_command_elsewhere(admin, words, missing);
 }
 
 static void run_command(void *arg, struct view words, struct buffer *text, int *exit_code)
 {
+    struct buffer why;
+    bool          is_starting;
+
+    buffer_init(&why);
+    is_starting = health_is_starting(&why);
+    if (is_starting)
+        ctl_answer_starting(arg, words, buffer_view(&why), text, exit_code);
+    buffer_fini(&why);
+    if (is_starting)
+        return;
 #if MAINSPRING_TEST_CONTROLS
     if (test_controls_answer(node.broker, words, text, exit_code))
         return;
@@ -192,7 +195,7 @@ static void run_command(void *arg, struct view words, struct buffer *text, int *
 static enum status change_settings(struct broker *b, const struct conf_change *change, json_t *errors)
 {
     (void)b;
-    return settings_apply(admin_there(), change, errors);
+    return settings_apply(admin, change, errors);
 }
 
 static json_t *origins(struct broker *b)
@@ -236,7 +239,7 @@ static enum status import_emqx(struct broker *b, const char *path, bool dry_run,
         buffer_printf(out, "%s", st == ST_OK ? "It is a complete export of Mainspring.\n" : status_text(st));
         return st;
     }
-    st = emqx_import(admin_there(), path, dry_run, &report, out);
+    st = emqx_import(admin, path, dry_run, &report, out);
     text = report && as_json ? json_dumps(report, JSON_INDENT(2)) : NULL;
     if (text)
         buffer_printf(out, "%s\n", text);
@@ -248,7 +251,7 @@ static enum status import_emqx(struct broker *b, const char *path, bool dry_run,
 }
 
 /* What an operator may ask of this node, and where the answer is. */
-static void start_admin(struct broker *b)
+static void make_admin(struct broker *b)
 {
     struct admin_config config = { .broker = b, .reload = reload, .command = run_command, .command_arg = &node };
 
@@ -268,7 +271,8 @@ static void start_admin(struct broker *b)
         .stats = inspect_stats,
         .kick = broker_kick,
         .nodes = inspect_nodes,
-        .remove_node = broker_remove_node,
+        .remove_node = departure_remove_node,
+        .drain = rebalance_drain,
         .join = broker_join,
         .hears_majority = broker_hears_majority,
         .rebalance_start = rebalance_start,
@@ -302,12 +306,13 @@ static void start_admin(struct broker *b)
         .on_main = on_main,
     };
     config.local_fd = ctl_socket_open(b->data_dir);
-    admin = admin_start(&config);
+    admin = admin_new(&config);
 }
 
 static void stop_admin(struct broker *b)
 {
-    bridge_end_trials();
+    if (!admin)
+        return;
     admin_stop(admin);    /* when the last handler has answered */
     ctl_socket_remove(b->data_dir);
 }
@@ -328,10 +333,30 @@ static void wait_for_the_end(struct broker *b, const sigset_t *signals)
             admin_on_signal(admin);
         } else if (sig == SIGTERM || sig == SIGINT) {
             log_info(NULL, "stopping signal=%s", strsignal(sig));
+            health_set_stopping();
+            if (!broker_is_to_restart())
+                departure_before_stop(b);    /* a second signal cuts it short */
             shutdown_begin();
             return;
         }
     }
+}
+
+/* A member of a cluster may wait for the others without limit, so it answers probes and `ctl` meanwhile. */
+static enum status start_broker(struct broker *b)
+{
+    enum status st = broker_claim_data_dir(b);
+
+    if (st != ST_OK)
+        return st;
+    if (node_state_expects_peers(b->data_dir, b->conf)) {
+        make_admin(b);
+        admin_listen(admin);
+    }
+    st = broker_start(b);
+    if (st != ST_OK)
+        stop_admin(b);
+    return st;
 }
 
 static int run(const struct options *o)
@@ -368,14 +393,17 @@ static int run(const struct options *o)
     b = broker_new(conf, &source);
     features_start(b);
     bridge_start(b);
-    st = broker_start(b);
+    st = start_broker(b);
     if (st == ST_OK) {
         log_info(NULL, "started version=%s workers=%u node=%s data=%s", broker_version, b->worker_count, b->node_name,
                  b->data_dir);
         (void)fprintf(stderr, "mainspring %s is started\n", broker_version);
         bridge_open(b);
-        start_admin(b);
+        if (!admin)
+            make_admin(b);
+        admin_start(admin);
         wait_for_the_end(b, &signals);
+        bridge_end_trials();
         stop_admin(b);
         bridge_close(b);
     } else if (shutdown_is_asked()) {

@@ -61,7 +61,7 @@ bool conf_value_is_ignored(const struct conf_apply *a, const struct conf_schema 
         struct conf_addr largest;
     } default_field;
 
-    if (!conf_row_has_no_effect(row) || strcmp(row->name, "cookie") == 0) /* EMQX requires it in every file */
+    if (!conf_row_has_no_effect(row))
         return false;
     if (!dflt.text)
         return !asks_for_nothing(v);

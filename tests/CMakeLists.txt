@@ -42,6 +42,8 @@ foreach(source IN LISTS sources)
         FAIL_REGULAR_EXPRESSION "\\[  SKIPPED \\]")
 endforeach()
 
+target_link_libraries(test_broker_lib_base_container PRIVATE ms_storage_db)    # its fixture writes files
+
 # stands_in(TEST FUNCTIONS...): the test has __wrap_FUNCTION, which other files call in its place
 function(stands_in path)
     string(MAKE_C_IDENTIFIER ${path} test)
@@ -56,7 +58,7 @@ stands_in(broker/core/durable/durable_events durable_post_state cluster_propose 
 stands_in(broker/core/durable/durable_ack durable_propose connection_send_ack)
 stands_in(broker/core/durable/log_channel durable_propose durable_certainty)
 stands_in(storage/state/spool sync_file_range)
-stands_in(cluster/membership/founding links_send links_is_up links_each_up links_silent links_address membership_put_site membership_keep membership_formed tables_each)
+stands_in(cluster/membership/founding links_send links_is_up links_each_up links_silent links_silent_addresses links_address membership_put_site membership_keep membership_formed tables_each)
 stands_in(cluster/membership/second_opinion links_each_up founding_ask_opinion)
 stands_in(cluster/link/links clock_gettime)
 stands_in(broker/lib/base/log clock_gettime)

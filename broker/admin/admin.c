@@ -17,10 +17,12 @@
 #include "broker/admin/http/http_server.h"
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/metrics/push.h"
+#include "broker/admin/probes.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/core/health.h"
 #include "broker/core/node_state.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
@@ -30,6 +32,7 @@
 
 enum {
     LOCAL_CONNECTIONS = 32,
+    PROBE_CONNECTIONS = 512,
     BODY_MAX = 8 * 1024 * 1024,
     LOCAL_BODY_MAX = 64 * 1024 * 1024,
 };
@@ -46,6 +49,9 @@ struct admin {
     struct http_server *server;
     char               *ports;       /* <data>/dashboard */
     bool                serves_https;
+    struct buffer       listening;   /* what that file is to say */
+    bool                listens;     /* main's, as the next */
+    bool                started;
     pthread_mutex_t     lock;
     pthread_cond_t      done;
     /* under lock */
@@ -161,15 +167,19 @@ bool admin_listener_is_on(bool enable, const struct conf_addr *bind_to)
     return enable && (bind_to->port != 0 || *bind_to->host);    /* 0 alone is off, HOST:0 any port */
 }
 
+static bool is_local_only(const struct conf_addr *bind_to)
+{
+    struct sockaddr_storage address;
+
+    return peer_parse_host(view_of(bind_to->host), bind_to->port, &address) && peer_is_loopback(&address);
+}
+
 /* Passwords and tokens pass here: in the secure profile not over a wire that others can read. */
 bool admin_http_needs_tls(const struct conf *conf)
 {
     const struct conf_dashboard_http *http = &conf->dashboard.listeners.http;
-    struct sockaddr_storage           address;
 
-    if (conf->profile != CONF_PROFILE_SECURE || http->behind_tls)
-        return false;
-    return !peer_parse_host(view_of(http->bind.host), http->bind.port, &address) || !peer_is_loopback(&address);
+    return conf->profile == CONF_PROFILE_SECURE && !http->behind_tls && !is_local_only(&http->bind);
 }
 
 static bool may_do_without_tls(const struct conf *conf)
@@ -178,12 +188,27 @@ static bool may_do_without_tls(const struct conf *conf)
 
     if (!admin_http_needs_tls(conf))
         return true;
-    log_error(NULL,
-              "dashboard_needs_tls name=http bind=%s:%u consequence=\"not served\" hint=\"set "
-              "dashboard.listeners.https.bind, or bind http to 127.0.0.1; behind a proxy that ends TLS: "
-              "dashboard.listeners.http.behind_tls = true\"",
-              http->bind.host, http->bind.port);
+    log_warn(NULL,
+             "dashboard_needs_tls name=http bind=%s:%u consequence=\"only /livez, /readyz and /status are served\" "
+             "hint=\"set dashboard.listeners.https.bind, or bind http to 127.0.0.1; behind a proxy that ends TLS: "
+             "dashboard.listeners.http.behind_tls = true\"",
+             http->bind.host, http->bind.port);
     return false;
+}
+
+static void listen_for_probes(struct admin *a, const struct conf_addr *bind_to, struct buffer *ports)
+{
+    listen_on(a, bind_to, PROBE_CONNECTIONS,
+              (struct http_listen){ .name = "probes", .probes_only = true, .max_connections = PROBE_CONNECTIONS }, ports);
+}
+
+static void warn_if_kubelet_cannot_probe(const struct conf_dashboard_listeners *l)
+{
+    if (!getenv("KUBERNETES_SERVICE_HOST") || admin_listener_is_on(true, &l->probes.bind) || admin_listener_is_on(l->https.enable, &l->https.bind) ||
+        (admin_listener_is_on(l->http.enable, &l->http.bind) && !is_local_only(&l->http.bind)))
+        return;
+    log_warn(NULL, "probes_not_reachable hint=\"the kubelet cannot reach a loopback address: set "
+                   "dashboard.listeners.probes.bind, or dashboard.listeners.http.bind = 0.0.0.0:18083\"");
 }
 
 static void listen_as_configured(struct admin *a, const struct conf *conf, struct buffer *ports)
@@ -199,6 +224,11 @@ static void listen_as_configured(struct admin *a, const struct conf *conf, struc
                                         .max_body = BODY_MAX,
                                         .behind_proxy = http->behind_tls },
                   ports);
+    else if (admin_listener_is_on(http->enable, &http->bind))
+        listen_for_probes(a, &http->bind, ports);
+    if (admin_listener_is_on(true, &conf->dashboard.listeners.probes.bind))
+        listen_for_probes(a, &conf->dashboard.listeners.probes.bind, ports);
+    warn_if_kubelet_cannot_probe(&conf->dashboard.listeners);
     if (!admin_listener_is_on(https->enable, &https->bind))
         return;
     tls_watch_record(HTTPS_ID, conf, &https->ssl_options);
@@ -248,46 +278,77 @@ static void write_ports(struct admin *a, const struct buffer *ports)
 /* Each second. */
 static struct crew_job *what_is_due(void *arg)
 {
+    if (health_is_starting(NULL))
+        return NULL;
     auth_counts_sample();
     authorization_counts_sample();
     return push_due(arg);
 }
 
-struct admin *admin_start(const struct admin_config *config)
+struct admin *admin_new(const struct admin_config *config)
 {
     struct admin *a = mem_zalloc(sizeof(*a));
-    struct broker *b = config->broker;
-    struct conf  *conf = broker_conf(b);
-    struct buffer ports;
 
     a->config = *config;
     (void)pthread_mutex_init(&a->lock, NULL);
     (void)pthread_cond_init(&a->done, NULL);
-    buffer_init(&ports);
+    buffer_init(&a->listening);
+    return a;
+}
+
+void admin_listen(struct admin *a)
+{
+    struct conf *conf;
+
+    a->server = http_server_new(probes_answer, a);
+    if (!a->server)
+        return;
+    http_server_lanes(a->server, probes_lane);
+    http_server_every_second(a->server, what_is_due);
+    if (a->config.local_fd >= 0 &&
+        !http_server_listen(a->server, &(struct http_listen){ .name = "ctl.sock",
+                                                              .fd = a->config.local_fd,
+                                                              .local = true,
+                                                              .max_connections = LOCAL_CONNECTIONS,
+                                                              .max_body = LOCAL_BODY_MAX }))
+        log_error(NULL, "ctl_socket_failed reason=\"%s\"", strerror(errno));
+    conf = broker_conf(a->config.broker);
+    listen_as_configured(a, conf, &a->listening);
+    conf_unref(conf);
+    a->listens = http_server_start(a->server);
+    if (!a->listens)
+        log_error(NULL, "admin_thread_failed");
+}
+
+void admin_start(struct admin *a)
+{
+    struct broker *b = a->config.broker;
+    struct conf   *conf = broker_conf(b);
+
     identity_start(b->state->tables, conf, b->data_dir);
     monitor_start(b->data_dir, (unsigned)(conf->dashboard.sample_interval / 1000));
-    a->server = http_server_new(route_answer, a);
-    if (a->server) {
-        http_server_lanes(a->server, route_lane);
-        http_server_every_second(a->server, what_is_due);
-        if (config->local_fd >= 0 &&
-            !http_server_listen(a->server, &(struct http_listen){ .name = "ctl.sock",
-                                                                  .fd = config->local_fd,
-                                                                  .local = true,
-                                                                  .max_connections = LOCAL_CONNECTIONS,
-                                                                  .max_body = LOCAL_BODY_MAX }))
-            log_error(NULL, "ctl_socket_failed reason=\"%s\"", strerror(errno));
-        listen_as_configured(a, conf, &ports);
-        if (http_server_start(a->server))
-            write_ports(a, &ports);
-        else
-            log_error(NULL, "admin_thread_failed");
-    }
-    buffer_fini(&ports);
     conf_unref(conf);
+    a->started = true;
+    health_set_started();
+    if (!a->server)
+        admin_listen(a);
+    if (a->listens)
+        write_ports(a, &a->listening);
     shared_settings_start(a, b);
     elsewhere_start(a);
-    return a;
+}
+
+static void stop_services(struct admin *a)
+{
+    push_stop();
+    elsewhere_stop();
+    monitor_stop();
+    if (a->ports)
+        (void)unlink(a->ports);
+    free(a->ports);
+    shared_settings_stop();
+    identity_stop();
+    audit_stop();
 }
 
 void admin_stop(struct admin *a)
@@ -299,15 +360,9 @@ void admin_stop(struct admin *a)
     (void)pthread_cond_broadcast(&a->done);
     (void)pthread_mutex_unlock(&a->lock);
     http_server_stop(a->server);
-    push_stop();
-    elsewhere_stop();
-    monitor_stop();
-    if (a->ports)
-        (void)unlink(a->ports);
-    free(a->ports);
-    shared_settings_stop();
-    identity_stop();
-    audit_stop();
+    if (a->started)
+        stop_services(a);
+    buffer_fini(&a->listening);
     (void)pthread_cond_destroy(&a->done);
     (void)pthread_mutex_destroy(&a->lock);
     free(a);

@@ -22,9 +22,13 @@ struct admin_config {
     void *command_arg;
 };
 
-/* Sockets that cannot be opened are logged and left out: a node without them serves its clients all the same. SIGUSR1
- * must be blocked, and main waits for it. `config` is copied. NULL: no thread; logged. */
-struct admin *admin_start(const struct admin_config *config);
+/* `config` is copied. Nothing listens yet. */
+struct admin *admin_new(const struct admin_config *config);
+/* Optional, before the broker has started: probes and `ctl status` are answered from now on (probes.h). Sockets that cannot be
+ * opened are logged and left out: a node without them serves its clients all the same. */
+void admin_listen(struct admin *a);
+/* After the broker has started: everything is served. SIGUSR1 must be blocked, and main waits for it. */
+void admin_start(struct admin *a);
 /* SIGUSR1 came: runs what waits for main. NULL does nothing. */
 void admin_on_signal(struct admin *a);
 /* While the workers still answer. NULL does nothing. */
@@ -48,5 +52,5 @@ struct conf;
 struct conf_addr;
 /* Whether a dashboard listener with these settings is opened. */
 bool admin_listener_is_on(bool enable, const struct conf_addr *bind_to);
-/* Whether the secure profile keeps the HTTP listener closed. */
+/* Whether the secure profile limits the HTTP listener to the probes. */
 bool admin_http_needs_tls(const struct conf *conf);

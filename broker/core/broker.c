@@ -10,6 +10,7 @@
 #include "auth/authn/users.h"
 #include "broker/core/auth_store.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
@@ -36,7 +37,7 @@ const char *const broker_version = MAINSPRING_VERSION;
 
 static unsigned workers_wanted(const struct conf *conf)
 {
-    long cores = sysconf(_SC_NPROCESSORS_ONLN);
+    long cores = container_cpus();
     long n = conf->node.workers ? (long)conf->node.workers : cores;
 
     return (unsigned)(n < 1 ? 1 : n > (long)TOPIC_WORKERS_MAX ? (long)TOPIC_WORKERS_MAX : n);
@@ -96,7 +97,7 @@ static bool open_state(struct broker *b)
     return true;
 }
 
-enum status broker_start(struct broker *b)
+enum status broker_claim_data_dir(struct broker *b)
 {
     if (!data_dir_make(b->data_dir))
         return ST_IO;
@@ -104,8 +105,15 @@ enum status broker_start(struct broker *b)
     if (b->lock_fd < 0)
         return ST_BUSY;
     data_dir_remove(b->data_dir, "listeners");
-    if (!write_pid(b))
-        return ST_IO;
+    return write_pid(b) ? ST_OK : ST_IO;
+}
+
+enum status broker_start(struct broker *b)
+{
+    enum status st = b->lock_fd < 0 ? broker_claim_data_dir(b) : ST_OK;
+
+    if (st != ST_OK)
+        return st;
     if (!open_state(b))
         return ST_IO;
     b->workers = mem_zalloc(b->worker_count * sizeof(struct worker *));

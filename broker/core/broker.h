@@ -48,6 +48,8 @@ struct broker {
 
 /* Takes over the reference of conf. */
 struct broker *broker_new(struct conf *conf, const struct conf_source *source);
+/* Locks the data folder and writes <data>/pid; broker_start() does so if it has not been done. ST_BUSY: another node has it. */
+MUST_USE enum status broker_claim_data_dir(struct broker *b);
 /* Starts workers, features, listeners; writes <data>/pid and <data>/listeners.
  * Fails (with log lines) when no listener that is enabled could be started for
  * another reason than a missing certificate. */
@@ -84,9 +86,6 @@ struct conf *broker_conf(struct broker *b);
  * no reference. Returns how many filters matched. Thread: a worker. */
 unsigned broker_publish(struct worker *w, const struct message_parts *parts);
 
-/* The node's replicas go to the others, for good; by name. ST_NOT_FOUND: no such node, or no cluster. Thread: any that may
- * wait. */
-MUST_USE enum status broker_remove_node(struct broker *b, const char *name);
 /* The process ends as by SIGTERM, and begins anew in its place. Thread: any. */
 void broker_restart(void);
 bool broker_is_to_restart(void);

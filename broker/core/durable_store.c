@@ -193,7 +193,7 @@ static bool is_whole(const char *folder)
 
 /* ---- databases ---- */
 
-static bool open_log(struct durable_store *s, const struct conf_durable *conf, struct mailbox *done)
+static enum status open_log(struct durable_store *s, const struct conf_durable *conf, struct mailbox *done)
 {
     bool                     relaxed = conf->durability == CONF_DURABILITY_RELAXED;
     char                    *path = path_in(s, "log");
@@ -206,10 +206,10 @@ static bool open_log(struct durable_store *s, const struct conf_durable *conf, s
     enum status              st = log_store_open(&o, &s->log);
 
     free(path);
-    return st == ST_OK;
+    return st;
 }
 
-static bool open_state(struct durable_store *s, const struct conf_durable *conf)
+static enum status open_state(struct durable_store *s, const struct conf_durable *conf)
 {
     char                      *path = path_in(s, "state");
     struct state_store_options o = { .db.path = path, .yields = conf->background_priority == CONF_BACKGROUND_LOW };
@@ -219,19 +219,25 @@ static bool open_state(struct durable_store *s, const struct conf_durable *conf)
         o.db.cipher = state_cipher_hooks(s->cipher);
     st = state_store_open(&o, &s->state);
     free(path);
-    return st == ST_OK;
+    return st;
 }
 
-struct durable_store *durable_store_open(const char *data_dir, const struct conf_durable *conf, struct mailbox *done)
+struct durable_store *durable_store_open(const char *data_dir, const struct conf_durable *conf, struct mailbox *done,
+                                         bool *is_damaged)
 {
     struct durable_store *s = mem_zalloc(sizeof(*s));
+    enum status           st;
 
     s->node = (struct node_file){ .shards = (uint16_t)conf->shards, .levels = (uint8_t)conf->shard_levels };
     s->folder = folder_in(data_dir);
     if (!is_whole(s->folder) || node_file_open(s->folder, &s->node) != ST_OK || !open_crypt(s, &conf->encryption))
         goto failed;
     watch_volume(s, conf);
-    if (!open_log(s, conf, done) || !open_state(s, conf))
+    st = open_log(s, conf, done);
+    if (st == ST_OK)
+        st = open_state(s, conf);
+    *is_damaged = st == ST_CORRUPT;
+    if (st != ST_OK)
         goto failed;
     return s;
 failed:

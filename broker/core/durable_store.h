@@ -31,8 +31,10 @@ struct durable_store {
     struct state_store  *state;
 };
 
-/* `done`: the consensus thread's. NULL with the reason logged: damaged, newer than we are, no key, not ours. */
-struct durable_store *durable_store_open(const char *data_dir, const struct conf_durable *conf, struct mailbox *done);
+/* `done`: the consensus thread's. NULL with the reason logged: damaged, newer than we are, no key, not ours. *is_damaged
+ * is set when a database is corrupt. */
+struct durable_store *durable_store_open(const char *data_dir, const struct conf_durable *conf, struct mailbox *done,
+                                         bool *is_damaged);
 void                  durable_store_close(struct durable_store *s);    /* NULL does nothing */
 
 /* What applies while it runs: the reserve. */

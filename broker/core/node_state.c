@@ -5,16 +5,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/random.h"
 #include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
+#include "broker/core/health.h"
 #include "broker/core/node_backup.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
+#include "storage/db/file.h"
 #include "storage/log/log_store.h"
 #include "storage/queue/queues.h"
 #include "storage/state/state_store.h"
@@ -23,6 +26,7 @@ enum {
     READY_MS = 60000,        /* replay of the log at start */
     LOOK_MS = 1000,          /* with other nodes: between two looks whether the process is to end */
     TELL_EVERY = 10,
+    LOG_MEMORY_PARTS = 32,   /* of the container's memory, one is for log entries */
 };
 
 static enum status find_others(struct node_state *n, const struct conf *conf)
@@ -34,7 +38,8 @@ static enum status find_others(struct node_state *n, const struct conf *conf)
                                         .shards = n->disk->node.shards,
                                         .levels = n->disk->node.levels,
                                         .cluster = n->cluster,
-                                        .restart = broker_restart };
+                                        .restart = broker_restart,
+                                        .waiting = health_set_waiting };
     enum status              st = membership_open(&config, &n->membership);
 
     if (n->membership && !cluster_listen(n->cluster, membership_links(n->membership)))
@@ -42,16 +47,38 @@ static enum status find_others(struct node_state *n, const struct conf *conf)
     return st;
 }
 
-static bool prepare_store(const char *data_dir, const struct conf *conf)
+static void store_path(const char *data_dir, char folder[static FILE_PATH_MAX])
 {
-    char       *folder = NULL;
-    enum status st;
+    (void)snprintf(folder, FILE_PATH_MAX, "%s/store", data_dir);
+}
 
-    if (asprintf(&folder, "%s/store", data_dir) < 0)
-        abort();
-    st = membership_prepare(folder, conf);
-    free(folder);
-    return st == ST_OK;
+bool node_state_expects_peers(const char *data_dir, const struct conf *conf)
+{
+    char folder[FILE_PATH_MAX];
+
+    store_path(data_dir, folder);
+    return membership_is_wanted(folder, conf);
+}
+
+static bool prepare_store(const char *data_dir, const struct conf *conf, bool *is_damaged)
+{
+    char folder[FILE_PATH_MAX];
+
+    store_path(data_dir, folder);
+    if (membership_prepare(folder, conf) != ST_OK)
+        return false;
+    *is_damaged = membership_store_is_damaged(folder);
+    return !*is_damaged;
+}
+
+static bool repair_store(const char *data_dir, const struct conf *conf)
+{
+    struct node_file node = { .shards = (uint16_t)conf->durable.shards, .levels = (uint8_t)conf->durable.shard_levels };
+    char             folder[FILE_PATH_MAX];
+
+    store_path(data_dir, folder);
+    health_set_waiting("its store is damaged: asking the other nodes whether they can replace it");
+    return node_file_open(folder, &node) == ST_OK && membership_repair(folder, conf, node.site);
 }
 
 bool node_state_has_shard(const struct node_state *n, uint16_t shard)
@@ -85,7 +112,7 @@ static enum status take_lost_shards(struct node_state *n)
     return membership_take_all_shards(n->membership);
 }
 
-struct node_state *node_state_open(const char *data_dir, const struct conf *conf)
+static struct node_state *try_open(const char *data_dir, const struct conf *conf, bool *is_damaged)
 {
     struct node_state *n = mem_zalloc(sizeof(*n));
     uint16_t           metadata;
@@ -93,8 +120,8 @@ struct node_state *node_state_open(const char *data_dir, const struct conf *conf
     n->incarnation = (uint32_t)random_u64();
     n->fetch_rate = conf->cluster.link.catch_up_rate;
     n->cluster = cluster_new();
-    if (n->cluster && prepare_store(data_dir, conf))
-        n->disk = durable_store_open(data_dir, &conf->durable, cluster_mailbox(n->cluster));
+    if (n->cluster && prepare_store(data_dir, conf, is_damaged))
+        n->disk = durable_store_open(data_dir, &conf->durable, cluster_mailbox(n->cluster), is_damaged);
     if (!n->disk || find_others(n, conf) != ST_OK)
         goto failed;
     if (n->membership && membership_recovers(n->membership) && take_lost_shards(n) != ST_OK)
@@ -104,6 +131,7 @@ struct node_state *node_state_open(const char *data_dir, const struct conf *conf
     see_what_is_missing(n);
     metadata = n->disk->node.shards;
     n->tables = tables_open(n->disk->state, metadata, n->cluster);
+    *is_damaged = !n->tables;
     if (!n->tables)
         goto failed;
     n->queues = queues_open(n->disk->state, (uint16_t)(metadata + 1), cluster_state_mailbox(n->cluster));
@@ -117,6 +145,16 @@ struct node_state *node_state_open(const char *data_dir, const struct conf *conf
 failed:
     node_state_close(n);
     return NULL;
+}
+
+struct node_state *node_state_open(const char *data_dir, const struct conf *conf)
+{
+    bool               is_damaged = false;
+    struct node_state *n = try_open(data_dir, conf, &is_damaged);
+
+    if (!n && is_damaged && repair_store(data_dir, conf))
+        n = try_open(data_dir, conf, &is_damaged);
+    return n;
 }
 
 /* A majority may be long in coming: that is no failure of this node. */
@@ -143,6 +181,7 @@ enum status node_state_start(struct node_state *n)
                                        .wide_groups = 1,    /* the tables */
                                        .machines = n->machines,
                                        .log = log_store_log(n->disk->log),
+                                       .log_memory = container_memory_share(LOG_MEMORY_PARTS, CLUSTER_LOG_MEMORY),
                                        .applied = n->applied,
                                        .leading = n->leading,
                                        .idle = n->idle,
@@ -173,6 +212,8 @@ enum status node_state_start(struct node_state *n)
         config.voters = membership_voters(n->membership, &config.voter_count);
     }
     st = cluster_start(n->cluster, &config);
+    if (st == ST_CORRUPT && n->membership)
+        membership_report_damage(n->membership, "the log of a group cannot be loaded");
     if (st != ST_OK)
         return st;
     n->started = true;

@@ -45,7 +45,9 @@ struct node_state {
     bool                   started;
 };
 
-/* NULL with the reason logged: damaged, newer than we are, not ours. */
+/* Whether the node of this data folder has, or is to have, other nodes: its start may then take any time. */
+bool node_state_expects_peers(const char *data_dir, const struct conf *conf);
+/* NULL with the reason logged: damaged, newer than we are, not ours. A member of a healthy cluster replaces a damaged store. */
 struct node_state *node_state_open(const char *data_dir, const struct conf *conf);
 /* Returns when the log has been replayed; in a cluster, when this node has found the others and is up to date. ST_AGAIN: not
  * in time; ST_CLOSED: the process was asked to end meanwhile; ST_CORRUPT, ST_INVALID, ST_IO. Logged. */

@@ -15,6 +15,7 @@
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/routing/exclusive_rows.h"
+#include "broker/core/health.h"
 #include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes.h"
@@ -354,6 +355,7 @@ void worker_tick(struct worker *w)
     exclusive_rows_tick(w);
     nodes_tick(w);
     hook_worker_tick(w);
+    health_note_tick(w->index);
 }
 
 static void on_tick(evutil_socket_t fd, short events, void *arg)

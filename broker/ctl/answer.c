@@ -92,3 +92,28 @@ void ctl_answer(const struct ctl_node *node, struct view words, struct buffer *t
     buffer_fini(&reply.text);
     *exit_code = reply.exit_code;
 }
+
+void ctl_answer_starting(const struct ctl_node *node, struct view words, struct view why, struct buffer *text,
+                         int *exit_code)
+{
+    struct ctl_request r = { .node = node };
+    struct ctl_reply   reply = { .exit_code = 0 };
+    bool               asks_state = ctl_request_parse(&r, words.p, words.len) &&
+                      (ctl_words_matched(r.words, r.count, "status") || ctl_words_matched(r.words, r.count, "cluster status"));
+
+    buffer_init(&reply.text);
+    if (asks_state && r.json) {
+        ctl_print_json(&reply, json_pack("{s:s, s:s, s:s, s:s%, s:[], s:[]}", "node", node->name, "version", node->version,
+                                         "status", "starting", "reason", why.p, why.len, "running_nodes", "stopped_nodes"));
+    } else if (asks_state) {
+        buffer_printf(&reply.text, "Node '%s' %s is starting: %.*s\n", node->name, node->version, VIEW_ARG(why));
+    } else {
+        buffer_printf(&reply.text, "Error: the node is starting: %.*s\n", VIEW_ARG(why));
+        reply.exit_code = ctl_words_matched(r.words, r.count, "cluster recover") ? CTL_EXIT_STARTING : 1;
+    }
+    if (r.json)
+        make_json(&reply);
+    buffer_append_view(text, buffer_view(&reply.text));
+    buffer_fini(&reply.text);
+    *exit_code = reply.exit_code;
+}

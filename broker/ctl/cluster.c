@@ -1,5 +1,9 @@
 /* cluster.c - the commands about nodes. */
+#include <stdlib.h>
+
 #include "broker/ctl/command.h"
+
+enum { REMOVAL_S = 30, REMOVAL_WITH_WAIT_S = 600, TIMEOUT_MAX_S = 1000000 };
 
 /* [a,b] of those that run, or do not, in Erlang's way or JSON's. */
 static json_t *names(const json_t *nodes, bool running)
@@ -86,26 +90,64 @@ void ctl_cluster_join(const struct ctl_request *r, struct ctl_reply *reply)
     reply->exit_code = 1;
 }
 
-static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, const char *name, const char *done)
-{
-    enum status st = r->node->remove_node(r->node->broker, name);
+struct removal_options {
+    bool     waits;
+    uint64_t timeout_s;
+};
 
+/* From r->args[first] on. False after an answer. */
+static bool read_removal_options(const struct ctl_request *r, size_t first, struct ctl_reply *reply,
+                                 struct removal_options *out)
+{
+    *out = (struct removal_options){ .waits = false };
+    for (size_t i = first; i < r->arg_count; i++) {
+        char *end = NULL;
+
+        if (strcmp(r->args[i], "--wait") == 0) {
+            out->waits = true;
+            continue;
+        }
+        if (strcmp(r->args[i], "--timeout") == 0 && ++i < r->arg_count)
+            out->timeout_s = strtoull(r->args[i], &end, 10);
+        if (!end || *end || out->timeout_s == 0 || out->timeout_s > TIMEOUT_MAX_S) {
+            ctl_fail(reply, "Error: expected --wait, or --timeout and a number of seconds from 1 to 1000000.");
+            return false;
+        }
+    }
+    if (out->timeout_s == 0)
+        out->timeout_s = out->waits ? REMOVAL_WITH_WAIT_S : REMOVAL_S;
+    return true;
+}
+
+static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, const char *name, size_t first_option,
+                        const char *done)
+{
+    struct removal_options o;
+    struct buffer          why;
+    enum status            st;
+
+    if (!read_removal_options(r, first_option, reply, &o))
+        return;
+    buffer_init(&why);
+    st = r->node->remove_node(r->node->broker, name, o.timeout_s * 1000, o.waits && strcmp(name, r->node->name) == 0, &why);
     if (st == ST_OK) {
         buffer_printf(&reply->text, "%s\n", done);
         ctl_cluster_status(r, reply);
-        return;
+    } else if (st == ST_NOT_FOUND) {
+        ctl_fail(reply, "Error: there is no such node in a cluster of this one");
+    } else {
+        buffer_printf(&reply->text, "Error: the node is not removed: %.*s.\n", VIEW_ARG(buffer_view(&why)));
+        reply->exit_code = 1;
     }
-    buffer_printf(&reply->text, "Error: %s\n",
-                  st == ST_NOT_FOUND ? "there is no such node in a cluster of this one" : status_text(st));
-    reply->exit_code = 1;
+    buffer_fini(&why);
 }
 
 void ctl_cluster_leave(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    remove_node(r, reply, r->node->name, "Leave the cluster successfully.");
+    remove_node(r, reply, r->node->name, 0, "Leave the cluster successfully.");
 }
 
 void ctl_cluster_force_leave(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    remove_node(r, reply, r->args[0], "Remove the node from cluster successfully.");
+    remove_node(r, reply, r->args[0], 1, "Remove the node from cluster successfully.");
 }

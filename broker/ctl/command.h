@@ -8,6 +8,7 @@
 #define CTL_SOCKET      "ctl.sock"
 #define CTL_REQUEST_MAX 4096u
 #define CTL_WORDS_MAX   32u
+#define CTL_EXIT_STARTING 3    /* of `cluster recover` between node and client: the node cannot judge yet */
 
 struct ctl_reply {
     struct buffer text;
@@ -47,6 +48,7 @@ void ctl_cluster_force_leave(const struct ctl_request *r, struct ctl_reply *repl
 
 /* rebalance.c */
 void ctl_rebalance_start(const struct ctl_request *r, struct ctl_reply *reply);
+void ctl_drain(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_rebalance_stop(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_rebalance_status(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_rebalance_node_status(const struct ctl_request *r, struct ctl_reply *reply);

@@ -43,7 +43,9 @@ struct ctl_node {
     json_t *(*stats)(void);       /* { "connections.count": 12, ... } */
     void (*kick)(struct broker *b, struct view client_id);
     json_t *(*nodes)(struct broker *b);
-    enum status (*remove_node)(struct broker *b, const char *name);
+    /* departure_remove_node(), rebalance_drain() */
+    enum status (*remove_node)(struct broker *b, const char *name, uint64_t timeout_ms, bool with_queues, struct buffer *why);
+    bool (*drain)(struct broker *b, const json_t *options, struct buffer *why);
     enum status (*join)(struct broker *b, const char *node);
     bool (*hears_majority)(struct broker *b, struct buffer *how);
     /* As broker/feature/rebalance.h has them. */
@@ -94,6 +96,10 @@ void ctl_socket_remove(const char *data_dir);
 
 /* Runs the command that the words say, each ended by a NUL; appends its text. */
 void ctl_answer(const struct ctl_node *node, struct view words, struct buffer *text, int *exit_code);
+
+/* The same for a node that is still starting, and says `why`: only its name and version are used. */
+void ctl_answer_starting(const struct ctl_node *node, struct view words, struct view why, struct buffer *text,
+                         int *exit_code);
 
 /* Words of EMQX that there is nothing behind: appends a line that says what stands in their place. False: they are not among
  * those. */

@@ -25,6 +25,7 @@ static const struct option {
     { "--sess-evict-rpc-timeout", "sess_evict_rpc_timeout", SECONDS_OR_RATE },
     { "--abs-sess-threshold", "abs_sess_threshold", SECONDS_OR_RATE },
     { "--rel-sess-threshold", "rel_sess_threshold", NUMBER },
+    { "--timeout", "timeout", SECONDS_OR_RATE },
 };
 
 static const struct option *find_option(const char *word)
@@ -137,6 +138,25 @@ void ctl_rebalance_start(const struct ctl_request *r, struct ctl_reply *reply)
     }
     buffer_printf(&reply->text, "%s start error: %s\n", name, failure(st));
     reply->exit_code = 1;
+}
+
+void ctl_drain(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    bool          ignored;
+    json_t       *given = read_options(r, reply, &ignored);
+    struct buffer why;
+
+    if (!given)
+        return;
+    buffer_init(&why);
+    if (r->node->drain(r->node->broker, given, &why)) {
+        buffer_printf(&reply->text, "The node is drained and can be stopped. `ctl rebalance stop` ends the drain.\n");
+    } else {
+        buffer_printf(&reply->text, "Error: the drain is not complete: %.*s\n", VIEW_ARG(buffer_view(&why)));
+        reply->exit_code = 1;
+    }
+    buffer_fini(&why);
+    json_decref(given);
 }
 
 static bool is_at_it(const json_t *status)

@@ -6,11 +6,15 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "broker/ctl/command.h"
+#include "broker/lib/base/clock.h"
+
+enum { RECOVERY_MS = 120000, LOOK_MS = 100 };
 
 static const char warning[] =
     "This node goes on alone, as a new cluster, with what it has. Do it on the node that has most, and only when so "
@@ -24,20 +28,20 @@ static const char warning[] =
     "  The other nodes are refused from now on. To come back, each needs an empty data folder.\n";
 static const char usage[] = "cluster recover [--yes --lose-what-others-have] [--although-others-answer]";
 
-/* False: it belongs to no cluster. */
-static bool is_member(const char *data_dir)
+/* `wanted` ends with a line feed. */
+static bool cluster_file_has(const char *data_dir, const char *wanted)
 {
     char  path[4096], line[256];
     FILE *f;
-    bool  member = false;
+    bool  found = false;
 
     (void)snprintf(path, sizeof(path), "%s/store/cluster", data_dir);
     f = fopen(path, "re");
     while (f && fgets(line, sizeof(line), f))
-        member |= strcmp(line, "state=member\n") == 0;
+        found |= strcmp(line, wanted) == 0;
     if (f)
         (void)fclose(f);
-    return member;
+    return found;
 }
 
 struct options {
@@ -81,15 +85,17 @@ static bool read_options(int count, char *const *words, struct options *out)
     return true;
 }
 
-/* A node that does not run, or waits for the others at its start, has no socket. */
+/* A node that does not run, or waits for the others at its start, cannot say. */
 static bool may_recover(const char *data_dir, ctl_majority_fn *majority, struct buffer *known)
 {
     static char *const question[] = { "cluster", "recover" };
     int                fd = ctl_socket_connect(data_dir);
+    int                code = fd >= 0 ? ctl_ask(fd, ARRAY_LEN(question), question, known) : CTL_EXIT_STARTING;
     bool               lost;
 
-    if (fd >= 0)
-        return ctl_ask(fd, ARRAY_LEN(question), question, known) == 0;
+    if (code != CTL_EXIT_STARTING)
+        return code == 0;
+    buffer_clear(known);
     lost = !majority(data_dir, known);
     buffer_printf(known, "\n");
     return lost;
@@ -113,8 +119,40 @@ static bool others_are_lost(const char *data_dir, ctl_majority_fn *majority)
     return lost;
 }
 
+static bool has_started(const char *data_dir)
+{
+    static char *const question[] = { "broker" };
+    int                fd = ctl_socket_connect(data_dir);
+    struct buffer      answer;
+    bool               started;
+
+    buffer_init(&answer);
+    started = fd >= 0 && ctl_ask(fd, ARRAY_LEN(question), question, &answer) == 0;
+    buffer_fini(&answer);
+    return started;
+}
+
+/* The order goes when the node has restarted, and `recovers` when its metadata group has removed the lost nodes. */
+static int wait_for_recovery(const char *data_dir, const char *order_path)
+{
+    uint64_t until_ms = clock_monotonic_ms() + RECOVERY_MS;
+
+    (void)printf("The node restarts and recovers now.\n");
+    (void)fflush(stdout);
+    while (access(order_path, F_OK) == 0 || cluster_file_has(data_dir, "recovers=1\n") || !has_started(data_dir)) {
+        if (clock_monotonic_ms() >= until_ms) {
+            (void)printf("Error: the node has not recovered within %d s: see its log.\n", RECOVERY_MS / 1000);
+            return 1;
+        }
+        (void)poll(NULL, 0, LOOK_MS);
+    }
+    (void)printf("The node has recovered, and is a cluster of its own.\n");
+    return 0;
+}
+
 static int order(const char *data_dir)
 {
+    bool runs = ctl_client_pid(data_dir) > 0;
     char path[4096];
     int  fd;
 
@@ -125,7 +163,9 @@ static int order(const char *data_dir)
         return 1;
     }
     (void)close(fd);
-    (void)printf("The node restarts and recovers now; if it does not run, when it is started.\n");
+    if (runs)
+        return wait_for_recovery(data_dir, path);
+    (void)printf("The node does not run: it recovers when it is started.\n");
     return 0;
 }
 
@@ -137,7 +177,7 @@ int ctl_recover(const char *data_dir, ctl_majority_fn *majority, int count, char
         (void)printf("Error: %s\n", usage);
         return 1;
     }
-    if (!is_member(data_dir)) {
+    if (!cluster_file_has(data_dir, "state=member\n")) {
         (void)printf("Error: the node of %s belongs to no cluster.\n", data_dir);
         return 1;
     }

@@ -5,6 +5,7 @@
  * its connections with the longest queues until its part of the excess is gone.
  * A session that outlives its connection keeps its queue, within its limits.
  */
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
@@ -20,6 +21,8 @@
 #define WORTH_BYTES (16 * KIB)     /* shorter queues are nobody's fault */
 
 static atomic_size_t excess;       /* bytes above the limit; 0: all is well */
+
+enum { CONTAINER_TICKS = 10 };     /* between two looks at the container's limit */
 
 /* About what is freed when the connection goes. */
 static size_t weight(const struct connection *c)
@@ -86,12 +89,23 @@ static void measure(uint64_t limit)
     atomic_store_explicit(&excess, above, memory_order_relaxed);
 }
 
+/* The rest is for what the allocator does not count: stacks, socket buffers, program code. Thread: worker 0. */
+static uint64_t limit_of_container(void)
+{
+    static uint64_t limit;
+    static unsigned ticks;
+
+    if (ticks++ % CONTAINER_TICKS == 0)
+        limit = container_read("").memory_limit_bytes / 4 * 3;
+    return limit;
+}
+
 static void on_tick(struct worker *w)
 {
     size_t above;
 
     if (w->index == 0)
-        measure(w->conf->memory_guard.limit);
+        measure(w->conf->memory_guard.limit ? w->conf->memory_guard.limit : limit_of_container());
     above = atomic_load_explicit(&excess, memory_order_relaxed);
     if (UNLIKELY(above > 0))
         shed(w, above / w->broker->worker_count + 1);

@@ -13,6 +13,7 @@
  */
 #include "broker/feature/rebalance.h"
 
+#include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
 
@@ -20,18 +21,20 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/node_state.h"
 #include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/peers/node_departure.h"
 #include "broker/core/protocol/redirect.h"
 #include "broker/core/worker.h"
 #include "cluster/tables/tables.h"
 
 #define ROW_PREFIX "rebalance\0"
-enum { LEADERS_S = 15 };
+enum { LEADERS_S = 15, DRAIN_S = 600, DRAIN_LOOK_MS = 25 };
 
 enum state { DISABLED, WAITING, EVICTING, PROHIBITING };
 
@@ -40,6 +43,7 @@ static const char *const state_names[] = { "disabled", "waiting_health_check", "
 static struct {
     pthread_mutex_t lock;
     json_t         *orders;         /* by node; under the lock, as the next */
+    json_t         *drain;          /* this node's own, which goes before a stored one; NULL: none */
     enum state      state;          /* of this node */
     uint64_t        since_ms;       /* it follows its order */
     uint64_t        goal;           /* clients that may stay */
@@ -91,6 +95,12 @@ static void follow(const json_t *order)
              is_evacuation(order) ? "evacuation" : "rebalance");
 }
 
+/* Under the lock. */
+static bool is_drained(struct view node)
+{
+    return rebalance.drain && view_eq_str(node, text_of(rebalance.drain, "coordinator"));
+}
+
 static void on_row(void *arg, struct view key, const struct view *value)
 {
     struct broker *b = arg;
@@ -101,9 +111,9 @@ static void on_row(void *arg, struct view key, const struct view *value)
         return;
     node = view_skip(key, sizeof(ROW_PREFIX) - 1);
     order = value ? json_loadb(value->p, value->len, 0, NULL) : NULL;
-    broker_drain_node(b, node, is_evacuation(order));
     (void)pthread_mutex_lock(&rebalance.lock);
-    if (view_eq_str(node, b->node_name))
+    broker_drain_node(b, node, is_evacuation(order) || is_drained(node));
+    if (view_eq_str(node, b->node_name) && !rebalance.drain)
         follow(order);
     if (order)
         (void)json_object_setn_new(rebalance.orders, node.p, node.len, order);
@@ -118,7 +128,7 @@ static json_t *order_of(const char *node)
     json_t *order;
 
     (void)pthread_mutex_lock(&rebalance.lock);
-    order = json_deep_copy(json_object_get(rebalance.orders, node));
+    order = json_deep_copy(is_drained(view_of(node)) ? rebalance.drain : json_object_get(rebalance.orders, node));
     (void)pthread_mutex_unlock(&rebalance.lock);
     return order;
 }
@@ -178,14 +188,75 @@ enum status rebalance_start(struct broker *b, const char *node, bool evacuation,
     return st;
 }
 
+/* ---- draining ---- */
+
+static void begin_drain(struct broker *b, const json_t *options)
+{
+    json_t *order = json_pack("{s:b, s:s, s:i, s:I}", "evacuation", 1, "coordinator", b->node_name, "wait_health_check", 0,
+                              "initial_connected", (json_int_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT));
+
+    (void)json_object_update_new(order, json_deep_copy(options));
+    (void)pthread_mutex_lock(&rebalance.lock);
+    if (!rebalance.drain) {
+        rebalance.drain = json_incref(order);
+        follow(order);
+        broker_drain_node(b, view_of(b->node_name), true);
+        departure_announce(b, true);
+    }
+    json_decref(order);
+    (void)pthread_mutex_unlock(&rebalance.lock);
+}
+
+/* False: this node is not `node`, or was not being drained. */
+static bool end_drain(struct broker *b, const char *node)
+{
+    const json_t *stored;
+    bool          was_drained;
+
+    (void)pthread_mutex_lock(&rebalance.lock);
+    was_drained = is_drained(view_of(node));
+    if (was_drained) {
+        json_decref(rebalance.drain);
+        rebalance.drain = NULL;
+        stored = json_object_get(rebalance.orders, node);
+        follow(stored);
+        broker_drain_node(b, view_of(node), is_evacuation(stored));
+        departure_announce(b, false);
+    }
+    (void)pthread_mutex_unlock(&rebalance.lock);
+    return was_drained;
+}
+
+static bool wait_for_clients(uint64_t until_ms, struct buffer *why)
+{
+    while (!atomic_load(&rebalance.refuses) || metric_get(METRIC_LIVE_CONNECTIONS_COUNT) > 0) {
+        if (clock_monotonic_ms() >= until_ms || shutdown_is_asked() || !rebalance_is_evacuating()) {
+            buffer_printf(why, "%lld clients are still connected", (long long)metric_get(METRIC_LIVE_CONNECTIONS_COUNT));
+            return false;
+        }
+        (void)poll(NULL, 0, DRAIN_LOOK_MS);
+    }
+    return true;
+}
+
+bool rebalance_drain(struct broker *b, const json_t *options, struct buffer *why)
+{
+    uint64_t until_ms = clock_monotonic_ms() + (uint64_t)number_of(options, "timeout", DRAIN_S) * 1000;
+
+    begin_drain(b, options);
+    return wait_for_clients(until_ms, why) && departure_wait_for_handover(b, until_ms, why) &&
+           departure_wait_for_queues(b, until_ms, why);
+}
+
 enum status rebalance_stop(struct broker *b, const char *node)
 {
+    bool          was_drained = end_drain(b, node);
     json_t       *order = order_of(node);
     struct buffer key;
     enum status   st;
 
     if (!order)
-        return ST_NOT_FOUND;
+        return was_drained ? ST_OK : ST_NOT_FOUND;
     json_decref(order);
     buffer_init(&key);
     st = tables_delete_wait(b->state->tables, TABLES_FEATURES, row_key(node, &key));
@@ -453,5 +524,6 @@ void rebalancing_stop(struct broker *b)
 {
     (void)b;
     json_decref(rebalance.orders);
-    rebalance.orders = NULL;
+    json_decref(rebalance.drain);
+    rebalance.orders = rebalance.drain = NULL;
 }

@@ -13,11 +13,16 @@
 #include "broker/lib/base/status.h"
 
 struct broker;
+struct buffer;
 
 /* `node` does so until rebalance_stop(), also after a restart. evacuation: it is to be empty; else it and the others of
  * options.nodes are balanced. options: borrowed, or NULL. ST_NOT_FOUND: no such node; ST_EXISTS: it is at it already;
  * ST_UNSUPPORTED: there is nowhere to go (no other node, and no redirect_to); else as tables_put_wait(). */
 MUST_USE enum status rebalance_start(struct broker *b, const char *node, bool evacuation, const json_t *options);
+/* An evacuation of this node that is not stored: it ends with the process, or with rebalance_stop(). The node also hands over its
+ * votes. Returns when it has no clients, leadership, needed votes or queued records left. False: not within options.timeout
+ * seconds (600); what is left is appended to `why`, and the drain goes on. */
+MUST_USE bool rebalance_drain(struct broker *b, const json_t *options, struct buffer *why);
 /* ST_NOT_FOUND: it was at nothing. */
 MUST_USE enum status rebalance_stop(struct broker *b, const char *node);
 /* { node, status, process, state, connection_eviction_rate, ..., stats } of a node; { status: disabled }: it does nothing. */

@@ -13,8 +13,7 @@
 #include "cluster/consensus/state_thread.h"
 #include "storage/db/file.h"
 
-/* On a server an eighth of the log's write buffer (log_store.c): what is trimmed before that is full is written once. */
-enum { LOG_MEMORY = 32 * 1024 * 1024, CHECKPOINT_AGE_S = 60, SILENCE_S = 60 };
+enum { CHECKPOINT_AGE_S = 60, SILENCE_S = 60 };
 
 struct cluster {
     struct consensus    *consensus;
@@ -83,7 +82,7 @@ enum status cluster_start(struct cluster *c, const struct cluster_config *config
            .machines = config->machines,
            .log = config->log,
            .state = c->state,
-           .log_memory = config->log_memory ? config->log_memory : LOG_MEMORY,
+           .log_memory = config->log_memory ? config->log_memory : CLUSTER_LOG_MEMORY,
            .checkpoint_age_s = config->checkpoint_age_s ? config->checkpoint_age_s : CHECKPOINT_AGE_S,
            .silence_s = config->silence_s ? config->silence_s : SILENCE_S,
            .silent = config->silent,
@@ -242,6 +241,16 @@ void cluster_wait_known(struct cluster *c, struct proposal *p)
 bool cluster_votes(const struct cluster *c, uint16_t group, uint64_t site)
 {
     return consensus_votes(c->consensus, group, site);
+}
+
+bool cluster_roster(struct cluster *c, uint16_t group, struct cluster_roster *out)
+{
+    return consensus_roster(c->consensus, group, out);
+}
+
+bool cluster_is_damaged(const struct cluster *c)
+{
+    return consensus_is_damaged(c->consensus);
 }
 
 void cluster_add(struct cluster *c, uint16_t group)

@@ -25,6 +25,9 @@ struct cluster;
 struct links;
 struct state_db;
 
+/* On a server an eighth of the log's write buffer (log_store.c): what is trimmed before that is full is written once. */
+enum { CLUSTER_LOG_MEMORY = 32 * 1024 * 1024 };
+
 /* A node of the cluster. */
 struct cluster_site {
     uint64_t site;
@@ -32,6 +35,17 @@ struct cluster_site {
     bool     leaves;    /* its replicas go */
     bool     drains;    /* it leads nothing, as far as others can */
     bool     replicant; /* it has replicas of the wide groups only, and votes in none */
+    bool     absent;    /* it is stopping or unreachable: other cores vote in its place (voters.h) */
+    bool     replaced;  /* it has been absent for so long that other cores copy its shards */
+};
+
+enum { CLUSTER_VOTERS_MAX = 8 };
+
+/* The committed voters of a group, as its leader reports them. */
+struct cluster_roster {
+    uint64_t leader;    /* 0: no connected node leads the group */
+    unsigned count;     /* 0: there is no leader, or a membership change is not committed yet */
+    uint64_t voters[CLUSTER_VOTERS_MAX];
 };
 
 struct cluster_config {
@@ -141,6 +155,11 @@ uint64_t cluster_lease_lapsed_ms(const struct cluster *c, uint16_t group);
 void cluster_wait_known(struct cluster *c, struct proposal *p);
 /* Whether the site votes in the group, as far as this node knew a moment ago. Thread: any. */
 bool cluster_votes(const struct cluster *c, uint16_t group, uint64_t site);
+/* The roster of a group, also of one without a replica here, a moment ago. False: this node does not use the group. With other
+ * nodes only. Thread: any. */
+bool cluster_roster(struct cluster *c, uint16_t group, struct cluster_roster *out);
+/* A peer has shown that the log here lacks entries that this node confirmed. It sends no Raft message any more. Thread: any. */
+bool cluster_is_damaged(const struct cluster *c);
 /*
  * A group comes here while the node runs (consensus_additions.c); both on the state thread:
  *

@@ -54,7 +54,7 @@ static void op_send(void *context, uint16_t group, uint64_t to, struct view fram
 {
     struct consensus *c = context;
 
-    if (c->courier && peers_is_up(c, to) && steward_may_say(c, group, frame))
+    if (c->courier && !consensus_is_damaged(c) && peers_is_up(c, to) && steward_may_say(c, group, frame))
         (void)links_send(c->config.links, to, LANE_CONSENSUS, LINK_RAFT, frame);    /* may be lost */
 }
 

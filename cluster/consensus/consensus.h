@@ -91,6 +91,9 @@ void consensus_kept(struct consensus *c, uint16_t group);
 /* cluster_set_sites(), cluster_votes(). Thread: any. */
 void consensus_set_sites(struct consensus *c, const struct cluster_site *sites, size_t count, bool placed);
 bool consensus_votes(const struct consensus *c, uint16_t group, uint64_t site);
+/* cluster_is_damaged(), cluster_roster(). Thread: any. */
+bool consensus_is_damaged(const struct consensus *c);
+bool consensus_roster(struct consensus *c, uint16_t group, struct cluster_roster *out);
 /* 0: none known a moment ago. Thread: any. */
 uint64_t consensus_leader(const struct consensus *c, uint16_t group);
 /* cluster.h has what these say. Thread: any. */

@@ -7,6 +7,7 @@
 #include <event2/event_struct.h>
 #include <pthread.h>
 
+#include "broker/lib/base/buffer.h"
 #include "cluster/consensus/consensus.h"
 #include "cluster/consensus/holdings.h"
 #include "cluster/consensus/keeping.h"
@@ -16,6 +17,7 @@
 #include "cluster/consensus/voters.h"
 #include "cluster/consensus/whereabouts.h"
 
+struct confirmation;
 struct courier;
 struct leases;
 
@@ -58,6 +60,9 @@ struct member {
     struct keeping    keeping;              /* whether it is here after the next start */
     bool              is_asked;             /* for its vote, while it was not KEPT: steward_may_say() */
     bool              is_silent;            /* likewise: something was held back, and that is logged */
+    struct cluster_roster roster;           /* GUARDED_BY(consensus.lock) */
+    bool              is_used;              /* it has a replica here, or this node proposes to it; set at the start */
+    uint64_t          roster_term;
 };
 
 struct peer_up {
@@ -105,6 +110,9 @@ struct consensus {
     unsigned                probed;         /* groups that are to have answered before clients come */
     struct leases          *leases;         /* consensus_leases.c; until consensus_free() */
     uint64_t                leases_ms;      /* asked last */
+    struct buffer           rosters_sent;   /* consensus_rosters.c: the last report about the groups led here */
+    struct confirmation    *confirmations;  /* consensus_confirmed.c: a list, one for each peer that is away; owned */
+    atomic_bool             is_damaged;     /* cluster_is_damaged(); any thread */
 
     pthread_mutex_t lock;
     pthread_cond_t  changed;
@@ -171,6 +179,23 @@ void post_task(struct consensus *c, struct state_task *task, enum state_task_kin
 
 /* Each tick: has one that was added come as far as its leader? */
 void additions_tick(struct consensus *c);
+
+/* ---- consensus_rosters.c ---- */
+
+/* After the steward's look: reports the groups led here, if they have changed. */
+void rosters_report(struct consensus *c);
+void rosters_receive(struct consensus *c, uint64_t from, struct view message);
+void rosters_peer_up(struct consensus *c, const struct peer_up *peer);
+void rosters_peer_lost(struct consensus *c, uint64_t site);
+
+/* ---- consensus_confirmed.c ---- */
+
+/* Before the groups hear of the loss. */
+void confirmed_peer_lost(struct consensus *c, uint64_t site);
+/* Before any Raft message goes to the peer. */
+void confirmed_peer_up(struct consensus *c, const struct peer_up *peer);
+void confirmed_receive(struct consensus *c, uint64_t from, struct view message);
+void confirmed_end(struct consensus *c);
 
 /* ---- consensus_leases.c ---- */
 

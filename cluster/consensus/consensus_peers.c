@@ -49,6 +49,10 @@ static void open_mail(struct letter *l, void *owner)
         whereabouts_receive(c->whereabouts, m->from, message);
     else if (m->kind == LINK_HOLDINGS)
         holdings_receive(c->holdings, m->from, message);
+    else if (m->kind == LINK_ROSTERS)
+        rosters_receive(c, m->from, message);
+    else if (m->kind == LINK_CONFIRMED)
+        confirmed_receive(c, m->from, message);
     else if (m->kind == LINK_LEASE)
         consensus_receive_lease(c, m->from, message);
     else if (m->kind != LINK_RAFT)
@@ -68,9 +72,10 @@ static void open_mail(struct letter *l, void *owner)
 /* What is not said again is kept until the consensus runs, as news of peers are. */
 static void post_mail(struct consensus *c, enum link_kind kind, uint64_t from, struct view message)
 {
+    bool is_kept = kind == LINK_LEADERS || kind == LINK_HOLDINGS || kind == LINK_ROSTERS || kind == LINK_CONFIRMED;
     struct mail *m;
 
-    if (kind != LINK_LEADERS && kind != LINK_HOLDINGS && !atomic_load_explicit(&c->open, memory_order_acquire))
+    if (!is_kept && !atomic_load_explicit(&c->open, memory_order_acquire))
         return;
     m = mem_alloc(sizeof(*m) + message.len);
     *m = (struct mail){ .letter.open = open_mail, .kind = kind, .from = from, .len = message.len };
@@ -107,6 +112,16 @@ static void on_leaders(void *context, uint64_t from, struct view message)
 static void on_holdings(void *context, uint64_t from, struct view message)
 {
     post_mail(context, LINK_HOLDINGS, from, message);
+}
+
+static void on_rosters(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_ROSTERS, from, message);
+}
+
+static void on_confirmed(void *context, uint64_t from, struct view message)
+{
+    post_mail(context, LINK_CONFIRMED, from, message);
 }
 
 /* ---- who is there ---- */
@@ -163,7 +178,9 @@ static unsigned rank_without(struct consensus *c, uint16_t group, uint64_t lost)
 
 static void lose_peer(struct consensus *c, uint64_t site)
 {
+    confirmed_peer_lost(c, site);
     forget_peer(c, site);
+    rosters_peer_lost(c, site);
     whereabouts_peer(c->whereabouts, site, false);
     holdings_peer_down(c->holdings, site);
     courier_peer_lost(c->courier, site);
@@ -182,6 +199,8 @@ static void gain_peer(struct consensus *c, const struct peer_news *n)
         c->up = mem_realloc(c->up, c->up_room * sizeof(c->up[0]));
     }
     c->up[c->up_count++] = (struct peer_up){ n->site, n->connection, n->feature };
+    confirmed_peer_up(c, &c->up[c->up_count - 1]);
+    rosters_peer_up(c, &c->up[c->up_count - 1]);
     holdings_peer_up(c->holdings, n->site, n->feature >= LINK_FEATURE_HOLDINGS);
     if (n->feature >= LINK_FEATURE_REPLICANTS)
         whereabouts_peer(c->whereabouts, n->site, true);
@@ -228,6 +247,8 @@ void consensus_listen(struct consensus *c, struct links *links)
     links_on(links, LINK_LEASE, on_lease, c);
     links_on(links, LINK_LEADERS, on_leaders, c);
     links_on(links, LINK_HOLDINGS, on_holdings, c);
+    links_on(links, LINK_ROSTERS, on_rosters, c);
+    links_on(links, LINK_CONFIRMED, on_confirmed, c);
     links_watch(links, on_peer, c);
 }
 
@@ -348,6 +369,7 @@ void peers_start(struct consensus *c)
                                                        .context = c });
     c->whereabouts = whereabouts_new(&(struct whereabouts_config){ c->config.groups, wa_send, c });
     c->holdings = holdings_new(&(struct holdings_config){ c->config.groups, ho_send, c });
+    buffer_init(&c->rosters_sent);
     consensus_start_leases(c);
     for (uint16_t i = 0; i < c->config.groups; i++) {
         struct state_machine *sm = c->config.machines[i];
@@ -357,7 +379,8 @@ void peers_start(struct consensus *c)
             courier_handed(c->courier, i, sm->ops->image_index(sm));
             holdings_add(c->holdings, i, false);
         }
-        if (sm || c->config.far)
+        c->members[i].is_used = sm || c->config.far;
+        if (c->members[i].is_used)
             probe(c, i);
     }
     atomic_store_explicit(&c->open, true, memory_order_release);
@@ -372,6 +395,8 @@ void peers_end(struct consensus *c)
     free(c->sites);
     free(c->voters);
     free(c->up);
+    buffer_fini(&c->rosters_sent);
+    confirmed_end(c);
     member_list_fini(&c->group_members);
     c->up = NULL;
     c->up_count = c->up_room = 0;
@@ -380,15 +405,30 @@ void peers_end(struct consensus *c)
     c->voters = NULL;
 }
 
+/* Only voters have an election timer. Other replicas would name their last leader for ever, so that leader must be connected
+ * and still claim the group. */
+static uint64_t live_leader(const struct consensus *c, uint16_t group)
+{
+    const struct group   *g = c->members[group].group;
+    uint64_t              claimed = whereabouts_of(c->whereabouts, group).leader;
+    const struct peer_up *peer;
+
+    if (!is_served(c, group))
+        return claimed;
+    if (group_is_voter(g) || group_leader(g) == c->config.site)
+        return group_leader(g);
+    peer = peers_find(c, group_leader(g));
+    return peer && peer->feature < LINK_FEATURE_REPLICANTS ? peer->site : claimed;
+}
+
 static void note_state(struct consensus *c)
 {
     uint64_t applied = 0;
 
     for (uint16_t i = 0; i < c->config.groups; i++) {
         const struct group *g = c->members[i].group;
-        uint64_t            leader = is_served(c, i) ? group_leader(g) : whereabouts_of(c->whereabouts, i).leader;
 
-        atomic_store_explicit(&c->members[i].leader, leader, memory_order_relaxed);
+        atomic_store_explicit(&c->members[i].leader, live_leader(c, i), memory_order_relaxed);
         if (g && !is_own_group(c, i))
             applied += group_applied_index(g);
     }
@@ -406,6 +446,7 @@ void peers_tick(struct consensus *c, uint64_t now_ms)
         return;
     c->steward_ms = now_ms;
     steward_look(c);
+    rosters_report(c);
 }
 
 uint64_t consensus_seen(const struct consensus *c, uint16_t group)

@@ -51,8 +51,7 @@ static void open_sites(struct letter *l, void *owner)
     free(c->voters);
     c->voters = s->placed ? mem_zalloc((groups + 1u) * sizeof(c->voters[0])) : NULL;
     if (s->placed)
-        voters_place(s->sites, s->count, groups, voters_wide(c->config.replicas, groups, c->config.wide_groups),
-                     c->voters);
+        voters_place_for_replicas(s->sites, s->count, groups, c->config.wide_groups, c->config.replicas, c->voters);
     note_placed(c, groups);
     free(c->sites);
     c->site_count = s->count;
@@ -124,6 +123,13 @@ static bool drains(const struct consensus *c, uint64_t site)
     const struct cluster_site *s = voters_site(c->sites, c->site_count, site);
 
     return s && s->drains;
+}
+
+static bool is_absent(const struct consensus *c, uint64_t site)
+{
+    const struct cluster_site *s = voters_site(c->sites, c->site_count, site);
+
+    return s && s->absent;
 }
 
 static enum holding holding_of(const struct consensus *c, uint16_t group, uint64_t site)
@@ -313,6 +319,8 @@ static bool is_to_keep(struct consensus *c, uint16_t group)
         return c->members[group].group != NULL;
     if (is_vote_missing(&c->members[group]))
         return true;
+    if (is_absent(c, c->config.site) && keeping_state(&c->members[group].keeping) == KEEPING_KEPT)
+        return true;    /* it is placed again when it is back */
     member_list_read(&c->group_members, consensus_members, c, group);
     for (unsigned i = 0; i < placed->count; i++) {
         if (!is_voter(members->items, members->count, placed->sites[i]))

@@ -61,9 +61,9 @@ static struct candidate *next_voter(const struct placing *p, struct candidate *c
         unsigned          n = neighbours(c->site, voters, count);
         bool              full = c->votes >= p->most_votes, best_full = best && best->votes >= p->most_votes;
 
-        if (has_voted(c, voters, count))
+        if (has_voted(c, voters, count) || (best && c->site->absent > best->site->absent))
             continue;
-        if (!best || n < best_neighbours ||
+        if (!best || c->site->absent < best->site->absent || n < best_neighbours ||
             (n == best_neighbours && (full < best_full || (full == best_full && c->weight > best->weight)))) {
             best = c;
             best_neighbours = n;
@@ -140,7 +140,7 @@ static unsigned share(size_t of, size_t among)
 void voters_place(const struct cluster_site *sites, size_t count, uint16_t groups, uint16_t wide, struct voters *out)
 {
     struct placing p = { .candidates = mem_zalloc((count + 1) * sizeof(*p.candidates)) };
-    size_t         leading = 0;
+    size_t         leading = 0, present = 0;
     unsigned       few, many;
 
     for (size_t i = 0; i < count; i++) {
@@ -148,15 +148,51 @@ void voters_place(const struct cluster_site *sites, size_t count, uint16_t group
             continue;
         p.candidates[p.count++].site = &sites[i];
         leading += !sites[i].drains;
+        present += !sites[i].absent;
     }
     qsort(p.candidates, p.count, sizeof(*p.candidates), by_site);
     few = (unsigned)min_size(p.count, VOTERS_FEW);
-    many = p.count >= VOTERS_MANY ? VOTERS_MANY : few;
-    p.most_votes = p.count ? share(((size_t)groups * few * 9 + 7) / 8, p.count) : 0;    /* an eighth more than its share */
+    many = present >= VOTERS_MANY ? VOTERS_MANY : few;
+    present = present ? present : p.count;
+    p.most_votes = present ? share(((size_t)groups * few * 9 + 7) / 8, present) : 0;    /* an eighth more than its share */
     p.most_leads = leading ? share(groups, leading) : 0;
     for (uint16_t i = 0; i < groups; i++)
         place_group(&p, i, i < groups - wide ? few : many, &out[i]);
     free(p.candidates);
+}
+
+static bool has_present_majority(const struct voters *v, const struct cluster_site *sites, size_t count)
+{
+    unsigned present = 0;
+
+    for (unsigned i = 0; i < v->count; i++)
+        present += !voters_site(sites, count, v->sites[i])->absent;
+    return present > v->count / 2;
+}
+
+void voters_place_for_replicas(const struct cluster_site *sites, size_t count, uint16_t groups, uint16_t tables,
+                               unsigned replicas, struct voters *out)
+{
+    uint16_t             wide = voters_wide(replicas, groups, tables);
+    struct cluster_site *expected;
+    struct voters       *unmoved;
+
+    voters_place(sites, count, groups, wide, out);
+    if (replicas == 0)
+        return;
+    expected = mem_alloc((count + 1) * sizeof(*expected));
+    unmoved = mem_zalloc((groups + 1u) * sizeof(*unmoved));
+    for (size_t i = 0; i < count; i++) {
+        expected[i] = sites[i];
+        expected[i].absent = sites[i].replaced;
+    }
+    voters_place(expected, count, groups, wide, unmoved);
+    for (uint16_t g = 0; g < groups - tables; g++) {
+        if (has_present_majority(&unmoved[g], sites, count) || !has_present_majority(&out[g], sites, count))
+            out[g] = unmoved[g];
+    }
+    free(expected);
+    free(unmoved);
 }
 
 bool voters_have(const struct voters *v, uint64_t site)
@@ -298,6 +334,10 @@ bool voters_next(const struct voters_view *v, const struct group_member *members
     if (bring_in_any(v, members, count, false, step, site))
         return true;
     for (unsigned i = 0; v->placed && i < v->placed->count; i++) {
+        const struct cluster_site *s = site_of(v, v->placed->sites[i]);
+
+        if (s && s->absent && voters >= wanted)    /* a fourth voter that then stops could cost the majority */
+            continue;
         *site = v->placed->sites[i];
         if (bring_in(v, voters_member(members, count, *site), *site, true, step))
             return true;

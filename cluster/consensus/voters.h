@@ -9,6 +9,9 @@
  * a group are spread over zones, so that the others are a majority when one is lost; and nobody votes in many more
  * groups than others do.
  *
+ * An absent site is chosen only where the others are too few for three voters. Its votes therefore move while the groups still
+ * have a majority, and return when the site does.
+ *
  * All nodes find the same, since nothing but the sites counts. So this never changes without a new LINK_FEATURE: nodes
  * that disagree would hand groups to and fro.
  *
@@ -34,6 +37,12 @@ static inline uint16_t voters_wide(uint64_t replicas, uint16_t groups, uint16_t 
 {
     return replicas == VOTERS_MANY ? groups : tables;
 }
+
+/* The placement of a cluster with this durable.replicas, whose last `tables` groups every core runs. Where a new voter would have
+ * to copy a shard first, an absent site keeps its vote until it is `replaced`, or until the shard's other voters are no
+ * majority: a restart of one node copies nothing. */
+void voters_place_for_replicas(const struct cluster_site *sites, size_t count, uint16_t groups, uint16_t tables,
+                               unsigned replicas, struct voters *out);
 
 bool voters_have(const struct voters *v, uint64_t site);
 

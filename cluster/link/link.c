@@ -326,7 +326,11 @@ static const char *tls_failure(const struct link *l)
 {
     long verify = SSL_get_verify_result(l->ssl);
 
-    return verify != X509_V_OK ? X509_verify_cert_error_string(verify) : "the TLS handshake failed";
+    if (verify != X509_V_OK)
+        return X509_verify_cert_error_string(verify);
+    return SSL_get_certificate(l->ssl) ? "the TLS handshake failed"
+                                       : "the TLS handshake failed: node.cookie and cluster.name must be the same on "
+                                         "all nodes, and either all or none of them must have link certificates";
 }
 
 static bool connected(struct link *l)

@@ -2,13 +2,18 @@
 #include "cluster/link/link_tls.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "broker/lib/base/buffer.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "cluster/link/link_psk.h"
 #include "cluster/link/links.h"
 
 enum { FILES = 3 };
@@ -17,6 +22,8 @@ struct link_tls {
     SSL_CTX        *ctx;
     char           *files[FILES];      /* authorities, certificate, key */
     char           *password;
+    char           *peer_name;         /* "": none */
+    struct link_psk *psk;              /* NULL: certificates are used */
     struct timespec changed[FILES];
 };
 
@@ -31,17 +38,75 @@ static int give_password(char *buf, int size, int writing, void *password)
     return (int)len;
 }
 
+static void append_names(struct buffer *out, X509 *certificate)
+{
+    GENERAL_NAMES *names = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
+    char           text[INET6_ADDRSTRLEN];
+
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+        const char         *separator = buffer_len(out) ? "," : "";
+
+        if (name->type == GEN_DNS)
+            buffer_printf(out, "%s%.*s", separator, name->d.dNSName->length, (const char *)name->d.dNSName->data);
+        else if (name->type == GEN_IPADD && (name->d.ip->length == 4 || name->d.ip->length == 16) &&
+                 inet_ntop(name->d.ip->length == 4 ? AF_INET : AF_INET6, name->d.ip->data, text, sizeof(text)))
+            buffer_printf(out, "%s%s", separator, text);
+    }
+    GENERAL_NAMES_free(names);
+}
+
+/* Changes no verdict. */
+static int log_name_mismatch(int verified, X509_STORE_CTX *store)
+{
+    int                error = X509_STORE_CTX_get_error(store);
+    X509_VERIFY_PARAM *wanted = X509_STORE_CTX_get0_param(store);
+    struct buffer      names;
+    char              *address;
+
+    if (verified || (error != X509_V_ERR_HOSTNAME_MISMATCH && error != X509_V_ERR_IP_ADDRESS_MISMATCH))
+        return verified;
+    address = error == X509_V_ERR_IP_ADDRESS_MISMATCH ? X509_VERIFY_PARAM_get1_ip_asc(wanted) : NULL;
+    buffer_init(&names);
+    append_names(&names, X509_STORE_CTX_get0_cert(store));
+    log_limited(LOG_WARN, NULL,
+                "cluster_peer_name_mismatch expected=%s presented=\"%.*s\" "
+                "hint=\"set cluster.link.ssl_options.peer_name to a name that all node certificates contain\"",
+                address ? address : X509_VERIFY_PARAM_get0_host(wanted, 0), VIEW_ARG(buffer_view(&names)));
+    buffer_fini(&names);
+    OPENSSL_free(address);
+    return verified;
+}
+
+static bool configure_protocol(SSL_CTX *ctx)
+{
+    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, log_name_mismatch);
+    (void)SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
+    (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
+    (void)SSL_CTX_set_num_tickets(ctx, 0);
+    return SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1;
+}
+
 static bool configure(const struct link_tls *t, SSL_CTX *ctx)
 {
     SSL_CTX_set_default_passwd_cb(ctx, give_password);
     SSL_CTX_set_default_passwd_cb_userdata(ctx, t->password);
-    SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    (void)SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
-    (void)SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
-    (void)SSL_CTX_set_num_tickets(ctx, 0);
-    return SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1 && SSL_CTX_load_verify_file(ctx, t->files[0]) == 1 &&
+    return configure_protocol(ctx) && SSL_CTX_load_verify_file(ctx, t->files[0]) == 1 &&
            SSL_CTX_use_certificate_chain_file(ctx, t->files[1]) == 1 &&
            SSL_CTX_use_PrivateKey_file(ctx, t->files[2], SSL_FILETYPE_PEM) == 1 && SSL_CTX_check_private_key(ctx) == 1;
+}
+
+/* OpenSSL says only "system lib" about a file that it cannot open. */
+static void name_unreadable_file(const struct link_tls *t, char *reason, size_t size)
+{
+    static const char *const settings[FILES] = { "cacertfile", "certfile", "keyfile" };
+
+    for (unsigned i = 0; i < FILES; i++) {
+        if (access(t->files[i], R_OK) != 0) {
+            (void)snprintf(reason, size, "cluster.link.ssl_options.%s: %s", settings[i], strerror(errno));
+            return;
+        }
+    }
 }
 
 static SSL_CTX *read_files(const struct link_tls *t)
@@ -54,6 +119,7 @@ static SSL_CTX *read_files(const struct link_tls *t)
         return ctx;
     ERR_error_string_n(ERR_peek_last_error(), reason, sizeof(reason));
     ERR_clear_error();
+    name_unreadable_file(t, reason, sizeof(reason));
     log_error(NULL, "cluster_certificates_unusable cacertfile=%s certfile=%s keyfile=%s reason=\"%s\"", t->files[0],
               t->files[1], t->files[2], reason);
     SSL_CTX_free(ctx);
@@ -76,6 +142,19 @@ static bool look_at_files(struct link_tls *t)
     return newer;
 }
 
+/* The context trusts no CA and has no certificate, so a handshake without the key fails on both sides. */
+static SSL_CTX *use_cookie(struct link_tls *t, const struct links_config *c)
+{
+    SSL_CTX *ctx = SSL_CTX_new(TLS_method());
+
+    if (ctx && configure_protocol(ctx))
+        t->psk = link_psk_new(ctx, c->cookie, c->cluster_name ? c->cluster_name : "");
+    if (t->psk)
+        return ctx;
+    SSL_CTX_free(ctx);
+    return NULL;
+}
+
 enum status link_tls_new(const struct links_config *c, struct link_tls **out)
 {
     struct link_tls *t = mem_zalloc(sizeof(*t));
@@ -85,7 +164,8 @@ enum status link_tls_new(const struct links_config *c, struct link_tls **out)
     t->files[2] = mem_strdup(c->keyfile ? c->keyfile : "");
     t->password = mem_strdup(c->password ? c->password : "");
     (void)look_at_files(t);
-    t->ctx = read_files(t);
+    t->peer_name = mem_strdup(c->peer_name ? c->peer_name : "");
+    t->ctx = c->cookie ? use_cookie(t, c) : read_files(t);
     if (!t->ctx) {
         link_tls_free(t);
         return ST_INVALID;
@@ -102,12 +182,14 @@ void link_tls_free(struct link_tls *t)
     for (unsigned i = 0; i < FILES; i++)
         free(t->files[i]);
     free(t->password);
+    free(t->peer_name);
+    link_psk_free(t->psk);
     free(t);
 }
 
 void link_tls_refresh(struct link_tls *t)
 {
-    SSL_CTX *ctx = look_at_files(t) ? read_files(t) : NULL;
+    SSL_CTX *ctx = !t->psk && look_at_files(t) ? read_files(t) : NULL;
 
     if (!ctx)
         return;
@@ -116,18 +198,27 @@ void link_tls_refresh(struct link_tls *t)
     log_info(NULL, "cluster_certificates_read certfile=%s", t->files[1]);
 }
 
-SSL *link_tls_ssl(struct link_tls *t, const char *host)
+SSL *link_tls_ssl(struct link_tls *t, const char *host, bool or_below)
 {
-    SSL           *ssl = SSL_new(t->ctx);
-    unsigned char  address[16];
+    SSL          *ssl = SSL_new(t->ctx);
+    unsigned char address[16];
+    char          below[512];
 
-    if (!ssl || !host)
+    if (ssl && t->psk && !host)    /* OpenSSL accepts no key where it is to ask for a certificate */
+        SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);
+    if (*t->peer_name) {
+        host = t->peer_name;
+        or_below = false;
+    }
+    if (!ssl || !host || t->psk)
         return ssl;
     if (inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1) {
         (void)X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host);
     } else {
         (void)SSL_set1_host(ssl, host);
         (void)SSL_set_tlsext_host_name(ssl, host);
+        if (or_below && snprintf(below, sizeof(below), ".%s", host) < (int)sizeof(below))
+            (void)SSL_add1_host(ssl, below);
     }
     return ssl;
 }

@@ -13,7 +13,10 @@
 #include "broker/lib/base/metrics.h"
 #include "cluster/link/links_parts.h"
 
-enum { REFRESH_MS = 3000 };    /* certificates are looked at */
+enum {
+    REFRESH_MS = 3000,    /* certificates are looked at */
+    FOREIGN_MS = 30000,
+};
 
 /* ---- sending ---- */
 
@@ -186,6 +189,25 @@ unsigned links_silent(struct links *l)
     return coming + atomic_load_explicit(&l->silent, memory_order_acquire);
 }
 
+void links_silent_addresses(struct links *l, struct buffer *out)
+{
+    (void)pthread_mutex_lock(&l->lock);
+    buffer_append_view(out, buffer_view(&l->silent_addresses));
+    (void)pthread_mutex_unlock(&l->lock);
+}
+
+bool links_foreign_peer(struct links *l, struct buffer *out)
+{
+    bool recent;
+
+    (void)pthread_mutex_lock(&l->lock);
+    recent = l->foreign_ms && clock_monotonic_ms() - l->foreign_ms < FOREIGN_MS;
+    if (recent)
+        buffer_printf(out, "%s", l->foreign_address);
+    (void)pthread_mutex_unlock(&l->lock);
+    return recent;
+}
+
 /* What this node says from now on. */
 struct hello_letter {
     struct letter letter;
@@ -302,6 +324,7 @@ struct links *links_new(void)
     l->listening = -1;
     list_init(&l->targets);
     list_init(&l->contacts);
+    buffer_init(&l->silent_addresses);
     l->base = event_base_new();
     if (!l->base || !mailbox_init(&l->mailbox)) {
         if (l->base)
@@ -341,6 +364,7 @@ static void keep_config(struct links *l, const struct links_config *c)
     l->config.host = own_text(c->host);
     l->config.advertise = own_text(c->advertise);
     l->config.cacertfile = l->config.certfile = l->config.keyfile = l->config.password = NULL;    /* link_tls has them */
+    l->config.peer_name = l->config.cookie = NULL;
     l->hello = (struct link_hello){ .protocol = LINK_PROTOCOL,
                                     .feature = c->feature ? c->feature : LINK_FEATURE,
                                     .feature_oldest = c->feature_oldest ? c->feature_oldest : LINK_FEATURE_OLDEST,
@@ -403,6 +427,7 @@ void links_free(struct links *l)
     event_base_free(l->base);
     mailbox_fini(&l->mailbox);
     link_tls_free(l->tls);
+    buffer_fini(&l->silent_addresses);
     (void)pthread_mutex_destroy(&l->lock);
     free((char *)(uintptr_t)l->config.cluster_name);
     free((char *)(uintptr_t)l->config.name);

@@ -30,6 +30,7 @@
 #include "broker/lib/base/status.h"
 #include "broker/lib/base/view.h"
 
+struct buffer;
 struct links;
 
 /* In order of urgency. */
@@ -64,6 +65,8 @@ enum link_kind {
     LINK_FAR_PUSHES = 21,
     LINK_SESSION_TAKEN = 20,    /* broker/core/durable/session/session_far.h */
     LINK_HOLDINGS = 22,     /* cluster/consensus/holdings.h */
+    LINK_ROSTERS = 30,      /* cluster/consensus/consensus_rosters.c */
+    LINK_CONFIRMED = 31,    /* cluster/consensus/consensus_confirmed.c */
     LINK_KINDS = 32,
 };
 
@@ -105,6 +108,8 @@ struct links_config {
     const char *certfile;
     const char *keyfile;
     const char *password;         /* of the key; "" */
+    const char *peer_name;        /* what every peer's certificate must name; NULL or "": see links_add_address() */
+    const char *cookie;           /* not NULL: TLS with a key derived from it, and no certificates */
     uint16_t    feature;          /* 0: LINK_FEATURE; tests have others */
     uint16_t    feature_oldest;   /* 0: LINK_FEATURE_OLDEST */
     unsigned    silent_ms;        /* without a heartbeat: the connection is given up; 0: 3000; tests have more */
@@ -113,7 +118,7 @@ struct links_config {
 /* What this build can do, and what it must find. A row for each in cluster-protocol.md; the newest is the most that
  * cluster.link.feature_level takes (conf/schema/cluster.def). */
 enum {
-    LINK_FEATURE = 10,
+    LINK_FEATURE = 11,
     LINK_FEATURE_OLDEST = 1,
     LINK_FEATURE_LEASES = 3,
     LINK_FEATURE_YIELDS = 4,
@@ -129,6 +134,8 @@ enum {
     LINK_FEATURE_TELLS_GROUPS = 10,
     LINK_FEATURE_HOLDINGS = 10,
     LINK_FEATURE_DELTAS = 10,
+    LINK_FEATURE_ABSENCES = 11,
+    LINK_FEATURE_ROSTERS = 11,
 };
 
 /* NULL: no event loop to be had. */
@@ -142,12 +149,16 @@ MUST_USE enum status links_start(struct links *l, const struct links_config *con
 void links_stop(struct links *l);
 void links_free(struct links *l);    /* NULL does nothing */
 
-/* Another node listens there: it is dialled until this node or it ends. One that is known already, or is this node,
- * does no harm. `name`: what its certificate must say; NULL: the host. */
+/* Another node listens there. The address is dialled until it has been neither added nor connected for a minute. One that is
+ * known already, or is this node, does no harm. `name`: its certificate must have this name or one below it; NULL: the host. */
 void links_add_address(struct links *l, const char *host_port, const char *name);
 /* For a node that belongs to no cluster yet: at how many of those addresses nobody has answered who is up, and is not this node. Who is
  * gone in links_each_up() is counted here from then on. */
 unsigned links_silent(struct links *l);
+/* Appends the addresses at which no node is connected, each followed by a NUL. */
+void links_silent_addresses(struct links *l, struct buffer *out);
+/* Appends the address of a node of another cluster that answered or called within the last 30 s. False: there was none. */
+bool links_foreign_peer(struct links *l, struct buffer *out);
 /* Every node of the cluster has this level: who has less is refused from now on, since the logs may hold what it would not
  * understand. */
 void links_set_level(struct links *l, uint16_t level);

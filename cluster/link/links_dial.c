@@ -18,6 +18,7 @@
 enum {
     RETRY_MS = 100,           /* doubled each time, */
     RETRY_MAX_MS = 5000,      /* up to this */
+    FORGET_MS = 60000,        /* pods come back at other addresses */
     UNSENT_BYTES = 128 * 1024,    /* in the kernel at most: what is urgent waits behind it */
 };
 
@@ -79,7 +80,7 @@ static void on_accept(evutil_socket_t fd, short events, void *arg)
         }
         prepare_socket(client);
         if (l->tls)
-            ssl = link_tls_ssl(l->tls, NULL);
+            ssl = link_tls_ssl(l->tls, NULL, false);
         if (l->tls && !ssl)
             (void)close(client);
         else
@@ -202,7 +203,7 @@ static void dial(struct links *l, struct target *t, const struct resolution *r)
         return;
     }
     if (l->tls)
-        ssl = link_tls_ssl(l->tls, t->name);
+        ssl = link_tls_ssl(l->tls, t->name, strcmp(t->name, t->host) != 0);
     contact_new(l, fd, ssl, t);
 }
 
@@ -258,6 +259,9 @@ void target_add(struct links *l, const char *address, const char *name)
         t = NODE_OWNER(n, struct target, link_in_all);
         if (strcmp(t->address, address) == 0) {
             t->next_ms = 0;    /* it has just been heard of */
+            t->wanted_ms = clock_monotonic_ms();
+            if (*name)
+                (void)snprintf(t->name, sizeof(t->name), "%s", name);
             targets_tick(l, clock_monotonic_ms());
             return;
         }
@@ -270,6 +274,7 @@ void target_add(struct links *l, const char *address, const char *name)
         return;
     }
     (void)snprintf(t->name, sizeof(t->name), "%s", *name ? name : t->host);
+    t->wanted_ms = clock_monotonic_ms();
     list_push_back(&l->targets, &t->link_in_all);
     targets_tick(l, clock_monotonic_ms());
 }
@@ -284,22 +289,47 @@ void targets_reached(struct links *l, uint64_t site)
     }
 }
 
+static bool has_answered(struct links *l, const struct target *t)
+{
+    return t->is_self || (t->site && contact_up(l, t->site));
+}
+
+static void forget_unwanted(struct links *l, uint64_t now_ms)
+{
+    LIST_FOREACH(n, &l->targets) {
+        struct target *t = NODE_OWNER(n, struct target, link_in_all);
+
+        if (has_answered(l, t)) {
+            t->wanted_ms = now_ms;
+        } else if (!t->contact && !t->resolving && now_ms > t->wanted_ms + FORGET_MS) {
+            list_remove(&t->link_in_all);
+            free(t);
+        }
+    }
+}
+
 static void count_silent(struct links *l)
 {
     unsigned silent = 0;
 
+    (void)pthread_mutex_lock(&l->lock);
+    buffer_clear(&l->silent_addresses);
     LIST_FOREACH(n, &l->targets) {
         const struct target *t = NODE_OWNER(n, struct target, link_in_all);
 
-        silent += !t->is_self && !(t->site && contact_up(l, t->site));
+        if (has_answered(l, t))
+            continue;
+        silent++;
+        buffer_append(&l->silent_addresses, t->address, strlen(t->address) + 1);
     }
+    (void)pthread_mutex_unlock(&l->lock);
     atomic_store_explicit(&l->silent, silent, memory_order_release);
 }
 
 void targets_tick(struct links *l, uint64_t now_ms)
 {
-    if (!l->hello.cluster)
-        count_silent(l);
+    forget_unwanted(l, now_ms);
+    count_silent(l);
     LIST_FOREACH(n, &l->targets) {
         struct target *t = NODE_OWNER(n, struct target, link_in_all);
 

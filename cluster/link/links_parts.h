@@ -36,6 +36,7 @@ struct contact {
     struct link_hello hello;            /* site 0: nothing heard yet */
     uint64_t          number;           /* of the connection; 0: not up. Under the lock, as the next */
     size_t            waiting[LINK_LANES];    /* bytes handed to links_send() and not sent */
+    char              remote[64];       /* IP address of a connection from outside */
     uint64_t          since_ms;
     uint64_t          heard_ms;
     unsigned          round_trip_us;    /* under the lock, as the next */
@@ -56,6 +57,7 @@ struct target {
     struct contact *contact;
     unsigned        failures;           /* since it last went well */
     uint64_t        next_ms;            /* not dialled before */
+    uint64_t        wanted_ms;          /* when it was last added, or its node last connected */
 };
 
 struct watcher {
@@ -99,6 +101,9 @@ struct links {
     atomic_size_t       forwarding;     /* bytes of LANE_FORWARD that wait; any thread */
     pthread_mutex_t     lock;
     struct list         contacts;       /* changed by "links" under the lock, read by others under it */
+    struct buffer       silent_addresses;    /* links_silent_addresses(); under the lock, as the next two */
+    uint64_t            foreign_ms;     /* links_foreign_peer(); 0: never */
+    char                foreign_address[LINK_ADDRESS_MAX + 1];
 };
 
 /* A message of links_send() was sent, or never will be. */

@@ -1,6 +1,8 @@
 /* links_peers.c - who is at the other end: hello, heartbeats, loss. */
 #include <event2/event.h>
 #include <inttypes.h>
+#include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
@@ -63,11 +65,24 @@ static void say_time(struct contact *c, enum link_word word, uint64_t asked_us)
     buffer_fini(&b);
 }
 
+static void note_foreign_peer(const struct contact *c)
+{
+    struct links *l = c->all;
+
+    if (!l->hello.cluster || !c->hello.cluster || l->hello.cluster == c->hello.cluster)
+        return;
+    (void)pthread_mutex_lock(&l->lock);
+    l->foreign_ms = clock_monotonic_ms();
+    memcpy(l->foreign_address, c->hello.address, sizeof(l->foreign_address));
+    (void)pthread_mutex_unlock(&l->lock);
+}
+
 static void refuse(struct contact *c, const char *reason)
 {
     struct buffer b;
     uint8_t       first = WORD_REFUSE;
 
+    note_foreign_peer(c);
     metric_inc(METRIC_CLUSTER_LINKS_REFUSED);
     log_limited(LOG_WARN, NULL, "cluster_peer_refused name=%s address=%s site=%016" PRIx64 " reason=\"%s\"",
                 c->hello.name, c->hello.address, c->hello.site, reason);
@@ -380,7 +395,7 @@ static void on_lost(struct link *link, const char *reason)
     if (c->target)
         target_left(c->target, reason, known || was_up);
     else if (!was_up && *reason && !c->hello.site)    /* a scanner, or wrong certificates */
-        log_limited(LOG_WARN, NULL, "cluster_connection_failed reason=\"%s\"", reason);
+        log_limited(LOG_WARN, NULL, "cluster_connection_failed peer=%s reason=\"%s\"", c->remote, reason);
     forget(c);
 }
 
@@ -398,6 +413,16 @@ bool contacts_have_room(const struct links *l)
     return strangers < STRANGERS_MAX;
 }
 
+static void note_remote(struct contact *c, int fd)
+{
+    struct sockaddr_storage a;
+    socklen_t               size = sizeof(a);
+
+    if (getpeername(fd, (struct sockaddr *)&a, &size) != 0 ||
+        getnameinfo((struct sockaddr *)&a, size, c->remote, sizeof(c->remote), NULL, 0, NI_NUMERICHOST) != 0)
+        (void)snprintf(c->remote, sizeof(c->remote), "unknown");
+}
+
 void contact_new(struct links *l, int fd, SSL *ssl, struct target *t)
 {
     struct contact *c = mem_zalloc(sizeof(*c));
@@ -407,6 +432,8 @@ void contact_new(struct links *l, int fd, SSL *ssl, struct target *t)
     c->since_ms = clock_monotonic_ms();
     if (t)
         t->contact = c;
+    else
+        note_remote(c, fd);
     c->link = link_new(l->base, fd, ssl, t != NULL, &link_ops, c);
     (void)pthread_mutex_lock(&l->lock);
     list_push_back(&l->contacts, &c->link_in_all);

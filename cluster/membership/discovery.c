@@ -7,6 +7,8 @@
 #include <netinet/in.h>
 #include <resolv.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/lib/base/log.h"
 
@@ -124,6 +126,33 @@ unsigned discovery_expects(const struct conf_cluster *c)
     if (c->bootstrap_expect)
         return c->bootstrap_expect;
     return c->discovery_strategy == CONF_DISCOVERY_STATIC ? (unsigned)c->static_nodes.seeds.count : NODES_OF_A_SERVICE;
+}
+
+/* "emqx-2" or "emqx-2.anything". The random suffix of a Deployment's pod has five characters. */
+static bool ordinal_in(const char *host, unsigned *ordinal)
+{
+    size_t end = strcspn(host, "."), start = end;
+
+    while (start > 0 && host[start - 1] >= '0' && host[start - 1] <= '9')
+        start--;
+    if (start < 2 || start == end || end - start > 4 || host[start - 1] != '-' || strspn(host, "0123456789-") == end)
+        return false;
+    *ordinal = (unsigned)strtoul(host + start, NULL, 10);
+    return true;
+}
+
+bool discovery_ordinal(const struct conf *conf, unsigned *ordinal)
+{
+    const struct conf_cluster *c = &conf->cluster;
+    const char                *at = strchr(conf->node.name, '@');
+    bool                       by_dns = c->discovery_strategy == CONF_DISCOVERY_DNS;
+    bool                       by_k8s = c->discovery_strategy == CONF_DISCOVERY_K8S;
+    char                       hostname[256] = "";
+
+    if ((by_dns || by_k8s) && at && strstr(at, ".svc"))
+        return ordinal_in(at + 1, ordinal);
+    return (by_k8s || (by_dns && strstr(c->dns.name, ".svc"))) && gethostname(hostname, sizeof(hostname) - 1) == 0 &&
+           ordinal_in(hostname, ordinal);
 }
 
 bool discovery_is_wanted(const struct conf_cluster *c)

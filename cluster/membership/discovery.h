@@ -18,5 +18,8 @@ void discovery_seed(const struct conf_cluster *c, const char *node,
 /* How many nodes the first start has; at least 1. */
 unsigned discovery_expects(const struct conf_cluster *c);
 
+/* Whether this node is a pod of a StatefulSet that finds its peers in the DNS, and then its ordinal. */
+bool discovery_ordinal(const struct conf *conf, unsigned *ordinal);
+
 /* Whether this node is to have others at all. */
 bool discovery_is_wanted(const struct conf_cluster *c);

@@ -6,6 +6,8 @@
  *   waiting:     STILL? to all that are there ──► FOUNDED, if one of them has
  *   late:        JOIN to any member ──► a row in the table SITES ──► WELCOME
  *   replicant:   WITHOUT_ME, to all that wait, and then as one that is late (cluster.h)
+ *   starting:    REJOIN, laid out as JOIN, to all that are there; the metadata leader readmits the node if it was removed
+ *   damaged:     IS_HEALTHY to all that are there ──► HEALTHY yes1 (repair.c)
  *   without a leader: IS_LED to all that are there ──► LED, or not (second_opinion.c)
  *
  * Words: word1 ..., little-endian.
@@ -29,7 +31,10 @@
 #include "cluster/membership/membership_parts.h"
 #include "cluster/consensus/voters.h"
 
-enum founding_word { ASK = 1, YES, NO, STILL, RELEASED, FOUNDED, JOIN, WELCOME, IS_LED, LED, WITHOUT_ME };
+enum {
+    PODS_AT_ONCE = 3,     /* so many empty pods are evidence of a new StatefulSet */
+    PODS_WAIT_MS = 20000, /* with fewer, others get this long to appear in the DNS */
+};
 
 uint64_t founding_draw_id(void)
 {
@@ -106,7 +111,7 @@ static void say_layout(struct membership *m, uint64_t to, enum founding_word w)
     put_le(&b, m->config.levels, 1);
     if (w == ASK)
         put_le(&b, m->config.conf->durable.replicas, 1);
-    if (w == JOIN) {
+    if (w == JOIN || w == REJOIN) {
         struct site_row own = membership_own_row(m);
 
         put_le_view(&b, view_of(own.name), 2);
@@ -124,6 +129,14 @@ static void say_led(struct membership *m, uint64_t to)
     struct buffer b = word(LED);
 
     put_le(&b, opinion_own(m), 1);
+    say(m, to, &b);
+}
+
+static void say_healthy(struct membership *m, uint64_t to)
+{
+    struct buffer b = word(HEALTHY);
+
+    put_le(&b, atomic_load_explicit(&m->running, memory_order_acquire) && transitions_can_lose(m, to), 1);
     say(m, to, &b);
 }
 
@@ -186,6 +199,7 @@ static void become_member(struct membership *m, uint64_t cluster, const uint64_t
 {
     m->file.state = CLUSTER_MEMBER;
     m->file.cluster = cluster;
+    m->refusal[0] = '\0';
     m->file.founder = 0;
     m->file.voter_count = count;
     for (size_t i = 0; i < count; i++)
@@ -209,6 +223,17 @@ static void tell_founded(struct membership *m)
     in = cursor_of(buffer_view(&sites));
     while (cursor_left(&in) > 0)
         say_cluster(m, read_le(&in, 8), FOUNDED);
+    buffer_fini(&sites);
+}
+
+void founding_ask_readmission(struct membership *m)
+{
+    struct buffer sites;
+
+    buffer_init(&sites);
+    (void)links_each_up(m->links, note_site, &sites);
+    for (struct cursor in = cursor_of(buffer_view(&sites)); cursor_left(&in) > 0;)
+        say_layout(m, read_le(&in, 8), REJOIN);
     buffer_fini(&sites);
 }
 
@@ -262,16 +287,70 @@ static void ask_nobody(struct membership *m)
     m->id = 0;
 }
 
-/* A node that has lost its disk is new, too: where others are named, its cluster may be there, and not to be heard yet. It is not when most
- * of them are here and belong to none. */
-static bool suspects_cluster(struct membership *m, const struct crowd *c)
+static bool expects_by_ordinal(const struct membership *m)
+{
+    return m->in_statefulset && m->config.conf->cluster.bootstrap_expect == 0;
+}
+
+unsigned founding_expects(const struct membership *m)
+{
+    return expects_by_ordinal(m) ? 1 : min_u32(max_u32(discovery_expects(&m->config.conf->cluster), 1), EXPECTED_MAX);
+}
+
+/* A pod that is not running may be missing from the DNS. So only the first pods of a StatefulSet bootstrap, never those that a
+ * scale-up adds. */
+static bool only_joins(const struct membership *m)
+{
+    return m->file.replicant || (m->in_statefulset && m->ordinal >= founding_expects(m));
+}
+
+struct seed_search {
+    struct view silent;    /* addresses, each ended by a NUL */
+    unsigned    count;     /* of them */
+    bool        found;
+};
+
+static void look_for_seed(void *context, const char *address, const char *name)
+{
+    struct seed_search *s = context;
+
+    (void)name;
+    for (struct view rest = s->silent; rest.len > 0; rest = view_skip(rest, strlen(rest.p) + 1)) {
+        s->found |= strcmp(rest.p, address) == 0;
+        s->count++;
+    }
+}
+
+/* Also while the links have not listed all `silent_count` addresses yet. */
+static bool first_seed_is_silent(struct membership *m, unsigned silent_count)
+{
+    const struct conf_cluster *k = &m->config.conf->cluster;
+    struct seed_search         search = { .found = false };
+    struct buffer              silent;
+
+    if (k->discovery_strategy != CONF_DISCOVERY_STATIC || k->static_nodes.seeds.count == 0)
+        return false;
+    buffer_init(&silent);
+    links_silent_addresses(m->links, &silent);
+    search.silent = buffer_view(&silent);
+    discovery_seed(k, k->static_nodes.seeds.items[0], look_for_seed, &search);
+    buffer_fini(&silent);
+    return search.found || search.count < silent_count;
+}
+
+/* Empty nodes are no evidence that a silent one has no cluster, unless a bootstrap takes a majority of all that are named: the
+ * silent ones are then too few to have made one. */
+static bool suspects_cluster(struct membership *m, const struct crowd *c, unsigned expected)
 {
     uint64_t wait_ms = m->config.conf->cluster.bootstrap_wait;
+    uint64_t waited_ms = clock_monotonic_ms() - m->began_ms;
     unsigned silent = links_silent(m->links);    /* after links_each_up() */
 
-    if (m->named > 0 && c->heard > silent)
+    if (m->named > 0 && silent == 0)
+        return expects_by_ordinal(m) && c->heard < PODS_AT_ONCE && waited_ms < min_u64(wait_ms, PODS_WAIT_MS);
+    if (m->named > 0 && 2 * expected > c->count + silent)
         return false;
-    if (wait_ms == CONF_INFINITY || clock_monotonic_ms() - m->began_ms < wait_ms)
+    if (wait_ms == CONF_INFINITY || waited_ms < wait_ms || first_seed_is_silent(m, silent))
         return true;
     log_limited(
         LOG_WARN, NULL,
@@ -285,7 +364,7 @@ static bool suspects_cluster(struct membership *m, const struct crowd *c)
 static unsigned cores_expected(const struct membership *m, const struct crowd *c)
 {
     const struct conf_cluster *k = &m->config.conf->cluster;
-    unsigned                   expected = min_u32(max_u32(discovery_expects(k), 1), EXPECTED_MAX);
+    unsigned                   expected = founding_expects(m);
     bool                       by_seeds = k->bootstrap_expect == 0 && k->discovery_strategy == CONF_DISCOVERY_STATIC;
 
     if (by_seeds && c->heard >= expected && links_silent(m->links) == 0)
@@ -330,7 +409,7 @@ void founding_step(struct membership *m)
     expected = cores_expected(m, &c);
     if (m->file.state == CLUSTER_WAITING && !c.member && !m->member)
         look_for_cluster(m, &c);
-    if (m->file.replicant && !stand_by(m, &c))
+    if (only_joins(m) && !stand_by(m, &c))
         return;
     if (m->member && !links_is_up(m->links, m->member))
         m->member = 0;    /* when it is back, its hello says that it belongs to a cluster */
@@ -340,9 +419,9 @@ void founding_step(struct membership *m)
         ask_nobody(m);
         say_layout(m, c.member ? c.member : m->member,
                    JOIN); /* until it is heard: a cluster just founded is not ready */
-    } else if (!m->file.replicant && m->file.peer_count == 0 && c.count >= expected &&
+    } else if (!only_joins(m) && m->file.peer_count == 0 && c.count >= expected &&
                c.sites[0] == m->config.site) { /* else it was told whom to join */
-        m->suspects = suspects_cluster(m, &c);
+        m->suspects = suspects_cluster(m, &c, expected);
         if (m->suspects)
             ask_nobody(m);
         else
@@ -383,7 +462,7 @@ static void hear_ask(struct membership *m, uint64_t from, struct cursor *in)
         say_cluster(m, from, FOUNDED);
         return;
     }
-    if (m->file.replicant) {
+    if (only_joins(m)) {
         say_only(m, from, WITHOUT_ME);
         return;
     }
@@ -494,67 +573,101 @@ static void hear_cluster(struct membership *m, uint64_t from, struct cursor *in,
     m->member = from;
 }
 
-/* A node whose disk was lost comes as another site: the old one goes. False: the old one is there. */
-static bool replace_namesake(struct membership *m, const struct site_row *row)
+/* A node whose disk was lost comes as another site: the old one goes. */
+enum status founding_admit(struct membership *m, const struct site_row *row)
 {
     for (size_t i = 0; i < m->site_count; i++) {
         struct site_row old = m->sites[i];
+        enum status     st;
 
         if (old.leaves || strcmp(old.name, row->name) != 0)
             continue;
         if (old.site == m->config.site || links_is_up(m->links, old.site))
-            return false;
+            return ST_EXISTS;
         old.leaves = true;
+        st = membership_put_site(m, &old);
+        if (st != ST_OK)
+            return st;
         log_warn(NULL, "cluster_node_replaced name=%s old_site=%016" PRIx64 " site=%016" PRIx64, old.name, old.site,
                  row->site);
-        if (membership_put_site(m, &old) != ST_OK)
-            return false;    /* it asks again */
     }
+    return membership_put_site(m, row);
+}
+
+/* False: malformed. *differs: why the node does not fit this cluster; NULL: it does. */
+static bool read_join(const struct membership *m, struct cursor *in, struct site_row *row, const char **differs)
+{
+    const char *layout = layout_differs(m, in);
+    struct view name = read_le_view(in, 2), address = read_le_view(in, 2), zone;
+
+    row->feature = cursor_left(in) ? (uint16_t)read_le(in, 2) : 1;
+    zone = cursor_left(in) ? read_le_view(in, 2) : VIEW_NONE;
+    row->replicant = cursor_left(in) && read_le(in, 1) != 0;
+    *differs = layout ? layout : replicas_differ(m, in);
+    if (cursor_failed(in) || name.len > LINK_NAME_MAX || address.len > LINK_ADDRESS_MAX || zone.len > LINK_NAME_MAX)
+        return false;
+    memcpy(row->name, name.p, name.len);
+    memcpy(row->address, address.p, address.len);
+    if (zone.len)
+        memcpy(row->zone, zone.p, zone.len);
     return true;
+}
+
+/* False: the node was told why not, and asks again. */
+static bool admit_or_refuse(struct membership *m, const struct site_row *row)
+{
+    enum status st = founding_admit(m, row);
+
+    if (st == ST_EXISTS)
+        say_no(m, row->site, "there is a node of that name: node.name must differ");
+    else if (st != ST_OK)
+        say_no(m, row->site, "the cluster has no majority, so it cannot admit nodes");
+    return st == ST_OK;
 }
 
 static void hear_join(struct membership *m, uint64_t from, struct cursor *in)
 {
-    const char            *differs = layout_differs(m, in);
-    struct view            name = read_le_view(in, 2), address = read_le_view(in, 2);
-    struct site_row        row = { .site = from, .feature = cursor_left(in) ? (uint16_t)read_le(in, 2) : 1 };
-    struct view            zone = cursor_left(in) ? read_le_view(in, 2) : VIEW_NONE;
-    bool                   replicant = cursor_left(in) && read_le(in, 1) != 0;
-    const struct site_row *known;
+    struct site_row        row = { .site = from };
+    const char            *differs;
+    const struct site_row *known = membership_site(m, from);
 
-    differs = differs ? differs : replicas_differ(m, in);
-    if (m->file.state != CLUSTER_MEMBER || cursor_failed(in) || name.len > LINK_NAME_MAX ||
-        address.len > LINK_ADDRESS_MAX || zone.len > LINK_NAME_MAX)
+    if (m->file.state != CLUSTER_MEMBER || !read_join(m, in, &row, &differs))
         return;
+    if (differs) {
+        say_no(m, from, differs);
+        return;
+    }
     for (size_t i = 0; i < m->file.voter_count; i++) {
-        if (m->file.voters[i] == from && !differs) {    /* it was away when it was told */
+        if (m->file.voters[i] == from) {    /* it was away when it was told */
             say_cluster(m, from, FOUNDED);
             return;
         }
     }
-    known = membership_site(m, from);
-    if (differs || (known && known->leaves)) {
-        say_no(m, from, differs ? differs : "it was removed from the cluster: it needs an empty data folder");
-        return;
-    }
     if (!atomic_load_explicit(&m->running, memory_order_acquire))
         return;    /* it asks again */
-    if (replicant && membership_level(m) < LINK_FEATURE_REPLICANTS) {    /* they would bring it into every group */
+    if (row.replicant && membership_level(m) < LINK_FEATURE_REPLICANTS) {    /* they would bring it into every group */
         if (membership_level(m))    /* else it is not known yet, and it asks again */
             say_no(m, from, "some nodes are of an older build: replicants join when all know them");
         return;
     }
-    row.replicant = replicant;
-    memcpy(row.name, name.p, name.len);
-    memcpy(row.address, address.p, address.len);
-    if (zone.len)
-        memcpy(row.zone, zone.p, zone.len);
-    if (!known && !replace_namesake(m, &row)) {
-        say_no(m, from, "there is a node of that name: node.name must differ");
-        return;
-    }
-    if (known || membership_put_site(m, &row) == ST_OK)
+    if ((known && !known->leaves) || admit_or_refuse(m, &row))
         say_cluster(m, from, WELCOME);
+}
+
+/* Its store is intact, so to the groups it is a replica that is behind: it keeps its identifier, and its action queues. */
+static void hear_rejoin(struct membership *m, uint64_t from, struct cursor *in)
+{
+    struct site_row        row = { .site = from };
+    const char            *differs;
+    const struct site_row *known = membership_site(m, from);
+
+    if (!known || !known->leaves || from == m->config.site || !tables_are_led_here(m->tables) ||
+        !read_join(m, in, &row, &differs))
+        return;
+    if (differs)
+        say_no(m, from, differs);
+    else if (admit_or_refuse(m, &row))
+        log_info(NULL, "cluster_node_readmitted name=%s site=%016" PRIx64, row.name, from);
 }
 
 void founding_take(struct membership *m, uint64_t from, struct view message)
@@ -569,10 +682,14 @@ void founding_take(struct membership *m, uint64_t from, struct view message)
     case FOUNDED:  hear_cluster(m, from, &in, false); break;
     case WELCOME:  hear_cluster(m, from, &in, true); break;
     case JOIN:     hear_join(m, from, &in); break;
+    case REJOIN:   hear_rejoin(m, from, &in); break;
+    case IS_HEALTHY: say_healthy(m, from); break;
+    case HEALTHY:  break;    /* an answer to repair.c that came late */
     case IS_LED:   say_led(m, from); break;
     case LED:      opinion_heard(m, from, read_le(&in, 1) == 1); break;
     case WITHOUT_ME: hear_bystander(m, from); break;
     case NO:
+        (void)snprintf(m->refusal, sizeof(m->refusal), "%.*s", (int)cursor_left(&in), (const char *)in.p);
         log_limited(LOG_ERROR, NULL, "cluster_refuses_this_node site=%016" PRIx64 " reason=\"%.*s\"", from,
                     (int)cursor_left(&in), (const char *)in.p);
         break;

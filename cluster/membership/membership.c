@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -23,6 +24,7 @@ enum {
     FIND_MS = 2000,        /* between two looks at the seeds or the DNS, while somebody is missing */
     TELL_MS = 10000,       /* between two lines about waiting */
     ASK_MS = 1000,
+    ALARMS_MS = 2000,
     KNOWN_MS = 10000,      /* a new node waits so long at its start to hear what all understand */
 };
 
@@ -115,6 +117,14 @@ enum status membership_prepare(const char *folder, const struct conf *conf)
     return cluster_file_write(folder, &f);
 }
 
+bool membership_is_wanted(const char *folder, const struct conf *conf)
+{
+    char path[FILE_PATH_MAX];
+
+    (void)snprintf(path, sizeof(path), "%s/cluster", folder);
+    return discovery_is_wanted(&conf->cluster) || file_exists(path) || orders_wait(folder);
+}
+
 /* ---- addresses ---- */
 
 static void dial(void *context, const char *address, const char *name)
@@ -135,6 +145,8 @@ static void look_for_nodes(struct membership *m, uint64_t now_ms)
         return;
     m->found_ms = now_ms;
     m->named = 0;
+    for (size_t i = 0; i < m->file.peer_count; i++)
+        links_add_address(m->links, m->file.peers[i], NULL);
     discovery_each(&m->config.conf->cluster, dial, m);
 }
 
@@ -150,6 +162,8 @@ static bool copy_site(void *arg, struct view key, struct view value)
     }
     if (site_row_get(key, value, &m->sites[m->site_count]))
         m->site_count++;
+    else if (m->site_count > 0)    /* the rows of one site are neighbours */
+        absence_row_get(key, value, &m->sites[m->site_count - 1]);
     return true;
 }
 
@@ -172,18 +186,10 @@ void membership_read_sites(struct membership *m)
 
 static void tell_cluster(struct membership *m)
 {
-    struct cluster_site *sites = mem_alloc((m->site_count + 1) * sizeof(*sites));
+    size_t               count;
+    struct cluster_site *sites = membership_cluster_sites(m, &count);
 
-    for (size_t i = 0; i < m->site_count; i++) {
-        const struct site_row *s = &m->sites[i];
-
-        sites[i] = (struct cluster_site){ .site = s->site,
-                                          .zone = site_row_zone(s),
-                                          .leaves = s->leaves,
-                                          .drains = membership_drains(m, s->name),
-                                          .replicant = s->replicant };
-    }
-    cluster_set_sites(m->config.cluster, sites, m->site_count, membership_level(m) >= LINK_FEATURE_VOTERS);
+    cluster_set_sites(m->config.cluster, sites, count, membership_level(m) >= LINK_FEATURE_VOTERS);
     free(sites);
 }
 
@@ -212,6 +218,8 @@ enum status membership_put_site(struct membership *m, const struct site_row *row
     char          room[8];
     enum status   st;
 
+    if (!opinion_own(m))
+        return ST_AGAIN;
     buffer_init(&value);
     site_row_put(&value, row);
     st = tables_put_wait(m->tables, TABLES_SITES, site_key(row->site, room), buffer_view(&value));
@@ -219,16 +227,9 @@ enum status membership_put_site(struct membership *m, const struct site_row *row
     return st;
 }
 
-static uint16_t own_feature(const struct membership *m)
-{
-    uint16_t level = (uint16_t)m->config.conf->cluster.link.feature_level;
-
-    return level ? level : LINK_FEATURE;
-}
-
 struct site_row membership_own_row(const struct membership *m)
 {
-    struct site_row own = { .site = m->config.site, .feature = own_feature(m), .replicant = m->file.replicant };
+    struct site_row own = { .site = m->config.site, .feature = link_setup_feature(m->config.conf), .replicant = m->file.replicant };
 
     (void)snprintf(own.name, sizeof(own.name), "%s", m->config.conf->node.name);
     (void)snprintf(own.address, sizeof(own.address), "%s", links_address(m->links));
@@ -243,13 +244,15 @@ static bool register_self(struct membership *m)
     struct site_row        own = membership_own_row(m);
 
     if (known && known->leaves) {
-        if (!m->told_left)
-            log_warn(
-                NULL,
-                "cluster_left hint=\"this node was removed: stop it; to come back it needs an empty data folder\"");
-        m->told_left = true;
+        if (!m->was_member)
+            founding_ask_readmission(m);
+        else if (!m->told_left)
+            log_warn(NULL, "cluster_left hint=\"this node was removed: stop it; it rejoins if it is started again\"");
+        m->told_left = m->was_member;
         return false;
     }
+    m->was_member = true;
+    m->told_left = false;
     if (known && strcmp(known->name, own.name) == 0 && strcmp(known->address, own.address) == 0 &&
         strcmp(known->zone, own.zone) == 0 && known->feature == own.feature && known->replicant == own.replicant)
         return false;
@@ -293,7 +296,7 @@ static void keep_shards(struct membership *m)
     }
 }
 
-static void see_to_sites(struct membership *m)
+static void see_to_sites(struct membership *m, uint64_t now_ms)
 {
     membership_read_sites(m);
     if (m->file.recovers)
@@ -303,6 +306,7 @@ static void see_to_sites(struct membership *m)
     membership_see_level(m);
     tell_cluster(m);
     keep_addresses(m);
+    absences_step(m, now_ms);
 }
 
 /* ---- the thread ---- */
@@ -315,12 +319,96 @@ static void tell_waiting(struct membership *m, uint64_t now_ms)
     log_warn(NULL,
              "cluster_waiting_for_nodes have=%u want=%u replicants_among_them=%u silent=%u strategy=%s address=%s "
              "hint=\"%s\"",
-             links_each_up(m->links, NULL, NULL) + 1, discovery_expects(&m->config.conf->cluster), m->bystander_count,
+             links_each_up(m->links, NULL, NULL) + 1, founding_expects(m), m->bystander_count,
              links_silent(m->links), conf_discovery_word(m->config.conf->cluster.discovery_strategy),
              links_address(m->links),
-             m->suspects ? "where nobody answers there may be a cluster to join: cluster.bootstrap_wait says how long "
-                           "it looks for one"
+             m->suspects ? "a discovered node that does not answer may hold a cluster, so none is bootstrapped; see "
+                           "cluster.bootstrap_wait"
                          : "cluster.bootstrap_expect says how many nodes the first start has, without replicants");
+}
+
+static void append_silent(struct membership *m, struct buffer *text)
+{
+    struct buffer addresses;
+    const char   *before = "; no answer from ";
+
+    buffer_init(&addresses);
+    links_silent_addresses(m->links, &addresses);
+    for (struct view rest = buffer_view(&addresses); rest.len > 0; rest = view_skip(rest, strlen(rest.p) + 1)) {
+        buffer_printf(text, "%s%s", before, rest.p);
+        before = ", ";
+    }
+    buffer_fini(&addresses);
+}
+
+/* For probes and `ctl`. */
+static void describe_wait(struct membership *m)
+{
+    unsigned      connected = links_each_up(m->links, NULL, NULL) + 1;
+    struct buffer text;
+
+    if (!m->config.waiting)
+        return;
+    buffer_init(&text);
+    if (m->file.state == CLUSTER_MEMBER)
+        buffer_printf(&text, "waiting for a majority of its cluster, and to catch up with it: %u of %zu nodes are connected",
+                      connected, max_size(connected, m->file.peer_count + 1));
+    else if (m->member || m->file.peer_count)
+        buffer_printf(&text, "waiting to be admitted to the cluster");
+    else
+        buffer_printf(&text, "waiting for nodes to join or bootstrap a cluster with: %u connected, %u expected", connected,
+                      founding_expects(m));
+    append_silent(m, &text);
+    if (m->refusal[0])
+        buffer_printf(&text, "; last refusal: %s", m->refusal);
+    buffer_append(&text, "", 1);
+    m->config.waiting(buffer_view(&text).p);
+    buffer_fini(&text);
+}
+
+static void watch_alarms(struct membership *m, uint64_t now_ms)
+{
+    struct buffer address;
+
+    if (now_ms - m->alarms_ms < ALARMS_MS)
+        return;
+    m->alarms_ms = now_ms;
+    repair_watch(m->config.folder);
+    buffer_init(&address);
+    if (links_foreign_peer(m->links, &address))
+        (void)alarm_activate("cluster_foreign_peer",
+                             json_pack("{s:s%}", "address", buffer_view(&address).p, buffer_len(&address)),
+                             "the node at %.*s belongs to another cluster", VIEW_ARG(buffer_view(&address)));
+    else
+        (void)alarm_deactivate("cluster_foreign_peer");
+    buffer_fini(&address);
+}
+
+static void restart_if_needed(struct membership *m)
+{
+    if (m->told_to_restart)
+        return;
+    if (cluster_is_damaged(m->config.cluster)) {
+        m->told_to_restart = true;
+        membership_report_damage(m, DAMAGE_LOST_ENTRIES);
+    } else if (orders_wait(m->config.folder)) {
+        m->told_to_restart = true;
+        m->config.restart();
+    }
+}
+
+static void tick_starting(struct membership *m, uint64_t now_ms)
+{
+    if (now_ms - m->asked_ms >= ASK_MS) {
+        m->asked_ms = now_ms;
+        if (m->file.state == CLUSTER_MEMBER)
+            founding_ask_readmission(m);
+        else
+            founding_step(m);
+    }
+    if (m->file.state != CLUSTER_MEMBER)
+        tell_waiting(m, now_ms);
+    describe_wait(m);
 }
 
 static void tick(struct membership *m)
@@ -328,25 +416,18 @@ static void tick(struct membership *m)
     uint64_t now_ms = clock_monotonic_ms();
 
     look_for_nodes(m, now_ms);
-    if (!m->told_to_restart && orders_wait(m->config.folder)) {
-        m->told_to_restart = true;
-        m->config.restart();
-    }
-    if (m->file.state != CLUSTER_MEMBER && now_ms - m->asked_ms >= ASK_MS) {
-        m->asked_ms = now_ms;
-        founding_step(m);
-    }
-    if (m->file.state != CLUSTER_MEMBER) {
-        tell_waiting(m, now_ms);
+    restart_if_needed(m);
+    if (!atomic_load_explicit(&m->running, memory_order_acquire)) {
+        tick_starting(m, now_ms);
         return;
     }
-    if (!atomic_load_explicit(&m->running, memory_order_acquire))
-        return;
     keep_shards(m);
-    if (now_ms - m->asked_ms >= ASK_MS || membership_level(m) == 0) {
+    if (atomic_exchange(&m->sites_changed, false) || now_ms - m->asked_ms >= ASK_MS || membership_level(m) == 0) {
         m->asked_ms = now_ms;
-        see_to_sites(m);
+        see_to_sites(m, now_ms);
     }
+    transitions_note_settled(m);
+    watch_alarms(m, now_ms);
 }
 
 void membership_formed(struct membership *m)
@@ -379,34 +460,6 @@ static void *membership_main(void *arg)
 
 /* ---- forming ---- */
 
-static enum status start_links(struct membership *m)
-{
-    const struct conf              *conf = m->config.conf;
-    const struct conf_cluster_link *l = &conf->cluster.link;
-    char                           *ca = conf_expand_path(conf, l->ssl_options.cacertfile);
-    char                           *cert = conf_expand_path(conf, l->ssl_options.certfile);
-    char                           *key = conf_expand_path(conf, l->ssl_options.keyfile);
-    enum status                     st = links_start(m->links, &(struct links_config){ .site = m->config.site,
-                                                                                       .cluster = m->file.cluster,
-                                                                                       .incarnation = m->config.incarnation,
-                                                                                       .cluster_name = conf->cluster.name,
-                                                                                       .name = conf->node.name,
-                                                                                       .host = l->bind.host,
-                                                                                       .port = l->bind.port,
-                                                                                       .advertise = l->advertise,
-                                                                                       .feature = own_feature(m),
-                                                                                       .plain = !l->ssl_options.enable,
-                                                                                       .cacertfile = ca,
-                                                                                       .certfile = cert,
-                                                                                       .keyfile = key,
-                                                                                       .password = l->ssl_options.password });
-
-    free(ca);
-    free(cert);
-    free(key);
-    return st;
-}
-
 void membership_wait_a_second(struct membership *m)
 {
     struct timespec until;
@@ -421,11 +474,9 @@ enum status membership_form(struct membership *m)
     bool        formed = false;
 
     links_on(m->links, LINK_MEMBERSHIP, on_word, m);
-    st = start_links(m);
+    st = link_setup_start(m->links, m->config.conf, m->config.site, m->file.cluster, m->config.incarnation);
     if (st != ST_OK)
         return st;
-    for (size_t i = 0; i < m->file.peer_count; i++)
-        links_add_address(m->links, m->file.peers[i], NULL);
     if (pthread_create(&m->thread, NULL, membership_main, m) != 0)
         return ST_IO;
     (void)pthread_setname_np(m->thread, "membership");
@@ -504,6 +555,7 @@ enum status membership_open(const struct membership_config *config, struct membe
 
     *out = NULL;
     m->config = *config;
+    m->in_statefulset = discovery_ordinal(config->conf, &m->ordinal);
     (void)pthread_mutex_init(&m->lock, NULL);
     (void)pthread_mutex_init(&m->draining_lock, NULL);
     (void)pthread_cond_init(&m->changed, NULL);
@@ -538,9 +590,29 @@ static void wait_for_level(struct membership *m)
     (void)pthread_mutex_unlock(&m->lock);
 }
 
+/* Thread: any. */
+static void look_at_sites_soon(struct membership *m)
+{
+    atomic_store(&m->sites_changed, true);
+    mailbox_wake(&m->mailbox);
+}
+
+static void on_site_row(void *m, struct view key, const struct view *value)
+{
+    (void)key, (void)value;
+    look_at_sites_soon(m);
+}
+
+void membership_withdraw(struct membership *m, bool withdraws)
+{
+    atomic_store(&m->withdraws, withdraws);
+    look_at_sites_soon(m);
+}
+
 void membership_run(struct membership *m, struct tables *tables)
 {
     m->tables = tables;
+    tables_watch(tables, TABLES_SITES, on_site_row, m);    /* no row changes after cluster_stop() */
     membership_know_level(m);
     atomic_store_explicit(&m->running, true, memory_order_release);
     mailbox_wake(&m->mailbox);
@@ -573,6 +645,7 @@ void membership_free(struct membership *m)
     (void)pthread_mutex_destroy(&m->lock);
     (void)pthread_mutex_destroy(&m->draining_lock);
     free(m->bystanders);
+    free(m->unreachable);
     free(m->sites);
     free(m);
 }

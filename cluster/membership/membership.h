@@ -27,6 +27,7 @@
 #include "cluster/link/links.h"
 #include "conf/conf.h"
 
+struct buffer;
 struct membership;
 struct tables;
 
@@ -39,6 +40,7 @@ struct membership_config {
     uint8_t            levels;
     struct cluster    *cluster;
     void (*restart)(void);             /* this process ends, and begins anew: an operator wants what needs it (orders.h) */
+    void (*waiting)(const char *text); /* optional, until membership_run(): what the node waits for, as a sentence */
 };
 
 /*
@@ -51,6 +53,19 @@ struct membership_config {
  * ST_INVALID: a replicant without other nodes. ST_IO, ST_CORRUPT. All are logged.
  */
 MUST_USE enum status membership_prepare(const char *folder, const struct conf *conf);
+
+/* Whether the node with this store is, or is to become, a member of a cluster. Thread: any. */
+bool membership_is_wanted(const char *folder, const struct conf *conf);
+
+/* ---- a damaged store (repair.c); thread: main ---- */
+
+/* Notes in the store that it must not be used again, and restarts the process. */
+void membership_report_damage(struct membership *m, const char *reason);
+/* Whether the store has such a note. */
+bool membership_store_is_damaged(const char *folder);
+/* With the store closed: asks the other nodes, for up to 10 s, whether every group has a majority without this node. If so, the
+ * store is moved to <folder>.damaged-<site>, and an empty one will join in its place. True: the store can be opened now. */
+MUST_USE bool membership_repair(const char *folder, const struct conf *conf, uint64_t site);
 
 /* At the next start the node puts aside what it has, and joins the cluster of `node`: emqx@host, host:port or host. ST_NOT_FOUND:
  * nobody listens for nodes there; ST_INVALID: it cannot be read. Thread: any that may wait. */
@@ -123,6 +138,26 @@ uint16_t membership_level(const struct membership *m);
 /* The node, by name, is to lead nothing, as far as others can, until this is taken back. Each node has to be told. Thread:
  * any. */
 void membership_drain(struct membership *m, struct view name, bool drains);
-/* The node's replicas go, for good; `name`: node.name or the site in hexadecimal. ST_NOT_FOUND; as tables_put_wait().
- * Thread: any that may wait. */
-MUST_USE enum status membership_remove(struct membership *m, struct view name);
+/* Marks the node as leaving; the leaders then take it out of their groups. `name`: node.name or the site in hexadecimal. A node
+ * that is leaving already is ST_OK while it is connected or has votes. ST_NOT_FOUND; ST_LIMIT: it is the last core; else as
+ * tables_put_wait(). Thread: any that may wait. */
+MUST_USE enum status membership_remove(struct membership *m, struct view name, uint64_t *site);
+/* This node is about to stop: other cores are to take over its leadership and votes. Ends with the process, or with false.
+ * Thread: any. */
+void membership_withdraw(struct membership *m, bool withdraws);
+
+/* ---- whether a change is complete (transitions.c); where it is not, the reason is appended to `why`. Thread: any. ---- */
+
+/* This node is a member, and has taken up the votes that are placed with it. Losing the quorum afterwards does not change that. */
+bool membership_is_ready(struct membership *m, struct buffer *why);
+bool membership_all_groups_are_led(struct membership *m, struct buffer *why);
+/* Every group has a leader, which reports that the site has no vote. */
+bool membership_has_no_votes(struct membership *m, uint64_t site, struct buffer *why);
+
+enum membership_handover {
+    HANDOVER_DONE,       /* or there is no other core that could take anything */
+    HANDOVER_MOVING,     /* leaders are working on it */
+    HANDOVER_STALLED,    /* it waits only for groups that have no leader */
+};
+/* After membership_withdraw(). */
+enum membership_handover membership_handover(struct membership *m, struct buffer *why);

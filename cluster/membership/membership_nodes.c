@@ -95,6 +95,28 @@ void membership_know_level(struct membership *m)
 
 /* ---- all of them ---- */
 
+struct cluster_site *membership_cluster_sites(struct membership *m, size_t *count)
+{
+    struct cluster_site *sites;
+
+    (void)pthread_mutex_lock(&m->lock);
+    *count = m->site_count;
+    sites = mem_alloc((m->site_count + 1) * sizeof(*sites));
+    for (size_t i = 0; i < m->site_count; i++) {
+        const struct site_row *s = &m->sites[i];
+
+        sites[i] = (struct cluster_site){ .site = s->site,
+                                          .zone = site_row_zone(s),
+                                          .leaves = s->leaves,
+                                          .drains = s->absence != ABSENCE_NONE || membership_drains(m, s->name),
+                                          .replicant = s->replicant,
+                                          .absent = s->absence != ABSENCE_NONE,
+                                          .replaced = s->absence >= ABSENCE_REPLACED };
+    }
+    (void)pthread_mutex_unlock(&m->lock);
+    return sites;
+}
+
 struct up_search {
     uint64_t         site;
     bool             found;
@@ -131,6 +153,7 @@ void membership_each(struct membership *m, void (*fn)(void *context, const struc
     qsort(rows, count, sizeof(*rows), by_name);
     for (size_t i = 0; i < count; i++) {
         struct up_search up = { .site = rows[i].site };
+        bool             is_stopping = rows[i].absence == ABSENCE_STOPPING && rows[i].site != m->config.site;
 
         (void)links_each_up(m->links, compare_up, &up);
         fn(context, &(struct member_node){ .site = rows[i].site,
@@ -140,7 +163,7 @@ void membership_each(struct membership *m, void (*fn)(void *context, const struc
                                            .is_self = rows[i].site == m->config.site,
                                            .up = up.found || rows[i].site == m->config.site,
                                            .leaves = rows[i].leaves,
-                                           .drains = membership_drains(m, rows[i].name),
+                                           .drains = (is_stopping && up.found) || membership_drains(m, rows[i].name),
                                            .replicant = rows[i].replicant,
                                            .round_trip_us = up.peer.round_trip_us,
                                            .clock_ms = up.peer.clock_ms,
@@ -151,20 +174,58 @@ void membership_each(struct membership *m, void (*fn)(void *context, const struc
     free(rows);
 }
 
-enum status membership_remove(struct membership *m, struct view name)
+/* A member with that name, or else the last one that is leaving; site 0: none. Returns how many other cores stay. */
+static unsigned find_by_name(struct membership *m, struct view name, struct site_row *out)
 {
-    struct site_row row = { 0 };
-    char            hex[17];
+    unsigned cores = 0;
+    char     hex[17];
 
+    *out = (struct site_row){ 0 };
     (void)pthread_mutex_lock(&m->lock);
     for (size_t i = 0; i < m->site_count; i++) {
-        (void)snprintf(hex, sizeof(hex), "%016" PRIx64, m->sites[i].site);
-        if (!m->sites[i].leaves && (view_eq_str(name, m->sites[i].name) || view_eq_str(name, hex)))
-            row = m->sites[i];
+        const struct site_row *s = &m->sites[i];
+        bool                   is_better = !out->site || (out->leaves && (!s->leaves || out->site != m->config.site));
+
+        (void)snprintf(hex, sizeof(hex), "%016" PRIx64, s->site);
+        if (view_eq_str(name, s->name) || view_eq_str(name, hex))
+            *out = is_better ? *s : *out;
+        else
+            cores += !s->leaves && !s->replicant;
     }
     (void)pthread_mutex_unlock(&m->lock);
-    if (!row.site)
+    return cores;
+}
+
+static bool is_gone(struct membership *m, uint64_t site)
+{
+    struct buffer why;
+    bool          gone;
+
+    buffer_init(&why);
+    gone = site != m->config.site && !links_is_up(m->links, site) && membership_has_no_votes(m, site, &why);
+    buffer_fini(&why);
+    return gone;
+}
+
+enum status membership_remove(struct membership *m, struct view name, uint64_t *site)
+{
+    struct site_row row;
+    unsigned        other_cores = find_by_name(m, name, &row);
+    struct buffer   value;
+    char            room[8];
+    enum status     st;
+
+    if (!row.site || (row.leaves && is_gone(m, row.site)))
         return ST_NOT_FOUND;
+    *site = row.site;
+    if (row.leaves)
+        return ST_OK;
+    if (other_cores == 0)
+        return ST_LIMIT;
     row.leaves = true;
-    return membership_put_site(m, &row);
+    buffer_init(&value);
+    site_row_put(&value, &row);
+    st = tables_put_wait(m->tables, TABLES_SITES, site_key(row.site, room), buffer_view(&value));
+    buffer_fini(&value);
+    return st;
 }

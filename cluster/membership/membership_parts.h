@@ -14,6 +14,17 @@
 
 enum { EXPECTED_MAX = 64, DRAINING_MAX = 64 };
 
+/* The first byte of a LINK_MEMBERSHIP message (founding.c). Older builds ignore those that they do not know. */
+enum founding_word {
+    ASK = 1, YES, NO, STILL, RELEASED, FOUNDED, JOIN, WELCOME, IS_LED, LED, WITHOUT_ME, REJOIN, IS_HEALTHY, HEALTHY
+};
+
+/* A member that this node has no link to. */
+struct unreachable {
+    uint64_t site;
+    uint64_t since_ms;    /* monotonic */
+};
+
 /* Of another node, when it was asked last. */
 struct opinion {
     uint64_t site;
@@ -37,7 +48,16 @@ struct membership {
     uint64_t                 told_ms;
     bool                     told_left;
     bool                     told_to_restart;
-    atomic_uint              level;              /* any thread */
+    atomic_uint              level;              /* any thread, as the next three */
+    atomic_bool              sites_changed;      /* the table, or the next */
+    atomic_bool              withdraws;
+    atomic_bool              has_settled;        /* membership_is_ready() */
+    bool                     was_member;         /* this process has seen its own row without `leaves` */
+    bool                     writes_absence;     /* a write is under way */
+    struct unreachable      *unreachable;        /* owned */
+    size_t                   unreachable_count;
+    uint64_t                 alarms_ms;          /* looked at last */
+    char                     refusal[160];       /* why a member refused this node last; "": none has */
 
     /* founding */
     uint64_t                 id;                 /* of the cluster this node would found */
@@ -49,6 +69,8 @@ struct membership {
     unsigned                 bystander_count;
     unsigned                 named;              /* addresses that discovery knew of, when it was asked last */
     uint64_t                 began_ms;           /* looks for others since */
+    bool                     in_statefulset;
+    unsigned                 ordinal;            /* of its pod there */
     bool                     suspects;           /* it would found a cluster, but there may be one */
 
     pthread_mutex_t          lock;
@@ -75,6 +97,14 @@ void founding_step(struct membership *m);
 /* A word of another node, at any time. */
 void founding_take(struct membership *m, uint64_t from, struct view message);
 
+/* Once a second while a member starts: asks to be readmitted, in case it was removed meanwhile. */
+void founding_ask_readmission(struct membership *m);
+/* Makes the site a member, in place of an unreachable one with its name. ST_EXISTS: a connected node has that name; else as
+ * membership_put_site(). */
+MUST_USE enum status founding_admit(struct membership *m, const struct site_row *row);
+/* How many nodes the first start waits for. */
+unsigned founding_expects(const struct membership *m);
+
 /* Does it hear a leader? Thread: any. */
 void founding_ask_opinion(struct membership *m, uint64_t site);
 
@@ -83,7 +113,29 @@ void founding_ask_opinion(struct membership *m, uint64_t site);
 bool opinion_own(const struct membership *m);
 void opinion_heard(struct membership *m, uint64_t from, bool is_led);
 
+/* absences.c */
+/* After the table SITES was read. */
+void absences_step(struct membership *m, uint64_t now_ms);
+
+/* transitions.c */
+/* Each tick while the groups run. */
+void transitions_note_settled(struct membership *m);
+/* Every group has a leader and a connected majority without the site. */
+bool transitions_can_lose(struct membership *m, uint64_t site);
+
+/* link_setup.c */
+/* Starts the links as the configuration says. ST_INVALID, ST_IO: logged. */
+MUST_USE enum status link_setup_start(struct links *links, const struct conf *conf, uint64_t site, uint64_t cluster,
+                                      uint32_t incarnation);
+uint16_t link_setup_feature(const struct conf *conf);
+
+/* repair.c */
+/* Raises or ends the alarm about damaged stores that lie beside the one in use. */
+void repair_watch(const char *folder);
+
 /* membership_nodes.c */
+/* The table SITES as placement sees it; to be freed. Thread: any. */
+struct cluster_site *membership_cluster_sites(struct membership *m, size_t *count);
 /* The table SITES was read. */
 void membership_see_level(struct membership *m);
 /* The same on main, before the thread reads that table: what held before a restart holds for the first client after it. */
@@ -99,4 +151,5 @@ void membership_wait_a_second(struct membership *m);
 /* This node's, as it is to be. */
 struct site_row membership_own_row(const struct membership *m);
 const struct site_row *membership_site(const struct membership *m, uint64_t site);
+/* ST_AGAIN at once where the metadata group has no leader, so that the thread stays responsive; else as tables_put_wait(). */
 MUST_USE enum status membership_put_site(struct membership *m, const struct site_row *row);

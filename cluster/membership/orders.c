@@ -67,6 +67,9 @@ static enum status recover(const char *folder)
             log_warn(NULL, "cluster_recovered_alone cluster=%016" PRIx64 " effect=\"what only lost nodes had is lost\"",
                      f.cluster);
     }
+    path_of(folder, "/damaged", path);    /* the operator accepts the loss */
+    if (st == ST_OK && f.recovers)
+        (void)unlink(path);
     path_of(folder, "/recover", path);
     if (st == ST_OK)
         (void)unlink(path);
@@ -142,30 +145,39 @@ enum status membership_join_at_start(const char *folder, const struct conf_clust
 }
 
 /* The new store is made beside the old one, which then goes: a crash between the two leaves the new one to be found. */
+enum status orders_replace_store(const char *folder, const char *suffix, const struct cluster_file *f)
+{
+    char        path[FILE_PATH_MAX], fresh[FILE_PATH_MAX];
+    enum status st;
+
+    path_of(folder, ".joins", fresh);
+    path_of(folder, suffix, path);
+    st = file_make_folder(fresh);
+    if (st == ST_OK)
+        st = cluster_file_write(fresh, f);
+    if (st == ST_OK)
+        st = file_remove_tree(path);
+    if (st == ST_OK)
+        st = move(folder, "", suffix);
+    return st == ST_OK ? move(folder, ".joins", "") : st;
+}
+
 static enum status join(const char *folder)
 {
     struct cluster_file f = { .state = CLUSTER_WAITING, .peer_count = 1 };
     struct buffer       address;
-    char                path[FILE_PATH_MAX], fresh[FILE_PATH_MAX];
+    char                path[FILE_PATH_MAX];
     enum status         st;
 
     path_of(folder, "/join", path);
-    path_of(folder, ".joins", fresh);
     buffer_init(&address);
     st = file_read(path, LINK_ADDRESS_MAX, &address);
     (void)snprintf(f.peers[0], sizeof(f.peers[0]), "%.*s", VIEW_ARG(buffer_view(&address)));
     buffer_fini(&address);
     if (st == ST_OK)
-        st = file_make_folder(fresh);
+        st = orders_replace_store(folder, ".before-join", &f);
     if (st == ST_OK)
-        st = cluster_file_write(fresh, &f);
-    path_of(folder, ".before-join", path);
-    if (st == ST_OK)
-        st = file_remove_tree(path);
-    if (st == ST_OK)
-        st = move(folder, "", ".before-join");
-    if (st == ST_OK)
-        log_warn(NULL, "cluster_joins address=%s old_store=%s", f.peers[0], path);
+        log_warn(NULL, "cluster_joins address=%s old_store=%s.before-join", f.peers[0], folder);
     return st;
 }
 

@@ -61,6 +61,30 @@ bool site_row_get(struct view key, struct view value, struct site_row *out)
     return !cursor_failed(&c);
 }
 
+struct view absence_key(uint64_t site, char room[static 9])
+{
+    room[8] = 'a';
+    return (struct view){ site_key(site, room).p, 9 };
+}
+
+struct view absence_value(enum absence absence, char room[static 2])
+{
+    room[0] = ROW_LAYOUT;
+    room[1] = (char)absence;
+    return (struct view){ room, 2 };
+}
+
+void absence_row_get(struct view key, struct view value, struct site_row *row)
+{
+    char room[9];
+
+    if (view_eq(key, absence_key(row->site, room)) && value.len >= 2 && value.p[0] == ROW_LAYOUT &&
+        (uint8_t)value.p[1] <= ABSENCE_EXPIRED)
+        row->absence = (enum absence)value.p[1];
+    if (row->absence == ABSENCE_EXPIRED && !row->leaves)    /* it was readmitted, and has not deleted the row yet */
+        row->absence = ABSENCE_REPLACED;
+}
+
 uint64_t site_row_zone(const struct site_row *row)
 {
     return row->zone[0] ? UINT64_C(1) << 32 | crc32c_view(0, view_of(row->zone)) : 0;

@@ -4,6 +4,7 @@
  *
  *   row:  site8 -> layout1 leaves1  nlen2 name  alen2 address  feature2  zlen2 zone  replicant1     little-endian
  *         the first builds had no feature, those before LINK_FEATURE_VOTERS no zone, before LINK_FEATURE_REPLICANTS no more
+ *         site8 'a' -> layout1 absence1       from LINK_FEATURE_ABSENCES on; a row of its own, so that its writers never overwrite `leaves`
  *   file: mainspring-cluster 1
  *         state=waiting | promised | member      waiting with a peer: it joins that one's cluster, and founds none
  *         recovers=1                             the others are lost: the groups go on with this node alone
@@ -18,6 +19,15 @@
 #include "broker/lib/base/status.h"
 #include "cluster/link/link_hello.h"
 
+/* The numbers are on disk. */
+enum absence {
+    ABSENCE_NONE,
+    ABSENCE_STOPPING,       /* written by the node itself; the others by the leader of the metadata group */
+    ABSENCE_UNREACHABLE,
+    ABSENCE_REPLACED,       /* unreachable for cluster.replace_after */
+    ABSENCE_EXPIRED,        /* removed automatically: it is readmitted when it is connected again */
+};
+
 struct site_row {
     uint64_t site;
     bool     leaves;
@@ -26,11 +36,16 @@ struct site_row {
     char     name[LINK_NAME_MAX + 1];
     char     address[LINK_ADDRESS_MAX + 1];
     char     zone[LINK_NAME_MAX + 1];   /* "": none */
+    enum absence absence;               /* from the second row */
 };
 
 struct view site_key(uint64_t site, char room[static 8]);
 void        site_row_put(struct buffer *value, const struct site_row *row);
 MUST_USE bool site_row_get(struct view key, struct view value, struct site_row *out);
+struct view absence_key(uint64_t site, char room[static 9]);
+struct view absence_value(enum absence absence, char room[static 2]);
+/* Sets row->absence if this is the absence row of that site. */
+void        absence_row_get(struct view key, struct view value, struct site_row *row);
 /* cluster_site.zone: the same on every node, which tell one another of it (founding.c). */
 uint64_t site_row_zone(const struct site_row *row);
 

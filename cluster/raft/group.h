@@ -173,6 +173,11 @@ struct group_member {
     enum group_role role;
 };
 size_t group_members(const struct group *g, struct group_member *out, size_t room);
+/* The highest committed index that `site` is known to have had on its disk; 0: nothing is known. A leader knows that of
+ * its followers, and a follower of its leader. */
+uint64_t group_confirmed_by(const struct group *g, uint64_t site);
+/* The log here ends before `index`. False while the group restarts. */
+bool group_ends_before(const struct group *g, uint64_t index);
 /* This node is a voter there. */
 bool group_is_voter(const struct group *g);
 /* What that said is committed: every leader to come has them, or a change made since. */

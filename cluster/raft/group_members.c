@@ -79,3 +79,21 @@ size_t group_members(const struct group *g, struct group_member *out, size_t roo
         out[i] = (struct group_member){ c->servers[i].id, (enum group_role)c->servers[i].role };
     return c->n;
 }
+
+uint64_t group_confirmed_by(const struct group *g, uint64_t site)
+{
+    const struct raft *r = &g->raft;
+
+    if (g->restart || r->state != RAFT_LEADER) /* a leader commits only what it has stored itself (guard row 3) */
+        return group_leader(g) == site ? r->commit_index : 0;
+    for (unsigned i = 0; i < r->configuration.n; i++) {
+        if (r->configuration.servers[i].id == site)
+            return min_u64(r->leader_state.progress[i].match_index, r->commit_index);
+    }
+    return 0;
+}
+
+bool group_ends_before(const struct group *g, uint64_t index)
+{
+    return !g->restart && g->raft.state != RAFT_UNAVAILABLE && group_last_index(g) < index;
+}

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/mem.h"
@@ -406,7 +407,7 @@ enum status log_store_open(const struct log_store_options *o, struct log_store *
     s->log.ops = &ops;
     s->options = *o;
     if (s->options.write_buffer_bytes == 0)
-        s->options.write_buffer_bytes = write_buffers[o->profile];
+        s->options.write_buffer_bytes = container_memory_share(16, write_buffers[o->profile]);
     s->queue_end = &s->queue;
     s->letters = mem_alloc(sizeof(*s->letters));
     atomic_init(s->letters, 1);

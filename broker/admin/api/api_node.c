@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/sysinfo.h>
 #include <unistd.h>
 
 #include "broker/admin/api/api.h"
@@ -12,10 +11,12 @@
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/peers/node_departure.h"
 #include "broker/core/stats.h"
 
 void api_status(struct call *c)
@@ -51,12 +52,10 @@ static double rounded(double v)
 static json_t *node_row(const struct call *c)
 {
     const struct broker *b = c->broker;
-    struct sysinfo       info = { 0 };
     struct rlimit        files = { 0 };
     double               load[3] = { 0 };
     json_t              *row;
 
-    (void)sysinfo(&info);
     (void)getrlimit(RLIMIT_NOFILE, &files);
     (void)getloadavg(load, 3);
     row = json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:s, s:I, s:I, s:I}", "node", b->node_name, "node_status", "running",
@@ -68,7 +67,7 @@ static json_t *node_row(const struct call *c)
     (void)json_object_set_new(row, "process_used", json_integer(b->worker_count));
     (void)json_object_set_new(row, "process_available", json_integer(b->worker_count));
     (void)json_object_set_new(row, "max_fds", json_integer((json_int_t)files.rlim_cur));
-    (void)json_object_set_new(row, "memory_total", size_text((double)info.totalram * info.mem_unit));
+    (void)json_object_set_new(row, "memory_total", size_text((double)container_memory_total()));
     (void)json_object_set_new(row, "memory_used", size_text((double)monitor_memory_bytes()));
     (void)json_object_set_new(row, "load1", json_real(rounded(load[0])));
     (void)json_object_set_new(row, "load5", json_real(rounded(load[1])));
@@ -129,12 +128,19 @@ void api_node(struct call *c)
 
 void api_cluster_force_leave(struct call *c)
 {
-    enum status st = broker_remove_node(c->broker, c->path[0].p);
+    enum { WAIT_MS = 30000 };
+    struct buffer why;
+    enum status   st;
 
+    buffer_init(&why);
+    st = departure_remove_node(c->broker, c->path[0].p, WAIT_MS, false, &why);
     if (st == ST_OK)
         reply_nothing(c);
+    else if (st == ST_NOT_FOUND)
+        reply_error(c, 400, "BAD_REQUEST", "No such node in the cluster");
     else
-        reply_error(c, 400, "BAD_REQUEST", "%s", st == ST_NOT_FOUND ? "No such node in the cluster" : status_text(st));
+        reply_error(c, 400, "BAD_REQUEST", "The node is not removed: %.*s", VIEW_ARG(buffer_view(&why)));
+    buffer_fini(&why);
 }
 
 void api_cluster(struct call *c)

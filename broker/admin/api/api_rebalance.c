@@ -1,15 +1,22 @@
 /* api_rebalance.c - clients sent to other nodes: /load_rebalance. */
 #include "broker/admin/api/api.h"
+#include "broker/admin/probes.h"
 #include "broker/core/broker.h"
 #include "broker/feature/rebalance.h"
 
 /* Without a login: load balancers ask. */
 void api_availability(struct call *c)
 {
+    struct buffer why;
+
+    buffer_init(&why);
     if (rebalance_is_evacuating())
         reply_error(c, 503, "NODE_EVACUATING", "Node is evacuating");
+    else if (!probes_is_ready(c->broker, &why))
+        reply_error(c, 503, "SERVICE_UNAVAILABLE", "Node is not ready: %.*s", VIEW_ARG(buffer_view(&why)));
     else
         reply_json(c, 200, json_object());
+    buffer_fini(&why);
 }
 
 void api_rebalance_status(struct call *c)

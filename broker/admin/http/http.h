@@ -46,6 +46,7 @@ struct http_request {
     struct http_head head;
     struct view      body;
     bool             local;         /* came over <data>/ctl.sock: its owner, who may do everything */
+    bool             probes_only;   /* came over a listener that serves nothing else */
     char             peer[64];      /* "10.0.0.7", "" when local; behind a proxy whom that one saw */
     bool             inner;         /* a command's own, which was noted with the command */
     bool             relayed;       /* came from another node, which has looked whether he may (elsewhere.h) */

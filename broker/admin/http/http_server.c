@@ -41,6 +41,7 @@ static const struct {
     [LANE_ORDINARY] = { "admin-handler", 4 },
     [LANE_LOGIN] = { "admin-login", 2 },    /* so many slow hashes at once */
     [LANE_FIGURES] = { "admin-figures", 2 },
+    [LANE_PROBES] = { "admin-probes", 1 },    /* other handlers may all be waiting for a quorum */
 };
 
 enum http_state { HTTP_READING, HTTP_WORKING, HTTP_WRITING, HTTP_LEAVING };
@@ -298,6 +299,7 @@ static void hand_over(struct http_connection *c, size_t head_len)
     (void)refused;
     j->request.body = view_skip(bytes, head_len);
     j->request.local = c->listener->options.local;
+    j->request.probes_only = c->listener->options.probes_only;
     name_peer(c, &j->request);
     j->response.status = 200;
     j->connection = c;

@@ -26,6 +26,7 @@ struct http_listen {
     const char         *name;               /* for log lines; static */
     int                 fd;                 /* listening; closed by the server from now on, also after a failure */
     bool                local;              /* the Unix socket */
+    bool                probes_only;        /* http_request.probes_only */
     bool                behind_proxy;       /* which says in X-Forwarded-For who asks; nobody else can come */
     struct tls_context *tls;                /* NULL: none; the server takes a reference */
     unsigned            max_connections;    /* more wait in the kernel's queue */
@@ -34,7 +35,7 @@ struct http_listen {
 
 MUST_USE struct http_server *http_server_new(http_handle_fn *handle, void *arg);
 MUST_USE bool http_server_listen(struct http_server *s, const struct http_listen *l);
-enum http_lane { LANE_ORDINARY, LANE_LOGIN, LANE_FIGURES, LANES };
+enum http_lane { LANE_ORDINARY, LANE_LOGIN, LANE_FIGURES, LANE_PROBES, LANES };
 /* Before the start: asked for each request that does not come over the Unix socket, on the server's thread. */
 void http_server_lanes(struct http_server *s, enum http_lane (*lane_of)(const struct http_head *h));
 /* Before the start: asked once a second, on the server's thread; what it gives is done by a handler. */

@@ -16,6 +16,7 @@
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/together.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
@@ -88,6 +89,7 @@ static void put_metrics(struct figures *f)
 
 static void put_process(struct figures *f, const struct broker *b)
 {
+    struct container_usage container = container_read("");
     struct sysinfo info = { 0 };
     struct rlimit  files = { 0 };
     double         used = (double)monitor_now(MONITOR_cpu_ms) / 10 / get_nprocs();
@@ -102,10 +104,11 @@ static void put_process(struct figures *f, const struct broker *b)
     figures_one(f, "vm_uptime_ms", "gauge", "Milliseconds since the start.",
                 (long long)(clock_monotonic_ms() - b->started_ms));
     figures_one(f, "vm_max_fds", "gauge", "Descriptors the node may have.", (long long)files.rlim_cur);
-    figures_one(f, "vm_total_memory", "gauge", "Bytes of memory of the machine.",
-                (long long)(info.totalram * info.mem_unit));
-    figures_one(f, "vm_used_memory", "gauge", "Bytes of memory of the machine in use.",
-                (long long)((info.totalram - info.freeram - info.bufferram) * info.mem_unit));
+    figures_one(f, "vm_total_memory", "gauge", "Bytes of memory of the container, or else of the machine.",
+                (long long)container_memory_total());
+    figures_one(f, "vm_used_memory", "gauge", "Bytes of that memory in use.",
+                (long long)(container.memory_limit_bytes ? container.memory_used_bytes
+                                                         : (info.totalram - info.freeram - info.bufferram) * info.mem_unit));
     figures_one(f, "vm_process_messages_in_queues", "gauge", "Messages in session queues.",
                 metric_get(METRIC_MQUEUE_MESSAGES));
     figures_one(f, "vm_mnesia_tm_mailbox_size", "gauge", "Always 0: there is no Mnesia.", 0);

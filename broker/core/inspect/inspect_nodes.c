@@ -45,7 +45,7 @@ static void add_node(void *context, const struct member_node *node)
     json_t               *row;
     char                  site[17];
 
-    if (node->leaves && !node->up)    /* gone for good */
+    if (node->leaves && !node->up && groups_voted_in(list->state, node->site) == 0)    /* gone for good */
         return;
     (void)snprintf(site, sizeof(site), "%016" PRIx64, node->site);
     row = json_pack("{s:s, s:s, s:s, s:b, s:b, s:b, s:b}", "node", node->name, "site", site, "address", node->address, "running",

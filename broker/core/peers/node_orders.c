@@ -27,11 +27,6 @@ bool broker_is_to_restart(void)
     return atomic_load(&restart_wanted);
 }
 
-enum status broker_remove_node(struct broker *b, const char *name)
-{
-    return b->state->membership ? membership_remove(b->state->membership, view_of(name)) : ST_NOT_FOUND;
-}
-
 enum status broker_join(struct broker *b, const char *node)
 {
     struct conf *conf;

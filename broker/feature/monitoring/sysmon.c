@@ -16,6 +16,7 @@
 
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/core/broker.h"
 #include "broker/feature/feature.h"
@@ -32,6 +33,8 @@ static struct {
     uint64_t next_log_ms;
     uint64_t busy;                  /* ticks of all processors at the last look */
     uint64_t total;
+    uint64_t container_us;          /* CPU time of the container at the last look, */
+    uint64_t container_ms;          /*   and when that was */
 } seen;
 
 static bool due(uint64_t *next_ms, uint64_t interval_ms, uint64_t now_ms)
@@ -72,9 +75,23 @@ static double cpu_usage(void)
     return n && d_total > 0 ? 100.0 * (double)d_busy / (double)d_total : -1;
 }
 
+/* Percent of what the container may use, since the last look; negative: not known. */
+static double container_cpu_usage(const struct container_usage *c)
+{
+    uint64_t now_ms = clock_monotonic_ms();
+    double   available_us = (double)(now_ms - seen.container_ms) * 1000 * (c->cpu_limit > 0 ? c->cpu_limit : container_cpus());
+    double   used_us = (double)(c->cpu_used_us - min_u64(c->cpu_used_us, seen.container_us));
+    bool     is_known = seen.container_ms != 0 && available_us > 0;
+
+    seen.container_ms = now_ms;
+    seen.container_us = c->cpu_used_us;
+    return is_known ? 100 * used_us / available_us : -1;
+}
+
 static void watch_cpu(const struct conf_sysmon_os *conf)
 {
-    double usage = cpu_usage();
+    struct container_usage c = container_read("");
+    double usage = c.cpu_used_us && (c.cpu_limit > 0 || c.is_isolated) ? container_cpu_usage(&c) : cpu_usage();
 
     if (usage < 0)
         return;
@@ -88,16 +105,6 @@ static void watch_cpu(const struct conf_sysmon_os *conf)
 }
 
 /* ---- memory ---- */
-
-static bool read_number(const char *path, unsigned long long *out)
-{
-    FILE *f = fopen(path, "re");
-    bool  ok = f && fscanf(f, "%llu", out) == 1;
-
-    if (f)
-        (void)fclose(f);
-    return ok;
-}
 
 /* The number behind a name in a file of "name value" lines; 0: none. */
 static unsigned long long find_number(const char *path, const char *name)
@@ -121,22 +128,12 @@ static unsigned long long find_number(const char *path, const char *name)
 /* A container has less than its machine; what it has of files can be given up. */
 static double memory_usage(void)
 {
-    static const char  folder[] = "/sys/fs/cgroup/";
-    char               path[64];
-    unsigned long long limit;
-    unsigned long long used;
-    unsigned long long total = find_number("/proc/meminfo", "MemTotal:");
-    unsigned long long available = find_number("/proc/meminfo", "MemAvailable:");
+    struct container_usage c = container_read("");
+    unsigned long long     total = find_number("/proc/meminfo", "MemTotal:");
+    unsigned long long     available = find_number("/proc/meminfo", "MemAvailable:");
 
-    (void)snprintf(path, sizeof(path), "%smemory.max", folder);
-    if (read_number(path, &limit) && limit > 0) {
-        (void)snprintf(path, sizeof(path), "%smemory.current", folder);
-        if (read_number(path, &used)) {
-            (void)snprintf(path, sizeof(path), "%smemory.stat", folder);
-            used -= min_u64(used, find_number(path, "inactive_file "));
-            return 100.0 * (double)used / (double)limit;
-        }
-    }
+    if (c.memory_limit_bytes && c.memory_limit_bytes / KIB < total)
+        return 100.0 * (double)c.memory_used_bytes / (double)c.memory_limit_bytes;
     return total ? 100.0 * (double)(total - min_u64(total, available)) / (double)total : -1;
 }
 

@@ -169,6 +169,60 @@ static void test_who_is_drained_leads_nothing_and_votes_on(void **state)
     assert_int_equal(v[0].leader, 0);
 }
 
+static unsigned present_voters(const struct voters *v, const struct cluster_site *sites)
+{
+    unsigned present = 0;
+
+    for (unsigned i = 0; i < v->count; i++)
+        present += !site_named(sites, v->sites[i])->absent;
+    return present;
+}
+
+/* Every set of absent sites among six, with each value of durable.replicas. */
+static void test_groups_keep_a_majority_whoever_is_absent(void **state)
+{
+    enum { COUNT = 6, FEW_GROUPS = 17 };
+    static const unsigned replicas[] = { 0, 3, 5 };
+    struct cluster_site   sites[COUNT];
+    struct voters         v[FEW_GROUPS];
+
+    (void)state;
+    make_sites(sites, COUNT, 3);
+    for (unsigned run = 0; run < ARRAY_LEN(replicas) << COUNT; run++) {
+        unsigned present = 0;
+
+        for (unsigned i = 0; i < COUNT; i++) {
+            sites[i].absent = sites[i].drains = run >> i & 1;
+            present += !sites[i].absent;
+        }
+        voters_place_for_replicas(sites, COUNT, FEW_GROUPS, 1, replicas[run >> COUNT], v);
+        for (unsigned g = 0; g < FEW_GROUPS; g++) {
+            assert_true(v[g].count >= 3);
+            assert_true(present < 2 || present_voters(&v[g], sites) > v[g].count / 2);
+            if (replicas[run >> COUNT] == 0 || g == FEW_GROUPS - 1)    /* every core has these already */
+                assert_int_equal(present_voters(&v[g], sites), min_u32(present, v[g].count));
+        }
+    }
+}
+
+static void test_one_absent_site_keeps_its_shards_until_it_is_replaced(void **state)
+{
+    struct cluster_site sites[5];
+    struct voters       before[GROUPS], after[GROUPS];
+
+    (void)state;
+    make_sites(sites, 5, 0);
+    voters_place_for_replicas(sites, 5, GROUPS, 1, 3, before);
+    sites[2].absent = sites[2].drains = true;
+    voters_place_for_replicas(sites, 5, GROUPS, 1, 3, after);
+    for (unsigned g = 0; g < GROUPS - 1; g++)
+        assert_memory_equal(before[g].sites, after[g].sites, 3 * sizeof(uint64_t));
+    assert_int_equal(leads_of(after, sites[2].site), 0);
+    sites[2].replaced = true;
+    voters_place_for_replicas(sites, 5, GROUPS, 1, 3, after);
+    assert_int_equal(votes_of(after, sites[2].site), 0);
+}
+
 /* ---- on the way there ---- */
 
 static const uint64_t *away;    /* sites that cannot be reached, up to a 0 */
@@ -224,6 +278,24 @@ static void settle(struct members *m, const struct voters_view *view)
         carry_out(m, step, site);
         assert_in_range(voters_in(m), 3, most);
     }
+}
+
+static void test_a_site_that_stops_gets_no_further_vote(void **state)
+{
+    static const struct cluster_site sites[] = {
+        { .site = 1 }, { .site = 2 }, { .site = 3, .absent = true }, { .site = 4, .absent = true }
+    };
+    static const struct group_member members[] = {
+        { 1, GROUP_ROLE_VOTER }, { 2, GROUP_ROLE_VOTER }, { 3, GROUP_ROLE_VOTER }, { 4, GROUP_ROLE_STANDBY }
+    };
+    const struct voters      placed = { .sites = { 1, 2, 4 }, .count = 3 };
+    const struct voters_view view = { .sites = sites, .site_count = 4, .placed = &placed, .self = 1, .is_up = is_up };
+    enum group_step          step;
+    uint64_t                 site;
+
+    (void)state;
+    away = NULL;
+    assert_false(voters_next(&view, members, 4, &step, &site));
 }
 
 static void test_votes_move_one_at_a_time(void **state)
@@ -411,6 +483,9 @@ int main(void)
         cmocka_unit_test(test_the_last_groups_have_five_voters_where_that_helps),
         cmocka_unit_test(test_few_votes_move_when_a_site_comes_or_goes),
         cmocka_unit_test(test_who_is_drained_leads_nothing_and_votes_on),
+        cmocka_unit_test(test_groups_keep_a_majority_whoever_is_absent),
+        cmocka_unit_test(test_one_absent_site_keeps_its_shards_until_it_is_replaced),
+        cmocka_unit_test(test_a_site_that_stops_gets_no_further_vote),
         cmocka_unit_test(test_votes_move_one_at_a_time),
         cmocka_unit_test(test_a_leader_keeps_its_vote_until_another_leads),
         cmocka_unit_test(test_who_votes_stays_where_nothing_was_placed),

@@ -8,6 +8,7 @@
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
+#include "cluster/membership/discovery.h"
 #include "cluster/membership/membership_parts.h"
 #include "cluster/tables/tables.h"
 
@@ -18,6 +19,7 @@ static uint64_t        sent_to;
 static struct link_peer peers[REPLICANTS + 1];
 static unsigned         peer_count;
 static unsigned         silent;
+static const char      *silent_address;
 static struct site_row written;
 
 /* In place of those of links.h and membership_parts.h (tests/CMakeLists.txt). */
@@ -57,6 +59,14 @@ unsigned __wrap_links_silent(struct links *l)
 {
     (void)l;
     return silent;
+}
+
+void __wrap_links_silent_addresses(struct links *l, struct buffer *out);
+void __wrap_links_silent_addresses(struct links *l, struct buffer *out)
+{
+    (void)l;
+    if (silent_address)
+        buffer_append(out, silent_address, strlen(silent_address) + 1);
 }
 
 void __wrap_membership_keep(struct membership *m)
@@ -308,7 +318,13 @@ static void test_a_node_alone_founds_no_cluster_where_one_may_be(void **state)
     buffer_fini(&sent);
 
     peer_count = 0;    /* nobody has come */
+    silent_address = "a:4370";    /* the first seed is waited for without limit */
+    assert_int_equal(state_after_step(&m), CLUSTER_WAITING);
+    silent_address = "c:4370";    /* the links have not listed the other silent one yet */
+    assert_int_equal(state_after_step(&m), CLUSTER_WAITING);
+    silent = 1;
     assert_int_equal(state_after_step(&m), CLUSTER_MEMBER);
+    silent_address = NULL;
     conf_unref(conf);
 }
 
@@ -319,11 +335,11 @@ static void test_a_node_alone_founds_a_cluster_at_once_where_none_can_be(void **
         { 1, 1, 0, false },    /* ... or this node has not found itself there */
         { 1, 0, 0, true },
         { 3, 2, 0, false },
-        { 3, 1, 1, true },     /* most are here, and have nothing */
+        { 3, 1, 1, false },    /* the third may have started alone */
+        { 2, 0, 1, true },
         { 4, 2, 1, false },
     };
-    struct conf *conf = conf_with((const char *const[]){ "cluster.discovery_strategy=dns", "cluster.bootstrap_expect=1",
-                                                         "cluster.bootstrap_wait=infinity", NULL });
+    struct conf *conf = conf_with((const char *const[]){ "cluster.discovery_strategy=dns", "cluster.bootstrap_expect=1", NULL });
     (void)state;
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -338,6 +354,61 @@ static void test_a_node_alone_founds_a_cluster_at_once_where_none_can_be(void **
     }
     peer_count = silent = 0;
     conf_unref(conf);
+}
+
+/* Pod 0 may hold a cluster and be missing from the DNS. */
+static void test_only_the_first_pod_of_a_statefulset_founds_a_cluster(void **state)
+{
+    static const struct { unsigned ordinal, silent, peers, waited_s; bool founds; } cases[] = {
+        { 0, 0, 0, 1, false },    /* other pods may be about to appear */
+        { 0, 0, 0, 30, true },
+        { 0, 0, 2, 1, true },
+        { 0, 1, 1, 3600, false },
+        { 1, 0, 0, 3600, false },
+        { 1, 0, 2, 3600, false },
+    };
+    struct conf *conf = conf_with((const char *const[]){ "cluster.discovery_strategy=k8s", NULL });
+    (void)state;
+
+    peers[0] = (struct link_peer){ .site = OTHER_CORE, .feature = LINK_FEATURE };
+    peers[1] = (struct link_peer){ .site = OTHER_CORE + 1, .feature = LINK_FEATURE };
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct membership m = { .config = { .site = CORE, .conf = conf },
+                                .named = 1 + cases[i].silent + cases[i].peers,
+                                .began_ms = clock_monotonic_ms() - cases[i].waited_s * 1000,
+                                .in_statefulset = true,
+                                .ordinal = cases[i].ordinal };
+
+        silent = cases[i].silent;
+        peer_count = cases[i].peers;
+        buffer_init(&sent);
+        assert_int_equal(state_after_step(&m), cases[i].founds ? CLUSTER_MEMBER : CLUSTER_WAITING);
+        buffer_fini(&sent);
+    }
+    peer_count = silent = 0;
+    conf_unref(conf);
+}
+
+static void test_the_ordinal_of_a_pod_is_in_its_name(void **state)
+{
+    static const struct { const char *strategy, *name; bool is_pod; unsigned ordinal; } cases[] = {
+        { "cluster.discovery_strategy=dns", "node.name=emqx@emqx-0.emqx-headless.default.svc.cluster.local", true, 0 },
+        { "cluster.discovery_strategy=k8s", "node.name=emqx@core-7f9-12.headless.iot.svc", true, 12 },
+        { "cluster.discovery_strategy=dns", "node.name=emqx@10-88-0-67.headless.default.svc.cluster.local", false, 0 },
+        { "cluster.discovery_strategy=dns", "node.name=emqx@web-5d4f-24567.headless.default.svc", false, 0 },
+        { "cluster.discovery_strategy=dns", "node.name=emqx@mqtt-1.example.com", false, 0 },
+        { "cluster.discovery_strategy=manual", "node.name=emqx@emqx-1.headless.default.svc", false, 0 },
+    };
+    (void)state;
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct conf *conf = conf_with((const char *const[]){ cases[i].strategy, cases[i].name, NULL });
+        unsigned     ordinal = 0;
+
+        assert_int_equal(discovery_ordinal(conf, &ordinal), cases[i].is_pod);
+        assert_int_equal(ordinal, cases[i].ordinal);
+        conf_unref(conf);
+    }
 }
 
 /* Nobody has said how many cores there are: all that are named are here, so it is known. */
@@ -405,6 +476,8 @@ int main(void)
         cmocka_unit_test(test_a_zone_has_one_number_on_all_nodes),
         cmocka_unit_test(test_a_node_alone_founds_no_cluster_where_one_may_be),
         cmocka_unit_test(test_a_node_alone_founds_a_cluster_at_once_where_none_can_be),
+        cmocka_unit_test(test_only_the_first_pod_of_a_statefulset_founds_a_cluster),
+        cmocka_unit_test(test_the_ordinal_of_a_pod_is_in_its_name),
         cmocka_unit_test(test_seeds_may_name_replicants),
         cmocka_unit_test(test_a_hundred_replicants_wait_and_all_hear_of_the_cluster),
     };

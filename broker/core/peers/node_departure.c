@@ -1,0 +1,132 @@
+/* node_departure.c - see node_departure.h. */
+#include "broker/core/peers/node_departure.h"
+
+#include <inttypes.h>
+#include <poll.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/node_state.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/shutdown.h"
+#include "cluster/membership/membership.h"
+
+enum {
+    LOOK_MS = 25,
+    ELECTION_MS = 4000, /* a group that has had no leader for so long has no majority */
+    STOP_MS = 20000,
+};
+
+/* Sleeps until the next look, and forgets the reason of the last one. False: the wait is over, and the reason stays. */
+static bool look_again(uint64_t until_ms, struct buffer *why)
+{
+    if (clock_monotonic_ms() >= until_ms || shutdown_is_asked())
+        return false;
+    (void)poll(NULL, 0, LOOK_MS);
+    buffer_clear(why);
+    return true;
+}
+
+void departure_announce(struct broker *b, bool departs)
+{
+    if (b->state->membership)
+        membership_withdraw(b->state->membership, departs);
+}
+
+bool departure_wait_for_handover(struct broker *b, uint64_t until_ms, struct buffer *why)
+{
+    uint64_t stalled_until_ms = clock_monotonic_ms() + ELECTION_MS;
+
+    if (!b->state->membership)
+        return true;
+    do {
+        enum membership_handover state = membership_handover(b->state->membership, why);
+
+        if (state == HANDOVER_DONE)
+            return true;
+        if (state == HANDOVER_MOVING)
+            stalled_until_ms = clock_monotonic_ms() + ELECTION_MS;
+    } while (look_again(min_u64(until_ms, stalled_until_ms), why));
+    return false;
+}
+
+void departure_before_stop(struct broker *b)
+{
+    uint64_t      began_ms = clock_monotonic_ms();
+    struct buffer why;
+
+    if (!b->state->membership)
+        return;
+    buffer_init(&why);
+    departure_announce(b, true);
+    if (departure_wait_for_handover(b, began_ms + STOP_MS, &why))
+        log_info(NULL, "cluster_handover_done took_ms=%" PRIu64, clock_monotonic_ms() - began_ms);
+    else
+        log_warn(NULL, "cluster_handover_incomplete reason=\"%.*s\"", VIEW_ARG(buffer_view(&why)));
+    buffer_fini(&why);
+}
+
+static void note_taker(void *has_taker, const struct member_node *node)
+{
+    *(bool *)has_taker |= !node->is_self && node->up && !node->drains && !node->leaves;
+}
+
+bool departure_wait_for_queues(struct broker *b, uint64_t until_ms, struct buffer *why)
+{
+    do {
+        uint64_t queued = node_state_queued(b->state);
+        bool     has_taker = false;
+
+        if (b->state->membership)
+            membership_each(b->state->membership, note_taker, &has_taker);
+        if (queued == 0 || !has_taker)
+            return true;
+        buffer_printf(why, "%" PRIu64 " records of action queues are still on this node", queued);
+    } while (look_again(until_ms, why));
+    return false;
+}
+
+/* A group without a leader cannot apply a removal, and may need that very node to get a leader again. */
+static bool wait_for_leaders(struct membership *m, struct buffer *why)
+{
+    uint64_t until_ms = clock_monotonic_ms() + ELECTION_MS;
+
+    do {
+        if (membership_all_groups_are_led(m, why))
+            return true;
+    } while (look_again(until_ms, why));
+    buffer_printf(why, ". Nothing was changed: start the missing nodes, or see `ctl cluster recover`");
+    return false;
+}
+
+static bool wait_for_no_votes(struct membership *m, uint64_t site, uint64_t until_ms, struct buffer *why)
+{
+    do {
+        if (membership_has_no_votes(m, site, why))
+            return true;
+    } while (look_again(until_ms, why));
+    return false;
+}
+
+enum status departure_remove_node(struct broker *b, const char *name, uint64_t timeout_ms, bool with_queues,
+                                  struct buffer *why)
+{
+    struct membership *m = b->state->membership;
+    uint64_t           until_ms = clock_monotonic_ms() + timeout_ms;
+    uint64_t           site = 0;
+    enum status        st;
+
+    if (!m)
+        return ST_NOT_FOUND;
+    if (!wait_for_leaders(m, why))
+        return ST_AGAIN;
+    st = membership_remove(m, view_of(name), &site);
+    if (st != ST_OK) {
+        buffer_printf(why, "%s", st == ST_LIMIT ? "it is the last core of the cluster" : status_text(st));
+        return st;
+    }
+    if (wait_for_no_votes(m, site, until_ms, why) && (!with_queues || departure_wait_for_queues(b, until_ms, why)))
+        return ST_OK;
+    buffer_printf(why, ". The removal continues: repeat the command to wait for it");
+    return ST_AGAIN;
+}

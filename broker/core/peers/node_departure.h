@@ -1,0 +1,26 @@
+#pragma once
+/*
+ * node_departure.h - waiting until a node that stops or leaves is no longer needed by the cluster.
+ *
+ * Where a call fails, what is still outstanding is appended to `why`.
+ *
+ * Threads    any that may wait. The waits end early when the process is asked to end.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
+
+struct broker;
+
+/* Other cores are to take over this node's leadership and votes, until the process ends or this is called with false. */
+void departure_announce(struct broker *b, bool departs);
+/* After departure_announce(). False: not done by `until_ms` (monotonic), or groups without a leader hold it up. */
+MUST_USE bool departure_wait_for_handover(struct broker *b, uint64_t until_ms, struct buffer *why);
+/* Until another node has taken the records of the action queues. True at once if there is no node to take them. */
+MUST_USE bool departure_wait_for_queues(struct broker *b, uint64_t until_ms, struct buffer *why);
+/* Both of the first two, for SIGTERM: bounded, so that the whole stop fits a grace period of 30 s. Logs the result. */
+void departure_before_stop(struct broker *b);
+
+/* Removes a node from the cluster, by name, and returns when it has no vote left; with `with_queues`, for this node, when its
+ * action queues are empty, too. ST_NOT_FOUND: there is no such node, or no cluster. Every other error has a reason in `why`. */
+MUST_USE enum status departure_remove_node(struct broker *b, const char *name, uint64_t timeout_ms, bool with_queues,
+                                           struct buffer *why);

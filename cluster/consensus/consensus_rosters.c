@@ -1,0 +1,129 @@
+/*
+ * consensus_rosters.c - each leader reports the committed voters of its groups to every node.
+ *
+ * A node cannot tell from its own log that a membership change is complete: it has no log of some groups, and a leader
+ * stops replicating to a node at the entry that removes it. Readiness, handover and removal therefore use these reports.
+ *
+ *   LINK_ROSTERS: { group2 term8 count1 voter8 ... } ...     little-endian; replaces the sender's previous report
+ */
+#include "broker/lib/base/little_endian.h"
+#include "cluster/consensus/consensus_parts.h"
+#include "cluster/link/links.h"
+
+/* Under the lock. */
+static void forget_reports_of(struct consensus *c, uint64_t site)
+{
+    for (uint16_t i = 0; i < c->config.groups; i++) {
+        if (c->members[i].roster.leader == site)
+            c->members[i].roster = (struct cluster_roster){ .leader = 0 };
+    }
+}
+
+void rosters_receive(struct consensus *c, uint64_t from, struct view message)
+{
+    struct cursor in = cursor_of(message);
+
+    (void)pthread_mutex_lock(&c->lock);
+    forget_reports_of(c, from);
+    while (cursor_left(&in) > 0) {
+        uint64_t              group = read_le(&in, 2);
+        uint64_t              term = read_le(&in, 8);
+        struct cluster_roster roster = { .leader = from, .count = (unsigned)read_le(&in, 1) };
+
+        if (group >= c->config.groups || roster.count > CLUSTER_VOTERS_MAX)
+            break;
+        for (unsigned i = 0; i < roster.count; i++)
+            roster.voters[i] = read_le(&in, 8);
+        if (cursor_failed(&in))
+            break;
+        if (c->members[group].roster.leader == 0 || term >= c->members[group].roster_term) {
+            c->members[group].roster = roster;
+            c->members[group].roster_term = term;
+        }
+    }
+    (void)pthread_mutex_unlock(&c->lock);
+}
+
+void rosters_peer_lost(struct consensus *c, uint64_t site)
+{
+    rosters_receive(c, site, VIEW(""));
+}
+
+void rosters_peer_up(struct consensus *c, const struct peer_up *peer)
+{
+    if (peer->feature >= LINK_FEATURE_ROSTERS)
+        (void)links_send_owed(c->config.links, peer->site, LANE_CONSENSUS, LINK_ROSTERS, buffer_view(&c->rosters_sent));
+}
+
+/* As the steward saw them last: in the local replica, or else in the placement. */
+static void read_noted_voters(const struct member *m, struct cluster_roster *out)
+{
+    for (unsigned i = 0; i < VOTERS_NOW_MAX; i++) {
+        uint64_t site = atomic_load_explicit(&m->voters[i], memory_order_relaxed);
+
+        if (site)
+            out->voters[out->count++] = site;
+    }
+}
+
+static void put_roster(struct buffer *out, const struct member *m, uint16_t group)
+{
+    struct cluster_roster roster = { .count = 0 };
+
+    if (group_members_are_settled(m->group))
+        read_noted_voters(m, &roster);
+    put_le(out, group, 2);
+    put_le(out, group_term(m->group), 8);
+    put_le(out, roster.count, 1);
+    for (unsigned i = 0; i < roster.count; i++)
+        put_le(out, roster.voters[i], 8);
+}
+
+/* A leader of an older build reports nothing, so this node's own view has to do. */
+static void assume_for_older_leaders(struct consensus *c)
+{
+    (void)pthread_mutex_lock(&c->lock);
+    for (unsigned i = 0; i < c->up_count; i++) {
+        if (c->up[i].feature >= LINK_FEATURE_ROSTERS)
+            continue;
+        forget_reports_of(c, c->up[i].site);
+        for (uint16_t g = 0; g < c->config.groups; g++) {
+            struct member *m = &c->members[g];
+
+            if (m->roster.leader || atomic_load_explicit(&m->leader, memory_order_relaxed) != c->up[i].site)
+                continue;
+            m->roster.leader = c->up[i].site;
+            read_noted_voters(m, &m->roster);
+        }
+    }
+    (void)pthread_mutex_unlock(&c->lock);
+}
+
+void rosters_report(struct consensus *c)
+{
+    struct buffer report;
+
+    buffer_init(&report);
+    EACH_GROUP(c, i) {
+        if (!c->stopping && !is_own_group(c, i) && group_is_leader(c->members[i].group))
+            put_roster(&report, &c->members[i], i);
+    }
+    rosters_receive(c, c->config.site, buffer_view(&report));
+    assume_for_older_leaders(c);
+    if (view_eq(buffer_view(&report), buffer_view(&c->rosters_sent))) {
+        buffer_fini(&report);
+        return;
+    }
+    buffer_fini(&c->rosters_sent);
+    c->rosters_sent = report;
+    for (unsigned i = 0; i < c->up_count; i++)
+        rosters_peer_up(c, &c->up[i]);
+}
+
+bool consensus_roster(struct consensus *c, uint16_t group, struct cluster_roster *out)
+{
+    (void)pthread_mutex_lock(&c->lock);
+    *out = c->members[group].roster;
+    (void)pthread_mutex_unlock(&c->lock);
+    return c->members[group].is_used;
+}

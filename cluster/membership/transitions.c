@@ -1,0 +1,249 @@
+/*
+ * transitions.c - whether a node's start, stop or removal is complete.
+ *
+ * Each answer compares the voters that the leaders report (cluster_roster()) with the placement that follows from the
+ * table SITES (voters.h). Nothing here changes anything: the leaders do the work (steward.c).
+ */
+#include <stdlib.h>
+
+#include "broker/lib/base/mem.h"
+#include "cluster/consensus/voters.h"
+#include "cluster/membership/membership_parts.h"
+
+enum { GROUPS_NAMED_MAX = 32 };
+
+struct cluster_view {
+    struct membership   *membership;
+    struct cluster_site *sites;
+    size_t               site_count;
+    uint16_t             groups;  /* the shards, then the metadata group */
+    struct voters       *placed;  /* [groups]; all empty while some node is too old for placement */
+    uint64_t             subject; /* the site in question */
+};
+
+/* Whether a group that has a leader and a committed configuration is as it should be. */
+typedef bool group_test_fn(const struct cluster_view *v, uint16_t group, const struct cluster_roster *roster);
+
+struct findings {
+    unsigned leaderless;
+    unsigned failed; /* have a leader, but fail the test or are changing */
+};
+
+static struct cluster_view view_take(struct membership *m, uint64_t subject)
+{
+    struct cluster_view v = { .membership = m, .groups = (uint16_t)(m->config.shards + 1), .subject = subject };
+
+    v.sites = membership_cluster_sites(m, &v.site_count);
+    v.placed = mem_zalloc(v.groups * sizeof(*v.placed));
+    if (membership_level(m) >= LINK_FEATURE_VOTERS)
+        voters_place_for_replicas(v.sites, v.site_count, v.groups, 1, m->config.conf->durable.replicas, v.placed);
+    return v;
+}
+
+static void view_fini(struct cluster_view *v)
+{
+    free(v->sites);
+    free(v->placed);
+}
+
+static bool is_connected(const struct cluster_view *v, uint64_t site)
+{
+    return site == v->membership->config.site || links_is_up(v->membership->links, site);
+}
+
+static bool has_voter(const struct cluster_roster *roster, uint64_t site)
+{
+    for (unsigned i = 0; i < roster->count; i++) {
+        if (roster->voters[i] == site)
+            return true;
+    }
+    return false;
+}
+
+/* ---- all groups ---- */
+
+static void name_group(struct buffer *list, unsigned listed, const struct cluster_view *v, uint16_t group)
+{
+    const char *separator = listed ? ", " : "";
+
+    if (listed == GROUPS_NAMED_MAX)
+        buffer_printf(list, " and more");
+    else if (listed < GROUPS_NAMED_MAX && group + 1 == v->groups)
+        buffer_printf(list, "%smetadata", separator);
+    else if (listed < GROUPS_NAMED_MAX)
+        buffer_printf(list, "%sshard %u", separator, group);
+}
+
+/* `test` NULL: a leader is enough. `failure` is the text before the groups that fail it. `why` may be NULL. */
+static struct findings examine_groups(const struct cluster_view *v, group_test_fn *test, const char *failure,
+                                      struct buffer *why)
+{
+    struct findings found = { 0 };
+    struct buffer   leaderless, failed;
+
+    buffer_init(&leaderless);
+    buffer_init(&failed);
+    for (uint16_t g = 0; g < v->groups; g++) {
+        struct cluster_roster roster;
+
+        if (!cluster_roster(v->membership->config.cluster, g, &roster))
+            continue;
+        if (!roster.leader)
+            name_group(&leaderless, found.leaderless++, v, g);
+        else if (test && (roster.count == 0 || !test(v, g, &roster)))
+            name_group(&failed, found.failed++, v, g);
+    }
+    if (why && found.leaderless)
+        buffer_printf(why, "no leader in %.*s%s", VIEW_ARG(buffer_view(&leaderless)), found.failed ? "; " : "");
+    if (why && found.failed)
+        buffer_printf(why, "%s %.*s", failure, VIEW_ARG(buffer_view(&failed)));
+    buffer_fini(&leaderless);
+    buffer_fini(&failed);
+    return found;
+}
+
+static bool all_groups_pass(struct membership *m, uint64_t subject, group_test_fn *test, const char *failure,
+                            struct buffer *why)
+{
+    struct cluster_view v = view_take(m, subject);
+    struct findings     found = examine_groups(&v, test, failure, why);
+
+    view_fini(&v);
+    return found.leaderless + found.failed == 0;
+}
+
+bool membership_all_groups_are_led(struct membership *m, struct buffer *why)
+{
+    return all_groups_pass(m, 0, NULL, "", why);
+}
+
+/* ---- start ---- */
+
+/* The subject votes where it should, and no removed node that is gone, such as its own predecessor, counts for a quorum. */
+static bool has_taken_its_place(const struct cluster_view *v, uint16_t group, const struct cluster_roster *roster)
+{
+    const struct cluster_site *own = voters_site(v->sites, v->site_count, v->subject);
+
+    if (!own || own->absent)
+        return false;
+    for (unsigned i = 0; i < roster->count; i++) {
+        const struct cluster_site *s = voters_site(v->sites, v->site_count, roster->voters[i]);
+
+        if (s && s->leaves && !is_connected(v, s->site))
+            return false;
+    }
+    return !voters_have(&v->placed[group], v->subject) || has_voter(roster, v->subject);
+}
+
+static bool is_member(struct membership *m)
+{
+    const struct site_row *own;
+    bool                   is;
+
+    (void)pthread_mutex_lock(&m->lock);
+    own = membership_site(m, m->config.site);
+    is = own && !own->leaves;
+    (void)pthread_mutex_unlock(&m->lock);
+    return is;
+}
+
+static bool has_settled_now(struct membership *m, struct buffer *why)
+{
+    return all_groups_pass(m, m->config.site, has_taken_its_place, "voters are still changing in", why);
+}
+
+void transitions_note_settled(struct membership *m)
+{
+    if (!is_member(m) || atomic_load(&m->withdraws))
+        atomic_store(&m->has_settled, false);
+    else if (!atomic_load(&m->has_settled) && has_settled_now(m, NULL))
+        atomic_store(&m->has_settled, true);
+}
+
+bool membership_is_ready(struct membership *m, struct buffer *why)
+{
+    if (!is_member(m)) {
+        buffer_printf(why, "this node is not a member of the cluster");
+        return false;
+    }
+    if (!atomic_load(&m->has_settled) && !has_settled_now(m, why))
+        return false;
+    atomic_store(&m->has_settled, true);
+    return true;
+}
+
+/* ---- stop ---- */
+
+static bool stays(const struct cluster_view *v, uint64_t site)
+{
+    const struct cluster_site *s = voters_site(v->sites, v->site_count, site);
+
+    return s && site != v->subject && !s->absent && !s->leaves && !s->replicant && is_connected(v, site);
+}
+
+static bool has_majority_without_subject(const struct cluster_view *v, uint16_t group,
+                                         const struct cluster_roster *roster)
+{
+    unsigned staying = 0;
+
+    (void)group;
+    for (unsigned i = 0; i < roster->count; i++)
+        staying += stays(v, roster->voters[i]);
+    return staying > roster->count / 2;
+}
+
+static bool is_handed_over(const struct cluster_view *v, uint16_t group, const struct cluster_roster *roster)
+{
+    const struct voters *placed = &v->placed[group];
+    bool                 has_successor = true;
+
+    if (roster->leader == v->subject)
+        return false;
+    for (unsigned i = 0; i < placed->count; i++)
+        has_successor = has_successor && (stays(v, placed->sites[i]) ||
+                                          (placed->sites[i] != v->subject && has_voter(roster, placed->sites[i])));
+    return !has_voter(roster, v->subject) || (!has_successor && has_majority_without_subject(v, group, roster));
+}
+
+/*
+ * The view includes this node's own absence, and the table has one order. Of several nodes that stop together, the later
+ * ones therefore see the earlier ones as absent, and stay until the groups can do without all of them.
+ */
+enum membership_handover membership_handover(struct membership *m, struct buffer *why)
+{
+    struct cluster_view        v = view_take(m, m->config.site);
+    const struct cluster_site *own = voters_site(v.sites, v.site_count, v.subject);
+    struct findings            found = { 0 };
+    unsigned                   staying = 0;
+
+    for (size_t i = 0; i < v.site_count; i++)
+        staying += stays(&v, v.sites[i].site);
+    if (!own || own->replicant || staying < 2 || membership_level(m) < LINK_FEATURE_ABSENCES) {
+        /* One core is no majority of three voters, and older builds do not move votes. */
+    } else if (!own->absent && !own->leaves) {
+        buffer_printf(why, "the metadata group has not recorded that this node stops");
+        found.leaderless = 1;
+    } else {
+        found = examine_groups(&v, is_handed_over, "this node is still needed in", why);
+    }
+    view_fini(&v);
+    return found.failed ? HANDOVER_MOVING : found.leaderless ? HANDOVER_STALLED : HANDOVER_DONE;
+}
+
+bool transitions_can_lose(struct membership *m, uint64_t site)
+{
+    return all_groups_pass(m, site, has_majority_without_subject, "", NULL);
+}
+
+/* ---- removal ---- */
+
+static bool has_no_vote(const struct cluster_view *v, uint16_t group, const struct cluster_roster *roster)
+{
+    (void)group;
+    return !has_voter(roster, v->subject);
+}
+
+bool membership_has_no_votes(struct membership *m, uint64_t site, struct buffer *why)
+{
+    return all_groups_pass(m, site, has_no_vote, "the node still votes in", why);
+}

@@ -1,0 +1,96 @@
+"""Probes, `ctl drain` and `ctl cluster leave` say what is true, from a node's first second to its last."""
+import json
+
+from support.mqtt.mqtt_raw import CONNACK, DISCONNECT, Client, connect
+from support.nodes.broker import Broker
+from support.nodes.cluster import Cluster
+from support.nodes.cluster_steps import PATIENCE, ctl
+from support.nodes.ctl import ok, refused, run
+from support.nodes.lifecycle import Backlog, get, members, pod, start, wait_until_ready
+from support.waiting import eventually
+
+USE_ANOTHER_SERVER = 0x9C
+
+
+def assert_alive_and_waiting(node, reason):
+    eventually(lambda: reason in node.probe("/readyz")[1] and "no answer from 127.0.0.1:" in node.probe("/readyz")[1])
+    assert node.probe("/readyz")[0] == 503
+    assert node.probe("/livez") == (200, "ok\n")
+    status, text = node.probe("/status")
+    assert status == 503 and "is starting" in text and reason in text
+    assert reason in json.loads(node.probe("/status?format=json")[1])["reason"]
+    assert node.probe("/api/v5/nodes")[0] == 503
+    assert run("ping", "--data", node.data_dir).stdout == "pong\n"
+    assert run("pid", "--data", node.data_dir).stdout == f"{node.pid}\n"
+    assert reason in ok(node, "status") and reason in ok(node, "cluster", "status")
+    assert "the node is starting" in refused(node, "clients", "list")
+
+
+def test_a_node_is_alive_while_it_waits_and_stays_ready_without_a_quorum():
+    cluster = Cluster(3, make=pod, timeout_scale=1)
+    cluster.first = []
+    with cluster as (one, two, three):
+        starting = cluster.threads.submit(one.start)
+        assert_alive_and_waiting(one, "1 connected, 3 expected")
+        start(cluster, two, three)
+        starting.result()
+        wait_until_ready(one)
+
+        two.kill9()
+        three.kill9()
+        eventually(lambda: json.loads(ctl(one, "cluster", "nodes", "--json"))["leaderless"] == 5)
+        assert one.probe("/livez")[0] == one.probe("/readyz")[0] == one.probe("/status")[0] == 200
+
+        one.stop()
+        starting = cluster.threads.submit(one.start)
+        assert_alive_and_waiting(one, "1 of 3 nodes are connected")
+        start(cluster, two)
+        starting.result()
+        wait_until_ready(one)
+
+
+def test_the_secure_profile_serves_probes_without_the_api():
+    conf = """
+        profile = secure
+        dashboard.listeners.http.bind = "0.0.0.0:0"
+        dashboard.listeners.probes.bind = "127.0.0.1:0"
+    """
+    with Broker(conf) as b:
+        ports = [int(line.rpartition(":")[2]) for line in eventually((b.data_dir / "dashboard").read_text).splitlines()]
+        assert len(ports) == 2
+        for port in ports:
+            assert [get(port, path)[0] for path in ("/livez", "/readyz", "/status", "/api/v5/status")] == [200] * 4
+            for path in ("/", "/api/v5/nodes", "/api/v5/prometheus/stats", "/api-docs/swagger.json", "/status/../api/v5/nodes"):
+                status, text = get(port, path)
+                assert status == 404 and "serves only" in text, path
+
+
+def test_drain_and_leave_return_when_they_are_done_and_a_restart_undoes_both():
+    cluster = Cluster(4, make=pod, timeout_scale=1)
+    with cluster as (one, two, _, four):
+        wait_until_ready(*cluster.nodes)
+        backlog = Backlog(one)
+        client = Client(four.port(), timeout=PATIENCE)
+        client.connect("evicted")
+
+        assert "can be stopped" in ok(four, "drain")
+        assert client.wait_for(DISCONNECT).code == USE_ANOTHER_SERVER
+        assert four.probe("/readyz") == (503, "not ready: this node is draining\n") and four.probe("/livez")[0] == 200
+        late = Client(four.port(), timeout=PATIENCE)
+        late.send_bytes(connect("late", 5))
+        assert late.wait_for(CONNACK).code == USE_ANOTHER_SERVER
+        eventually(lambda: members(one)[4]["votes"] == members(one)[4]["leads"] == 0)
+        four.restart()
+        wait_until_ready(four)
+        assert "disabled" in ok(four, "rebalance", "node-status")
+
+        assert "--timeout" in refused(four, "cluster", "leave", "--timeout", "soon")
+        assert "successfully" in ok(four, "cluster", "leave", "--wait")
+        assert four.probe("/readyz") == (503, "not ready: this node is not a member of the cluster\n")
+        four.kill9()
+        two.kill9()    # each group has a majority without both
+        backlog.add(one)
+
+        start(cluster, two, four)
+        assert members(four)[4]["votes"] > 0 and not members(four)[4]["leaves"]
+        backlog.check(four)
