@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "cluster/consensus/voters.h"
 
 #define MS 1000u
 #define S  1000000u
@@ -272,6 +273,33 @@ static enum group_step next_step(struct faults *f, const struct group *group, ui
     return step;
 }
 
+static void end_grace_period(struct faults *f, struct site *n)
+{
+    if (n->up && !n->life.over)
+        restart(f, n);
+}
+
+static void forget_announcements(struct faults *f, struct site *none)
+{
+    (void)none;
+    f->replacement.stopping = 0;
+}
+
+/* SIGTERM; the grace period may end before the handover does. */
+static void announce_stop(struct faults *f, struct site *n)
+{
+    f->replacement.stopping |= 1u << n->id;
+    later(f, dice_skewed(&f->dice, 10 * MS, 3 * S), n, end_grace_period);
+    later(f, dice_between(&f->dice, 1 * S, 5 * S), NULL, forget_announcements);
+}
+
+static void replace_voters(struct faults *f, struct site *none)
+{
+    (void)none;
+    replacement_step(&f->replacement, f->nodes, f->node_count);
+    later(f, dice_between(&f->dice, 1 * MS, 250 * MS), NULL, replace_voters);
+}
+
 static void change_members(struct faults *f, struct site *n)
 {
     unsigned         group = any_group(f);
@@ -279,7 +307,9 @@ static void change_members(struct faults *f, struct site *n)
     enum group_step  step;
     enum status      st;
 
-    if (!leader)
+    if (f->replaces)
+        announce_stop(f, n);
+    if (!leader || f->replaces)
         return;
     step = next_step(f, leader->replicas[group].group, n->id);
     st = group_change(leader->replicas[group].group, step, n->id);
@@ -441,6 +471,14 @@ static void draw_chairs(struct faults *f)
     f->aim = 300;
 }
 
+static void draw_replacement(struct faults *f)
+{
+    draw_swarm(f);
+    f->kinds |= 1u << FAULT_MEMBERSHIP | 1u << FAULT_CRASH;
+    f->replaces = true;
+    f->replacement.replicas = dice_chance(&f->dice, 500) ? VOTERS_FEW : 0;
+}
+
 void faults_init(struct faults *f, struct cluster *cluster, struct site **nodes, unsigned node_count, struct dice dice,
                  enum fault_profile profile)
 {
@@ -450,6 +488,7 @@ void faults_init(struct faults *f, struct cluster *cluster, struct site **nodes,
     case PROFILE_SWARM: draw_swarm(f); break;
     case PROFILE_CHURN: draw_churn(f); break;
     case PROFILE_CHAIRS: draw_chairs(f); break;
+    case PROFILE_REPLACEMENT: draw_replacement(f); break;
     }
     if (node_count == 1)
         f->kinds |= 1u << FAULT_CRASH;
@@ -465,6 +504,8 @@ void faults_start(struct faults *f)
     if (dice_chance(&f->dice, 500))
         change_weather(f, NULL);
     next_fault(f, NULL);
+    if (f->replaces)
+        replace_voters(f, NULL);
 }
 
 void faults_end(struct faults *f)

@@ -5,6 +5,7 @@
  * Each seed draws which kinds of fault it has, how often, and what the weather
  * is ("swarm testing"): a run with all of them at once hides what few find.
  */
+#include "tests/sim/replacement.h"
 #include "tests/sim/site.h"
 
 enum fault {
@@ -39,6 +40,8 @@ struct faults {
     uint64_t            chairs_until_us;
     unsigned            aim;           /* per mille of faults that meet whoever leads */
     bool                over;
+    bool                replaces;      /* PROFILE_REPLACEMENT: members change only by placement */
+    struct replacement  replacement;
 };
 
 /* What a run is mostly about. */
@@ -47,6 +50,7 @@ enum fault_profile {
     PROFILE_SWARM,      /* some kinds, at some rate */
     PROFILE_CHURN,      /* no leader lasts */
     PROFILE_CHAIRS,     /* leaders that are not heard, then die */
+    PROFILE_REPLACEMENT,    /* nodes stop and die, and leaders move their votes; never drawn by a seed */
 };
 
 void faults_init(struct faults *f, struct cluster *cluster, struct site **nodes, unsigned node_count, struct dice dice,

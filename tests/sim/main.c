@@ -218,7 +218,7 @@ static int run_many(const struct settings *s)
 static const char usage[] =
     "mainspring-sim --seeds N [--from S] | --seed S [--trace] | --scale [--nodes N] [--clients N] ...\n"
     "    --nodes 1|3|5, --groups 1..4   instead of what the seed says\n"
-    "    --profile 1|2|3                mostly some faults, no leader that lasts, leaders nobody hears\n"
+    "    --profile 1|2|3|4              mostly some faults, no leader that lasts, leaders nobody hears, voter replacement\n"
     "    --machine ledger|shard|sessions  what the groups apply to; default ledger\n"
     "    --all-met                      fail when a situation of situations.def never came up (sessions)\n"
     "    --jobs N                       processes; default one per core\n"
@@ -327,7 +327,7 @@ static void take(struct settings *s, int option, const char *value)
     case OPT_JOBS: s->jobs = (unsigned)number(value, WORKERS_MAX); break;
     case OPT_TWICE: s->twice = true; break;
     case OPT_MACHINE: s->world.machine = machine_named(value); break;
-    case OPT_PROFILE: s->world.profile = (unsigned)number(value, 3); break;
+    case OPT_PROFILE: s->world.profile = (unsigned)number(value, 4); break;
     case OPT_KEEP_GOING: s->keep_going = true; break;
     case OPT_MUST_FAIL: s->must_fail = true; break;
     case OPT_GUARD_OFF: s->world.sabotage.guard_rows |= 1u << number(value, 31); break;
