@@ -106,6 +106,8 @@ static bool let_go(struct consensus *c, uint16_t group, const struct group_membe
             hand_over(c, group, 0);
         else if (!consensus_owes_lease(c, group, site))
             take_step(c, group, GROUP_REMOVE, site);
+        else if (voters_member(members, count, site)->role == GROUP_ROLE_VOTER)    /* its vote need not wait for that */
+            take_step(c, group, GROUP_STANDBY, site);
         return true;
     }
     return false;
