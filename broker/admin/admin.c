@@ -204,7 +204,8 @@ static void listen_for_probes(struct admin *a, const struct conf_addr *bind_to, 
 
 static void warn_if_kubelet_cannot_probe(const struct conf_dashboard_listeners *l)
 {
-    if (!getenv("KUBERNETES_SERVICE_HOST") || admin_listener_is_on(true, &l->probes.bind) || admin_listener_is_on(l->https.enable, &l->https.bind) ||
+    if (!getenv("KUBERNETES_SERVICE_HOST") || admin_listener_is_on(true, &l->probes.bind) ||
+        admin_listener_is_on(l->https.enable, &l->https.bind) ||
         (admin_listener_is_on(l->http.enable, &l->http.bind) && !is_local_only(&l->http.bind)))
         return;
     log_warn(NULL, "probes_not_reachable hint=\"the kubelet cannot reach a loopback address: set "

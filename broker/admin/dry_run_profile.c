@@ -90,7 +90,7 @@ static void check_dashboard(const struct conf *conf, struct conf_report *report)
         conf_report_at(
             report, conf, CONF_WARNING, "dashboard.listeners.http.bind",
             "the secure profile does not serve the dashboard and REST API to other hosts without TLS, so this "
-            "listener stays closed; set dashboard.listeners.https, bind to 127.0.0.1, or set behind_tls = true "
+            "listener serves only probes; set dashboard.listeners.https, bind to 127.0.0.1, or set behind_tls = true "
             "behind a proxy that ends TLS");
     else if (!conf_key_is_set(conf, "dashboard.listeners.http.bind") &&
              !admin_listener_is_on(d->https.enable, &d->https.bind))
