@@ -159,6 +159,23 @@ struct client_info *client_info_renamed(struct client_info *old, struct view cli
     return ci;
 }
 
+struct client_info *client_info_copy(const struct client_info *ci)
+{
+    static const struct client_tls nothing;
+    struct client_info            *copy = client_info_new(ci->client_id, ci->username, ci->tls ? ci->tls : &nothing);
+
+    copy->listener = copy->zone = "";
+    copy->peer_host = ci->peer_host;
+    copy->peer_port = ci->peer_port;
+    copy->local_port = ci->local_port;
+    copy->version = ci->version;
+    copy->has_username = ci->has_username;
+    copy->connected_unix_ms = ci->connected_unix_ms;
+    for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next)
+        client_info_set_attr(copy, a->name, a->value);
+    return copy;
+}
+
 void client_info_set_override(struct client_info *ci, struct view client_id, struct view zone)
 {
     struct client_login    *login = login_of(ci);

@@ -93,6 +93,8 @@ _Static_assert(sizeof(struct client_info) <= 104, "see docs/performance.md, memo
 void client_info_free(struct client_info *ci);
 /* The same client under other names; `old` is freed, its login goes along. */
 MUST_USE struct client_info *client_info_renamed(struct client_info *old, struct view client_id, struct view username);
+/* A copy that outlives the connection: names, address and attributes; no listener, zone or rules. */
+MUST_USE struct client_info *client_info_copy(const struct client_info *ci);
 /* Adds or replaces an attribute; copies both. */
 void client_info_set_attr(struct client_info *ci, struct view name, struct view value);
 /* Takes over `acl` (NULL: none); what was there before is freed. */

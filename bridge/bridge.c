@@ -24,6 +24,9 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
+#include "bridge/sql/record.h"
+#include "broker/core/node_state.h"
+#include "cluster/link/links.h"
 
 /* Clients of this worker wait for room in a queue. */
 static _Thread_local bool     somebody_waits;
@@ -164,6 +167,13 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
     (void)atomic_fetch_add(&times_changed, 1);
 }
 
+static bool all_read_long_integers(void *broker)
+{
+    const struct broker *b = broker;
+
+    return !b->state || node_state_all_know(b->state, LINK_FEATURE_LONG_INTEGERS);
+}
+
 static void on_worker_stopped(struct worker *w)
 {
     outbox_stop(w);
@@ -262,6 +272,7 @@ void bridge_start(struct broker *b)
     hook_add_worker_turn_ended(outbox_flush);
     hook_add_worker_tick(on_tick);
     hook_add_store_ready(sinks_attach);
+    record_ask_before_long_integers(all_read_long_integers, b);
 }
 
 /* ---- validations and transformations ---- */

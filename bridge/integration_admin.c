@@ -13,6 +13,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
 #include "cluster/consensus/cluster.h"
+#include "broker/lib/expr/json_text.h"
 
 /* ---- settings ---- */
 
@@ -72,10 +73,7 @@ static json_t *as_json(struct listing *l, struct view record)
     eval_again(&l->eval);
     text_begin(&l->eval);
     if (record_get(&l->eval, record, &key, &v) && text_add_json(&l->eval, &v))
-        j = json_loadb(buffer_view(&l->eval.text).p, buffer_len(&l->eval.text), JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
-    if (!j &&
-        buffer_len(&l->eval.text) > 0) /* jansson refuses long integers and NUL in keys: the JSON goes as a string */
-        j = json_stringn(buffer_view(&l->eval.text).p, buffer_len(&l->eval.text));
+        j = json_text_read(buffer_view(&l->eval.text), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
     return j ? j : json_null();
 }
 

@@ -15,6 +15,7 @@
 #include "auth/services.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 
 struct database {
     struct backend         *backend;
@@ -74,7 +75,7 @@ static json_t *rule_of_row(const json_t *row)
 static json_t *rule_of_pair(const char *topic, const json_t *value)
 {
     const char *text = json_string_value(value);
-    json_t     *rule = text && *text == '{' ? json_loads(text, 0, NULL) : json_object();
+    json_t     *rule = text && *text == '{' ? json_text_read(json_string_view(value), 0, NULL) : json_object();
 
     if (!rule)
         return json_null();

@@ -34,7 +34,7 @@ struct backend_options {
     const char             *base_dn;           /* ldap */
     const char             *bind_password;     /* ldap: a template; "": entries are read, not bound as */
     const char             *application_name;
-    const char             *sentinel;
+    const char             *sentinel, *sentinel_username, *sentinel_password;
     enum conf_redis_type    redis_type;
     unsigned                pool_size;
     uint64_t                query_timeout_ms, connect_timeout_ms;
@@ -51,6 +51,7 @@ struct backend_options {
                                                    : (s)->query,                                    \
         .base_dn = (s)->base_dn, .bind_password = "", .application_name = (s)->application_name,    \
         .sentinel = (s)->sentinel, .redis_type = (s)->redis_type, .pool_size = (s)->pool_size,      \
+        .sentinel_username = (s)->sentinel_username, .sentinel_password = (s)->sentinel_password,   \
         .query_timeout_ms = (s)->query_timeout, .connect_timeout_ms = (s)->connect_timeout,         \
         .unprepared = (s)->disable_prepared_statements, .ssl = &(s)->ssl                            \
     }

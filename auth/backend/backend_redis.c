@@ -66,7 +66,9 @@ static void *connect_redis(struct backend *b, char *error, size_t error_size)
 {
     struct redis_server s = { .server = backend_server(b),
                               .sentinel = b->o.redis_type == CONF_REDIS_SENTINEL ? b->o.sentinel : NULL,
-                              .sentinels = b->o.servers };
+                              .sentinels = b->o.servers,
+                              .sentinel_username = b->o.sentinel_username,
+                              .sentinel_password = b->o.sentinel_password };
     struct connection  *c = mem_zalloc(sizeof(*c));
 
     if (b->o.redis_type == CONF_REDIS_CLUSTER) {
@@ -81,12 +83,13 @@ static void *connect_redis(struct backend *b, char *error, size_t error_size)
     return NULL;
 }
 
-/* ST_CLOSED also when the slot of the key has moved or its master is away: the caller connects again, which reads the
- * slots anew, and repeats the command once. */
+/* Follows one redirect of a cluster. ST_CLOSED also when the master of the key is away: the caller connects again,
+ * which reads the slots anew, and repeats the command once. */
 static enum status call_owner(const struct connection *c, int argc, const char *const *argv, const size_t *lengths,
                               uint64_t deadline_ms, redisReply **reply, char *error, size_t error_size)
 {
     struct redis *server = c->server;
+    char          redirect[300];
     enum status   st;
 
     if (c->cluster)
@@ -94,7 +97,11 @@ static enum status call_owner(const struct connection *c, int argc, const char *
     if (!server)
         return ST_CLOSED;
     st = redis_call(server, argc, argv, lengths, deadline_ms, reply, error, error_size);
-    return st == ST_INVALID && c->cluster && strncmp(error, "MOVED ", 6) == 0 ? ST_CLOSED : st;
+    if (st != ST_INVALID || !c->cluster || (strncmp(error, "MOVED ", 6) != 0 && strncmp(error, "ASK ", 4) != 0))
+        return st;
+    (void)snprintf(redirect, sizeof(redirect), "%s", error);
+    server = redis_cluster_follow(c->cluster, redirect, deadline_ms, error, error_size);
+    return server ? redis_call(server, argc, argv, lengths, deadline_ms, reply, error, error_size) : ST_CLOSED;
 }
 
 /* ---- the question ---- */

@@ -158,6 +158,7 @@ static enum action_outcome publish(const struct republish *r, const struct actio
                         parts.topic.p);
         return ACTION_FAILED;
     }
+    parts.sender = (struct view){ call->rule_id, strnlen(call->rule_id, UINT16_MAX) };    /* as in EMQX */
     rule_watch_mark(&parts);
     (void)(is_true(&direct) ? publish_to_subscribers : publish_parts)(call->worker, &parts);
     return ACTION_DONE;

@@ -17,29 +17,58 @@
 static _Atomic(struct rule_set *) current;
 static uint64_t                   sets_made;    /* thread: main */
 
-/* Those of the rule that had this identifier before, so that a reload does not lose them. */
-static struct rule_counters *counters_of(const char *id)
-{
-    const struct rule_set *before = atomic_load_explicit(&current, memory_order_relaxed);
+/* ---- what a rule keeps through a reload ---- */
 
-    for (size_t i = 0; before && i < before->count; i++)
-        if (strcmp(before->rules[i].id, id) == 0)
-            return rule_counters_ref(before->rules[i].counters);
-    return rule_counters_new();
+static int order_of_ids(const void *a, const void *b)
+{
+    return strcmp((*(const struct rule *const *)a)->id, (*(const struct rule *const *)b)->id);
 }
 
-/* So do its windows, if the statement is the same. */
-static struct windows *windows_of(const struct conf *conf, const struct conf_rule *c, const struct sql *sql)
-{
-    const struct rule_set *before = atomic_load_explicit(&current, memory_order_relaxed);
+/* The rules in force, sorted by identifier. */
+struct previous {
+    const struct rule **rules;
+    size_t              count;
+};
 
-    if (!sql_has_windows(sql))
-        return NULL;
-    for (size_t i = 0; before && i < before->count; i++)
-        if (before->rules[i].windows && strcmp(before->rules[i].id, c->id) == 0 &&
-            windows_are_of(before->rules[i].windows, view_of(c->sql)))
-            return windows_ref(before->rules[i].windows);
-    return windows_new(sql, view_of(c->sql), conf->rule_engine.max_window_memory, (int64_t)clock_unix_ms());
+static struct previous previous_rules(void)
+{
+    const struct rule_set *set = atomic_load_explicit(&current, memory_order_relaxed);
+    struct previous        p = { .count = set ? set->count : 0 };
+
+    p.rules = mem_alloc((p.count + 1) * sizeof(*p.rules));
+    for (size_t i = 0; i < p.count; i++)
+        p.rules[i] = &set->rules[i];
+    qsort(p.rules, p.count, sizeof(*p.rules), order_of_ids);
+    return p;
+}
+
+static const struct rule *previous_find(const struct previous *p, const char *id)
+{
+    const struct rule        *key = &(struct rule){ .id = id };
+    const struct rule *const *found = bsearch(&key, p->rules, p->count, sizeof(*p->rules), order_of_ids);
+
+    return found ? *found : NULL;
+}
+
+/* A rule keeps its counters, and with the same text its compiled statement and its windows. `old` may be NULL. False:
+ * the statement is invalid, which is logged. */
+static bool load_statement(struct rule *r, const struct rule *old, const struct conf_rule *c, const struct conf *conf)
+{
+    char error[300];
+
+    if (old && strcmp(old->text, c->sql) == 0) {
+        r->sql = sql_ref(old->sql);
+        r->windows = old->windows ? windows_ref(old->windows) : NULL;
+    } else if (sql_parse(view_of(c->sql), error, sizeof(error), &r->sql) != ST_OK) {
+        log_error(NULL, "rule_invalid rule=%s reason=\"%s\"", c->id, error);
+        return false;
+    } else if (sql_has_windows(r->sql)) {
+        r->windows = windows_new(r->sql, conf->rule_engine.max_window_memory, (int64_t)clock_unix_ms());
+    }
+    r->id = c->id;
+    r->text = c->sql;
+    r->counters = old ? rule_counters_ref(old->counters) : rule_counters_new();
+    return true;
 }
 
 /* ---- loading ---- */
@@ -134,7 +163,7 @@ static void publish_set(struct rule_set *set)
 void rules_load(const struct conf *conf)
 {
     struct rule_set *set = mem_zalloc(sizeof(*set));
-    char             error[300];
+    struct previous  previous = previous_rules();
 
     atomic_init(&set->refs, 1);
     set->number = ++sets_made;
@@ -147,21 +176,15 @@ void rules_load(const struct conf *conf)
         const struct conf_rule *c = &conf->rule_engine.rules[i];
         struct rule            *r = &set->rules[set->count];
 
-        if (!c->enable)
+        if (!c->enable || !load_statement(r, previous_find(&previous, c->id), c, conf))
             continue;
-        if (sql_parse(view_of(c->sql), error, sizeof(error), &r->sql) != ST_OK) {
-            log_error(NULL, "rule_invalid rule=%s reason=\"%s\"", c->id, error);
-            continue;
-        }
         if (sql_is_slow(r->sql))
             slow_rules_open();
-        r->id = c->id;
-        r->counters = counters_of(c->id);
-        r->windows = windows_of(conf, c, r->sql);
         load_actions(r, c->actions);
         select_from(set, r);
         set->count++;
     }
+    free(previous.rules);
     publish_set(set);
 }
 

@@ -113,13 +113,28 @@ COLUMN(id)
     return give_copy(e, view_of(event->id), out);
 }
 
+COLUMN(from_clientid);
+COLUMN(from_username);
+
+/* The event is about the publisher of a message that no connection publishes: a will, a delayed message, one of REST. */
+static bool is_about_sender(const struct rule_event *event)
+{
+    return !event->client && !event->session && event->message;
+}
+
 COLUMN(clientid)
 {
+    if (is_about_sender(event))
+        return column_from_clientid(e, event, out);
+    if (!event->client && event->session)    /* a delivery to a client that is offline */
+        return give_string(session_client_id(event->session), out);
     return event->client ? give_string(event->client->client_id, out) : give_undefined(out);
 }
 
 COLUMN(username)
 {
+    if (is_about_sender(event))
+        return column_from_username(e, event, out);
     if (!event->client || !event->client->has_username)
         return give_undefined(out);
     return give_string(event->client->username, out);
@@ -187,9 +202,7 @@ COLUMN(qos)
 
 COLUMN(publish_received_at)
 {
-    uint64_t now = clock_monotonic_ms();
-
-    return give_int((int64_t)(clock_unix_ms() - (now - min_u64(now, event->message->received_ms))), out);
+    return give_int((int64_t)message_published_unix_ms(event->message), out);
 }
 
 /* Who published it, as far as it is known. */
@@ -202,10 +215,9 @@ COLUMN(from_clientid)
 
 COLUMN(from_username)
 {
-    struct view username;
+    struct view username, from = message_sender(event->message, &username);
 
-    (void)message_sender(event->message, &username);
-    return username.len ? give_string(username, out) : give_undefined(out);
+    return from.len && username.len ? give_string(username, out) : give_undefined(out);
 }
 
 COLUMN(validation)

@@ -15,6 +15,7 @@
 
 struct rule {
     const char           *id;         /* in the configuration */
+    const char           *text;       /* of the statement, in the configuration */
     struct sql           *sql;
     struct action       **actions;
     size_t                action_count;

@@ -27,7 +27,6 @@ struct group {
 
 struct windows {
     atomic_uint     refs;
-    char           *text;
     size_t          max_bytes;
     size_t          count;         /* aggregates */
     size_t          part_bytes;    /* of one part, with all its digests */
@@ -42,12 +41,11 @@ struct windows {
 
 /* ---- making and freeing ---- */
 
-struct windows *windows_new(const struct sql *s, struct view text, size_t max_bytes, int64_t now_ms)
+struct windows *windows_new(const struct sql *s, size_t max_bytes, int64_t now_ms)
 {
     struct windows *w = mem_zalloc(sizeof(*w));
 
     atomic_init(&w->refs, 1);
-    w->text = mem_strndup(text);
     w->max_bytes = max_bytes;
     w->count = s->aggregate_count;
     w->hop_ms = s->group->hop_ms;
@@ -66,11 +64,6 @@ struct windows *windows_ref(struct windows *w)
 {
     (void)atomic_fetch_add_explicit(&w->refs, 1, memory_order_relaxed);
     return w;
-}
-
-bool windows_are_of(const struct windows *w, struct view text)
-{
-    return view_eq_str(text, w->text);
 }
 
 static void free_parts(struct windows *w, struct part *p)
@@ -102,7 +95,6 @@ void windows_unref(struct windows *w)
     while (!list_empty(&w->order))
         free_group(w, NODE_OWNER(list_first(&w->order), struct group, link));
     (void)pthread_mutex_destroy(&w->lock);
-    free(w->text);
     free(w);
 }
 

@@ -18,11 +18,9 @@
 
 struct windows;
 
-/* For this statement, whose text tells it from others. */
-struct windows *windows_new(const struct sql *s, struct view text, size_t max_bytes, int64_t now_ms);
+struct windows *windows_new(const struct sql *s, size_t max_bytes, int64_t now_ms);
 struct windows *windows_ref(struct windows *w);
 void            windows_unref(struct windows *w);
-bool            windows_are_of(const struct windows *w, struct view text);
 
 enum window_outcome {
     WINDOW_TAKEN,

@@ -2,8 +2,19 @@
 #include "bridge/sql/record.h"
 
 #include "broker/lib/base/little_endian.h"
+#include "broker/lib/expr/integer.h"
 
 enum { RECORD_VERSION = 1, DEPTH_MAX = 512 };
+enum { TAG_LONG_INTEGER = 8 }; /* the other tags are those of enum value_type */
+
+static bool (*long_integers_are_readable)(void *arg);
+static void *readable_arg;
+
+void record_ask_before_long_integers(bool (*are_readable)(void *arg), void *arg)
+{
+    long_integers_are_readable = are_readable;
+    readable_arg = arg;
+}
 
 static void put_bytes(struct buffer *out, struct view v)
 {
@@ -15,6 +26,11 @@ static bool put_value(struct buffer *out, const struct value *v, unsigned depth)
 {
     if (depth == DEPTH_MAX)
         return false;
+    if (value_is_long(v) && (!long_integers_are_readable || long_integers_are_readable(readable_arg))) {
+        put_le(out, TAG_LONG_INTEGER, 1);
+        put_bytes(out, value_digits(v));
+        return true;
+    }
     put_le(out, v->type, 1);
     switch (v->type) {
     case VALUE_UNDEFINED:
@@ -54,8 +70,11 @@ static struct view get_bytes(struct cursor *c)
 
 static bool get_value(struct eval *e, struct cursor *c, struct value *out, unsigned depth)
 {
-    enum value_type type = (enum value_type)read_u8(c);
+    uint8_t         tag = read_u8(c);
+    enum value_type type = (enum value_type)tag;
 
+    if (tag == TAG_LONG_INTEGER)
+        return integer_read(get_bytes(c), out);
     *out = (struct value){ .type = type };
     if (depth == DEPTH_MAX || type > VALUE_MAP || cursor_failed(c))
         return false;

@@ -18,3 +18,7 @@ MUST_USE bool record_put(struct buffer *out, struct view key, const struct value
 MUST_USE bool record_get(struct eval *e, struct view record, struct view *key, struct value *out);
 /* The key alone; empty where the record is damaged. It lies in `record`. */
 struct view record_key(struct view record);
+
+/* Nodes of the first release cannot read an integer beyond 64 bits in a record. While are_readable() answers false,
+ * record_put() writes the nearest float. Thread: main, before records are written; are_readable: any. */
+void record_ask_before_long_integers(bool (*are_readable)(void *arg), void *arg);

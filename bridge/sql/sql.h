@@ -36,6 +36,8 @@ MUST_USE enum status sql_parse(struct view text, char *error, size_t error_size,
 /* The same where FROM may be left out: for who knows which messages are meant, and has them wait. It may not be slow. */
 MUST_USE enum status sql_parse_check(struct view text, char *error, size_t error_size, struct sql **out);
 void sql_free(struct sql *s);
+/* Another reference; sql_free() gives one up. */
+struct sql *sql_ref(struct sql *s);
 
 /* It calls a function that waits for others: jq(), a schema registry. Not for workers; the thread is known to qsbr.h. */
 bool sql_is_slow(const struct sql *s);

@@ -27,6 +27,8 @@ static int order_of_numbers(const struct value *a, const struct value *b)
 {
     if (a->type == VALUE_INT && b->type == VALUE_INT)
         return (a->number > b->number) - (a->number < b->number);
+    if (value_is_integer(a) && value_is_integer(b))
+        return integer_compare(a, b);
     return (real_of(a) > real_of(b)) - (real_of(a) < real_of(b));
 }
 
@@ -115,7 +117,7 @@ static bool same_members(const struct member *a, const struct member *b, size_t 
 
 bool value_same(const struct value *a, const struct value *b)
 {
-    if (a->type != b->type)
+    if (a->type != b->type || value_is_long(a) != value_is_long(b))
         return false;
     if (a->type != VALUE_MAP)
         return order_of_values(a, b) == 0;
@@ -133,7 +135,7 @@ static bool number_of(struct eval *e, const struct value *v, struct value *out)
     double real;
 
     *out = *v;
-    if (v->type != VALUE_STRING)
+    if (v->type != VALUE_STRING || integer_read(v->string, out))
         return true;
     if (!text_is_number(v->string, &real))
         return eval_fail(e, "\"%.*s\" is compared with a number and is none", (int)min_size(v->string.len, 40),
@@ -217,9 +219,11 @@ static bool divide(struct eval *e, enum node_type type, const struct value *a, c
         return eval_fail(e, "division by zero");
     if (type == NODE_DIVIDE)
         return give_finite(e, real_of(a) / real_of(b), out);
+    if (value_is_long(a) || value_is_long(b))
+        return integer_overflow(e);
     if (a->type != VALUE_INT || b->type != VALUE_INT)
         return eval_fail(e, "div wants whole numbers");
-    return b->number == -1 ? give_int((int64_t)(0 - (uint64_t)a->number), out) : give_int(a->number / b->number, out);
+    return b->number == -1 && a->number == INT64_MIN ? integer_overflow(e) : give_int(a->number / b->number, out);
 }
 
 static bool calculate(struct eval *e, enum node_type type, const struct value *a, const struct value *b,
@@ -237,6 +241,8 @@ static bool calculate(struct eval *e, enum node_type type, const struct value *a
         out->type = VALUE_INT;
         return true;
     }
+    if (value_is_integer(a) && value_is_integer(b))
+        return integer_overflow(e);
     x = real_of(a);
     y = real_of(b);
     return give_finite(e, type == NODE_ADD ? x + y : type == NODE_SUBTRACT ? x - y : x * y, out);
@@ -244,9 +250,9 @@ static bool calculate(struct eval *e, enum node_type type, const struct value *a
 
 static bool negate(struct eval *e, struct value *v)
 {
-    if (v->type == VALUE_INT && v->number != INT64_MIN)
-        v->number = -v->number;
-    else if (value_is_number(v))
+    if (value_is_integer(v))
+        return integer_negate(e, v);
+    if (value_is_number(v))
         *v = value_float(-real_of(v));
     else
         return eval_fail(e, "a minus before something that is no number");

@@ -33,7 +33,7 @@ FN(str)
 {
     char text[400];
 
-    if (c->args[0].type == VALUE_FLOAT)
+    if (c->args[0].type == VALUE_FLOAT && !value_is_long(&c->args[0]))
         return give_text(e, short_float(c->args[0].real, 10, text, sizeof(text)), out);
     text_begin(e);
     return text_add_value(e, &c->args[0]) && text_keep(e, out);
@@ -110,8 +110,11 @@ FN(int)
 {
     double d;
 
-    if (c->args[0].type == VALUE_INT || c->args[0].type == VALUE_BOOL)
-        return give_int(c->args[0].type == VALUE_INT ? c->args[0].number : c->args[0].truth, out);
+    *out = c->args[0];
+    if (value_is_integer(out) || (out->type == VALUE_STRING && integer_read(c->args[0].string, out)))
+        return true;
+    if (out->type == VALUE_BOOL)
+        return give_int(c->args[0].truth, out);
     if (!number_argument(e, c, 0, &d))
         return false;
     return fabs(d) < 9.2e18 ? give_int((int64_t)floor(d), out) : eval_fail(e, "a number that is too large");
@@ -225,8 +228,8 @@ IS(is_null_var, value_is_none(v))
 IS(is_not_null_var, !value_is_none(v))
 IS(is_str, v->type == VALUE_STRING)
 IS(is_bool, v->type == VALUE_BOOL)
-IS(is_int, v->type == VALUE_INT)
-IS(is_float, v->type == VALUE_FLOAT)
+IS(is_int, value_is_integer(v))
+IS(is_float, v->type == VALUE_FLOAT && !value_is_long(v))
 IS(is_num, v->type == VALUE_INT || v->type == VALUE_FLOAT)
 IS(is_map, v->type == VALUE_MAP)
 IS(is_array, v->type == VALUE_LIST)

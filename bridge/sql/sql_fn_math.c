@@ -47,6 +47,10 @@ REAL(log10) REAL(log2) REAL(sin) REAL(sinh) REAL(sqrt) REAL(tan) REAL(tanh)
     {                                                                                       \
         double x;                                                                           \
                                                                             \
+        if (value_is_integer(&c->args[0])) {                                                \
+            *out = c->args[0];                                                              \
+            return true;                                                                    \
+        }                                                                                   \
         return number_argument(e, c, 0, &x) && give_whole(e, name(x), out);                 \
     }
 
@@ -57,9 +61,12 @@ FN(abs)
 {
     int64_t n;
 
-    if (c->args[0].type == VALUE_FLOAT)
-        return give_float(fabs(c->args[0].real), out);
-    return int_argument(e, c, 0, &n) && give_int(n < 0 ? (int64_t)(0 - (uint64_t)n) : n, out);
+    *out = c->args[0];
+    if (value_is_long(out))
+        return out->real > 0 || integer_negate(e, out);
+    if (out->type == VALUE_FLOAT)
+        return give_float(fabs(out->real), out);
+    return int_argument(e, c, 0, &n) && give_int(n, out) && (n >= 0 || integer_negate(e, out));
 }
 /* clang-format on */
 
@@ -97,8 +104,20 @@ FN(eq)
 BITS(bitand, a &b)
 BITS(bitor, a | b)
 BITS(bitxor, a ^ b)
-BITS(bitsl, b<0 || b> 63 ? 0 : (int64_t)((uint64_t)a << b))
 BITS(bitsr, b<0 || b> 63 ? (a < 0 ? -1 : 0) : a >> b)
+
+FN(bitsl)
+{
+    int64_t a, b, shifted;
+
+    if (!int_argument(e, c, 0, &a) || !int_argument(e, c, 1, &b))
+        return false;
+    if (a == 0 || b < 0)
+        return give_int(0, out);
+    if (b > 63 || __builtin_mul_overflow(a, (uint64_t)1 << b, &shifted))
+        return integer_overflow(e);
+    return give_int(shifted, out);
+}
 
 FN(bitnot)
 {
@@ -197,7 +216,9 @@ FN(subbits)
         bits = swap_bytes(bits, n);
     if (view_eq(type, VIEW("float")))
         return give_real_bits(e, bits, n, out);
-    if (view_eq(sign, VIEW("signed")) && n < 64 && bits >> (n - 1))
+    if (!view_eq(sign, VIEW("signed")))
+        return integer_of_unsigned(e, bits, out);
+    if (n < 64 && bits >> (n - 1))
         bits |= ~0ull << n;
     return give_int((int64_t)bits, out);
 }

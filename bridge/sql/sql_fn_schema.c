@@ -104,11 +104,13 @@ static bool is_value_field(struct view name)
     return false;
 }
 
-/* An unsigned 64 bits wide that did not fit came as a float. */
+/* A signed integer came as its bits, without a sign. */
 static void take_sign(struct value *v, unsigned bits)
 {
-    if (v->type == VALUE_FLOAT && bits == 64 && v->real >= 0)
-        *v = value_int(v->real >= 18446744073709551615.0 ? -1 : (int64_t)(uint64_t)v->real);
+    uint64_t raw;
+
+    if (bits == 64 && integer_to_unsigned(v, &raw))
+        *v = value_int((int64_t)raw);
     else if (v->type == VALUE_INT && bits > 0 && bits < 64)
         v->number = (int64_t)((uint64_t)v->number << (64 - bits)) >> (64 - bits);
 }
@@ -140,7 +142,7 @@ static struct view field_for(const struct value *metric, const struct value *v)
         return view_of(datatypes[type].field);
     return v->type == VALUE_BOOL     ? VIEW("boolean_value")
            : v->type == VALUE_STRING ? VIEW("string_value")
-           : v->type == VALUE_FLOAT  ? VIEW("double_value")
+           : v->type == VALUE_FLOAT && !value_is_long(v) ? VIEW("double_value")
                                      : VIEW("long_value");
 }
 
@@ -156,6 +158,9 @@ static bool wire_metric(struct eval *e, const struct value *metric, struct value
             m.key = field_for(metric, &m.value);
             if (m.value.type == VALUE_INT && m.value.number < 0 && view_eq(m.key, VIEW("int_value")))
                 m.value.number &= UINT32_MAX;
+            if (m.value.type == VALUE_INT && view_eq(m.key, VIEW("long_value")) &&
+                !integer_of_unsigned(e, (uint64_t)m.value.number, &m.value))
+                return false;
         }
         out->members[out->count++] = m;
     }

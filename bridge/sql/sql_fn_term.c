@@ -7,6 +7,8 @@
  * Big-endian but for the bytes of large integers. Tuples read as lists, atoms as text, but for true, false and undefined.
  */
 #include <math.h>
+#include <openssl/bn.h>
+#include <stdio.h>
 
 #include "bridge/sql/sql_parts.h"
 #include "broker/lib/base/cursor.h"
@@ -57,6 +59,25 @@ static bool add_int(struct eval *e, int64_t n)
     return add_head(e, TERM_BIG, 0, 0) && text_add(e, (struct view){ big, sizeof(big) });
 }
 
+/* Up to 255 bytes, which hold 614 digits. */
+static bool add_long(struct eval *e, const struct value *v)
+{
+    unsigned char big[2 + UINT8_MAX];
+    char          digits[615];
+    BIGNUM       *n = NULL;
+    int           len = -1;
+
+    if (v->digit_count < sizeof(digits) && snprintf(digits, sizeof(digits), "%.*s", VIEW_ARG(value_digits(v))) > 0 &&
+        BN_dec2bn(&n, digits) > 0 && BN_num_bytes(n) <= UINT8_MAX)
+        len = BN_bn2lebinpad(n, big + 2, BN_num_bytes(n));
+    BN_free(n);
+    if (len < 0)
+        return eval_fail(e, "an integer is too long for a term");
+    big[0] = (unsigned char)len;
+    big[1] = v->real < 0;
+    return add_head(e, TERM_BIG, 0, 0) && text_add(e, (struct view){ (const char *)big, 2 + (size_t)len });
+}
+
 static bool add_term(struct eval *e, const struct value *v);
 
 static bool add_string(struct eval *e, struct view s)
@@ -93,6 +114,8 @@ static bool add_term(struct eval *e, const struct value *v)
 {
     uint64_t bits;
 
+    if (value_is_long(v))
+        return add_long(e, v);
     switch (v->type) {
     case VALUE_UNDEFINED: return add_atom(e, VIEW("undefined"));
     case VALUE_NULL:      return add_atom(e, VIEW("null"));
@@ -128,21 +151,25 @@ static void give_atom(struct view name, struct value *out)
         *out = value_string(name);
 }
 
-/* More than 64 bits do not fit. */
-static bool read_big(struct cursor *c, struct value *out)
+static bool read_big(struct eval *e, struct cursor *c, struct value *out)
 {
-    unsigned    count = read_u8(c);
-    bool        negative = read_u8(c) != 0;
-    struct view bytes = read_bytes(c, count);
-    uint64_t    n = 0;
+    unsigned     count = read_u8(c);
+    bool         negative = read_u8(c) != 0;
+    struct view  bytes = read_bytes(c, count);
+    BIGNUM      *n = BN_lebin2bn((const unsigned char *)bytes.p, (int)bytes.len, NULL);
+    char        *digits;
+    struct value text;
+    bool         ok;
 
-    if (bytes.len > 8)
+    if (!n)
         return false;
-    if (bytes.len)
-        memcpy(&n, bytes.p, bytes.len);
-    if (n > INT64_MAX)
-        return false;
-    return give_int(negative ? -(int64_t)n : (int64_t)n, out);
+    BN_set_negative(n, negative);
+    digits = BN_bn2dec(n);
+    text_begin(e);
+    ok = digits && text_add(e, view_of(digits)) && text_keep(e, &text) && integer_read(text.string, out);
+    OPENSSL_free(digits);
+    BN_free(n);
+    return ok;
 }
 
 static bool read_items(struct eval *e, struct cursor *c, size_t count, unsigned depth, struct value *out)
@@ -199,7 +226,7 @@ static bool read_term(struct eval *e, struct cursor *c, unsigned depth, struct v
     switch (tag) {
     case TERM_SMALL_INT:      return give_int(read_u8(c), out);
     case TERM_INT:            return give_int((int32_t)read_u32(c), out);
-    case TERM_BIG:            return read_big(c, out);
+    case TERM_BIG:            return read_big(e, c, out);
     case TERM_BINARY:         return give_string(read_bytes(c, read_u32(c)), out);
     case TERM_NIL:            return new_list(e, 0, out);
     case TERM_LIST:           return read_list(e, c, depth, out);
@@ -214,7 +241,7 @@ static bool read_term(struct eval *e, struct cursor *c, unsigned depth, struct v
     case TERM_FLOAT:
         bits = (uint64_t)read_u32(c) << 32;
         bits |= read_u32(c);
-        out->type = VALUE_FLOAT;
+        *out = value_float(0);
         memcpy(&out->real, &bits, 8);
         return isfinite(out->real);
     default: return false;

@@ -4,7 +4,6 @@
  * Strict but for one thing: bytes above 0x7f are taken as they come. Of a key
  * that stands twice the last value counts.
  */
-#include <errno.h>
 #include <math.h>
 #include <stdlib.h>
 
@@ -197,17 +196,12 @@ static bool read_number(struct reader *r, struct value *out)
             return give_float((double)n / powers[digits + len - point - 1], out);
     }
     len = (size_t)(r->p - start);
+    if (whole)
+        return integer_read((struct view){ start, len }, out);
     if (len >= sizeof(copy))
         return false;
     memcpy(copy, start, len);
     copy[len] = '\0';
-    if (whole) {
-        errno = 0;
-        out->number = strtoll(copy, NULL, 10);
-        out->type = VALUE_INT;
-        if (!errno)
-            return true;
-    }
     *out = value_float(strtod(copy, NULL));
     return isfinite(out->real);
 }

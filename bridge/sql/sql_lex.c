@@ -124,6 +124,7 @@ static void lex_number(struct lexer *l, bool after_dot, struct token *t)
     if (t->type == TOKEN_INT)
         t->number = strtoll(copy, NULL, 10);
     if (t->type == TOKEN_FLOAT || errno) {
+        t->text = (struct view){ l->text.p + start, l->at - start };    /* an integer beyond 64 bits keeps its digits */
         t->type = TOKEN_FLOAT;
         t->real = strtod(copy, NULL);
     }

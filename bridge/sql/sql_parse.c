@@ -335,6 +335,7 @@ static struct sql_node *parse_literal(struct parser *p)
 {
     struct token     t = p->token;
     struct sql_node *n;
+    struct value     exact;
 
     parser_advance(p);
     switch (t.type) {
@@ -343,7 +344,7 @@ static struct sql_node *parse_literal(struct parser *p)
     case TOKEN_INT:
         return constant(p, value_int(t.number));
     case TOKEN_FLOAT:
-        return constant(p, value_float(t.real));
+        return constant(p, integer_read(t.text, &exact) ? exact : value_float(t.real));
     default:    /* TOKEN_RANGE */
         n = parser_node(p, NODE_RANGE);
         n->from = t.number;

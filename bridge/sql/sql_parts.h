@@ -13,6 +13,7 @@
  */
 #include "bridge/sql/aggregate.h"
 #include "bridge/sql/sql.h"
+#include "broker/lib/expr/integer.h"
 
 /* ---- tokens ---- */
 
@@ -147,6 +148,7 @@ struct grouping {
 
 struct sql {
     struct arena           arena;    /* the text and every node */
+    atomic_uint            more_refs;    /* beyond the first */
     struct sql_node       *newest;
     bool                   foreach;
     bool                   is_slow;

@@ -145,9 +145,15 @@ enum status sql_parse_check(struct view text, char *error, size_t error_size, st
     return ST_INVALID;
 }
 
+struct sql *sql_ref(struct sql *s)
+{
+    (void)atomic_fetch_add_explicit(&s->more_refs, 1, memory_order_relaxed);
+    return s;
+}
+
 void sql_free(struct sql *s)
 {
-    if (!s)
+    if (!s || atomic_fetch_sub_explicit(&s->more_refs, 1, memory_order_acq_rel) > 0)
         return;
     for (const struct sql_node *n = s->newest; n; n = n->older)
         regex_free(n->regex);

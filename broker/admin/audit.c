@@ -22,6 +22,7 @@
 #include "conf/hocon.h"
 #include "conf/secret.h"
 #include "conf/value.h"
+#include "broker/lib/expr/json_text.h"
 
 #define TAIL_BYTES (8u * MIB)     /* of an old file that is read at start */
 #define BODY_MAX   (16u * KIB)    /* of a request that is kept */
@@ -100,7 +101,7 @@ static json_t *hocon_as_json(struct view text)
         tree = hocon_resolve(&h);
     if (tree) {
         conf_value_print(tree, &out, true);
-        v = json_loadb(buffer_view(&out).p, buffer_len(&out), JSON_DECODE_ANY, NULL);
+        v = json_text_read(buffer_view(&out), JSON_DECODE_ANY, NULL);
     }
     buffer_fini(&out);
     hocon_fini(&h);
@@ -260,7 +261,7 @@ static void load_tail(const char *path)
     if (fstat(fileno(f), &st) == 0 && st.st_size > (off_t)TAIL_BYTES)
         (void)fseek(f, -(long)TAIL_BYTES, SEEK_END);    /* the first line is no JSON then, and left out */
     while (getline(&line, &room, f) > 0)
-        (void)json_array_append_new(audit.records, json_loads(line, 0, NULL));
+        (void)json_array_append_new(audit.records, json_text_read(view_of(line), 0, NULL));
     free(line);
     (void)fclose(f);
 }

@@ -168,6 +168,7 @@ static void set_traffic(json_t *o, const struct client_row *r)
     uint64_t                    received = (uint64_t)t->received[0] + t->received[1] + t->received[2];
     uint64_t                    sent = (uint64_t)t->sent[0] + t->sent[1] + t->sent[2];
 
+    sent += (uint64_t)t->sent_others + r->quiet_packets;
     set_number(o, "recv_oct", t->received_bytes);
     set_number(o, "recv_cnt", (uint64_t)t->received_packets + r->quiet_packets);
     set_number(o, "recv_pkt", (uint64_t)t->received_packets + r->quiet_packets);

@@ -13,6 +13,7 @@
 #include "broker/core/node_state.h"
 #include "broker/core/peers/node_ask.h"
 #include "cluster/membership/membership.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { NODES_MAX = 64, ANSWERERS = 4 };
 
@@ -351,7 +352,7 @@ static json_t *document_of(const struct node_question *q)
 
     if (r.status == 0 || r.status >= 400)
         return NULL;
-    return r.type.len ? json_text(r.body) : json_loadb(r.body.p, r.body.len, JSON_DECODE_ANY, NULL);
+    return r.type.len ? json_text(r.body) : json_text_read(r.body, JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
 }
 
 json_t *elsewhere_documents(struct call *c, const char *target, const char *more)

@@ -15,6 +15,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/lib/expr/json_text.h"
 
 #define BASE "/api/v5"
 
@@ -41,7 +42,7 @@ static const struct route later[] = {
 
 void reply_json(struct call *c, int status, json_t *document)
 {
-    char *text = json_dumps(document, JSON_COMPACT | JSON_ENCODE_ANY);
+    char *text = json_text_write(document, JSON_COMPACT | JSON_ENCODE_ANY);
 
     c->response->status = status;
     buffer_append_view(&c->response->body, view_of(text ? text : "null"));
@@ -174,14 +175,21 @@ void reply_page_of(struct call *c, json_t *all)
 
 /* ---- the row ---- */
 
+static struct view skip_slashes(struct view path)
+{
+    while (path.len > 0 && path.p[0] == '/')
+        path = view_skip(path, 1);
+    return path;
+}
+
+/* Empty segments do not count, as in EMQX. */
 static struct view take_segment(struct view *rest)
 {
-    struct view s;
+    struct view s = skip_slashes(*rest);
+    size_t      len = view_find(s, '/');
 
-    *rest = view_skip(*rest, 1);    /* the slash */
-    s = (struct view){ rest->p, view_find(*rest, '/') };
-    *rest = view_skip(*rest, s.len);
-    return s;
+    *rest = skip_slashes(view_skip(s, len));
+    return (struct view){ s.p, len };
 }
 
 /* Segments are compared as they are written; those in braces take any. *path is left with what is behind them. */
@@ -372,10 +380,36 @@ const char *call_string(const struct call *c, const char *field, const char *oth
     return s ? s : otherwise;
 }
 
+/* Names, passwords and settings are used as C strings, which a NUL would cut short. Only message content may have one. */
+static bool check_no_nul(json_t *value, const char *field, bool has_message, struct buffer *why)
+{
+    const char *key;
+    json_t     *item;
+    size_t      i;
+
+    if (json_is_string(value) && strlen(json_string_value(value)) != json_string_length(value)) {
+        buffer_printf(why, "%s: a NUL character is allowed only in the payload of a message", field);
+        return false;
+    }
+    json_array_foreach(value, i, item) {
+        if (!check_no_nul(item, field, has_message, why))
+            return false;
+    }
+    json_object_foreach(value, key, item) {
+        bool is_content = strcmp(key, "payload") == 0 || strcmp(key, "correlation_data") == 0 || strcmp(key, "context") == 0;
+
+        if (!(has_message && is_content) && !check_no_nul(item, key, has_message, why))
+            return false;
+    }
+    return true;
+}
+
 static bool read_body(struct call *c)
 {
     const struct http_request *q = c->request;
     struct view                type = http_header_get(&q->head, "content-type");
+    bool                       is_rule_test = strstr(c->route->body, "context:") != NULL;
+    bool has_message = is_rule_test || strncmp(c->route->path, "/publish", 8) == 0 || strstr(c->route->path, "/dryrun");
     json_error_t               error;
     struct buffer              why;
     bool                       good;
@@ -386,13 +420,14 @@ static bool read_body(struct call *c)
         reply_error(c, 415, "UNSUPPORTED_MEDIA_TYPE", "content-type:application/json Required");
         return false;
     }
-    c->body = json_loadb(q->body.p, q->body.len, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY, &error);
+    c->body = json_text_read(q->body, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY | (is_rule_test ? JSON_TEXT_KEEP_NUMBERS : 0),
+                             &error);
     if (!c->body) {
         reply_error(c, 400, "BAD_REQUEST", "Invalid json message received: %s, line %d", error.text, error.line);
         return false;
     }
     buffer_init(&why);
-    good = schema_check(c->route->body, c->body, &why);
+    good = check_no_nul(c->body, "the body", has_message, &why) && schema_check(c->route->body, c->body, &why);
     if (!good)
         reply_error(c, 400, "BAD_REQUEST", "%.*s", (int)buffer_len(&why), buffer_view(&why).p);
     buffer_fini(&why);

@@ -7,6 +7,7 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/metrics/monitor.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 
 /* ---- rows ---- */
 
@@ -76,7 +77,7 @@ void together_reply_page(struct call *c, json_t *rows, const char *order)
 /* Rows are known by these, as far as they have them. */
 static bool is_same(const json_t *a, const json_t *b)
 {
-    static const char *const names[] = { "id", "type", "name" };
+    static const char *const names[] = { "id", "type", "name", "topic" };
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const json_t *l = json_object_get(a, names[i]);
@@ -158,7 +159,7 @@ void together_parts(struct call *c)
 
     if (!elsewhere_is_some(c) || c->response->status != 200)
         return;
-    own = json_loadb(body.p, body.len, JSON_DECODE_ANY, NULL);
+    own = json_text_read(body, JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
     others = elsewhere_documents(c, NULL, NULL);
     json_array_foreach(others, i, one)
         add_parts(own, json_object_get(one, "document"));
@@ -188,6 +189,11 @@ static const struct {
     { "subscribers", "durable_subscriptions" },
     { "durable_subscriptions", "durable_subscriptions" },
     { "subscriptions_durable", "subscriptions_durable" },
+    { "topics", "topics_replicated" },
+    { "routes", "topics_replicated" },
+    { "topics_replicated", "topics_replicated" },
+    { "cluster_nodes_running", "cluster_nodes_running" },
+    { "cluster_nodes_stopped", "cluster_nodes_stopped" },
     { "retained", "retained" },
     { "delayed", "delayed" },
     { "retained_msg_count", "retained_msg_count" },

@@ -60,6 +60,7 @@ static void on_timer(struct timer *t, void *owner)
                                                     .flags = m->flags,
                                                     .expiry_s = m->expiry_s,
                                                     .publisher = m->publisher,
+                                                    .sender = message_sender_bytes(m),
                                                     .now_ms = w->now_ms });
     forget(d);
 }
@@ -94,12 +95,22 @@ static struct view mounted(struct worker *w, struct view mountpoint, struct view
     return mountpoint.len ? arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(mountpoint), VIEW_ARG(topic)) : topic;
 }
 
-static void put_aside(struct worker *w, const struct publish_request *r, struct view topic, uint32_t delay_s)
+/* The message as it waits: under its real topic, and with its sender, who may be gone when it is due. */
+static struct message_parts parts_of(struct worker *w, struct publish_request *r, struct view topic)
 {
-    struct message_parts parts = r->parts;
+    struct message_parts parts;
+
+    publish_name_sender(w, r);
+    parts = r->parts;
+    parts.topic = mounted(w, r->mountpoint, topic);
+    return parts;
+}
+
+static void put_aside(struct worker *w, struct publish_request *r, struct view topic, uint32_t delay_s)
+{
+    struct message_parts parts = parts_of(w, r, topic);
     struct waiting      *d = mem_alloc(sizeof(*d));
 
-    parts.topic = mounted(w, r->mountpoint, topic);
     d->message = message_new(&parts);
     timer_init(&d->timer, TIMER_FEATURE_DELAYED);
     timer_start(&w->wheel, &d->timer, w->now_s + delay_s + 1);    /* the current second has begun already */
@@ -111,11 +122,10 @@ static void put_aside(struct worker *w, const struct publish_request *r, struct 
 /* False: larger than the log takes. */
 static bool put_in_log(struct worker *w, struct publish_request *r, struct view topic, uint32_t delay_s)
 {
-    struct message_parts parts = r->parts;
+    struct message_parts parts = parts_of(w, r, topic);
     struct message      *m;
     bool                 ok;
 
-    parts.topic = mounted(w, r->mountpoint, topic);
     m = message_new(&parts);
     if (retainer_would_take(w, r, m))
         m->flags |= MESSAGE_RETAINED;

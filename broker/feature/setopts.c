@@ -20,6 +20,7 @@
 #include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/worker.h"
+#include "broker/lib/expr/json_text.h"
 
 #define KEEP_ALIVE_MAX 65535u
 #define BULK_MAX       10000u    /* clients in one message */
@@ -65,7 +66,7 @@ static int by_client_id(const void *a, const void *b)
 
 static struct bulk *read_bulk(struct view payload)
 {
-    json_t      *json = json_loadb(payload.p, payload.len, 0, NULL);
+    json_t      *json = json_text_read(payload, 0, NULL);
     size_t       n = json_array_size(json);
     struct bulk *b = NULL;
 

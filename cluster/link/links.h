@@ -136,6 +136,7 @@ enum {
     LINK_FEATURE_DELTAS = 10,
     LINK_FEATURE_ABSENCES = 11,
     LINK_FEATURE_ROSTERS = 11,
+    LINK_FEATURE_LONG_INTEGERS = 11,
 };
 
 /* NULL: no event loop to be had. */

@@ -65,17 +65,17 @@ def test_mqtt_3_14_2_2_the_server_sends_no_session_expiry_interval(connect, pack
 
 @pytest.mark.parametrize("packet", ERRORS.values(), ids=ERRORS.keys())
 def test_mqtt_3_14_2_3_a_reason_string_never_makes_disconnect_too_large(connect, packet):
-    c = connect(properties={"maximum_packet_size": 12})
+    c = connect(properties={"maximum_packet_size": 13})
     c.send_bytes(packet)
     for p in c.expect_close():
-        assert len(p.raw) <= 12
+        assert len(p.raw) <= 13
 
 
 def test_mqtt_3_14_2_4_a_user_property_never_makes_disconnect_too_large(connect, topic):
-    c = connect(properties={"maximum_packet_size": 12})
+    c = connect(properties={"maximum_packet_size": 13})
     c.send_bytes(raw.publish(topic, version=5, properties=[("topic_alias", 0), ("user_property", ("some", "value"))]))
     for p in c.expect_close():
-        assert len(p.raw) <= 12 and p.all("user_property") == []
+        assert len(p.raw) <= 13 and p.all("user_property") == []
 
 
 def test_mqtt_3_14_4_1_after_its_disconnect_the_server_sends_nothing(connect, topic):

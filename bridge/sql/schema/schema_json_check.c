@@ -41,7 +41,7 @@ static bool is_same(struct checking *c, const struct value *a, const struct valu
     if (++c->steps > SCHEMA_STEPS)
         return false;
     if (value_is_number(a) && value_is_number(b))
-        return a->type == VALUE_INT && b->type == VALUE_INT ? a->number == b->number : real_of(a) == real_of(b);
+        return value_is_integer(a) && value_is_integer(b) ? integer_compare(a, b) == 0 : real_of(a) == real_of(b);
     if (a->type != b->type)
         return false;
     if (a->type != VALUE_LIST && a->type != VALUE_MAP)

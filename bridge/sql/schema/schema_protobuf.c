@@ -44,11 +44,6 @@ static uint64_t read_number(struct cursor *c, enum wire wire)
     return wire == WIRE_VARINT ? read_padded_varint(c) : read_le(c, wire == WIRE_64 ? 8 : 4);
 }
 
-static struct value unsigned_value(uint64_t n)
-{
-    return n <= INT64_MAX ? value_int((int64_t)n) : value_float((double)n);
-}
-
 static struct value constant_value(const struct proto_definition *d, int32_t number)
 {
     for (const struct proto_constant *k = d->constants; k; k = k->next)
@@ -85,7 +80,7 @@ static struct value scalar_value(const struct proto_field *f, uint64_t raw)
     case PROTO_SINT64:   return value_int(unzigzag(raw));
     case PROTO_BOOL:     return value_bool(raw != 0);
     case PROTO_ENUM:     return constant_value(f->type_of, (int32_t)low);
-    default:             return unsigned_value(raw);
+    default:             return value_int((int64_t)raw);
     }
 }
 
@@ -118,7 +113,11 @@ static bool read_one(struct eval *e, const struct proto_field *f, struct cursor 
     struct view bytes;
 
     if (wire_of(f->type) != WIRE_BYTES) {
-        *out = scalar_value(f, read_number(c, wire_of(f->type)));
+        uint64_t raw = read_number(c, wire_of(f->type));
+
+        if (f->type == PROTO_UINT64 || f->type == PROTO_FIXED64)
+            return !cursor_failed(c) && integer_of_unsigned(e, raw, out);
+        *out = scalar_value(f, raw);
         return !cursor_failed(c);
     }
     bytes = read_bytes(c, (size_t)read_number(c, WIRE_VARINT));
@@ -293,6 +292,8 @@ static bool scalar_bits(const struct proto_field *f, const struct value *v, uint
         memcpy(out, f->type == PROTO_DOUBLE ? (const void *)&real : (const void *)&s, f->type == PROTO_DOUBLE ? 8 : 4);
         return true;
     }
+    if (value_is_long(v))
+        return (f->type == PROTO_UINT64 || f->type == PROTO_FIXED64) && integer_to_unsigned(v, out);
     if (v->type == VALUE_FLOAT) {
         if (real != floor(real) || fabs(real) > 9e18)
             return false;

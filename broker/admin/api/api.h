@@ -28,3 +28,7 @@ void api_reply_subscriptions_of(struct call *c, struct view client_id);
 void api_set_pace(json_t *metrics, struct pace_seen pace);
 /* Milliseconds since 1970, or RFC 3339. */
 MUST_USE bool api_time_parse(const char *text, uint64_t *unix_ms);
+
+struct message;
+/* Sets from_clientid and from_username; both are "" where the message does not name its sender. */
+void api_set_sender(json_t *row, const struct message *m);

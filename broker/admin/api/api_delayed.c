@@ -21,13 +21,14 @@ static json_t *delayed_row(const struct call *c, const struct delayed_message *m
 {
     uint64_t now_ms = clock_unix_ms();
     char     id[ID_SIZE];
-    json_t  *o = json_pack("{s:s, s:s, s:o, s:I, s:I, s:o, s:o, s:i, s:s, s:s}", "msgid", id_of(m, id), "node",
+    json_t  *o = json_pack("{s:s, s:s, s:o, s:I, s:I, s:o, s:o, s:i}", "msgid", id_of(m, id), "node",
                            c->broker->node_name, "publish_at", json_time(m->published_ms), "delayed_interval",
                            (json_int_t)((m->due_ms - m->published_ms + 500) / 1000), "delayed_remaining",
                            (json_int_t)(m->due_ms > now_ms ? (m->due_ms - now_ms) / 1000 : 0), "expected_at",
                            json_time(m->due_ms), "topic", json_text(message_topic(m->message)), "qos",
-                           (int)m->message->qos, "from_clientid", "", "from_username", "");
+                           (int)m->message->qos);
 
+    api_set_sender(o, m->message);
     if (with_payload)
         (void)json_object_set_new(o, "payload", base64_json(message_payload(m->message)));
     return o;

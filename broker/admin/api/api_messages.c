@@ -21,6 +21,7 @@
 #include "broker/core/routing/publish.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/worker.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { STORED_MS = 5000 };    /* for the log to take a message */
 
@@ -30,6 +31,7 @@ struct publication {
     struct buffer        topic;
     struct buffer        payload;
     struct buffer        props;
+    struct buffer        sender;
     uint8_t              qos;
     bool                 retain;
     bool                 expires;
@@ -54,6 +56,7 @@ static void free_publish_question(struct question *question)
         buffer_fini(&q->items[i].topic);
         buffer_fini(&q->items[i].payload);
         buffer_fini(&q->items[i].props);
+        buffer_fini(&q->items[i].sender);
     }
     free(q);
 }
@@ -77,6 +80,7 @@ static void publish_here(struct worker *w, struct question *question)
         struct publish_request r = { .parts = { .topic = buffer_view(&p->topic),
                                                 .payload = buffer_view(&p->payload),
                                                 .props = buffer_view(&p->props),
+                                                .sender = buffer_view(&p->sender),
                                                 .qos = p->qos,
                                                 .flags = (uint8_t)((p->retain ? MESSAGE_RETAIN : 0) |
                                                                    (p->expires ? MESSAGE_EXPIRES : 0)),
@@ -168,6 +172,14 @@ static bool is_base64(const json_t *body)
     return encoding && strcmp(encoding, "base64") == 0;
 }
 
+/* As in EMQX, the deprecated field clientid replaces the name http_api. */
+static void read_sender(struct publication *p, const json_t *body)
+{
+    struct view name = json_string_view(json_object_get(body, "clientid"));
+
+    buffer_append_view(&p->sender, name.len > 0 && name.len <= UINT16_MAX ? name : VIEW("http_api"));
+}
+
 static void read_publication(struct publication *p, json_t *body, uint64_t max_bytes)
 {
     const json_t *payload = json_object_get(body, "payload");
@@ -175,6 +187,7 @@ static void read_publication(struct publication *p, json_t *body, uint64_t max_b
     struct view   text = { json_string_value(payload), json_string_length(payload) };
     json_int_t    qos = json_integer_value(json_object_get(body, "qos"));
 
+    read_sender(p, body);
     buffer_init(&p->topic);
     buffer_init(&p->payload);
     buffer_init(&p->props);
@@ -271,15 +284,23 @@ void api_publish_bulk(struct call *c)
         reply_json(c, status, all);
 }
 
+void api_set_sender(json_t *row, const struct message *m)
+{
+    struct view username, client_id = message_sender(m, &username);
+
+    (void)json_object_set_new(row, "from_clientid", json_text(client_id));
+    (void)json_object_set_new(row, "from_username", json_text(client_id.len && username.len ? username : VIEW("")));
+}
+
 /* ---- retained messages ---- */
 
 static json_t *retained_row(const struct message *m, bool with_payload)
 {
-    uint64_t age_ms = clock_monotonic_ms() - m->received_ms;
-    json_t  *o = json_pack("{s:o, s:o, s:i, s:o, s:s, s:s}", "msgid", json_sprintf("%016llx", (unsigned long long)m->topic_hash),
+    json_t  *o = json_pack("{s:o, s:o, s:i, s:o}", "msgid", json_sprintf("%016llx", (unsigned long long)m->topic_hash),
                            "topic", json_text(message_topic(m)), "qos", (int)m->qos, "publish_at",
-                           json_time(clock_unix_ms() - age_ms), "from_clientid", "", "from_username", "");
+                           json_time(message_published_unix_ms(m)));
 
+    api_set_sender(o, m);
     if (with_payload)
         (void)json_object_set_new(o, "payload", base64_json(message_payload(m)));
     return o;

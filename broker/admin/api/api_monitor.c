@@ -41,6 +41,7 @@ void api_monitor_current(struct call *c)
         { "cluster_sessions", METRIC_SESSIONS_COUNT },
         { "durable_sessions", METRIC_DURABLE_SESSIONS_COUNT },
         { "topics", METRIC_TOPICS_COUNT },
+        { "topics_replicated", METRIC_TOPICS_REPLICATED_COUNT },
         { "subscriptions", METRIC_SUBSCRIPTIONS_COUNT },
         { "subscriptions_durable", METRIC_DURABLE_SUBSCRIPTIONS_COUNT },
         { "shared_subscriptions", METRIC_SUBSCRIPTIONS_SHARED_COUNT },

@@ -14,6 +14,7 @@
 #include "broker/core/broker.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/core/worker.h"
+#include "broker/lib/expr/json_text.h"
 
 /* ---- showing ---- */
 
@@ -334,14 +335,14 @@ static void answer_trial(struct call *c, enum bridge_trial outcome, const struct
         reply_error(c, 412, "NOT_MATCH", "SQL Not Match");
         return;
     }
-    list = json_loadb(buffer_view(result).p, buffer_len(result), 0, NULL);
+    list = json_text_read(buffer_view(result), JSON_TEXT_KEEP_NUMBERS, NULL);
     reply_json(c, 200, json_array_size(list) == 1 ? json_incref(json_array_get(list, 0)) : json_incref(list));
     json_decref(list);
 }
 
 static enum bridge_trial try_sql(struct call *c, const char *sql, struct buffer *result, char *error, size_t size)
 {
-    char             *context = json_dumps(json_object_get(c->body, "context"), JSON_COMPACT);
+    char             *context = json_text_write(json_object_get(c->body, "context"), JSON_COMPACT);
     enum bridge_trial outcome = bridge_try_sql(view_of(sql), view_of(context), result, error, size);
 
     free(context);

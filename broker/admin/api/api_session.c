@@ -76,12 +76,13 @@ enum payload_form { PAYLOAD_BASE64, PAYLOAD_PLAIN, PAYLOAD_NONE };
 
 static json_t *message_row(const struct message *m, uint8_t qos, enum payload_form form, uint64_t *left)
 {
-    uint64_t at_ms = clock_unix_ms() - (clock_monotonic_ms() - m->received_ms);
-    json_t  *o = json_pack("{s:o, s:o, s:i, s:I, s:s, s:s, s:o}", "msgid",
+    uint64_t at_ms = message_published_unix_ms(m);
+    json_t  *o = json_pack("{s:o, s:o, s:i, s:I, s:o}", "msgid",
                            json_sprintf("%016llx", (unsigned long long)(m->topic_hash ^ m->received_ms)), "topic",
-                           json_text(message_topic(m)), "qos", (int)qos, "publish_at", (json_int_t)at_ms, "from_clientid", "",
-                           "from_username", "", "inserted_at", json_sprintf("%llu000000", (unsigned long long)at_ms));
+                           json_text(message_topic(m)), "qos", (int)qos, "publish_at", (json_int_t)at_ms,
+                           "inserted_at", json_sprintf("%llu000000", (unsigned long long)at_ms));
 
+    api_set_sender(o, m);
     if (form == PAYLOAD_NONE || m->payload_len > *left)
         return o;
     *left -= m->payload_len;

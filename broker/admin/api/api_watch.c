@@ -115,6 +115,7 @@ void api_topic_metrics(struct call *c)
 
     topic_metrics_each(add_topic, &rows);
     reply_json(c, 200, rows.list);
+    together_parts(c);
 }
 
 struct wanted {
@@ -144,16 +145,19 @@ void api_topic_metric(struct call *c)
         reply_json(c, 200, w.found);
     else
         no_such_topic(c, w.topic);
+    together_parts(c);
 }
 
 void api_topic_metrics_reset(struct call *c)
 {
     const char *topic = call_string(c, "topic", NULL);
 
-    if (topic_metrics_reset(topic))
-        reply_nothing(c);
-    else
+    if (!topic_metrics_reset(topic)) {
         no_such_topic(c, topic);
+        return;
+    }
+    elsewhere_too(c);
+    reply_nothing(c);
 }
 
 /* The topics are a setting: a change is one of the list as a whole. On main, one after the other. */

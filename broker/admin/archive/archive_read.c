@@ -271,6 +271,7 @@ static void publish_retained(struct worker *w, struct question *question)
         (void)publish_parts(w, &(struct message_parts){ .topic = message_topic(m),
                                                         .payload = message_payload(m),
                                                         .props = message_props(m),
+                                                        .sender = message_sender_bytes(m),
                                                         .qos = m->qos,
                                                         .flags = m->flags,
                                                         .expiry_s = m->expiry_s,
@@ -323,11 +324,13 @@ static enum status take_message(struct reader *r, const json_t *o, struct view c
     enum status          st = belongs(r->messages, client_id) ? ST_OK : flush_messages(r);
     struct buffer        payload;
     struct buffer        props;
+    struct buffer        sender;
 
     if (st != ST_OK)
         return st;
     buffer_init(&payload);
     buffer_init(&props);
+    buffer_init(&sender);
     if (!r->messages) {
         r->messages = mem_zalloc(sizeof(*r->messages));
         question_init(&r->messages->question, client_id.p ? deliver : publish_retained, free_messages);
@@ -337,6 +340,8 @@ static enum status take_message(struct reader *r, const json_t *o, struct view c
     if (base64_read(text_of(o, "payload"), &payload) && base64_read(text_of(o, "props"), &props)) {
         parts.payload = buffer_view(&payload);
         parts.props = buffer_view(&props);
+        if (base64_read(text_of(o, "sender"), &sender) && buffer_len(&sender) <= UINT16_MAX)
+            parts.sender = buffer_view(&sender);
         r->messages->items[r->messages->count++] =
             (struct queued){ .message = message_new(&parts),
                              .qos = parts.qos,
@@ -347,6 +352,7 @@ static enum status take_message(struct reader *r, const json_t *o, struct view c
     }
     buffer_fini(&payload);
     buffer_fini(&props);
+    buffer_fini(&sender);
     return st;
 }
 

@@ -22,6 +22,7 @@
 #include "broker/core/node_state.h"
 #include "broker/core/stats.h"
 #include "cluster/tables/tables.h"
+#include "broker/core/inspect/inspect.h"
 
 /* Where EMQX's two names do not follow from one another. */
 static const struct {
@@ -113,8 +114,19 @@ static void put_process(struct figures *f, const struct broker *b)
                 metric_get(METRIC_MQUEUE_MESSAGES));
     figures_one(f, "vm_mnesia_tm_mailbox_size", "gauge", "Always 0: there is no Mnesia.", 0);
     figures_one(f, "vm_broker_pool_max_mailbox_size", "gauge", "Always 0: there is no such pool.", 0);
-    figures_one(f, "cluster_nodes_running", "gauge", "Nodes that run.", 1);
-    figures_one(f, "cluster_nodes_stopped", "gauge", "Nodes that do not.", 0);
+}
+
+static void put_members(struct figures *f, struct broker *b)
+{
+    json_t   *nodes = inspect_nodes(b), *node;
+    long long running = 0;
+    size_t    i;
+
+    json_array_foreach(json_object_get(nodes, "data"), i, node)
+        running += json_is_true(json_object_get(node, "running"));
+    figures_one(f, "cluster_nodes_running", "gauge", "Members of the cluster that this node reaches, itself included.", running);
+    figures_one(f, "cluster_nodes_stopped", "gauge", "Members that it does not reach.", (long long)i - running);
+    json_decref(nodes);
 }
 
 void api_prometheus_stats(struct call *c)
@@ -125,6 +137,7 @@ void api_prometheus_stats(struct call *c)
     put_metrics(&f);
     figures_put_alarms(&f);
     put_process(&f, c->broker);
+    put_members(&f, c->broker);
     (void)figures_put_node(&f, c);
     together_figures(c);
 }

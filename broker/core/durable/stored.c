@@ -34,7 +34,7 @@ struct view sender_told(const struct worker *w, const struct message *m)
 {
     struct view username, client_id = message_sender(m, &username);
 
-    if (m->sender_len == 0 || !node_state_all_know(w->broker->state, LINK_FEATURE_SENDERS))
+    if (m->sender_len == 0 || m->sender_is_local || !node_state_all_know(w->broker->state, LINK_FEATURE_SENDERS))
         return VIEW_NONE;
     return (struct view){ client_id.p, m->sender_len };
 }
@@ -82,6 +82,7 @@ struct message *message_of_stored(uint64_t now_unix_ms, uint64_t now_ms, const s
                            (stored->flags & STORED_WILL ? MESSAGE_WILL : 0)),
         .publisher = stored->publisher,
         .now_ms = now_ms,
+        .published_unix_ms = stored->time_ms,
     };
 
     if (stored->deadline_ms) {

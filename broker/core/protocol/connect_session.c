@@ -27,49 +27,98 @@
 
 /* ---- CONNACK ---- */
 
-static void put_capabilities(struct buffer *b, const struct conf_mqtt *m)
+/* How much a CONNACK says, so that it fits the client's Maximum Packet Size. */
+enum connack_form {
+    CONNACK_FULL,
+    CONNACK_NO_DEFAULTS, /* without properties that state their default */
+    CONNACK_NO_OFFERS,   /* also without what the client can do without: topic aliases, Response Information */
+};
+
+static void put_available(struct buffer *b, enum property_id id, bool available, enum connack_form form)
+{
+    if (!available || form == CONNACK_FULL)
+        props_put_u8(b, id, available);
+}
+
+static void put_capabilities(struct buffer *b, const struct conf_mqtt *m, enum connack_form form)
 {
     if (m->max_qos_allowed < 2)
         props_put_u8(b, PROP_MAXIMUM_QOS, (uint8_t)m->max_qos_allowed);
-    props_put_u8(b, PROP_RETAIN_AVAILABLE, m->retain_available);
-    props_put_u32(b, PROP_MAXIMUM_PACKET_SIZE, (uint32_t)min_u64(m->max_packet_size, PACKET_REMAINING_MAX));
-    props_put_u16(b, PROP_TOPIC_ALIAS_MAXIMUM, (uint16_t)m->max_topic_alias);
-    props_put_u8(b, PROP_WILDCARD_AVAILABLE, m->wildcard_subscription);
-    props_put_u8(b, PROP_SUBSCRIPTION_ID_AVAILABLE, 1);
-    props_put_u8(b, PROP_SHARED_AVAILABLE, m->shared_subscription);
+    put_available(b, PROP_RETAIN_AVAILABLE, m->retain_available, form);
+    if (form == CONNACK_FULL || m->max_packet_size < PACKET_REMAINING_MAX)
+        props_put_u32(b, PROP_MAXIMUM_PACKET_SIZE, (uint32_t)min_u64(m->max_packet_size, PACKET_REMAINING_MAX));
+    if (form == CONNACK_FULL || (form == CONNACK_NO_DEFAULTS && m->max_topic_alias > 0))
+        props_put_u16(b, PROP_TOPIC_ALIAS_MAXIMUM, (uint16_t)m->max_topic_alias);
+    put_available(b, PROP_WILDCARD_AVAILABLE, m->wildcard_subscription, form);
+    put_available(b, PROP_SUBSCRIPTION_ID_AVAILABLE, true, form);
+    put_available(b, PROP_SHARED_AVAILABLE, m->shared_subscription, form);
 }
 
-static void send_connack(struct connection *c, const struct pending_connect *pending, bool session_present,
-                         uint32_t expiry_s)
+static void put_connack_props(struct buffer *props, const struct connection *c, uint32_t expiry_s, enum connack_form form)
 {
-    const struct conf_mqtt *m = &c->zone->mqtt;
-    const struct connect   *p = &pending->packet;
-    struct buffer           props;
-    struct buffer           b;
+    const struct conf_mqtt       *m = &c->zone->mqtt;
+    const struct pending_connect *pending = c->extra->connect;
+    const struct connect         *p = &pending->packet;
+
+    put_capabilities(props, m, form);
+    if (form == CONNACK_FULL || c->extra->receive_maximum != UINT16_MAX)
+        props_put_u16(props, PROP_RECEIVE_MAXIMUM, c->extra->receive_maximum);
+    if (m->server_keepalive)
+        props_put_u16(props, PROP_SERVER_KEEP_ALIVE, c->keep_alive_s);    /* [MQTT-3.1.2-21] */
+    if (pending->assigned)
+        props_put_view(props, PROP_ASSIGNED_CLIENT_ID, c->client->client_id);
+    if (p->props.request_response_info && m->response_information[0] && form != CONNACK_NO_OFFERS)
+        props_put_view(props, PROP_RESPONSE_INFO, view_of(m->response_information));
+    if (expiry_s != c->extra->expiry_s)
+        props_put_u32(props, PROP_SESSION_EXPIRY, expiry_s);
+    if (props_has(&p->props, PROP_AUTH_METHOD)) {
+        props_put_view(props, PROP_AUTH_METHOD, p->props.auth_method);
+        if (buffer_len(&pending->auth_data))
+            props_put_view(props, PROP_AUTH_DATA, buffer_view(&pending->auth_data));
+    }
+}
+
+/* The fullest form that fits [MQTT-3.1.2-24]. False: none does. */
+static bool write_connack(struct buffer *out, const struct connection *c, bool session_present, uint32_t expiry_s)
+{
+    struct buffer props;
+    bool          fits = false;
 
     buffer_init(&props);
-    buffer_init(&b);
-    if (c->version == MQTT_5_0) {
-        put_capabilities(&props, m);
-        props_put_u16(&props, PROP_RECEIVE_MAXIMUM, c->extra->receive_maximum);
-        if (m->server_keepalive)
-            props_put_u16(&props, PROP_SERVER_KEEP_ALIVE, c->keep_alive_s);    /* [MQTT-3.1.2-21] */
-        if (pending->assigned)
-            props_put_view(&props, PROP_ASSIGNED_CLIENT_ID, c->client->client_id);
-        if (p->props.request_response_info && m->response_information[0])
-            props_put_view(&props, PROP_RESPONSE_INFO, view_of(m->response_information));
-        if (expiry_s != c->extra->expiry_s)
-            props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
-        if (props_has(&p->props, PROP_AUTH_METHOD)) {
-            props_put_view(&props, PROP_AUTH_METHOD, p->props.auth_method);
-            if (buffer_len(&pending->auth_data))
-                props_put_view(&props, PROP_AUTH_DATA, buffer_view(&pending->auth_data));
-        }
+    for (enum connack_form form = CONNACK_FULL; form <= CONNACK_NO_OFFERS && !fits; form++) {
+        buffer_clear(&props);
+        buffer_clear(out);
+        if (c->version == MQTT_5_0)
+            put_connack_props(&props, c, expiry_s, form);
+        encode_connack(out, c->version, session_present, RC_SUCCESS, buffer_view(&props));
+        fits = buffer_len(out) <= c->peer_max_packet;
     }
-    encode_connack(&b, c->version, session_present, RC_SUCCESS, buffer_view(&props));
+    buffer_fini(&props);
+    return fits;
+}
+
+static bool connack_fits(const struct connection *c, uint32_t expiry_s)
+{
+    struct buffer b;
+    bool          fits;
+
+    if (LIKELY(c->peer_max_packet >= PACKET_REMAINING_MAX))
+        return true;
+    buffer_init(&b);
+    fits = write_connack(&b, c, false, expiry_s);
+    buffer_fini(&b);
+    return fits;
+}
+
+/* connect_claim() has made sure that it fits. */
+static void send_connack(struct connection *c, bool session_present, uint32_t expiry_s)
+{
+    struct buffer b;
+
+    buffer_init(&b);
+    (void)write_connack(&b, c, session_present, expiry_s);
     connection_send_raw(c, buffer_view(&b), PACKET_CONNACK);
     buffer_fini(&b);
-    buffer_fini(&props);
 }
 
 /* ---- the session ---- */
@@ -220,7 +269,7 @@ void connect_claimed(struct claim *claim)
         s->will->epoch = claim->epoch;
         s->will->alone = !claim->stays;
     }
-    send_connack(c, pending, present, s->expiry_s);
+    send_connack(c, present, s->expiry_s);
     hook_connect_answered(c, RC_SUCCESS);
     metric_inc(METRIC_CLIENT_CONNACK);
     metric_inc(METRIC_CLIENT_CONNECTED);
@@ -252,8 +301,13 @@ static bool is_abandoned(const struct connection *c)
 
 void connect_claim(struct connection *c)
 {
-    struct claim *claim = mem_zalloc(sizeof(*claim));
+    struct claim *claim;
 
+    if (!connack_fits(c, granted_expiry_s(c, &c->extra->connect->packet))) {    /* before a session is taken over */
+        connect_refuse(c, RC_IMPLEMENTATION_SPECIFIC_ERROR, "connack_exceeds_maximum_packet_size");
+        return;
+    }
+    claim = mem_zalloc(sizeof(*claim));
     claim->worker = c->worker;
     claim->connection = c;
     claim->clean_start = c->extra->connect->packet.clean_start;

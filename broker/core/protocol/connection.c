@@ -165,6 +165,7 @@ static void part_with_session(struct connection *c)
     hook_client_disconnected(c, s, c->close_text);
     if (c->flags & CONN_CLEAN_CLOSE)
         will_delete(s);
+    will_keep_client(s, c->client);
     if (c->extra && c->extra->waits && !s->durable)
         ack_queue_forget_receipts(&c->extra->waits->acks, s->receipts);
     session_detach(s, s->expiry_s);

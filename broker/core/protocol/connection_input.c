@@ -87,16 +87,43 @@ static enum mqtt_reason handle_watched(struct connection *c, const struct frame 
     return reason;
 }
 
-void connection_log_strict_fault(struct connection *c, const struct frame *f, struct view body)
+static void log_strict_fault(struct connection *c, const struct frame *f, const char *fault)
 {
-    const char        *fault = c->zone->mqtt.strict_mode ? packet_strict_fault(f, body, c->version) : NULL;
     struct log_context ctx = connection_log(c);
 
-    if (fault)
+    if (fault && c->zone->mqtt.strict_mode)
         log_limited(LOG_WARN, &ctx,
                     "packet_refused_by_strict_mode type=%s listener=%s field=\"%s\" hint=\"mqtt.strict_mode = false "
                     "accepts it\"",
                     packet_name(f->type), listener_id(c->listener), fault);
+}
+
+void connection_log_strict_fault(struct connection *c, const struct frame *f, struct view body)
+{
+    log_strict_fault(c, f, packet_strict_fault(f, body, c->version));
+}
+
+void connection_log_refused(struct connection *c, uint8_t type, enum mqtt_reason reason)
+{
+    struct log_context ctx = connection_log(c);
+
+    metric_inc(reason == RC_MALFORMED_PACKET ? METRIC_PACKETS_MALFORMED : METRIC_PACKETS_PROTOCOL_ERROR);
+    log_limited(LOG_WARN, &ctx, "packet_refused type=%s reason=%s", packet_name(type), reason_name((uint8_t)reason));
+}
+
+/* Of a packet that is not whole yet. True: it can never be valid, and the connection is closed. */
+static bool refuse_first_byte(struct connection *c, uint8_t byte)
+{
+    const struct frame f = { .type = byte >> 4, .flags = byte & 0x0f };
+    enum mqtt_reason   reason = handle_first_byte(c, &f);
+
+    if (LIKELY(reason == RC_SUCCESS))
+        return false;
+    connection_log_refused(c, f.type, reason);
+    if (reason == RC_MALFORMED_PACKET)
+        log_strict_fault(c, &f, packet_strict_flags_fault(&f, c->version));
+    connection_close(c, reason, reason_name((uint8_t)reason));
+    return true;
 }
 
 static void run_packet(struct connection *c, const struct frame *f, struct view body)
@@ -105,18 +132,14 @@ static void run_packet(struct connection *c, const struct frame *f, struct view 
 
     metric_inc(METRIC_PACKETS_RECEIVED);
     c->last_rx_s = c->worker->now_s;
-    if (c->state == CONN_CONNECTED && f->type != PACKET_PINGREQ)
+    if (c->state == CONN_CONNECTED)
         traffic_received(c->session, f);
     reason = hook_packet_received_is_watched() ? handle_watched(c, f, body) : handle_packet(c, f, body);
     arena_reset(&c->worker->arena);
     c->worker->packet_props = VIEW_NONE;
     if (LIKELY(reason == RC_SUCCESS))
         return;
-
-    struct log_context ctx = connection_log(c);
-
-    metric_inc(reason == RC_MALFORMED_PACKET ? METRIC_PACKETS_MALFORMED : METRIC_PACKETS_PROTOCOL_ERROR);
-    log_limited(LOG_WARN, &ctx, "packet_refused type=%s reason=%s", packet_name(f->type), reason_name((uint8_t)reason));
+    connection_log_refused(c, f->type, reason);
     if (f->type == PACKET_CONNECT || c->state != CONN_AWAIT_CONNECT)
         connection_log_strict_fault(c, f, body);
     connection_close(c, reason, reason_name((uint8_t)reason));
@@ -136,8 +159,10 @@ static size_t parse(struct connection *c, struct view in, size_t *need)
 
         if (!may_parse(c, (uint8_t)rest.p[0] >> 4))
             break;
-        st = packet_frame(rest, max_remaining(c), &f);
+        st = packet_frame_padded(rest, max_remaining(c), &f);
         if (st == FRAME_PARTIAL) {
+            if (refuse_first_byte(c, (uint8_t)rest.p[0]))
+                return in.len;
             if (f.header_len)
                 *need = (size_t)f.header_len + f.remaining;
             break;

@@ -96,6 +96,7 @@ void connection_send_publish(struct connection *c, struct message *m, uint16_t p
 
 void connection_send_ack(struct connection *c, enum packet_type type, uint16_t packet_id, uint8_t reason)
 {
+    traffic_sent_other(c, type == PACKET_PINGRESP ? 2 : c->version == MQTT_5_0 && reason != RC_SUCCESS ? 5 : 4);
     output_push(output_of(c), (struct output_entry){
                                   .packet_id = packet_id, .flags = reason, .kind = OUTPUT_ACK, .type = type & 0xfu });
 }
@@ -104,6 +105,8 @@ void connection_send_raw(struct connection *c, struct view bytes, enum packet_ty
 {
     struct view *raw = mem_alloc(sizeof(*raw) + bytes.len);
 
+    if (type != PACKET_CONNACK)
+        traffic_sent_other(c, bytes.len);
     *raw = (struct view){ (char *)(raw + 1), bytes.len };
     memcpy(raw + 1, bytes.p, bytes.len);
     output_push(output_of(c), (struct output_entry){ .raw = raw, .kind = OUTPUT_RAW, .type = type & 0xfu });

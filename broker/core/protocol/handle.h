@@ -27,6 +27,10 @@ handle_fn handle_auth;
 
 /* Looks the type up, checks that it is legal in the connection's state and runs it. */
 enum mqtt_reason handle_packet(struct connection *c, const struct frame *f, struct view body);
+/* What handle_packet() will answer to f->type and f->flags, whatever follows them. */
+MUST_USE enum mqtt_reason handle_first_byte(const struct connection *c, const struct frame *f);
+/* Counts and logs a refused packet. */
+void connection_log_refused(struct connection *c, uint8_t type, enum mqtt_reason reason);
 
 /* The registry gave the client id to this claim's connection. Thread: claim->worker. */
 void connect_granted(struct claim *claim);

@@ -79,7 +79,8 @@ void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *w
     hook_connect_answered(c, reason);
     encode_connack(&b, c->version, false, c->version == MQTT_5_0 ? (uint8_t)reason : reason_v3_connack(reason),
                    buffer_view(&props));
-    connection_send_raw(c, buffer_view(&b), PACKET_CONNACK);
+    if (buffer_len(&b) <= c->peer_max_packet)    /* [MQTT-3.1.2-24] */
+        connection_send_raw(c, buffer_view(&b), PACKET_CONNACK);
     buffer_fini(&props);
     buffer_fini(&b);
     connection_close_silently(c, reason, why);
@@ -88,7 +89,6 @@ void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *w
 /* What cannot be read is answered in the client's dialect, if that could be read. */
 static enum mqtt_reason refuse_undecoded(struct connection *c, const struct connect *p, enum mqtt_reason reason)
 {
-    metric_inc(reason == RC_MALFORMED_PACKET ? METRIC_PACKETS_MALFORMED : METRIC_PACKETS_PROTOCOL_ERROR);
     c->version = p->version;
     if (p->version == MQTT_5_0 && props_has(&p->props, PROP_MAXIMUM_PACKET_SIZE))
         c->peer_max_packet = p->props.maximum_packet_size;
@@ -398,7 +398,10 @@ enum mqtt_reason handle_connect(struct connection *c, const struct frame *f, str
     pending = keep_packet(c, body);
     p = &pending->packet;
     reason = decode_connect((struct view){ pending->body, pending->body_len }, c->zone->mqtt.strict_mode, p);
+    if (reason == RC_SUCCESS && p->version == MQTT_5_0 && c->zone->mqtt.strict_mode && packet_length_is_padded(f))
+        reason = RC_MALFORMED_PACKET;    /* [MQTT-1.5.5-1] */
     if (reason != RC_SUCCESS) {
+        connection_log_refused(c, PACKET_CONNECT, reason);
         connection_log_strict_fault(c, f, body);
         return refuse_undecoded(c, p, reason);
     }

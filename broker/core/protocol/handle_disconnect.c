@@ -81,7 +81,7 @@ static const struct {
     [PACKET_AUTH] = { handle_auth, IN_STATE(CONN_AUTHENTICATING) | CONNECTED },
 };
 
-enum mqtt_reason handle_packet(struct connection *c, const struct frame *f, struct view body)
+static inline enum mqtt_reason check_first_byte(const struct connection *c, const struct frame *f)
 {
     if (UNLIKELY(!handlers[f->type].run))
         return c->state == CONN_AWAIT_CONNECT ? RC_PROTOCOL_ERROR : RC_MALFORMED_PACKET;
@@ -89,7 +89,24 @@ enum mqtt_reason handle_packet(struct connection *c, const struct frame *f, stru
         return RC_PROTOCOL_ERROR;    /* [MQTT-3.1.0-1] */
     if (f->type == PACKET_AUTH && c->version != MQTT_5_0)
         return RC_MALFORMED_PACKET;
-    if (UNLIKELY(!packet_flags_valid(f->type, f->flags)) && (c->zone->mqtt.strict_mode || f->type == PACKET_PUBLISH))
+    if (UNLIKELY(!packet_flags_valid(f->type, f->flags)) && !packet_flags_allowed(f->type, f->flags, c->version) &&
+        (c->zone->mqtt.strict_mode || f->type == PACKET_PUBLISH))
         return RC_MALFORMED_PACKET;    /* [MQTT-2.1.3-1] */
+    return RC_SUCCESS;
+}
+
+enum mqtt_reason handle_first_byte(const struct connection *c, const struct frame *f)
+{
+    return check_first_byte(c, f);
+}
+
+enum mqtt_reason handle_packet(struct connection *c, const struct frame *f, struct view body)
+{
+    enum mqtt_reason reason = check_first_byte(c, f);
+
+    if (UNLIKELY(reason != RC_SUCCESS))
+        return reason;
+    if (UNLIKELY(packet_length_is_padded(f)) && c->version == MQTT_5_0 && c->zone->mqtt.strict_mode)
+        return RC_MALFORMED_PACKET;    /* [MQTT-1.5.5-1] */
     return handlers[f->type].run(c, f, body);
 }

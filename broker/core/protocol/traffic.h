@@ -2,8 +2,8 @@
 /*
  * traffic.h - what one client sent and was sent, for those who ask about it.
  *
- * Made with the first PUBLISH, either way: a client that only listens to a quiet topic owns none. PINGREQ is not
- * counted, since an idle client's session lies in cold memory, nor is what else is not a PUBLISH on the way out.
+ * Made with the first PUBLISH, either way: a client that only listens to a quiet topic owns none. Until then the
+ * session counts only its requests (quiet_packets); each of them had one answer.
  *
  * Ownership  the session's. Threads: its worker.
  */
@@ -14,10 +14,11 @@
 
 struct traffic {
     uint64_t received_bytes;
-    uint64_t sent_bytes;             /* of PUBLISH packets, as they are without topic alias */
+    uint64_t sent_bytes;             /* a PUBLISH counts as it is without topic alias */
     uint32_t received_packets;
     uint32_t received[3];            /* PUBLISH, by QoS */
     uint32_t sent[3];
+    uint32_t sent_others;            /* packets that are no PUBLISH */
     uint32_t unreleased;             /* QoS 2 messages whose PUBREL never came */
     uint32_t drops[SESSION_DROPS];
 };
@@ -42,6 +43,17 @@ static inline void traffic_received(struct session *s, const struct frame *f)
     t->received_bytes += f->header_len + f->remaining;
     if (f->type == PACKET_PUBLISH)
         t->received[(f->flags >> 1 & 3) % 3]++;
+}
+
+/* Any packet but PUBLISH and CONNACK. */
+static inline void traffic_sent_other(const struct connection *c, size_t bytes)
+{
+    struct traffic *t = c->state == CONN_CONNECTED && c->session ? c->session->traffic : NULL;
+
+    if (!t)
+        return;
+    t->sent_others++;
+    t->sent_bytes += bytes;
 }
 
 static inline void traffic_sent(struct session *s, const struct message *m, unsigned qos)

@@ -52,15 +52,40 @@ void publish_name_senders(bool on)
     atomic_fetch_add_explicit(&names_wanted, on ? 1u : -1u, memory_order_relaxed);
 }
 
-static void name_sender(struct worker *w, struct publish_request *r)
+struct view publish_sender(struct worker *w, struct view client_id, struct view username)
 {
-    struct view name;
+    size_t len = client_id.len + 1 + username.len;
+    char  *text = len <= UINT16_MAX ? arena_alloc(&w->arena, len) : NULL;
 
-    if (!r->client)
-        return;
-    name = arena_printf(&w->arena, "%.*s%c%.*s", VIEW_ARG(r->client->client_id), '\0', VIEW_ARG(r->client->username));
-    if (name.len <= UINT16_MAX)
-        r->parts.sender = name;
+    if (!text)
+        return VIEW_NONE;
+    memcpy(text, client_id.len ? client_id.p : "", client_id.len);
+    text[client_id.len] = '\0';
+    memcpy(text + client_id.len + 1, username.len ? username.p : "", username.len);
+    return (struct view){ text, len };
+}
+
+void publish_name_sender(struct worker *w, struct publish_request *r)
+{
+    if (r->client)
+        r->parts.sender = publish_sender(w, r->client->client_id, client_info_shown_name(r->client));
+}
+
+/* A client's ordinary message names its sender on disk and on other nodes only while somebody watches deliveries. In
+ * memory one of QoS 1 or 2 always does, because it can be listed in a queue. */
+static struct message *message_of_request(struct worker *w, struct publish_request *r)
+{
+    bool everywhere = !r->session || (r->parts.flags & MESSAGE_RETAIN) ||
+                      atomic_load_explicit(&names_wanted, memory_order_relaxed);
+    struct message *m;
+
+    if (everywhere || r->parts.qos > 0)
+        publish_name_sender(w, r);
+    if (UNLIKELY(r->parts.flags & MESSAGE_SYS) && r->parts.sender.len == 0)
+        r->parts.sender = VIEW("emqx_sys");
+    m = message_new(&r->parts);
+    m->sender_is_local = !everywhere;
+    return m;
 }
 
 /* ---- the log ---- */
@@ -283,6 +308,13 @@ static struct publish_outcome delete_quietly(struct worker *w, struct publish_re
                                      .deferred = p.ack != NULL };
 }
 
+void publish_count_unmatched(struct worker *w, const struct client_info *client, struct message *m)
+{
+    metric_inc(METRIC_MESSAGES_DROPPED);
+    metric_inc(METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS);
+    hook_message_dropped(w, client, m, "no_subscribers");
+}
+
 static struct publish_outcome route(struct worker *w, struct publish_request *r)
 {
     struct publish_outcome outcome;
@@ -296,9 +328,7 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     if (UNLIKELY(r->again))
         return receipt_again(w, r);
     default_expiry(w, r);
-    if (UNLIKELY(atomic_load_explicit(&names_wanted, memory_order_relaxed)))
-        name_sender(w, r);
-    m = message_new(&r->parts);
+    m = message_of_request(w, r);
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;    /* nobody else has seen it yet */
     if (UNLIKELY(is_refused(w, r, m))) {
@@ -323,11 +353,8 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
         outcome = to_log(w, r, m, matched > 0, groups_wait);
     if (UNLIKELY(r->hold != NULL))
         answer_when_held(r, &outcome);
-    if (matched == 0 && !publish_may_be_known(r) && !(r->parts.flags & MESSAGE_SYS)) {
-        metric_inc(METRIC_MESSAGES_DROPPED);
-        metric_inc(METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS);
-        hook_message_dropped(w, r->client, m, "no_subscribers");
-    }
+    if (matched == 0 && !publish_may_be_known(r) && !(r->parts.flags & MESSAGE_SYS))
+        publish_count_unmatched(w, r->client, m);
     message_unref(m);
     return outcome;
 }
@@ -355,11 +382,8 @@ void publish_fired(struct worker *w, struct message *m)
     m->flags |= MESSAGE_STORED;
     if (hook_message_published(w, NULL, m)) {
         hook_message_routed(w, NULL, m);
-        if (router_publish(w, m) == 0) {
-            metric_inc(METRIC_MESSAGES_DROPPED);
-            metric_inc(METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS);
-            hook_message_dropped(w, NULL, m, "no_subscribers");
-        }
+        if (router_publish(w, m) == 0)
+            publish_count_unmatched(w, NULL, m);
     }
     (void)durable_take_served(w);    /* the log has it already */
 }

@@ -32,12 +32,18 @@ MUST_USE bool publish_is_retained_by_log(const struct worker *w, const struct me
 MUST_USE bool publish_later(struct worker *w, struct publish_request *r, struct message *m, uint64_t due_ms);
 /* One that waited in the log, where durable sessions have it already: to everybody else. Takes no reference. */
 void publish_fired(struct worker *w, struct message *m);
+/* Counts and reports a message that no subscription matched; `client` may be NULL. */
+void publish_count_unmatched(struct worker *w, const struct client_info *client, struct message *m);
 /* For the broker itself and for wills: the topic is complete. Returns matched filters. */
 unsigned publish_parts(struct worker *w, const struct message_parts *parts);
 /* For r->imported: the topic is complete, and nothing rewrites, validates or delays the message. */
 struct publish_outcome publish_imported(struct worker *w, struct publish_request *r);
 /* publish_parts() for subscribers alone: neither rules nor the retained store see it. */
 unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts);
-/* From now on messages say which client published them (message_sender()); false: not any more. Counted: for those who
+/* For message_parts.sender, in the worker's arena. */
+MUST_USE struct view publish_sender(struct worker *w, struct view client_id, struct view username);
+/* Sets r->parts.sender to r->client, if there is one. */
+void publish_name_sender(struct worker *w, struct publish_request *r);
+/* From now on all messages say which client published them (message_sender()); false: not any more. Counted: for those who
  * watch deliveries. Thread: any. */
 void publish_name_senders(bool on);

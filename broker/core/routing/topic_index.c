@@ -18,6 +18,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/core/routing/topic_table.h"
+#include "broker/lib/base/metrics.h"
 
 /* ---- tables ---- */
 
@@ -247,6 +248,11 @@ static void insert_entry(struct topic_index *ix, uint64_t key, struct view filte
     epoch_move(ix, filter);
 }
 
+static bool has_global_member(const struct filter_entry *e)
+{
+    return e && (filter_entry_slots(e) >> TOPIC_SLOT_GLOBAL & 1);
+}
+
 bool topic_index_add(struct topic_index *ix, struct view filter, unsigned slot, struct topic_member *m)
 {
     uint64_t             key = filter_key(filter);
@@ -267,11 +273,14 @@ bool topic_index_add(struct topic_index *ix, struct view filter, unsigned slot, 
         shard_lock(ix, key);
         e = find_entry(ix, key, filter);
     }
+    if (slot == TOPIC_SLOT_GLOBAL && !has_global_member(e))
+        metric_inc(METRIC_TOPICS_REPLICATED_COUNT);
     if (e) {
         m->entry = e;
         entry_add(e, ix->workers, slot, m);
     } else {
         insert_entry(ix, key, filter, slot, m);
+        metric_inc(METRIC_TOPICS_COUNT);
     }
     shard_unlock(ix, key);
 
@@ -290,11 +299,15 @@ bool topic_index_remove(struct topic_index *ix, struct topic_member *m)
     struct filter_entry *e = m->entry;
     struct view          filter = entry_filter(e);
     uint64_t             key = filter_key(filter);
-    bool                 gone;
+    bool                 gone, was_global;
 
     shard_lock(ix, key);
+    was_global = has_global_member(e);
     gone = entry_remove(e, m);
+    if (was_global && (gone || !has_global_member(e)))
+        metric_dec(METRIC_TOPICS_REPLICATED_COUNT);
     if (gone) {
+        metric_dec(METRIC_TOPICS_COUNT);
         shard_clear(ix, key, shard_find(ix, key, (uint64_t)(uintptr_t)e));
         atomic_fetch_sub_explicit(&ix->shards[key_shard(key)].filters, 1, memory_order_relaxed);
         epoch_move(ix, filter);

@@ -151,8 +151,7 @@ static void tell_nodes(struct session *s, struct subscription *sub, int by)
 static void drop_subscription(struct session *s, struct subscription *sub)
 {
     tell_nodes(s, sub, -1);
-    if (topic_index_remove(s->worker->broker->index, &sub->member))
-        metric_dec(METRIC_TOPICS_COUNT);
+    (void)topic_index_remove(s->worker->broker->index, &sub->member);
     if (!s->on_disk)
         metric_dec(METRIC_SUBSCRIPTIONS_COUNT);
     free_more(sub);
@@ -185,8 +184,7 @@ enum subscribe_outcome session_subscribe(struct session *s, const struct topic_f
     sub->session = s;
     set_id(sub, o->id, f->conditions);
     sub->member.spare[0] = sub_options_pack(o);
-    if (topic_index_add(s->worker->broker->index, f->filter, s->worker->index, &sub->member))
-        metric_inc(METRIC_TOPICS_COUNT);
+    (void)topic_index_add(s->worker->broker->index, f->filter, s->worker->index, &sub->member);
     tell_nodes(s, sub, 1);
     set_add(&s->subscriptions, sub);
     if (!s->on_disk)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "auth/auth.h"
+#include "auth/client_info.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/durable/session/durable_will.h"
@@ -53,6 +54,7 @@ void will_free(struct will *w)
     if (!w)
         return;
     timer_stop(&w->session->worker->wheel, &w->timer);
+    client_info_free(w->client);
     free(w);
 }
 
@@ -70,6 +72,7 @@ void will_publish(struct session *s)
     receipt = will_receipt_of(s);
     s->will = NULL;
     r = (struct publish_request){
+        .client = w->client,
         .mountpoint = session_mountpoint(s),
         .parts = { .topic = w->topic,
                    .payload = w->payload,
@@ -99,6 +102,12 @@ void will_delete(struct session *s)
 }
 
 /* ---- when ---- */
+
+void will_keep_client(struct session *s, const struct client_info *client)
+{
+    if (s->will && !s->will->client)
+        s->will->client = client_info_copy(client);
+}
 
 void will_start(struct session *s, uint32_t session_expiry_s)
 {

@@ -8,12 +8,14 @@
 #include "broker/lib/base/timer.h"
 #include "broker/lib/base/view.h"
 
+struct client_info;
 struct connect_will;
 struct session;
 
 struct will {
     struct timer    timer;
     struct session *session;
+    struct client_info *client;    /* who has left it; owned. NULL while the client is connected */
     uint64_t        sid;        /* of the row it is in, too; 0: none */
     uint32_t        epoch;
     uint32_t        delay_s;
@@ -36,6 +38,8 @@ void will_delete(struct session *s);
 /* Publishes and frees the session's will, if it has one. Hooks see it as they see any PUBLISH, so a will to
  * $delayed/<n>/<topic> waits. */
 void will_publish(struct session *s);
+/* Its connection ends: the will remembers whose it is. */
+void will_keep_client(struct session *s, const struct client_info *client);
 /* The client went: now, or after the delay, but not after the session's end [MQTT-3.1.3-9]. */
 void will_start(struct session *s, uint32_t session_expiry_s);
 void will_on_timer(struct timer *t, void *worker);

@@ -36,6 +36,8 @@ static void on_lws_log(int level, const char *line)
     while (text.len > 0 && (text.p[text.len - 1] == '\n' || text.p[text.len - 1] == ' '))
         text.len--;
     (void)level;
+    if (strstr(line, "header data space"))
+        ws_upgrade_answer_overflow();
     log_limited(LOG_WARN, NULL, "libwebsockets text=\"%.*s\"", VIEW_ARG(text));
 }
 
@@ -115,6 +117,7 @@ static bool open_context(struct ws_loop *loop, struct ws_door *door)
     info.gid = (gid_t)-1;
     info.uid = (uid_t)-1;
     info.user = door;
+    info.max_http_header_data = WS_HEADER_BYTES;
     info.max_http_header_pool = WS_HEADERS_AT_ONCE;
     info.timeout_secs = WS_HTTP_S;
     info.retry_and_idle_policy = &no_pings;

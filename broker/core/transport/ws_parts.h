@@ -115,3 +115,9 @@ void ws_sessions_release_held(struct ws_loop *loop);
 void ws_sessions_close_idle(struct ws_loop *loop);
 /* Frees what is left at the end of the loop. */
 void ws_sessions_free_all(struct ws_loop *loop);
+
+#define WS_HEADER_BYTES 32768 /* of all headers of an upgrade request; held only until the upgrade */
+
+/* libwebsockets closes a request with too many header bytes without an answer, and tells only its log, which does not
+ * name the connection. This is called from the log, finds the connection and answers 431. */
+void ws_upgrade_answer_overflow(void);

@@ -1,6 +1,10 @@
 /* ws_upgrade.c - the HTTP request before the WebSocket: path, origin, subprotocol, and the address a proxy tells. */
 #include <libwebsockets.h>
+#include <linux/tcp.h>
+#include <openssl/ssl.h>
 #include <strings.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
 
 #include "broker/lib/base/decimal.h"
 #include "broker/lib/base/log.h"
@@ -10,7 +14,7 @@
 #include "broker/core/transport/transport_tcp.h"
 #include "broker/core/transport/ws_parts.h"
 
-enum { HEADERS_MAX = 4096 + 1 };    /* bytes that lws takes of all headers together */
+enum { HEADERS_MAX = WS_HEADER_BYTES + 1 };
 
 /* ---- headers ---- */
 
@@ -82,19 +86,37 @@ static void take_forwarded_address(struct ws_session *s, const struct conf_webso
 
 /* ---- what may come in ---- */
 
-/* Query and one trailing slash do not count. */
+/* Empty segments do not count. The result is empty at the end of the path. */
+static struct view take_segment(struct view *path)
+{
+    struct view segment;
+
+    while (path->len > 0 && path->p[0] == '/')
+        *path = view_skip(*path, 1);
+    segment = (struct view){ path->p, view_find(*path, '/') };
+    *path = view_skip(*path, segment.len);
+    return segment;
+}
+
+/* As in EMQX, the segment :name stands for any one, and [...] for all that follow. The query does not count. */
 static bool path_matches(struct lws *wsi, const char *wanted)
 {
-    char        buf[256];
+    char        buf[4096];
     int         len = lws_hdr_copy(wsi, buf, sizeof(buf), WSI_TOKEN_GET_URI);
     struct view path = { buf, len > 0 ? (size_t)len : 0 };
-    struct view want = view_of(wanted);
+    struct view pattern = view_of(wanted);
 
-    if (path.len > 1 && path.p[path.len - 1] == '/')
-        path.len--;
-    if (want.len > 1 && want.p[want.len - 1] == '/')
-        want.len--;
-    return view_eq(path, want);
+    while (len > 0) {
+        struct view want = take_segment(&pattern), is = take_segment(&path);
+
+        if (view_eq_str(want, "[...]"))
+            return true;
+        if (want.len == 0 || is.len == 0)
+            return want.len == is.len;
+        if (want.p[0] != ':' && !view_eq(want, is))
+            return false;
+    }
+    return false;
 }
 
 static bool listed(const struct conf_strings *list, struct view v)
@@ -160,6 +182,61 @@ static int refuse_request(struct ws_session *s, unsigned http_status, const char
     (void)lws_return_http_status(s->wsi, http_status, NULL);
     connection_lost(s->connection, why);
     return -1;
+}
+
+/* Bytes that have been read from a socket. */
+static uint64_t bytes_read(int fd)
+{
+    struct tcp_info info = { 0 };
+    socklen_t       len = sizeof(info);
+    int             unread = 0;
+
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 || ioctl(fd, FIONREAD, &unread) != 0)
+        return 0;
+    return info.tcpi_bytes_received - min_u64((uint64_t)unread, info.tcpi_bytes_received);
+}
+
+/* Closing a socket with unread bytes resets the connection, and the client may lose the answer. */
+static void discard_input(int fd)
+{
+    char bytes[4096];
+
+    for (unsigned i = 0; i < 256 && recv(fd, bytes, sizeof(bytes), MSG_DONTWAIT) > 0; i++)
+        continue;
+}
+
+static void answer_too_large(struct ws_session *s)
+{
+    static const char answer[] = "HTTP/1.1 431 Request Header Fields Too Large\r\n"
+                                 "connection: close\r\ncontent-length: 0\r\n\r\n";
+    int               fd = s->connection->transport.fd;
+    SSL              *ssl = lws_get_ssl(s->wsi);
+
+    s->dying = true;
+    metric_inc(METRIC_CONNECTIONS_WS_REFUSED);
+    ws_log_refused(s, 431, "headers_too_large");
+    if (ssl)
+        (void)SSL_write(ssl, answer, sizeof(answer) - 1);
+    else
+        (void)send(fd, answer, sizeof(answer) - 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+    discard_input(fd);
+}
+
+void ws_upgrade_answer_overflow(void)
+{
+    enum { NEWEST = 4096 }; /* sessions to look at; a request that is being read is among the last */
+    struct list *sessions = this_worker && this_worker->ws ? &this_worker->ws->sessions : NULL;
+    struct node *n = sessions ? sessions->head.prev : NULL;
+
+    for (unsigned i = 0; sessions && n != &sessions->head && i < NEWEST; i++, n = n->prev) {
+        struct ws_session *s = NODE_OWNER(n, struct ws_session, link);
+
+        if (s->connection && s->wsi && !s->established && !s->dying &&
+            bytes_read(s->connection->transport.fd) >= WS_HEADER_BYTES) {
+            answer_too_large(s);
+            return;
+        }
+    }
 }
 
 int ws_upgrade_check(struct ws_session *s, const char *to)

@@ -118,9 +118,8 @@ static json_t *about(const struct client_info *ci)
     return o;
 }
 
-static void put_message(json_t *o, const struct worker *w, const struct message *m, uint8_t qos)
+static void put_message(json_t *o, const struct message *m, uint8_t qos)
 {
-    uint64_t    age_ms = w->now_ms - min_u64(w->now_ms, m->received_ms);
     struct view from_username;
     struct view from = message_sender(m, &from_username);
 
@@ -128,7 +127,7 @@ static void put_message(json_t *o, const struct worker *w, const struct message 
     put(o, "qos", json_integer(qos));
     put(o, "payload", text(message_payload(m)));
     put(o, "flags", json_pack("{s:b}", "retain", (m->flags & MESSAGE_RETAIN) != 0));
-    put(o, "publish_received_at", json_integer((json_int_t)(clock_unix_ms() - age_ms)));
+    put(o, "publish_received_at", json_integer((json_int_t)message_published_unix_ms(m)));
     if (from.len) {
         put(o, "from_clientid", text(from));
         put(o, "from_username", from_username.len ? text(from_username) : json_string("undefined"));
@@ -210,7 +209,11 @@ static void tell_message(struct worker *w, const struct client_info *ci, const s
     if (!t)
         return;
     o = about(ci);
-    put_message(o, w, m, qos);
+    put_message(o, m, qos);
+    if (!ci && strcmp(event, "message_dropped") == 0) {    /* it is about the publisher */
+        (void)json_object_set(o, "clientid", json_object_get(o, "from_clientid"));
+        (void)json_object_set(o, "username", json_object_get(o, "from_username"));
+    }
     if (reason)
         put(o, "reason", json_string(reason));
     finish(w, t, o);

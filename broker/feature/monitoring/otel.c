@@ -13,8 +13,10 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/feature/feature.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { WAITING_MAX = 16, CONNECT_MS = 5000, ANSWER_MAX = 64 * 1024 };
+enum { RETRIES_KEPT = 64, FIRST_RETRY_MS = 1000, RETRY_FOR_MS = 5 * 60 * 1000 };
 
 static struct {
     struct conf        *conf;       /* a reference; NULL: nothing is reported */
@@ -28,6 +30,8 @@ static struct {
     pthread_mutex_t     lock;
     pthread_cond_t      wake;
     bool                stopping GUARDED_BY(lock);
+    struct report      *retries[RETRIES_KEPT] GUARDED_BY(lock);    /* oldest first */
+    unsigned            retry_count GUARDED_BY(lock);
 } otel = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* ---- pieces of documents ---- */
@@ -60,33 +64,97 @@ struct report {
     struct http_request request;
     char               *url;
     char               *body;
+    uint64_t            pause_ms;     /* before the next attempt; doubles */
+    uint64_t            retry_ms;     /* monotonic */
+    uint64_t            give_up_ms;
 };
 
-static void on_answer(struct letter *l, void *owner)
+static void report_free(struct report *r)
 {
-    struct report *r = CONTAINER_OF(CONTAINER_OF(l, struct http_request, letter), struct report, request);
-    bool           taken = r->request.st == ST_OK && r->request.code / 100 == 2;
-
-    (void)owner;
-    metric_inc(taken ? METRIC_OTEL_REPORTS : METRIC_OTEL_REPORTS_FAILED);
-    if (!taken && r->request.st != ST_CLOSED)
-        log_limited(LOG_WARN, NULL, "opentelemetry_report_failed url=%s code=%u reason=\"%s\"", r->url, r->request.code,
-                    r->request.error);
-    http_request_fini(&r->request);
     free(r->url);
     free(r->body);
     free(r);
 }
 
-/* Takes the document over. */
-static void send_report(const char *path, json_t *document)
+/* OTLP's retryable responses, and a collector that does not answer. */
+static bool is_retryable(const struct http_request *r)
 {
-    struct report *r = mem_zalloc(sizeof(*r));
+    if (r->st != ST_OK)
+        return r->st == ST_IO || r->st == ST_AGAIN || r->st == ST_BUSY;
+    return r->code == 429 || r->code == 502 || r->code == 503 || r->code == 504;
+}
 
-    r->body = json_dumps(document, JSON_COMPACT);
-    json_decref(document);
-    if (!r->body || asprintf(&r->url, "%s%s", otel.base, path) < 0)
-        abort();
+/* False: the report would be too old by then, or too many wait; it is still the caller's. */
+static bool keep_for_retry(struct report *r)
+{
+    bool kept;
+
+    r->retry_ms = clock_monotonic_ms() + max_u64(r->pause_ms, r->request.retry_after_ms);
+    r->pause_ms *= 2;
+    (void)pthread_mutex_lock(&otel.lock);
+    kept = !otel.stopping && r->retry_ms < r->give_up_ms && otel.retry_count < RETRIES_KEPT;
+    if (kept) {
+        otel.retries[otel.retry_count++] = r;
+        (void)pthread_cond_signal(&otel.wake);
+    }
+    (void)pthread_mutex_unlock(&otel.lock);
+    return kept;
+}
+
+/* The oldest that is due, or NULL. */
+static struct report *take_retry(uint64_t now_ms)
+{
+    struct report *r = NULL;
+
+    (void)pthread_mutex_lock(&otel.lock);
+    for (unsigned i = 0; i < otel.retry_count && !r; i++) {
+        if (otel.retries[i]->retry_ms > now_ms)
+            continue;
+        r = otel.retries[i];
+        memmove(&otel.retries[i], &otel.retries[i + 1], (--otel.retry_count - i) * sizeof(otel.retries[0]));
+    }
+    (void)pthread_mutex_unlock(&otel.lock);
+    return r;
+}
+
+/* Logs what a collector says of a report that it took in part; such a report must not be sent again. */
+static bool has_rejections(const struct report *r, const char *url)
+{
+    json_t     *answer = json_text_read(buffer_view(&r->request.answer), 0, NULL), *value;
+    json_t     *partial = json_object_get(answer, "partialSuccess");
+    const char *message = json_string_value(json_object_get(partial, "errorMessage")), *name;
+    long long   rejected = 0;
+
+    json_object_foreach(partial, name, value) { /* rejectedSpans, rejectedDataPoints or rejectedLogRecords */
+        if (strncmp(name, "rejected", 8) == 0)
+            rejected = json_is_string(value) ? strtoll(json_string_value(value), NULL, 10) : json_integer_value(value);
+    }
+    if (rejected > 0 || (message && *message))
+        log_limited(LOG_WARN, NULL, "opentelemetry_partly_rejected url=%s rejected=%lld reason=\"%s\"", url, rejected,
+                    message ? message : "");
+    json_decref(answer);
+    return rejected > 0;
+}
+
+static void on_answer(struct letter *l, void *owner)
+{
+    struct report *r = CONTAINER_OF(CONTAINER_OF(l, struct http_request, letter), struct report, request);
+    char          *url = http_url_shown(r->url);
+    bool           taken = r->request.st == ST_OK && r->request.code / 100 == 2;
+
+    (void)owner;
+    metric_inc(taken && !has_rejections(r, url) ? METRIC_OTEL_REPORTS : METRIC_OTEL_REPORTS_FAILED);
+    if (!taken && r->request.st != ST_CLOSED)
+        log_limited(LOG_WARN, NULL, "opentelemetry_report_failed url=%s code=%u reason=\"%s\"", url, r->request.code,
+                    r->request.error);
+    free(url);
+    http_request_fini(&r->request);
+    if (!is_retryable(&r->request) || !keep_for_retry(r))
+        report_free(r);
+}
+
+static void post(struct report *r)
+{
     r->request = (struct http_request){ .letter.open = on_answer,
                                         .method = "POST",
                                         .url = r->url,
@@ -97,15 +165,28 @@ static void send_report(const char *path, json_t *document)
                                         .connect_timeout_ms = CONNECT_MS,
                                         .answer_max = ANSWER_MAX,
                                         .tls = &otel.tls };
-    if (http_client_send(otel.client, &r->request))
-        return;
-    r->request.st = ST_LIMIT;
-    on_answer(&r->request.letter, NULL);
+    if (!http_client_send(otel.client, &r->request))
+        on_answer(&r->request.letter, NULL);
+}
+
+/* Takes the document over. */
+static void send_report(const char *path, uint64_t retry_for_ms, json_t *document)
+{
+    struct report *r = mem_zalloc(sizeof(*r));
+
+    r->body = json_dumps(document, JSON_COMPACT);
+    json_decref(document);
+    if (!r->body || asprintf(&r->url, "%s%s", otel.base, path) < 0)
+        abort();
+    r->pause_ms = FIRST_RETRY_MS;
+    r->give_up_ms = clock_monotonic_ms() + retry_for_ms;
+    post(r);
 }
 
 static void report_metrics(void)
 {
-    send_report("/v1/metrics",
+    /* The next report has newer values of the same metrics. */
+    send_report("/v1/metrics", otel.conf->opentelemetry.metrics.interval,
                 json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceMetrics", "resource", resource(), "scopeMetrics",
                           "scope", "name", "mainspring", "metrics", otel_metrics(otel.started_us)));
 }
@@ -115,8 +196,9 @@ static void report_traces(void)
     json_t *spans = otel_trace_take();
 
     if (spans)
-        send_report("/v1/traces", json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceSpans", "resource", resource(),
-                                            "scopeSpans", "scope", "name", "mainspring", "spans", spans));
+        send_report("/v1/traces", RETRY_FOR_MS,
+                    json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceSpans", "resource", resource(),
+                              "scopeSpans", "scope", "name", "mainspring", "spans", spans));
 }
 
 static void report_logs(void)
@@ -124,20 +206,25 @@ static void report_logs(void)
     json_t *lines = otel_log_take();
 
     if (lines)
-        send_report("/v1/logs", json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceLogs", "resource", resource(),
-                                          "scopeLogs", "scope", "name", "mainspring", "logRecords", lines));
+        send_report("/v1/logs", RETRY_FOR_MS,
+                    json_pack("{s:[{s:o, s:[{s:{s:s}, s:o}]}]}", "resourceLogs", "resource", resource(),
+                              "scopeLogs", "scope", "name", "mainspring", "logRecords", lines));
 }
 
 /* ---- the thread ---- */
 
-/* False: to stop. */
+/* Returns sooner for a retry. False: to stop. */
 static bool sleep_until(uint64_t due_ms)
 {
-    struct timespec until = clock_deadline_at(CLOCK_MONOTONIC, due_ms);
+    struct timespec until;
     bool            go_on;
 
     (void)pthread_mutex_lock(&otel.lock);
-    while (!otel.stopping && pthread_cond_timedwait(&otel.wake, &otel.lock, &until) == 0) {}
+    for (unsigned i = 0; i < otel.retry_count; i++)
+        due_ms = min_u64(due_ms, otel.retries[i]->retry_ms);
+    until = clock_deadline_at(CLOCK_MONOTONIC, due_ms);
+    if (!otel.stopping)
+        (void)pthread_cond_timedwait(&otel.wake, &otel.lock, &until);
     go_on = !otel.stopping;
     (void)pthread_mutex_unlock(&otel.lock);
     return go_on;
@@ -154,6 +241,8 @@ static void *otel_thread(void *arg)
     (void)arg;
     while (sleep_until(min_u64(min_u64(metrics_ms, traces_ms), logs_ms))) {
         now_ms = clock_monotonic_ms();
+        for (struct report *r; (r = take_retry(now_ms)) != NULL;)
+            post(r);
         if (now_ms >= metrics_ms) {
             report_metrics();
             metrics_ms = now_ms + conf->metrics.interval;
@@ -255,6 +344,8 @@ void otel_stop(struct broker *b)
     (void)pthread_mutex_unlock(&otel.lock);
     (void)pthread_join(otel.thread, NULL);
     http_client_free(otel.client);
+    for (struct report *r; (r = take_retry(UINT64_MAX)) != NULL;)
+        report_free(r);
     otel_trace_stop();
     otel_log_stop();
     http_headers_fini(&otel.headers);

@@ -279,6 +279,8 @@ static struct message *with_expiry(struct message *m, uint64_t life_ms)
                                                 .flags = (uint8_t)(m->flags | MESSAGE_EXPIRES),
                                                 .expiry_s = (uint32_t)min_u64((life_ms + 999) / 1000, UINT32_MAX),
                                                 .publisher = m->publisher,
+                                                .sender = message_sender_bytes(m),
+                                                .published_unix_ms = m->has_time ? message_published_unix_ms(m) : 0,
                                                 .now_ms = m->received_ms ? m->received_ms : clock_monotonic_ms() });
 }
 

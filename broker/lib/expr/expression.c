@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/text/unicode.h"
+#include "broker/lib/expr/integer.h"
 
 /* ---- one evaluation ---- */
 
@@ -126,6 +127,8 @@ static bool add_number(struct eval *e, const struct value *v)
 {
     char text[64];
 
+    if (value_is_long(v))
+        return text_add(e, value_digits(v));
     if (v->type == VALUE_FLOAT)
         return text_add(e, (struct view){ text, float_text(v->real, text, sizeof(text)) });
     return text_add(e, whole_text(v->number, text + sizeof(text)));

@@ -26,10 +26,14 @@ struct member;
 
 struct value {
     enum value_type type;
+    uint32_t        digit_count;    /* VALUE_FLOAT: above 0 for an integer beyond 64 bits (integer.h) */
     union {
         bool        truth;
         int64_t     number;
-        double      real;
+        struct {
+            double      real;
+            const char *digits;
+        };
         struct view string;
         struct {
             union {

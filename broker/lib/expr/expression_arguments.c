@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/expr/expression.h"
+#include "broker/lib/expr/integer.h"
 
 bool eval_wrong(struct eval *e, const char *expected)
 {
@@ -71,17 +72,22 @@ bool number_argument(struct eval *e, const struct call *c, size_t i, double *out
         *out = v->real;
     else if (v->type != VALUE_STRING || !text_is_number(v->string, out))
         return eval_wrong(e, "a number");
-    return true;
+    return isfinite(*out) || eval_fail(e, "a number out of range");
 }
 
 bool int_argument(struct eval *e, const struct call *c, size_t i, int64_t *out)
 {
-    double real;
+    struct value exact = c->args[i];
+    double       real;
 
-    if (c->args[i].type == VALUE_INT) {
-        *out = c->args[i].number;
+    if (exact.type == VALUE_STRING && !integer_read(c->args[i].string, &exact))
+        exact = c->args[i];
+    if (exact.type == VALUE_INT) {
+        *out = exact.number;
         return true;
     }
+    if (value_is_long(&exact))
+        return integer_overflow(e);
     if (!number_argument(e, c, i, &real))
         return false;
     if (fabs(real) > 9e15 || real != floor(real))

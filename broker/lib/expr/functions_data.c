@@ -11,6 +11,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/expr/expression.h"
 #include "broker/lib/base/random.h"
+#include "broker/lib/expr/json_text.h"
 
 #define ANY 255
 
@@ -217,7 +218,7 @@ static bool json_found(struct eval *e, const json_t *j, struct value *out)
 
 static bool json_value(struct eval *e, struct view text, struct view path, struct value *out)
 {
-    json_t       *root = json_loadb(text.p, text.len, JSON_DECODE_ANY, NULL);
+    json_t       *root = json_text_read(text, JSON_DECODE_ANY, NULL);
     const json_t *j = root;
     bool          ok = true;
 

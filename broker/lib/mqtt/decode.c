@@ -26,6 +26,13 @@ bool packet_flags_valid(uint8_t type, uint8_t flags)
     return type > PACKET_NONE && type <= PACKET_AUTH && flags == flag_nibbles[type];
 }
 
+bool packet_flags_allowed(uint8_t type, uint8_t flags, uint8_t version)
+{
+    if (version == MQTT_3_1 && type != PACKET_PUBLISH && type <= PACKET_AUTH)
+        flags &= flag_nibbles[type] ? 0x06 : 0;
+    return packet_flags_valid(type, flags);
+}
+
 /* ---- reason codes a peer may send, by packet type ---- */
 
 static const struct reason_place {
@@ -143,6 +150,8 @@ static enum mqtt_reason read_protocol(struct cursor *c, struct connect *out)
 
 static enum mqtt_reason check_connect_flags(uint8_t flags, uint8_t version, bool strict)
 {
+    if (version == MQTT_3_1) /* it does not use these bits, and sets no value for them */
+        flags &= (uint8_t)~(CONNECT_RESERVED | (flags & CONNECT_WILL ? 0 : CONNECT_WILL_QOS | CONNECT_WILL_RETAIN));
     if (flags & CONNECT_RESERVED)    /* [MQTT-3.1.2-3] */
         return RC_MALFORMED_PACKET;
     if (!(flags & CONNECT_WILL) && (flags & (CONNECT_WILL_QOS | CONNECT_WILL_RETAIN)))
@@ -225,10 +234,11 @@ enum mqtt_reason decode_connect(struct view body, bool strict, struct connect *o
     rc = read_will(&c, flags, out->version, strict, &out->will);
     if (rc != RC_SUCCESS)
         return rc;
-    out->has_username = flags & CONNECT_USERNAME;
+    /* In 3.1 the Remaining Length takes precedence over these two flags. */
+    out->has_username = (flags & CONNECT_USERNAME) && (out->version != MQTT_3_1 || cursor_left(&c) > 0);
     if (out->has_username)    /* [MQTT-3.1.2-16], [MQTT-3.1.2-17] */
         out->username = read_lv(&c);
-    out->has_password = flags & CONNECT_PASSWORD;
+    out->has_password = (flags & CONNECT_PASSWORD) && (out->version != MQTT_3_1 || cursor_left(&c) > 0);
     if (out->has_password)    /* [MQTT-3.1.2-18], [MQTT-3.1.2-19] */
         out->password = read_lv(&c);
     if (cursor_failed(&c) || cursor_left(&c) > 0)
@@ -279,7 +289,7 @@ static inline __attribute__((always_inline)) enum mqtt_reason read_publish(struc
     out->qos = qos;
     out->retain = flags & 1;
     if (UNLIKELY(qos == 0 && out->dup)) {    /* [MQTT-3.3.1-2] */
-        if (strict)
+        if (strict && version != MQTT_3_1)
             return RC_MALFORMED_PACKET;
         out->dup = false;
     }

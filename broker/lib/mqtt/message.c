@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
@@ -27,7 +28,9 @@ static inline void put(char *to, struct view v)
 struct message *message_new(const struct message_parts *parts)
 {
     size_t          frame_len = 2 + parts->topic.len + parts->payload.len;
-    struct message *m = mem_alloc(sizeof(*m) + MESSAGE_HEAD_ROOM + frame_len + parts->props.len + parts->sender.len);
+    size_t          time_at = frame_len + parts->props.len + parts->sender.len;
+    size_t          time_len = parts->published_unix_ms ? sizeof(parts->published_unix_ms) : 0;
+    struct message *m = mem_alloc(sizeof(*m) + MESSAGE_HEAD_ROOM + time_at + time_len);
     char           *body = m->data + MESSAGE_HEAD_ROOM;
 
     assert(parts->topic.len <= UINT16_MAX);
@@ -40,6 +43,8 @@ struct message *message_new(const struct message_parts *parts)
     m->payload_len = (uint32_t)parts->payload.len;
     m->props_len = (uint32_t)parts->props.len;
     m->sender_len = (uint16_t)parts->sender.len;
+    m->has_time = time_len > 0;
+    m->sender_is_local = false;
     m->expiry_s = parts->expiry_s;
     m->received_ms = parts->now_ms;
     m->topic_hash = hash_view(parts->topic);
@@ -52,7 +57,20 @@ struct message *message_new(const struct message_parts *parts)
     put(body + 2 + parts->topic.len, parts->payload);
     put(body + frame_len, parts->props);
     put(body + frame_len + parts->props.len, parts->sender);
+    put(body + time_at, (struct view){ (const char *)&parts->published_unix_ms, time_len });
     return m;
+}
+
+uint64_t message_published_unix_ms(const struct message *m)
+{
+    uint64_t now_ms, unix_ms;
+
+    if (m->has_time) {
+        memcpy(&unix_ms, message_sender_bytes(m).p + m->sender_len, sizeof(unix_ms));
+        return unix_ms;
+    }
+    now_ms = clock_monotonic_ms();
+    return clock_unix_ms() - (now_ms - min_u64(m->received_ms, now_ms));
 }
 
 void message_unref(struct message *m)

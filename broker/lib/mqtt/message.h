@@ -13,7 +13,8 @@
  * format, content type, response topic, correlation data, user properties in
  * their order [MQTT-3.3.2-18]), encoded, without the length in front. Message
  * Expiry, Topic Alias and Subscription Identifiers are written per delivery. Behind them may lie who published it,
- * "clientid\0username", when somebody wants to know (broker/core/routing/publish.h).
+ * "clientid\0username", when somebody wants to know (broker/core/routing/publish.h), and behind that the time of its
+ * publication, if the message comes from the log.
  *
  * Ownership  message_new() returns one reference; every queue holding the
  *            message owns one. message_unref(NULL) does nothing.
@@ -43,6 +44,8 @@ struct message {
     uint32_t    expiry_s;
     uint16_t    sender_len;     /* 0: it does not say who published it */
     uint8_t     frame_hdr_len;  /* bytes of the ready v3 QoS 0 fixed header before the topic length */
+    bool        has_time : 1;   /* message_published_unix_ms() */
+    bool        sender_is_local : 1; /* its sender goes neither into the log nor to other nodes */
     uint64_t    received_ms;    /* monotonic; expiry counts from here */
     uint64_t    topic_hash;     /* hash_view(topic), computed once */
     uint64_t    publisher;      /* who published it: session_publisher(); 0: the broker */
@@ -61,6 +64,7 @@ struct message_parts {
     uint32_t    expiry_s;
     uint64_t    publisher;
     uint64_t    now_ms;
+    uint64_t    published_unix_ms; /* 0: at now_ms */
 };
 
 /* Copies everything. Cannot fail: sizes were checked against max_packet_size. A payload whose p is NULL is room that the
@@ -106,6 +110,13 @@ static inline struct view message_sender(const struct message *m, struct view *u
     *username = len < both.len ? view_skip(both, len + 1) : VIEW_NONE;
     return (struct view){ both.p, len };
 }
+/* Both as they are in message_parts.sender. */
+static inline struct view message_sender_bytes(const struct message *m)
+{
+    return (struct view){ message_props(m).p + m->props_len, m->sender_len };
+}
+/* When it was published, for display. received_ms cannot tell for a message from another node or an earlier boot. */
+uint64_t message_published_unix_ms(const struct message *m);
 /* The whole PUBLISH of MQTT 3.x at QoS 0 without RETAIN. */
 static inline struct view message_frame_v3(const struct message *m)
 {
@@ -115,7 +126,8 @@ static inline struct view message_frame_v3(const struct message *m)
 /* What a queue holding it is charged. */
 static inline size_t message_size(const struct message *m)
 {
-    return sizeof(*m) + MESSAGE_HEAD_ROOM + 2u + m->topic_len + (size_t)m->payload_len + m->props_len + m->sender_len;
+    return sizeof(*m) + MESSAGE_HEAD_ROOM + 2u + m->topic_len + (size_t)m->payload_len + m->props_len + m->sender_len +
+           (m->has_time ? sizeof(uint64_t) : 0);
 }
 
 /* Seconds left, to be written into the outgoing PUBLISH [MQTT-3.3.2-6], at

@@ -58,8 +58,9 @@ struct frame {
 };
 
 /* Looks at the front of `in`. FRAME_PARTIAL with out->header_len > 0 when the
- * fixed header is there and only the body is not: then `remaining` is known. */
-static inline enum frame_status packet_frame(struct view in, uint32_t max_remaining, struct frame *out)
+ * fixed header is there and only the body is not: then `remaining` is known.
+ * Takes a Remaining Length that is not in its shortest form, which only 5.0 forbids. */
+static inline enum frame_status packet_frame_padded(struct view in, uint32_t max_remaining, struct frame *out)
 {
     const uint8_t *p = (const uint8_t *)in.p;
     uint32_t       remaining = 0;
@@ -77,16 +78,35 @@ static inline enum frame_status packet_frame(struct view in, uint32_t max_remain
         if (!(p[n] & 0x80))
             break;
     }
-    if (UNLIKELY(n > 1 && p[n] == 0))    /* padded [MQTT-1.5.5-1] */
-        return FRAME_MALFORMED;
     *out = (struct frame){ p[0] >> 4, p[0] & 0x0f, n + 1, remaining };
     if (UNLIKELY(remaining > max_remaining))
         return FRAME_TOO_LARGE;
     return in.len - out->header_len >= remaining ? FRAME_OK : FRAME_PARTIAL;
 }
 
+static inline bool packet_length_is_padded(const struct frame *f)
+{
+    return f->header_len > 2 && f->remaining < 1u << (7 * (f->header_len - 2));
+}
+
+/* The same, but a padded Remaining Length is malformed [MQTT-1.5.5-1]. */
+static inline enum frame_status packet_frame(struct view in, uint32_t max_remaining, struct frame *out)
+{
+    enum frame_status st = packet_frame_padded(in, max_remaining, out);
+
+    if (LIKELY(!packet_length_is_padded(out)))
+        return st;
+    *out = (struct frame){ 0 };
+    return FRAME_MALFORMED;
+}
+
+#define PACKET_FLAG_DUP 0x08u
+
 /* Are the four flag bits legal for the type [MQTT-2.1.3-1]? PUBLISH: QoS 3 is not. */
 bool packet_flags_valid(uint8_t type, uint8_t flags);
+/* The same by the rules of one version: 3.1 sets DUP on a repeated PUBREL, SUBSCRIBE or UNSUBSCRIBE, and does not use the
+ * other flags outside PUBLISH. */
+bool packet_flags_allowed(uint8_t type, uint8_t flags, uint8_t version);
 
 /* ---- decoding; `body` is the packet without its fixed header ---- */
 

@@ -60,14 +60,23 @@ static const char *reason_fault(uint8_t reason)
                                 : "Reason Code does not belong to this packet type, or " BAD_CHARACTER("a property");
 }
 
+const char *packet_strict_flags_fault(const struct frame *f, uint8_t version)
+{
+    if (f->type == PACKET_NONE || f->type == PACKET_PUBLISH || packet_flags_allowed(f->type, f->flags, version))
+        return NULL;
+    return "the flags of the Fixed Header are wrong";
+}
+
 const char *packet_strict_fault(const struct frame *f, struct view body, uint8_t version)
 {
     union decoded lax, strict;
 
     if (!packet_decodes(f, body, version, false, &lax))
         return NULL;
-    if (!packet_flags_valid(f->type, f->flags))
-        return f->type == PACKET_PUBLISH ? NULL : "the flags of the Fixed Header are wrong";
+    if (!packet_flags_allowed(f->type, f->flags, version))
+        return packet_strict_flags_fault(f, version);
+    if (packet_length_is_padded(f) && (f->type == PACKET_CONNECT ? lax.connect.version : version) == MQTT_5_0)
+        return "Remaining Length is not in its shortest form";
     if (packet_decodes(f, body, version, true, &strict))
         return NULL;
     switch (f->type) {

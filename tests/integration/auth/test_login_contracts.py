@@ -12,7 +12,7 @@ from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import Broker, certificates
 from support.nodes.login import BAD_PASSWORD, NOT_AUTHORIZED, UNAVAILABLE, chain, code, may_publish
 from support.servers.authority import openssl
-from support.servers.databases import Ldap, Postgres, RedisCluster
+from support.servers.databases import Ldap, Postgres, Redis, RedisCluster, Sentinel
 from support.servers.gate import Gate
 from support.servers.http_auth import HttpAuth
 from support.waiting import eventually
@@ -162,3 +162,13 @@ def test_users_and_rules_may_be_in_a_redis_cluster():
                 with Client(b.port()) as c:
                     assert c.connect(username=f"u{i}", password="pw").code == 0
                     assert [c.publish(t, qos=1).code == NOT_AUTHORIZED for t in ("t", "other")] == [False, True]
+
+
+def test_sentinels_may_ask_for_a_password():
+    with Redis([("HSET", "user:u", "password_hash", "pw")]) as db, Sentinel(db) as sentinel:
+        redis = {"mechanism": "password_based", "backend": "redis", "redis_type": "sentinel", "sentinel": "plant",
+                 "servers": f"127.0.0.1:{sentinel.port}", "database": db.database, "password": db.password, "query_timeout": "1m",
+                 "cmd": "HMGET user:${username} password_hash", "password_hash_algorithm": {"name": "plain"}}
+        with Broker(STRICT + listeners(known=redis | {"sentinel_password": "watching"}, stranger=redis)) as b:
+            assert (code(b, "u", "pw", listener="tcp:known"), code(b, "u", "pw", listener="tcp:stranger")) == (0, UNAVAILABLE)
+            assert "NOAUTH" in b.log_text()

@@ -2,7 +2,7 @@
 import pytest
 
 from support.nodes.data_path import DataPath, action, one_batch
-from support.servers.databases import RedisCluster, RedisMaster
+from support.servers.databases import RedisCluster, Sentinel
 from support.waiting import eventually
 
 
@@ -100,16 +100,6 @@ def test_a_redis_cluster_with_scripts_a_migrating_slot_and_a_master_that_is_down
             cluster.nodes[2].start()
             assert b.drained("redis:count") == []
             assert [cluster.get("GET", f"c:{key}") for key in keys] == [["1"]] * 30
-
-
-class Sentinel(RedisMaster):
-    def __init__(self, master):
-        super().__init__()
-        (self.folder / "sentinel.conf").write_text(f"sentinel monitor plant 127.0.0.1 {master.port} 1\nrequirepass watching\n"
-                                                   f"sentinel auth-pass plant {master.password}\n")
-
-    def command(self):
-        return ["redis-server", self.folder / "sentinel.conf", "--sentinel", "--port", self.port, "--bind", "127.0.0.1"]
 
 
 def test_redis_sentinels_with_a_password(targets):

@@ -129,7 +129,9 @@ def test_traffic_of_a_client_is_counted(node, api):
             return received == ([1, 2, 1], [1, 2, 1]) and row["recv_msg"] == row["send_msg"] == 4 and row
         row = eventually(counted)
         # 2 + 2 + 6 + 1 (no properties) + 5 bytes each, and 2 for the packet identifier of three
-        assert row["send_oct"] == 4 * 16 + 3 * 2 < row["recv_oct"] and row["recv_pkt"] > 6
+        # and 4 bytes each for two PUBACK, a PUBREC, a PUBCOMP and a PUBREL; CONNACK and SUBACK count as packets
+        assert row["send_oct"] == 4 * 16 + 3 * 2 + 5 * 4 and row["send_pkt"] == row["send_cnt"] == 4 + 5 + 2
+        assert row["recv_pkt"] > 6
         assert row["send_msg.dropped"] == 0
 
 

@@ -243,6 +243,18 @@ class RedisMaster(Redis):
                 "yes", "--cluster-port", self.tls_port, "--cluster-node-timeout", "20000"]
 
 
+class Sentinel(RedisMaster):
+    """Watches a Redis under the name "plant"; its own password is "watching"."""
+
+    def __init__(self, master):
+        super().__init__()
+        (self.folder / "sentinel.conf").write_text(f"sentinel monitor plant 127.0.0.1 {master.port} 1\nrequirepass watching\n"
+                                                   f"sentinel auth-pass plant {master.password}\n")
+
+    def command(self):
+        return ["redis-server", self.folder / "sentinel.conf", "--sentinel", "--port", self.port, "--bind", "127.0.0.1"]
+
+
 class Influx(Database):
     def prepare(self):
         self._own()

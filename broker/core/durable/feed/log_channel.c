@@ -24,6 +24,7 @@
 #include "broker/core/worker.h"
 #include "cluster/link/links.h"
 #include "storage/shard/command.h"
+#include "broker/core/routing/publish.h"
 
 enum {
     BATCH_BYTES = 256 * KIB,    /* a batch that has so many is full */
@@ -158,6 +159,8 @@ static void route_new(struct batch *b, unsigned i, enum pub_result result)
         return;
     item->matched |= (item->asks ? route_logged(b, i) : router_publish(b->channel->worker, item->unrouted)) > 0;
     (void)durable_take_served(b->channel->worker);    /* too late to say */
+    if (!item->matched && !item->to_groups)
+        publish_count_unmatched(b->channel->worker, NULL, item->unrouted);
 }
 
 static void tell_retained(const struct batch_item *item, bool is_kept)

@@ -71,8 +71,7 @@ struct log_interest *log_interest_new(struct topic_index *index, uint16_t shard,
     struct log_interest *x = group ? group_interest(shard, group) : plain_interest(shard);
 
     log_interest_change(x, wants);
-    if (topic_index_add(index, filter, TOPIC_SLOT_GLOBAL, &x->member))
-        metric_inc(METRIC_TOPICS_COUNT);
+    (void)topic_index_add(index, filter, TOPIC_SLOT_GLOBAL, &x->member);
     return x;
 }
 
@@ -187,8 +186,7 @@ uint32_t log_interest_readers(const struct log_interest *x)
 
 void log_interest_free(struct topic_index *index, struct log_interest *x)
 {
-    if (topic_index_remove(index, &x->member))
-        metric_dec(METRIC_TOPICS_COUNT);
+    (void)topic_index_remove(index, &x->member);
     free_later(x);
 }
 

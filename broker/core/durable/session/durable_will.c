@@ -153,6 +153,7 @@ void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(vo
             .parts = { .topic = m.topic,
                        .payload = m.payload,
                        .props = m.props,
+                       .sender = publish_sender(worker, receipt_client_id(w->receipt), attributes.username),
                        .qos = m.flags & STORED_QOS,
                        .flags = (uint8_t)(MESSAGE_WILL | (m.flags & STORED_RETAIN ? MESSAGE_RETAIN : 0) |
                                           (m.deadline_ms ? MESSAGE_EXPIRES : 0)),

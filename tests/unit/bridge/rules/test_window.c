@@ -46,7 +46,7 @@ static void begin(struct bench *b, const char *text, size_t max_bytes, int64_t n
 {
     if (sql_parse(view_of(text), b->error, sizeof(b->error), &b->sql) != ST_OK)
         fail_msg("%s: %s", text, b->error);
-    b->windows = windows_new(b->sql, view_of(text), max_bytes, now_ms);
+    b->windows = windows_new(b->sql, max_bytes, now_ms);
     eval_begin(&b->eval, b->error, sizeof(b->error));
     buffer_init(&b->out);
 }

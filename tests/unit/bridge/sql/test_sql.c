@@ -68,7 +68,7 @@ static void test_expressions(void **state)
         { "SELECT 1 + 2 * 3 - 4 AS v FROM t", "{\"v\":3}" },
         { "SELECT 7 / 2 AS a, 7 div 2 AS b, -7 div 2 AS c, 4 / 2 AS d FROM t", "{\"a\":3.5,\"b\":3,\"c\":-3,\"d\":2.0}" },
         { "SELECT 'a' + 1 AS a, 1.5 + 'b' AS b FROM t", "{\"a\":\"a1\",\"b\":\"1.5b\"}" },
-        { "SELECT 9223372036854775807 + 1 AS big FROM t", "{\"big\":9.223372036854776e+18}" },
+        { "SELECT 9223372036854775807 + 1 AS big FROM t", "! integer overflow: arithmetic is limited to 64-bit signed integers" },
         { "SELECT payload.a[-1].b AS l, payload.a[payload.i].b AS i, payload.a[i].b AS j, payload.a[9] AS o FROM t",
           "{\"l\":6,\"i\":5,\"j\":5,\"o\":\"undefined\"}" },
         { "SELECT payload.a[2..3] AS r, [1..4] AS n, [1, 'x', [2]] AS l FROM t",
@@ -223,7 +223,7 @@ static void test_what_is_no_json(void **state)
         "", "{", "[1,]", "{\"a\":1,}", "01", "1.", ".5", "-", "1e", "\"", "\"\\x\"", "\"\\ud800\"", "\"a\nb\"", "tru", "[1 2]", "{1:2}", "1 1", "nan",
     };
     static const struct sql_case fine[] = {
-        { "SELECT json_decode(payload) AS v FROM t", "{\"v\":[-0.0,1e+300,1.25,-7,1.2345678901234567e+19,{\"a\":2},\"\\\\\\n/\"]}" },
+        { "SELECT json_decode(payload) AS v FROM t", "{\"v\":[-0.0,1e+300,1.25,-7,12345678901234567890,{\"a\":2},\"\\\\\\n/\"]}" },
     };
     struct buffer out;
 

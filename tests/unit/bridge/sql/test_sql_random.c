@@ -212,8 +212,7 @@ static struct dull calculate(enum operation o, const struct dull *a, const struc
         exact = o == ADD   ? (__int128)a->whole + b->whole
                 : o == SUB ? (__int128)a->whole - b->whole
                            : (__int128)a->whole * b->whole;
-        if (exact >= INT64_MIN && exact <= INT64_MAX)
-            return whole((long long)exact);
+        return exact >= INT64_MIN && exact <= INT64_MAX ? whole((long long)exact) : failure;
     }
     return real(o == ADD ? number(a) + number(b) : o == SUB ? number(a) - number(b) : number(a) * number(b));
 }

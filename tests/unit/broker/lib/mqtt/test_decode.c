@@ -117,7 +117,8 @@ static void test_connect(void **state)
         { PACKET_CONNECT, 0, 0, BYTES(V311 "\x22" KEEP ID), RC_MALFORMED_PACKET, false },    /* [MQTT-3.1.2-13] */
         { PACKET_CONNECT, 0, 0, BYTES(V5 "\x22" KEEP "\x00" ID), RC_MALFORMED_PACKET, false },
         { PACKET_CONNECT, 0, 0, BYTES(V311 "\x1e" KEEP ID "\x00\x01w\x00\x00"), RC_MALFORMED_PACKET, false },    /* [MQTT-3.1.2-12] */
-        { PACKET_CONNECT, 0, 0, BYTES(V31 "\x42" KEEP ID "\x00\x01p"), RC_MALFORMED_PACKET | STRICT_ONLY, false },
+        { PACKET_CONNECT, 0, 0, BYTES(V31 "\x42" KEEP ID "\x00\x01p"), RC_MALFORMED_PACKET | STRICT_ONLY, true },    /* 3.1: it may be missing */
+        { PACKET_CONNECT, 0, 0, BYTES(V31 "\x2b" KEEP ID), RC_SUCCESS, false },    /* 3.1: bits that are not used */
         { PACKET_CONNECT, 0, 0, BYTES(V311 "\x42" KEEP ID "\x00\x01p"), RC_MALFORMED_PACKET | STRICT_ONLY, false },    /* [MQTT311-3.1.2-22] */
         { PACKET_CONNECT, 0, 0, BYTES(V5 "\x42" KEEP "\x00" ID "\x00\x01p"), RC_SUCCESS, false },
         /* properties */
