@@ -6,6 +6,7 @@
 
 #include "bridge/integration.h"
 #include "bridge/queue/sink.h"
+#include "bridge/rules/rule.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 
@@ -17,9 +18,10 @@ static json_t *raised;    /* the names of the active alarms about settings, as k
 
 static void note_missing_action(json_t *names, const char *kind, const char *owner, const char *action)
 {
-    char name[600];
+    const struct sink *sink = sink_find(view_of(action));
+    char               name[600];
 
-    if (integration_find(CONDUIT_ACTION, view_of(action)))
+    if (sink && atomic_load(&sink->is_known))
         return;
     (void)snprintf(name, sizeof(name), "action_missing/%s/%s", owner, action);
     (void)json_object_set_new(names, name, json_true());
@@ -27,13 +29,41 @@ static void note_missing_action(json_t *names, const char *kind, const char *own
                          "%s %s names the action %s, which does not exist", kind, owner, action);
 }
 
-static void check_rule(json_t *names, const struct conf_rule *rule)
+static void note_running(void *running, const char *id, struct rule_counters *counters)
+{
+    (void)counters;
+    (void)json_object_set_new(running, id, json_true());
+}
+
+static void check_rule(json_t *names, const struct conf_rule *rule, bool runs)
 {
     const struct conf_value *actions = rule->actions;
+    char                     name[600];
 
-    for (size_t i = 0; rule->enable && actions && actions->type == CONF_V_ARRAY && i < actions->count; i++)
+    for (size_t i = 0; actions && actions->type == CONF_V_ARRAY && i < actions->count; i++)
         if (conf_value_is_scalar(actions->items[i]))
             note_missing_action(names, "rule", rule->id, actions->items[i]->text);
+    if (runs)
+        return;
+    (void)snprintf(name, sizeof(name), "rule_invalid/%s", rule->id);
+    (void)json_object_set_new(names, name, json_true());
+    (void)alarm_activate(name, json_pack("{s:s}", "rule", rule->id),
+                         "rule %s does not run because its SQL is invalid; the log event rule_invalid says why",
+                         rule->id);
+}
+
+static void check_rules(json_t *names, const struct conf *conf)
+{
+    json_t *running = json_object();
+
+    rules_each(note_running, running);
+    for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
+        const struct conf_rule *rule = &conf->rule_engine.rules[i];
+
+        if (rule->enable)
+            check_rule(names, rule, json_object_get(running, rule->id) != NULL);
+    }
+    json_decref(running);
 }
 
 static void check_fallbacks(json_t *names, const struct conduit *action)
@@ -72,8 +102,8 @@ void data_path_alarms_load(const struct conf *conf)
     json_t     *names = conf ? json_object() : NULL, *unused;
     const char *name;
 
-    for (size_t i = 0; conf && i < conf->rule_engine.rules_count; i++)
-        check_rule(names, &conf->rule_engine.rules[i]);
+    if (conf)
+        check_rules(names, conf);
     for (unsigned role = 0; conf && role < CONDUIT_ROLES; role++)
         integration_each((enum conduit_role)role, check_entry, names);
     json_object_foreach(raised, name, unused) {

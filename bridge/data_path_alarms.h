@@ -6,8 +6,8 @@
  */
 struct conf;
 
-/* Raises and clears the alarms about settings: a missing action, and a connector, action or source that cannot start.
- * NULL clears all of them. Thread: main, after integration_load(). */
+/* Raises and clears the alarms about settings: a missing action, and a rule, connector, action or source that cannot start.
+ * NULL clears all of them. Thread: main, after integration_load() and rules_load(). */
 void data_path_alarms_load(const struct conf *conf);
 /* Raises and clears the alarms about queues. Thread: worker 0, once a second. */
 void data_path_alarms_sample(void);

@@ -54,10 +54,12 @@ static void close_link(void *link)
 /* ---- sending ---- */
 
 /* A text with a NUL behind it, as Proton wants most of them. */
-static void render(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out)
+static void render(struct batch *d, struct delivery_item *item, const struct text_template *t, struct buffer *out)
 {
     buffer_clear(out);
     delivery_text(d, item, t, out);
+    if (view_find(buffer_view(out), '\0') < buffer_len(out))
+        delivery_judge(d, item, DELIVERY_REFUSED, "the routing key or a property contains NUL");
     buffer_append(out, "", 1);
 }
 
@@ -121,8 +123,7 @@ static void set_exchange_address(struct link_rabbitmq *l, const char *exchange, 
     buffer_fini(&address);
 }
 
-static void fill_message(struct link_rabbitmq *l, struct batch *d, const struct delivery_item *item,
-                         struct buffer *text)
+static void fill_message(struct link_rabbitmq *l, struct batch *d, struct delivery_item *item, struct buffer *text)
 {
     const struct rabbitmq_action *a = l->place->parameters;
     char                          identity[300];
@@ -148,10 +149,13 @@ static void fill_message(struct link_rabbitmq *l, struct batch *d, const struct 
 
 static void send_one(struct link_rabbitmq *l, struct batch *d, struct delivery_item *item, struct buffer *text)
 {
-    pn_delivery_t *delivery = pn_delivery(l->link, pn_dtag((const char *)&l->tag, sizeof(l->tag)));
+    pn_delivery_t *delivery;
 
-    l->tag++;
     fill_message(l, d, item, text);
+    if (item->outcome == DELIVERY_REFUSED)
+        return;
+    delivery = pn_delivery(l->link, pn_dtag((const char *)&l->tag, sizeof(l->tag)));
+    l->tag++;
     pn_delivery_set_context(delivery, item);
     l->under_way++;
     if (pn_message_send(l->message, l->link, &l->encoded) >= 0)

@@ -184,6 +184,13 @@ char *conduit_raise_alarm(enum conduit_role role, const char *id, const char *wh
     return name;
 }
 
+/* At every failure: an operator, or the end of an alarm about settings, may have ended the alarm meanwhile. */
+static void raise_alarm(struct conduit *l, const char *why)
+{
+    free(l->_alarm);
+    l->_alarm = conduit_raise_alarm(l->role, l->id, why);
+}
+
 static void clear_alarm(struct conduit *l)
 {
     if (l->_alarm)
@@ -269,8 +276,8 @@ void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *
     l->_failures++;
     l->_open_failed = false;
     set_state(l, CONDUIT_DISCONNECTED, why);
-    if (l->_failures > 1 && !l->_alarm)    /* a single reconnect is no outage */
-        l->_alarm = conduit_raise_alarm(l->role, l->id, why);
+    if (l->_failures > 1)    /* a single reconnect is no outage */
+        raise_alarm(l, why);
 }
 
 bool conduit_up(struct conduit *l)
@@ -296,8 +303,7 @@ bool conduit_up(struct conduit *l)
         return false;
     conduit_failed(l, true, st == ST_INVALID ? SETTINGS_REST_MS : 0, error);
     l->_open_failed = true;
-    if (!l->_alarm)
-        l->_alarm = conduit_raise_alarm(l->role, l->id, error);
+    raise_alarm(l, error);
     return false;
 }
 

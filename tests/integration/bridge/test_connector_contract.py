@@ -103,14 +103,13 @@ def test_two_poison_records_in_a_row_become_dead_letters(targets, steady, label,
 @pytest.fixture(scope="class")
 def failed_over(targets):
     """Each server is away, or a demoted primary that keeps its connections, until every action has noticed it."""
-    conf = "".join(targets[label].action(f"over_{label}", "request_timeout = 2s" if label == "kafka" else "",
-                                         port=targets[label].failing_port(f"over_{label}")) for label in TARGETS)
+    conf = "".join(targets[label].action(f"over_{label}", port=targets[label].failing_port(f"over_{label}")) for label in TARGETS)
     with DataPath(conf) as b:
         try:
             for label in TARGETS:
                 b.publish("device", *records(f"over_{label}", TEXTS))
             for label in TARGETS:
-                eventually(lambda: b.status(action_id(label, "over"))[0] == "disconnected")
+                eventually(lambda: targets[label].has_noticed_failure(b.status(action_id(label, "over"))[0]))
         finally:
             for label in TARGETS:
                 targets[label].recover(f"over_{label}")

@@ -47,6 +47,12 @@ def test_rabbitmq_there_and_back_with_slashes_in_names(targets, label):
         assert ":rabbitmq:out:" in got["message_id"]
 
 
+def test_amqp_1_0_refuses_a_routing_key_that_it_would_cut_at_nul(targets):
+    with DataPath(action("rabbitmq", "nul", rabbit_server(targets["amqp10"]), 'exchange = amq.direct, routing_key = "${payload}"')) as b:
+        b.publish("d", ("nul", b"a\0b"))
+        assert [letter["reason"] for letter in b.drained("rabbitmq:nul")] == ["the routing key or a property contains NUL"]
+
+
 def test_rabbitmq_speaks_0_9_1_by_default_with_all_properties(targets):
     rabbit = targets["rabbitmq"]
     channel = rabbit.channel()
@@ -66,6 +72,9 @@ def test_rabbitmq_speaks_0_9_1_by_default_with_all_properties(targets):
             for n in range(450):    # more than the prefetch count, so acknowledgements have to work
                 channel.basic_publish("", "props_in", b"%d" % n, pika.BasicProperties(priority=3, headers={"a": {"b": [1, True]}}))
             got = [json.loads(c.message().payload) for _ in range(450)]
+            # This is how RabbitMQ passes on a message of an AMQP 1.0 client whose body is a string.
+            channel.basic_publish("", "props_in", b"\x00\x53\x77\xa1\x05hello", pika.BasicProperties(type="amqp-1.0"))
+            assert json.loads(c.message().payload)["payload"] == "hello"
         assert [m["payload"] for m in got] == [str(n) for n in range(450)]
         assert (got[0]["priority"], got[0]["headers"], got[0]["exchange"]) == (3, {"a": {"b": [1, True]}}, "")
         eventually(lambda: "404 NOT_FOUND" in b.alarms().get("source:rabbitmq:missing", ""))

@@ -1,4 +1,5 @@
 """A data path that does not deliver raises an alarm, which ends with its cause."""
+from support.mqtt.mqtt_raw import Client
 from support.nodes.data_path import DataPath, action, rule
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
@@ -6,7 +7,7 @@ from support.waiting import eventually
 
 
 def data_path_alarms(b):
-    return {name for name in b.alarms() if name.startswith(("action", "connector", "source"))}
+    return {name for name in b.alarms() if name.startswith(("action", "connector", "source", "rule"))}
 
 
 def test_an_outage_a_full_queue_drops_and_dead_letters():
@@ -49,3 +50,27 @@ actions.disk_log.orphan.connector = nobody
                                                    "action:disk_log:orphan"})
         b.change("actions.disk_log.orphan.connector = nobody", "actions.disk_log.hott.connector = f")
         eventually(lambda: data_path_alarms(b) == set())
+
+
+def test_a_rule_with_invalid_sql():
+    with DataPath(rule("typo", 'SELEKT * FROM "t"')) as b:
+        eventually(lambda: data_path_alarms(b) == {"rule_invalid/typo"})
+        b.change("SELEKT", "SELECT")
+        eventually(lambda: data_path_alarms(b) == set())
+
+
+def test_a_drop_from_the_queue_of_a_durable_session_has_a_counter_and_an_event():
+    conf = """mqtt.max_mqueue_len = 2
+rule_engine.rules.dropped { sql = "SELECT payload, reason FROM \\"$events/delivery_dropped\\""
+    actions = [{ function = republish, args { topic = dropped, payload = "${payload} ${reason}" } }] }"""
+    with DataPath(conf) as b, Client(b.port(), timeout=60) as slow, Client(b.port(), timeout=60) as watcher:
+        assert watcher.connect("watcher").code == 0
+        watcher.subscribe("dropped")
+        assert slow.connect("slow", properties=[("session_expiry_interval", 600), ("receive_maximum", 1)]).code == 0
+        slow.subscribe("t", qos=1)
+        b.publish("d", ("t", "0"))
+        slow.message(acknowledge=False)
+        b.publish("d", *(("t", str(n)) for n in range(1, 5)))
+        assert [watcher.message().payload for _ in range(2)] == [b"1 queue_full", b"2 queue_full"]
+        eventually(lambda: "emqx_delivery_dropped_queue_full 2" in b.api.get("/prometheus/stats").text.splitlines())
+        assert "message_dropped reason=queue_full" in b.log_text()

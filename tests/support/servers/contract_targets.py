@@ -68,6 +68,9 @@ class Target:
         self.targets.stack.callback(self.gate.close)
         return self.gate.port
 
+    def has_noticed_failure(self, status):
+        return status == "disconnected"
+
     def recover(self, name):
         self.gate.open()
 
@@ -251,13 +254,19 @@ class Kafka(Target):
     """librdkafka's mock cluster; its front rejects a request above the limit as a topic's max.message.bytes does."""
     type = "kafka_producer"
     PRODUCE = 0
+    requests = 0    # to produce
 
     def start(self):
         self.cluster = self.keep(KafkaServer())
         front = self.keep(KafkaFront(self.cluster.address, {"plant": "secret"}))
-        front.inspect = lambda key, frame: key == self.PRODUCE and len(frame) > LIMIT and self.cluster.tell("too_large")
+        front.inspect = self.inspect
         front.port = int(front.address.split(":")[1])
         return front
+
+    def inspect(self, key, frame):
+        self.requests += key == self.PRODUCE
+        if key == self.PRODUCE and len(frame) > LIMIT:
+            self.cluster.tell("too_large")
 
     def connector(self, name, port, secure):
         return (f'bootstrap_hosts = "localhost:{port}", authentication {{ mechanism = plain, username = plant, password = secret }}, '
@@ -275,7 +284,12 @@ class Kafka(Target):
 
     def failing_port(self, name):
         self.cluster.tell("fail 10000")
+        self.requests = 0
         return self.server.port
+
+    def has_noticed_failure(self, status):
+        """librdkafka retries by itself until request_timeout."""
+        return self.requests > 1
 
     def recover(self, name):
         self.cluster.tell("fail 0")
