@@ -70,6 +70,18 @@ static void each_enabled_entry(struct conf *conf, entry_fn *fn, struct conf_repo
 
 /* ---- keys that are unknown or have no effect ---- */
 
+static void inspect_server_name(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    struct conf_section tls = { 0 };
+    struct buffer       why;
+
+    buffer_init(&why);
+    if (conf_section_read(conf_schema_tls_client(), conf, conf_value_get(e->value, VIEW("ssl")), &tls, &why) == ST_OK)
+        conf_warn_of_ignored_server_name(report, conf, e->key, e->type, tls.settings);
+    conf_section_free(&tls);
+    buffer_fini(&why);
+}
+
 static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_report *report)
 {
     const struct connector_type *t = connector_type_find(view_of(e->type));
@@ -81,6 +93,7 @@ static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_r
 
     if (!t)
         return; /* conduit_new() reports that */
+    inspect_server_name(conf, e, report);
     conf_section_inspect(own + first, ARRAY_LEN(own) - first, conf, e->value, e->key, report);
     (void)snprintf(key, sizeof(key), "%s.resource_opts", e->key);
     conf_section_inspect(options, ARRAY_LEN(options), conf, conf_value_get(e->value, VIEW("resource_opts")), key,

@@ -450,21 +450,56 @@ static char *data_dir_of(const struct options *o)
     return dir;
 }
 
-static int ctl(const struct options *o)
+/* `ctl doctor` also examines a node that does not run, so it takes the options of a start behind the command too. */
+static int doctor(const struct options *given)
 {
-    char *dir = data_dir_of(o);
-    int   code = 1;
+    struct options o = *given;
+    char          *words[] = { given->words[0], NULL }, *dir;
+    int            rest = 0, code = 1;
 
-    if (dir && o->word_count > 0 && strcmp(o->words[0], "doctor") == 0 && ctl_client_pid(dir) == 0) {
-        struct conf_source source = source_of(o);
-
-        code = ctl_doctor_alone(&source, o->word_count > 1 && strcmp(o->words[1], "--json") == 0);
-    } else if (dir) {
-        code = ctl_client(dir, broker_majority_listens, o->word_count, o->words);
+    for (int i = 1; i < given->word_count; i++) {
+        if (strcmp(given->words[i], "--json") == 0)
+            words[1] = given->words[i];
+        else if (strcmp(given->words[i], "--here") != 0)
+            given->words[1 + rest++] = given->words[i];
     }
+    if (!parse_options(rest, given->words + 1, &o, NO_WORDS))
+        return 2;
+    dir = data_dir_of(&o);
+    if (dir && ctl_client_pid(dir) == 0) {
+        struct conf_source source = source_of(&o);
 
+        code = ctl_doctor_alone(&source, words[1] != NULL, dry_run);
+    } else if (dir) {
+        code = ctl_client(dir, broker_majority_listens, words[1] ? 2 : 1, words);
+    }
     free(dir);
     return code;
+}
+
+static int ctl(const struct options *o)
+{
+    char *dir;
+    int   code;
+
+    if (o->word_count > 0 && strcmp(o->words[0], "doctor") == 0 && !is_help(o->words[o->word_count - 1]))
+        return doctor(o);
+    dir = data_dir_of(o);
+    code = dir ? ctl_client(dir, broker_majority_listens, o->word_count, o->words) : 1;
+    free(dir);
+    return code;
+}
+
+/* Scripts go on after `emqx start`. A restart in place runs in the foreground of the process that it has. */
+static int run_in_background(const struct options *o)
+{
+    static char foreground[] = "foreground";
+    char       *dir = data_dir_of(o);
+    int         code = dir ? ctl_fork_node(dir) : 1;
+
+    free(dir);
+    own_argv[1] = foreground;
+    return code == CTL_IS_THE_NODE ? run(o) : code;
 }
 
 static int stop(const struct options *o)
@@ -664,6 +699,8 @@ int main(int argc, char **argv)
         code = say_unknown(argc - 1, argv + 1);
     } else if (argc > skip && verb->words != ALL_WORDS && is_help(argv[skip])) {
         code = usage(stdout);
+    } else if (strcmp(called, "emqx") == 0 && argc > 1 && strcmp(argv[1], "start") == 0) {
+        code = parse_options(argc - skip, argv + skip, &o, NO_WORDS) ? run_in_background(&o) : 2;
     } else {
         code = parse_options(argc - skip, argv + skip, &o, verb->words) ? verb->run(&o) : 2;
     }

@@ -307,6 +307,17 @@ static void warn_of_foreign_keys(const struct search *s, const char *kind, const
     }
 }
 
+void conf_warn_of_ignored_server_name(struct conf_report *r, const struct conf *c, const char *path, const char *type,
+                                      const struct conf_tls_client *tls)
+{
+    char key[KEY_MAX + 100];
+
+    if (!tls->enable || !tls->server_name_indication[0] || !has_word("mysql ldap kafka_producer kafka_consumer", type))
+        return;
+    (void)snprintf(key, sizeof(key), "%.400s.ssl.server_name_indication", path);
+    conf_report_at(r, c, CONF_WARNING, key, "has no effect for %s: the server's host name is verified", type);
+}
+
 /* ---- all of it ---- */
 
 static void check_authenticators(const struct search *s, const char *prefix, const struct conf_value *holder,
@@ -321,6 +332,8 @@ static void check_authenticators(const struct search *s, const char *prefix, con
             continue;
         (void)snprintf(path, sizeof(path), "%.300s%sauthentication.%zu", prefix, *prefix ? "." : "", i + 1);
         find_backend_guards(s, conf_schema_authenticator(), &rows[i], &rows[i].ssl, path, object);
+        conf_warn_of_ignored_server_name(s->report, s->conf, path, conf_authn_backend_word(rows[i].backend),
+                                         &rows[i].ssl);
         warn_of_foreign_keys(s, conf_authn_mechanism_word(rows[i].mechanism), conf_authn_backend_word(rows[i].backend),
                              path, object);
     }
@@ -342,6 +355,7 @@ static void check_authorization(const struct search *s)
             continue;
         (void)snprintf(path, sizeof(path), "authorization.sources.%zu", i + 1);
         find_backend_guards(s, conf_schema_find(schema, VIEW("sources"))->sub(), source, &source->ssl, path, object);
+        conf_warn_of_ignored_server_name(s->report, s->conf, path, source->type, &source->ssl);
         warn_of_foreign_keys(s, source->type, source->type, path, object);
     }
 }

@@ -37,6 +37,9 @@ void conf_section_inspect(const struct conf_schema *const *schemas, size_t count
 /* Until it is called with NULL, conf_section_read() on this thread also inspects what it reads, as a part of `path`. This
  * reaches the sections that only a connector's open() knows. */
 void conf_section_watch(const char *path, struct conf_report *report);
+/* Adds a warning if the client library of `type` ("mysql") cannot follow the server_name_indication of the entry at `path`. */
+void conf_warn_of_ignored_server_name(struct conf_report *r, const struct conf *c, const char *path, const char *type,
+                                      const struct conf_tls_client *tls);
 /* All settings with what is in force, secrets as ******. */
 json_t *conf_section_as_json(const struct conf_schema *s, const struct conf_section *section);
 

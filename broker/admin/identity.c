@@ -162,7 +162,9 @@ json_t *users_list(void)
     return list;
 }
 
-enum status users_put(const char *name, const char *password, enum role role, const char *description, bool add)
+/* `password_node`: the node that has written this password to its initial_admin_password, or NULL. */
+static enum status put_user(const char *name, const char *password, enum role role, const char *description, bool add,
+                            const char *password_node)
 {
     json_t *row = add ? json_object() : row_get(TABLES_DASHBOARD_USERS, name);
     char    salt[SALT_TEXT + 1];
@@ -174,6 +176,9 @@ enum status users_put(const char *name, const char *password, enum role role, co
         random_text(salt, SALT_TEXT / 2);
         hash_password(password, salt, ROUNDS, hash);
         (void)json_object_del(row, "emqx_hash");
+        (void)json_object_del(row, "password_node");
+        if (password_node)
+            (void)json_object_set_new(row, "password_node", json_string(password_node));
         (void)json_object_set_new(row, "hash", json_string(hash));
         (void)json_object_set_new(row, "salt", json_string(salt));
         (void)json_object_set_new(row, "rounds", json_integer(ROUNDS));
@@ -182,6 +187,11 @@ enum status users_put(const char *name, const char *password, enum role role, co
     if (description)
         (void)json_object_set_new(row, "description", json_string(description));
     return row_put(TABLES_DASHBOARD_USERS, add ? TABLES_IF_ABSENT : TABLES_IF_PRESENT, name, row);
+}
+
+enum status users_put(const char *name, const char *password, enum role role, const char *description, bool add)
+{
+    return put_user(name, password, role, description, add, NULL);
 }
 
 static bool count_other_administrators(void *arg, struct view key, struct view value)
@@ -512,6 +522,18 @@ static bool write_initial_password(const char *data_dir, const char *password)
     return ok;
 }
 
+/* Until the first password is changed, the other nodes of a cluster say which node has it. */
+static void name_password_node(const struct conf *conf)
+{
+    json_t     *row = row_get(TABLES_DASHBOARD_USERS, conf->dashboard.default_username);
+    const char *node = json_string_value(json_object_get(row, "password_node"));
+
+    if (node && strcmp(node, conf->node.name) != 0)
+        log_warn(NULL, "initial_admin_password_elsewhere node=%s hint=\"read initial_admin_password in its data folder\"",
+                 node);
+    json_decref(row);
+}
+
 static void make_first_user(const struct conf *conf, const char *data_dir)
 {
     char        random[33];
@@ -526,7 +548,8 @@ static void make_first_user(const struct conf *conf, const char *data_dir)
             return;
         password = random;
     }
-    st = users_put(conf->dashboard.default_username, password, ROLE_ADMINISTRATOR, "administrator", true);
+    st = put_user(conf->dashboard.default_username, password, ROLE_ADMINISTRATOR, "administrator", true,
+                  password == random ? conf->node.name : NULL);
     if (st != ST_OK && st != ST_EXISTS)
         log_error(NULL, "first_user_failed reason=\"%s\"", status_text(st));
 }
@@ -547,6 +570,7 @@ void identity_start(struct tables *t, const struct conf *conf, const char *data_
 {
     tables = t;
     make_first_user(conf, data_dir);
+    name_password_node(conf);
     api_key_file_load(conf, store_bootstrap_key);
 }
 

@@ -243,6 +243,36 @@ static bool evaluate(struct connection *c, const struct connect *p, const struct
     return false;
 }
 
+static bool evaluate_described(const struct variform *v, const struct client_info *ci, struct buffer *out)
+{
+    static const struct connect no_packet;
+    char                        error[160];
+
+    buffer_clear(out);
+    return v && variform_eval(v, variable, &(struct scope){ ci, &no_packet }, out, error, sizeof(error)) == ST_OK &&
+           buffer_len(out) > 0;
+}
+
+struct client_info *placeholder_complete_described(struct conf *conf, const struct conf_zone *zone, struct client_info *ci)
+{
+    struct zone_expressions *e = expressions_new(conf, zone);
+    struct buffer            value;
+
+    buffer_init(&value);
+    for (size_t i = 0; i < e->count; i++) {
+        if (evaluate_described(e->attrs[i].expression, ci, &value))
+            client_info_set_attr(ci, e->attrs[i].name, buffer_view(&value));
+    }
+    if (evaluate_described(e->username, ci, &value))
+        ci = client_info_renamed(ci, zone->mqtt.use_username_as_clientid ? buffer_view(&value) : ci->client_id,
+                                 buffer_view(&value));
+    if (evaluate_described(e->client_id, ci, &value))
+        ci = client_info_renamed(ci, buffer_view(&value), ci->username);
+    buffer_fini(&value);
+    expressions_free(e);
+    return ci;
+}
+
 void placeholder_set_attrs(struct connection *c, const struct connect *p)
 {
     const struct zone_expressions *e;

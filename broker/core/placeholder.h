@@ -23,3 +23,8 @@ struct view placeholder_client_id_override(struct connection *c, const struct co
 /* Logs the expressions of all zones that cannot be compiled. For `mainspring check`; thread: any. */
 struct conf;
 void placeholder_check(struct conf *conf);
+/* Applies client_attrs_init and the overrides, in the order of a CONNECT, to a client that an operator describes. Takes `ci`
+ * over and returns what takes its place. Thread: any. */
+struct conf_zone;
+MUST_USE struct client_info *placeholder_complete_described(struct conf *conf, const struct conf_zone *zone,
+                                                            struct client_info *ci);

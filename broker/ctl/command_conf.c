@@ -252,14 +252,28 @@ void ctl_conf_remove(const struct ctl_request *r, struct ctl_reply *reply)
 }
 
 /* `--merge` and `--replace` are EMQX's: here the files are read as at the start. */
+static void name_restart_key(void *text, const char *key, const char *before, const char *after, enum conf_applies applies)
+{
+    (void)before;
+    (void)after;
+    if (applies == AT_RESTART)
+        buffer_printf(text, "%s takes effect after a restart of the node\n", key);
+}
+
 void ctl_conf_reload(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    enum status st = r->node->reload(r->node->broker);
+    struct conf *before = r->node->conf(r->node->broker);
+    enum status  st = r->node->reload(r->node->broker);
+    struct conf *after = r->node->conf(r->node->broker);
 
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
-        return;
+        (void)conf_diff(before, after, name_restart_key, &reply->text);
     }
+    conf_unref(before);
+    conf_unref(after);
+    if (st == ST_OK)
+        return;
     buffer_printf(&reply->text, "Error: %s; the configuration of before stays in force, the log says more.\n",
                   status_text(st));
     reply->exit_code = 1;

@@ -1,4 +1,5 @@
 /* command_data.c - `data ...`: copies of what the node has, as files. */
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -14,6 +15,25 @@ static const char *backup_failure(enum status st)
                                   : status_text(st);
 }
 
+/* Says so in the reply if the node's user may not read `path`, or may not create it. A missing folder is left to the command. */
+static bool is_accessible(struct ctl_reply *reply, const char *path, bool to_create)
+{
+    char        folder[PATH_MAX];
+    const char *slash = strrchr(path, '/');
+    const char *checked = path;
+
+    if (to_create && slash) {
+        (void)snprintf(folder, sizeof(folder), "%.*s", (int)(slash - path) + 1, path);
+        checked = folder;
+    }
+    if (access(checked, to_create ? W_OK | X_OK : R_OK) == 0 || errno == ENOENT)
+        return true;
+    buffer_printf(&reply->text, "Error: the node's user (ID %u) cannot %s %s: %s.\n", (unsigned)geteuid(),
+                  to_create ? "write in" : "read", checked, strerror(errno));
+    reply->exit_code = 1;
+    return false;
+}
+
 /* The node makes the files, and its working folder is not the operator's. */
 void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
 {
@@ -24,6 +44,8 @@ void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
         ctl_fail(reply, "Error: the path must be absolute.");
         return;
     }
+    if (!is_accessible(reply, path, true))
+        return;
     st = r->node->backup(r->node->broker, path);
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
@@ -53,6 +75,8 @@ static void carry(const struct ctl_request *r, struct ctl_reply *reply,
         ctl_fail(reply, "Error: the path must be absolute.");
         return;
     }
+    if (how == r->node->export_data && !is_accessible(reply, r->args[0], true))
+        return;
     buffer_init(&counts);
     st = how(r->node->broker, r->args[0], &counts);
     if (st == ST_OK) {
@@ -102,6 +126,8 @@ void ctl_data_import(const struct ctl_request *r, struct ctl_reply *reply)
     (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->node->data_dir, path);
     if (!strchr(path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
         path = in_backup;
+    if (!is_accessible(reply, path, false))
+        return;
     of_path.args = &path;
     if (dry_run || r->node->is_emqx_archive(path))
         import_with_report(r, reply, path, dry_run);

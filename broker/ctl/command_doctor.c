@@ -8,7 +8,6 @@
 /* What only main's thread can tell. */
 struct mains_part {
     const struct ctl_node *node;
-    const struct conf     *conf;
     json_t                *listeners;
     json_t                *settings;
 };
@@ -19,14 +18,14 @@ static void ask_main(void *arg)
     json_t            *origins = m->node->origins(m->node->broker);
 
     m->listeners = m->node->listeners(m->node->broker);
-    m->settings = doctor_settings(m->conf, m->node->source, origins);
+    m->settings = doctor_settings(m->node->source, origins);
     json_decref(origins);
 }
 
 void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
 {
     struct conf      *conf = r->node->conf(r->node->broker);
-    struct mains_part m = { .node = r->node, .conf = conf };
+    struct mains_part m = { .node = r->node };
     json_t           *findings;
 
     if (!r->node->on_main(ask_main, &m)) {
@@ -47,7 +46,22 @@ void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
     conf_unref(conf);
 }
 
-int ctl_doctor_alone(const struct conf_source *source, bool as_json)
+/* Last, because the process has no network afterwards. Warnings are left to `check`: most are findings already. */
+static void add_dry_run_errors(json_t *findings, struct conf *conf, ctl_dry_run_fn *dry_run)
+{
+    struct conf_report report;
+
+    conf_report_init(&report);
+    dry_run(conf, &report);
+    for (size_t i = 0; i < report.count; i++) {
+        if (report.items[i].severity == CONF_ERROR)
+            doctor_say(findings, HEALTH_ERROR, "configuration", "`mainspring check` names the file and line", "%s: %s",
+                       report.items[i].key, report.items[i].message);
+    }
+    conf_report_fini(&report);
+}
+
+int ctl_doctor_alone(const struct conf_source *source, bool as_json, ctl_dry_run_fn *dry_run)
 {
     struct conf       *conf = NULL;
     struct conf_report report;
@@ -64,8 +78,9 @@ int ctl_doctor_alone(const struct conf_source *source, bool as_json)
     }
     conf_report_fini(&report);
     origins = conf_origins(source, conf, conf);
-    settings = doctor_settings(conf, source, origins);
+    settings = doctor_settings(source, origins);
     findings = doctor_examine(&(struct doctor_patient){ .conf = conf, .settings = settings });
+    add_dry_run_errors(findings, conf, dry_run);
     buffer_init(&reply.text);
     reply.exit_code = doctor_exit_code(findings);
     if (as_json)

@@ -32,7 +32,9 @@ static void line_alarm(struct buffer *out, json_t *row)
     put_field(out, row, "name");
     buffer_printf(out, ", message=\"");
     put_field(out, row, "message");
-    buffer_printf(out, "\", %s %lld s)\n", end_ms ? "lasted" : "since",
+    buffer_printf(out, "\"");
+    ctl_print_node(out, row);
+    buffer_printf(out, ", %s %lld s)\n", end_ms ? "lasted" : "since",
                   (long long)((end_ms ? end_ms : (json_int_t)clock_unix_ms()) - start_ms) / 1000);
 }
 

@@ -106,7 +106,13 @@ void ctl_answer_starting(const struct ctl_node *node, struct view words, struct 
 MUST_USE bool ctl_stand_in(const char *const *words, size_t count, struct buffer *out);
 
 /* `doctor` of a node that does not run; returns the exit code. */
-int ctl_doctor_alone(const struct conf_source *source, bool as_json);
+struct conf_report;
+typedef void ctl_dry_run_fn(struct conf *conf, struct conf_report *report);
+int ctl_doctor_alone(const struct conf_source *source, bool as_json, ctl_dry_run_fn *dry_run);
+
+/* Forks. The child gets CTL_IS_THE_NODE and goes on to run the node; the parent gets an exit code once that answers or ends. */
+#define CTL_IS_THE_NODE (-1)
+int ctl_fork_node(const char *data_dir);
 /* A sub-command of the program, for those who read about it. */
 struct ctl_verb {
     const char *name;

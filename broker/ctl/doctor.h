@@ -20,7 +20,7 @@ struct doctor_patient {
 };
 
 /* What the configuration says in vain. origins: of conf/origins.h. Thread: main. */
-json_t *doctor_settings(const struct conf *conf, const struct conf_source *source, const json_t *origins);
+json_t *doctor_settings(const struct conf_source *source, const json_t *origins);
 
 /* [{ "check": "descriptors", "status": "ok|warning|error", "found": "...", "advice": "..." }, ...] */
 json_t *doctor_examine(const struct doctor_patient *p);

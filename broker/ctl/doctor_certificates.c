@@ -10,7 +10,7 @@
 
 enum { SOON_DAYS = 30, VERY_SOON_DAYS = 7 };
 
-static const char renew[] = "renew it; `mainspring ctl conf reload` takes the new one in without a restart";
+static const char renew[] = "renew it; the node loads changed files by itself";
 
 /* A file, or PEM text. *path is to be freed, NULL for text. */
 static BIO *open_pem(const struct conf *conf, const char *setting, char **path)
@@ -117,7 +117,8 @@ static void check_options(json_t *findings, const struct conf *conf, const char 
 
 void doctor_certificates(json_t *findings, const struct conf *conf)
 {
-    char name[256];
+    const struct conf_cluster_ssl *link = &conf->cluster.link.ssl_options;
+    char                           name[256];
 
     for (size_t i = 0; i < conf->listeners_count; i++) {
         const struct conf_listener *l = &conf->listeners[i];
@@ -129,4 +130,6 @@ void doctor_certificates(json_t *findings, const struct conf *conf)
     }
     if (conf->dashboard.listeners.https.enable && conf->dashboard.listeners.https.bind.port)
         check_options(findings, conf, "https:dashboard", &conf->dashboard.listeners.https.ssl_options);
+    if (link->enable && conf_key_is_set(conf, "cluster.link.ssl_options.certfile"))
+        check_pair(findings, conf, "cluster.link", link->certfile, link->keyfile, link->password);
 }

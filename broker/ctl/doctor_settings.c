@@ -1,6 +1,5 @@
 /* doctor_settings.c - settings that say something and do nothing: misspelt, not built, or hidden by a later layer. */
 #include "broker/ctl/doctor.h"
-#include "conf/walk.h"
 
 /* ---- what is written, and what holds ---- */
 
@@ -33,24 +32,6 @@ static void check_origins(json_t *findings, const json_t *rows)
     }
 }
 
-/* ---- rows without effect ---- */
-
-struct idle_rows {
-    json_t            *findings;
-    const struct conf *conf;
-};
-
-static bool find_idle(void *arg, const char *key, const struct conf_row *row, const void *field)
-{
-    struct idle_rows *idle = arg;
-
-    if (!field || !row->text || strncmp(row->text, "No effect", 9) != 0 || !conf_key_is_set(idle->conf, key))
-        return true;
-    doctor_say(idle->findings, HEALTH_WARNING, "configuration", "remove it, or know that nothing comes of it", "%s: %s",
-               key, row->text);
-    return true;
-}
-
 /* ---- what the loader says ---- */
 
 static void check_report(json_t *findings, const struct conf_source *source)
@@ -73,13 +54,11 @@ static void check_report(json_t *findings, const struct conf_source *source)
     conf_unref(conf);
 }
 
-json_t *doctor_settings(const struct conf *conf, const struct conf_source *source, const json_t *origins)
+json_t *doctor_settings(const struct conf_source *source, const json_t *origins)
 {
-    json_t          *findings = json_array();
-    struct idle_rows idle = { .findings = findings, .conf = conf };
+    json_t *findings = json_array();
 
     check_report(findings, source);
-    conf_walk(conf, find_idle, &idle);
     check_origins(findings, origins);
     if (json_array_size(findings) == 0)
         doctor_say(findings, HEALTH_OK, "configuration", "", "every key that is set holds");

@@ -84,7 +84,8 @@ static json_t *ask(struct eval *e, const struct conf_external_registry *r, const
                    struct view body)
 {
     static const char *const headers[] = { "Content-Type: application/vnd.schemaregistry.v1+json", "Accept: application/json" };
-    const struct http_tls    tls = { r->ssl.cacertfile, r->ssl.certfile, r->ssl.keyfile, r->ssl.password, r->ssl.verify == CONF_VERIFY_PEER };
+    const struct http_tls    tls = { r->ssl.cacertfile, r->ssl.certfile, r->ssl.keyfile, r->ssl.password, r->ssl.verify == CONF_VERIFY_PEER,
+                                     r->ssl.server_name_indication };
     char                     who[80];
 
     (void)snprintf(who, sizeof(who), "registry %s", r->name);

@@ -2,17 +2,25 @@
 #include "broker/core/inspect/explain.h"
 
 #include <arpa/inet.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "auth/auth.h"
-#include "broker/lib/base/qsbr.h"
 #include "broker/core/broker.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/placeholder.h"
+#include "broker/core/protocol/identity.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/tls_cert.h"
+#include "broker/core/transport/tls_pem.h"
+#include "broker/core/transport/transport.h"
+#include "broker/lib/base/qsbr.h"
 #include "broker/lib/mqtt/topic.h"
 
 struct wish {
-    const char        *client, *username, *ip, *common_name, *subject, *listener, *zone, *file, *qos;
+    const char        *client, *username, *ip, *common_name, *subject, *listener, *zone, *file, *qos, *cert;
     struct auth_access access;
     bool               described;    /* something is said of the client beside its id */
 };
@@ -35,6 +43,7 @@ static bool read_option(struct wish *w, const char *word, const char *value)
         { "--client", &w->client, false },   { "--username", &w->username, true },  { "--ip", &w->ip, true },
         { "--cn", &w->common_name, true },   { "--subject", &w->subject, true },    { "--listener", &w->listener, true },
         { "--zone", &w->zone, true },        { "--file", &w->file, false },         { "--qos", &w->qos, false },
+        { "--cert", &w->cert, true },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(options); i++) {
@@ -71,31 +80,101 @@ static enum status read_words(struct wish *w, const char *const *words, size_t c
         return complain(out, "wants publish TOPIC or subscribe FILTER", "");
     if (w->file && w->file[0] != '/')
         return complain(out, "the path must be absolute: ", w->file);
+    if (w->cert && w->cert[0] != '/')
+        return complain(out, "the path must be absolute: ", w->cert);
     return ST_OK;
 }
 
 /* ---- somebody who need not be there ---- */
 
-static struct client_info *describe(const struct wish *w, const struct conf *conf, struct buffer *out)
+/* Fills in what a TLS handshake would say of the certificate in a file. The texts lie in the arena. */
+static bool read_certificate(const char *path, struct arena *a, struct transport_peer *peer)
 {
-    const struct client_tls tls = { .common_name = view_of(w->common_name), .subject = view_of(w->subject) };
-    struct client_info     *ci = client_info_new(view_of(w->client), view_of(w->username), &tls);
-    const char             *ip = w->ip ? w->ip : "127.0.0.1";
-    char                    text[80];
+    enum { TEXT_MAX = 2048 };
+    BIO           *bio = tls_pem_open(path);
+    X509          *cert = bio ? PEM_read_bio_X509(bio, NULL, NULL, NULL) : NULL;
+    unsigned char *der = NULL;
+    int            der_len = cert ? i2d_X509(cert, &der) : 0;
+    char           text[TEXT_MAX];
 
-    ci->has_username = w->username != NULL;
+    if (der_len > 0) {
+        peer->cert_der = arena_copy(a, (struct view){ (const char *)der, (size_t)der_len });
+        peer->cert_common_name = arena_copy(a, view_of(tls_cert_common_name(cert, text, sizeof(text)) ? text : ""));
+        peer->cert_subject = arena_copy(a, view_of(tls_cert_subject(cert, text, sizeof(text)) ? text : ""));
+        peer->cert_issuer = arena_copy(a, view_of(tls_cert_issuer(cert, text, sizeof(text)) ? text : ""));
+        peer->cert_serial = arena_copy(a, view_of(tls_cert_serial(cert, text, sizeof(text)) ? text : ""));
+        tls_cert_alternative_names(cert, arena_alloc(a, TEXT_MAX), TEXT_MAX, &peer->cert_san);
+    }
+    OPENSSL_free(der);
+    X509_free(cert);
+    BIO_free(bio);
+    ERR_clear_error();
+    return der_len > 0;
+}
+
+/* The client ID and user name that a CONNECT with this certificate would get. */
+static struct client_info *name_client(const struct wish *w, const struct conf_mqtt *m, struct arena *a,
+                                       const struct transport_peer *peer)
+{
+    char                    digest[65];
+    bool                    has_der = peer->cert_der.len && tls_der_fingerprint(peer->cert_der, TLS_DIGEST_SHA256, digest);
+    const struct client_tls tls = { .common_name = peer->cert_common_name,
+                                    .subject = peer->cert_subject,
+                                    .issuer = peer->cert_issuer,
+                                    .serial = peer->cert_serial,
+                                    .fingerprint = has_der ? view_of(digest) : VIEW_NONE,
+                                    .san = &peer->cert_san };
+    struct view             username = identity_certificate_field(a, peer, m->peer_cert_as_username);
+    struct view             client_id = identity_certificate_field(a, peer, m->peer_cert_as_clientid);
+    struct client_info     *ci;
+
+    username = username.len ? username : view_of(w->username);
+    client_id = m->use_username_as_clientid && username.len ? username : client_id.len ? client_id : view_of(w->client);
+    ci = client_info_new(client_id, username, &tls);
+    ci->has_username = w->username != NULL || username.len > 0;
+    return ci;
+}
+
+static const struct conf_listener *listener_of(const struct wish *w, const struct conf *conf)
+{
+    enum conf_listener_type type;
+    const char             *name;
+
+    return w->listener && conf_listener_parse(w->listener, &type, &name) ? conf_listener_find(conf, type, name) : NULL;
+}
+
+static struct client_info *describe(const struct wish *w, struct conf *conf, struct buffer *out)
+{
+    const struct conf_listener *l = listener_of(w, conf);
+    const struct conf_zone     *zone = conf_zone_find(conf, w->zone ? w->zone : l ? l->zone : "default");
+    struct transport_peer       peer = { .cert_common_name = view_of(w->common_name), .cert_subject = view_of(w->subject) };
+    struct client_info         *ci = NULL;
+    struct arena                arena;
+    struct sockaddr_storage     bound;
+    const char                 *ip = w->ip ? w->ip : "127.0.0.1";
+    char                        text[80];
+
+    arena_init(&arena);
+    if (!w->cert || read_certificate(w->cert, &arena, &peer))
+        ci = name_client(w, &zone->mqtt, &arena, &peer);
+    arena_fini(&arena);
+    if (!ci) {
+        (void)complain(out, "the node cannot read a PEM certificate from ", w->cert);
+        return NULL;
+    }
     ci->listener = w->listener ? w->listener : "tcp:default";
-    ci->zone = w->zone ? w->zone : "default";
-    ci->anonymous_ok = conf->profile == CONF_PROFILE_LEGACY;
+    ci->zone = w->zone ? w->zone : zone->name;
+    ci->anonymous_ok = conf->profile == CONF_PROFILE_LEGACY ||
+                       (l && peer_parse_host(view_of(l->bind.host), l->bind.port, &bound) && peer_is_loopback(&bound));
     (void)snprintf(text, sizeof(text), "%s%s", strchr(ip, ':') ? "" : "::ffff:", ip);
     if (inet_pton(AF_INET6, text, &ci->peer_host) == 1)
-        return ci;
+        return placeholder_complete_described(conf, zone, ci);
     (void)complain(out, "no address: ", ip);
     client_info_free(ci);
     return NULL;
 }
 
-static enum status explain_described(const struct wish *w, const struct conf *conf, struct buffer *out)
+static enum status explain_described(const struct wish *w, struct conf *conf, struct buffer *out)
 {
     struct client_info *ci = describe(w, conf, out);
     enum status         st = ST_OK;

@@ -16,8 +16,7 @@
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/worker.h"
 
-/* The part of the client certificate a setting names; empty when there is none. */
-static struct view certificate_field(struct arena *a, const struct transport_peer *peer, enum conf_cert_field field)
+struct view identity_certificate_field(struct arena *a, const struct transport_peer *peer, enum conf_cert_field field)
 {
     char        digest[65];
     char       *pem;
@@ -128,9 +127,9 @@ enum mqtt_reason identity_establish(struct connection *c, const struct connect *
 
     memset(&peer, 0, sizeof(peer));
     c->transport.ops->describe(&c->transport, &peer);
-    field = certificate_field(a, &peer, m->peer_cert_as_username);
+    field = identity_certificate_field(a, &peer, m->peer_cert_as_username);
     username = field.len ? field : p->username;
-    field = certificate_field(a, &peer, m->peer_cert_as_clientid);
+    field = identity_certificate_field(a, &peer, m->peer_cert_as_clientid);
     client_id = field.len ? field : p->client_id;
     if (m->use_username_as_clientid) {
         if (username.len == 0)

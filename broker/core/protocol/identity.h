@@ -5,6 +5,8 @@
  *
  * Threads    the connection's worker.
  */
+#include "broker/lib/base/arena.h"
+#include "conf/conf.h"
 #include "broker/lib/mqtt/packet.h"
 
 struct connection;
@@ -20,3 +22,7 @@ MUST_USE bool identity_follow_login(struct connection *c);
 /* Then gives it its mountpoint, which may speak of all that is known by now. False: what the client says of itself would
  * make it one with wildcards, or too long. */
 MUST_USE bool identity_mount(struct connection *c);
+
+/* The part of the client certificate that a setting names; empty when there is none. */
+struct transport_peer;
+struct view identity_certificate_field(struct arena *a, const struct transport_peer *peer, enum conf_cert_field field);

@@ -293,6 +293,7 @@ static void add_headers(const struct conf_value *v)
 static struct http_tls tls_of(const struct conf_tls_client *t)
 {
     return (struct http_tls){ .ca_file = t->cacertfile,
+                              .server_name = t->server_name_indication,
                               .cert_file = t->certfile,
                               .key_file = t->keyfile,
                               .key_password = t->password,

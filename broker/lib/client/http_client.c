@@ -11,6 +11,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/priority.h"
 #include "broker/lib/client/offline.h"
+#include "broker/lib/client/tls_name.h"
 
 enum {
     LATE_PER_MS =
@@ -49,12 +50,22 @@ static size_t on_body(char *bytes, size_t one, size_t n, void *arg)
     return n;
 }
 
+static CURLcode on_tls_context(CURL *easy, void *ctx, void *tls)
+{
+    (void)easy;
+    return tls_name_apply(ctx, tls) ? CURLE_OK : CURLE_SSL_CONNECT_ERROR;
+}
+
 static void set_tls(CURL *easy, const struct http_tls *t)
 {
     if (!t)
         return;
     (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYPEER, (long)t->verify);
     (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, t->verify ? 2L : 0L);
+    if (tls_name_is_set(t) && curl_easy_setopt(easy, CURLOPT_SSL_CTX_FUNCTION, on_tls_context) == CURLE_OK) {
+        (void)curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, t);
+        (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, 0L);    /* OpenSSL checks the name with the chain */
+    }
     if (t->ca_file && *t->ca_file)
         (void)curl_easy_setopt(easy, CURLOPT_CAINFO, t->ca_file);
     if (t->cert_file && *t->cert_file)

@@ -22,6 +22,7 @@ struct http_tls {
     const char *key_file;
     const char *key_password;
     bool        verify;
+    const char *server_name;    /* NULL or "": the host that is dialled; see tls_name.h */
 };
 
 struct http_request {

@@ -19,6 +19,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/server.h"
+#include "broker/lib/client/tls_name.h"
 
 struct stream {
     int      fd;
@@ -108,9 +109,13 @@ static bool set_up_tls(struct stream *s, const char *host, const struct http_tls
     if (tls->cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, tls->cert_file) != 1 ||
                               SSL_CTX_use_PrivateKey_file(s->context, tls->key_file, SSL_FILETYPE_PEM) != 1))
         return false;
+    if (tls_name_is_set(tls) && !tls_name_apply(s->context, tls))
+        return false;
     s->ssl = SSL_new(s->context);
     if (!s->ssl || SSL_set_fd(s->ssl, s->fd) != 1)
         return false;
+    if (tls_name_is_set(tls))
+        return true;
     if (is_address)
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(s->ssl), host) == 1;
     return SSL_set_tlsext_host_name(s->ssl, host) == 1 && SSL_set1_host(s->ssl, host) == 1;

@@ -55,6 +55,7 @@ void tls_files_init(struct tls_files *t, const struct conf_tls_client *conf, str
                                 .cert_file = path_of(snapshot, conf->certfile),
                                 .key_file = path_of(snapshot, conf->keyfile),
                                 .key_password = conf->password,
+                                .server_name = conf->server_name_indication,
                                 .verify = conf->verify == CONF_VERIFY_PEER };
 }
 

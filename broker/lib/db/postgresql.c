@@ -1,11 +1,13 @@
 /* postgresql.c - see postgresql.h. */
 #include "broker/lib/db/postgresql.h"
 
+#include <netdb.h>
 #include <poll.h>
 #include <stdio.h>
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/client/tls_name.h"
 
 /* libpq ends its messages, which may have several lines, with a line break. */
 void pg_take_error(const char *message, char *error, size_t error_size)
@@ -39,20 +41,41 @@ static void on_notice(void *arg, const char *text)
     log_limited(LOG_DEBUG, NULL, "postgresql_notice text=\"%.*s\"", (int)strcspn(text, "\n"), text);
 }
 
+/* libpq dials `hostaddr` and expects `host` in the certificate, but `hostaddr` must be numeric. */
+static bool resolve_host(const char *host, char address[static NI_MAXHOST], char *error, size_t error_size)
+{
+    struct addrinfo *found = NULL;
+    int              problem = getaddrinfo(host, NULL, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &found);
+
+    if (problem == 0) {
+        problem = getnameinfo(found->ai_addr, found->ai_addrlen, address, NI_MAXHOST, NULL, 0, NI_NUMERICHOST);
+        freeaddrinfo(found);
+    }
+    if (problem != 0)
+        (void)snprintf(error, error_size, "%s: %s", host, gai_strerror(problem));
+    return problem == 0;
+}
+
 PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
 {
     static const char system_authorities[] = "/etc/ssl/certs/ca-certificates.crt";
     const struct http_tls *tls = s->tls;
     bool        secure = tls != NULL;
     uint64_t    deadline_ms = clock_monotonic_ms() + s->connect_timeout_ms;
-    char        port[8];
-    const char *keys[16], *values[16];
+    bool        is_nameless = secure && tls_name_is_disabled(tls);
+    bool        is_renamed = secure && tls_name_is_set(tls) && !is_nameless;
+    char        port[8], address[NI_MAXHOST] = "";
+    const char *keys[20], *values[20];
     size_t      n = 0;
     PGconn     *pg;
 
     (void)snprintf(port, sizeof(port), "%u", s->port);
+    if (is_renamed && !resolve_host(s->host, address, error, error_size))
+        return NULL;
 #define PUT(key, value) (keys[n] = (key), values[n++] = (value))
-    PUT("host", s->host);
+    PUT("host", is_renamed ? tls->server_name : s->host);
+    PUT("hostaddr", address);
+    PUT("sslsni", is_nameless ? "0" : "1");
     PUT("port", port);
     PUT("dbname", s->database);
     PUT("user", s->username);
@@ -60,7 +83,7 @@ PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
     PUT("application_name", s->application_name);
     PUT("client_encoding", "UTF8");    /* the default is the database's, which would misread our text */
     PUT("gssencmode", "disable");
-    PUT("sslmode", !secure ? "disable" : tls->verify ? "verify-full" : "require");
+    PUT("sslmode", !secure ? "disable" : !tls->verify ? "require" : is_nameless ? "verify-ca" : "verify-full");
     PUT("sslrootcert", !secure || !tls->verify ? "" : tls->ca_file[0] ? tls->ca_file : system_authorities);
     PUT("sslcert", secure ? tls->cert_file : "");
     PUT("sslkey", secure ? tls->key_file : "");
