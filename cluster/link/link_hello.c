@@ -88,7 +88,7 @@ const char *link_hello_refusal(const struct link_hello *ours, const struct link_
     if (strcmp(ours->cluster_name, theirs->cluster_name) != 0)
         return "cluster.name differs";
     if (ours->cluster && theirs->cluster && ours->cluster != theirs->cluster)
-        return "they belong to different clusters";
+        return LINK_REFUSAL_FOREIGN;
     if (ours->site == theirs->site && ours->incarnation != theirs->incarnation)
         return "both have the same site identifier: one data folder is a copy of the other";
     return NULL;

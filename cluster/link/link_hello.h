@@ -34,5 +34,8 @@ void link_hello_put(struct buffer *out, const struct link_hello *h);
 /* What follows the word. ST_CORRUPT: no hello. Of a newer protocol only the head is filled, up to feature_oldest. */
 MUST_USE enum status link_hello_get(struct view bytes, struct link_hello *out);
 
+/* The refused side recognises this reason by its text. */
+#define LINK_REFUSAL_FOREIGN "they belong to different clusters"
+
 /* Why these two cannot work together; NULL: they can. Static text. */
 const char *link_hello_refusal(const struct link_hello *ours, const struct link_hello *theirs);

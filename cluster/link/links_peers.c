@@ -65,15 +65,16 @@ static void say_time(struct contact *c, enum link_word word, uint64_t asked_us)
     buffer_fini(&b);
 }
 
-static void note_foreign_peer(const struct contact *c)
+/* Both sides note it, whichever of them refuses. */
+static void note_foreign_peer(const struct contact *c, struct view reason)
 {
     struct links *l = c->all;
 
-    if (!l->hello.cluster || !c->hello.cluster || l->hello.cluster == c->hello.cluster)
+    if (!view_eq_str(reason, LINK_REFUSAL_FOREIGN))
         return;
     (void)pthread_mutex_lock(&l->lock);
     l->foreign_ms = clock_monotonic_ms();
-    memcpy(l->foreign_address, c->hello.address, sizeof(l->foreign_address));
+    memcpy(l->foreign_address, c->target ? c->target->address : c->hello.address, sizeof(l->foreign_address));
     (void)pthread_mutex_unlock(&l->lock);
 }
 
@@ -82,7 +83,7 @@ static void refuse(struct contact *c, const char *reason)
     struct buffer b;
     uint8_t       first = WORD_REFUSE;
 
-    note_foreign_peer(c);
+    note_foreign_peer(c, view_of(reason));
     metric_inc(METRIC_CLUSTER_LINKS_REFUSED);
     log_limited(LOG_WARN, NULL, "cluster_peer_refused name=%s address=%s site=%016" PRIx64 " reason=\"%s\"",
                 c->hello.name, c->hello.address, c->hello.site, reason);
@@ -249,6 +250,7 @@ static void take_refusal(struct contact *c, struct view reason)
 {
     log_limited(LOG_ERROR, NULL, "cluster_refused_by_peer address=%s reason=\"%.*s\"",
                 c->target ? c->target->address : c->hello.address, VIEW_ARG(reason));
+    note_foreign_peer(c, reason);
     link_fail(c->link, "the other node refuses this one");
 }
 

@@ -399,7 +399,7 @@ static void restart_if_needed(struct membership *m)
 
 static void tick_starting(struct membership *m, uint64_t now_ms)
 {
-    if (now_ms - m->asked_ms >= ASK_MS) {
+    if (now_ms - m->asked_ms >= (m->file.state == CLUSTER_MEMBER ? ASK_MS : STEP_MS)) {
         m->asked_ms = now_ms;
         if (m->file.state == CLUSTER_MEMBER)
             founding_ask_readmission(m);

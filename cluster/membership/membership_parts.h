@@ -92,7 +92,7 @@ void membership_read_sites(struct membership *m);
 
 /* founding.c */
 uint64_t founding_draw_id(void);
-/* Once a second while this node belongs to no cluster. */
+/* A few times a second while this node belongs to no cluster. */
 void founding_step(struct membership *m);
 /* A word of another node, at any time. */
 void founding_take(struct membership *m, uint64_t from, struct view message);

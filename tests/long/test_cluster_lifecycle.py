@@ -58,17 +58,39 @@ def test_a_restart_copies_no_shard_and_nodes_stop_one_by_one():
 
 
 def test_a_node_that_crashes_is_replaced_then_forgotten_and_rejoins():
-    cluster = Cluster(4, "cluster.autoclean = 7s", make=pod, timeout_scale=1)
-    with cluster as (one, _, three, four):
+    cluster = Cluster(4, "cluster.autoclean = 10m", make=pod, timeout_scale=1)
+    with cluster as (one, two, three, four):
         wait_until_ready(*cluster.nodes)
         backlog = Backlog(one)
         four.kill9()
+        eventually(lambda: any("cluster_node_absent name=n4" in node.log_text() for node in cluster.nodes))
+        eventually(lambda: members(one)[4]["votes"] == 0)
+        one.advance_clock(600)
         eventually(lambda: 4 not in members(one))
-        log = "".join(node.log_text() for node in cluster.nodes)
-        assert "cluster_node_absent name=n4" in log and "cluster_node_autocleaned name=n4" in log
         start(cluster, four)
         three.kill9()
         backlog.check(four)
+        one.kill9()
+        two.kill9()    # it forgets the leaders of groups in which it does not vote, too
+        eventually(lambda: json.loads(ctl(four, "cluster", "nodes", "--json"))["leaderless"] == 5)
+
+
+def test_a_replicant_that_is_cut_off_is_removed_and_readmitted_while_it_runs():
+    def make(number, conf):
+        return pod(number, conf + ("\nnode.role = replicant" if number == 1 else ""))
+
+    cluster = Cluster(2, "cluster.replace_after = 0s\ncluster.bootstrap_wait = 0s", later=1, make=make, timeout_scale=1)
+    with cluster as (core, replicant):
+        start(cluster, replicant)
+        backlog = Backlog(replicant)
+        replicant.stand_still()
+        try:
+            eventually(lambda: "to=removed" in core.log_text() and 2 not in members(core))
+        finally:
+            replicant.go_on()
+        eventually(lambda: "cluster_node_readmitted name=n2" in core.log_text())
+        wait_until_ready(replicant)
+        backlog.check(replicant)
 
 
 def test_every_volume_is_replaced_in_turn():

@@ -1,5 +1,8 @@
 """A cluster is scaled as a StatefulSet is: nodes are started and stopped, and nobody runs `ctl`."""
+import re
+
 from support.nodes.cluster import Cluster
+from support.nodes.cluster_steps import ctl
 from support.nodes.lifecycle import Backlog, members, pod, start, stop_together, wait_until_ready
 from support.waiting import eventually
 
@@ -32,3 +35,16 @@ def test_new_nodes_wait_for_a_silent_one_that_may_have_a_cluster():
         assert sorted(members(three)) == [1, 2, 3]
         one.kill9()
         backlog.check(three)
+
+
+def test_a_seed_that_belongs_to_another_cluster_raises_an_alarm():
+    def alone(number, conf):
+        own = re.search(r'cluster.link.bind = (".*")', conf)[1]
+        return pod(number, f"{conf}\ncluster.bootstrap_expect = 1\ncluster.static.seeds = [{own}]")
+
+    with Cluster(2, make=alone) as (one, two):
+        two.stop()
+        two.conf_file.write_text(re.sub(r"\ncluster.static.seeds = .*", "", two.conf_file.read_text()))    # both are seeds now
+        two.start()
+        for node in one, two:
+            eventually(lambda node=node: "cluster_foreign_peer" in ctl(node, "alarms", "list"))

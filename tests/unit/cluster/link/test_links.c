@@ -15,6 +15,7 @@
 #include <sys/socket.h>
 #include <sys/wait.h>
 #include <time.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -542,9 +543,36 @@ static void test_plain_text_stays_at_home(void **state)
     assert_int_equal(start(1, &config), ST_INVALID);
 }
 
+/* A pod's old address would keep a bootstrap waiting for ever. */
+static void test_an_address_that_is_not_named_again_is_forgotten(void **state)
+{
+    static atomic_uint ahead_s;
+    uint16_t           port;
+    int                kept = keep_port(&port);
+    char               address[32];
+
+    (void)state;
+    skipped_s = &ahead_s;
+    start_plain(1);
+    (void)snprintf(address, sizeof(address), "127.0.0.1:%u", port);
+    links_add_address(nodes[1].links, address, NULL);
+    assert_true(links_silent(nodes[1].links) > 0);
+    for (unsigned i = 0; i < 6000 && links_silent(nodes[1].links) > 0; i++) {
+        atomic_fetch_add(&ahead_s, 1);
+        (void)usleep(10000);
+    }
+    assert_int_equal(links_silent(nodes[1].links), 0);
+    assert_true(atomic_load(&ahead_s) >= 60);
+    stop(1);
+    skipped_s = NULL;
+    (void)close(kept);
+}
+
 /* ---- TLS ---- */
 
 static char folder[] = "/tmp/test_links_XXXXXX";
+
+static const char *alt_name = "IP:127.0.0.1";    /* of the next certificates */
 
 static const char *path_of(const char *name)
 {
@@ -583,7 +611,7 @@ static void write_identity(const char *name, X509 **cert, EVP_PKEY **key, X509 *
     (void)X509_set_pubkey(*cert, *key);
     add_extension(*cert, NID_basic_constraints, by ? "critical,CA:FALSE" : "critical,CA:TRUE");
     if (by)
-        add_extension(*cert, NID_subject_alt_name, "IP:127.0.0.1");
+        add_extension(*cert, NID_subject_alt_name, alt_name);
     assert_true(X509_sign(*cert, by ? by_key : *key, EVP_sha256()) > 0);
     (void)snprintf(file, sizeof(file), "%s.pem", name);
     f = fopen(path_of(file), "w");
@@ -651,6 +679,27 @@ static void test_certificates_decide_who_comes(void **state)
     assert_int_equal(start(4, &config), ST_INVALID);    /* another's key */
 }
 
+/* Discovery by address records knows the name of the service; the certificate is for the pods below it. */
+static void test_a_name_below_the_discovered_one_is_accepted(void **state)
+{
+    struct links_config config;
+
+    (void)state;
+    assert_int_equal(mkdir(folder, 0700), 0);
+    alt_name = "DNS:*.headless.default.svc";
+    write_node("ca", "node");
+    for (unsigned i = 1; i <= 3; i++) {
+        config = tls_config(i, "ca", "node");
+        assert_int_equal(start(i, &config), ST_OK);
+    }
+    links_add_address(nodes[1].links, links_address(nodes[2].links), "less.default.svc");
+    introduce(1, 3);    /* as if a peer had named it first */
+    links_add_address(nodes[1].links, links_address(nodes[3].links), "headless.default.svc");
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    assert_true(links_is_up(nodes[1].links, 3));
+    assert_false(links_is_up(nodes[1].links, 2));
+}
+
 static int remove_folder(void **state)
 {
     static const char *const files[] = { "ca.pem",          "ca.key",          "node.pem",     "node.key",
@@ -677,6 +726,8 @@ int main(void)
         cmocka_unit_test_teardown(test_strangers_take_turns, stop_all),
         cmocka_unit_test_teardown(test_plain_text_stays_at_home, stop_all),
         cmocka_unit_test_teardown(test_certificates_decide_who_comes, remove_folder),
+        cmocka_unit_test_teardown(test_a_name_below_the_discovered_one_is_accepted, remove_folder),
+        cmocka_unit_test_teardown(test_an_address_that_is_not_named_again_is_forgotten, stop_all),
     };
 
     (void)signal(SIGPIPE, SIG_IGN);    /* as the broker */
