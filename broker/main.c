@@ -10,30 +10,33 @@
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
+#include "broker/admin/dry_run.h"
 #include "broker/admin/migrate/emqx_archive.h"
 #include "broker/admin/migrate/emqx_import.h"
-#include "broker/admin/dry_run.h"
 #include "broker/admin/settings.h"
+#include "broker/admin/shared_settings.h"
 #include "broker/admin/test_controls.h"
+#include "broker/core/broker.h"
+#include "broker/core/health.h"
+#include "broker/core/hook.h"
+#include "broker/core/inspect/explain.h"
+#include "broker/core/inspect/inspect.h"
+#include "broker/core/logging.h"
+#include "broker/core/node_backup.h"
+#include "broker/core/node_state.h"
+#include "broker/core/peers/node_departure.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/transport/tls_watch.h"
+#include "broker/ctl/ctl.h"
+#include "broker/feature/banned.h"
+#include "broker/feature/feature.h"
+#include "broker/feature/monitoring/trace.h"
+#include "broker/feature/rebalance.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/shutdown.h"
-#include "broker/core/broker.h"
-#include "broker/ctl/ctl.h"
-#include "broker/core/routing/exclusive.h"
-#include "broker/core/inspect/explain.h"
-#include "broker/feature/banned.h"
-#include "broker/feature/feature.h"
-#include "broker/feature/rebalance.h"
-#include "broker/feature/monitoring/trace.h"
-#include "broker/core/inspect/inspect.h"
-#include "broker/core/health.h"
-#include "broker/core/logging.h"
-#include "broker/core/node_state.h"
-#include "broker/core/peers/node_departure.h"
-#include "broker/core/transport/tls_watch.h"
 #include "conf/origins.h"
 
 #define DEFAULT_FILE "/etc/mainspring/mainspring.conf"
@@ -203,19 +206,12 @@ static json_t *origins(struct broker *b)
     return conf_origins(&b->source, started_with, b->conf);
 }
 
-static void put_counts(const struct archive_counts *n, struct buffer *out)
-{
-    buffer_printf(out,
-                  "rows: %lu, retained messages: %lu, sessions: %lu, their messages: %lu, sessions left alone: %lu",
-                  n->rows, n->retained, n->sessions, n->messages, n->skipped);
-}
-
 static enum status export_data(struct broker *b, const char *path, struct buffer *counts)
 {
     struct archive_counts n;
     enum status           st = archive_export(b, path, &n);
 
-    put_counts(&n, counts);
+    archive_describe(&n, counts);
     return st;
 }
 
@@ -224,7 +220,7 @@ static enum status import_data(struct broker *b, const char *path, struct buffer
     struct archive_counts n;
     enum status           st = archive_import(b, path, &n);
 
-    put_counts(&n, counts);
+    archive_describe(&n, counts);
     return st;
 }
 
@@ -288,6 +284,7 @@ static void make_admin(struct broker *b)
         .ban = banned_say,
         .unban = banned_unsay,
         .backup = broker_backup,
+        .backup_lacks = node_backup_lacks,
         .rotate_key = broker_rotate_key,
         .export_data = export_data,
         .import_data = import_data,
@@ -393,6 +390,7 @@ static int run(const struct options *o)
     b = broker_new(conf, &source);
     features_start(b);
     bridge_start(b);
+    hook_add_store_ready(shared_settings_after_restore);
     st = start_broker(b);
     if (st == ST_OK) {
         log_info(NULL, "started version=%s workers=%u node=%s data=%s", broker_version, b->worker_count, b->node_name,

@@ -10,7 +10,9 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/settings.h"
+#include "broker/lib/base/decimal.h"
 #include "broker/lib/base/log.h"
+#include "broker/core/backup_settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
 #include "cluster/tables/tables.h"
@@ -293,6 +295,36 @@ static void tell_table(void)
     if (!same && commit(shared.broker->state->tables, shared.revision, buffer_view(&own), VIEW("")) == ST_OK)
         set_revision(shared.revision + 1);
     buffer_fini(&own);
+}
+
+static bool read_part_count(void *parts, struct view key, struct view value)
+{
+    uint64_t count = 0;
+
+    (void)key;
+    *(unsigned long *)parts = decimal_read(value, 9, &count) ? (unsigned long)count : 0;
+    return true;
+}
+
+void shared_settings_after_restore(struct broker *b)
+{
+    unsigned long parts = 0;
+    struct buffer text, own;
+
+    if (!backup_settings_pending(b->data_dir))
+        return;
+    buffer_init(&text);
+    buffer_init(&own);
+    tables_each(b->state->tables, TABLES_CONFIG, VIEW("revision\0"), NULL, read_part_count, &parts);
+    gather(b->state->tables, parts, &text);
+    shared_settings_text(b, &own);
+    if (backup_settings_install(b->data_dir, buffer_view(&text)) == ST_OK &&
+        !view_eq(buffer_view(&own), buffer_view(&text))) {
+        log_info(NULL, "settings_restored bytes=%zu", buffer_len(&text));
+        broker_restart();
+    }
+    buffer_fini(&own);
+    buffer_fini(&text);
 }
 
 void shared_settings_start(struct admin *a, struct broker *b)

@@ -24,6 +24,9 @@ struct buffer;
 
 enum { SHARED_SETTINGS_NOTES = 100, SHARED_SETTINGS_NOTE_MAX = 64 * 1024 };
 
+/* For the hook store_ready. On the first start after a restore without a settings file (backup_settings.h), writes the
+ * file from the table and asks for a restart. */
+void shared_settings_after_restore(struct broker *b);
 /* After the node is up. */
 void shared_settings_start(struct admin *a, struct broker *b);
 void shared_settings_stop(void);

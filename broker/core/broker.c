@@ -16,6 +16,7 @@
 #include "broker/lib/base/qsbr.h"
 #include "broker/core/broker_listeners.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/backup_settings.h"
 #include "broker/core/data_dir.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable_store.h"
@@ -114,8 +115,10 @@ enum status broker_start(struct broker *b)
 
     if (st != ST_OK)
         return st;
-    if (!open_state(b))
+    if (!open_state(b) || backup_settings_pending(b->data_dir))
         return ST_IO;
+    if (broker_is_to_restart())    /* with restored settings: no listener opens without them */
+        return ST_CLOSED;
     b->workers = mem_zalloc(b->worker_count * sizeof(struct worker *));
     for (unsigned i = 0; i < b->worker_count; i++) {
         b->workers[i] = worker_new(b, i);

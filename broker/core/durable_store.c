@@ -10,6 +10,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/core/backup_settings.h"
 #include "storage/log/backup.h"
 #include "storage/db/crypt.h"
 #include "storage/log/log_store.h"
@@ -137,8 +138,20 @@ static void on_reserve(void *arg, bool low, struct disk_space space)
         (void)alarm_deactivate("disk_reserve");
 }
 
+/* Checkpoints and flushes go on below the reserve, so the log that they work off must be small next to it. */
+static size_t log_memory_for(const char *folder)
+{
+    enum { SMALL_VOLUME_MIB = 2048, PARTS = 64 };
+    struct disk_space space;
+
+    if (!disk_space_of(folder, &space) || space.total_bytes == 0 || space.total_bytes / MIB >= SMALL_VOLUME_MIB)
+        return 0;
+    return (size_t)max_u64(space.total_bytes / PARTS, MIB);
+}
+
 static void watch_volume(struct durable_store *s, const struct conf_durable *conf)
 {
+    s->log_memory = log_memory_for(s->folder);
     disk_reserve_init(&s->reserve, &(struct disk_reserve_options){ .path = s->folder, .changed = on_reserve, .arg = s });
     durable_store_reload(s, conf);
     disk_reserve_check(&s->reserve);    /* known before the first client comes */
@@ -155,13 +168,23 @@ enum status durable_store_backup(struct durable_store *s, const struct backup_so
 {
     static const char *const files[] = { "node", "keyring", "cluster" };
     struct backup_source     from = *how;
+    struct buffer            settings;
+    enum status              st = ST_OK;
 
+    buffer_init(&settings);
+    if (!s->crypt) {    /* settings hold secrets: an encrypted backup has them in its tables only */
+        st = backup_settings_read(s->folder, &settings);
+        from.settings = (struct backup_note){ BACKUP_SETTINGS_FILE, buffer_view(&settings) };
+    }
     from.log = s->log;
     from.state = state_db_rocks(state_store_db(s->state));
     from.data = s->folder;
     from.files = files;
     from.file_count = ARRAY_LEN(files);
-    return backup_write(&from, path);
+    if (st == ST_OK)
+        st = backup_write(&from, path);
+    buffer_fini(&settings);
+    return st;
 }
 
 static char *folder_in(const char *data_dir)
@@ -178,6 +201,8 @@ enum status durable_store_restore(const char *data_dir, const char *path)
     char       *folder = folder_in(data_dir);
     enum status st = backup_restore(path, folder);
 
+    if (st == ST_OK)
+        st = backup_settings_restore(data_dir);
     free(folder);
     return st;
 }
@@ -199,6 +224,7 @@ static enum status open_log(struct durable_store *s, const struct conf_durable *
     char                    *path = path_in(s, "log");
     struct log_store_options o = { .path = path,
                                    .profile = DB_CLOUD,
+                                   .write_buffer_bytes = 4 * (uint64_t)s->log_memory,
                                    .sync_every_ms = relaxed ? (unsigned)conf->sync_interval : 0,
                                    .done = done,
                                    .crypt = s->crypt,

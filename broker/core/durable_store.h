@@ -27,6 +27,7 @@ struct durable_store {
     struct crypt        *crypt;      /* NULL: values lie there as they are */
     struct state_cipher *cipher;
     struct disk_reserve  reserve;
+    size_t               log_memory;    /* bytes of log between checkpoints on a small volume; 0: the default */
     struct log_store    *log;
     struct state_store  *state;
 };
@@ -45,7 +46,8 @@ MUST_USE enum status durable_store_backup(struct durable_store *s, const struct 
 /* A new data key; *newest is its number. ST_UNSUPPORTED: the store is not encrypted; ST_LIMIT. One at a time, any thread
  * that may wait for the disk. */
 MUST_USE enum status durable_store_rotate_key(struct durable_store *s, unsigned *newest);
-/* Puts a backup into a data folder that has no store. Errors as of backup_restore(). */
+/* Puts a backup into a data folder that has no store, its settings included (backup_settings.h). Errors as of
+ * backup_restore(). */
 MUST_USE enum status durable_store_restore(const char *data_dir, const char *path);
 
 /* What is left of a shard that this node does not run goes, rows first and then its log; a second time finds the rest. done(), on the

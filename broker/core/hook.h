@@ -48,7 +48,8 @@ struct publish_request {
     bool                      direct;      /* to its subscribers and nowhere else: message_published is not asked */
     bool                      imported;    /* a retained message of an archive: no rule runs, and no rate limits it */
     bool                      queue_full;  /* message_arriving: no room in a queue that it has to go to; nobody has it */
-    struct will_receipt      *will;        /* a will that is on disk: the log takes it once, and tells */
+    bool                      refusable;   /* no session, but its sender can be told that the disk is full: the REST API */
+    struct will_receipt      *will;        /* a will: the log tells when it has it, and takes one that is in a row once */
 };
 
 #define HOOKS_MAX 16

@@ -13,6 +13,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
 #include "cluster/consensus/cluster.h"
@@ -20,6 +21,7 @@
 #include "storage/log/backup.h"
 #include "storage/db/file.h"
 #include "storage/log/log_store.h"
+#include "storage/queue/queues.h"
 #include "storage/shard/command.h"
 
 #define CUT_HEAD "mainspring-cut 1\n"
@@ -105,7 +107,7 @@ static struct settling *ask_shards(struct node_state *n)
     return s;
 }
 
-static enum status settle(struct node_state *n)
+enum status node_settle(struct node_state *n)
 {
     struct settling *s = ask_shards(n);
     enum status      tables = tables_delete_wait(n->tables, TABLES_CONFIG, VIEW("settled"));    /* there is no such row */
@@ -200,11 +202,11 @@ static enum status copy_once(struct node_state *n, uint64_t *cut, const char *pa
     struct copying     c = { n, cut };
     struct buffer      text;
     struct backup_note notes[] = { { "cut", VIEW("") }, { "recover", VIEW("") } };
-    enum status        st = settle(n);
+    enum status        st = node_settle(n);
 
     if (st == ST_OK) {
         (void)look_at_shards(n, cut, false);
-        st = settle(n);
+        st = node_settle(n);
     }
     if (st != ST_OK) {
         log_error(NULL, "backup_refused path=%s reason=\"no majority of the nodes answers\"", path);
@@ -238,6 +240,38 @@ enum status node_backup(struct node_state *n, const char *path)
         st = copy_once(n, cut, path);
     free(cut);
     return st;
+}
+
+static void note_queue(void *found, struct queue *q)
+{
+    (void)q;
+    *(bool *)found = true;
+}
+
+static bool some_zone_has_memory_sessions(const struct conf *conf)
+{
+    for (size_t i = 0; i < conf->zones_count; i++) {
+        if (!conf->zones[i].durable_sessions.enable)
+            return true;
+    }
+    return false;
+}
+
+void node_backup_lacks(struct broker *b, struct buffer *lines)
+{
+    struct conf *conf = broker_conf(b);
+    bool         has_queues = false;
+
+    queues_each(b->state->queues, note_queue, &has_queues);
+    if (has_queues && b->state->membership)
+        buffer_printf(lines, "Not included: records in the action queues of the other nodes\n");
+    if (!b->durable)
+        buffer_printf(lines, "Not included: sessions, retained and delayed messages (durable_sessions.enable = false)\n");
+    else if (some_zone_has_memory_sessions(conf))
+        buffer_printf(lines, "Not included: sessions of zones with durable_sessions.enable = false\n");
+    if (b->durable && conf->retainer.backend.storage_type == CONF_RETAINER_RAM)
+        buffer_printf(lines, "Not included: retained messages (retainer.backend.storage_type = ram)\n");
+    conf_unref(conf);
 }
 
 /* ---- after a restore ---- */

@@ -17,10 +17,17 @@
  */
 #include "broker/lib/base/status.h"
 
+struct broker;
+struct buffer;
 struct node_state;
 
 /* ST_IN_DOUBT: no majority answers, so nobody knows what it has beyond this node. ST_UNSUPPORTED: this node has not all shards.
  * Else as backup_write(). Thread: any that may wait. */
 MUST_USE enum status node_backup(struct node_state *n, const char *path);
+/* Appends a line for each kind of state that this node serves and its backup does not have. Thread: any. */
+void node_backup_lacks(struct broker *b, struct buffer *lines);
+/* Returns when this node has applied all that was committed in its shards before. ST_IN_DOUBT: no majority answers. Thread:
+ * any that may wait. */
+MUST_USE enum status node_settle(struct node_state *n);
 /* Does what the file `cut` says, if there is one. Errors are logged. Thread: main, before the links start. */
 MUST_USE enum status node_backup_cut(struct node_state *n);

@@ -175,13 +175,14 @@ static enum status wait_with_others(struct node_state *n)
 enum status node_state_start(struct node_state *n)
 {
     const struct node_file *node = &n->disk->node;
+    size_t                  log_limit = n->disk->log_memory ? n->disk->log_memory : CLUSTER_LOG_MEMORY;
     struct cluster_config   config = { .site = node->site,
                                        .groups = (uint16_t)(node->shards + 2),
                                        .own_groups = 1,     /* the queues: another node has its own */
                                        .wide_groups = 1,    /* the tables */
                                        .machines = n->machines,
                                        .log = log_store_log(n->disk->log),
-                                       .log_memory = container_memory_share(LOG_MEMORY_PARTS, CLUSTER_LOG_MEMORY),
+                                       .log_memory = container_memory_share(LOG_MEMORY_PARTS, log_limit),
                                        .applied = n->applied,
                                        .leading = n->leading,
                                        .idle = n->idle,

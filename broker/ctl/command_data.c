@@ -49,6 +49,8 @@ void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
     st = r->node->backup(r->node->broker, path);
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
+        if (r->node->backup_lacks)
+            r->node->backup_lacks(r->node->broker, &reply->text);
         return;
     }
     buffer_printf(&reply->text, "Error: %s; the log says more.\n", backup_failure(st));

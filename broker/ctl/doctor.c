@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "broker/lib/base/clock.h"
+#include "storage/db/reserve_size.h"
 
 #define TMPFS_MAGIC 0x01021994
 
@@ -244,9 +245,7 @@ static void check_space(json_t *findings, const struct conf *conf)
     }
     total = (double)fs.f_blocks * (double)fs.f_frsize;
     left = (double)fs.f_bavail * (double)fs.f_frsize;
-    reserve = total * conf->durable.disk_reserve_percent / 100;
-    if (reserve < (double)conf->durable.disk_reserve)
-        reserve = (double)conf->durable.disk_reserve;
+    reserve = (double)reserve_size(conf->durable.disk_reserve, conf->durable.disk_reserve_percent, (uint64_t)total);
     if (kind.f_type == TMPFS_MAGIC && conf_keeps_sessions(conf))
         doctor_say(findings, HEALTH_WARNING, "disk", "put node.data_dir on a disk",
                    "%s is memory: sessions end with the machine", conf->data_dir);

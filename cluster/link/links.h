@@ -65,6 +65,7 @@ enum link_kind {
     LINK_FAR_PUSHES = 21,
     LINK_SESSION_TAKEN = 20,    /* broker/core/durable/session/session_far.h */
     LINK_HOLDINGS = 22,     /* cluster/consensus/holdings.h */
+    LINK_SESSION_RELEASE = 27,    /* broker/core/durable/session/session_far.h */
     LINK_ROSTERS = 30,      /* cluster/consensus/consensus_rosters.c */
     LINK_CONFIRMED = 31,    /* cluster/consensus/consensus_confirmed.c */
     LINK_KINDS = 32,
@@ -137,6 +138,8 @@ enum {
     LINK_FEATURE_ABSENCES = 11,
     LINK_FEATURE_ROSTERS = 11,
     LINK_FEATURE_LONG_INTEGERS = 11,
+    LINK_FEATURE_HANDOVER = 11,
+    LINK_FEATURE_COPIES = 11,
 };
 
 /* NULL: no event loop to be had. */

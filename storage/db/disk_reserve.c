@@ -7,10 +7,15 @@
 #include <sys/statvfs.h>
 
 #include "broker/lib/base/log.h"
+#include "storage/db/reserve_size.h"
 
-enum { EVERY_MS = 1000, DEFAULT_PERCENT = 5, DEFAULT_MARGIN_PERCENT = 20 };
-
-#define DEFAULT_BYTES ((uint64_t)1024 * MIB)
+enum {
+    EVERY_MS = 1000,
+    EVERY_MIN_MS = 20,
+    FASTEST_BYTES_PER_MS = 512 * KIB,    /* the write rate that the polling interval allows for */
+    DEFAULT_PERCENT = 5,
+    DEFAULT_MARGIN_PERCENT = 20,
+};
 
 bool disk_space_of(const char *path, struct disk_space *out)
 {
@@ -34,7 +39,7 @@ void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options
     atomic_init(&r->_low, false);
     if (!r->_options.ask)
         r->_options.ask = ask_statvfs;
-    disk_reserve_set(r, o->reserve_bytes ? o->reserve_bytes : DEFAULT_BYTES,
+    disk_reserve_set(r, o->reserve_bytes ? o->reserve_bytes : RESERVE_DEFAULT_BYTES,
                      o->reserve_percent ? o->reserve_percent : DEFAULT_PERCENT);
     if (r->_options.margin_percent == 0)
         r->_options.margin_percent = DEFAULT_MARGIN_PERCENT;
@@ -48,8 +53,8 @@ void disk_reserve_set(struct disk_reserve *r, uint64_t bytes, unsigned percent)
 
 static uint64_t reserve_of(const struct disk_reserve *r, struct disk_space space)
 {
-    return max_u64(space.total_bytes / 100 * atomic_load_explicit(&r->_percent, memory_order_relaxed),
-                   atomic_load_explicit(&r->_bytes, memory_order_relaxed));
+    return reserve_size(atomic_load_explicit(&r->_bytes, memory_order_relaxed),
+                        atomic_load_explicit(&r->_percent, memory_order_relaxed), space.total_bytes);
 }
 
 static void say(const struct disk_reserve *r, bool low, struct disk_space space, uint64_t reserve)
@@ -72,12 +77,15 @@ void disk_reserve_check(struct disk_reserve *r)
     bool                               was_low = disk_reserve_is_low(r);
     bool                               low;
 
+    r->_interval_ms = EVERY_MS;
     if (!o->ask(o->arg, o->path, &space)) {
         log_limited(LOG_ERROR, NULL, "disk_space_unknown path=%s reason=\"%s\"", o->path, strerror(errno));
         return;
     }
     reserve = reserve_of(r, space);
     low = space.free_bytes < (was_low ? reserve + reserve / 100 * o->margin_percent : reserve);
+    if (!low)
+        r->_interval_ms = max_u64(EVERY_MIN_MS, min_u64(EVERY_MS, (space.free_bytes - reserve) / FASTEST_BYTES_PER_MS));
     if (low == was_low)
         return;
     atomic_store_explicit(&r->_low, low, memory_order_relaxed);
@@ -86,11 +94,12 @@ void disk_reserve_check(struct disk_reserve *r)
         o->changed(o->arg, low, space);
 }
 
-void disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms)
+uint64_t disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms)
 {
     if (r->_asked && now_ms < r->_next_ms)
-        return;
+        return r->_next_ms;
     r->_asked = true;
-    r->_next_ms = now_ms + EVERY_MS;
     disk_reserve_check(r);
+    r->_next_ms = now_ms + r->_interval_ms;
+    return r->_next_ms;
 }

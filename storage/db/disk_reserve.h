@@ -6,7 +6,7 @@
  *   low ─────────────────────────► fine ─────────────────► low
  *
  * The reserve is what RocksDB needs to go on flushing and compacting, and the
- * operator to log in: the larger of a part of the volume and a number of bytes.
+ * operator to log in: the larger of a part of the volume and a number of bytes (reserve_size.h).
  * The margin keeps the answer from flapping. A volume that cannot be asked is
  * as it was before, with a log line.
  *
@@ -39,6 +39,7 @@ struct disk_reserve {
     atomic_bool                 _low;
     bool                        _asked;
     uint64_t                    _next_ms;
+    uint64_t                    _interval_ms;
 };
 
 /* False: the volume cannot be asked. */
@@ -50,8 +51,9 @@ void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options
 void disk_reserve_set(struct disk_reserve *r, uint64_t bytes, unsigned percent);
 /* Asks now. */
 void disk_reserve_check(struct disk_reserve *r);
-/* Asks if the last time was a second ago or more. */
-void disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms);
+/* Checks once a second, and more often when the free space could reach the reserve sooner. Returns when to call it
+ * again. */
+uint64_t disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms);
 
 static inline bool disk_reserve_is_low(const struct disk_reserve *r)
 {

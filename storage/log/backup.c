@@ -232,15 +232,19 @@ static enum status copy_small_files(const struct backup_source *from, const char
     return st;
 }
 
+static enum status write_note(const struct backup_note *note, const char *folder)
+{
+    char path[FILE_PATH_MAX];
+
+    return join(path, folder, note->name) ? file_replace(path, note->text, 0600) : ST_IO;
+}
+
 static enum status write_notes(const struct backup_source *from, const char *folder)
 {
-    enum status st = ST_OK;
+    enum status st = from->settings.name ? write_note(&from->settings, folder) : ST_OK;
 
-    for (unsigned i = 0; st == ST_OK && i < from->note_count; i++) {
-        char path[FILE_PATH_MAX];
-
-        st = join(path, folder, from->notes[i].name) ? file_replace(path, from->notes[i].text, 0600) : ST_IO;
-    }
+    for (unsigned i = 0; st == ST_OK && i < from->note_count; i++)
+        st = write_note(&from->notes[i], folder);
     return st;
 }
 

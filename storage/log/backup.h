@@ -45,6 +45,7 @@ struct backup_source {
     void *arg;
     const struct backup_note *notes;
     unsigned                  note_count;
+    struct backup_note        settings;    /* name NULL: none */
 };
 
 /* ST_EXISTS: there is something at `path`. ST_AGAIN: rows were being replaced, and half of them are no state to start from.

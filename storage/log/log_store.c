@@ -18,7 +18,6 @@
 enum {
     WRITE_MAX_BYTES = 8 * MIB,
     HERE_MAX_BYTES = 32 * KIB,    /* more is worth a thread beside the one that fills the next write */
-    RESERVE_EVERY_MS = 1000,
 };
 
 struct log_store {
@@ -197,12 +196,13 @@ static uint64_t do_what_is_due(struct log_store *s)
 {
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t due_ms = log_writer_sync_due(s->writer, now_ms);
+    uint64_t poll_ms;
 
     log_writer_rest(s->writer);
     if (!s->options.reserve)
         return due_ms;
-    disk_reserve_poll(s->options.reserve, now_ms);
-    return due_ms && due_ms < now_ms + RESERVE_EVERY_MS ? due_ms : now_ms + RESERVE_EVERY_MS;
+    poll_ms = disk_reserve_poll(s->options.reserve, now_ms);
+    return due_ms && due_ms < poll_ms ? due_ms : poll_ms;
 }
 
 /* The requests of the next write; NULL when something is due, or to stop. */

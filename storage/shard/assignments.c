@@ -130,7 +130,12 @@ uint64_t shard_assigned_to(struct shard *s, uint64_t fid, uint64_t n)
     return owner_of(s, fid, n);
 }
 
-bool shard_is_assigned(struct shard *s, uint64_t fid, uint64_t n, uint64_t sid)
+bool shard_is_assigned(struct shard *s, uint64_t fid, uint64_t n, uint64_t sid, uint16_t packet_id)
 {
-    return !filters_find(&s->filters, fid) || owner_of(s, fid, n) == sid;
+    struct assigned owner;
+
+    if (!filters_find(&s->filters, fid))
+        return true;
+    owner = assigned_to(s, fid, n);
+    return is_asked_again(&owner, &(struct gassign){ .sid = sid, .packet_id = packet_id });
 }

@@ -4,7 +4,8 @@
 #include "storage/shard/command_bytes.h"
 
 enum {
-    PUB_FLAGS_ALL = PUB_RECEIPT | PUB_RECEIPT_ONLY | PUB_DUE | PUB_GROUPS | PUB_ASKS_GROUPS | PUB_REPLACES,
+    PUB_FLAGS_ALL = PUB_RECEIPT | PUB_RECEIPT_ONLY | PUB_DUE | PUB_GROUPS | PUB_ASKS_GROUPS | PUB_REPLACES |
+                    PUB_ONLY_GROUPS,
     WANTS_ALL = WANTS_QOS12 | WANTS_QOS0,
     FILTER_KINDS = 3,
 };
@@ -287,6 +288,18 @@ bool rdrop_get(struct cursor *c, uint64_t *sid)
 {
     *sid = read_le(c, 8);
     return command_read_whole(c);
+}
+
+void rdrop_but_will_put(struct buffer *b, uint64_t sid)
+{
+    rdrop_put(b, sid);
+    put_le(b, 1, 1);
+}
+
+bool rdrop_but_will_get(struct cursor *c, uint64_t *sid)
+{
+    *sid = read_le(c, 8);
+    return read_le(c, 1) == 1 && command_read_whole(c);
 }
 
 void blob_part_put(struct buffer *b, const struct blob_part *p)

@@ -122,6 +122,7 @@ enum pub_flags {
     PUB_GROUPS = 1 << 3,         /* some shared groups have it already */
     PUB_ASKS_GROUPS = 1 << 4,    /* it is routed after the answer: which shared groups get it from the log? */
     PUB_REPLACES = 1 << 5,       /* the retained store is full: it may only take the place of its topic's */
+    PUB_ONLY_GROUPS = 1 << 6,    /* with PUB_GROUPS: it is for those groups and for nobody else; from cluster level 11 on */
 };
 
 struct pub_item {
@@ -218,6 +219,10 @@ MUST_USE bool rrel_get(struct cursor *c, struct rrel *r);
 
 void rdrop_put(struct buffer *b, uint64_t sid);
 MUST_USE bool rdrop_get(struct cursor *c, uint64_t *sid);
+/* RDROP that keeps the epoch and the receipt of the will for another hour: a node that was cut off may still publish the
+ * will. From cluster level 11 on. */
+void rdrop_but_will_put(struct buffer *b, uint64_t sid);
+MUST_USE bool rdrop_but_will_get(struct cursor *c, uint64_t *sid);
 
 /* blob 0, part 0: a new one begins. answer.value: its number. Parts come in order; one that was there before changes
  * nothing. ST_NOT_FOUND: it waited too long for the next, and is gone. ST_INVALID: one between is missing. */

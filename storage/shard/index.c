@@ -200,12 +200,13 @@ static bool takes(struct filter *f, const struct stored_message *m, struct view 
            (m->flags & STORED_KEPT && f->kind != KIND_SHARED);
 }
 
-enum pub_result index_message(struct shard *s, const struct apply_context *at, const struct stored_message *m,
-                              struct view served)
+/* only_groups: `groups` names the only filters that get it, instead of those that have it already. */
+static enum pub_result index_for(struct shard *s, const struct apply_context *at, const struct stored_message *m,
+                                 struct view groups, bool only_groups)
 {
     struct filter *const *found = NULL;
     uint64_t              seq = index_next_seq(s, at);
-    bool                  is_retained = retained_wants(m);
+    bool                  is_retained = !only_groups && retained_wants(m);
     size_t                count, indexed = 0;
     struct stored        *one;
 
@@ -218,7 +219,7 @@ enum pub_result index_message(struct shard *s, const struct apply_context *at, c
     one = stored_new(m, seq);
     s->index.tail_bytes += stored_memory(one);
     for (size_t i = 0; i < count; i++) {
-        if (takes(found[i], m, served)) {
+        if (only_groups ? is_served(found[i], groups) : takes(found[i], m, groups)) {
             append(s, found[i], one, count > 1);
             indexed++;
         }
@@ -227,6 +228,12 @@ enum pub_result index_message(struct shard *s, const struct apply_context *at, c
         retained_set(s, m, one);
     s->index.tail_bytes -= stored_unref(one);
     return indexed || (is_retained && stored_has_payload(m)) ? PUB_STORED : PUB_NOBODY;
+}
+
+enum pub_result index_message(struct shard *s, const struct apply_context *at, const struct stored_message *m,
+                              struct view served)
+{
+    return index_for(s, at, m, served, false);
 }
 
 /* ---- PUB ---- */
@@ -241,7 +248,7 @@ static enum pub_result take_item(struct shard *s, const struct apply_context *at
         return receipt;
     if (item->flags & PUB_DUE)
         return delayed_put(s, at, item);
-    return index_message(s, at, &item->message, item->groups);
+    return index_for(s, at, &item->message, item->groups, item->flags & PUB_ONLY_GROUPS);
 }
 
 /* What nobody came to name, since nobody wants the message or it was there before, goes at once. */

@@ -164,17 +164,33 @@ void receipts_rrel(struct shard *s, const struct apply_context *at, struct curso
         put_same(s, r.sid, &row);
 }
 
+/* receipts_forget_unused() removes what is left. */
+static void keep_only_will(struct shard *s, uint64_t sid, uint64_t time_ms)
+{
+    struct receipts_row row;
+
+    if (!load(s, sid, &row))
+        return;
+    row.count = has_id(&row, 0, 0);
+    row.used_ms = time_ms;
+    put_same(s, sid, &row);
+}
+
 void receipts_rdrop(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
 {
+    struct cursor    again = *body;
     struct state_key key;
     uint64_t         sid;
 
-    if (!rdrop_get(body, &sid)) {
+    if (rdrop_get(body, &sid)) {
+        key = key_r(s->t, sid);
+        rows_delete(s->rows, state_key_view(&key));
+    } else if (rdrop_but_will_get(&again, &sid)) {
+        keep_only_will(s, sid, at->time_ms);
+    } else {
         out->status = ST_INVALID;
         return;
     }
-    key = key_r(s->t, sid);
-    rows_delete(s->rows, state_key_view(&key));
     assignments_session_ended(s, sid, at->time_ms);
 }
 
@@ -204,4 +220,22 @@ void receipts_forget_unused(struct shard *s, uint64_t minute, uint64_t time_ms)
         state_key_add(&prefix, c, 2);
         expire_under(s, state_key_view(&prefix), time_ms);
     }
+}
+
+uint64_t shard_unreleased(struct shard *s)
+{
+    struct state_key  prefix = key_table(TABLE_R, s->t);
+    struct rows_iter *it = rows_iter_open(s->rows, state_key_view(&prefix));
+    struct view       key, value;
+    uint64_t          count = 0;
+
+    while (rows_iter_next(it, &key, &value)) {
+        struct cursor       c = cursor_of(view_skip(value, 1));
+        struct receipts_row r;
+
+        if (parse(&c, &r))
+            count += r.count - (unsigned)has_id(&r, 0, 0);
+    }
+    rows_iter_close(it);
+    return count;
 }

@@ -177,10 +177,13 @@ struct group_state {
 /* False: no such group. */
 MUST_USE bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out);
 /* Is message n of the group this session's for good? Also when the group has gone, and nobody else can get it. */
-MUST_USE bool shard_is_assigned(struct shard *s, uint64_t fid, uint64_t n, uint64_t sid);
+/* packet_id (0: any) must be the assigned one: a window may still have the row of a second, refused attempt. */
+MUST_USE bool shard_is_assigned(struct shard *s, uint64_t fid, uint64_t n, uint64_t sid, uint16_t packet_id);
 /* Whose it is; 0: nobody's. */
 uint64_t shard_assigned_to(struct shard *s, uint64_t fid, uint64_t n);
 /* Calls fn for all of them. */
 void shard_each_group(struct shard *s, void (*fn)(void *arg, uint64_t fid, struct view text), void *arg);
 /* Calls fn for the groups that no client shard has a member of. */
 void shard_each_empty_group(struct shard *s, void (*fn)(void *arg, uint64_t fid, uint64_t token), void *arg);
+/* How many QoS 2 publishes of durable sessions wait for their PUBREL. Reads all receipts. */
+uint64_t shard_unreleased(struct shard *s);

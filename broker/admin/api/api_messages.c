@@ -89,6 +89,7 @@ static void publish_here(struct worker *w, struct question *question)
 
         if (p->wrong)
             continue;
+        r.refusable = true;
         p->reason = publish_request(w, &r).reason;
         if (r.handled && p->reason == RC_NO_MATCHING_SUBSCRIBERS)    /* delayed: it is too early to say */
             p->reason = RC_SUCCESS;

@@ -8,10 +8,17 @@
  *   {"settings":"mqtt { max_inflight = 50 }"}                        what was changed while the node ran: cluster.hocon
  *   {"row":{"table":4,"key":"...","value":"..."}}                    cluster/tables/tables.def has the numbers
  *   {"retained":{"topic":"a/b","payload":"...","props":"...","qos":1,"expires_in":60}}
- *   {"session":{"clientid":"c","version":5,"expiry":7200,"subscriptions":[
+ *   {"session":{"clientid":"c","version":5,"expiry":7200,"owner":"8c3f...","released":[7],"subscriptions":[
  *       {"topic":"$share/g/x/+","qos":1,"nl":0,"rap":0,"rh":0,"id":0}, ...]}}
  *   {"message":{"clientid":"c","topic":"x/1","payload":"...","props":"...","qos":1,"retain":false,"id":0,"expires_in":60}}
- *   {"end":{"rows":9,"retained":1,"sessions":1,"messages":1}}
+ *   {"group_message":{"group":"$share/g/x/+","topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
+ *   {"delayed":{"due_at":1766003600000,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
+ *   {"will":{"clientid":"c","expiry":7200,"delay":8,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
+ *   {"end":{"rows":9,"retained":1,"sessions":1,"messages":1,"group_messages":1,"delayed":1,"wills":1,"omitted":[0,0,0,0,0]}}
+ *
+ * A message that is in flight has "packet_id". "released" lists the packet identifiers that wait for PUBCOMP. "owner" is the
+ * digest of session_owner.h. The last three kinds come after all sessions, because they are published to them. "omitted" counts
+ * by enum archive_omission what the node had and the archive has not. An archive of release 0.1 has none of these.
  *
  * props are MQTT 5.0 properties as they lie in a PUBLISH, without their length. A message follows its session. A file
  * without its last line, with other numbers, or with settings that the node cannot use, is refused before anything is done.
@@ -29,6 +36,7 @@
 #include "cluster/tables/tables.h"
 
 struct broker;
+struct buffer;
 
 /* Tables whose rows are in it. */
 static inline bool archive_has_table(int table)
@@ -37,13 +45,30 @@ static inline bool archive_has_table(int table)
            table != TABLES_CONFIG; /* a cluster's own; settings have a line */
 }
 
+/* The numbers are in archives. */
+enum archive_omission {
+    OMITTED_ACTION_RECORDS,
+    OMITTED_LIVE_WILLS,
+    OMITTED_UNRELEASED,
+    OMITTED_PACKET_IDS,
+    OMITTED_DELAYED,
+    ARCHIVE_OMISSIONS,
+};
+
 struct archive_counts {
     unsigned long rows;
     unsigned long retained;
     unsigned long sessions;
     unsigned long messages;
     unsigned long skipped;     /* import: sessions there were already */
+    unsigned long group_messages;
+    unsigned long delayed;
+    unsigned long wills;
+    unsigned long omitted[ARCHIVE_OMISSIONS];
 };
+
+/* The counts in words, on two lines, and a line for each kind of omission. No line end after the last. */
+void archive_describe(const struct archive_counts *n, struct buffer *out);
 
 /* ST_EXISTS: there is something at that path. ST_IO; ST_AGAIN: a worker, or a node with shards that this one lacks, did not answer in time;
  * ST_CLOSED: the node stops: logged, and the file is gone. */

@@ -3,10 +3,10 @@
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/ask.h"
+#include "broker/admin/archive/import_batch.h"
 #include "broker/admin/archive/inside_client.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/lib/base/base64.h"
@@ -15,17 +15,15 @@
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/durable/delayed_list.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/session/session_copy.h"
 #include "broker/core/node_state.h"
-#include "broker/core/durable/session/durable_import.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/routing/publish.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/protocol/subscribe.h"
 #include "broker/core/worker.h"
 #include "cluster/tables/tables.h"
-
-enum { MESSAGES_AT_ONCE = 256, STORED_MS = 30000 };
 
 /* ---- lines ---- */
 
@@ -39,8 +37,12 @@ struct reader {
     struct archive_counts *counts;
     struct inside_client  *client;
     struct tables_request *rows;       /* gathered */
-    struct messages       *messages;   /* gathered: for one client, or retained */
-    char                  *skipped;    /* client id of the last session that was there already */
+    struct import_batch   *messages;   /* gathered */
+    json_t                *session;    /* the one that the inside client has connected, or NULL */
+    json_t                *window;     /* ... and its messages in flight, by packet identifier in decimal */
+    json_t                *skipped;    /* an object: client ids of the sessions that were there already */
+    json_t                *groups;     /* an object: subscriptions to shared groups of the sessions that were made */
+    json_t                *delayed;    /* an object: how often the node had each delayed message before; NULL: not read */
 };
 
 static enum status damaged(const struct reader *r, const char *why)
@@ -87,6 +89,23 @@ static bool is_message(const json_t *o)
            topic_name_valid(text_of(o, "topic")) && number_of(o, "qos") >= 0 && number_of(o, "qos") <= 2;
 }
 
+static bool is_in_range(const json_t *o, const char *field, json_int_t max)
+{
+    return number_of(o, field) >= 0 && number_of(o, field) <= max;
+}
+
+static bool is_shared(struct view filter)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(filter, &f) && (f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE);
+}
+
+static bool names_session(const json_t *o)
+{
+    return has_text(o, "clientid") && text_of(o, "clientid").len <= UINT16_MAX && is_in_range(o, "expiry", UINT32_MAX);
+}
+
 static bool is_session(const json_t *o)
 {
     const json_t *list = json_object_get(o, "subscriptions");
@@ -99,8 +118,11 @@ static bool is_session(const json_t *o)
         if (!topic_filter_parse(text_of(s, "topic"), &f) || number_of(s, "qos") < 0 || number_of(s, "qos") > 2)
             return false;
     }
-    return json_is_array(list) && has_text(o, "clientid") && text_of(o, "clientid").len <= UINT16_MAX &&
-           number_of(o, "expiry") >= 0 && number_of(o, "expiry") <= UINT32_MAX;
+    json_array_foreach(json_object_get(o, "released"), i, s) {
+        if (json_integer_value(s) < 1 || json_integer_value(s) > UINT16_MAX)
+            return false;
+    }
+    return json_is_array(list) && names_session(o);
 }
 
 /* Counts a line; false: not one of format 1. */
@@ -124,7 +146,20 @@ static bool count_line(const json_t *line, struct archive_counts *n)
     }
     if ((o = json_object_get(line, "message")) != NULL) {
         n->messages++;
-        return is_message(o) && has_text(o, "clientid");
+        return is_message(o) && has_text(o, "clientid") && is_in_range(o, "packet_id", UINT16_MAX);
+    }
+    if ((o = json_object_get(line, "group_message")) != NULL) {
+        n->group_messages++;
+        return is_message(o) && is_shared(text_of(o, "group"));
+    }
+    if ((o = json_object_get(line, "delayed")) != NULL) {
+        n->delayed++;
+        return is_message(o) && number_of(o, "due_at") > 0 && is_in_range(o, "due_at", (json_int_t)1 << 47);
+    }
+    if ((o = json_object_get(line, "will")) != NULL) {
+        n->wills++;
+        return is_message(o) && names_session(o) && is_in_range(o, "delay", UINT32_MAX) &&
+               text_of(o, "payload").len <= UINT16_MAX / 3 * 4;
     }
     return false;
 }
@@ -133,7 +168,9 @@ static bool same_counts(const json_t *end, const struct archive_counts *n)
 {
     return number_of(end, "rows") == (json_int_t)n->rows && number_of(end, "retained") == (json_int_t)n->retained &&
            number_of(end, "sessions") == (json_int_t)n->sessions &&
-           number_of(end, "messages") == (json_int_t)n->messages;
+           number_of(end, "messages") == (json_int_t)n->messages &&
+           number_of(end, "group_messages") == (json_int_t)n->group_messages &&
+           number_of(end, "delayed") == (json_int_t)n->delayed && number_of(end, "wills") == (json_int_t)n->wills;
 }
 
 static enum status check_settings(const struct reader *r, struct view text)
@@ -159,6 +196,8 @@ static enum status check_line(struct reader *r, const json_t *line, struct archi
     }
     if (!count_line(line, n))
         return damaged(r, "not a line of an archive");
+    if (n->group_messages && !session_copy_can_import_groups(r->broker))
+        return damaged(r, "messages of shared groups cannot be imported until all nodes are upgraded");
     return json_object_get(line, "settings") ? check_settings(r, text_of(line, "settings")) : ST_OK;
 }
 
@@ -220,140 +259,166 @@ static enum status take_row(struct reader *r, const json_t *o)
 
 /* ---- messages ---- */
 
-/* For the queue of one client, or (client_id.p NULL) to be published as retained. */
-struct messages {
-    struct question question;    /* first */
-    struct view     client_id;   /* owned */
-    unsigned        count;
-    struct queued   items[MESSAGES_AT_ONCE];
-    atomic_bool     done;
-};
-
-static void free_messages(struct question *question)
-{
-    struct messages *q = (struct messages *)question;
-
-    for (unsigned i = 0; i < q->count; i++)
-        message_unref(q->items[i].message);
-    free((char *)(uintptr_t)q->client_id.p);
-    free(q);
-}
-
-/* Into the log; or, of a session that is not durable, into the queue, from which nothing is sent while its maker
- * acknowledges nothing. */
-static void deliver(struct worker *w, struct question *question)
-{
-    struct messages *q = (struct messages *)question;
-    struct session  *s = registry_session_on(w->broker->registry, q->client_id, w);
-
-    if (!s)
-        return;
-    if (!s->durable && !s->mqueue)
-        s->mqueue = mqueue_new(UINT32_MAX);    /* what was kept there is kept here */
-    for (unsigned i = 0; i < q->count; i++) {
-        if (s->durable)
-            durable_import(s, &q->items[i]);
-        else
-            session_requeue(s, q->items[i]);
-    }
-    if (!s->durable)
-        q->count = 0;    /* references the queue has taken over */
-    atomic_store(&q->done, true);
-}
-
-static void publish_retained(struct worker *w, struct question *question)
-{
-    struct messages *q = (struct messages *)question;
-
-    for (unsigned i = 0; i < q->count; i++) {
-        const struct message *m = q->items[i].message;
-
-        (void)publish_parts(w, &(struct message_parts){ .topic = message_topic(m),
-                                                        .payload = message_payload(m),
-                                                        .props = message_props(m),
-                                                        .sender = message_sender_bytes(m),
-                                                        .qos = m->qos,
-                                                        .flags = m->flags,
-                                                        .expiry_s = m->expiry_s,
-                                                        .now_ms = w->now_ms });
-    }
-    atomic_store(&q->done, true);
-}
-
-/* What workers proposed is on disk. */
-static enum status wait_until_stored(const struct broker *b)
-{
-    uint64_t until_ms = clock_monotonic_ms() + STORED_MS;
-
-    while (b->durable && !durable_drained(b->durable)) {
-        if (clock_monotonic_ms() > until_ms)
-            return ST_IN_DOUBT;
-        (void)nanosleep(&(struct timespec){ 0, 5000000 }, NULL);
-    }
-    return ST_OK;
-}
-
 static enum status flush_messages(struct reader *r)
 {
-    struct messages *q = r->messages;
-    enum status      st;
+    struct import_batch *batch = r->messages;
 
-    if (!q)
-        return ST_OK;
     r->messages = NULL;
-    st =
-        question_ask(&q->question, r->broker, q->client_id.p ? ASK_ALL : 0) && atomic_load(&q->done) ? ST_OK : ST_AGAIN;
-    question_unref(&q->question);
-    return st == ST_OK ? wait_until_stored(r->broker) : st;
+    return batch ? import_batch_run(batch, r->broker) : ST_OK;
 }
 
-static bool belongs(const struct messages *q, struct view client_id)
-{
-    return q && q->count < MESSAGES_AT_ONCE && !q->client_id.p == !client_id.p && view_eq(q->client_id, client_id);
-}
-
-static enum status take_message(struct reader *r, const json_t *o, struct view client_id)
+/* NULL: not base64; logged. */
+static struct message *message_of(const struct reader *r, const json_t *o, bool retain)
 {
     const json_t        *expires = json_object_get(o, "expires_in");
     struct message_parts parts = { .topic = text_of(o, "topic"),
                                    .qos = (uint8_t)number_of(o, "qos"),
-                                   .flags =
-                                       (uint8_t)((client_id.p ? 0 : MESSAGE_RETAIN) | (expires ? MESSAGE_EXPIRES : 0)),
+                                   .flags = (uint8_t)((retain ? MESSAGE_RETAIN : 0) | (expires ? MESSAGE_EXPIRES : 0)),
                                    .expiry_s = (uint32_t)json_integer_value(expires),
                                    .now_ms = clock_monotonic_ms() };
-    enum status          st = belongs(r->messages, client_id) ? ST_OK : flush_messages(r);
-    struct buffer        payload;
-    struct buffer        props;
-    struct buffer        sender;
+    struct message      *m = NULL;
+    struct buffer        payload, props, sender;
 
-    if (st != ST_OK)
-        return st;
     buffer_init(&payload);
     buffer_init(&props);
     buffer_init(&sender);
-    if (!r->messages) {
-        r->messages = mem_zalloc(sizeof(*r->messages));
-        question_init(&r->messages->question, client_id.p ? deliver : publish_retained, free_messages);
-        if (client_id.p)
-            r->messages->client_id = (struct view){ mem_strndup(client_id), client_id.len };
-    }
     if (base64_read(text_of(o, "payload"), &payload) && base64_read(text_of(o, "props"), &props)) {
         parts.payload = buffer_view(&payload);
         parts.props = buffer_view(&props);
         if (base64_read(text_of(o, "sender"), &sender) && buffer_len(&sender) <= UINT16_MAX)
             parts.sender = buffer_view(&sender);
-        r->messages->items[r->messages->count++] =
-            (struct queued){ .message = message_new(&parts),
-                             .qos = parts.qos,
-                             .retain = json_is_true(json_object_get(o, "retain")),
-                             .subscription_id = (uint32_t)number_of(o, "id") };
+        m = message_new(&parts);
     } else {
-        st = damaged(r, "not base64");
+        (void)damaged(r, "not base64");
     }
     buffer_fini(&payload);
     buffer_fini(&props);
     buffer_fini(&sender);
+    return m;
+}
+
+static bool is_retained(const json_t *o)
+{
+    return json_is_true(json_object_get(o, "retain"));
+}
+
+/* An object without a topic stands for a packet identifier that waits for PUBCOMP. */
+static enum status take_message(struct reader *r, const json_t *o, enum import_target target, struct view name)
+{
+    bool               retain = target == IMPORT_RETAINED || (target != IMPORT_QUEUE && is_retained(o));
+    struct import_item item = { .queued = { .qos = (uint8_t)number_of(o, "qos"),
+                                            .retain = is_retained(o),
+                                            .subscription_id = (uint32_t)number_of(o, "id") },
+                                .due_ms = (uint64_t)number_of(o, "due_at"),
+                                .packet_id = (uint16_t)number_of(o, "packet_id") };
+    enum status        st = import_batch_takes(r->messages, target, name) ? ST_OK : flush_messages(r);
+
+    if (st != ST_OK)
+        return st;
+    if (has_text(o, "topic") && !(item.queued.message = message_of(r, o, retain)))
+        return ST_CORRUPT;
+    if (!r->messages)
+        r->messages = import_batch_new(target, name);
+    import_batch_add(r->messages, item);
+    return ST_OK;
+}
+
+/* ---- messages in flight: they lie anywhere among a session's, and its window wants them in order ---- */
+
+static void note_in_flight(struct reader *r, json_t *o)
+{
+    char key[24];
+
+    (void)snprintf(key, sizeof(key), "%lld", (long long)number_of(o, "packet_id"));
+    (void)json_object_set(r->window, key, o);
+}
+
+static int by_packet_id(const void *a, const void *b)
+{
+    return (int)(number_of(*(json_t *const *)a, "packet_id") - number_of(*(json_t *const *)b, "packet_id"));
+}
+
+/* Identifiers are given out in a circle: the oldest stands behind the widest gap. */
+static size_t oldest_of(json_t *const *sorted, size_t count)
+{
+    size_t     oldest = 0;
+    json_int_t widest = 0;
+
+    for (size_t i = 0; i < count; i++) {
+        json_int_t before = number_of(sorted[(i + count - 1) % count], "packet_id");
+        json_int_t gap = (number_of(sorted[i], "packet_id") + UINT16_MAX - before) % UINT16_MAX;
+
+        if (gap > widest) {
+            widest = gap;
+            oldest = i;
+        }
+    }
+    return oldest;
+}
+
+static enum status take_window(struct reader *r)
+{
+    json_t    **sorted = mem_alloc((json_object_size(r->window) + 1) * sizeof(json_t *));
+    enum status st = ST_OK;
+    size_t      count = 0, oldest;
+    const char *key;
+    json_t     *o;
+
+    json_object_foreach(r->window, key, o)
+        sorted[count++] = o;
+    qsort((void *)sorted, count, sizeof(json_t *), by_packet_id);
+    oldest = oldest_of(sorted, count);
+    for (size_t i = 0; st == ST_OK && i < count; i++)
+        st = take_message(r, sorted[(oldest + i) % count], IMPORT_WINDOW, text_of(r->session, "clientid"));
+    free((void *)sorted);
+    (void)json_object_clear(r->window);
     return st;
+}
+
+/* ---- delayed messages: an archive that is imported twice must not double them ---- */
+
+enum { DELAYED_KEY_MAX = 64 };
+
+static void delayed_key(char key[static DELAYED_KEY_MAX], uint64_t due_ms, const struct message *m)
+{
+    (void)snprintf(key, DELAYED_KEY_MAX, "%llx %llx %llx", (unsigned long long)due_ms,
+                   (unsigned long long)stable_hash(message_topic(m)),
+                   (unsigned long long)stable_hash(message_payload(m)));
+}
+
+static enum status count_present_delayed(struct reader *r)
+{
+    struct delayed_message *all = NULL;
+    size_t                  count = 0;
+    char                    key[DELAYED_KEY_MAX];
+
+    if (r->broker->durable && !delayed_list_whole(r->broker->durable, &all, &count))
+        return ST_AGAIN;
+    r->delayed = json_object();
+    for (size_t i = 0; i < count; i++) {
+        delayed_key(key, all[i].due_ms, all[i].message);
+        (void)json_object_set_new(r->delayed, key, json_integer(number_of(r->delayed, key) + 1));
+    }
+    delayed_list_free(all, count);
+    return ST_OK;
+}
+
+static enum status take_delayed(struct reader *r, const json_t *o)
+{
+    enum status     st = r->delayed ? ST_OK : count_present_delayed(r);
+    struct message *m = st == ST_OK ? message_of(r, o, false) : NULL;
+    char            key[DELAYED_KEY_MAX];
+
+    if (!m)
+        return st == ST_OK ? ST_CORRUPT : st;
+    delayed_key(key, (uint64_t)number_of(o, "due_at"), m);
+    message_unref(m);
+    if (number_of(r->delayed, key) > 0) {
+        (void)json_object_set_new(r->delayed, key, json_integer(number_of(r->delayed, key) - 1));
+        return ST_OK;
+    }
+    r->counts->delayed++;
+    return take_message(r, o, IMPORT_DELAYED, VIEW(""));
 }
 
 /* ---- sessions ---- */
@@ -407,51 +472,145 @@ static bool subscribe_all(struct reader *r, const json_t *session)
     return answered;
 }
 
-/* It stays connected for the messages that follow. */
-static enum status take_session(struct reader *r, const json_t *o)
+static struct inside_session session_of(const json_t *o)
 {
-    struct view id = text_of(o, "clientid");
-    enum status st = ST_EXISTS;    /* without an expiry: its time was over */
+    return (struct inside_session){ .client_id = text_of(o, "clientid"),
+                                    .expiry_s = (uint32_t)number_of(o, "expiry"),
+                                    .owner = strtoull(text_of(o, "owner").p, NULL, 16) };
+}
 
-    if (number_of(o, "expiry") > 0)
-        st = inside_client_make(r->client, id, (uint32_t)number_of(o, "expiry"));
+static void note_session(struct reader *r, json_t *o)
+{
+    size_t  i;
+    json_t *item;
+
+    r->session = json_incref(o);
+    json_array_foreach(json_object_get(o, "subscriptions"), i, item) {
+        if (is_shared(text_of(item, "topic")))
+            (void)json_object_set_new(r->groups, text_of(item, "topic").p, json_true());
+    }
+    json_array_foreach(json_object_get(o, "released"), i, item) {
+        json_t *released = json_pack("{s:O}", "packet_id", item);
+
+        note_in_flight(r, released);
+        json_decref(released);
+    }
+}
+
+/* It stays connected for the messages that follow. */
+static enum status take_session(struct reader *r, json_t *o)
+{
+    struct inside_session s = session_of(o);
+    enum status           st = s.expiry_s > 0 ? inside_client_make(r->client, &s) : ST_EXISTS;    /* its time was over */
+
     if (st == ST_EXISTS) {
         r->counts->skipped++;
-        free(r->skipped);
-        r->skipped = mem_strndup(id);
+        if (s.expiry_s > 0)
+            (void)json_object_set_new(r->skipped, s.client_id.p, json_true());
         return ST_OK;
     }
-    if (st == ST_OK && !subscribe_all(r, o))
-        st = ST_AGAIN;
-    r->counts->sessions += st == ST_OK;
+    if (st != ST_OK)
+        return st;
+    if (!subscribe_all(r, o))
+        return ST_AGAIN;
+    note_session(r, o);
+    r->counts->sessions++;
+    return ST_OK;
+}
+
+/* The session has had all its lines. */
+static enum status end_session(struct reader *r)
+{
+    enum status st;
+
+    if (!r->session)
+        return ST_OK;
+    st = take_window(r);
+    if (st == ST_OK)
+        st = flush_messages(r);
+    inside_client_leave(r->client);
+    json_decref(r->session);
+    r->session = NULL;
     return st;
+}
+
+static enum status take_session_message(struct reader *r, json_t *o)
+{
+    if (!r->session || !view_eq(text_of(o, "clientid"), text_of(r->session, "clientid")))
+        return ST_OK;    /* of a session that was left alone */
+    r->counts->messages++;
+    if (number_of(o, "packet_id") == 0 || number_of(o, "qos") == 0)
+        return take_message(r, o, IMPORT_QUEUE, text_of(o, "clientid"));
+    note_in_flight(r, o);
+    return ST_OK;
+}
+
+/* A group whose members were all here already has its own backlog. */
+static enum status take_group_message(struct reader *r, const json_t *o)
+{
+    enum status st = ST_OK;
+
+    if (!json_object_get(r->groups, text_of(o, "group").p))
+        return ST_OK;
+    if (r->counts->group_messages++ == 0)    /* the groups are in the log before their messages */
+        st = import_wait_until_stored(r->broker);
+    return st == ST_OK ? take_message(r, o, IMPORT_GROUP, text_of(o, "group")) : st;
+}
+
+static enum status take_will(struct reader *r, const json_t *o)
+{
+    struct inside_session s = session_of(o);
+    struct message       *will;
+    enum status           st = flush_messages(r);
+
+    if (st != ST_OK || json_object_get(r->skipped, s.client_id.p))
+        return st;
+    will = message_of(r, o, is_retained(o));
+    if (!will)
+        return ST_CORRUPT;
+    s.will = will;
+    s.will_delay_s = (uint32_t)number_of(o, "delay");
+    st = inside_client_leave_will(r->client, &s);
+    message_unref(will);
+    r->counts->wills += st == ST_OK;
+    return st == ST_EXISTS ? ST_OK : st;    /* its client is back */
 }
 
 /* ---- all of it ---- */
 
+static void take_omissions(struct reader *r, const json_t *end)
+{
+    for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++)
+        r->counts->omitted[i] = (unsigned long)json_integer_value(json_array_get(json_object_get(end, "omitted"), i));
+}
+
 static enum status take_line(struct reader *r, const json_t *line)
 {
-    const json_t *o;
-    enum status   st = ST_OK;
+    json_t     *o = json_object_get(line, "message");
+    enum status st = o ? take_session_message(r, o) : end_session(r);
 
+    if (o || st != ST_OK)
+        return st;
     if ((o = json_object_get(line, "row")) != NULL)
         return take_row(r, o);
     if (json_object_get(line, "settings"))
         return shared_settings_replace(text_of(line, "settings"));
     if ((o = json_object_get(line, "retained")) != NULL) {
         r->counts->retained++;
-        return take_message(r, o, VIEW_NONE);
+        return take_message(r, o, IMPORT_RETAINED, VIEW(""));
     }
     if ((o = json_object_get(line, "session")) != NULL) {
         st = flush_messages(r);
-        inside_client_leave(r->client);    /* the one before has all it is owed */
         return st == ST_OK ? take_session(r, o) : st;
     }
-    if ((o = json_object_get(line, "message")) != NULL &&
-        !(r->skipped && view_eq_str(text_of(o, "clientid"), r->skipped))) {
-        r->counts->messages++;
-        return take_message(r, o, text_of(o, "clientid"));
-    }
+    if ((o = json_object_get(line, "group_message")) != NULL)
+        return take_group_message(r, o);
+    if ((o = json_object_get(line, "delayed")) != NULL)
+        return take_delayed(r, o);
+    if ((o = json_object_get(line, "will")) != NULL)
+        return take_will(r, o);
+    if ((o = json_object_get(line, "end")) != NULL)
+        take_omissions(r, o);
     return ST_OK;
 }
 
@@ -460,6 +619,9 @@ static enum status take_file(struct reader *r)
     enum status st = ST_OK;
     json_t     *line;
 
+    r->window = json_object();
+    r->skipped = json_object();
+    r->groups = json_object();
     while (st == ST_OK && (st = next_line(r, &line)) == ST_OK) {
         st = take_line(r, line);
         json_decref(line);
@@ -469,7 +631,7 @@ static enum status take_file(struct reader *r)
     if (st == ST_OK)
         st = flush_messages(r);
     inside_client_leave(r->client);
-    return st == ST_OK ? wait_until_stored(r->broker) : st;
+    return st == ST_OK ? import_wait_until_stored(r->broker) : st;
 }
 
 enum status archive_import(struct broker *b, const char *path, struct archive_counts *out)
@@ -493,13 +655,16 @@ enum status archive_import(struct broker *b, const char *path, struct archive_co
     }
     if (r.rows)
         tables_request_free(r.rows);
-    if (r.messages)
-        question_unref(&r.messages->question);
+    import_batch_free(r.messages);
     inside_client_free(r.client);
     if (r.file)
         (void)fclose(r.file);
     free(r.line);
-    free(r.skipped);
+    json_decref(r.session);
+    json_decref(r.window);
+    json_decref(r.skipped);
+    json_decref(r.groups);
+    json_decref(r.delayed);
     conf_unref(conf);
     return st;
 }

@@ -11,11 +11,16 @@
 #include "broker/admin/base64_json.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/delayed_list.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/node_backup.h"
 #include "broker/core/node_state.h"
 #include "broker/core/durable/session/session_copy.h"
 #include "broker/feature/retainer/retainer.h"
@@ -31,6 +36,9 @@ struct writer {
     struct broker         *broker;
     FILE                  *file;
     struct archive_counts *counts;
+    json_t                *group_names;      /* an object: the shared groups that were met */
+    struct session_copy   *groups;           /* ... and their backlogs, written after the sessions */
+    json_t                *wills;            /* lines, likewise */
     bool                   failed;
     bool                   is_incomplete;    /* a shard could not be read: nobody has it at the moment */
     bool                   is_cut;           /* the node stops */
@@ -232,30 +240,102 @@ static void write_messages(struct writer *w, struct session_copy *c)
         (void)json_object_set_new(o, "clientid", json_text(c->client_id));
         (void)json_object_set_new(o, "retain", json_boolean(m->retain));
         (void)json_object_set_new(o, "id", json_integer(m->subscription_id));
+        if (m->packet_id && m->qos > 0 && !log_channel_splits(m->message))
+            (void)json_object_set_new(o, "packet_id", json_integer(m->packet_id));
+        else if (m->packet_id && m->qos == 2)
+            w->counts->omitted[OMITTED_PACKET_IDS]++;
         put_line(w, json_pack("{s:o}", "message", o));
         w->counts->messages++;
     }
     session_copy_free_messages(c);
 }
 
+/* For a message whose life has not begun: expiry_s is its whole Message Expiry Interval. */
+static json_t *pending_fields(const struct message *m, uint32_t expiry_s)
+{
+    json_t *o = json_pack("{s:o, s:o, s:o, s:i, s:b}", "topic", json_text(message_topic(m)), "payload",
+                          base64_json(message_payload(m)), "props", base64_json(message_props(m)), "qos", (int)m->qos,
+                          "retain", (m->flags & MESSAGE_RETAIN) != 0);
+
+    if (m->flags & MESSAGE_EXPIRES)
+        (void)json_object_set_new(o, "expires_in", json_integer(expiry_s));
+    return o;
+}
+
+static void set_session_fields(json_t *o, const struct session_copy *c, uint32_t left_s)
+{
+    char owner[17];
+
+    (void)json_object_set_new(o, "clientid", json_text(c->client_id));
+    (void)json_object_set_new(o, "expiry", json_integer(left_s));
+    (void)snprintf(owner, sizeof(owner), "%016llx", (unsigned long long)c->owner);
+    if (c->owner)
+        (void)json_object_set_new(o, "owner", json_string(owner));
+}
+
+static void note_will(struct writer *w, const struct session_copy *c, uint32_t left_s)
+{
+    json_t *o;
+
+    w->counts->omitted[OMITTED_LIVE_WILLS] += c->has_live_will;
+    if (!c->will)
+        return;
+    o = pending_fields(c->will, c->will->expiry_s);
+    set_session_fields(o, c, left_s);
+    (void)json_object_set_new(o, "delay", json_integer(c->will_delay_s));
+    (void)json_array_append_new(w->wills, json_pack("{s:o}", "will", o));
+}
+
+static void note_group(struct writer *w, const struct copied_subscription *member)
+{
+    struct session_copy *group;
+
+    if (!session_copy_has_group(member) || json_object_get(w->group_names, member->filter.p))
+        return;
+    (void)json_object_set_new_nocheck(w->group_names, member->filter.p, json_true());
+    group = session_copy_of_group(member, w->broker->durable);
+    w->is_incomplete |= !group;
+    if (!group)
+        return;
+    group->next = w->groups;
+    w->groups = group;
+}
+
+static json_t *released_ids(const struct session_copy *c)
+{
+    json_t *ids = json_array();
+
+    for (struct cursor all = cursor_of(buffer_view(&c->released)); cursor_left(&all) > 0;)
+        (void)json_array_append_new(ids, json_integer((json_int_t)read_le(&all, 2)));
+    return ids;
+}
+
 static void write_session(struct writer *w, struct session_copy *c)
 {
-    json_t  *subscriptions = json_array();
+    json_t  *subscriptions, *session;
     uint64_t away_s = c->away_ms / 1000;
     uint32_t left_s = c->expiry_s == SESSION_NEVER_EXPIRES ? c->expiry_s
                       : away_s < c->expiry_s               ? c->expiry_s - (uint32_t)away_s
                                                            : 0;
 
+    note_will(w, c, left_s);
+    if (c->expiry_s == 0)    /* a row for a will alone */
+        return;
+    subscriptions = json_array();
     for (size_t i = 0; i < c->subscription_count; i++) {
         const struct sub_options *o = &c->subscriptions[i].options;
 
+        note_group(w, &c->subscriptions[i]);
         (void)json_array_append_new(subscriptions, json_pack("{s:o, s:i, s:i, s:i, s:i, s:I}", "topic",
                                                              json_text(c->subscriptions[i].filter), "qos", (int)o->qos,
                                                              "nl", (int)o->no_local, "rap", (int)o->retain_as_published,
                                                              "rh", (int)o->retain_handling, "id", (json_int_t)o->id));
     }
-    put_line(w, json_pack("{s:{s:o, s:i, s:I, s:o}}", "session", "clientid", json_text(c->client_id), "version",
-                          (int)c->version, "expiry", (json_int_t)left_s, "subscriptions", subscriptions));
+    session = json_pack("{s:i, s:o, s:o}", "version", (int)c->version, "released", released_ids(c), "subscriptions",
+                        subscriptions);
+    set_session_fields(session, c, left_s);
+    put_line(w, json_pack("{s:o}", "session", session));
+    w->counts->omitted[OMITTED_UNRELEASED] += c->unreleased;
     w->counts->sessions++;
     write_messages(w, c);
 }
@@ -267,7 +347,7 @@ static void write_stored(struct writer *w, struct session_copy *c)
 
     if (st == ST_OK)
         write_session(w, c);
-    while (st == ST_OK && goes_on(w)) {
+    while (st == ST_OK && c->expiry_s > 0 && goes_on(w)) {
         st = session_copy_read(c, d);
         write_messages(w, c);
     }
@@ -294,6 +374,8 @@ static void write_shard(struct writer *w, uint16_t shard)
         }
     }
     w->is_incomplete |= st == ST_AGAIN || st == ST_CLOSED;
+    if (goes_on(w))
+        w->counts->omitted[OMITTED_UNRELEASED] += session_unreleased_in(d, shard);
     buffer_fini(&place);
 }
 
@@ -348,7 +430,110 @@ static bool write_sessions(struct writer *w)
     return answered;
 }
 
+/* ---- what is published to the sessions: it follows them ---- */
+
+static void write_group(struct writer *w, struct session_copy *group)
+{
+    enum status st = ST_OK;
+
+    while (st == ST_OK && goes_on(w)) {
+        st = session_copy_read(group, w->broker->durable);
+        for (size_t i = 0; i < group->message_count; i++) {
+            const struct copied_message *m = &group->messages[i];
+            json_t                      *o = message_fields(m->message, m->qos);
+
+            if (!o)
+                continue;
+            (void)json_object_set_new(o, "group", json_text(group->client_id));
+            (void)json_object_set_new(o, "retain", json_boolean(m->retain));
+            put_line(w, json_pack("{s:o}", "group_message", o));
+            w->counts->group_messages++;
+        }
+        session_copy_free_messages(group);
+    }
+    w->is_incomplete |= st == ST_AGAIN;
+}
+
+static void write_groups(struct writer *w)
+{
+    while (w->groups) {
+        struct session_copy *group = w->groups;
+
+        w->groups = group->next;
+        write_group(w, group);
+        session_copy_free(group);
+    }
+}
+
+static void write_delayed(struct writer *w)
+{
+    struct delayed_message *all = NULL;
+    size_t                  count = 0;
+
+    if (!w->broker->durable) {    /* they are in the workers' memory */
+        w->counts->omitted[OMITTED_DELAYED] = (unsigned long)metric_get(METRIC_DELAYED_COUNT);
+        return;
+    }
+    w->is_incomplete |= goes_on(w) && !delayed_list_whole(w->broker->durable, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        json_t *o = all[i].in_parts ? NULL : pending_fields(all[i].message, all[i].expiry_s);
+
+        if (!o) {
+            w->counts->omitted[OMITTED_DELAYED]++;
+            continue;
+        }
+        (void)json_object_set_new(o, "due_at", json_integer((json_int_t)all[i].due_ms));
+        put_line(w, json_pack("{s:o}", "delayed", o));
+        w->counts->delayed++;
+    }
+    delayed_list_free(all, count);
+}
+
+static void write_wills(struct writer *w)
+{
+    size_t  i;
+    json_t *line;
+
+    json_array_foreach(w->wills, i, line)
+        put_line(w, json_incref(line));
+    w->counts->wills = json_array_size(w->wills);
+}
+
 /* ---- the file ---- */
+
+static void write_end(struct writer *w)
+{
+    const struct archive_counts *n = w->counts;
+    json_t                      *omitted = json_array();
+
+    for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++)
+        (void)json_array_append_new(omitted, json_integer((json_int_t)n->omitted[i]));
+    put_line(w, json_pack("{s:{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o}}", "end", "rows", (json_int_t)n->rows, "retained",
+                          (json_int_t)n->retained, "sessions", (json_int_t)n->sessions, "messages",
+                          (json_int_t)n->messages, "group_messages", (json_int_t)n->group_messages, "delayed",
+                          (json_int_t)n->delayed, "wills", (json_int_t)n->wills, "omitted", omitted));
+}
+
+static const char *const omission_texts[ARCHIVE_OMISSIONS] = {
+    [OMITTED_ACTION_RECORDS] = "records in the action queues of the exporting node (other nodes have their own)",
+    [OMITTED_LIVE_WILLS] = "wills of connected clients (a client sends its will again when it connects)",
+    [OMITTED_UNRELEASED] = "receipts of QoS 2 publishes that wait for PUBREL (a repeated PUBLISH is delivered again)",
+    [OMITTED_PACKET_IDS] = "packet identifiers of large QoS 2 messages in flight (they are sent again as new messages)",
+    [OMITTED_DELAYED] = "delayed messages that are kept in memory only, or are large and stored on another node",
+};
+
+void archive_describe(const struct archive_counts *n, struct buffer *out)
+{
+    buffer_printf(out,
+                  "rows: %lu, retained messages: %lu, sessions: %lu, their messages: %lu, sessions left alone: %lu\n"
+                  "messages of shared groups: %lu, delayed messages: %lu, pending wills: %lu",
+                  n->rows, n->retained, n->sessions, n->messages, n->skipped, n->group_messages, n->delayed, n->wills);
+    for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++) {
+        if (n->omitted[i])
+            buffer_printf(out, "\nNot included: %lu %s", n->omitted[i], omission_texts[i]);
+    }
+}
+
 
 static enum status write_all(struct writer *w)
 {
@@ -356,6 +541,10 @@ static enum status write_all(struct writer *w)
 
     put_line(w, json_pack("{s:s, s:i, s:s, s:s, s:I}", "archive", "mainspring", "format", 1, "node", w->broker->node_name,
                           "version", broker_version, "created_at", (json_int_t)clock_unix_ms()));
+    if (!w->broker->state->partial)    /* without a majority, the archive has what this node knows */
+        (void)!node_settle(w->broker->state);
+    w->group_names = json_object();
+    w->wills = json_array();
     write_settings(w);
     write_tables(w);
     w->is_incomplete = !retainer_each(write_retained_one, w);
@@ -363,9 +552,13 @@ static enum status write_all(struct writer *w)
         write_shard(w, i);
     if (goes_on(w))
         answered = write_sessions(w);
-    put_line(w, json_pack("{s:{s:I, s:I, s:I, s:I}}", "end", "rows", (json_int_t)w->counts->rows, "retained",
-                          (json_int_t)w->counts->retained, "sessions", (json_int_t)w->counts->sessions, "messages",
-                          (json_int_t)w->counts->messages));
+    write_groups(w);
+    write_delayed(w);
+    write_wills(w);
+    json_decref(w->group_names);
+    json_decref(w->wills);
+    w->counts->omitted[OMITTED_ACTION_RECORDS] = node_state_queued(w->broker->state);
+    write_end(w);
     if (fflush(w->file) != 0 || fsync(fileno(w->file)) != 0)
         w->failed = true;
     return w->failed ? ST_IO : w->is_cut ? ST_CLOSED : answered && !w->is_incomplete ? ST_OK : ST_AGAIN;

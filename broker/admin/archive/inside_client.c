@@ -9,12 +9,15 @@
 
 #include "broker/admin/ask.h"
 #include "broker/lib/base/buffer.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/session/session_copy.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/mqtt/property.h"
 
 enum { ANSWER_S = 10 };
 
@@ -98,6 +101,7 @@ struct session_question {
     struct question  question;    /* first */
     struct view      client_id;   /* owned */
     atomic_bool      exists;
+    atomic_bool      connected;
     struct listener *listener;    /* one reference, or NULL */
     int              fd;
 };
@@ -114,21 +118,36 @@ static void free_question(struct question *question)
 static void look_for_session(struct worker *w, struct question *question)
 {
     struct session_question *q = (struct session_question *)question;
+    const struct session    *s = registry_session_on(w->broker->registry, q->client_id, w);
 
-    if (registry_session_on(w->broker->registry, q->client_id, w))
+    if (s)
         atomic_store(&q->exists, true);
+    if (s && s->connection)
+        atomic_store(&q->connected, true);
+}
+
+/* ST_EXISTS: a worker has the session in memory, or if `connected` is set, has its client. */
+static enum status ask_workers(struct inside_client *c, struct view client_id, bool connected)
+{
+    struct session_question *q = mem_zalloc(sizeof(*q));
+    enum status              st = ST_AGAIN;
+
+    question_init(&q->question, look_for_session, free_question);
+    q->client_id = (struct view){ mem_strndup(client_id), client_id.len };
+    if (question_ask(&q->question, c->broker, ASK_ALL))
+        st = atomic_load(connected ? &q->connected : &q->exists) ? ST_EXISTS : ST_OK;
+    question_unref(&q->question);
+    return st;
 }
 
 static enum status is_new(struct inside_client *c, struct view client_id)
 {
-    struct session_question *q = mem_zalloc(sizeof(*q));
-    enum status              st;
+    enum status st = ask_workers(c, client_id, false);
 
-    question_init(&q->question, look_for_session, free_question);
-    q->client_id = (struct view){ mem_strndup(client_id), client_id.len };
-    st = !question_ask(&q->question, c->broker, ASK_ALL) ? ST_AGAIN : atomic_load(&q->exists) ? ST_EXISTS : ST_OK;
-    question_unref(&q->question);
-    return st;
+    if (st != ST_OK || !c->broker->durable)
+        return st;
+    st = session_is_stored(c->broker->durable, client_id);    /* to connect would replace its expiry, will and owner */
+    return st == ST_OK ? ST_EXISTS : st == ST_NOT_FOUND ? ST_OK : st;
 }
 
 static void adopt(struct worker *w, struct question *question)
@@ -187,35 +206,44 @@ failed:
     return -1;
 }
 
-static void put_u16(struct buffer *b, size_t v)
+static void put_will(struct connect_will *to, struct buffer *props, const struct inside_session *s)
 {
-    char bytes[2] = { (char)(v >> 8), (char)v };
+    const struct message *m = s->will;
 
-    buffer_append(b, bytes, 2);
+    *to = (struct connect_will){ .present = true,
+                                 .retain = (m->flags & MESSAGE_RETAIN) != 0,
+                                 .qos = m->qos,
+                                 .topic = message_topic(m),
+                                 .payload = message_payload(m) };
+    buffer_append_view(props, message_props(m));
+    props_put_u32(props, PROP_WILL_DELAY, s->will_delay_s);
+    if (m->flags & MESSAGE_EXPIRES)
+        props_put_u32(props, PROP_MESSAGE_EXPIRY, m->expiry_s);
 }
 
-/* MQTT 5.0, no clean start, no keep alive, Session Expiry Interval. */
-static bool send_connect(int fd, struct view client_id, uint32_t expiry_s)
+/* MQTT 5.0, no clean start, no keep alive. The password is the owner: session_identity_of(). */
+static bool send_connect(int fd, const struct inside_session *s)
 {
-    size_t        left = 10 + 1 + 5 + 2 + client_id.len;
-    struct buffer b;
-    bool          ok;
+    struct connect packet = { .protocol_name = VIEW("MQTT"), .version = MQTT_5_0, .client_id = s->client_id };
+    struct buffer  owner, props, will_props, b;
+    bool           ok;
 
+    buffer_init(&owner);
+    buffer_init(&props);
+    buffer_init(&will_props);
     buffer_init(&b);
-    buffer_append(&b, "\x10", 1);
-    do {
-        char byte = (char)((left & 0x7f) | (left > 0x7f ? 0x80 : 0));
-
-        buffer_append(&b, &byte, 1);
-        left >>= 7;
-    } while (left > 0);
-    buffer_append(&b, "\0\4MQTT\5\0\0\0\5\x11", 12);
-    put_u16(&b, expiry_s >> 16);
-    put_u16(&b, expiry_s & 0xffff);
-    put_u16(&b, client_id.len);
-    buffer_append_view(&b, client_id);
+    put_le(&owner, s->owner, 8);
+    packet.has_password = true;
+    packet.password = buffer_view(&owner);
+    props_put_u32(&props, PROP_SESSION_EXPIRY, s->expiry_s);
+    if (s->will)
+        put_will(&packet.will, &will_props, s);
+    encode_connect(&b, &packet, buffer_view(&props), buffer_view(&will_props));
     ok = send(fd, buffer_view(&b).p, buffer_len(&b), MSG_NOSIGNAL) == (ssize_t)buffer_len(&b);
     buffer_fini(&b);
+    buffer_fini(&will_props);
+    buffer_fini(&props);
+    buffer_fini(&owner);
     return ok;
 }
 
@@ -239,40 +267,60 @@ static bool read_connack(int fd, bool *present, int *code)
     return head[0] == 0x20 && head[1] < 0x80;
 }
 
-void inside_client_leave(struct inside_client *c)
+static void disconnect(struct inside_client *c, struct view packet)
 {
     char bytes[4096];
 
     if (c->fd < 0)
         return;
-    (void)send(c->fd, "\xe0\0", 2, MSG_NOSIGNAL);
+    (void)send(c->fd, packet.p, packet.len, MSG_NOSIGNAL);
     while (recv(c->fd, bytes, sizeof(bytes), 0) > 0) {}
     (void)close(c->fd);
     c->fd = -1;
 }
 
-enum status inside_client_make(struct inside_client *c, struct view client_id, uint32_t expiry_s)
+void inside_client_leave(struct inside_client *c)
 {
-    enum status st = is_new(c, client_id);
-    bool        present = false;
-    int         code = -1;
+    disconnect(c, VIEW("\xe0\0"));
+}
+
+static enum status connect_as(struct inside_client *c, const struct inside_session *s, bool *present)
+{
+    int  code = -1;
+    bool answered;
 
     assert(c->fd < 0);
-    if (st != ST_OK)
-        return st;
     c->fd = open_pair(c);
     if (c->fd < 0)
         return ST_IO;
-    if (!send_connect(c->fd, client_id, expiry_s) || !read_connack(c->fd, &present, &code))
-        st = ST_AGAIN;
-    else if (code != 0)
-        st = ST_DENIED;
-    else if (present)    /* its client is away, and it is on disk alone */
-        st = ST_EXISTS;
-    if (st == ST_OK)
-        return st;
-    if (st != ST_EXISTS)
-        log_error(NULL, "inside_client_refused clientid=\"%.*s\" code=%d", VIEW_ARG(client_id), code);
+    answered = send_connect(c->fd, s) && read_connack(c->fd, present, &code);
+    if (answered && code == 0)
+        return ST_OK;
+    log_error(NULL, "inside_client_refused clientid=\"%.*s\" code=%d", VIEW_ARG(s->client_id), code);
     inside_client_leave(c);
+    return answered ? ST_DENIED : ST_AGAIN;
+}
+
+enum status inside_client_make(struct inside_client *c, const struct inside_session *s)
+{
+    enum status st = is_new(c, s->client_id);
+    bool        present = false;
+
+    if (st == ST_OK)
+        st = connect_as(c, s, &present);
+    if (st != ST_OK || !present)
+        return st;
+    inside_client_leave(c);    /* its client came in between */
+    return ST_EXISTS;
+}
+
+enum status inside_client_leave_will(struct inside_client *c, const struct inside_session *s)
+{
+    enum status st = s->expiry_s == 0 ? is_new(c, s->client_id) : ask_workers(c, s->client_id, true);
+    bool        present = false;
+
+    if (st == ST_OK)
+        st = connect_as(c, s, &present);
+    disconnect(c, VIEW("\xe0\1\4"));    /* Disconnect with Will Message */
     return st;
 }

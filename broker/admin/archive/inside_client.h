@@ -11,6 +11,15 @@
 
 struct broker;
 struct inside_client;
+struct message;
+
+struct inside_session {
+    struct view           client_id;
+    uint32_t              expiry_s;
+    uint64_t              owner;           /* session_owner.h */
+    const struct message *will;            /* NULL: none */
+    uint32_t              will_delay_s;
+};
 
 /* NULL: no socket, or the configuration cannot be read any more; logged. */
 struct inside_client *inside_client_new(struct broker *b);
@@ -18,6 +27,8 @@ void                  inside_client_free(struct inside_client *c);    /* NULL do
 
 /* Connects. Until inside_client_leave() the session is attached and may be given what it needs. ST_EXISTS: there was one
  * of that client id, which was left alone. ST_AGAIN, ST_IO, ST_DENIED: there is none; logged. */
-MUST_USE enum status inside_client_make(struct inside_client *c, struct view client_id, uint32_t expiry_s);
+MUST_USE enum status inside_client_make(struct inside_client *c, const struct inside_session *s);
+/* Connects with a will and leaves it pending. The session is one that inside_client_make() made, or has no expiry. */
+MUST_USE enum status inside_client_leave_will(struct inside_client *c, const struct inside_session *s);
 /* Disconnects, and waits until the broker has done so, too. Twice, or without a session, does nothing. */
 void inside_client_leave(struct inside_client *c);

@@ -9,11 +9,14 @@
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/big_message.h"
+#include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/worker.h"
 #include "storage/shard/command.h"
 #include "storage/shard/delayed.h"
+#include "storage/shard/stored.h"
 
 enum { TOLD_BYTES = 1024 * 1024 };    /* in one answer to another node */
 
@@ -23,12 +26,26 @@ struct listing {
     struct durable         *durable;
     uint16_t                shard;
     size_t                  max;         /* of each shard */
+    bool                    whole;       /* large payloads are read */
     size_t                  before;      /* of those in the list, of other shards */
     size_t                  count;
     size_t                  capacity;
     struct delayed_message *list;
     struct awaited          awaited;
 };
+
+static void read_payload(const struct listing *l, const struct stored_message *m, struct delayed_message *to)
+{
+    struct message *stub = stored_message_new(m);
+    struct message *whole = big_message_now(log_feed_big(l->durable->feed), l->durable->shards[l->shard], stub);
+
+    message_unref(stub);
+    if (!whole)
+        return;
+    message_unref(to->message);
+    to->message = whole;
+    to->in_parts = false;
+}
 
 static bool add(void *arg, uint64_t due_ms, uint64_t seq, const struct stored_message *m)
 {
@@ -43,7 +60,12 @@ static bool add(void *arg, uint64_t due_ms, uint64_t seq, const struct stored_me
                                   .published_ms = m->time_ms,
                                   .seq = seq,
                                   .shard = l->shard,
+                                  .in_parts = (m->flags & STORED_BLOB) != 0,
                                   .message = message_of_stored(clock_unix_ms(), clock_monotonic_ms(), m) };
+    if (m->deadline_ms > due_ms)
+        l->list[l->count - 1].expiry_s = (uint32_t)min_u64((m->deadline_ms - due_ms + 999) / 1000, UINT32_MAX);
+    if (m->flags & STORED_BLOB && l->whole && durable_has(l->durable, l->shard))
+        read_payload(l, m, &l->list[l->count - 1]);
     return l->count - l->before < l->max;
 }
 
@@ -145,16 +167,19 @@ static int by_time(const void *a, const void *b)
     const struct delayed_message *x = a;
     const struct delayed_message *y = b;
 
-    return (x->due_ms > y->due_ms) - (x->due_ms < y->due_ms);
+    if (x->due_ms != y->due_ms)
+        return x->due_ms < y->due_ms ? -1 : 1;
+    return (x->seq > y->seq) - (x->seq < y->seq);
 }
 
-bool delayed_list(struct durable *d, size_t max, struct delayed_message **out, size_t *count)
+static bool list_all(struct durable *d, size_t max, bool whole, struct delayed_message **out, size_t *count)
 {
     struct listing *l = mem_zalloc(sizeof(*l));
 
     l->letter.open = open_listing;
     l->durable = d;
     l->max = max;
+    l->whole = whole;
     awaited_init(&l->awaited, "list of delayed messages");
     durable_post_state(d, &l->letter);
     if (!awaited_in_time(&l->awaited) && awaited_leave(&l->awaited))
@@ -165,6 +190,16 @@ bool delayed_list(struct durable *d, size_t max, struct delayed_message **out, s
     if (*count > 0)
         qsort(*out, *count, sizeof(**out), by_time);
     return true;
+}
+
+bool delayed_list(struct durable *d, size_t max, struct delayed_message **out, size_t *count)
+{
+    return list_all(d, max, false, out, count);
+}
+
+bool delayed_list_whole(struct durable *d, struct delayed_message **out, size_t *count)
+{
+    return list_all(d, SIZE_MAX, true, out, count);
 }
 
 /* ---- removing ---- */

@@ -19,6 +19,7 @@
 #include "broker/core/durable/interest/interest_far.h"
 #include "broker/core/node_state.h"
 #include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/session/will_order.h"
 #include "broker/core/durable/session/window_messages.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/shard_moves.h"
@@ -38,6 +39,11 @@ void durable_post_state(struct durable *d, struct letter *l)
     cluster_post_state(d->cluster, l);
 }
 
+bool durable_hands_over(const struct durable *d)
+{
+    return d && d->membership && node_state_all_know(d->broker->state, LINK_FEATURE_HANDOVER);
+}
+
 /* ---- workers ---- */
 
 void durable_worker_start(struct worker *w)
@@ -49,6 +55,7 @@ void durable_worker_start(struct worker *w)
     log_channels_init(&w->durable->all_channels);
     list_init(&w->durable->dirty);
     list_init(&w->durable->catching_up);
+    list_init(&w->durable->handovers);
     list_init(&w->durable->finding_later);
     list_init(&w->durable->uploads);
     list_init(&w->durable->reading_later);
@@ -71,6 +78,7 @@ void durable_worker_stop(struct worker *w)
     if (w->index == 0 && w->broker->durable->desks)
         group_desks_close(w->broker->durable->desks);
     durable_requests_stop(w);
+    durable_claims_stop(w);
     window_messages_stop(w);
     log_uploads_stop(w);
     while (list_pop_front(&w->durable->catching_up))    /* their answers are still to come */
@@ -190,7 +198,10 @@ static void fire_due(struct worker *w)
 
 bool durable_is_full(struct worker *w)
 {
-    if (LIKELY(!w->durable || !durable_store_is_full(w->broker->durable->disk)))
+    const struct durable *d = w->broker->durable;
+
+    if (!w->durable ||
+        LIKELY(!durable_store_is_full(d->disk) && atomic_load_explicit(&d->full_shards, memory_order_relaxed) == 0))
         return false;
     w->durable->was_full = true;
     return true;
@@ -244,6 +255,7 @@ void durable_tick(struct worker *w)
         far_tick(w->broker->durable->far);
         log_feed_tick(w->broker->durable->feed);
         durable_nodes_tick(w);
+        will_order_tick(w->broker->durable);
         durable_counts_tick(w);
         shard_moves_tick(w->broker->durable->moves);
         group_desks_tick(w->broker->durable->desks, w);
@@ -383,6 +395,7 @@ struct durable *durable_open(struct broker *b)
 
     d->broker = b;
     d->audit = durable_audit_new(d);
+    d->wills = will_order_new();
     d->incarnation = n->incarnation;
     d->membership = n->membership;
     d->cluster = n->cluster;
@@ -455,6 +468,7 @@ void durable_close(struct durable *d)
     free(d->next_session_ms);
     durable_nodes_free(d);
     durable_audit_free(d->audit);
+    will_order_free(d->wills);
     feed_reader_free(d->retained_reader);
     interest_far_free(d->interest);    /* tells the desks of groups that go with it */
     group_desks_free(d->desks);

@@ -35,16 +35,19 @@ struct membership;
 struct session;
 struct shard;
 struct shard_moves;
+struct will_order;
 struct worker;
 
 #define DURABLE_PARKED_MAX ((size_t)16 * MIB)    /* bytes a worker may have in channels before publishers are held */
 
-/* Of one client shard. Thread: state, but for `asked`. */
+/* Of one client shard. Thread: state, but for the atomics. */
 struct shard_counts {
     long long   sessions;
     long long   subscriptions;
     long long   delayed;      /* messages that wait for their time */
     atomic_bool asked;        /* another node, which has not answered yet */
+    atomic_bool volume_asked; /* likewise, whether its volume is full; */
+    atomic_bool volume_full;  /* and its last answer */
 };
 
 struct durable {
@@ -64,6 +67,8 @@ struct durable {
     struct group_desks    *desks;          /* of shared groups, with them (group_desk.h); else NULL */
     struct interest_far   *interest;       /* who wants what on their shards, and on ours; else NULL */
     unsigned               quota_percent;  /* worker 0's: how full durable.storage_quota was a second ago */
+    atomic_uint            full_shards;    /* remote shards whose node is below its disk reserve */
+    struct will_order     *wills;          /* wills on their way into the log */
     atomic_bool            running;        /* the log has been replayed */
     atomic_bool            serving;        /* workers run */
     atomic_ullong         *next_due_ms;    /* [shards]: of delayed messages, UTC; UINT64_MAX: none waits */
@@ -126,6 +131,8 @@ enum certainty durable_certainty(const struct worker *w, uint16_t shard);
 /* The channel of the shard that owns a topic. */
 struct log_channel *durable_channel(struct worker *w, struct view topic);
 
+/* There are other nodes, and all of them hand a session over in order when its client moves (sessions.md §7.3). Thread: any. */
+bool durable_hands_over(const struct durable *d);
 /* This node leads the client's shard, which has no such session. Thread: the state thread. */
 bool durable_session_is_gone(const struct durable *d, struct view client_id, uint64_t sid);
 /* Opens the letter on the state thread, in order with what is applied there. Thread: any. */

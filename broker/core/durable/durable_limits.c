@@ -4,22 +4,24 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable_store.h"
+#include "broker/core/durable/session/session_far.h"
 #include "broker/core/worker.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/limits.h"
 #include "storage/shard/shard.h"
 
 enum {
-    QUOTA_OF_VOLUME = 80,     /* percent, where none is configured */
     WARN_AT = 70,             /* percent of the quota */
     TRIM_BYTES = 256 * KIB,   /* of one command; the rest comes a second later */
     CLOCK_EVERY_S = 60,
+    VOLUMES_ASKED = 32,       /* remote shards, each second */
 };
 
 /* ---- configuration ---- */
@@ -46,17 +48,57 @@ static uint64_t oldest_kept_ms(const struct conf *conf)
     return period_ms < now_ms ? now_ms - period_ms : 0;
 }
 
-static uint64_t quota_of(const struct durable *d, const struct conf_durable *conf)
-{
-    struct disk_space space;
-    uint64_t          reserve;
+/* ---- the volumes of nodes that hold the shards this node lacks ---- */
 
-    if (conf->storage_quota)
-        return conf->storage_quota;
-    if (!disk_space_of(d->disk->folder, &space))
-        return UINT64_MAX;
-    reserve = max_u64(conf->disk_reserve, space.total_bytes / 100 * conf->disk_reserve_percent);
-    return (space.total_bytes - min_u64(reserve, space.total_bytes)) / 100 * QUOTA_OF_VOLUME;
+struct volume_question {
+    struct far_question question;
+    struct durable     *durable;
+};
+
+void session_answer_volume(struct far_asked *a, struct cursor *c)
+{
+    (void)c;
+    put_le(&a->answer, durable_store_is_full(a->durable->disk), 1);
+}
+
+static void set_remote_full(struct durable *d, uint16_t shard, bool full)
+{
+    if (atomic_exchange_explicit(&d->counts[shard].volume_full, full, memory_order_relaxed) != full)
+        atomic_fetch_add_explicit(&d->full_shards, full ? 1u : -1u, memory_order_relaxed);
+}
+
+static void on_volume_answer(struct far_question *question, struct worker *w)
+{
+    struct volume_question *q = CONTAINER_OF(question, struct volume_question, question);
+    struct cursor           c = cursor_of(far_answered(question));
+
+    (void)w;
+    set_remote_full(q->durable, question->shard, read_le(&c, 1) != 0);
+    atomic_store_explicit(&q->durable->counts[question->shard].volume_asked, false, memory_order_release);
+    buffer_fini(&question->bytes);
+    free(q);
+}
+
+/* The volume of a node without a shard never fills with that shard's messages, so its own reserve protects nothing. */
+static void ask_remote_volumes(struct durable *d, uint32_t now_s)
+{
+    unsigned every_s = (d->placement.shards + VOLUMES_ASKED - 1u) / VOLUMES_ASKED;
+
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        struct volume_question *q;
+
+        if (durable_has(d, t)) {
+            set_remote_full(d, t, false);
+            continue;
+        }
+        if ((now_s + t) % every_s != 0 ||
+            atomic_exchange_explicit(&d->counts[t].volume_asked, true, memory_order_acq_rel))
+            continue;
+        q = mem_zalloc(sizeof(*q));
+        q->durable = d;
+        session_ask_begin(&q->question, t, ASK_VOLUME, on_volume_answer);
+        far_ask_from_state(d, &q->question);
+    }
 }
 
 /* ---- a round ---- */
@@ -70,7 +112,6 @@ struct limits_round {
     struct letter       letter;
     struct durable     *durable;
     struct worker      *worker;
-    struct conf_durable conf;    /* its numbers */
     uint64_t            before_ms;
     uint64_t            quota;
     uint64_t            kept;    /* bytes, of all shards */
@@ -178,7 +219,6 @@ static void open_look(struct letter *l, void *owner)
         limits_find_old(d->shards[t], r->before_ms, put_trim, &r->shards[t].trims);
         r->shards[t].waits = shard_waits_for_time(d->shards[t]);
     }
-    r->quota = quota_of(d, &r->conf);
     look_at_quota(r);
     r->letter.open = open_found;
     mailbox_post(&r->worker->mailbox, &r->letter);
@@ -192,9 +232,12 @@ void durable_limits_tick(struct worker *w)
     r->durable = d;
     r->worker = w;
     r->before_ms = oldest_kept_ms(w->conf);
-    r->conf = w->conf->durable;
+    /* Only an operator's quota drops messages. A full volume refuses new ones instead: durable_is_full(). */
+    r->quota = w->conf->durable.storage_quota ? w->conf->durable.storage_quota : UINT64_MAX;
     r->letter.open = open_look;
     durable_post_state(d, &r->letter);
+    if (durable_hands_over(d))
+        ask_remote_volumes(d, w->now_s);
 }
 
 void durable_limits_trimmed(const struct durable *d, enum trim_reason why, uint64_t count)

@@ -48,6 +48,7 @@ struct durable_worker {
     struct table         filters;       /* struct feed_filter */
     struct list          dirty;         /* durable sessions with progress to commit */
     struct list          catching_up;   /* struct catch_up of durable_claim.c: claims that wait for what other nodes did */
+    struct list          handovers;     /* struct look of durable_claim.c: claims that wait for another node to let go */
     struct list          finding_later; /* struct window_messages: a big message of theirs waits for room */
     struct list          uploads;       /* struct log_upload, in the order they came */
     unsigned             uploading;     /* how many of them are under way */
@@ -95,6 +96,10 @@ struct durable_session {
     uint32_t        dropped[SESSION_DROPS];
     uint16_t       *credits;            /* [PRIORITIES], how many of each may still go before lower ones; NULL: none went */
     struct claim   *leaving;            /* waits for them (takeover.c) */
+    struct qos0_order *qos0;            /* qos0_order.h; NULL: no QoS 0 message came through the log */
+    uint64_t        unrecorded_ms;      /* as in session_attributes */
+    unsigned        catching_up;        /* how many of its cursors are */
+    bool            qos0_barrier;       /* qos0_order.c has one under way */
     bool            pumping;
     bool            heads_known;        /* since it was attached */
 };
@@ -120,6 +125,8 @@ struct session_attributes {
     struct view mountpoint;
     struct view username;
     bool        clean_start;
+    uint64_t    owner;            /* session_owner.h; 0: none */
+    uint64_t    unrecorded_ms;    /* UTC; a connection ended then without recording what it had been sent. 0: none did */
 };
 struct session_attributes session_attributes_get(struct view attributes);
 
@@ -134,6 +141,8 @@ void durable_load(struct claim *claim, const struct load_from *from, void (*then
 
 /* durable_claim.c: once a second. */
 void durable_claims_tick(struct worker *w);
+/* The worker stops: claims that wait for another node fail. */
+void durable_claims_stop(struct worker *w);
 
 /* durable_audit.c: once a second, on the first worker. Freed when the state thread has ended. */
 struct audit *durable_audit_new(struct durable *d);

@@ -40,10 +40,15 @@ void durable_free_interest(struct worker *w, uint16_t client_shard, struct view 
 
 static void drop_receipts(struct worker *w, uint64_t sid)
 {
+    bool keeps_will = durable_hands_over(w->broker->durable);
+
     for (uint16_t t = 0; t < w->broker->durable->placement.shards; t++) {
         struct durable_request *r = durable_request_new(t, NULL);
 
-        rdrop_put(durable_command(r), sid);
+        if (keeps_will)
+            rdrop_but_will_put(durable_command(r), sid);
+        else
+            rdrop_put(durable_command(r), sid);
         durable_propose(w, r);
     }
 }

@@ -13,6 +13,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
+#include "broker/core/durable/durable.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/hook.h"
@@ -149,7 +150,7 @@ static void set_session(struct session *s, struct connection *c, const struct pe
 
     if (p->version == MQTT_5_0)
         window = min_u32(window, p->props.receive_maximum);    /* [MQTT-3.3.4-9] */
-    s->send_quota = (uint16_t)window;
+    s->send_quota = listener_is_inside(c->listener) ? 0 : (uint16_t)window;    /* an import takes no messages */
     s->expiry_s = granted_expiry_s(c, p);
     s->clean_start = p->clean_start;
     if (!view_eq(session_mountpoint(s), client_info_mountpoint(c->client))) {
@@ -188,6 +189,23 @@ static bool keeps_will(const struct connection *c, const struct connect_will *wi
            will->present && (will->qos > 0 || will->retain);
 }
 
+/* In a cluster, a row lets the node of the client's next connection check the owner, and put the will first. */
+static bool wants_row(const struct connection *c, const struct claim *claim, const struct connect_will *will)
+{
+    return (claim->identity.owner || (will->present && c->conf->durable.keep_wills)) &&
+           c->zone->durable_sessions.enable && durable_hands_over(c->worker->broker->durable);
+}
+
+void connect_refuse_other_owner(struct claim *claim)
+{
+    struct connection *c = claim->connection;
+
+    if (!c)
+        return;
+    connect_refuse(c, RC_NOT_AUTHORIZED, "session_owner_differs");
+    assert(!claim->connection);
+}
+
 void connect_abandoned(struct claim *claim)
 {
     metric_inc(METRIC_CLIENT_CONNECT_ABANDONED);
@@ -210,11 +228,13 @@ void connect_granted(struct claim *claim)
         claim->expiry_s = granted_expiry_s(c, p);
         claim->stays = durable_wanted(claim->worker, c->zone, claim->expiry_s);
         claim->keeps_will = keeps_will(c, &p->will);
+        claim->wants_row = wants_row(c, claim, &p->will);
     }
     if (claim->worker->broker->durable && (c || claim->kick)) {
         if (claim->session)
             stop_timers(claim->worker, claim->session);
-        durable_claim(claim);    /* ‖ before CONNACK */
+        if (!c || !will_order_defers(claim->worker->broker->durable, claim))
+            durable_claim(claim);    /* ‖ before CONNACK */
     } else {
         connect_claimed(claim);
     }
@@ -264,6 +284,9 @@ void connect_claimed(struct claim *claim)
     set_session(s, c, pending);
     if (claim->durable_ok && claim->stays)
         durable_attach(s, claim);
+    claim->entry->session_owner = claim->identity.owner;
+    if (claim->durable_ok && !claim->stays && !s->will)
+        s->will = will_new_placeholder(s);
     if (claim->durable_ok && s->will) {
         s->will->sid = claim->sid;
         s->will->epoch = claim->epoch;
@@ -312,6 +335,7 @@ void connect_claim(struct connection *c)
     claim->connection = c;
     claim->clean_start = c->extra->connect->packet.clean_start;
     claim->abandoned = is_abandoned(c);
+    claim->identity = session_identity_of(c);
     connection_move(c, CONN_CLAIMING);
     c->claim = claim;
     registry_claim(c->worker->broker->registry, c->client->client_id, claim);

@@ -333,6 +333,8 @@ void connection_on_timer(struct timer *t, void *worker)
 
     switch (c->state) {
     case CONN_CONNECTED:
+        if (c->flags & CONN_PAUSED && c->extra && c->extra->limits)    /* a rate keeps its PINGREQ unread */
+            c->last_rx_s = w->now_s;
         if (login_left_s(c) == 0) {
             end_login(c);
         } else if (connection_packet_left_s(c) == 0) {

@@ -90,6 +90,8 @@ static void on_resume(evutil_socket_t fd, short events, void *arg)
     worker_awake(c->worker);
     if (c->flags & CONN_GONE)
         return;
+    if (c->flags & CONN_PAUSED)
+        c->last_rx_s = c->worker->now_s;
     connection_resume(c);
     if (c->state == CONN_CONNECTED)
         session_pump(c->session);
@@ -104,6 +106,16 @@ void connection_resume_later(struct connection *c, uint64_t ms)
         l->resume = evtimer_new(c->worker->base, on_resume, c);
     if (l->resume && !evtimer_pending(l->resume, NULL))
         (void)evtimer_add(l->resume, &wait);
+}
+
+void connection_pause_for(struct connection *c, uint64_t ms)
+{
+    struct connection_extra *x = connection_extra(c);
+
+    if (!x->limits)
+        x->limits = mem_zalloc(sizeof(*x->limits));
+    connection_pause(c);
+    connection_resume_later(c, ms);
 }
 
 static void index_grow(struct connection_extra *x)

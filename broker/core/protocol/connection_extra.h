@@ -86,6 +86,8 @@ void                     connection_extra_trim(struct connection *c);
 
 /* Calls connection_resume() and session_pump() after `ms`. */
 void connection_resume_later(struct connection *c, uint64_t ms);
+/* Stops reading for that long. The pause does not count against the client's Keep Alive. */
+void connection_pause_for(struct connection *c, uint64_t ms);
 
 /* The alias for an outgoing topic, 0 when the client's maximum is reached;
  * *known: it was announced before. */

@@ -221,7 +221,7 @@ static void admit(struct connection *c)
         connect_refuse(c, RC_NOT_AUTHORIZED, "mountpoint_invalid");
         return;
     }
-    if (will->present) {
+    if (will->present && !listener_is_inside(c->listener)) {    /* an imported will was authorized before */
         switch (auth_authorize(c->client, &a, on_will_verdict, c, &pending->will)) {
         case AUTH_ASKING:  return;
         case AUTH_DENIED:  refuse_will(c); break;

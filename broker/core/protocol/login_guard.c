@@ -132,7 +132,7 @@ bool login_guard_delays(struct connection *c, enum mqtt_reason reason, const cha
 
     if (!g->enable || r || !c->client || (reason != RC_BAD_USERNAME_OR_PASSWORD && reason != RC_NOT_AUTHORIZED))
         return r && !r->due;
-    if (is_exempt(g, &c->client->peer_host))
+    if (c->state == CONN_CLAIMING || is_exempt(g, &c->client->peer_host))    /* CLAIMING: its login was right */
         return false;
     delay_ms = delay_of(g, &c->client->peer_host, c->worker->now_ms);
     if (delay_ms == 0)

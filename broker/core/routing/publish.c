@@ -142,7 +142,7 @@ static bool log_wants(const struct worker *w, const struct publish_request *r, c
 {
     if (!w->broker->durable)
         return false;
-    return (m->flags & (MESSAGE_STORED | MESSAGE_RETAINED)) || r->will ||
+    return (m->flags & (MESSAGE_STORED | MESSAGE_RETAINED)) || will_is_in_row(r->will) ||
            (r->packet_id && r->client_qos == 2 && r->session->durable);
 }
 
@@ -165,12 +165,13 @@ static bool log_would_want(const struct worker *w, const struct publish_request 
  * publishes itself were promised before, and go on. */
 static bool is_refused(struct worker *w, const struct publish_request *r, const struct message *m)
 {
-    return r->session && durable_is_full(w) && log_would_want(w, r, m);
+    return (r->session || r->refusable) && durable_is_full(w) && log_would_want(w, r, m);
 }
 
 bool publish_may_be_known(const struct publish_request *r)
 {
-    return r->will || (r->dup && !r->again && r->packet_id && r->client_qos == 2 && r->session->durable);
+    return will_is_in_row(r->will) ||
+           (r->dup && !r->again && r->packet_id && r->client_qos == 2 && r->session->durable);
 }
 
 static void on_held(void *ack, bool stored)
@@ -258,7 +259,7 @@ bool publish_later(struct worker *w, struct publish_request *r, struct message *
                               .due_ms = due_ms };
 
     m->flags |= MESSAGE_STORED;    /* who is subscribed then is not known yet */
-    r->disk_full = r->session && durable_is_full(w);
+    r->disk_full = (r->session || r->refusable) && durable_is_full(w);
     if (UNLIKELY(r->disk_full))
         return false;
     wait_for_log(w, r, &p);
@@ -332,6 +333,10 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;    /* nobody else has seen it yet */
     if (UNLIKELY(is_refused(w, r, m))) {
+        if (!r->session) {    /* a client's is counted when it is answered */
+            metric_inc(METRIC_MESSAGES_DROPPED);
+            metric_inc(METRIC_MESSAGES_DROPPED_DISK_RESERVE);
+        }
         message_unref(m);
         return (struct publish_outcome){ .reason = RC_QUOTA_EXCEEDED, .disk_full = true };
     }

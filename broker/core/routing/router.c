@@ -35,9 +35,12 @@ static void deliver_to(struct subscription *sub, struct message *m)
 {
     struct session    *s = sub->session;
     struct sub_options o = subscription_options(sub);
+    struct delivery    d;
 
     /* It comes from the log; or nobody is here to take it, and the publisher has seen to that. */
     if (o.log_fed && (m->flags & MESSAGE_STORED || !s->connection)) {
+        if (m->qos == 0 && (m->publisher || !s->worker->broker->nodes))    /* another node's always take the log */
+            qos0_order_note_stored(s, m);
         message_unref(m);
         return;
     }
@@ -49,12 +52,14 @@ static void deliver_to(struct subscription *sub, struct message *m)
         refuse(s, m, METRIC_DELIVERY_DROPPED_FILTER, "subscription_filter");
         return;
     }
-    session_deliver(s, (struct delivery){
-                           .message = m,
-                           .subscription_id = o.id,
-                           .qos = s->zone->mqtt.upgrade_qos ? o.qos : (m->qos < o.qos ? m->qos : o.qos),
-                           .retain = o.retain_as_published && (m->flags & MESSAGE_RETAIN),    /* [MQTT-3.3.1-12], -13 */
-                       });
+    d = (struct delivery){
+        .message = m,
+        .subscription_id = o.id,
+        .qos = s->zone->mqtt.upgrade_qos ? o.qos : (m->qos < o.qos ? m->qos : o.qos),
+        .retain = o.retain_as_published && (m->flags & MESSAGE_RETAIN),    /* [MQTT-3.3.1-12], -13 */
+    };
+    if (!(o.log_fed && d.qos == 0 && qos0_order_defers(s, &d)))
+        session_deliver(s, d);
 }
 
 static void deliver_entry(struct worker *w, struct filter_entry *e, struct message *m)

@@ -35,7 +35,8 @@ struct inflight_slot {
     uint8_t              state;
     bool                 retain;
     bool                 resend;     /* the connection is another: to be sent again (session_delivery.c) */
-    uint8_t              spare;
+    bool                 queued : 1; /* SENT, but not written yet: an earlier message is still PREPARED */
+    bool                 dup : 1;    /* ... and is written with DUP */
     uint16_t             sent_ms;    /* when it was first sent: the low bits of the monotonic clock */
 };
 _Static_assert(sizeof(struct inflight_slot) == 32, "two to a cache line");
@@ -56,6 +57,7 @@ struct inflight {
     uint16_t              count;       /* not free */
     uint16_t              first;       /* identifier of the slot at head; meaningless when span is 0 */
     uint16_t              next;        /* identifier to be given next; 1..65535 */
+    bool                  has_unsent;  /* false: no slot is PREPARED or queued */
 };
 
 void inflight_init(struct inflight *f);

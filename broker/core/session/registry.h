@@ -25,6 +25,7 @@
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/view.h"
+#include "broker/core/session/session_owner.h"
 
 struct broker;
 struct connection;
@@ -37,6 +38,7 @@ struct registry_entry {
     struct table_item item;            /* in its shard's table */
     struct session   *session;         /* NULL: none (yet); read and written by the owner or under the lock */
     struct claim     *last_waiting;    /* the last in line; NULL: nobody waits */
+    uint64_t          session_owner;   /* of `session` (session_owner.h); read and written by the claim being served */
     bool              busy;            /* a claim is being served */
     uint8_t           owner;           /* index of the worker */
     uint32_t          client_id_len;
@@ -57,6 +59,8 @@ struct claim {
     bool                   elsewhere;     /* no claimant: another node has the session `sid`, which was here in `epoch`; or, with
                                            * sid 0, the client, since created_ms */
     bool                   abandoned;     /* the claimant's client had closed its end before; it may have sent more than its CONNECT */
+    bool                   release;       /* with `elsewhere`: the other node has not claimed it yet, and waits for the close */
+    struct session_identity identity;     /* of the claimant */
     struct view            kick_id;       /* owned; whom */
 
     /* durable_claim.c's: what the disk said */
@@ -67,12 +71,14 @@ struct claim {
     bool                   ends;          /* which ends by this claim */
     bool                   stays;         /* its session is to outlive the connection */
     bool                   keeps_will;    /* else its will is, alone */
+    bool                   wants_row;     /* else other nodes are to see its owner and its will, unless this node is cut off */
     uint16_t               again;         /* as claim_answer has it */
     uint32_t               expiry_s;
     uint32_t               epoch;
     uint64_t               sid;
     uint64_t               created_ms;    /* UTC, as the next */
     uint64_t               detached_ms;
+    uint64_t               unrecorded_ms; /* as in session_attributes */
 };
 
 struct registry *registry_new(void);

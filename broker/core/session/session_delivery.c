@@ -66,6 +66,7 @@ static void resend_waiting(struct session *s)
 /* The client acknowledges before we sent it again: it had it from an earlier connection. */
 static void need_not_resend(struct session *s, struct inflight_slot *slot)
 {
+    slot->queued = false;
     if (UNLIKELY(slot->resend)) {
         slot->resend = false;
         s->resend_left--;
@@ -76,7 +77,7 @@ static void need_not_resend(struct session *s, struct inflight_slot *slot)
 static bool is_sent(const struct inflight_slot *slot)
 {
     return slot->state != INFLIGHT_FREE && slot->state != INFLIGHT_QOS2_PREPARED &&
-           slot->state != INFLIGHT_QOS2_RELEASING;
+           slot->state != INFLIGHT_QOS2_RELEASING && !slot->queued;
 }
 
 void session_resume_delivery(struct session *s)
@@ -290,6 +291,63 @@ static bool can_send(const struct session *s, uint8_t qos, const struct message 
     return connection_take_delivery(s->connection, (size_t)m->topic_len + m->payload_len);
 }
 
+/* ---- publish order: a QoS 2 message waits for the disk, and what follows it must not pass it ---- */
+
+static void write_queued(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+{
+    uint8_t qos = slot->state == INFLIGHT_QOS1_SENT ? 1 : 2;
+
+    slot->queued = false;
+    slot->sent_s = s->worker->now_s;
+    slot->sent_ms = (uint16_t)s->worker->now_ms;
+    if (!s->connection || s->connection->state != CONN_CONNECTED)
+        return;    /* the next connection gets it, as what was in flight */
+    count_delivery(s, slot->message, qos);
+    if (UNLIKELY(s->resend_left > 0)) {    /* older messages are still to be sent again */
+        slot->resend = true;
+        s->resend_left++;
+        return;
+    }
+    connection_send_publish(s->connection, message_ref(slot->message), packet_id,
+                            (uint8_t)(OUT_QOS(qos) | (slot->dup ? OUT_DUP : 0u) | (slot->retain ? OUT_RETAIN : 0u)),
+                            slot->subscription_id);
+}
+
+static uint64_t topic_bit(const struct message *m)
+{
+    return UINT64_C(1) << m->topic_hash % 64;
+}
+
+/* Writes queued messages up to the first PREPARED one. A shared group's message waits for the shard of its topic, which
+ * may have no leader, so it holds back only its own topic. */
+static void write_queued_in_order(struct session *s)
+{
+    uint64_t blocked_topics = 0;
+    uint32_t i;
+
+    for (i = 0; i < s->inflight.span; i++) {
+        uint16_t              packet_id;
+        struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (slot->state == INFLIGHT_QOS2_PREPARED && !slot->group)
+            break;
+        if (slot->state == INFLIGHT_QOS2_PREPARED)
+            blocked_topics |= topic_bit(slot->message);
+        else if (slot->state != INFLIGHT_FREE && slot->queued && !(blocked_topics & topic_bit(slot->message)))
+            write_queued(s, slot, packet_id);
+    }
+    s->inflight.has_unsent = i < s->inflight.span || blocked_topics != 0;
+    if (s->connection && s->connection->state == CONN_CONNECTED)
+        resend_waiting(s);
+}
+
+static void queue_in_order(struct session *s, struct inflight_slot *slot, bool dup)
+{
+    slot->queued = true;
+    slot->dup = dup;
+    write_queued_in_order(s);
+}
+
 enum log_send session_send_logged(struct session *s, const struct delivery *d, bool again, uint16_t *packet_id)
 {
     uint8_t               flags = (uint8_t)(OUT_QOS(d->qos) | (d->retain ? OUT_RETAIN : 0u) | (again && d->qos ? OUT_DUP : 0u));
@@ -307,6 +365,12 @@ enum log_send session_send_logged(struct session *s, const struct delivery *d, b
             return LOG_NO_ROOM;
         if (d->qos == 2) {
             slot->state = INFLIGHT_QOS2_PREPARED;
+            s->inflight.has_unsent = true;
+            message_unref(d->message);
+            return LOG_SENT;
+        }
+        if (UNLIKELY(s->inflight.has_unsent)) {
+            queue_in_order(s, slot, again);
             message_unref(d->message);
             return LOG_SENT;
         }
@@ -323,14 +387,7 @@ void session_send_prepared(struct session *s, uint16_t packet_id, bool again)
     if (!slot || slot->state != INFLIGHT_QOS2_PREPARED)
         return;
     slot->state = INFLIGHT_QOS2_SENT;
-    slot->sent_s = s->worker->now_s;
-    slot->sent_ms = (uint16_t)s->worker->now_ms;
-    if (!s->connection || s->connection->state != CONN_CONNECTED)
-        return;    /* the next connection gets it, as what was in flight */
-    count_delivery(s, slot->message, 2);
-    connection_send_publish(s->connection, message_ref(slot->message), packet_id,
-                            (uint8_t)(OUT_QOS(2) | (again ? OUT_DUP : 0u) | (slot->retain ? OUT_RETAIN : 0u)),
-                            slot->subscription_id);
+    queue_in_order(s, slot, again);
 }
 
 void session_deliver(struct session *s, struct delivery d)
@@ -377,6 +434,8 @@ void session_pump(struct session *s)
     const struct queued *next;
     struct queued        item;
 
+    if (UNLIKELY(s->send_quota == 0))    /* it is being imported */
+        return;
     while ((next = mqueue_peek(s->mqueue)) != NULL && can_send(s, next->qos, next->message)) {
         if (!mqueue_pop(s->mqueue, &item))
             break;
@@ -422,6 +481,8 @@ void session_unsend(struct session *s, uint16_t packet_id)
     message_unref(slot->message);
     inflight_remove(&s->inflight, packet_id);
     metric_dec(METRIC_INFLIGHT_MESSAGES);
+    if (s->inflight.has_unsent)
+        write_queued_in_order(s);
 }
 
 static void give_up_message(struct session *s, struct inflight_slot *slot)

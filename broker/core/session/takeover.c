@@ -8,6 +8,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/durable/durable.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/protocol/handle.h"
@@ -394,21 +395,47 @@ static void end_for(struct worker *w, struct claim *claim, struct session *s, en
         grant(w, claim, NULL);
 }
 
-/* Its client has claimed it on another node, unless it has come back since. */
+/* The session is not durable, and the row that the claim names is there for its will or its owner. */
+static bool has_only_row(const struct session *s, const struct claim *claim)
+{
+    return s->will && s->will->alone && s->will->sid == claim->sid;
+}
+
+/* Its client is connecting to another node, which goes on when the row says that we have let go. */
+static void release(struct worker *w, struct claim *claim, struct session *s)
+{
+    evict(claim, s);
+    if (!s->durable || s->expiry_s == 0) {
+        end_for(w, claim, s, SESSION_DISCARDED);
+        return;
+    }
+    metric_inc(METRIC_SESSION_TAKENOVER);
+    registry_settle(w->broker->registry, claim, s);
+}
+
+/* Its client has claimed it on another node, unless it has come back since; or the others took this node for lost. */
 static void let_go_elsewhere(struct worker *w, struct claim *claim, struct session *s)
 {
     struct durable_session *ds;
 
+    claim->worker = w;
     if (claim->sid == 0 && !s->durable && s->connection &&
         s->connection->client->connected_unix_ms < claim->created_ms) {
         evict(claim, s);
         end_for(w, claim, s, SESSION_DISCARDED);
         return;
     }
-    if (!durable_was(s, claim->sid, claim->epoch)) {
-        claim->worker = w;
+    if ((!durable_was(s, claim->sid, claim->epoch) && !has_only_row(s, claim)) || (claim->release && !s->connection)) {
         registry_settle(w->broker->registry, claim, s);
         return;
+    }
+    if (claim->release) {
+        release(w, claim, s);
+        return;
+    }
+    if (durable_hands_over(w->broker->durable)) {    /* the others publish or cancel the will, from its row */
+        will_free(s->will);
+        s->will = NULL;
     }
     durable_fenced(s);
     evict(claim, s);
@@ -447,6 +474,16 @@ static void open_abandoned(struct letter *l, void *owner)
     hand_to(w->broker->workers[claim->entry->owner], claim, open_stays);
 }
 
+/* On the claimant's worker. */
+static void open_other_owner(struct letter *l, void *owner)
+{
+    struct claim  *claim = claim_of(l);
+    struct worker *w = owner;
+
+    connect_refuse_other_owner(claim);
+    hand_to(w->broker->workers[claim->entry->owner], claim, open_stays);
+}
+
 static void let_go(struct worker *w, struct claim *claim)
 {
     struct session *s = claim->entry->session;
@@ -461,6 +498,10 @@ static void let_go(struct worker *w, struct claim *claim)
     }
     if (UNLIKELY(claim->abandoned)) {
         hand_to(claim->worker, claim, open_abandoned);
+        return;
+    }
+    if (UNLIKELY(!session_owner_admits(claim->entry->session_owner, &claim->identity)) && !session_is_expired(s)) {
+        hand_to(claim->worker, claim, open_other_owner);
         return;
     }
     evict(claim, s);
@@ -520,13 +561,24 @@ static struct claim *claim_from_elsewhere(struct view client_id)
     return claim;
 }
 
-void takeover_elsewhere(struct broker *b, struct view client_id, uint64_t sid, uint32_t epoch)
+static void claim_row(struct broker *b, struct claim *claim, uint64_t sid, uint32_t epoch)
 {
-    struct claim *claim = claim_from_elsewhere(client_id);
-
     claim->sid = sid;
     claim->epoch = epoch;
     worker_call(b->workers[0], begin_elsewhere, claim);
+}
+
+void takeover_elsewhere(struct broker *b, struct view client_id, uint64_t sid, uint32_t epoch)
+{
+    claim_row(b, claim_from_elsewhere(client_id), sid, epoch);
+}
+
+void takeover_release(struct broker *b, struct view client_id, uint64_t sid, uint32_t epoch)
+{
+    struct claim *claim = claim_from_elsewhere(client_id);
+
+    claim->release = true;
+    claim_row(b, claim, sid, epoch);
 }
 
 void takeover_by_newer(struct broker *b, struct view client_id, uint64_t unix_ms)

@@ -41,7 +41,11 @@ void takeover_queue(struct worker *owner, struct claim *claim);
  * Thread: any, once workers run. */
 void takeover_elsewhere(struct broker *b, struct view client_id, uint64_t sid, uint32_t epoch);
 
-/* The same for a session that is not on disk, if its client connected here before that time (UTC). */
+/* The client is connecting to another node, which has not claimed the session yet. Closes the connection here in order: its
+ * will is published and its progress is recorded. Thread: any, once workers run. */
+void takeover_release(struct broker *b, struct view client_id, uint64_t sid, uint32_t epoch);
+
+/* As takeover_elsewhere(), for a session that is not on disk, if its client connected here before that time (UTC). */
 void takeover_by_newer(struct broker *b, struct view client_id, uint64_t unix_ms);
 
 /* A delivery for a session in transit. True: it is the new place, which keeps the

@@ -9,6 +9,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/lib/mqtt/packet.h"
+#include "broker/core/peers/nodes.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
@@ -49,6 +50,11 @@ struct will *will_new(struct session *s, const struct connect_will *from)
     return w;
 }
 
+struct will *will_new_placeholder(struct session *s)
+{
+    return will_make(s, VIEW(""), VIEW_NONE, VIEW_NONE);
+}
+
 void will_free(struct will *w)
 {
     if (!w)
@@ -60,6 +66,14 @@ void will_free(struct will *w)
 
 /* ---- publishing ---- */
 
+void will_send_on(struct worker *w)
+{
+    if (atomic_load_explicit(&w->ending, memory_order_relaxed))
+        return;
+    worker_post_batches(w);
+    nodes_turn_end(w);
+}
+
 void will_publish(struct session *s)
 {
     struct will           *w = s->will;
@@ -67,8 +81,10 @@ void will_publish(struct session *s)
     struct will_receipt   *receipt;
     struct publish_request r;
 
-    if (!w)
+    if (!w || w->topic.len == 0) {
+        will_delete(s);
         return;
+    }
     receipt = will_receipt_of(s);
     s->will = NULL;
     r = (struct publish_request){
@@ -88,6 +104,7 @@ void will_publish(struct session *s)
         will_receipt_publish(receipt, &r);
     else
         (void)publish_request(worker, &r);
+    will_send_on(worker);
     will_free(w);
 }
 

@@ -11,6 +11,7 @@
 struct client_info;
 struct connect_will;
 struct session;
+struct worker;
 
 struct will {
     struct timer    timer;
@@ -32,6 +33,8 @@ struct will {
 
 /* Copies what CONNECT brought. */
 struct will *will_new(struct session *s, const struct connect_will *from);
+/* For a session without a will that has a row all the same (claim.wants_row): publishes nothing, but ends the row. */
+struct will *will_new_placeholder(struct session *s);
 void will_free(struct will *w);    /* stops its timer; NULL does nothing */
 /* The client takes it back with its DISCONNECT [MQTT-3.14.4-3]. */
 void will_delete(struct session *s);
@@ -40,6 +43,9 @@ void will_delete(struct session *s);
 void will_publish(struct session *s);
 /* Its connection ends: the will remembers whose it is. */
 void will_keep_client(struct session *s, const struct client_info *client);
+/* Passes what the worker has routed to other workers and nodes now, not at the end of the iteration: the client's next
+ * connection may publish from another worker before then. */
+void will_send_on(struct worker *w);
 /* The client went: now, or after the delay, but not after the session's end [MQTT-3.1.3-9]. */
 void will_start(struct session *s, uint32_t session_expiry_s);
 void will_on_timer(struct timer *t, void *worker);

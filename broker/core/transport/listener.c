@@ -262,8 +262,14 @@ enum status listener_start_inside(struct broker *b, const struct conf_listener *
         return st;
     }
     atomic_store_explicit(&l->settings, s, memory_order_release);
+    l->inside = true;
     *out = l;
     return ST_OK;
+}
+
+bool listener_is_inside(const struct listener *l)
+{
+    return l->inside;
 }
 
 void listener_stop(struct listener *l, bool disconnect)

@@ -33,6 +33,7 @@ void listener_stop(struct listener *l, bool disconnect);
 /* One without sockets, which nobody can reach: connections are given to it. For the broker's own clients. */
 MUST_USE enum status listener_start_inside(struct broker *b, const struct conf_listener *conf, struct conf *snapshot,
                                            struct listener **out);
+bool listener_is_inside(const struct listener *l);
 /* A connected TCP socket that does not block; now the worker's. Thread: w. */
 void listener_adopt(struct listener *l, struct worker *w, int fd);
 /* New limits, TLS files and options; false: it must be stopped and started (bind or type changed).

@@ -64,6 +64,7 @@ struct listener {
     struct rate_gate           rate;
     struct listening_socket   *sockets;    /* one per worker */
     unsigned                   socket_count;
+    bool                       inside;     /* listener_start_inside() */
 };
 
 static inline bool uses_tls(enum conf_listener_type type)

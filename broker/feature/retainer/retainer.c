@@ -30,6 +30,8 @@
 #include "broker/feature/retainer/retained_topics.h"
 #include "broker/core/hook.h"
 #include "broker/core/limiter.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 
@@ -208,6 +210,22 @@ bool retainer_may_deliver(struct worker *w)
     return take(delivery_rate_of(w->conf), &delivery_rate, w->now_ms);
 }
 
+/* The message at hand is stored in any case. Its publisher is not read until the rate has paid for it. */
+static void slow_publisher(struct connection *c)
+{
+    uint64_t wait_ms;
+
+    (void)pthread_mutex_lock(&rates_lock);
+    bucket_charge(&store_rate, 1, c->worker->now_ms);
+    wait_ms = bucket_wait_ms(&store_rate, 0);
+    (void)pthread_mutex_unlock(&rates_lock);
+    if (wait_ms == 0)
+        return;
+    log_limited(LOG_INFO, NULL, "publisher_slowed reason=retainer.max_publish_rate wait_ms=%llu",
+                (unsigned long long)wait_ms);
+    connection_pause_for(c, wait_ms);
+}
+
 /* ---- storing ---- */
 
 static void refuse(enum metric why, const char *reason, const struct message *m)
@@ -256,10 +274,8 @@ static bool acceptable(struct worker *w, struct publish_request *r, const struct
         refuse(METRIC_RETAINED_DROPPED_TABLE_FULL, "max_retained_messages", m);
         return false;
     }
-    if (!take(conf->max_publish_rate, &store_rate, w->now_ms)) {
-        refuse(METRIC_RETAINED_DROPPED_RATE, "max_publish_rate", m);
-        return false;
-    }
+    if (conf->max_publish_rate.amount && r->session && r->session->connection)
+        slow_publisher(r->session->connection);
     return true;
 }
 

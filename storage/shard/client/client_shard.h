@@ -121,6 +121,8 @@ MUST_USE bool client_session(struct client_shard *cs, struct view client_id, str
                              struct session_row *row);
 /* Has its time passed, although EXPIRE has not come by? */
 bool client_session_is_over(struct client_shard *cs, const struct session_row *row, uint64_t now_ms);
+/* For a row that says ATTACHED: since when its node counts as gone (UTC), or 0. */
+uint64_t client_session_lost_ms(struct client_shard *cs, const struct session_row *row);
 bool session_row_is_away(const struct session_row *row);
 
 /* Calls fn for up to `max` things that are due, oldest first: EXPIRE, or a will to be published and WDONE, make them go.

@@ -34,6 +34,11 @@ uint64_t lost_since(struct client_shard *cs, const struct session_row *row)
     return since;
 }
 
+uint64_t client_session_lost_ms(struct client_shard *cs, const struct session_row *row)
+{
+    return lost_since(cs, row);
+}
+
 void apply_lost(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out)
 {
     struct buffer    b;

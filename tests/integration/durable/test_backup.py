@@ -158,6 +158,28 @@ def test_a_new_cluster_begins_with_the_backup_of_one_node_of_three(tmp_path):
         assert eventually(lambda: Api(two).login("joe", "secret-123").get("/rules/r").status == 200)
 
 
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_restored_node_has_the_settings_of_the_original(tmp_path, encrypted):
+    key = tmp_path / "key"
+    key.write_text("5a" * 32)
+    conf = f'durable.encryption {{ enable = true, key_file = "{key}" }}' if encrypted else ""
+    with Broker(conf) as b:
+        api = Api(b).login()
+        assert api.post("/authentication", {"mechanism": "password_based", "backend": "built_in_database"}).status == 200
+        assert api.post("/authentication/password_based:built_in_database/users",
+                        {"user_id": "anna", "password": "right"}).status == 201
+        assert api.post("/rules", {"id": "r", "sql": 'SELECT * FROM "t"', "actions": []}).status == 201
+        ok(b, "data", "backup", str(tmp_path / "backup"))
+    assert (tmp_path / "backup" / "cluster.hocon").exists() != encrypted
+    with elsewhere(conf) as b:
+        restored(b, tmp_path / "backup")
+        b.start()
+        for username, password, code in ((None, None, 0x86), ("anna", "wrong", 0x86), ("anna", "right", 0)):
+            with Client(b.port()) as c:
+                assert c.connect("c", username=username, password=password).code == code
+        assert Api(b).login().get("/rules/r").status == 200
+
+
 def test_files_that_do_not_change_are_hard_links(node, tmp_path):
     node.restart()    # what was in memory tables becomes files
     path = node.folder / "backup"    # the volume of the data
@@ -176,7 +198,7 @@ def test_a_backup_is_refused_with_its_reason(node, tmp_path):
 
 def test_there_is_a_store_without_durable_sessions(tmp_path):
     with Broker("durable_sessions.enable = false") as b:
-        ok(b, "data", "backup", str(tmp_path / "one"))
+        assert "Not included: sessions, retained" in ok(b, "data", "backup", str(tmp_path / "one"))
         b.stop()
         b.start()
 

@@ -81,14 +81,14 @@ def test_a_full_store_refuses_new_topics_and_updates_old_ones():
         assert sys_value(b, "metrics/retained/dropped/table_full") == 1
 
 
-def test_max_publish_rate_leaves_the_excess_unstored():
-    with started('retainer.max_publish_rate = "3/1m"') as b, client(b) as pub, client(b) as sub:
-        for n in range(5):
+def test_max_publish_rate_slows_the_publisher_and_stores_everything():
+    with started('retainer.max_publish_rate = "5/100ms"') as b, client(b) as pub, client(b) as sub:
+        began = time.monotonic()
+        for n in range(30):
             pub.publish(f"t/{n}", b"x", qos=1, retain=True)
+        assert time.monotonic() - began > 0.4    # 24 messages beyond the burst, at 20 ms each
         sub.subscribe("t/+")
-        assert sorted(m.topic for m in messages(sub, 3)) == ["t/0", "t/1", "t/2"]
-        silent(sub)
-        assert sys_value(b, "metrics/retained/dropped/rate") == 2
+        assert {m.topic for m in messages(sub, 30)} == {f"t/{n}" for n in range(30)}
 
 
 def test_the_remaining_expiry_is_told():

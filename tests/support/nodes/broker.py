@@ -100,6 +100,7 @@ class Broker:
     disk: where its folder is made; None: where temporary files are."""
 
     start_timeout, stop_timeout = START_TIMEOUT, STOP_TIMEOUT
+    program = None    # another build than the one under test
 
     def __init__(self, conf="", *, listeners=("tcp",), disk=None):
         self.folder = Path(tempfile.mkdtemp(prefix="mainspring-test-", dir=disk))
@@ -145,7 +146,7 @@ class Broker:
             env[name] = ":".join(filter(None, (options, env.get(name))))
         env.update(self.env)
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen([binary(), "-c", self.conf_file, "--data", self.data_dir],
+            self.process = subprocess.Popen([self.program or binary(), "-c", self.conf_file, "--data", self.data_dir],
                                             cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=log, start_new_session=True, preexec_fn=_die_with_parent)
         deadline = time.monotonic() + self.start_timeout

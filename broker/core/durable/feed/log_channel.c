@@ -519,6 +519,8 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
     };
     struct batch_item entry = { .ack = p->ack, .matched = p->matched, .delayed = p->due_ms != 0, .again = p->again };
 
+    if (p->only_groups)
+        item.flags |= PUB_ONLY_GROUPS;
     if (p->unretained && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))
         item.message.flags |= STORED_UNRETAINED;
     if (p->replaces && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))

@@ -34,6 +34,7 @@ struct log_publish {
     uint64_t            due_ms;        /* UTC; delayed; 0: now */
     const struct will_receipt *will;   /* it is one: the log takes it once (will.h) */
     struct view         served;        /* shared groups that have it, as in struct pub_item */
+    bool                only_groups;   /* ... or rather the only ones that are to get it: PUB_ONLY_GROUPS */
     struct pending_ack *ack;           /* answered when it is on disk; NULL: nobody waits */
 };
 

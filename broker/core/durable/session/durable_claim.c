@@ -1,7 +1,8 @@
 /*
  * durable_claim.c - from a granted client identifier to its session, as far as the disk has a say (sessions.md §7.3).
  *
- *   nobody in memory ─► a row? ─► its will, if the session ends by this ‖ ─► CLAIM ‖ ─► out of its rows ─► connect_claimed()
+ *   nobody in memory ─► a row? ─► another node has the client: it closes the connection ‖, and the row is read again
+ *                         └─────► its will, if the session ends by this ‖ ─► CLAIM ‖ ─► out of its rows ─► connect_claimed()
  *                                                                       └──► EXPIRE ‖, where no session is to stay ──►┘
  *
  * One way for all: a client that comes back, one that starts anew, one whose
@@ -18,8 +19,10 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
+#include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/window_messages.h"
+#include "broker/core/peers/nodes.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
@@ -41,12 +44,19 @@ static uint16_t shard_of(const struct claim *claim)
 
 /* ---- what a session needs to be made again without its client ---- */
 
-static void put_attributes(struct buffer *b, const struct connection *c)
+static void put_attributes(struct buffer *b, const struct claim *claim)
 {
+    enum { BEHIND_NAMES = 2 + 1 + 8 + 8 };
+    const struct connection *c = claim->connection;
+    struct view              username = c->client->has_username ? c->client->username : VIEW_NONE;
+
     put_le_view(b, view_of(c->zone->name), 1);
     put_le_view(b, client_info_mountpoint(c->client), 2);
-    put_le_view(b, c->client->has_username ? c->client->username : VIEW_NONE, 2);
+    username.len = min_size(username.len, UINT16_MAX - min_size(buffer_len(b) + BEHIND_NAMES, UINT16_MAX));
+    put_le_view(b, username, 2);
     put_le(b, connect_packet(c)->clean_start, 1);
+    put_le(b, claim->identity.owner, 8);
+    put_le(b, claim->unrecorded_ms, 8);
 }
 
 struct session_attributes session_attributes_get(struct view attributes)
@@ -58,6 +68,8 @@ struct session_attributes session_attributes_get(struct view attributes)
     a.mountpoint = read_le_view(&c, 2);
     a.username = read_le_view(&c, 2);
     a.clean_start = read_le(&c, 1) != 0;
+    a.owner = read_le(&c, 8);    /* a row of release 0.1 ends before these: zero */
+    a.unrecorded_ms = read_le(&c, 8);
     return a;
 }
 
@@ -133,6 +145,8 @@ static void claim_done(struct durable_request *request, struct worker *w)
     claim->present = answer.present;
     claim->again = answer.again;
     claim->created_ms = answer.created_ms;
+    if (answer.again && claim->unrecorded_ms == 0)    /* attached since its row was read, or read from an older node */
+        claim->unrecorded_ms = clock_unix_ms();
     if (claim->durable_ok && answer.ended_sid)
         durable_sweep(w, request->proposal.group, answer.ended_sid);
     if (claim->durable_ok && was_elsewhere(claim))
@@ -158,7 +172,9 @@ static void propose_claim(struct claim *claim)
     buffer_init(&attributes);
     if (p->will.present)
         will_put_stored(&will, &p->will);
-    put_attributes(&attributes, c);
+    if (claim->session && claim->session->durable)
+        claim->unrecorded_ms = claim->session->durable->unrecorded_ms;
+    put_attributes(&attributes, claim);
     claim_put(durable_command(&r->request),
               &(struct claim_command){ .client_id = registry_client_id(claim->entry),
                                        .site = d->site,
@@ -184,7 +200,7 @@ static void go_on(void *arg)
     bool          resumes = claim->found && !claim->ends;
 
     claim->stays |= resumes;
-    if (claim->connection && (claim->stays || claim->keeps_will))
+    if (claim->connection && (claim->stays || claim->keeps_will || claim->wants_row))
         propose_claim(claim);
     else if (claim->found && (claim->connection || claim->kick))
         propose_end(claim);
@@ -192,71 +208,164 @@ static void go_on(void *arg)
         connect_claimed(claim);
 }
 
+/* A claim's query for its row, repeated while another node lets go of the session. */
 struct look {
     struct far_question question;
     struct claim       *claim;
+    struct node         link;        /* durable_worker.handovers, while the timer runs */
+    struct event       *timer;       /* NULL: it has not waited yet */
+    uint64_t            waited_ms;
+    uint64_t            told_sid;    /* the node that has this sid and epoch was asked to let go */
+    uint32_t            told_epoch;
 };
 
-/* Its will follows where it is due. 0: no answer. */
-enum { ROW_NONE = 1, ROW_IS_THERE, ROW_IS_OVER };
+enum { HANDOVER_MS = 3000, POLL_MIN_MS = 2, POLL_MAX_MS = 100 };
 
-/* The will of a session that ends by this claim, or NULL. */
-static struct row_will *will_told(struct cursor *c, uint16_t shard, struct view client_id)
+static void ask_for_row(struct look *look);
+
+static void look_free(struct look *look)
 {
-    struct session_row row = { .sid = read_le(c, 8) };
-
-    row.epoch = (uint32_t)read_le(c, 4);
-    row.will = read_le_view(c, 4);
-    row.attributes = read_le_view(c, 4);
-    return row.will.len ? row_will_new(shard, client_id, &row) : NULL;
-}
-
-static void is_there_told(struct far_question *q, struct worker *w)
-{
-    struct look     *look = CONTAINER_OF(q, struct look, question);
-    struct claim    *claim = look->claim;
-    struct cursor    c = cursor_of(far_answered(q));
-    uint64_t         is = read_le(&c, 1);
-    struct row_will *will = is > ROW_NONE ? will_told(&c, q->shard, registry_client_id(claim->entry)) : NULL;
-
-    claim->found = is > ROW_NONE;
-    claim->ends = is == ROW_IS_OVER || claim->clean_start || claim->kick;
-    buffer_fini(&q->bytes);
+    if (look->timer)
+        event_free(look->timer);
     free(look);
-    if (is == 0) {    /* the node stops */
-        claim->durable_failed = true;
-        connect_claimed(claim);
-    } else if (will) {
-        row_will_publish(w, will, go_on, claim);
-    } else {
-        go_on(claim);
+}
+
+static void fail_claim(struct claim *claim)
+{
+    claim->durable_failed = true;
+    connect_claimed(claim);
+}
+
+static bool is_on_live_peer(const struct worker *w, const struct session_row *row)
+{
+    const struct durable *d = w->broker->durable;
+
+    return durable_hands_over(d) && row->state != SESSION_ROW_LOST && row->owner_site != d->site &&
+           nodes_connection(w, row->owner_site) != 0;
+}
+
+/* The other node has the client connected, or is publishing its will. */
+static bool is_being_handed_over(const struct worker *w, const struct session_row *row)
+{
+    return is_on_live_peer(w, row) && (row->state == SESSION_ROW_ATTACHED || (row->will.len && row->will_delay_s == 0));
+}
+
+static void on_poll(evutil_socket_t fd, short events, void *arg)
+{
+    struct look *look = arg;
+
+    (void)fd;
+    (void)events;
+    worker_awake(look->claim->worker);
+    list_remove(&look->link);
+    ask_for_row(look);
+}
+
+static void await_handover(struct worker *w, struct look *look, const struct session_row *row)
+{
+    uint64_t wait_ms = min_u64(POLL_MIN_MS + look->waited_ms / 2, POLL_MAX_MS);
+
+    if (row->sid != look->told_sid || row->epoch != look->told_epoch)
+        session_far_release(w->broker->durable, registry_client_id(look->claim->entry), row);
+    look->told_sid = row->sid;
+    look->told_epoch = row->epoch;
+    look->waited_ms += wait_ms;
+    if (!look->timer)
+        look->timer = evtimer_new(w->base, on_poll, look);
+    list_push_back(&w->durable->handovers, &look->link);
+    (void)evtimer_add(look->timer, &((struct timeval){ .tv_usec = (suseconds_t)(wait_ms * 1000) }));
+}
+
+void durable_claims_stop(struct worker *w)
+{
+    struct node *n;
+
+    while ((n = list_pop_front(&w->durable->handovers)) != NULL) {
+        struct look  *look = NODE_OWNER(n, struct look, link);
+        struct claim *claim = look->claim;
+
+        look_free(look);
+        fail_claim(claim);
     }
 }
 
-/* On the state thread. The will of a session that ends is due [MQTT-3.1.2-8]; but a client that comes back after its node
- * died is no client that went (§7.10). */
-void session_answer_is_there(struct far_asked *a, struct cursor *c)
+/* A row that expires with its connection, and that this node wrote, has ended: its session would be in memory. */
+static bool admits_claimant(const struct claim *claim, const struct row_answer *a)
 {
-    struct client_shard *cs = shard_client(a->durable->shards[a->shard]);
-    bool                 ends = read_le(c, 1) != 0;
-    struct session_row   row;
-    struct buffer        room;
+    if (a->is_over || (a->row.expiry_s == 0 && a->row.owner_site == claim->worker->broker->durable->site))
+        return true;
+    return session_owner_admits(session_attributes_get(a->row.attributes).owner, &claim->identity);
+}
 
-    buffer_init(&room);
-    if (client_session(cs, read_le_view(c, 2), &room, &row)) {
-        bool over = client_session_is_over(cs, &row, clock_unix_ms());
+/* A will is due when its delay is zero or its session ends [MQTT-3.1.2-8]. But a client that comes back after its node
+ * died is no client that went (§7.10). A node that did not let go in time is only slow: its client did go. */
+static bool will_is_due(const struct claim *claim, const struct session_row *row)
+{
+    if (!claim->ends && row->will_delay_s > 0)
+        return false;
+    return row->state == SESSION_ROW_DETACHED || (claim->connection && is_on_live_peer(claim->worker, row));
+}
 
-        put_le(&a->answer, over ? ROW_IS_OVER : ROW_IS_THERE, 1);
-        if (row.state == SESSION_ROW_DETACHED && row.will.len && (over || ends)) {
-            put_le(&a->answer, row.sid, 8);
-            put_le(&a->answer, row.epoch, 4);
-            put_le_view(&a->answer, row.will, 4);
-            put_le_view(&a->answer, row.attributes, 4);
-        }
-    } else {
-        put_le(&a->answer, ROW_NONE, 1);
+static void settle_will(struct claim *claim, const struct session_row *row)
+{
+    struct worker *w = claim->worker;
+    struct view    client_id = registry_client_id(claim->entry);
+
+    if (row->will.len && will_is_due(claim, row)) {
+        row_will_publish(w, row_will_new(shard_of(claim), client_id, row), go_on, claim);
+        return;
     }
-    buffer_fini(&room);
+    if (row->will.len && row->state != SESSION_ROW_DETACHED && claim->connection &&
+        durable_hands_over(w->broker->durable) && row->owner_site != w->broker->durable->site)
+        row_will_cancel(w, row_will_new(shard_of(claim), client_id, row));
+    go_on(claim);
+}
+
+static void follow_row(struct worker *w, struct look *look, const struct row_answer *a)
+{
+    struct claim *claim = look->claim;
+    bool          connects = a->found && claim->connection;
+
+    if (connects && !admits_claimant(claim, a)) {
+        look_free(look);
+        connect_refuse_other_owner(claim);
+        connect_claimed(claim);
+        return;
+    }
+    if (connects && look->waited_ms < HANDOVER_MS && is_being_handed_over(w, &a->row)) {
+        await_handover(w, look, &a->row);
+        return;
+    }
+    look_free(look);
+    claim->found = a->found;
+    claim->ends = a->is_over || claim->clean_start || claim->kick || (a->is_whole && a->row.expiry_s == 0);
+    claim->unrecorded_ms = claim->ends ? 0 : a->unrecorded_ms;
+    settle_will(claim, &a->row);
+}
+
+static void on_row(struct far_question *q, struct worker *w)
+{
+    struct look      *look = CONTAINER_OF(q, struct look, question);
+    struct claim     *claim = look->claim;
+    struct buffer     bytes = q->bytes;
+    struct row_answer a;
+
+    if (w->durable && row_query_read(far_answered(q), &a)) {
+        follow_row(w, look, &a);
+    } else {    /* the node stops */
+        look_free(look);
+        fail_claim(claim);
+    }
+    buffer_fini(&bytes);
+}
+
+static void ask_for_row(struct look *look)
+{
+    struct claim *claim = look->claim;
+
+    session_ask_begin(&look->question, shard_of(claim), ASK_IS_THERE, on_row);
+    row_query_put(&look->question.bytes, registry_client_id(claim->entry), claim->clean_start || claim->kick);
+    far_ask(claim->worker, &look->question);
 }
 
 static void look_at_row(struct claim *claim)
@@ -264,10 +373,8 @@ static void look_at_row(struct claim *claim)
     struct look *look = mem_zalloc(sizeof(*look));
 
     look->claim = claim;
-    session_ask_begin(&look->question, shard_of(claim), ASK_IS_THERE, is_there_told);
-    put_le(&look->question.bytes, claim->clean_start || claim->kick, 1);
-    put_le_view(&look->question.bytes, registry_client_id(claim->entry), 2);
-    far_ask(claim->worker, &look->question);
+    node_init(&look->link);
+    ask_for_row(look);
 }
 
 /* ---- what other nodes did before this connection came ---- */
@@ -333,6 +440,7 @@ void durable_claims_tick(struct worker *w)
             continue;
         }
         u->claim = NULL;
+        claim->wants_row = false;
         if (durable_has(w->broker->durable, shard_of(claim)))
             look_at_row(claim);
         else

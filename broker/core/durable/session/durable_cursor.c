@@ -8,6 +8,7 @@
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/qos0_order.h"
 #include "broker/core/hook.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
@@ -147,7 +148,22 @@ static void set_ready(struct durable_cursor *c)
 
 static void count_here(struct worker *w, const struct durable_cursor *c)
 {
-    log_interest_here(w->broker->index, c->shard, (struct view){ c->sub->filter, c->sub->filter_len });
+    if (!c->catching_up)
+        log_interest_here(w->broker->index, c->shard, (struct view){ c->sub->filter, c->sub->filter_len });
+}
+
+static void set_catching_up(struct durable_cursor *c, bool on)
+{
+    c->sub->owner->catching_up += (unsigned)on - (unsigned)c->catching_up;
+    c->catching_up = on;
+}
+
+void cursor_check_caught_up(struct durable_cursor *c)
+{
+    if (LIKELY(!c->catching_up) || !c->filter || !c->filter->known || c->next <= c->head)
+        return;
+    set_catching_up(c, false);
+    count_here(c->sub->owner->worker, c);
 }
 
 void durable_count_here(struct worker *w, uint16_t shard, uint64_t fid)
@@ -186,6 +202,14 @@ void cursor_feed(struct durable_cursor *c)
     set_ready(c);
 }
 
+void cursor_resume(struct durable_cursor *c)
+{
+    if (!c->filter && c->sub->owner->session->zone->mqtt.mqueue_store_qos0)
+        set_catching_up(c, true);
+    cursor_feed(c);
+    cursor_check_caught_up(c);
+}
+
 static void drop_held(struct durable_cursor *c)
 {
     for (uint32_t i = 0; i < c->held_count; i++)
@@ -206,7 +230,11 @@ void cursor_unfeed(struct durable_cursor *c)
         return;
     c->filter = NULL;
     list_remove(&c->of_filter);
-    log_feed_leave(w->broker->durable->feed, w, f->shard, f->fid, list_empty(&f->cursors));
+    if (!c->catching_up)
+        log_feed_leave(w->broker->durable->feed, w, f->shard, f->fid, list_empty(&f->cursors));
+    else if (list_empty(&f->cursors))
+        log_feed_watch(w->broker->durable->feed, w, f->shard, f->fid, false);
+    set_catching_up(c, false);
     if (!list_empty(&f->cursors))
         return;
     table_remove(&w->durable->filters, &f->item);
@@ -268,6 +296,7 @@ void durable_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n, 
         if (m && !c->reading && n == expected(c) && c->held_count < HELD_MAX)
             hold(c, (struct feed_message){ .n = n, .message = message_ref(m) });
         set_ready(c);
+        cursor_check_caught_up(c);
         durable_pump(ds->session);
     }
 }
@@ -305,6 +334,25 @@ static struct window_row window_of(const struct durable_cursor *c, uint16_t pack
     return row;
 }
 
+/* After a crash the window is sent again before the cursor goes on. So the QoS 1 messages ahead of a QoS 2 one must be
+ * in the window or done, or they would come after it. */
+static void put_earlier_qos1(struct buffer *command, struct durable_cursor *c)
+{
+    struct origins *origins = &c->sub->owner->origins;
+
+    for (uint32_t i = 0; i < origins->capacity; i++) {
+        struct origin *o = &origins->slots[i];
+
+        if (o->packet_id == 0 || o->noted || o->cursor != c)
+            continue;
+        progress_add(command, &(struct progress_item){ .kind = PROGRESS_WINDOW_PUT,
+                                                       .window = window_of(c, o->packet_id, WINDOW_QOS1, 1, o->n) });
+        o->noted = true;
+    }
+    durable_put_cursor(command, c);
+    c->has_unnoted = false;
+}
+
 /* ‖ before PUBLISH: the identifier stands for this message whatever happens to us (H3). */
 static void commit_identifier(struct durable_cursor *c, struct origin *o)
 {
@@ -316,6 +364,8 @@ static void commit_identifier(struct durable_cursor *c, struct origin *o)
     o->noted = true;
     r->packet_id = o->packet_id;
     wput_put(durable_command(&r->request), &ref, &row);
+    if (c->has_unnoted)
+        put_earlier_qos1(&r->request.commands, c);
     session_request_send(r);
 }
 
@@ -329,6 +379,12 @@ static void drop(struct durable_cursor *c, const struct feed_message *fm, enum m
     metric_inc(why);
     message_unref(fm->message);
     cursor_mark(c, fm->n);
+}
+
+/* A connection that ended without recording its progress may have had it, and QoS 0 comes at most once (MQTT 5.0, 4.3.1). */
+static bool may_have_been_sent(const struct durable_cursor *c, const struct feed_message *fm)
+{
+    return fm->time_ms && fm->time_ms < c->sub->owner->unrecorded_ms;
 }
 
 /* False: no room now. */
@@ -353,10 +409,13 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
         drop(c, fm, METRIC_DELIVERY_DROPPED_FILTER);
         return true;
     }
-    if (d.qos == 0 && fm->n <= c->away_until && !s->zone->mqtt.mqueue_store_qos0) {    /* the log has it for others */
+    /* Without mqueue_store_qos0 the log has it for others. */
+    if (d.qos == 0 && fm->n <= c->away_until && (!s->zone->mqtt.mqueue_store_qos0 || may_have_been_sent(c, fm))) {
         drop(c, fm, METRIC_DELIVERY_DROPPED_QOS0_MSG);
         return true;
     }
+    if (UNLIKELY(c->catching_up) && m->qos == 0)
+        qos0_order_note_stored(s, m);
     switch (session_send_logged(s, &d, fm->n <= c->again_until, &packet_id)) {
     case LOG_NO_ROOM:
         return false;
@@ -377,6 +436,8 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
         ds->big_id = packet_id;
     if (d.qos == 2)
         commit_identifier(c, origin);
+    else
+        c->has_unnoted = true;
     return true;
 }
 
@@ -477,6 +538,7 @@ void cursor_read_more(struct durable_cursor *c)
 void cursor_pump(struct durable_cursor *c)
 {
     send_held(c);
+    cursor_check_caught_up(c);
     if (c->held_count == 0 && c->next > c->head)
         list_remove(&c->ready);
     else if (c->held_count == 0 && cursor_may_read(c))

@@ -40,6 +40,7 @@ struct durable_cursor {
     uint64_t              noted_until;   /* up to here identifiers of before a restart may stand for it */
     uint64_t              away_until;    /* came before its client did; UINT64_MAX: not known yet */
     uint64_t              again_until;   /* may have been sent before the process ended: DUP */
+    uint64_t              qos0_until;    /* live QoS 0 messages wait until this one is sent: qos0_order.h */
     uint8_t              *done;          /* CURSOR_BITMAP_MAX bytes: base + 1 + i; NULL while none */
     struct feed_message  *held;          /* next, next + 1 ... in order */
     uint32_t              held_first;
@@ -50,6 +51,8 @@ struct durable_cursor {
     bool                  reading;
     uint8_t               trimmed_by;    /* enum trim_reason, of the last read */
     uint8_t               big;           /* enum feed_big: a big message is next, and waits */
+    bool                  catching_up;   /* its client still counts as away, so that QoS 0 queues behind its backlog */
+    bool                  has_unnoted;   /* it may have QoS 1 messages in flight that no W row names */
     bool                  dirty;         /* has moved since its last PROG */
 };
 
@@ -91,6 +94,10 @@ void cursor_fini(struct durable_cursor *c);
 
 /* Again: what came meanwhile is known of. */
 void cursor_feed(struct durable_cursor *c);
+/* The same when the client has come back, and may have a backlog. */
+void cursor_resume(struct durable_cursor *c);
+/* Ends `catching_up` if the backlog has been sent. */
+void cursor_check_caught_up(struct durable_cursor *c);
 void cursor_unfeed(struct durable_cursor *c);
 
 /* Ordinal n is done with: acknowledged, or dropped on purpose. */

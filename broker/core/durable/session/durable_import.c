@@ -68,6 +68,20 @@ void durable_import(struct session *s, const struct queued *item)
     message_unref(m);
 }
 
+void durable_import_inflight(struct session *s, const struct queued *item, uint16_t packet_id)
+{
+    struct inflight_slot *slot = inflight_push_at(&s->inflight, packet_id);
+
+    slot->state = !item->message ? INFLIGHT_QOS2_RELEASED : item->qos == 1 ? INFLIGHT_QOS1_SENT : INFLIGHT_QOS2_SENT;
+    slot->message = item->message ? message_ref(item->message) : NULL;
+    slot->subscription_id = item->subscription_id;
+    slot->retain = item->retain;
+    slot->sent_s = s->worker->now_s;
+    metric_inc(METRIC_INFLIGHT_MESSAGES);
+    if (s->durable)    /* it gets a row with its message when the importer leaves: durable_put_retained() */
+        (void)origins_add(&s->durable->origins, packet_id);
+}
+
 /* The level behind NAME: digits. */
 static uint32_t number_in(struct view level)
 {
@@ -106,6 +120,23 @@ struct message *durable_import_unwrap(struct message *m)
     buffer_fini(&props);
     message_unref(m);
     return own;
+}
+
+bool durable_import_pump(struct durable_session *ds)
+{
+    char                text[FILTER_MAX];
+    struct durable_sub *sub = durable_sub_find(ds, filter_of(ds->import, text).filter);
+    bool                all_sent = true;
+
+    for (unsigned i = 0; sub && i < sub->cursor_count; i++) {
+        struct durable_cursor *c = &sub->cursors[i];
+
+        if (!c->filter)
+            continue;
+        cursor_pump(c);
+        all_sent &= c->filter->known && c->next > c->head;
+    }
+    return all_sent;
 }
 
 void durable_import_end(struct durable_session *ds)

@@ -21,8 +21,13 @@ struct session;
 
 /* Puts it into the log for this session, which is durable; takes no reference. */
 void durable_import(struct session *s, const struct queued *item);
+/* Puts a message into the window of a session that was just made, durable or not, as if it had been sent under packet_id.
+ * item->message NULL: only PUBCOMP is missing. Identifiers come in the order in which they were given out. Takes no reference. */
+void durable_import_inflight(struct session *s, const struct queued *item, uint16_t packet_id);
 /* The message as its publisher made it. Takes over the reference, returns one. */
 struct message *durable_import_unwrap(struct message *m);
+/* Sends imported messages, which go ahead of those published since. True when none is left to send. */
+MUST_USE bool durable_import_pump(struct durable_session *ds);
 /* The subscription goes when its client has had them all. */
 void durable_import_end(struct durable_session *ds);
 

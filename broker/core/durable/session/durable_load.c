@@ -180,6 +180,7 @@ static void make_window(struct session *s, struct loaded_window *w)
         w->message = durable_import_unwrap(w->message);
     slot = inflight_push_at(&s->inflight, w->row.packet_id);
     slot->state = slot_state(w);
+    s->inflight.has_unsent |= slot->state == INFLIGHT_QOS2_PREPARED;
     slot->message = slot->state == INFLIGHT_QOS2_RELEASED ? NULL : w->message;
     if (slot->message)
         w->message = NULL;    /* now the slot's */
@@ -247,7 +248,10 @@ static struct session *make_session(struct load *load)
     s->version = load->version & 0xfu;
     if (!c && row.mountpoint.len)
         s->mountpoint = mem_strndup(row.mountpoint);
-    (void)durable_session_new(s, claim->sid, claim->epoch, load->shard);
+    if (buffer_len(&load->attributes) > 0)    /* no client is connecting */
+        claim->entry->session_owner = row.owner;
+    durable_session_new(s, claim->sid, claim->epoch, load->shard)->unrecorded_ms =
+        max_u64(row.unrecorded_ms, claim->again ? claim->detached_ms : 0);
     return s;
 }
 

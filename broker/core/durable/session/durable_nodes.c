@@ -18,6 +18,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/session/takeover.h"
+#include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
@@ -277,9 +278,14 @@ static void ask_owners(struct owner_check *check)
     far_ask(check->worker, &check->question);
 }
 
-static bool is_compared(const struct owner_check *check, const struct session *s)
+/* The row that says that the client is connected here: its session's, or one that is there for its will. Sid 0: none. */
+static struct session_ref attached_row(const struct session *s)
 {
-    return s->connection && s->durable && s->durable->attached && check->shards[s->durable->shard];
+    if (s->connection && s->durable && s->durable->attached)
+        return durable_ref(s->durable);
+    if (s->connection && s->will && s->will->alone)
+        return (struct session_ref){ session_client_id(s), s->will->sid, s->will->epoch };
+    return (struct session_ref){ 0 };
 }
 
 static void open_list_attached(struct letter *l, void *owner)
@@ -296,12 +302,14 @@ static void open_list_attached(struct letter *l, void *owner)
     for (unsigned i = 0;
          i < WALK_AT_ONCE && bytes < ASKED_BYTES && (s = session_table_next(&w->sessions, &check->place)) != NULL;
          i++) {
+        struct session_ref   row = attached_row(s);
+        uint16_t             shard = (uint16_t)(row.sid >> 48);
         struct lost_session *attached;
 
-        if (!is_compared(check, s))
+        if (row.sid == 0 || !check->shards[shard])
             continue;
-        attached = lost_session_new(session_client_id(s), s->durable->sid, s->durable->epoch, s->expiry_s);
-        attached->shard = s->durable->shard;
+        attached = lost_session_new(row.client_id, row.sid, row.epoch, s->expiry_s);
+        attached->shard = shard;
         attached->next = check->attached;
         check->attached = attached;
         bytes += attached->client_id_len;

@@ -236,6 +236,7 @@ static bool look(struct durable_cursor *c, struct choice *best)
         return true;
     if (!c->filter->known)
         return false;
+    cursor_check_caught_up(c);
     if (c->held_count)
         cursor_skip_to(c, c->held[c->held_first].n);
     else if (c->next <= c->head && cursor_in_reach(c, c->next)) {

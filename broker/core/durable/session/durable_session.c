@@ -8,6 +8,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/qos0_order.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
@@ -126,6 +127,7 @@ static bool may_rest(const struct durable_session *ds)
 static void part(struct durable_session *ds)
 {
     durable_stop_walks(ds);
+    qos0_order_clear(ds);
     list_remove(&ds->dirty);
     list_remove(&ds->later);
     buffer_fini(&ds->window_changes);
@@ -204,6 +206,7 @@ void durable_attach(struct session *s, const struct claim *claim)
     ds->sid = claim->sid;
     ds->epoch = claim->epoch;
     ds->attached = true;
+    ds->unrecorded_ms = max_u64(ds->unrecorded_ms, claim->unrecorded_ms);
     ds->heads_known = false;
     ds->let_go = ds->will_leaves = ds->moved = false;
     durable_mark_dirty(ds);    /* what moved while it was claimed */
@@ -329,23 +332,27 @@ void durable_pump(struct session *s)
     struct node            *n = NULL;
     uint32_t                limit;
 
-    if (!ds || ds->pumping || !s->connection)
+    if (!ds || ds->pumping || !s->connection || s->send_quota == 0)
         return;
     ds->pumping = true;
     pump_walks(ds);
     limit = durable_max_queue_len(s->zone);
-    if (UNLIKELY(limit > 0) && !cursors_keep_length(ds, limit)) {
+    if ((UNLIKELY(limit > 0) && !cursors_keep_length(ds, limit)) ||
+        (UNLIKELY(ds->import) && !durable_import_pump(ds))) {
         ds->pumping = false;
         return;
     }
     if (UNLIKELY(s->zone->mqtt.mqueue_priorities.count > 0)) {
         cursors_pump_by_priority(ds);
+        qos0_order_pump(ds);
         ds->pumping = false;
         return;
     }
     last = ds->ready.head.prev;
     while (n != last && (n = list_turn(&ds->ready)) != NULL)    /* each once */
         cursor_pump(NODE_OWNER(n, struct durable_cursor, ready));
+    if (UNLIKELY(ds->qos0 != NULL))
+        qos0_order_pump(ds);
     ds->pumping = false;
 }
 
@@ -414,6 +421,7 @@ void durable_detached(struct session *s)
         return;
     ds->attached = false;
     durable_stop_walks(ds);
+    qos0_order_clear(ds);
     durable_subs_settle(ds);
     if (ds->origins.count || buffer_len(&ds->window_changes) || node_linked(&ds->dirty))
         session_request_send(put_windows(ds, put_progress(ds, durable_progress_begin(ds))));

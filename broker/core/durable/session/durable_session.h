@@ -31,6 +31,7 @@ struct claim;
 struct connect;
 struct conf_zone;
 struct delivery;
+struct durable;
 struct durable_session;
 struct message;
 struct session;
@@ -142,3 +143,12 @@ MUST_USE bool durable_release(struct session *s, uint16_t packet_id);
  * it, or RECEIPT_ANYWHERE when the session has not got it in memory. */
 void durable_release_receipt(struct session *s, uint16_t packet_id, uint32_t shard);
 #define RECEIPT_ANYWHERE UINT32_MAX
+
+/* ---- order: qos0_order.h, will_order.h ---- */
+
+/* A QoS 0 message for this session goes through the log. */
+void qos0_order_note_stored(struct session *s, const struct message *m);
+/* For a QoS 0 delivery from memory. True: it waits, and its reference is taken over. */
+MUST_USE bool qos0_order_defers(struct session *s, const struct delivery *d);
+/* True: a will of this client is on its way, and connect_granted(claim) is called again after it. */
+MUST_USE bool will_order_defers(struct durable *d, struct claim *claim);

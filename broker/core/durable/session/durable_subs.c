@@ -99,7 +99,7 @@ static void settle(struct durable_sub *sub)
         if (!ds->attached)
             cursor_unfeed(&sub->cursors[k]);
         else if (sub->sub)    /* else it was unsubscribed */
-            cursor_feed(&sub->cursors[k]);
+            cursor_resume(&sub->cursors[k]);
     }
 }
 

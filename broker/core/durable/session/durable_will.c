@@ -7,7 +7,9 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/session/will_order.h"
 #include "broker/lib/mqtt/packet.h"
+#include "broker/lib/mqtt/topic.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
@@ -55,8 +57,11 @@ static void on_told(struct pending_ack *a, bool stored)
 {
     struct will_receipt *r = CONTAINER_OF(a, struct will_receipt, ack);
 
-    if (stored)
+    if (stored && r->sid)
         forget_row(r);
+    if (r->taken && r->worker->durable)
+        will_send_on(r->worker);
+    will_order_remove(r->worker->broker->durable->wills, r);
     if (r->ds)
         durable_pending_done(r->ds);
     if (r->then)
@@ -66,7 +71,7 @@ static void on_told(struct pending_ack *a, bool stored)
 
 struct pending_ack *will_receipt_wait(struct will_receipt *r, struct log_publish *p)
 {
-    p->will = r;
+    p->will = will_is_in_row(r) ? r : NULL;
     r->taken = true;
     return &r->ack;
 }
@@ -95,8 +100,10 @@ void will_receipt_done(struct will_receipt *r)
 void will_receipt_publish(struct will_receipt *r, struct publish_request *request)
 {
     request->will = r;
-    (void)publish_request(r->worker, request);
-    if (!r->taken)    /* a hook has taken it, or refused it */
+    r->topic_shard = publish_request(r->worker, request).shard;
+    if (r->taken)
+        will_order_add(r->worker->broker->durable->wills, r);
+    else    /* the log does not want it, or a hook has taken or refused it */
         will_receipt_done(r);
 }
 
@@ -106,12 +113,12 @@ struct will_receipt *will_receipt_of(struct session *s)
     struct view          client_id = session_client_id(s);
     struct will_receipt *r;
 
-    if (!w->sid)
+    if (!s->worker->broker->durable)
         return NULL;
     r = receipt_new(s->worker, placement_client(&s->worker->broker->durable->placement, client_id), client_id, w->sid,
                     w->epoch);
     r->alone = w->alone;
-    r->ds = w->alone ? NULL : s->durable;
+    r->ds = w->alone || !w->sid ? NULL : s->durable;
     if (r->ds) {
         r->ds->pending++;
         r->ds->will_leaves = true;
@@ -135,6 +142,37 @@ struct row_will *row_will_new(uint16_t shard, struct view client_id, const struc
     buffer_append_view(&w->stored, row->will);
     buffer_append_view(&w->attributes, row->attributes);
     return w;
+}
+
+static void row_will_free(struct row_will *w)
+{
+    buffer_fini(&w->stored);
+    buffer_fini(&w->attributes);
+    free(w);
+}
+
+void row_will_cancel(struct worker *worker, struct row_will *w)
+{
+    struct cursor         c = cursor_of(buffer_view(&w->stored));
+    struct stored_message stored;
+    struct buffer         topic;
+
+    buffer_init(&topic);
+    if (stored_message_get(&c, &stored)) {
+        buffer_append_view(&topic, session_attributes_get(buffer_view(&w->attributes)).mountpoint);
+        buffer_append_view(&topic, stored.topic);
+    }
+    if (topic_name_valid(buffer_view(&topic))) {
+        struct message *m =
+            message_new(&(struct message_parts){ .topic = buffer_view(&topic), .now_ms = worker->now_ms });
+
+        log_channel_add(durable_channel(worker, message_topic(m)), m,
+                        &(struct log_publish){ .will = w->receipt, .receipt_only = true });
+        message_unref(m);
+    }
+    buffer_fini(&topic);
+    free(w->receipt);
+    row_will_free(w);
 }
 
 void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(void *arg), void *arg)
@@ -164,7 +202,5 @@ void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(vo
     } else {
         will_receipt_done(w->receipt);
     }
-    buffer_fini(&w->stored);
-    buffer_fini(&w->attributes);
-    free(w);
+    row_will_free(w);
 }

@@ -10,9 +10,11 @@
  * Threads    the worker that publishes it.
  */
 #include "broker/core/protocol/ack_queue.h"
+#include "broker/lib/base/table.h"
 #include "broker/lib/base/view.h"
 
 struct buffer;
+struct claim;
 struct connect_will;
 struct durable_session;
 struct log_publish;
@@ -28,11 +30,15 @@ void will_put_stored(struct buffer *b, const struct connect_will *from);
 /* A will on its way into the log. */
 struct will_receipt {
     struct pending_ack      ack;
+    struct table_item       item;         /* will_order.h, while `ordered` */
+    struct claim           *next_claim;   /* ... and the connection that waits for it, or NULL */
+    uint16_t                topic_shard;
+    bool                    ordered;
     struct worker          *worker;
     struct durable_session *ds;           /* waits for it; NULL: the session is not in memory */
     void                  (*then)(void *arg);
     void                   *arg;
-    uint64_t                sid;
+    uint64_t                sid;          /* 0: the will is in no row */
     uint64_t                publisher;    /* as stored_message has it */
     uint32_t                epoch;
     uint16_t                shard;        /* of its client */
@@ -41,7 +47,11 @@ struct will_receipt {
     size_t                  client_id_len;
     char                    client_id[];
 };
-/* For the will of a session, which is about to leave it. NULL: it is in no row. */
+static inline bool will_is_in_row(const struct will_receipt *r)
+{
+    return r && r->sid != 0;
+}
+/* For the will of a session, which is about to leave it. NULL: the node has no log. */
 struct will_receipt *will_receipt_of(struct session *s);
 /* Publishes on its worker, and frees it when the log has told or nobody will. */
 void will_receipt_publish(struct will_receipt *r, struct publish_request *request);
@@ -55,3 +65,6 @@ struct row_will;
 struct row_will *row_will_new(uint16_t shard, struct view client_id, const struct session_row *row);
 /* Frees w. then(arg), unless it is NULL, follows on this worker when the will is on disk, or need not be; maybe at once. */
 void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(void *arg), void *arg);
+/* The client is back, but its old node is out of reach and may still publish the will. Stores the receipt without the
+ * message, so that a late copy is dropped. Frees w. */
+void row_will_cancel(struct worker *worker, struct row_will *w);

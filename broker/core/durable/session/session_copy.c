@@ -15,12 +15,18 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/feed/retained_reader.h"
+#include "broker/core/durable/group/group_place.h"
 #include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
+#include "broker/core/node_state.h"
 #include "broker/core/routing/filter_entry.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
 
@@ -37,9 +43,18 @@ struct copied_cursor {
     uint64_t           base;
     uint64_t           from;
     uint16_t           shard;
-    uint8_t            done[CURSOR_BITMAP_MAX];
+    uint8_t           *done;          /* bit i: base + 1 + i; owned */
+    size_t             done_bits;
+    uint64_t           hash;          /* of its subscription, as in cursor_name */
     struct sub_options options;
     struct view        conditions;    /* in the text of the copied subscription */
+};
+
+/* The packet identifier of a message that is still in an index. */
+struct copied_window {
+    uint64_t           n;
+    struct cursor_name cursor;
+    uint16_t           packet_id;
 };
 
 static struct view copy(struct view v)
@@ -69,7 +84,7 @@ static struct view asked_for(const char *prefix, struct view filter, struct view
 static void add_subscription(struct session_copy *c, struct view filter, struct sub_options options)
 {
     c->subscriptions = grown(c->subscriptions, c->subscription_count, sizeof(*c->subscriptions));
-    c->subscriptions[c->subscription_count++] = (struct copied_subscription){ filter, options };
+    c->subscriptions[c->subscription_count++] = (struct copied_subscription){ .filter = filter, .options = options };
 }
 
 /* Takes over the reference. */
@@ -106,7 +121,7 @@ static void copy_shared(struct session_copy *c, const struct shared_member *m)
 static void copy_queued(const struct queued *q, void *arg)
 {
     if (q->message)
-        add_message(arg, (struct copied_message){ message_ref(q->message), q->qos, q->retain, q->subscription_id });
+        add_message(arg, (struct copied_message){ message_ref(q->message), q->qos, q->retain, q->subscription_id, 0 });
 }
 
 static void copy_inflight(struct session_copy *c, struct session *s)
@@ -115,11 +130,48 @@ static void copy_inflight(struct session_copy *c, struct session *s)
         uint16_t                    packet_id;
         const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
 
-        if (slot->state != INFLIGHT_FREE && slot->message)
+        if (slot->state == INFLIGHT_QOS2_RELEASED)
+            put_le(&c->released, packet_id, 2);
+        else if (slot->state != INFLIGHT_FREE && slot->message)
             add_message(c,
                         (struct copied_message){ message_ref(slot->message), slot->state == INFLIGHT_QOS1_SENT ? 1 : 2,
-                                                 slot->retain, slot->subscription_id });
+                                                 slot->retain, slot->subscription_id, packet_id });
     }
+}
+
+/* parts->topic is without the mountpoint. */
+static void set_will(struct session_copy *c, struct view mountpoint, struct message_parts *parts, uint64_t delay_ms)
+{
+    struct buffer topic;
+
+    buffer_init(&topic);
+    buffer_append_view(&topic, mountpoint);
+    buffer_append_view(&topic, parts->topic);
+    parts->topic = buffer_view(&topic);
+    parts->now_ms = clock_monotonic_ms();
+    if (topic_name_valid(parts->topic))    /* else it could never be published */
+        c->will = message_new(parts);
+    c->will_delay_s = (uint32_t)min_u64((delay_ms + 999) / 1000, UINT32_MAX);
+    buffer_fini(&topic);
+}
+
+static void copy_will(struct session_copy *c, const struct session *s)
+{
+    const struct will *w = s->will;
+    uint64_t           delay_ms = w ? (uint64_t)w->delay_s * 1000 : 0;
+
+    c->has_live_will = w && w->topic.len && s->connection;
+    if (!w || s->connection)
+        return;
+    set_will(c, session_mountpoint(s),
+             &(struct message_parts){
+                 .topic = w->topic,
+                 .payload = w->payload,
+                 .props = w->props,
+                 .qos = w->qos,
+                 .flags = (uint8_t)((w->retain ? MESSAGE_RETAIN : 0) | (w->expires ? MESSAGE_EXPIRES : 0)),
+                 .expiry_s = w->expiry_s },
+             delay_ms - min_u64(c->away_ms, delay_ms));
 }
 
 struct session_copy *session_copy_new(struct session *s)
@@ -131,6 +183,9 @@ struct session_copy *session_copy_new(struct session *s)
     c->version = s->version;
     c->expiry_s = s->expiry_s;
     c->away_ms = s->connection ? 0 : s->worker->now_ms - s->detached_ms;
+    c->owner = s->entry->session_owner;
+    c->unreleased = s->receipts ? s->receipts->count : 0;
+    copy_will(c, s);
     session_each_subscription(s, copy_plain, c);
     for (const struct shared_member *m = s->shared; m; m = m->next)
         copy_shared(c, m);
@@ -183,7 +238,7 @@ static void put_session(void *arg, struct view client_id, const struct session_r
     uint64_t       now_ms = clock_unix_ms();
     bool           is_away = session_row_is_away(row) && now_ms > row->detached_ms;
 
-    if (row->expiry_s == 0)    /* there for its will alone, or about to end */
+    if (row->expiry_s == 0 && row->will.len == 0)    /* about to end, or there for its owner alone */
         return;
     put_le(b, row->sid, 8);
     put_le(b, row->version, 1);
@@ -245,6 +300,30 @@ enum status session_copies_stored(struct durable *d, uint16_t shard, struct buff
     return st;
 }
 
+/* Takes over cursor.done. */
+static void add_cursor(struct session_copy *c, struct copied_cursor cursor)
+{
+    cursor.from = cursor.base + 1;
+    c->_cursors = grown(c->_cursors, c->_cursor_count, sizeof(*c->_cursors));
+    c->_cursors[c->_cursor_count++] = cursor;
+}
+
+static uint8_t *bitmap_of(struct view bits, size_t size)
+{
+    uint8_t *done = mem_zalloc(size);
+
+    if (bits.len)
+        memcpy(done, bits.p, min_size(bits.len, size));
+    return done;
+}
+
+static bool is_shared(struct view filter)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(filter, &f) && (f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE);
+}
+
 static void open_subscription(struct session_copy *c, struct subscription_row *row)
 {
     struct sub_options o = sub_options_unpack(row->options);
@@ -255,25 +334,34 @@ static void open_subscription(struct session_copy *c, struct subscription_row *r
         text = asked_for("", row->filter, row->conditions);
         add_subscription(c, text, o);
     }
+    if (is_shared(row->filter)) {
+        for (unsigned i = 0; i < row->place_count; i++) {
+            struct buffer *group = &c->subscriptions[c->subscription_count - 1]._group;
+            uint16_t       t;
+            uint64_t       fid;
+
+            place_get(&row->places, &t, &fid);
+            put_le(group, t, 2);
+            put_le(group, fid, 8);
+        }
+        return;
+    }
     for (unsigned i = 0; i < row->place_count; i++) {
-        struct copied_cursor *to;
-        struct cursor_state   state = { 0 };
-        uint16_t              t;
-        uint64_t              fid;
+        struct cursor_state state = { 0 };
+        uint16_t            t;
+        uint64_t            fid;
 
         place_get(&row->places, &t, &fid);
         if (!cursor_state_get(&row->cursors, &state))
             continue;
-        c->_cursors = grown(c->_cursors, c->_cursor_count, sizeof(*c->_cursors));
-        to = &c->_cursors[c->_cursor_count++];
-        *to = (struct copied_cursor){ .fid = fid,
-                                      .base = state.base,
-                                      .from = state.base + 1,
-                                      .shard = t,
-                                      .options = o,
-                                      .conditions = view_skip(text, text.len - row->conditions.len) };
-        if (state.bitmap.len)
-            memcpy(to->done, state.bitmap.p, min_size(state.bitmap.len, sizeof(to->done)));
+        add_cursor(c, (struct copied_cursor){ .fid = fid,
+                                              .base = state.base,
+                                              .shard = t,
+                                              .done = bitmap_of(state.bitmap, CURSOR_BITMAP_MAX),
+                                              .done_bits = LOOK_AHEAD,
+                                              .hash = row->hash,
+                                              .options = o,
+                                              .conditions = view_skip(text, text.len - row->conditions.len) });
     }
 }
 
@@ -330,11 +418,137 @@ static void open_window(struct session_copy *c, struct durable *d, const struct 
     struct message *m;
 
     if (row->kind == WINDOW_QOS2_RELEASED) {
+        put_le(&c->released, row->packet_id, 2);
         if (!row->is_inline)
             leave_out(c, row);
-    } else if (row->is_inline && (m = whole_message(c, d, row)) != NULL) {
-        add_message(c, (struct copied_message){ m, row->kind == WINDOW_QOS1 ? 1 : 2, false, row->subscription_id });
+    } else if (!row->is_inline) {
+        c->_windows = grown(c->_windows, c->_window_count, sizeof(*c->_windows));
+        c->_windows[c->_window_count++] = (struct copied_window){ row->n, row->cursor, row->packet_id };
+    } else if ((m = whole_message(c, d, row)) != NULL) {
+        add_message(c, (struct copied_message){ m, row->kind == WINDOW_QOS1 ? 1 : 2,
+                                                !row->cursor.fid && (m->flags & MESSAGE_RETAIN), row->subscription_id,
+                                                row->packet_id });
     }
+}
+
+static void open_will(struct session_copy *c, const struct session_row *row, struct view mountpoint)
+{
+    struct cursor         bytes = cursor_of(row->will);
+    struct stored_message m;
+    uint64_t              now_ms = clock_unix_ms();
+    uint64_t              due_ms = row->will_due_ms ? row->will_due_ms : now_ms + (uint64_t)row->will_delay_s * 1000;
+
+    c->has_live_will = row->will.len && row->state == SESSION_ROW_ATTACHED;
+    if (c->has_live_will || row->will.len == 0 || !stored_message_get(&bytes, &m))
+        return;
+    set_will(c, mountpoint,
+             &(struct message_parts){ .topic = m.topic,
+                                      .payload = m.payload,
+                                      .props = m.props,
+                                      .qos = m.flags & STORED_QOS,
+                                      .flags = (uint8_t)((m.flags & STORED_RETAIN ? MESSAGE_RETAIN : 0) |
+                                                         (m.deadline_ms ? MESSAGE_EXPIRES : 0)),
+                                      .expiry_s = m.deadline_ms ? (uint32_t)(m.deadline_ms - 1) : 0 },
+             due_ms - min_u64(now_ms, due_ms));
+}
+
+/* The answer is good until ask_end(). */
+static bool ask_for_row(struct awaited_answer *a, struct durable *d, struct view client_id, struct row_answer *out)
+{
+    ask_begin(a, placement_client(&d->placement, client_id), ASK_IS_THERE);
+    row_query_put(&a->question.bytes, client_id, true);
+    (void)ask_and_wait(a, d);
+    return row_query_read(far_answered(&a->question), out);
+}
+
+static bool open_row(struct session_copy *c, struct durable *d)
+{
+    struct awaited_answer a;
+    struct row_answer     answer;
+    bool                  answered = ask_for_row(&a, d, c->client_id, &answer);
+
+    if (answered && answer.found && answer.row.sid == c->_sid) {
+        struct session_attributes attributes = session_attributes_get(answer.row.attributes);
+
+        c->owner = attributes.owner;
+        open_will(c, &answer.row, attributes.mountpoint);
+    }
+    ask_end(&a);
+    return answered;
+}
+
+enum status session_is_stored(struct durable *d, struct view client_id)
+{
+    struct awaited_answer a;
+    struct row_answer     answer;
+    bool                  answered = ask_for_row(&a, d, client_id, &answer);
+
+    ask_end(&a);
+    return !answered ? ST_AGAIN : answer.found && !answer.is_over ? ST_OK : ST_NOT_FOUND;
+}
+
+void session_answer_unreleased(struct far_asked *a, struct cursor *c)
+{
+    (void)c;
+    put_le(&a->answer, shard_unreleased(a->durable->shards[a->shard]), 8);
+}
+
+uint64_t session_unreleased_in(struct durable *d, uint16_t shard)
+{
+    struct awaited_answer a;
+    struct cursor         c;
+    uint64_t              count;
+
+    ask_begin(&a, shard, ASK_UNRELEASED);
+    c = ask_and_wait(&a, d);
+    count = read_le(&c, 8);
+    ask_end(&a);
+    return count;
+}
+
+/* False: no answer. A group that has gone has no backlog. */
+static bool open_group_index(struct session_copy *c, struct durable *d, uint16_t t, uint64_t fid)
+{
+    struct awaited_answer a;
+    struct cursor         state;
+    uint64_t              token;
+    bool                  is_empty, answered;
+
+    ask_begin(&a, t, ASK_ROWS);
+    a.question.kind = FAR_GROUP_STATE;
+    buffer_clear(&a.question.bytes);
+    put_le(&a.question.bytes, fid, 8);
+    state = ask_and_wait(&a, d);
+    answered = a.question.status == ST_OK;
+    if (group_place_read_head(&state, &token, &is_empty)) {
+        uint64_t base = read_le(&state, 8);
+
+        add_cursor(c, (struct copied_cursor){ .fid = fid,
+                                              .base = base,
+                                              .shard = t,
+                                              .done = bitmap_of(read_bytes(&state, GROUP_AHEAD / 8), GROUP_AHEAD / 8),
+                                              .done_bits = GROUP_AHEAD,
+                                              .options = { .qos = 2, .retain_as_published = true } });
+    }
+    ask_end(&a);
+    return answered;
+}
+
+struct session_copy *session_copy_of_group(const struct copied_subscription *member, struct durable *d)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+    struct cursor        places = cursor_of(buffer_view(&member->_group));
+
+    c->client_id = copy(member->filter);
+    while (cursor_left(&places) > 0) {
+        uint16_t t = (uint16_t)read_le(&places, 2);
+
+        if (!open_group_index(c, d, t, read_le(&places, 8))) {
+            session_copy_free(c);
+            return NULL;
+        }
+    }
+    return c;
 }
 
 /* A portion of its rows. False: it is damaged, or the node stops. */
@@ -366,7 +580,7 @@ bool session_copy_open(struct session_copy *c, struct durable *d)
         good = open_rows(c, d, &rows, &item);
         ask_end(&a);
     } while (good && item.kind == SESSION_GOES_ON);
-    return good && !c->_lacks_some;
+    return good && !c->_lacks_some && open_row(c, d);
 }
 
 /* ---- what it is owed ---- */
@@ -389,11 +603,22 @@ static void on_read(struct feed_read *r, struct worker *w)
     free(a);
 }
 
+static uint16_t packet_id_of(const struct session_copy *c, const struct copied_cursor *from, uint64_t n)
+{
+    for (size_t i = 0; n - from->base <= LOOK_AHEAD * 2 && i < c->_window_count; i++) {
+        const struct copied_window *w = &c->_windows[i];
+
+        if (w->n == n && w->cursor.fid == from->fid && w->cursor.t == from->shard && w->cursor.hash == from->hash)
+            return w->packet_id;
+    }
+    return 0;
+}
+
 /* Takes over the reference. */
 static void take(struct session_copy *c, const struct copied_cursor *from, uint64_t n, struct message *m)
 {
     uint64_t i = n - from->base - 1;
-    bool     is_done = i < CURSOR_BITMAP_MAX * 8 && (from->done[i / 8] & 1u << (i % 8));
+    bool     is_done = i < from->done_bits && (from->done[i / 8] & 1u << (i % 8));
 
     if (!is_done && durable_is_import(message_topic(m)))
         m = durable_import_unwrap(m);
@@ -403,7 +628,7 @@ static void take(struct session_copy *c, const struct copied_cursor *from, uint6
     }
     add_message(c, (struct copied_message){ m, m->qos < from->options.qos ? m->qos : from->options.qos,
                                             from->options.retain_as_published && (m->flags & MESSAGE_RETAIN),
-                                            from->options.id });
+                                            from->options.id, packet_id_of(c, from, n) });
 }
 
 /* What was read behind `from`; how far it is by then. */
@@ -455,6 +680,7 @@ enum status session_copy_read(struct session_copy *c, struct durable *d)
         }
         if (st != ST_NOT_FOUND)
             return st == ST_BUSY ? ST_AGAIN : st;
+        free(from->done);
         c->_cursor_count--;
     }
     return ST_NOT_FOUND;
@@ -475,11 +701,23 @@ void session_copy_free(struct session_copy *c)
 {
     if (!c)
         return;
-    for (size_t i = 0; i < c->subscription_count; i++)
+    for (size_t i = 0; i < c->subscription_count; i++) {
         free((char *)(uintptr_t)c->subscriptions[i].filter.p);
+        buffer_fini(&c->subscriptions[i]._group);
+    }
+    for (size_t i = 0; i < c->_cursor_count; i++)
+        free(c->_cursors[i].done);
+    buffer_fini(&c->released);
+    message_unref(c->will);
+    free(c->_windows);
     session_copy_free_messages(c);
     free(c->subscriptions);
     free(c->_cursors);
     free((char *)(uintptr_t)c->client_id.p);
     free(c);
+}
+
+bool session_copy_can_import_groups(const struct broker *b)
+{
+    return node_state_all_know(b->state, LINK_FEATURE_COPIES);
 }

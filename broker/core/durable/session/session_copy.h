@@ -13,14 +13,17 @@
  * Ownership  whoever holds it; it keeps references of messages and nothing of the session.
  * Threads    as said; reading its fields: its holder.
  */
+#include "broker/lib/base/buffer.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/core/session/session.h"
 
+struct broker;
 struct durable;
 
 struct copied_subscription {
     struct view        filter;      /* whole: "$share/g/a/b", "$exclusive/a"; with the mountpoint; owned */
     struct sub_options options;
+    struct buffer      _group;      /* of a shared group in the log: t2 fid8 for each of its indexes */
 };
 
 struct copied_message {
@@ -28,9 +31,11 @@ struct copied_message {
     uint8_t         qos;            /* as it would have been sent */
     bool            retain;
     uint32_t        subscription_id;
+    uint16_t        packet_id;      /* it is in flight under this one; else 0 */
 };
 
 struct copied_cursor;
+struct copied_window;
 
 struct session_copy {
     struct session_copy        *next;         /* of a list, its holder's */
@@ -42,6 +47,14 @@ struct session_copy {
     size_t                      subscription_count;
     struct copied_message      *messages;     /* freed by the holder between two reads */
     size_t                      message_count;
+    uint64_t                    owner;        /* session_owner.h */
+    struct buffer               released;     /* packet identifiers, two bytes each, that wait for PUBCOMP */
+    struct message             *will;         /* one that waits for its delay, with the mountpoint; or NULL */
+    uint32_t                    will_delay_s; /* what is left of that */
+    bool                        has_live_will;    /* its client is connected with a will, which is not copied */
+    uint32_t                    unreleased;   /* not durable: QoS 2 publishes that wait for PUBREL; not copied */
+    struct copied_window       *_windows;
+    size_t                      _window_count;
     uint64_t                    _sid;
     uint16_t                    _shard;
     struct copied_cursor       *_cursors;
@@ -52,16 +65,30 @@ struct session_copy {
 /* Of a session that is not durable. Thread: its worker. */
 struct session_copy *session_copy_new(struct session *s);
 
-/* The next three: any thread that may wait; not a worker, nor the state thread. */
+/* The following: any thread that may wait; not a worker, nor the state thread. */
 
 /* Names, expiry and no more, of some in one client shard. `place` says from where on: empty for the first, and then as it was left.
  * ST_NOT_FOUND: these were the last. ST_CLOSED: there was no answer in time, or the node stops. */
 MUST_USE enum status session_copies_stored(struct durable *d, uint16_t shard, struct buffer *place,
                                            struct session_copy **out);
-/* Adds subscriptions. False: the same. */
+/* Adds subscriptions, owner and will. False: the same. */
 MUST_USE bool session_copy_open(struct session_copy *c, struct durable *d);
 /* Adds messages from the log. ST_NOT_FOUND: there are no more. ST_AGAIN: neither this node nor another could read them in time. */
 MUST_USE enum status session_copy_read(struct session_copy *c, struct durable *d);
 
+/* The backlog of a shared group belongs to no member. Returns a copy that session_copy_read() reads it from; NULL: there was
+ * no answer in time. `member` is a subscription for which session_copy_has_group() holds. */
+struct session_copy *session_copy_of_group(const struct copied_subscription *member, struct durable *d);
+static inline bool session_copy_has_group(const struct copied_subscription *s)
+{
+    return buffer_len(&s->_group) > 0;
+}
+/* ST_OK: the log has a session of this client. ST_NOT_FOUND: it has none. ST_AGAIN: no answer in time. */
+MUST_USE enum status session_is_stored(struct durable *d, struct view client_id);
+/* QoS 2 publishes of durable sessions that wait for their PUBREL in a topic shard; 0 without an answer. */
+uint64_t session_unreleased_in(struct durable *d, uint16_t shard);
+
+/* Whether every node can store a message for shared groups alone. */
+bool session_copy_can_import_groups(const struct broker *b);
 void session_copy_free_messages(struct session_copy *c);
 void session_copy_free(struct session_copy *c);    /* this one, not the list */

@@ -20,7 +20,7 @@ struct session_row;
 
 /* The first byte of a question. On the wire: never give one a second meaning. */
 enum session_ask {
-    ASK_IS_THERE = 1,    /* durable_claim.c: a session of that name, and its will if it is to end */
+    ASK_IS_THERE = 1,    /* row_query.h: the row of a client identifier */
     ASK_ROWS = 2,        /* durable_load.c: a portion of its rows */
     ASK_ASSIGNED = 3,    /* window_messages.c: are these messages of groups its own? */
     ASK_OWNERS = 4,      /* durable_nodes.c: which of these are another node's by now? */
@@ -32,6 +32,9 @@ enum session_ask {
     ASK_DELAYED = 10,    /* delayed_list.c */
     ASK_COPIES = 11,     /* session_copy.c: all there are, by name */
     ASK_READERS = 12,    /* durable_audit.c: does anybody read these filters? */
+    ASK_ASSIGNED_AS = 13,    /* window_messages.c: as ASK_ASSIGNED, and under these packet identifiers? */
+    ASK_VOLUME = 14,     /* durable_limits.c: is the node's volume below its reserve? */
+    ASK_UNRELEASED = 15, /* session_copy.c: how many receipts has the topic shard? */
     SESSION_ASKS,
 };
 
@@ -48,7 +51,8 @@ static inline struct view far_answered(const struct far_question *q)
 typedef void session_answer_fn(struct far_asked *a, struct cursor *c);
 session_answer_fn session_answer_is_there, session_answer_rows, session_answer_assigned, session_answer_owners,
     session_answer_found, session_answer_owner, session_answer_window, session_answer_counts, session_answer_delayed,
-    session_answer_copies, session_answer_readers;
+    session_answer_copies, session_answer_readers, session_answer_assigned_as, session_answer_volume,
+    session_answer_unreleased;
 /* Answers by itself, when it has gone through the rows. */
 void session_answer_list(struct far_asked *a, struct cursor *c);
 /* shard_far.c's, for FAR_SESSION. */
@@ -60,3 +64,5 @@ void session_far_listen(struct durable *d);
 void session_far_peer(struct durable *d);
 /* `before` is the row of another node's session, which has been taken since. Told by who leads its shard. Thread: state. */
 void session_far_taken(struct durable *d, struct view client_id, const struct session_row *before);
+/* Asks the node that has the client of `row` connected to close that connection: takeover_release(). Thread: any. */
+void session_far_release(struct durable *d, struct view client_id, const struct session_row *row);

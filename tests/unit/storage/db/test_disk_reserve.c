@@ -98,6 +98,24 @@ static void test_the_reserve_may_change_and_may_be_none(void **state)
     assert_true(low_with(&r, GIB_MIB - 1));
 }
 
+static void test_the_default_is_a_quarter_of_a_small_volume(void **state)
+{
+    struct disk_reserve r = watched(1);
+
+    (void)state;
+    assert_false(low_with(&r, 256));
+    assert_true(low_with(&r, 255));
+}
+
+static void test_it_asks_more_often_near_the_reserve(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    volume.space.free_bytes = (GIB_MIB + 50ull) * MIB;
+    assert_int_equal(disk_reserve_poll(&r, 5000), 5100);
+}
+
 static void test_it_asks_once_a_second(void **state)
 {
     struct disk_reserve r = watched(10);
@@ -141,6 +159,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         CASE(test_the_larger_of_both_limits_counts),           CASE(test_it_recovers_by_itself_with_a_margin),
         CASE(test_the_reserve_may_change_and_may_be_none),     CASE(test_it_asks_once_a_second),
+        CASE(test_the_default_is_a_quarter_of_a_small_volume), CASE(test_it_asks_more_often_near_the_reserve),
         CASE(test_a_volume_that_cannot_be_asked_is_as_before), CASE(test_a_real_volume_answers),
     };
 

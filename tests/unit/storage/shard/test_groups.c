@@ -131,15 +131,15 @@ static void test_a_message_is_assigned_once(void **state)
     assert_false(assign(b, fid, 2, 88, 0));
     assert_true(state_has(b, fid, 2));
     assert_true(assign(b, fid, 2, 88, 77));    /* 77 ended before it got it */
-    assert_true(shard_is_assigned(b->shard, fid, 2, 88));
-    assert_false(shard_is_assigned(b->shard, fid, 2, 77));
-    assert_false(shard_is_assigned(b->shard, fid, 3, 88));
+    assert_true(shard_is_assigned(b->shard, fid, 2, 88, 0));
+    assert_false(shard_is_assigned(b->shard, fid, 2, 77, 0));
+    assert_false(shard_is_assigned(b->shard, fid, 3, 88, 0));
 
     done(b, fid, 1, 2, true);
     assert_int_equal(floor_of(b, fid), 2);
     assert_false(assign(b, fid, 2, 99, 0));    /* done with */
     assert_false(assign(b, fid, 9, 99, 0));    /* not there yet */
-    assert_true(shard_is_assigned(b->shard, 12345, 2, 1));
+    assert_true(shard_is_assigned(b->shard, 12345, 2, 1, 0));
 
     gassign_put(&b->command, &(struct gassign){ .fid = fid, .n = 3, .sid = 77, .stays = true });    /* as one that is too big for a window */
     bench_apply(b);
@@ -176,6 +176,39 @@ static void test_a_member_gets_a_message_once(void **state)
     assert_true(assign_as(b, fid, 1, 947, 77));    /* it never got it */
     assert_false(assign_as(b, fid, 1, 546, 0));
     assert_true(assign(b, fid, 1, 77, 0));         /* an older node does not say */
+    bench_free(b);
+}
+
+/* The window row of a refused second attempt is removed lazily, and the session's next node may still find it. */
+static void test_a_message_is_assigned_under_one_identifier(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    uint64_t      fid = new_group(b), number = 0;
+    (void)state;
+
+    publish_from(b, &number, 1);
+    assert_true(assign_as(b, fid, 1, 1208, 0));
+    assert_false(assign_as(b, fid, 1, 1234, 0));
+    assert_true(shard_is_assigned(b->shard, fid, 1, 77, 1208));
+    assert_false(shard_is_assigned(b->shard, fid, 1, 77, 1234));
+    bench_free(b);
+}
+
+static void test_an_imported_message_of_a_group_reaches_nobody_else(void **state)
+{
+    struct bench   *b = bench_new(NULL, NULL);
+    uint64_t        fid = new_group(b), plain = add_interest(b, "a", 1, NULL);
+    uint64_t        hash = stable_hash(VIEW(GROUP));
+    char            name[8];
+    struct pub_item item = { .flags = PUB_GROUPS | PUB_ONLY_GROUPS, .groups = { name, 8 } };
+    (void)state;
+
+    for (unsigned i = 0; i < 8; i++)
+        name[i] = (char)(hash >> 8 * i);
+    item.message = text_message("a", "x");
+    assert_int_equal(publish_item(b, (struct producer){ 1, 1, 0 }, 1, &item), PUB_STORED);
+    assert_string_equal(list_filter(b, fid), "1:x");
+    assert_string_equal(list_filter(b, plain), "");
     bench_free(b);
 }
 
@@ -379,6 +412,8 @@ int main(void)
         cmocka_unit_test(test_a_member_that_is_away_keeps_nothing),
         cmocka_unit_test(test_a_new_group_begins_with_what_comes),
         cmocka_unit_test(test_a_member_gets_a_message_once),
+        cmocka_unit_test(test_a_message_is_assigned_under_one_identifier),
+        cmocka_unit_test(test_an_imported_message_of_a_group_reaches_nobody_else),
         cmocka_unit_test(test_a_message_is_assigned_once),
         cmocka_unit_test(test_a_session_that_has_ended_is_given_nothing),
         cmocka_unit_test(test_a_group_that_was_served_from_memory_does_not_get_it_again),

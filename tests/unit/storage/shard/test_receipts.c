@@ -135,6 +135,22 @@ static void test_rdrop_forgets_a_session(void **state)
     bench_free(b);
 }
 
+/* A node that was cut off publishes the will after the others have done so and ended the session. */
+static void test_the_receipt_of_a_will_outlives_its_session(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    (void)state;
+
+    (void)add_interest(b, "a", 1, NULL);
+    assert_int_equal(take(b, node_b, 1, 2, 7, "one"), PUB_STORED);
+    assert_int_equal(take(b, node_b, 2, 2, 0, "will"), PUB_STORED);
+    rdrop_but_will_put(&b->command, sid);
+    bench_apply(b);
+    release(b, 2, 7, ST_OK, 0);
+    assert_int_equal(take(b, node_a, 1, 2, 0, "will"), PUB_DUPLICATE);
+    bench_free(b);
+}
+
 static void tick(struct bench *b, uint64_t minutes)
 {
     b->time_ms += minutes * 60 * 1000;
@@ -175,6 +191,7 @@ int main(void)
         cmocka_unit_test(q2in_transient_match_receipt_kept_b),
         cmocka_unit_test(test_many_identifiers_are_kept_apart),
         cmocka_unit_test(test_rdrop_forgets_a_session),
+        cmocka_unit_test(test_the_receipt_of_a_will_outlives_its_session),
         cmocka_unit_test(test_an_empty_row_goes_when_an_hour_has_passed),
     };
 

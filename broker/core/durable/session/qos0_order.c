@@ -1,0 +1,197 @@
+/* qos0_order.c - see qos0_order.h. */
+#include "broker/core/durable/session/qos0_order.h"
+
+#include <stdlib.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+
+enum { TOPICS = 128, QUEUE_MAX = 4096, BARRIER_COMMITS = 3 };
+
+enum live_state { LIVE_READY, LIVE_NEEDS_BARRIER, LIVE_IN_BARRIER, LIVE_AWAITS_CURSORS };
+
+struct live_message {
+    struct node     link;
+    struct delivery delivery;
+    enum live_state state;
+    uint16_t        shard;
+};
+
+struct qos0_order {
+    uint32_t    stored_topics[TOPICS];    /* direct-mapped by topic hash; 0: free */
+    struct list queue;                    /* struct live_message, oldest first */
+    unsigned    count;
+};
+
+struct barrier {
+    struct durable_request  request;
+    struct durable_session *ds;
+    unsigned                commits_left;
+};
+
+static struct qos0_order *order_of(struct durable_session *ds)
+{
+    if (!ds->qos0) {
+        ds->qos0 = mem_zalloc(sizeof(*ds->qos0));
+        list_init(&ds->qos0->queue);
+    }
+    return ds->qos0;
+}
+
+static uint32_t topic_tag(const struct message *m)
+{
+    return (uint32_t)(m->topic_hash >> 32) | 1u;
+}
+
+void qos0_order_note_stored(struct session *s, const struct message *m)
+{
+    if (s->durable && s->durable->attached)
+        order_of(s->durable)->stored_topics[m->topic_hash % TOPICS] = topic_tag(m);
+}
+
+/* True once for each topic that was noted. */
+static bool take_stored_topic(struct qos0_order *o, const struct message *m)
+{
+    uint32_t *tag = &o->stored_topics[m->topic_hash % TOPICS];
+
+    if (*tag != topic_tag(m))
+        return false;
+    *tag = 0;
+    return true;
+}
+
+static void move_states(struct qos0_order *o, uint16_t shard, enum live_state from, enum live_state to)
+{
+    LIST_FOREACH(n, &o->queue) {
+        struct live_message *live = NODE_OWNER(n, struct live_message, link);
+
+        if (live->shard == shard && live->state == from)
+            live->state = to;
+    }
+}
+
+/* ---- the barrier ---- */
+
+static void end_barrier(struct durable_session *ds, uint16_t shard)
+{
+    ds->qos0_barrier = false;
+    if (!ds->qos0)
+        return;
+    LIST_FOREACH(n, &ds->ready) {
+        struct durable_cursor *c = NODE_OWNER(n, struct durable_cursor, ready);
+
+        if (c->shard == shard)
+            c->qos0_until = c->head;
+    }
+    move_states(ds->qos0, shard, LIVE_IN_BARRIER, LIVE_AWAITS_CURSORS);
+    qos0_order_pump(ds);
+}
+
+static void on_barrier_commit(struct durable_request *request, struct worker *w)
+{
+    struct barrier         *b = CONTAINER_OF(request, struct barrier, request);
+    struct durable_session *ds = b->ds;
+
+    if (request->proposal.status == ST_OK && ds->qos0 && --b->commits_left > 0) {
+        durable_propose(w, request);
+        return;
+    }
+    end_barrier(ds, request->proposal.group);
+    durable_request_fini(request);
+    free(b);
+    durable_pending_done(ds);
+}
+
+static void begin_barrier(struct durable_session *ds, uint16_t shard)
+{
+    struct barrier *b = mem_zalloc(sizeof(*b));
+
+    move_states(ds->qos0, shard, LIVE_NEEDS_BARRIER, LIVE_IN_BARRIER);
+    b->ds = ds;
+    b->commits_left = BARRIER_COMMITS;
+    ds->qos0_barrier = true;
+    ds->pending++;
+    durable_request_init(&b->request, shard, on_barrier_commit);
+    clock_put(durable_command(&b->request));
+    durable_propose(ds->worker, &b->request);
+}
+
+/* ---- the queue ---- */
+
+static bool cursors_are_behind(const struct durable_session *ds, uint16_t shard)
+{
+    LIST_FOREACH(n, &ds->ready) {
+        const struct durable_cursor *c = NODE_OWNER(n, struct durable_cursor, ready);
+
+        if (c->shard == shard && c->next <= c->qos0_until)
+            return true;
+    }
+    return false;
+}
+
+static bool must_wait(const struct durable_session *ds, const struct live_message *live)
+{
+    if (live->state == LIVE_READY || ds->qos0->count > QUEUE_MAX ||
+        durable_certainty(ds->worker, live->shard) != CERTAIN)
+        return false;
+    return live->state != LIVE_AWAITS_CURSORS || cursors_are_behind(ds, live->shard);
+}
+
+void qos0_order_pump(struct durable_session *ds)
+{
+    struct qos0_order *o = ds->qos0;
+
+    while (o && o->count > 0) {
+        struct live_message *live = NODE_OWNER(list_first(&o->queue), struct live_message, link);
+
+        if (must_wait(ds, live)) {
+            if (live->state == LIVE_NEEDS_BARRIER && !ds->qos0_barrier)
+                begin_barrier(ds, live->shard);
+            return;
+        }
+        list_remove(&live->link);
+        o->count--;
+        session_deliver(ds->session, live->delivery);
+        free(live);
+    }
+}
+
+bool qos0_order_defers(struct session *s, const struct delivery *d)
+{
+    struct durable_session *ds = s->durable;
+    struct live_message    *live;
+    bool                    follows_stored;
+
+    if (!ds || !ds->attached || LIKELY(!ds->qos0 && ds->catching_up == 0))
+        return false;
+    follows_stored = take_stored_topic(order_of(ds), d->message) || ds->catching_up > 0;
+    if (!follows_stored && ds->qos0->count == 0)
+        return false;
+    live = mem_zalloc(sizeof(*live));
+    live->delivery = *d;
+    live->state = follows_stored ? LIVE_NEEDS_BARRIER : LIVE_READY;
+    live->shard = placement_topic(&s->worker->broker->durable->placement, message_topic(d->message));
+    list_push_back(&ds->qos0->queue, &live->link);
+    ds->qos0->count++;
+    qos0_order_pump(ds);
+    return true;
+}
+
+void qos0_order_clear(struct durable_session *ds)
+{
+    struct node *n;
+
+    while (ds->qos0 && (n = list_pop_front(&ds->qos0->queue)) != NULL) {
+        struct live_message *live = NODE_OWNER(n, struct live_message, link);
+
+        metric_inc(METRIC_DELIVERY_DROPPED);
+        metric_inc(METRIC_DELIVERY_DROPPED_QOS0_MSG);
+        message_unref(live->delivery.message);
+        free(live);
+    }
+    free(ds->qos0);
+    ds->qos0 = NULL;
+}

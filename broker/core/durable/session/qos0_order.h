@@ -1,0 +1,22 @@
+#pragma once
+/*
+ * qos0_order.h - keeps the QoS 0 messages of one publisher and topic in order for a durable session [MQTT-4.6.0-5].
+ *
+ * QoS 0 reaches a durable session through the log while a reader of its filter is away or still has a backlog
+ * (durable_cursor.catching_up), and from memory otherwise. Memory is faster, so at the change a live message could pass a
+ * stored one. The session remembers the topics of recent stored messages, and a live message on such a topic waits:
+ *
+ *   live message ──► queue ──► barrier: three commits in the topic's shard ──► cursors have sent up to there ──► sent
+ *
+ * The commits outlast the publisher's batch that was under way, the batch behind it, and the push of that one.
+ * A full queue, and a node without a lease, send at once: a message out of order is better than none.
+ *
+ * Ownership  the durable session's; allocated at the first stored QoS 0 message, freed when the client leaves.
+ * Threads    the session's worker.
+ */
+#include "broker/core/durable/session/durable_session.h"    /* declares what the router calls */
+
+/* Sends the messages that need not wait any longer. */
+void qos0_order_pump(struct durable_session *ds);
+/* The client has left: waiting messages are dropped and counted. */
+void qos0_order_clear(struct durable_session *ds);

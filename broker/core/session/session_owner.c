@@ -1,0 +1,63 @@
+/* session_owner.c - see session_owner.h. */
+#include "broker/core/session/session_owner.h"
+
+#include <stdlib.h>
+
+#include "auth/client_info.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/transport/tls_cert.h"
+#include "broker/lib/base/little_endian.h"
+#include "conf/conf.h"
+
+enum owner_kind { BY_USERNAME = 0, BY_CERTIFICATE = 1, KIND_BIT = 1, NEVER_ZERO = 2 };
+
+static uint64_t digest_of(struct view name, enum owner_kind kind)
+{
+    char hex[65];
+
+    if (name.len == 0)
+        return 0;
+    if (!tls_der_fingerprint(name, TLS_DIGEST_SHA256, hex))
+        abort();    /* only without memory */
+    hex[16] = '\0';
+    return (strtoull(hex, NULL, 16) & ~(uint64_t)KIND_BIT) | NEVER_ZERO | (uint64_t)kind;
+}
+
+/* A proxy may pass on the common name alone, and a certificate may have alternative names instead of a subject. */
+static struct view certificate_name(const struct client_tls *tls)
+{
+    if (!tls)
+        return VIEW_NONE;
+    if (tls->subject.len)
+        return tls->subject;
+    if (tls->common_name.len || !tls->san)
+        return tls->common_name;
+    return tls->san->uri.len ? tls->san->uri : tls->san->dns.len ? tls->san->dns : tls->san->email;
+}
+
+struct session_identity session_identity_of(const struct connection *c)
+{
+    enum conf_session_owner rule = c->zone->mqtt.session_owner;
+    struct session_identity who = { .checked = true };
+
+    if (UNLIKELY(listener_is_inside(c->listener))) {    /* an import, which passes the owner as the password */
+        struct cursor password = cursor_of(connect_packet(c)->password);
+
+        return (struct session_identity){ .owner = read_le(&password, 8) };
+    }
+    if (rule == CONF_OWNER_ANY)
+        return (struct session_identity){ 0 };
+    who.certificate = digest_of(certificate_name(c->client->tls), BY_CERTIFICATE);
+    who.username = digest_of(c->client->username, BY_USERNAME);
+    who.owner = rule == CONF_OWNER_CERTIFICATE ? who.certificate : who.username;
+    return who;
+}
+
+bool session_owner_admits(uint64_t owner, const struct session_identity *who)
+{
+    if (owner == 0 || !who->checked)
+        return true;
+    return owner == ((owner & KIND_BIT) == BY_CERTIFICATE ? who->certificate : who->username);
+}

@@ -1,0 +1,25 @@
+#pragma once
+/*
+ * session_owner.h - who may resume or take over a session (mqtt.session_owner).
+ *
+ * An owner is a 64-bit digest of a certificate subject or of a user name; its lowest bit says which. 0 is no owner. The
+ * digest is stored with a durable session, so its definition must not change. An owner is compared with the same kind
+ * of identity of the connecting client, whatever kind the client's own zone records. Only `any` skips the check.
+ *
+ * Threads    session_identity_of(): the connection's worker. The rest: any.
+ */
+#include "broker/lib/base/base.h"
+
+struct connection;
+
+/* What a connecting client is known by. */
+struct session_identity {
+    uint64_t certificate;    /* 0: it showed none */
+    uint64_t username;       /* 0: it has none */
+    uint64_t owner;          /* of its session from now on */
+    bool     checked;        /* false: it may take any session */
+};
+
+/* While the connection has its CONNECT packet, after authentication. */
+struct session_identity session_identity_of(const struct connection *c);
+MUST_USE bool session_owner_admits(uint64_t owner, const struct session_identity *who);

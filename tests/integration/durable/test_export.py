@@ -1,0 +1,48 @@
+"""`ctl data export` and `import`: an archive carries pending work, and counts what it cannot carry."""
+from support.mqtt.durable_steps import KEPT, come, send, subscribed
+from support.mqtt.mqtt_raw import Client
+from support.nodes.broker import Broker
+from support.nodes.copies import check_pending_work, leave_pending_work, messages_until_marker
+from support.nodes.ctl import ok
+
+CONF = "node.workers = 2\nmqtt.session_owner = username\n"
+LARGE = bytes(range(256)) * 3000
+
+
+def test_an_archive_carries_groups_delayed_messages_wills_and_packet_identifiers(tmp_path):
+    archive = str(tmp_path / "archive")
+    with Broker(CONF) as b:
+        packet_ids = leave_pending_work(b, b.barrier)
+        said = ok(b, "data", "export", archive)
+    assert "messages of shared groups: 10, delayed messages: 1, pending wills: 1" in said and "Not included" not in said
+    with Broker(CONF + "durable.shards = 3") as b:
+        assert "messages of shared groups: 10, delayed messages: 1, pending wills: 1" in ok(b, "data", "import", archive)
+        assert "messages of shared groups: 0, delayed messages: 0, pending wills: 0" in ok(b, "data", "import", archive)
+        b.kill9()
+        b.start()
+        check_pending_work(b, packet_ids)
+
+
+def test_an_archive_carries_owners_qos_0_and_large_payloads_and_counts_the_rest(tmp_path):
+    archive = str(tmp_path / "archive")
+    with Broker(CONF) as b:
+        come(b, "owned", username="anna").disconnect()
+        subscribed(b, "reader", "t", 1)
+        b.barrier()
+        with come(b, "connected", will={"topic": "w", "qos": 1}) as c:
+            c.publish("t", b"at 0", 0)
+            c.publish("$delayed/60/t", LARGE, 1)
+            c.publish("nobody", b"unreleased", 2, finish=False)
+            b.barrier()
+            exported = ok(b, "data", "export", archive)
+    with Broker(CONF) as b:
+        for said in (exported, ok(b, "data", "import", archive)):
+            assert "Not included: 1 wills of connected clients" in said and "Not included: 1 receipts of QoS 2" in said
+        for username, code in (("bert", 0x87), ("anna", 0)):
+            with Client(b.port()) as c:
+                assert c.connect("owned", clean=False, properties=KEPT, username=username).code == code
+        b.advance_clock(61)
+        b.barrier()
+        send(b, "t", [b"marker"])
+        with come(b, "reader", present=True) as c:
+            assert messages_until_marker(c) == [b"at 0", LARGE]

@@ -1,0 +1,62 @@
+"""Three nodes go from the last release ($MAINSPRING_PREVIOUS) to this build one at a time, and serve throughout."""
+import os
+from pathlib import Path
+
+from support.mqtt.availability import check_will_comes_first
+from support.mqtt.durable_steps import come, numbered, send, subscribed
+from support.nodes.api import Api
+from support.nodes.cluster import Cluster
+from support.nodes.copies import messages_until_marker
+from support.waiting import eventually
+
+
+class Plant:
+    """Numbered QoS 2 messages, which every reader must get once and in order."""
+
+    def __init__(self, node):
+        self.count = self.read = 0
+        subscribed(node, "roamer", "plant/#", 2)
+        subscribed(node, "sleeper", "plant/#", 2)
+        subscribed(node, "member", "$share/g/plant/#", 2)
+
+    def publish(self, nodes):
+        for node in nodes:
+            send(node, "plant/a", numbered(5, self.count), 2, retain=True)
+            self.count += 5
+
+    def roam(self, node):
+        with come(node, "roamer", present=True) as c:
+            assert [c.message().payload for _ in range(self.read, self.count)] == numbered(self.count - self.read, self.read)
+            self.read = self.count
+            c.disconnect()
+
+
+def test_a_rolling_upgrade_loses_and_doubles_nothing():
+    cluster = Cluster(3, timeout_scale=1)
+    for node in cluster.nodes:
+        node.program = Path(os.environ["MAINSPRING_PREVIOUS"]).resolve()
+    with cluster as nodes:
+        assert Api(nodes[0]).login().put("/configs/mqtt", {"max_inflight": 11}).status == 200
+        plant = Plant(nodes[0])
+        for node in nodes:
+            plant.publish(nodes)
+            node.stop()
+            plant.publish([other for other in nodes if other is not node])
+            node.program = None
+            cluster.start(node)
+            for reader in nodes:    # old and new nodes hand the session to each other
+                plant.publish([node])
+                plant.roam(reader)
+
+        for node in nodes:
+            eventually(lambda: "cluster_feature_level level=11" in node.log_text())
+            assert Api(node).login().get("/configs/mqtt").json["max_inflight"] == 11
+        send(nodes[0], "plant/a", [b"marker"], 2)
+        with come(nodes[1], "sleeper", present=True) as c:
+            assert messages_until_marker(c) == numbered(plant.count)
+        with come(nodes[2], "member", present=True) as c:
+            assert messages_until_marker(c) == numbered(plant.count)
+        with come(nodes[2], "late", clean=True, properties=()) as c:
+            c.subscribe("plant/a")
+            assert c.message().payload == b"%d" % (plant.count - 1)
+        check_will_comes_first(nodes, 1, 0, retain=True, durable=False, rounds=4)
