@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-enum { BODY_SHOWN = 160 };
+enum { START_SHOWN = 80, END_SHOWN = 100 };    /* bytes of a long answer; InfluxDB gives the cause behind the whole line */
 
 enum delivery_outcome http_status_outcome(unsigned status)
 {
@@ -21,19 +21,27 @@ enum delivery_outcome http_status_outcome(unsigned status)
     return DELIVERY_DOUBTED;
 }
 
+/* The start of the character that `at` lies in. */
+static size_t character_start(struct view text, size_t at)
+{
+    for (unsigned steps = 0; steps < 3 && at > 0 && ((uint8_t)text.p[at] & 0xc0) == 0x80; steps++)
+        at--;
+    return at;
+}
+
 void http_describe_answer(const struct http_request *r, char *text, size_t size)
 {
     struct view body = buffer_view(&r->answer);
-    size_t      shown = min_size(body.len, BODY_SHOWN);
 
-    while (shown > 0 && shown < body.len && ((uint8_t)body.p[shown] & 0xc0) == 0x80)    /* cut between characters */
-        shown--;
     if (r->st != ST_OK)
         (void)snprintf(text, size, "%s", r->error);
     else if (r->location[0])
         (void)snprintf(text, size, "HTTP %u redirects to %s", r->code, r->location);
+    else if (body.len <= START_SHOWN + END_SHOWN)
+        (void)snprintf(text, size, "HTTP %u %.*s", r->code, VIEW_ARG(body));
     else
-        (void)snprintf(text, size, "HTTP %u %.*s", r->code, (int)shown, body.p);
+        (void)snprintf(text, size, "HTTP %u %.*s ... %.*s", r->code, (int)character_start(body, START_SHOWN), body.p,
+                       VIEW_ARG(view_skip(body, character_start(body, body.len - END_SHOWN))));
 }
 
 enum request_result http_batch_result(struct batch *d, const struct http_request *r)

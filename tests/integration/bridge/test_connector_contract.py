@@ -40,6 +40,7 @@ def steady(targets):
         t = targets[label]
         conf += t.action(f"single_{label}", "inflight_window = 1") + t.action(f"batch_{label}", one_batch(len(values)))
         conf += t.action(f"large_{label}", one_batch(len(large)) + ", inflight_window = 1000")
+        conf += t.action(f"number_{label}", value="payload.iccid")
         conf += t.action(f"key_{label}", port=t.tls_port(), ssl=ssl) if t.has_tls else ""
         conf += t.action(f"poison_{label}") + t.action(f"alone_{label}") if t.poison else ""
     with DataPath(conf) as b:
@@ -51,7 +52,8 @@ def steady(targets):
                 b.publish("odd", *records(name, [b"third"], 5))
         for label in TARGETS:
             b.publish("device", *records(f"single_{label}", values), *records(f"batch_{label}", values),
-                      *records(f"large_{label}", large), *records(f"key_{label}", [b"secret"]))
+                      *records(f"large_{label}", large), *records(f"key_{label}", [b"secret"]),
+                      *records(f"number_{label}", [b'{"iccid": 89410123456789012345}']))
         b.values, b.large = values, large
         yield b
 
@@ -67,6 +69,12 @@ def test_a_value_arrives_unchanged_or_is_refused_with_a_reason(targets, steady, 
     assert all(n > len(TEXTS) and reason for n, reason in refused.items()), refused
     assert_stored(targets[label], f"{scenario}_{label}", [v for n, v in enumerate(steady.values, 1) if n not in refused])
     assert bool(refused) == (label in ("influxdb", "elasticsearch"))    # the others can store any bytes
+
+
+@every_target
+def test_a_json_integer_of_20_digits_keeps_them(targets, steady, label):
+    assert steady.drained(action_id(label, "number")) == []
+    assert_stored(targets[label], f"number_{label}", [b"89410123456789012345"])
 
 
 @every_target

@@ -139,7 +139,8 @@ def test_influxdb_syntax_and_values_that_line_protocol_cannot_carry(targets):
               "n=${payload.n}i,f=${payload.f} ${payload.at}")
     good = {"m": "oven 1", "line": "a\\b, c=d", "k": "t", "n": 9007199254740993, "f": 21.1, "at": 1000}
     bad = [({"m": "#1 press"}, "begins with #"), ({"line": "line1\\"}, "backslash"), ({"line": "a\nb"}, "line break"),
-           ({"n": "many"}, "not an integer"), ({"f": 9007199254740993}, "lose digits"), ({"at": "noon"}, "the time")]
+           ({"n": "many"}, "not an integer"), ({"f": 9007199254740993}, "lose digits"),
+           ({"f": 89410123456789012345}, "lose digits"), ({"n": 89410123456789012345}, "out of range"), ({"at": "noon"}, "the time")]
     with DataPath(influx_action(influx, "lines", syntax)) as b:
         b.publish("d", *(("lines", {**good, **change}) for change, _ in bad), ("lines", good))
         found = reasons(b.drained("influxdb:lines"))

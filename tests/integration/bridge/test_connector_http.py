@@ -37,13 +37,13 @@ def test_urls_headers_and_bodies(server):
 
 
 def test_json_that_the_broker_writes_is_valid(server, tmp_path):
-    server.answer = lambda request: (400, b"x" * 159 + "\u00fc".encode() + b"\xff")
+    server.answer = lambda request: (400, b"x" * 79 + "\u00fc".encode() * 100 + b"\xff")
     conf = (http(server, "cut") + "log.console { formatter = json, level = info }\n" +
             'rule_engine.rules.shown { sql = """SELECT payload FROM "cut" """, actions = [{ function = console }] }')
     with DataPath(conf) as b:
         b.publish("d", ("cut", b"\xff\xfe\0"))
         letter, = b.drained("http:cut")
-        assert (letter["reason"], letter["record"]["payload"]) == ("HTTP 400 " + "x" * 159, "\ufffd\ufffd\0")
+        assert (letter["reason"], letter["record"]["payload"]) == ("HTTP 400 " + "x" * 79 + " ... " + "\u00fc" * 50 + "?", "\ufffd\ufffd\0")
         eventually(lambda: "action_record_refused" in b.log_text())
         lines = [json.loads(line.decode()) for line in b.log_file.read_bytes().splitlines() if line.startswith(b"{")]
         assert any("rule_console" in line["msg"] and "\ufffd\ufffd" in line["msg"] for line in lines)

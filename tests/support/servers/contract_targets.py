@@ -25,7 +25,7 @@ from support.servers.tls_front import TlsFront
 
 LIMIT = 65536    # bytes of a request, where a server has such a limit
 KEY_PASSWORD = "key secret"
-SELECT = "topic(2) AS place, int(topic(3)) AS n, payload AS v"
+SELECT = "topic(2) AS place, int(topic(3)) AS n"
 
 
 class Target:
@@ -74,9 +74,9 @@ class Target:
     def recover(self, name):
         self.gate.open()
 
-    def action(self, name, options="", port=None, ssl=""):
+    def action(self, name, options="", port=None, ssl="", value="payload"):
         connector = self.connector(name, port or self.server.port, bool(ssl)) + "\n" + ssl
-        return action(self.type, name, connector, self.prepare(name), options, SELECT)
+        return action(self.type, name, connector, self.prepare(name), options, f"{SELECT}, {value} AS v")
 
 
 class Sql(Target):
@@ -390,7 +390,7 @@ class DiskLog(Target):
         return 'template = "${v}"'
 
     def read(self, name):
-        return [json.loads(line.decode()).encode() for line in (self.folder / name / "log").read_bytes().split(b"\n")[:-1]]
+        return [str(json.loads(line.decode())).encode() for line in (self.folder / name / "log").read_bytes().split(b"\n")[:-1]]
 
     def stored_as(self, value):
         """Lines are JSON, which has no other bytes than UTF-8."""
