@@ -7,6 +7,7 @@ option(MAINSPRING_JEMALLOC "Link jemalloc in place of the C library's malloc" OF
 option(MAINSPRING_COVERAGE "Count executed lines (gcc, gcov)" OFF)
 option(MAINSPRING_LIBFUZZER "Build tests/fuzz as libFuzzer programs (clang)" OFF)
 option(MAINSPRING_TESTS "Build unit tests, fuzz replays and test clients" ON)
+option(MAINSPRING_STATIC "Build mainspring-edge, one static file; use ./dev edge" OFF)
 option(MAINSPRING_TEST_CONTROLS "Barrier, clock advance and timeout scale for tests; never in a shipped program" OFF)
 set(MAINSPRING_SANITIZE "" CACHE STRING "Sanitizers, as after -fsanitize=, e.g. address,undefined")
 
@@ -64,6 +65,9 @@ endif()
 
 # ---- libraries -----------------------------------------------------------------------------------------------------
 
+if(MAINSPRING_STATIC)
+    set(CMAKE_FIND_LIBRARY_SUFFIXES .a)
+endif()
 find_package(Threads REQUIRED)
 find_package(OpenSSL 3 REQUIRED)
 find_package(ZLIB REQUIRED)
@@ -85,6 +89,9 @@ find_library(ARGON2 argon2 REQUIRED)
 # Off: the sources are left out of the build.
 function(ms_optional name description)
     cmake_parse_arguments(arg "" "PACKAGE;LIBRARY" "SOURCES" ${ARGN})
+    if(MAINSPRING_STATIC)    # none of these libraries links statically
+        set(MAINSPRING_WITH_${name} OFF CACHE BOOL "${description}")
+    endif()
     option(MAINSPRING_WITH_${name} "${description}" ON)
     target_compile_definitions(ms_flags INTERFACE MAINSPRING_WITH_${name}=$<BOOL:${MAINSPRING_WITH_${name}}>)
     if(NOT MAINSPRING_WITH_${name})
@@ -120,6 +127,9 @@ ms_optional(JQ "The rule SQL function jq()" LIBRARY jq
 ms_optional(ARCHIVE "Import of EMQX's export archives" PACKAGE libarchive
     SOURCES broker/admin/migrate/unpack.c)
 
+ms_optional(MODBUS "The program mainspring-modbus" PACKAGE libmodbus
+    SOURCES bridge/plant/*.c)
+
 set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT ${EVENT_SSL} PkgConfig::JANSSON Threads::Threads m)
 if(MAINSPRING_JEMALLOC)
     pkg_check_modules(JEMALLOC REQUIRED IMPORTED_TARGET jemalloc)
@@ -132,7 +142,7 @@ endif()
 # ms_library(FOLDER LOG component [USES folder...] [LINK library...]) makes the library ms_<folder with _ for />.
 # It has the sources of the folder, and of each sub-folder that is not a library itself. broker/lib/base/log.h lists the
 # log components.
-set(PROGRAM_SOURCES broker/main.c conf/docgen.c loadtest/main.c)
+set(PROGRAM_SOURCES bridge/plant/modbus_main.c broker/edge/static_start.c broker/main.c conf/docgen.c loadtest/main.c)
 file(STRINGS CMakeLists.txt MS_LIBRARIES REGEX "^ms_library\\(")
 list(TRANSFORM MS_LIBRARIES REPLACE "^ms_library\\(([^ ]+) .*" "\\1")
 
@@ -202,10 +212,12 @@ ms_library(bridge/rules       LOG BRIDGE  USES bridge/queue)
 ms_library(bridge/delivery    LOG BRIDGE  USES bridge/rules)
 ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LINK ${KAFKA_LIBS} ${AMQP_LIBS})
 ms_library(bridge             LOG BRIDGE  USES bridge/connectors)
+ms_library(bridge/plant       LOG BRIDGE  USES broker/lib/client LINK ${MODBUS_LIBS})
 
 ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
 ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature bridge LINK ${ARCHIVE_LIBS} ZLIB::ZLIB)
 ms_library(broker/ctl         LOG ADMIN   USES broker/lib/client)
+ms_library(broker/edge        LOG ADMIN   USES broker/admin broker/ctl)
 ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
 
 # Each bridge/connectors/connector_TYPE.c is a connector type. connector.c gets the list of them from here, and therefore
@@ -230,7 +242,16 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/broker/main.c)
     if(MAINSPRING_JEMALLOC)    # first, and kept although nothing names it: it replaces malloc
         target_link_libraries(mainspring PRIVATE -Wl,--push-state,--no-as-needed ${JEMALLOC_LINK_LIBRARIES} -Wl,--pop-state)
     endif()
-    target_link_libraries(mainspring PRIVATE ms_broker_admin ms_broker_ctl)
+    target_link_libraries(mainspring PRIVATE ms_broker_edge ms_broker_admin ms_broker_ctl)
+endif()
+
+if(MAINSPRING_WITH_MODBUS)
+    add_executable(mainspring-modbus bridge/plant/modbus_main.c)
+    target_link_libraries(mainspring-modbus PRIVATE ms_bridge_plant)
+endif()
+
+if(MAINSPRING_STATIC)
+    include(conf/deploy/edge/static.cmake)
 endif()
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/loadtest/main.c)
@@ -251,6 +272,9 @@ include(GNUInstallDirs)
 
 if(TARGET mainspring)
     install(TARGETS mainspring RUNTIME)
+    if(TARGET mainspring-modbus)
+        install(TARGETS mainspring-modbus RUNTIME OPTIONAL)
+    endif()
     if(TARGET mainspring-bench)
         install(TARGETS mainspring-bench RUNTIME OPTIONAL)    # if it was built
     endif()

@@ -284,6 +284,8 @@ bool client_info_lookup(const struct client_info *ci, struct view name, char *bu
         *out = (struct view){ buf, client_info_peer_host(ci, buf, size) };
     else if (view_eq_str(name, "peerport") || view_eq_str(name, "port"))
         *out = (struct view){ buf, (size_t)snprintf(buf, size, "%u", ci->peer_port) };
+    else if (view_eq_str(name, "sockport"))
+        *out = (struct view){ buf, (size_t)snprintf(buf, size, "%u", ci->local_port) };
     else if (view_starts_with(name, VIEW("client_attrs.")))
         return lookup_attr(ci, view_skip(name, sizeof("client_attrs.") - 1), out);
     else

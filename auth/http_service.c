@@ -15,6 +15,7 @@
 enum { ANSWER_MAX = 1024 * 1024 };
 
 struct http_service {
+    enum conf_by_status   by_status;
     bool                  is_get;
     bool                  is_form;    /* the body, not JSON */
     char                 *origin;     /* "https://host:port" */
@@ -42,6 +43,11 @@ void http_service_close(struct http_service *s)
     free(s->origin);
     free(s->shown);
     free(s);
+}
+
+enum conf_by_status http_service_by_status(const struct http_service *s)
+{
+    return s->by_status;
 }
 
 const char *http_service_origin(const struct http_service *s)
@@ -76,6 +82,7 @@ enum status http_service_open(const struct http_service_options *o, struct conf 
     type = fields_find(&s->headers, "content-type");
     s->is_get = conf_value_is_scalar(o->method) && strcasecmp(o->method->text, "get") == 0;
     s->is_form = type && view_starts_with(template_text(type->value), VIEW("application/x-www-form-urlencoded"));
+    s->by_status = o->by_status;
     s->request_timeout_ms = (uint32_t)o->request_timeout_ms;
     s->connect_timeout_ms = (uint32_t)o->connect_timeout_ms;
     if (!split_url(s, o->url)) {

@@ -13,6 +13,7 @@
 
 /* The rows of conf/schema/backend.def that are about HTTP. */
 struct http_service_options {
+    enum conf_by_status by_status;
     const char                   *name;         /* of the client's thread */
     const char                   *url;
     const struct conf_value      *method, *headers, *body;
@@ -25,7 +26,7 @@ struct http_service_options {
     {                                                                                                        \
         .name = (name_), .url = (s)->url, .method = (s)->method, .headers = (s)->headers, .body = (s)->body, \
         .request_timeout_ms = (s)->request_timeout, .connect_timeout_ms = (s)->connect_timeout,              \
-        .pool_size = (s)->pool_size, .ssl = &(s)->ssl                                                        \
+        .pool_size = (s)->pool_size, .ssl = &(s)->ssl, .by_status = (s)->by_status                             \
     }
 
 struct http_service;
@@ -54,3 +55,5 @@ MUST_USE bool http_question_send(struct http_service *s, struct http_question *q
 
 /* The answer's body as an object, from JSON or a form; NULL: it is neither. */
 json_t *http_answer_read(struct view content_type, struct view body);
+/* Whether, and how, the status alone decides: by_status in backend.def. */
+enum conf_by_status http_service_by_status(const struct http_service *s);

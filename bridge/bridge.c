@@ -38,7 +38,9 @@ static bool on_arriving(struct worker *w, struct publish_request *r)
 {
     struct view topic = r->parts.topic;
 
-    if (LIKELY(!sinks_hold_back() && !slow_rules_are_full()) || !r->session)
+    /* A client without a session publishes over REST v4, and can be refused, too. A will cannot. */
+    if (LIKELY(!sinks_hold_back() && !slow_rules_are_full()) ||
+        (!r->session && (!r->client || (r->parts.flags & MESSAGE_WILL))))
         return true;
     if (r->mountpoint.len)
         topic = arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(r->mountpoint), VIEW_ARG(topic));

@@ -28,6 +28,7 @@
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/transport/tls_watch.h"
 #include "broker/ctl/ctl.h"
+#include "broker/edge/edge.h"
 #include "broker/feature/banned.h"
 #include "broker/feature/feature.h"
 #include "broker/feature/monitoring/trace.h"
@@ -53,6 +54,7 @@ struct options {
     size_t             override_count;
     char             **words;         /* behind the options: of `ctl` */
     int                word_count;
+    const struct conf_source *source;    /* of `mainspring edge`, in place of file and overrides; or NULL */
 };
 
 /* What a sub-command takes besides options. */
@@ -97,6 +99,8 @@ static bool parse_options(int argc, char **argv, struct options *o, enum words w
 
 static struct conf_source source_of(const struct options *o)
 {
+    if (o->source)
+        return *o->source;
     return (struct conf_source){ .file = o->file,
                                  .data_dir = o->data_dir,
                                  .environment = environ,
@@ -391,6 +395,7 @@ static int run(const struct options *o)
     features_start(b);
     bridge_start(b);
     hook_add_store_ready(shared_settings_after_restore);
+    edge_start(b);
     st = start_broker(b);
     if (st == ST_OK) {
         log_info(NULL, "started version=%s workers=%u node=%s data=%s", broker_version, b->worker_count, b->node_name,
@@ -400,7 +405,9 @@ static int run(const struct options *o)
         if (!admin)
             make_admin(b);
         admin_start(admin);
+        edge_open(admin);
         wait_for_the_end(b, &signals);
+        edge_close(admin);
         bridge_end_trials();
         stop_admin(b);
         bridge_close(b);
@@ -607,6 +614,7 @@ static int usage(FILE *to)
         (void)fprintf(to, "%s mainspring %s %s\n           %s\n", i == 0 ? "Usage:" : "      ", verbs[i].names[0],
                       verbs[i].params, verbs[i].help);
     (void)fprintf(to, "`mainspring` alone is `mainspring foreground`.\n"
+                      "`mainspring edge --help` lists the commands that run a nanomq.conf.\n"
                       "Without -c: " DEFAULT_FILE " if it is there, else built-in defaults.\n");
     return to == stdout ? 0 : 2;
 }
@@ -673,6 +681,11 @@ static int say_unknown(int count, char *const *words)
     return usage(stderr);
 }
 
+static int run_for_edge(const char *verb, const struct conf_source *source)
+{
+    return verb_find(verb)->run(&(struct options){ .source = source });
+}
+
 /* Called as emqx it knows the same sub-commands; called as emqx_ctl it is `ctl`. */
 int main(int argc, char **argv)
 {
@@ -686,6 +699,10 @@ int main(int argc, char **argv)
     if (strcmp(called, "mainspring-jq") == 0) {    /* a process of the node itself */
         free(o.overrides);
         return bridge_serve_jq();
+    }
+    if (edge_is_called(argc, argv)) {
+        free(o.overrides);
+        return edge_main(argc, argv, run_for_edge);
     }
     if (strcmp(called, "emqx_ctl") == 0) {
         verb = verb_find("ctl");

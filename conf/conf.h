@@ -63,6 +63,7 @@ struct conf_uint_map {
 };
 
 struct conf_arena;
+struct nanomq;
 
 enum conf_listener_type { CONF_TCP, CONF_SSL, CONF_WS, CONF_WSS, CONF_LISTENER_TYPES };
 const char *conf_listener_type_name(enum conf_listener_type type);
@@ -223,6 +224,7 @@ struct conf_source {
     const char *const *overrides;         /* "mqtt.max_inflight=10", laid over everything else */
     size_t             override_count;
     bool               skips_secret_files;    /* "file://" secrets stay unread: for commands that only need the data folder */
+    struct nanomq     *nanomq;            /* a nanomq.conf in place of `file` (nanomq/nanomq.h); NULL: none */
 };
 
 /* Adds to the report (initialised by the caller) and writes *out when it holds no error. ST_NOT_FOUND: no such main

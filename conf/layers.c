@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "conf/nanomq/nanomq.h"
 #include "conf/schema.h"
 
 struct variable {
@@ -232,6 +233,8 @@ struct conf_value *conf_layers_read(struct hocon *h, const struct conf_source *s
     if (add_files(h, src, cluster_file, last) != ST_OK)
         return NULL;
     root = hocon_resolve(h);
+    if (root && src->nanomq && last >= LAYER_FILE)
+        root = conf_value_merge(&h->arena, root, nanomq_read(src->nanomq, h));
     if (last >= LAYER_ENVIRONMENT) {
         put_node_name(h, src, over);
         put_variables(h, src, "EMQX_", over);

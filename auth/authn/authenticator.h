@@ -93,5 +93,6 @@ struct authn_ops {
     void (*tick)(void *state);          /* once a second, and must not wait; may be NULL */
 };
 
+extern const struct authn_ops authn_static;
 extern const struct authn_ops authn_built_in, authn_http, authn_database, authn_token, authn_cinfo, authn_scram,
     authn_scram_http;

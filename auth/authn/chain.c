@@ -42,6 +42,7 @@ static const struct {
 } kinds[] = {
     { CONF_MECHANISM_PASSWORD, CONF_BACKEND_BUILT_IN, &authn_built_in },
     { CONF_MECHANISM_PASSWORD, CONF_BACKEND_HTTP, &authn_http },
+    { CONF_MECHANISM_PASSWORD, CONF_BACKEND_STATIC, &authn_static },
     { CONF_MECHANISM_PASSWORD, CONF_BACKEND_POSTGRESQL, &authn_database },
     { CONF_MECHANISM_PASSWORD, CONF_BACKEND_MYSQL, &authn_database },
     { CONF_MECHANISM_PASSWORD, CONF_BACKEND_REDIS, &authn_database },

@@ -65,11 +65,14 @@ static enum verdict judge_body(struct auth_login *l, const json_t *answer)
 }
 
 /* 204 lets in, 200 says more in its body; EMQX passes over everything else. */
-static enum verdict judge(struct auth_login *l, unsigned status, struct view type, struct view body)
+static enum verdict judge(const struct question *q, unsigned status, struct view type, struct view body)
 {
-    json_t      *answer;
-    enum verdict v;
+    struct auth_login *l = q->login;
+    json_t            *answer;
+    enum verdict       v;
 
+    if (http_service_by_status(q->server) != CONF_BY_STATUS_OFF)
+        return status == 200 ? VERDICT_ACCEPT : login_refuse(l, REFUSED_SERVER_DENIED);
     if (status == 204)
         return VERDICT_ACCEPT;
     if (status >= 500)
@@ -130,7 +133,7 @@ static bool recall(struct question *q, enum verdict *v)
         memcpy(&status, rest.p, sizeof(status));
         rest = view_skip(rest, sizeof(status));
         type_len = view_find(rest, '\0');
-        *v = judge(q->login, status, (struct view){ rest.p, type_len }, view_skip(rest, type_len + 1));
+        *v = judge(q, status, (struct view){ rest.p, type_len }, view_skip(rest, type_len + 1));
     }
     buffer_fini(&headers);
     buffer_fini(&all);
@@ -155,7 +158,7 @@ static void answered(struct letter *letter, void *worker)
         v = login_backend_failed(l, r->st == ST_AGAIN ? REFUSED_BACKEND_TIMEOUT : REFUSED_BACKEND_FAILED);
     } else {
         remember(q);
-        v = judge(l, r->code, view_of(r->content_type), buffer_view(&r->answer));
+        v = judge(q, r->code, view_of(r->content_type), buffer_view(&r->answer));
     }
     question_free(q);
     login_resume(l, v);

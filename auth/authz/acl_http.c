@@ -59,6 +59,15 @@ static enum acl_answer judge(const struct http_request *r)
     return answer;
 }
 
+static enum acl_answer judge_by_status(const struct http_service *service, bool allowed)
+{
+    enum conf_by_status how = http_service_by_status(service);
+
+    if (how == CONF_BY_STATUS_OFF || how == (allowed ? CONF_BY_STATUS_DENY_ONLY : CONF_BY_STATUS_ALLOW_ONLY))
+        return ACL_IGNORE;
+    return allowed ? ACL_ALLOW : ACL_DENY;
+}
+
 static void answered(struct letter *letter, void *worker)
 {
     struct asked              *a = CONTAINER_OF(letter, struct asked, http.request.letter);
@@ -67,7 +76,9 @@ static void answered(struct letter *letter, void *worker)
     enum acl_answer            answer = ACL_IGNORE;
 
     (void)worker;
-    if (r->st == ST_OK)
+    if (r->st != ST_CLOSED && http_service_by_status(a->service) != CONF_BY_STATUS_OFF)
+        answer = judge_by_status(a->service, r->st == ST_OK && r->code == 200);
+    else if (r->st == ST_OK)
         answer = judge(r);
     if (r->st != ST_CLOSED && (r->st != ST_OK || r->code >= 500))    /* closed: the service has gone, too */
         log_limited(LOG_WARN, NULL, "authorization_http_failed server=%s reason=\"%s\" status=%u",
@@ -100,7 +111,7 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
                 http_service_origin(a->service));
     http_question_fini(&a->http);
     free(a);
-    return ACL_IGNORE;
+    return judge_by_status(state, false);
 }
 
 const struct acl_source_ops acl_http_source = { "http", true, open_source, close_source, ask };

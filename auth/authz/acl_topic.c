@@ -62,6 +62,8 @@ bool acl_question_placeholder(void *question, struct view name, struct buffer *o
 
     if (view_eq_str(name, "action"))
         value = a->action == AUTH_PUBLISH ? VIEW("publish") : VIEW("subscribe");
+    else if (view_eq_str(name, "access"))
+        value = a->action == AUTH_PUBLISH ? VIEW("2") : VIEW("1");
     else if (view_eq_str(name, "topic"))
         value = a->topic;
     else if (view_eq_str(name, "qos"))

@@ -1,175 +1,676 @@
-/* mqtt_link.c - see mqtt_link.h. */
+/* mqtt_link.c - see mqtt_link.h. Lock order: `shared.lock`, then a connection's lock. */
 #include "bridge/connectors/mqtt_link.h"
 
+#include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
+#include "bridge/connectors/mqtt_filters.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/server.h"
 
-enum { READ_BYTES = 64 * 1024 };
+enum {
+    READ_BYTES = 64 * 1024,
+    INBOX_MAX = 4 * 1024 * 1024,    /* the socket is not read while a link has more waiting */
+    CONTROL_IDS = 64,               /* packet IDs beyond the window, for SUBSCRIBE and UNSUBSCRIBE */
+    OPENING_POLL_MS = 10,
+};
 
-CONF_SECTION_SCHEMA(mqtt_server, MQTT_SERVER)
+struct mqtt_link {
+    struct mqtt_link       *next;
+    struct mqtt_connection *connection;
+    char                   *source;       /* its name; NULL: it receives no messages */
+    struct mqtt_filters     filters;
+    bool                    attached;     /* false: its source has not opened it yet */
+    int                     wake_fd;      /* -1: the connection is not shared */
+    uint64_t                timeout_ms;
+    struct buffer           inbox;        /* { sequence8 packet } */
+    struct buffer           current;      /* the packet that mqtt_link_read() returned last */
+    uint64_t                unsettled;    /* sequence of its oldest message that is not on disk; 0: none */
+    bool                    wants_id;
+};
 
-/* ---- packets ---- */
+struct packet_id {
+    struct mqtt_link *owner;        /* NULL: free */
+    bool              publish;      /* it counts against the window */
+    bool              releasing;    /* the next PUBCOMP answers the PUBREL that mqtt_link_take_id() sent */
+    bool              released;
+};
 
-enum status mqtt_link_write(struct mqtt_link *l, struct buffer *packets)
+/* An acknowledgement that waits until the message, and all before it, are settled [MQTT-4.6.0-2]. */
+struct owed_ack {
+    uint64_t sequence;
+    uint16_t packet_id;
+    uint8_t  type;
+};
+
+struct mqtt_connection {
+    struct mqtt_connection *next;       /* GUARDED_BY(shared.lock), as is refs */
+    unsigned                refs;
+    char                   *share_key;
+    atomic_bool             opened;     /* from now on stream and limits do not change */
+    struct stream          *stream;
+    struct mqtt_limits      limits;
+    pthread_mutex_t         lock;       /* guards the rest, and use of the stream */
+    enum status             failure;
+    char                    reason[200];
+    struct mqtt_link       *links;
+    struct buffer           in, out, owed;
+    struct packet_id       *ids;
+    uint32_t                id_count, next_id, publishes;
+    uint8_t                *received;    /* a bit for each inbound QoS 2 message that is not released */
+    uint64_t                sequence;    /* of inbound packets */
+    uint64_t                spoken_ms, heard_ms;
+    uint64_t                pinged_ms;    /* 0: no PINGREQ is unanswered */
+};
+
+static struct {
+    pthread_mutex_t         lock;
+    struct mqtt_connection *first;
+} shared = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* ---- with the connection's lock held ---- */
+
+static void wake(const struct mqtt_link *l)
 {
-    enum status st = stream_write(l->stream, buffer_view(packets), clock_monotonic_ms() + l->timeout_ms);
-
-    buffer_clear(packets);
-    l->spoken_ms = clock_monotonic_ms();
-    return st;
+    if (l->wake_fd >= 0)
+        (void)eventfd_write(l->wake_fd, 1);
 }
 
-enum status mqtt_link_read(struct mqtt_link *l, uint64_t until_ms, struct frame *f, struct view *body)
+static void wake_all(const struct mqtt_connection *c)
 {
-    buffer_consume(&l->in, l->handled);
-    l->handled = 0;
-    for (;;) {
-        enum frame_status whole = packet_frame(buffer_view(&l->in), PACKET_REMAINING_MAX, f);
-        size_t            n;
-        enum status       st;
+    for (const struct mqtt_link *l = c->links; l; l = l->next)
+        wake(l);
+}
 
-        if (whole == FRAME_OK) {
-            *body = (struct view){ buffer_view(&l->in).p + f->header_len, f->remaining };
-            l->handled = f->header_len + f->remaining;
-            return ST_OK;
-        }
-        if (whole != FRAME_PARTIAL)
-            return ST_CORRUPT;
-        st = stream_read(l->stream, buffer_reserve(&l->in, READ_BYTES), READ_BYTES, &n, until_ms);
-        if (st != ST_OK)
-            return st;
-        buffer_commit(&l->in, n);
+static enum status fail(struct mqtt_connection *c, enum status st, const char *reason)
+{
+    if (c->failure != ST_OK)
+        return c->failure;
+    c->failure = st == ST_AGAIN ? ST_IO : st;
+    (void)snprintf(c->reason, sizeof(c->reason), "%s", reason ? reason : mqtt_status_text(st));
+    if (c->stream)
+        (void)shutdown(stream_fd(c->stream), SHUT_RDWR);
+    wake_all(c);
+    return c->failure;
+}
+
+static bool is_throttled(const struct mqtt_connection *c)
+{
+    for (const struct mqtt_link *l = c->links; l; l = l->next) {
+        if (buffer_len(&l->inbox) > INBOX_MAX)
+            return true;
+    }
+    return false;
+}
+
+static void deliver(struct mqtt_link *l, struct view packet)
+{
+    if (buffer_len(&l->inbox) == 0)
+        wake(l);
+    buffer_append(&l->inbox, &l->connection->sequence, sizeof(uint64_t));
+    buffer_append_view(&l->inbox, packet);
+}
+
+static void owe_ack(struct mqtt_connection *c, uint8_t type, uint16_t packet_id)
+{
+    struct owed_ack ack = { c->sequence, packet_id, type };
+
+    buffer_append(&c->owed, &ack, sizeof(ack));
+}
+
+static void release_acks(struct mqtt_connection *c)
+{
+    uint64_t oldest = UINT64_MAX;
+
+    for (const struct mqtt_link *l = c->links; l; l = l->next)
+        oldest = l->unsettled ? min_u64(oldest, l->unsettled) : oldest;
+    while (buffer_len(&c->owed) > 0) {
+        struct owed_ack ack;
+
+        memcpy(&ack, buffer_view(&c->owed).p, sizeof(ack));
+        if (ack.sequence >= oldest)
+            break;
+        encode_ack(&c->out, ack.type, c->limits.version, ack.packet_id, 0, VIEW(""));
+        buffer_consume(&c->owed, sizeof(ack));
     }
 }
 
-const char *mqtt_link_words(enum status st)
+/* A message that no filter matches comes from an earlier subscription of the session. It goes to the first source. */
+static void deliver_message(struct mqtt_connection *c, struct view topic, struct view packet)
 {
-    return st == ST_AGAIN    ? "no answer in time"
-           : st == ST_CLOSED ? "the other broker ended the connection"
-           : st == ST_DENIED ? "the other broker refuses the subscription"
-                             : "that is not MQTT";
+    bool matched = false;
+
+    for (int pass = 0; pass < 2 && !matched; pass++) {
+        for (struct mqtt_link *l = c->links; l && !(pass == 1 && matched); l = l->next) {
+            if (!l->source || (pass == 0 && !mqtt_filters_match(&l->filters, topic)))
+                continue;
+            matched = true;
+            l->unsettled = l->unsettled ? l->unsettled : c->sequence;
+            deliver(l, packet);
+        }
+    }
 }
 
-bool mqtt_link_await(struct mqtt_link *l, enum packet_type type, struct view *body, char *error, size_t error_size)
+static bool on_publish(struct mqtt_connection *c, const struct frame *f, struct view packet)
 {
-    uint64_t     until_ms = clock_monotonic_ms() + l->timeout_ms;
-    struct frame f;
-    enum status  st;
+    struct publish m;
+    uint8_t        bit;
 
-    do {
-        st = mqtt_link_read(l, until_ms, &f, body);
-        if (st == ST_OK && f.type != type && clock_monotonic_ms() >= until_ms + BABBLE_MS)
-            st = ST_AGAIN;
-    } while (st == ST_OK && f.type != type);
-    if (st != ST_OK)
-        (void)snprintf(error, error_size, "%s", mqtt_link_words(st));
-    return st == ST_OK;
+    if (decode_publish_from_server(view_skip(packet, f->header_len), f->flags, c->limits.version, false, &m) !=
+        RC_SUCCESS)
+        return false;
+    if (m.qos > 0)
+        owe_ack(c, m.qos == 1 ? PACKET_PUBACK : PACKET_PUBREC, m.packet_id);
+    if (m.qos == 2) {
+        bit = (uint8_t)(1u << (m.packet_id & 7));
+        c->received = c->received ? c->received : mem_zalloc((UINT16_MAX + 1) / 8);
+        if (c->received[m.packet_id / 8] & bit)
+            return true;
+        c->received[m.packet_id / 8] |= bit;
+    }
+    deliver_message(c, m.topic, packet);
+    return true;
+}
+
+static void finish_exchange(struct mqtt_connection *c, struct packet_id *id, struct view packet)
+{
+    deliver(id->owner, packet);
+    c->publishes -= id->publish;
+    id->owner = NULL;
+    for (struct mqtt_link *l = c->links; l; l = l->next) {
+        if (l->wants_id)
+            wake(l);
+        l->wants_id = false;
+    }
+}
+
+static bool on_answer(struct mqtt_connection *c, const struct frame *f, struct view packet)
+{
+    struct view       body = view_skip(packet, f->header_len);
+    bool              is_control = f->type == PACKET_SUBACK || f->type == PACKET_UNSUBACK;
+    struct ack        a = { 0 };
+    struct packet_id *id;
+
+    if (decode_ack(is_control ? PACKET_PUBACK : f->type, is_control ? (struct view){ body.p, min_size(body.len, 2) } : body,
+                   c->limits.version, false, &a) != RC_SUCCESS)
+        return false;
+    if (f->type == PACKET_PUBREL) {
+        if (c->received)
+            c->received[a.packet_id / 8] &= (uint8_t) ~(1u << (a.packet_id & 7));
+        encode_ack(&c->out, PACKET_PUBCOMP, c->limits.version, a.packet_id, 0, VIEW(""));
+        return true;
+    }
+    id = a.packet_id < c->id_count ? &c->ids[a.packet_id] : NULL;
+    if (!id || !id->owner || id->publish == is_control)
+        return true;
+    if (f->type == PACKET_PUBCOMP && id->releasing)
+        id->releasing = false;
+    else if (f->type == PACKET_PUBREC && a.reason < RC_UNSPECIFIED_ERROR)
+        encode_ack(&c->out, PACKET_PUBREL, c->limits.version, a.packet_id, 0, VIEW(""));
+    else
+        finish_exchange(c, id, packet);
+    return true;
+}
+
+static void on_disconnect(struct mqtt_connection *c, struct view body)
+{
+    struct disconnect d;
+    char              text[200];
+    struct view       words = VIEW("");
+
+    if (c->limits.version != MQTT_5_0 || decode_disconnect(body, MQTT_5_0, false, &d) != RC_SUCCESS) {
+        (void)fail(c, ST_CLOSED, NULL);
+        return;
+    }
+    if (props_has(&d.props, PROP_REASON_STRING))
+        words = (struct view){ d.props.reason_string.p, min_size(d.props.reason_string.len, 80) };
+    (void)snprintf(text, sizeof(text), "the other broker ended the connection: code 0x%02x (%s)%s%.*s", d.reason,
+                   reason_name(d.reason), words.len ? " " : "", VIEW_ARG(words));
+    (void)fail(c, ST_CLOSED, text);
+}
+
+static void sort_packets(struct mqtt_connection *c)
+{
+    struct frame      f;
+    enum frame_status whole = FRAME_PARTIAL;
+
+    while (c->failure == ST_OK && (whole = packet_frame(buffer_view(&c->in), PACKET_REMAINING_MAX, &f)) == FRAME_OK) {
+        struct view packet = { buffer_view(&c->in).p, f.header_len + f.remaining };
+        bool        ok = true;
+
+        c->sequence++;
+        if (f.type == PACKET_PUBLISH) {
+            ok = on_publish(c, &f, packet);
+        } else if ((f.type >= PACKET_PUBACK && f.type <= PACKET_PUBCOMP) || f.type == PACKET_SUBACK ||
+                   f.type == PACKET_UNSUBACK) {
+            ok = on_answer(c, &f, packet);
+        } else if (f.type == PACKET_PINGRESP) {
+            c->pinged_ms = 0;
+            wake_all(c);
+        } else if (f.type == PACKET_DISCONNECT) {
+            on_disconnect(c, view_skip(packet, f.header_len));
+        }
+        if (!ok)
+            (void)fail(c, ST_CORRUPT, NULL);
+        buffer_consume(&c->in, packet.len);
+    }
+    if (c->failure == ST_OK && whole != FRAME_PARTIAL)
+        (void)fail(c, ST_CORRUPT, NULL);
+}
+
+/* Takes one piece from the socket. False: there was none. */
+static bool read_socket(struct mqtt_connection *c)
+{
+    size_t      n;
+    enum status st = stream_read(c->stream, buffer_reserve(&c->in, READ_BYTES), READ_BYTES, &n, 0);
+
+    if (st != ST_OK) {
+        if (st != ST_AGAIN)
+            (void)fail(c, st, NULL);
+        return false;
+    }
+    buffer_commit(&c->in, n);
+    c->heard_ms = clock_monotonic_ms();
+    sort_packets(c);
+    return true;
+}
+
+static enum status write_socket(const struct mqtt_link *l, struct buffer *packets)
+{
+    struct mqtt_connection *c = l->connection;
+    enum status             st = ST_OK;
+
+    if (c->failure == ST_OK && buffer_len(packets) > 0) {
+        st = stream_write(c->stream, buffer_view(packets), clock_monotonic_ms() + l->timeout_ms);
+        c->spoken_ms = clock_monotonic_ms();
+    }
+    buffer_clear(packets);
+    if (st == ST_CLOSED)
+        (void)read_socket(c);    /* a DISCONNECT may say why */
+    return st == ST_OK ? c->failure : fail(c, st, NULL);
+}
+
+static enum status pump(const struct mqtt_link *l)
+{
+    struct mqtt_connection *c = l->connection;
+
+    if (c->failure == ST_OK && !is_throttled(c))
+        (void)read_socket(c);
+    release_acks(c);
+    return write_socket(l, &c->out);
+}
+
+static enum status send_ping(const struct mqtt_link *l)
+{
+    struct mqtt_connection *c = l->connection;
+
+    encode_pingreq(&c->out);
+    c->pinged_ms = c->pinged_ms ? c->pinged_ms : clock_monotonic_ms();
+    return write_socket(l, &c->out);
+}
+
+/* ---- using a link ---- */
+
+static struct mqtt_connection *lock(const struct mqtt_link *l)
+{
+    (void)pthread_mutex_lock(&l->connection->lock);
+    return l->connection;
+}
+
+static enum status unlock(struct mqtt_connection *c, enum status st)
+{
+    (void)pthread_mutex_unlock(&c->lock);
+    return st;
+}
+
+const struct mqtt_limits *mqtt_link_limits(const struct mqtt_link *l)
+{
+    return &l->connection->limits;
+}
+
+void mqtt_link_explain(struct mqtt_link *l, enum status st, char *error, size_t error_size)
+{
+    struct mqtt_connection *c = lock(l);
+
+    (void)snprintf(error, error_size, "%s", c->failure != ST_OK ? c->reason : mqtt_status_text(st));
+    (void)unlock(c, st);
+}
+
+uint16_t mqtt_link_take_id(struct mqtt_link *l, uint8_t qos, struct buffer *out)
+{
+    struct mqtt_connection *c = lock(l);
+    uint16_t                found = 0;
+
+    for (uint32_t tries = 0; !found && tries < c->id_count && (qos == 0 || c->publishes < c->limits.window); tries++) {
+        c->next_id = c->next_id + 1 < c->id_count ? c->next_id + 1 : 1;
+        found = c->ids[c->next_id].owner ? 0 : (uint16_t)c->next_id;
+    }
+    l->wants_id = !found;
+    if (found) {
+        struct packet_id *id = &c->ids[found];
+
+        id->owner = l;
+        id->publish = qos > 0;
+        c->publishes += id->publish;
+        /* A resumed session may still hold this ID, and would take a new message under it for a duplicate. */
+        id->releasing = qos == 2 && c->limits.session_present && !id->released;
+        id->released |= id->releasing;
+        if (id->releasing)
+            encode_ack(out, PACKET_PUBREL, c->limits.version, found, 0, VIEW(""));
+    }
+    (void)unlock(c, ST_OK);
+    return found;
+}
+
+enum status mqtt_link_write(struct mqtt_link *l, struct buffer *packets)
+{
+    struct mqtt_connection *c = lock(l);
+
+    return unlock(c, write_socket(l, packets));
+}
+
+enum status mqtt_link_read(struct mqtt_link *l, struct frame *f, struct view *body)
+{
+    struct mqtt_connection *c = lock(l);
+    enum status             st = buffer_len(&l->inbox) == 0 ? pump(l) : ST_OK;
+    bool                    was_full = buffer_len(&l->inbox) > INBOX_MAX;
+    struct view             packet;
+
+    if (buffer_len(&l->inbox) == 0)
+        return unlock(c, st == ST_OK ? ST_AGAIN : st);
+    packet = view_skip(buffer_view(&l->inbox), sizeof(uint64_t));
+    (void)packet_frame(packet, PACKET_REMAINING_MAX, f);
+    packet.len = f->header_len + f->remaining;
+    buffer_clear(&l->current);
+    buffer_append_view(&l->current, packet);
+    buffer_consume(&l->inbox, sizeof(uint64_t) + packet.len);
+    *body = view_skip(buffer_view(&l->current), f->header_len);
+    if (was_full)
+        wake_all(c);
+    return unlock(c, ST_OK);
+}
+
+enum status mqtt_link_settle(struct mqtt_link *l)
+{
+    struct mqtt_connection *c = lock(l);
+
+    l->unsettled = 0;
+    if (buffer_len(&l->inbox) > 0)
+        memcpy(&l->unsettled, buffer_view(&l->inbox).p, sizeof(uint64_t));
+    release_acks(c);
+    return unlock(c, write_socket(l, &c->out));
+}
+
+static bool wait_for_links(struct mqtt_link *const *links, size_t count, bool for_inbox, uint64_t until_ms)
+{
+    struct pollfd fds[2 * STREAMS_MAX];
+    eventfd_t     ignored;
+    bool          ready = false;
+
+    assert(count <= STREAMS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        struct mqtt_connection *c = lock(links[i]);
+
+        ready |= c->failure != ST_OK || (for_inbox && buffer_len(&links[i]->inbox) > 0);
+        fds[2 * i] = (struct pollfd){ .fd = is_throttled(c) ? -1 : stream_fd(c->stream), .events = POLLIN };
+        fds[2 * i + 1] = (struct pollfd){ .fd = links[i]->wake_fd, .events = POLLIN };
+        (void)unlock(c, ST_OK);
+    }
+    ready = ready || server_wait_any(fds, 2 * count, until_ms);
+    for (size_t i = 0; i < count; i++) {
+        if (fds[2 * i + 1].revents)
+            (void)eventfd_read(links[i]->wake_fd, &ignored);
+    }
+    return ready;
+}
+
+bool mqtt_links_wait(struct mqtt_link *const *links, size_t count, uint64_t until_ms)
+{
+    return wait_for_links(links, count, true, until_ms);
 }
 
 enum status mqtt_link_keep_alive(struct mqtt_link *l)
 {
-    struct buffer ping;
-    enum status   st;
+    struct mqtt_connection *c = lock(l);
+    uint64_t                half_ms = c->limits.keep_alive_ms / 2, now_ms = clock_monotonic_ms();
+    enum status             st = c->pinged_ms ? pump(l) : c->failure;
 
-    if (clock_monotonic_ms() <= l->spoken_ms + l->server->keepalive / 2)
-        return ST_OK;
-    buffer_init(&ping);
-    encode_pingreq(&ping);
-    st = mqtt_link_write(l, &ping);
-    buffer_fini(&ping);
-    return st;
+    if (st != ST_OK || half_ms == 0)
+        return unlock(c, st);
+    /* A server that still sends is alive, though its PINGRESP may be queued behind messages. */
+    if (c->pinged_ms && !is_throttled(c) && now_ms > max_u64(c->pinged_ms, c->heard_ms) + half_ms)
+        st = fail(c, ST_IO, "the other broker does not answer PINGREQ");
+    else if (now_ms > c->spoken_ms + half_ms || (!c->pinged_ms && now_ms > c->heard_ms + half_ms))
+        st = send_ping(l);
+    return unlock(c, st);
 }
 
-/* ---- connecting ---- */
-
-static bool say_hello(struct mqtt_link *l, const char *client_id, bool clean, char *error, size_t error_size)
+enum status mqtt_link_ping(struct mqtt_link *l)
 {
-    const struct mqtt_server *s = l->server;
-    struct connect            c = { .protocol_name = l->version == MQTT_3_1 ? VIEW("MQIsdp") : VIEW("MQTT"),
-                                    .version = l->version,
-                                    .bridge = s->bridge_mode,
-                                    .clean_start = clean,
-                                    .has_username = *s->username != '\0',
-                                    .has_password = *s->password != '\0',
-                                    .keep_alive_s = (uint16_t)min_u64(s->keepalive / 1000, UINT16_MAX),
-                                    .client_id = view_of(client_id),
-                                    .username = view_of(s->username),
-                                    .password = view_of(s->password) };
-    struct connack            answer;
-    struct buffer             out, props;
-    struct view               body;
-    bool                      ok;
+    uint64_t                until_ms = clock_monotonic_ms() + l->timeout_ms;
+    struct mqtt_connection *c = lock(l);
+    enum status             st = send_ping(l);
 
-    buffer_init(&out);
-    buffer_init(&props);
-    if (l->version == MQTT_5_0 && !clean)
-        props_put_u32(&props, PROP_SESSION_EXPIRY, UINT32_MAX);
-    encode_connect(&out, &c, buffer_view(&props), VIEW(""));
-    ok = mqtt_link_write(l, &out) == ST_OK && mqtt_link_await(l, PACKET_CONNACK, &body, error, error_size);
-    if (ok && (decode_connack(body, l->version, &answer) != RC_SUCCESS || answer.reason != 0)) {
-        (void)snprintf(error, error_size, "the other broker refuses us: code 0x%02x", answer.reason);
-        ok = false;
+    while (st == ST_OK && c->pinged_ms) {
+        bool in_time;
+
+        (void)unlock(c, st);
+        in_time = wait_for_links(&l, 1, false, until_ms);
+        (void)lock(l);
+        st = pump(l);
+        if (st == ST_OK && c->pinged_ms && !in_time)
+            st = server_is_given_up() ? ST_AGAIN : fail(c, ST_AGAIN, NULL);
     }
-    if (ok && l->version == MQTT_5_0 && props_has(&answer.props, PROP_RECEIVE_MAXIMUM))
-        l->window = min_u32(l->window, answer.props.receive_maximum);
-    buffer_fini(&out);
-    buffer_fini(&props);
-    return ok;
+    return unlock(c, c->pinged_ms ? st : ST_OK);
 }
 
-struct stream *mqtt_link_reach(const struct mqtt_server *s, const struct tls_files *tls, char *error, size_t error_size)
-{
-    struct stream *stream;
-    char          *host;
-    uint16_t       port;
+/* ---- opening and closing ---- */
 
-    if (!server_split_address(s->server, s->ssl.enable ? 8883 : 1883, &host, &port)) {
-        (void)snprintf(error, error_size, "server should be HOST[:PORT]");
-        return NULL;
+static struct mqtt_link *add_link(struct mqtt_connection *c, const struct mqtt_receiver *source)
+{
+    struct mqtt_link *l = mem_zalloc(sizeof(*l));
+
+    l->connection = c;
+    l->wake_fd = -1;
+    if (source && source->name) {
+        l->source = mem_strdup(source->name);
+        mqtt_filters_read(&l->filters, source->parameters);
     }
-    stream = stream_connect(host, port, s->ssl.enable ? &tls->tls : NULL, clock_monotonic_ms() + s->connect_timeout,
-                            error, error_size);
-    free(host);
-    return stream;
+    l->next = c->links;
+    c->links = l;
+    return l;
 }
 
-struct mqtt_link *mqtt_link_open(const struct mqtt_server *s, const struct tls_files *tls, const char *client_id,
-                                 bool clean, uint64_t timeout_ms, char *error, size_t error_size)
+static void remove_link(struct mqtt_link *l)
 {
-    struct stream    *stream = mqtt_link_reach(s, tls, error, error_size);
-    struct mqtt_link *l;
+    struct mqtt_connection *c = l->connection;
+    struct mqtt_link      **at = &c->links;
 
-    if (!stream)
-        return NULL;
-    l = mem_zalloc(sizeof(*l));
-    l->server = s;
-    l->stream = stream;
-    l->timeout_ms = timeout_ms;
-    l->version = strcmp(s->proto_ver, "v5") == 0 ? MQTT_5_0 : strcmp(s->proto_ver, "v3") == 0 ? MQTT_3_1 : MQTT_3_1_1;
-    l->next_id = 1;
-    l->window = max_u32(1, min_u32(s->max_inflight, 30000));
-    buffer_init(&l->in);
-    if (say_hello(l, client_id, clean, error, error_size))
-        return l;
-    mqtt_link_close(l);
-    return NULL;
+    while (*at != l)
+        at = &(*at)->next;
+    *at = l->next;
+    mqtt_filters_fini(&l->filters);
+    buffer_fini(&l->inbox);
+    buffer_fini(&l->current);
+    free(l->source);
+    free(l);
 }
 
-void mqtt_link_close(struct mqtt_link *l)
+static struct mqtt_link *attach(struct mqtt_connection *c, const struct mqtt_link_options *o)
 {
-    struct buffer bye;
+    struct mqtt_link *l = c->links;
+
+    while (l && !(o->self.name && l->source && strcmp(l->source, o->self.name) == 0))
+        l = l->next;
+    if (l && !l->attached) {
+        mqtt_filters_fini(&l->filters);
+        mqtt_filters_read(&l->filters, o->self.parameters);
+    } else {
+        l = add_link(c, l ? NULL : &o->self);    /* a probe of a source that runs takes none of its messages */
+    }
+    l->attached = true;
+    l->timeout_ms = o->login.timeout_ms;
+    l->wake_fd = c->share_key ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
+    if (c->share_key && l->wake_fd < 0)
+        (void)fail(c, ST_IO, "no file descriptor is left");
+    return l;
+}
+
+static struct mqtt_connection *connection_new(const struct mqtt_link_options *o)
+{
+    struct mqtt_connection *c = mem_zalloc(sizeof(*c));
+
+    (void)pthread_mutex_init(&c->lock, NULL);
+    c->share_key = o->share_key ? mem_strdup(o->share_key) : NULL;
+    for (size_t i = 0; i < o->receiver_count; i++) {
+        struct mqtt_link *l = add_link(c, &o->receivers[i]);
+
+        if (!mqtt_filters_are_valid(&l->filters)) /* that source never opens its link */
+            remove_link(l);
+    }
+    c->next = shared.first;
+    shared.first = c;
+    return c;
+}
+
+static void connection_unref(struct mqtt_connection *c)
+{
+    struct mqtt_connection **at = &shared.first;
+    bool                     last;
+
+    (void)pthread_mutex_lock(&shared.lock);
+    last = --c->refs == 0;
+    while (last && *at != c)
+        at = &(*at)->next;
+    if (last)
+        *at = c->next;
+    (void)pthread_mutex_unlock(&shared.lock);
+    if (!last)
+        return;
+    if (c->stream && c->failure == ST_OK)
+        mqtt_say_goodbye(c->stream, c->limits.version);
+    if (c->stream)
+        stream_close(c->stream);
+    while (c->links)
+        remove_link(c->links);
+    buffer_fini(&c->in);
+    buffer_fini(&c->out);
+    buffer_fini(&c->owed);
+    (void)pthread_mutex_destroy(&c->lock);
+    free(c->ids);
+    free(c->received);
+    free(c->share_key);
+    free(c);
+}
+
+/* A connection whose lock is taken is in use. If it has just failed, its links find that out. */
+static bool has_failed(struct mqtt_connection *c)
+{
+    return pthread_mutex_trylock(&c->lock) == 0 && unlock(c, c->failure) != ST_OK;
+}
+
+/* The newest connection of a key stands first, and only it can be in use. */
+static struct mqtt_connection *find_shared(const char *key)
+{
+    struct mqtt_connection *c = key ? shared.first : NULL;
+
+    while (c && !(c->share_key && strcmp(c->share_key, key) == 0))
+        c = c->next;
+    return c && !has_failed(c) ? c : NULL;
+}
+
+bool mqtt_link_is_up(const char *key_prefix)
+{
+    bool up = false;
+
+    (void)pthread_mutex_lock(&shared.lock);
+    for (struct mqtt_connection *c = shared.first; c && !up; c = c->next)
+        up = c->share_key && view_starts_with(view_of(c->share_key), view_of(key_prefix)) && atomic_load(&c->opened) &&
+             !has_failed(c);
+    (void)pthread_mutex_unlock(&shared.lock);
+    return up;
+}
+
+static void establish(struct mqtt_connection *c, const struct mqtt_login *login)
+{
+    char           error[200] = "stopped";
+    struct stream *stream = mqtt_connect(login, &c->limits, &c->in, error, sizeof(error));
+
+    (void)pthread_mutex_lock(&c->lock);
+    c->stream = stream;
+    if (stream) {
+        c->id_count = c->limits.window + CONTROL_IDS;
+        c->ids = mem_zalloc(c->id_count * sizeof(*c->ids));
+        c->spoken_ms = c->heard_ms = clock_monotonic_ms();
+        sort_packets(c);
+    } else {
+        (void)fail(c, ST_IO, error);
+    }
+    (void)unlock(c, ST_OK);
+    atomic_store(&c->opened, true);
+}
+
+struct mqtt_link *mqtt_link_open(const struct mqtt_link_options *o, char *error, size_t error_size)
+{
+    struct mqtt_connection *c;
+    struct mqtt_link       *l = NULL;
+    bool                    is_new;
+
+    (void)pthread_mutex_lock(&shared.lock);
+    c = find_shared(o->share_key);
+    is_new = !c;
+    if (is_new)
+        c = connection_new(o);
+    c->refs++;
+    (void)pthread_mutex_unlock(&shared.lock);
+    if (is_new)
+        establish(c, &o->login);
+    while (!atomic_load(&c->opened) && !server_is_given_up())
+        (void)!server_wait_any(NULL, 0, clock_monotonic_ms() + OPENING_POLL_MS);
+    (void)pthread_mutex_lock(&c->lock);
+    if (c->stream && c->failure == ST_OK)
+        l = attach(c, o);
+    else
+        (void)snprintf(error, error_size, "%s", c->failure != ST_OK ? c->reason : "stopped");
+    (void)unlock(c, ST_OK);
+    if (!l)
+        connection_unref(c);
+    return l;
+}
+
+void mqtt_link_close(struct mqtt_link *l, bool for_good)
+{
+    struct mqtt_connection *c;
+    bool                    unfinished;
 
     if (!l)
         return;
-    buffer_init(&bye);
-    encode_disconnect(&bye, l->version, 0, VIEW(""));
-    (void)!stream_write(l->stream, buffer_view(&bye), clock_monotonic_ms() + 100);
-    buffer_fini(&bye);
-    stream_close(l->stream);
-    buffer_fini(&l->in);
-    free(l);
+    c = lock(l);
+    unfinished = l->unsettled != 0 || (l->source && for_good);
+    for (uint32_t i = 0; i < c->id_count; i++) {
+        if (c->ids[i].owner == l) {
+            c->ids[i].owner = NULL;
+            unfinished = true;
+        }
+    }
+    /* Only a new connection makes the server send again what is not acknowledged. */
+    if (unfinished && c->failure == ST_OK) {
+        mqtt_say_goodbye(c->stream, c->limits.version);
+        (void)fail(c, ST_CLOSED, "another action or source ended the shared connection");
+    }
+    if (l->wake_fd >= 0)
+        (void)close(l->wake_fd);
+    l->wake_fd = -1;
+    l->attached = false;
+    buffer_clear(&l->inbox);
+    if (!l->source)
+        remove_link(l);
+    (void)unlock(c, ST_OK);
+    connection_unref(c);
 }

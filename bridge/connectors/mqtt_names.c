@@ -1,44 +1,85 @@
 /* mqtt_names.c - see mqtt_names.h. */
 #include "bridge/connectors/mqtt_names.h"
 
+#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/connectors/mqtt_link.h"
+#include "bridge/queue/sink.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/mem.h"
+
+enum { ID_MAX = 23, PREFIX_KEPT = 19, NAME_KEPT = 12 };
 
 static const struct conf_value *ids_of_node(const struct conf_value *all, const char *name)
 {
     for (size_t i = 0; all && all->type == CONF_V_ARRAY && i < all->count; i++) {
-        const struct conf_value *node = conf_value_get(all->items[i], VIEW("node"));
         const struct conf_value *ids = conf_value_get(all->items[i], VIEW("ids"));
 
-        if (conf_value_is_scalar(node) && strcmp(node->text, name) == 0 && ids && ids->type == CONF_V_ARRAY)
+        if (strcmp(mqtt_setting_text(all->items[i], "node", name), name) == 0 && ids && ids->type == CONF_V_ARRAY)
             return ids;
     }
     return NULL;
 }
 
-/* The actions of a connector, then its sources: each takes its turn. */
-static void find_turn(struct mqtt_names *n)
+static const char *own_name(const struct connector_place *p)
 {
-    const struct connector_place  *p = n->_place;
-    const struct conf_value *const roots[] = { conf_value_get(p->conf->actions, VIEW("mqtt")),
-                                               conf_value_get(p->conf->sources, VIEW("mqtt")) };
-    const struct conf_value       *own = conf_value_get(roots[p->is_source], view_of(p->id + strlen("mqtt:")));
-    const struct conf_value       *connector = conf_value_get(own, VIEW("connector"));
+    return p->id + strlen("mqtt:");
+}
 
-    for (size_t r = 0; r < ARRAY_LEN(roots); r++) {
-        for (size_t i = 0; roots[r] && roots[r]->type == CONF_V_OBJECT && i < roots[r]->count; i++) {
-            const struct conf_value *its = conf_value_get(roots[r]->items[i], VIEW("connector"));
+static const struct conf_value *entries_of(const struct conf *conf, bool sources)
+{
+    const struct conf_value *all = conf_value_get(sources ? conf->sources : conf->actions, VIEW("mqtt"));
 
-            if (roots[r]->items[i] == own)
-                n->_first = n->_step;
-            n->_step +=
-                conf_value_is_scalar(its) && conf_value_is_scalar(connector) && strcmp(its->text, connector->text) == 0;
+    return all && all->type == CONF_V_OBJECT ? all : NULL;
+}
+
+static const struct conf_value *own_entry(const struct conf *conf, const struct connector_place *p)
+{
+    return conf_value_get(entries_of(conf, p->is_source), view_of(own_name(p)));
+}
+
+/* An action keeps its snapshot while other actions and sources come and go, so these are read from the one in force. */
+static struct conf *current_conf(const struct connector_place *p, bool *is_probe)
+{
+    struct conf *conf = sinks_broker() ? broker_conf(sinks_broker()) : NULL;
+
+    *is_probe = !conf || !own_entry(conf, p);
+    if (!*is_probe)
+        return conf;
+    conf_unref(conf);
+    return conf_ref((struct conf *)(uintptr_t)p->conf);
+}
+
+static void add_receiver(struct mqtt_names *n, struct mqtt_receiver receiver)
+{
+    n->receivers = mem_realloc(n->receivers, (n->receiver_count + 1) * sizeof(*n->receivers));
+    n->receivers[n->receiver_count++] = receiver;
+}
+
+/* The actions of a connector, then its sources: each takes its turn. The second pass finds the sources with our ID. */
+static void take_turns(struct mqtt_names *n, const char *connector, bool second_pass)
+{
+    const struct conf_value *own = own_entry(n->_conf, n->_place);
+    size_t                   turn = 0;
+
+    for (int sources = 0; sources < 2; sources++) {
+        const struct conf_value *all = entries_of(n->_conf, sources);
+
+        for (size_t i = 0; all && i < all->count; i++) {
+            const struct conf_value *v = all->items[i];
+
+            if (strcmp(mqtt_setting_text(v, "connector", ""), connector) != 0)
+                continue;
+            if (v == own)
+                n->_first = turn % n->_ids->count;
+            else if (second_pass && sources && turn % n->_ids->count == n->_first &&
+                     mqtt_setting_flag(v, "enable", true))
+                add_receiver(n, (struct mqtt_receiver){ all->keys[i], conf_value_get(v, VIEW("parameters")) });
+            turn++;
         }
     }
-    n->_step = max_size(n->_step, 1);
+    n->_step = max_size(turn, 1);
 }
 
 static bool are_texts(const struct conf_value *ids)
@@ -46,45 +87,95 @@ static bool are_texts(const struct conf_value *ids)
     for (size_t i = 0; i < ids->count; i++)
         if (!conf_value_is_scalar(ids->items[i]))
             return false;
-    return true;
+    return ids->count > 0;
+}
+
+/* A connection is shared only under the same settings. */
+static char *key_prefix_of(const struct conf *conf, const char *connector)
+{
+    const struct conf_value *settings =
+        conf_value_get(conf_value_get(conf->connectors, VIEW("mqtt")), view_of(connector));
+    struct buffer            text;
+    char                    *key;
+
+    buffer_init(&text);
+    buffer_printf(&text, "%s ", connector);
+    if (settings)
+        conf_value_print(settings, &text, false);
+    key = mem_strndup(buffer_view(&text));
+    buffer_fini(&text);
+    return key;
 }
 
 bool mqtt_names_read(struct mqtt_names *n, const struct connector_place *place, char *error, size_t error_size)
 {
     const struct mqtt_server *s = place->server;
+    const struct conf_value  *own = own_entry(place->conf, place);
+    const char               *connector = place->parameters ? mqtt_setting_text(own, "connector", "") : own_name(place);
 
     *n = (struct mqtt_names){ ._place = place, ._ids = ids_of_node(s->static_clientids, place->node) };
+    if (place->is_source) {
+        n->self = (struct mqtt_receiver){ own_name(place), conf_value_get(own, VIEW("parameters")) };
+        add_receiver(n, n->self);
+    }
     if (!n->_ids) {
         n->count = place->parameters ? max_size(s->pool_size, 1) : 1;
         return true;
     }
+    if (!are_texts(n->_ids)) {
+        (void)snprintf(error, error_size, "ids of static_clientids should be a list of one or more strings");
+        return false;
+    }
+    n->key_prefix = key_prefix_of(place->conf, connector);
     if (!place->parameters)
         return true;
-    find_turn(n);
-    if (are_texts(n->_ids) && n->_first < n->_ids->count) {
-        n->count = (n->_ids->count - n->_first + n->_step - 1) / n->_step;
-        return true;
-    }
-    (void)snprintf(error, error_size,
-                   "static_clientids should have a text for each action and source of the connector");
-    return false;
+    n->_conf = current_conf(place, &n->is_probe);
+    take_turns(n, connector, false);
+    take_turns(n, connector, true);
+    n->count = (n->_ids->count - n->_first + n->_step - 1) / n->_step;
+    return true;
 }
 
-char *mqtt_name(const struct mqtt_names *n, size_t i)
+void mqtt_names_fini(struct mqtt_names *n)
+{
+    conf_unref(n->_conf);
+    free(n->receivers);
+    free(n->key_prefix);
+}
+
+/* Keeps the start, which access rules may match on. */
+static char *shorten(const char *full, size_t kept)
+{
+    static const char digits[] = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
+    unsigned char     hash[SHA256_DIGEST_LENGTH];
+    char             *id = mem_zalloc(ID_MAX + 1);
+
+    while (kept > 0 && (full[kept] & 0xC0) == 0x80)    /* not within a character */
+        kept--;
+    (void)SHA256((const unsigned char *)full, strlen(full), hash);
+    memcpy(id, full, kept);
+    for (size_t i = kept; i < ID_MAX; i++)
+        id[i] = digits[hash[i - kept] % (sizeof(digits) - 1)];
+    return id;
+}
+
+char *mqtt_name(const struct mqtt_names *n, size_t i, char **full)
 {
     const struct connector_place *p = n->_place;
     const char                   *prefix = ((const struct mqtt_server *)p->server)->clientid_prefix;
+    const char                   *role = !p->parameters ? ":check" : p->is_source ? ":source" : "";
     char                          number[24] = "", *id = NULL;
 
+    *full = NULL;
     if (n->_ids)
         return mem_strdup(n->_ids->items[n->_first + i * n->_step]->text);
     if (i > 0)
         (void)snprintf(number, sizeof(number), ":%zu", i + 1);
-    if (asprintf(&id, "%s%s%s:%s%s%s", prefix, *prefix ? ":" : "", p->id + strlen("mqtt:"), p->node,
-                 !p->parameters ? ":check"
-                 : p->is_source ? ":source"
-                                : "",
-                 number) < 0)
+    if (asprintf(&id, "%s%s%s:%s%s%s", prefix, *prefix ? ":" : "", own_name(p), p->node, role, number) < 0)
         abort();
-    return id;
+    if (strlen(id) <= ID_MAX)
+        return id;
+    *full = id;
+    return shorten(id,
+                   *prefix ? min_size(strlen(prefix) + 1, PREFIX_KEPT) : min_size(strlen(own_name(p)) + 1, NAME_KEPT));
 }

@@ -1,27 +1,35 @@
 #pragma once
 /*
- * mqtt_names.h - the client identifiers of an action's, a source's or a connector's connections to another broker.
+ * mqtt_names.h - the client IDs of an action's, a source's or a connector's connections to another broker.
  *
- *   static_clientids = [{ node = "emqx@a", ids = [a, b, c] }]      of this node, shared:  first action a, c; second action b
- *   else "[PREFIX:]NAME:NODE", "[PREFIX:]NAME:NODE:2", ...         pool_size of them
+ *   static_clientids = [{ node = "emqx@a", ids = [a, b, c] }]    two actions: the first has a and c, the second b
+ *   static_clientids = [{ node = "emqx@a", ids = [a] }]          all actions and sources share the connection a
+ *   else "[PREFIX:]NAME:NODE", "[PREFIX:]NAME:NODE:2", ...       pool_size of them
  *
- * No two connections have the same: they would take over. A connector by itself, which only looks whether the
- * other broker is there, gets none of the static ones.
+ * A generated ID has at most 23 bytes, which every server must accept [MQTT-3.1.3-5]; a hash replaces the rest. A source
+ * that has a session on the server under the full ID keeps that ID. A connector by itself gets no static ID.
  *
- * Ownership  points to the place.
+ * Ownership  points to the place; mqtt_names_fini().
  */
-#include "bridge/delivery/connector.h"
+#include "bridge/connectors/mqtt_link.h"
 
 struct mqtt_names {
-    size_t                        count;     /* connections there may be; 0: none that say who they are */
+    size_t                        count;        /* connections there may be; 0: none that log in */
+    char                         *key_prefix;   /* of the share keys of its connections; NULL: no static IDs */
+    struct mqtt_receiver          self;
+    struct mqtt_receiver         *receivers;    /* the sources that use the same connections, itself included */
+    size_t                        receiver_count;
+    bool                          is_probe;     /* the settings in force do not have it */
     const struct connector_place *_place;
-    const struct conf_value      *_ids;      /* NULL: none are written */
-    size_t                        _first;    /* of _ids, and how many users they have */
+    struct conf                  *_conf;        /* one reference: the receivers point into it */
+    const struct conf_value      *_ids;         /* NULL: none are written */
+    size_t                        _first;       /* of _ids, and how many users they have */
     size_t                        _step;
 };
 
 /* place->server: a struct mqtt_server. False: `error` says what is wrong with the settings. */
 MUST_USE bool mqtt_names_read(struct mqtt_names *n, const struct connector_place *place, char *error,
                               size_t error_size);
-/* To be freed; i < count. */
-char *mqtt_name(const struct mqtt_names *n, size_t i);
+void          mqtt_names_fini(struct mqtt_names *n);
+/* The ID of connection i < count, and in *full the unshortened one, or NULL if it is the same. Both to be freed. */
+char *mqtt_name(const struct mqtt_names *n, size_t i, char **full);

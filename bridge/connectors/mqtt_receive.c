@@ -1,47 +1,70 @@
 /*
  * mqtt_receive.c - messages of another broker to the rules.
  *
- * They are acknowledged when the rules have them on disk: some are gathered, then settled together.
+ * A message is acknowledged when the rules have it on disk. Messages are gathered, then settled together.
  */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bridge/connectors/mqtt_pool.h"
+#include "bridge/connectors/mqtt_properties.h"
 #include "bridge/rules/rule_event.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
+#include "broker/lib/base/log.h"
 
-enum { GATHERED_MAX = 500, GATHERED_BYTES = 16 * 1024 * 1024, PACKET_IDS = 65536 };
+enum { GATHERED_MAX = 500, GATHERED_BYTES = 16 * 1024 * 1024, TURN_MS = 1000, FOLLOW_MS = 250 };
 
-CONF_SECTION_SCHEMA(mqtt_source, MQTT_SOURCE)
+/* ---- subscribing ---- */
+
+/* *packet_id is 0 if none was free, and then nothing was sent. */
+static enum status send_subscribe(const struct pool *p, struct mqtt_link *link,
+                                  const struct subscription_request *wanted, size_t count, uint16_t *packet_id)
+{
+    const struct mqtt_source *s = p->place->parameters;
+    struct buffer             out, props;
+    enum status               st;
+
+    buffer_init(&out);
+    buffer_init(&props);
+    mqtt_properties_of_setting(s->subscribe_properties, PACKET_SUBSCRIBE, &props);
+    *packet_id = mqtt_link_take_id(link, 0, &out);
+    if (*packet_id)
+        encode_subscribe(&out, mqtt_link_limits(link)->version, *packet_id, wanted, count, buffer_view(&props));
+    st = mqtt_link_write(link, &out);
+    buffer_fini(&out);
+    buffer_fini(&props);
+    return st == ST_OK && !*packet_id ? ST_AGAIN : st;
+}
 
 enum status mqtt_pool_subscribe(const struct pool *p, struct lane *x)
 {
-    const struct mqtt_source   *s = p->place->parameters;
-    struct subscription_request wanted = { .filter = view_of(s->topic),
-                                           .qos = (uint8_t)s->qos,
-                                           .no_local = s->no_local,
-                                           .retain_as_published = s->retain_as_published };
-    struct buffer               out;
-    enum status                 st;
-
-    x->received = mem_zalloc(PACKET_IDS / 8);
-    x->asked = true;
-    buffer_init(&out);
-    encode_subscribe(&out, x->link->version, 1, &wanted, 1, VIEW(""));
-    st = mqtt_link_write(x->link, &out);
-    buffer_fini(&out);
-    return st;
+    return p->filters.count ? send_subscribe(p, x->link, p->filters.items, p->filters.count, &x->subscribe_id) : ST_OK;
 }
 
-enum status mqtt_pool_subscribed(struct lane *x, struct view body)
+/* One refused filter does not stop the others. */
+enum status mqtt_pool_subscribed(const struct pool *p, struct lane *x, struct view body)
 {
     struct suback answer;
+    size_t        refused = 0;
+    bool          configured;
 
-    x->asked = false;
-    if (decode_suback(body, x->link->version, &answer) != RC_SUCCESS || answer.codes.len != 1)
+    if (decode_suback(body, mqtt_link_limits(x->link)->version, &answer) != RC_SUCCESS)
         return ST_CORRUPT;
-    return (uint8_t)answer.codes.p[0] >= 0x80 ? ST_DENIED : ST_OK;
+    configured = answer.packet_id == x->subscribe_id;
+    if (configured && answer.codes.len != p->filters.count)
+        return ST_CORRUPT;
+    for (size_t i = 0; i < answer.codes.len; i++) {
+        struct view filter = configured ? p->filters.items[i].filter : VIEW("(of a local client)");
+
+        if ((uint8_t)answer.codes.p[i] < RC_UNSPECIFIED_ERROR)
+            continue;
+        refused++;
+        log_limited(LOG_WARN, NULL, "mqtt_subscription_refused source=%s filter=\"%.*s\" code=0x%02x", p->place->id,
+                    VIEW_ARG(filter), (uint8_t)answer.codes.p[i]);
+    }
+    if (configured)
+        x->subscribe_id = 0;
+    return configured && refused == p->filters.count && !p->filters.transparent ? ST_DENIED : ST_OK;
 }
 
 bool mqtt_pool_is_ready(const void *link)
@@ -49,10 +72,57 @@ bool mqtt_pool_is_ready(const void *link)
     const struct pool *p = link;
 
     for (size_t i = 0; i < p->count; i++)
-        if (p->lanes[i].asked)
+        if (p->lanes[i].subscribe_id)
             return false;
     return true;
 }
+
+static enum status send_unsubscribe(struct mqtt_link *link, struct view filter)
+{
+    struct buffer out;
+    uint16_t      packet_id;
+    enum status   st;
+
+    buffer_init(&out);
+    packet_id = mqtt_link_take_id(link, 0, &out);
+    if (packet_id)
+        encode_unsubscribe(&out, mqtt_link_limits(link)->version, packet_id, &filter, 1, VIEW(""));
+    st = mqtt_link_write(link, &out);
+    buffer_fini(&out);
+    return st == ST_OK && !packet_id ? ST_AGAIN : st;
+}
+
+/* Transparent mode: the server's subscriptions follow those of the local clients, as far as packet IDs are free. */
+static enum status follow_local_clients(struct pool *p)
+{
+    struct mqtt_link   *link = p->lanes[0].link;
+    struct mqtt_filters wanted;
+    enum status         st = ST_OK;
+    uint16_t            packet_id;
+
+    if (!p->filters.transparent || clock_monotonic_ms() < p->follow_at_ms ||
+        !mqtt_filters_of_local_clients(&wanted, &p->filters))
+        return ST_OK;
+    for (size_t i = p->followed.count; i-- > 0 && st == ST_OK;) {
+        if (mqtt_filters_have(&wanted, p->followed.items[i].filter))
+            continue;
+        st = send_unsubscribe(link, p->followed.items[i].filter);
+        if (st == ST_OK)
+            mqtt_filters_remove(&p->followed, i);
+    }
+    for (size_t i = 0; i < wanted.count && st == ST_OK; i++) {
+        if (mqtt_filters_have(&p->followed, wanted.items[i].filter))
+            continue;
+        st = send_subscribe(p, link, &wanted.items[i], 1, &packet_id);
+        if (st == ST_OK)
+            mqtt_filters_add(&p->followed, wanted.items[i]);
+    }
+    p->follow_at_ms = clock_monotonic_ms() + FOLLOW_MS + wanted.count;    /* less often where comparing costs more */
+    mqtt_filters_fini(&wanted);
+    return st == ST_AGAIN ? ST_OK : st;
+}
+
+/* ---- receiving ---- */
 
 static void take_message(struct pool *p, struct inflow *to, const struct publish *m)
 {
@@ -81,48 +151,18 @@ static void take_message(struct pool *p, struct inflow *to, const struct publish
     p->gathered_bytes += m->payload.len;
 }
 
-static bool on_publish(struct pool *p, struct lane *x, struct inflow *to, const struct frame *f, struct view body)
-{
-    uint8_t        version = x->link->version;
-    struct publish m;
-    uint8_t        bit;
-
-    if (decode_publish_from_server(body, f->flags, version, false, &m) != RC_SUCCESS)
-        return false;
-    if (m.qos < 2) {
-        take_message(p, to, &m);
-        if (m.qos == 1)
-            encode_ack(&x->acks, PACKET_PUBACK, version, m.packet_id, 0, VIEW(""));
-        return true;
-    }
-    bit = (uint8_t)(1u << (m.packet_id & 7));
-    if (!(x->received[m.packet_id / 8] & bit))
-        take_message(p, to, &m);
-    x->received[m.packet_id / 8] |= bit;
-    encode_ack(&x->acks, PACKET_PUBREC, version, m.packet_id, 0, VIEW(""));
-    return true;
-}
-
-static bool on_release(struct lane *x, struct view body)
-{
-    struct ack a;
-
-    if (decode_ack(PACKET_PUBREL, body, x->link->version, false, &a) != RC_SUCCESS)
-        return false;
-    x->received[a.packet_id / 8] &= (uint8_t) ~(1u << (a.packet_id & 7));
-    encode_ack(&x->acks, PACKET_PUBCOMP, x->link->version, a.packet_id, 0, VIEW(""));
-    return true;
-}
-
 static enum status handle(struct pool *p, struct lane *x, struct inflow *to, const struct frame *f, struct view body)
 {
-    switch (f->type) {
-    case PACKET_PUBLISH: return on_publish(p, x, to, f, body) ? ST_OK : ST_CORRUPT;
-    case PACKET_SUBACK: return mqtt_pool_subscribed(x, body);
-    case PACKET_PUBREL: return on_release(x, body) ? ST_OK : ST_CORRUPT;
-    case PACKET_DISCONNECT: return ST_CLOSED;
-    default: return ST_OK;
-    }
+    struct publish m;
+
+    if (f->type == PACKET_SUBACK)
+        return mqtt_pool_subscribed(p, x, body);
+    if (f->type != PACKET_PUBLISH)
+        return ST_OK;
+    if (decode_publish_from_server(body, f->flags, mqtt_link_limits(x->link)->version, false, &m) != RC_SUCCESS)
+        return ST_CORRUPT;
+    take_message(p, to, &m);
+    return ST_OK;
 }
 
 static bool has_enough(const struct pool *p)
@@ -130,63 +170,54 @@ static bool has_enough(const struct pool *p)
     return p->gathered >= GATHERED_MAX || p->gathered_bytes >= GATHERED_BYTES;
 }
 
-/* What is there, of all connections. */
-static enum status gather(struct pool *p, struct inflow *to, uint64_t until_ms, bool *any)
+/* Takes what has arrived on one link. */
+static enum status gather(struct pool *p, struct lane *x, struct inflow *to, bool *any)
 {
-    for (size_t i = 0; i < p->count; i++) {
-        struct lane *x = &p->lanes[i];
-        struct frame f;
-        struct view  body;
-        enum status  st = ST_OK;
+    struct frame f;
+    struct view  body;
+    enum status  st = mqtt_link_keep_alive(x->link);
 
-        while (st == ST_OK && !has_enough(p) && clock_monotonic_ms() < until_ms) {
-            st = mqtt_link_read(x->link, 0, &f, &body);
-            if (st == ST_OK) {
-                st = handle(p, x, to, &f, body);
-                *any = true;
-            }
-        }
-        if (st != ST_OK && st != ST_AGAIN)
-            return st;
+    while (st == ST_OK && !has_enough(p) && (st = mqtt_link_read(x->link, &f, &body)) == ST_OK) {
+        st = handle(p, x, to, &f, body);
+        *any = true;
     }
-    return ST_OK;
+    return st == ST_AGAIN ? ST_OK : st;
 }
 
-/* Ours, and then theirs no longer. */
-static enum status settle(struct pool *p, struct inflow *to)
+static bool lane_failed(const struct lane *x, enum status st, char *error, size_t error_size)
 {
-    enum status st = ST_OK;
-
-    p->gathered = 0;
-    p->gathered_bytes = 0;
-    if (!inflow_settle(to))
-        return ST_IO;
-    for (size_t i = 0; i < p->count && st == ST_OK; i++)
-        if (buffer_len(&p->lanes[i].acks))
-            st = mqtt_link_write(p->lanes[i].link, &p->lanes[i].acks);
-    return st;
+    if (st != ST_OK)
+        mqtt_link_explain(x->link, st, error, error_size);
+    return st != ST_OK;
 }
 
 bool mqtt_pool_receive(void *link, struct inflow *to, char *error, size_t error_size)
 {
     struct pool *p = link;
-    uint64_t     until_ms = clock_monotonic_ms() + 1000;
-    enum status  st = ST_OK;
+    uint64_t     keep_alive_ms = mqtt_link_limits(p->lanes[0].link)->keep_alive_ms;
+    uint64_t     turn_ms = p->filters.transparent || (keep_alive_ms && keep_alive_ms < 4 * TURN_MS) ? FOLLOW_MS : TURN_MS;
+    uint64_t     until_ms = clock_monotonic_ms() + turn_ms;
     bool         was_ready = mqtt_pool_is_ready(p);
     bool         any = false;
+    bool         lost = lane_failed(&p->lanes[0], follow_local_clients(p), error, error_size);
 
-    for (size_t i = 0; i < p->count && st == ST_OK; i++)
-        st = mqtt_link_keep_alive(p->lanes[i].link);
-    while (st == ST_OK && !has_enough(p) && clock_monotonic_ms() < until_ms) {
-        st = gather(p, to, until_ms, &any);
-        if (!was_ready && mqtt_pool_is_ready(p))
-            break;    /* somebody may be waiting for that */
-        if (st == ST_OK && !mqtt_pool_wait(p, any ? clock_monotonic_ms() + 1 : until_ms))
-            break;    /* what is there already comes along, no more */
+    while (!lost && !has_enough(p)) {
+        for (size_t i = 0; i < p->count && !lost; i++)
+            lost = lane_failed(&p->lanes[i], gather(p, &p->lanes[i], to, &any), error, error_size);
+        if (lost || (!was_ready && mqtt_pool_is_ready(p)) || clock_monotonic_ms() >= until_ms)
+            break;
+        if (any)    /* what is already on its way comes along, no more */
+            until_ms = min_u64(until_ms, clock_monotonic_ms() + 1);
+        if (!mqtt_pool_wait(p, until_ms))
+            break;
     }
-    if (st == ST_OK)
-        st = settle(p, to);
-    if (st != ST_OK)
-        (void)snprintf(error, error_size, "%s", mqtt_link_words(st));
-    return st == ST_OK;
+    p->gathered = 0;
+    p->gathered_bytes = 0;
+    if (!inflow_settle(to)) {    /* also after a loss: QoS 0 messages do not come again */
+        (void)snprintf(error, error_size, "the messages could not be stored");
+        return false;
+    }
+    for (size_t i = 0; i < p->count && !lost; i++)
+        lost = lane_failed(&p->lanes[i], mqtt_link_settle(p->lanes[i].link), error, error_size);
+    return !lost;
 }

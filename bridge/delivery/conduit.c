@@ -16,7 +16,6 @@
 
 enum {
     REST_MIN_MS = 500,
-    REST_MAX_MS = 30000,
     SETTINGS_REST_MS = 30000,
     ASKED_REST_MAX_MS = 600000,    /* whatever a server asks for */
 };
@@ -261,9 +260,9 @@ void conduit_reconnect(struct conduit *l, uint64_t ms)
 }
 
 /* Full jitter, and never at once. */
-static uint64_t rest_ms(unsigned failures)
+static uint64_t rest_ms(unsigned failures, uint64_t max_ms)
 {
-    uint64_t most = min_u64((uint64_t)REST_MIN_MS << min_u32(failures, 10), REST_MAX_MS);
+    uint64_t most = min_u64((uint64_t)REST_MIN_MS << min_u32(failures, 10), max_u64(max_ms, REST_MIN_MS));
 
     return most / 4 + random_u64() % (most * 3 / 4 + 1);
 }
@@ -272,7 +271,8 @@ void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *
 {
     if (lost)
         close_handle(l);
-    l->_next_ms = clock_monotonic_ms() + (wait_ms ? min_u64(wait_ms, ASKED_REST_MAX_MS) : rest_ms(l->_failures));
+    l->_next_ms = clock_monotonic_ms() + (wait_ms ? min_u64(wait_ms, ASKED_REST_MAX_MS)
+                                                  : rest_ms(l->_failures, conduit_options(l)->max_reconnect_interval));
     l->_failures++;
     l->_open_failed = false;
     set_state(l, CONDUIT_DISCONNECTED, why);

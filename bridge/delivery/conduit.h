@@ -38,6 +38,7 @@ conf_schema_fn conduit_common_schema;
 #define CONDUIT_OPTIONS(F)                                                                                            \
     F(DURATION, health_check_interval, "15s",  NULL, "Interval between health checks of an idle connection.")      \
     F(DURATION, request_timeout, "30s", "infinity", "How long one exchange with the server may take.")             \
+    F(DURATION, max_reconnect_interval, "30s", NULL, "Longest pause between two attempts to connect.")             \
     F(DURATION, request_ttl, "infinity", "infinity", "Records older than that are dropped; only where it is written.") \
     F(UINT,     inflight_window, "0",    NULL, "Maximum records in flight. 0: the type's default.")                \
     F(UINT,     batch_size, "1",         NULL, "Batch size to wait for, for up to batch_time.")                    \

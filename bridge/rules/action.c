@@ -10,7 +10,7 @@
 #include "broker/lib/client/url_template.h"
 #include "conf/conf.h"
 
-static const struct action_kind *const kinds[] = { &action_republish, &action_console };
+static const struct action_kind *const kinds[] = { &action_republish, &action_console, &action_relay };
 
 struct action {
     const struct action_kind *kind;    /* NULL: out of service */

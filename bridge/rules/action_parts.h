@@ -22,3 +22,7 @@ MUST_USE bool action_render_url(const struct text_template *t, const struct acti
 bool action_value(const struct text_template *t, const struct action_call *call, struct value *out);
 /* The same as text, as action_render() writes it; false: the evaluation has no room for it. */
 bool action_text(const struct text_template *t, const struct action_call *call, struct view *out);
+
+extern const struct action_kind action_relay;
+/* Whether the message that rules see now was relayed from the bridge that this action sends to. Thread: a worker. */
+bool action_relay_came_from(const char *action_id);

@@ -19,6 +19,8 @@ static enum action_outcome run(const void *state, const struct action_call *call
 {
     struct sink *s = (struct sink *)(uintptr_t)state;
 
+    if (action_relay_came_from(s->id))
+        return ACTION_DONE;
     switch (sink_put(call->worker, s, call->key, call->selected)) {
     case SINK_TAKEN: return ACTION_DONE;
     case SINK_OUT_OF_SERVICE: (void)eval_fail(call->eval, "the action %s is disabled, or there is none", s->id); return ACTION_DISCARDED;

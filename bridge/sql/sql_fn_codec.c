@@ -103,6 +103,16 @@ FN(json_decode)
     return json_read(e, s, out) == ST_OK || (e->status == ST_OK && eval_wrong(e, "JSON"));
 }
 
+/* The decoded value where the text is JSON, and else the text. */
+FN(json_or_text)
+{
+    struct view s;
+
+    if (!string_argument(e, c, 0, &s))
+        return false;
+    return json_read(e, s, out) == ST_OK || (e->status == ST_OK && give_string(s, out));
+}
+
 /* ---- UUIDs ---- */
 
 static bool uuid(struct eval *e, bool hyphens, struct value *out)
@@ -130,6 +140,7 @@ const struct function sql_codec_functions[] = {
     { "gzip",              1, 1, false, 0, fn_gzip },
     { "json_decode",       1, 1, false, 0, fn_json_decode },
     { "json_encode",       1, 1, false, 0, fn_json_encode },
+    { "json_or_text",      1, 1, false, 0, fn_json_or_text },
     { "md5",               1, 1, false, 0, fn_md5 },
     { "sha",               1, 1, false, 0, fn_sha },
     { "sha256",            1, 1, false, 0, fn_sha256 },

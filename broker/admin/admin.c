@@ -327,7 +327,8 @@ void admin_start(struct admin *a)
     struct conf   *conf = broker_conf(b);
 
     identity_start(b->state->tables, conf, b->data_dir);
-    monitor_start(b->data_dir, (unsigned)(conf->dashboard.sample_interval / 1000));
+    monitor_start(conf->durable.small_footprint ? NULL : b->data_dir,
+                  (unsigned)(conf->dashboard.sample_interval / 1000));
     conf_unref(conf);
     a->started = true;
     health_set_started();

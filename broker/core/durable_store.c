@@ -223,8 +223,8 @@ static enum status open_log(struct durable_store *s, const struct conf_durable *
     bool                     relaxed = conf->durability == CONF_DURABILITY_RELAXED;
     char                    *path = path_in(s, "log");
     struct log_store_options o = { .path = path,
-                                   .profile = DB_CLOUD,
-                                   .write_buffer_bytes = 4 * (uint64_t)s->log_memory,
+                                   .profile = conf->small_footprint ? DB_EDGE : DB_CLOUD,
+                                   .write_buffer_bytes = conf->small_footprint ? 0 : 4 * (uint64_t)s->log_memory,
                                    .sync_every_ms = relaxed ? (unsigned)conf->sync_interval : 0,
                                    .done = done,
                                    .crypt = s->crypt,
@@ -241,6 +241,7 @@ static enum status open_state(struct durable_store *s, const struct conf_durable
     struct state_store_options o = { .db.path = path, .yields = conf->background_priority == CONF_BACKGROUND_LOW };
     enum status                st;
 
+    o.db.edge = conf->small_footprint;
     if (s->cipher)
         o.db.cipher = state_cipher_hooks(s->cipher);
     st = state_store_open(&o, &s->state);

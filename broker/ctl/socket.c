@@ -12,11 +12,13 @@
 
 #define BACKLOG 16
 
-static struct sockaddr_un address_in(int folder)
+static struct sockaddr_un address_in(int folder, const char *data_dir)
 {
     struct sockaddr_un a = { .sun_family = AF_UNIX };
 
-    (void)snprintf(a.sun_path, sizeof(a.sun_path), "/proc/self/fd/%d/" CTL_SOCKET, folder);
+    /* The path itself where it fits: an empty root has no /proc. */
+    if ((size_t)snprintf(a.sun_path, sizeof(a.sun_path), "%s/" CTL_SOCKET, data_dir) >= sizeof(a.sun_path))
+        (void)snprintf(a.sun_path, sizeof(a.sun_path), "/proc/self/fd/%d/" CTL_SOCKET, folder);
     return a;
 }
 
@@ -44,7 +46,7 @@ int ctl_socket_connect(const char *data_dir)
 {
     int                folder = open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     int                fd = socket_in(folder);
-    struct sockaddr_un a = address_in(folder);
+    struct sockaddr_un a = address_in(folder, data_dir);
 
     return done(folder, fd, fd >= 0 && connect(fd, (struct sockaddr *)&a, sizeof(a)) == 0);
 }
@@ -53,7 +55,7 @@ int ctl_socket_listen(const char *data_dir)
 {
     int                folder = open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     int                fd = socket_in(folder);
-    struct sockaddr_un a = address_in(folder);
+    struct sockaddr_un a = address_in(folder, data_dir);
 
     /* The mode of an unbound socket becomes that of its file: nobody else can connect in between. */
     return done(folder, fd,

@@ -380,7 +380,7 @@ static enum status open_database(struct log_store *s)
                             .families = &family,
                             .family_count = 1,
                             .format = &format,
-                            .wal_ahead_bytes = WAL_AHEAD,
+                            .wal_ahead_bytes = s->options.profile == DB_EDGE ? 2 * MIB : WAL_AHEAD,
                             .always_synced = s->options.sync_every_ms == 0 };
 
     family.write_buffer_bytes = s->options.write_buffer_bytes;

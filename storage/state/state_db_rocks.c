@@ -336,7 +336,7 @@ static enum status open_database(struct rocks_db *r, const struct state_db_optio
         .families = families,
         .family_count = STATE_FAMILIES,
         .format = &format,
-        .wal_ahead_bytes = 16 * MIB,    /* it seldom has more than logged_max */
+        .wal_ahead_bytes = o->edge ? 3 * MIB : 16 * MIB,    /* it seldom has more than logged_max */
         .always_synced = true,
     };
 

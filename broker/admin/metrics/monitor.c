@@ -307,7 +307,9 @@ void monitor_start(const char *data_dir, unsigned sample_s)
     monitor.stopping = false;
     for (unsigned i = 0; i < TIERS; i++)
         monitor.tiers[i] = (struct tier){ .ring = mem_zalloc(tiers[i].count * sizeof(struct sample)) };
-    open_file(data_dir);
+    monitor.fd = -1;
+    if (data_dir)    /* else the samples stay in memory */
+        open_file(data_dir);
     read_figures(monitor.before);
     for (unsigned i = 0; i < RATE_S; i++)
         memcpy(monitor.seconds[i], monitor.before, sizeof(monitor.before));

@@ -4,6 +4,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/big_message.h"
@@ -16,6 +17,7 @@ enum {
     FLOORS_MAX = 1000,    /* filters of a shard at a time, */
     TICK_ROWS = 500,      /* and in one FLOORTICK (I16) */
     SILENT_MS = 60000,    /* a group tells the time at least so often: sessions are away since then at the latest */
+    IDLE_SILENT_MS = 1800000,
 };
 
 /* ---- ended sessions, and what they read ---- */
@@ -92,6 +94,7 @@ struct floor_round {
     struct worker  *worker;
     struct buffer  *moved;    /* [shards], commands */
     bool           *silent;   /* [shards] */
+    uint64_t        silent_ms;
 };
 
 static void floors_ticked(struct durable_request *r, struct worker *w)
@@ -184,11 +187,18 @@ static void open_gather(struct letter *l, void *owner)
         if (!cluster_leads(round->durable->cluster, (uint16_t)c))
             continue;
         (void)client_take_moved(shard_client(s), FLOORS_MAX, put_moved, &round->moved[c]);
-        round->silent[c] = shard_time_ms(s) + SILENT_MS <= now_ms;
+        round->silent[c] = shard_time_ms(s) + round->silent_ms <= now_ms;
     }
     big_messages_tidy(log_feed_big(round->durable->feed));
     round->letter.open = open_moved;
     mailbox_post(&round->worker->mailbox, &round->letter);
+}
+
+/* The time in the log tells since when a session was away after a crash. That matters only while one may be connected. */
+static bool may_spare_flash(const struct worker *w)
+{
+    return w->conf->durable.small_footprint && !w->broker->durable->membership &&
+           (metric_get(METRIC_DURABLE_SESSIONS_COUNT) == 0 || metric_get(METRIC_LIVE_CONNECTIONS_COUNT) == 0);
 }
 
 void durable_begin_floors(struct worker *w)
@@ -197,6 +207,7 @@ void durable_begin_floors(struct worker *w)
     struct floor_round *round = mem_zalloc(sizeof(*round));
 
     round->durable = d;
+    round->silent_ms = may_spare_flash(w) ? IDLE_SILENT_MS : SILENT_MS;
     round->worker = w;
     round->moved = mem_zalloc(d->placement.shards * sizeof(*round->moved));
     round->silent = mem_zalloc(d->placement.shards * sizeof(*round->silent));

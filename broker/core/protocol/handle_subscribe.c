@@ -64,7 +64,7 @@ static enum mqtt_reason read_wanted(const struct connection *c, const struct sub
                                        .id = subscription_id };
     if (c->version != MQTT_5_0) {
         w->options.retain_as_published = (c->flags & CONN_BRIDGE) != 0;
-        w->options.no_local = c->zone->mqtt.ignore_loop_deliver && !is_shared;
+        w->options.no_local = (c->zone->mqtt.ignore_loop_deliver || (c->flags & CONN_BRIDGE)) && !is_shared;
     }
     return RC_SUCCESS;
 }

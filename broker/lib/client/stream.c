@@ -36,6 +36,11 @@ void stream_close(struct stream *s)
     free(s);
 }
 
+int stream_fd(const struct stream *s)
+{
+    return s->fd;
+}
+
 /* ---- TCP ---- */
 
 static int connect_to(const struct addrinfo *a, uint64_t deadline_ms)

@@ -14,6 +14,8 @@ enum { STREAMS_MAX = 64 };    /* that are waited for at once */
 struct stream *stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
                               char *error, size_t error_size);
 void           stream_close(struct stream *s);
+/* The socket, for poll() and shutdown(). */
+int stream_fd(const struct stream *s);
 /* ST_OK: all of it; ST_AGAIN: not in time; ST_CLOSED: the peer ended. */
 MUST_USE enum status stream_write(struct stream *s, struct view bytes, uint64_t deadline_ms);
 /* Until the other machine has acknowledged all that was written, for a peer that answers nothing itself. As stream_write(). */

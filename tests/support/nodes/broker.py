@@ -136,6 +136,9 @@ class Broker:
     def running(self):
         return self.process is not None and self.process.poll() is None
 
+    def command(self):
+        return [self.program or binary(), "-c", self.conf_file, "--data", self.data_dir]
+
     def start(self):
         """Until clients, `ctl` and the API are served."""
         signs = [self.data_dir / "listeners", self.data_dir / "dashboard"]
@@ -146,7 +149,7 @@ class Broker:
             env[name] = ":".join(filter(None, (options, env.get(name))))
         env.update(self.env)
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen([self.program or binary(), "-c", self.conf_file, "--data", self.data_dir],
+            self.process = subprocess.Popen(self.command(),
                                             cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=log, start_new_session=True, preexec_fn=_die_with_parent)
         deadline = time.monotonic() + self.start_timeout

@@ -11,58 +11,52 @@
 #include "conf/conf.h"
 
 /* In place of the other broker (tests/CMakeLists.txt), which takes every CONNECT. */
-static struct mqtt_link taken;
-static enum status      heard;           /* what becomes of packets to it */
-static bool             acknowledges;    /* its SUBACK comes next */
+static bool        connack_is_due;
+static enum status heard;           /* what becomes of later packets to it */
+static bool        acknowledges;    /* its SUBACK comes next */
 
-struct mqtt_link *__wrap_mqtt_link_open(const struct mqtt_server *s, const struct tls_files *tls, const char *client_id,
-                                        bool clean, uint64_t timeout_ms, char *error, size_t error_size);
-struct mqtt_link *__wrap_mqtt_link_open(const struct mqtt_server *s, const struct tls_files *tls, const char *client_id,
-                                        bool clean, uint64_t timeout_ms, char *error, size_t error_size)
+struct stream *__wrap_stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
+                                     char *error, size_t error_size);
+struct stream *__wrap_stream_connect(UNUSED const char *host, UNUSED uint16_t port, UNUSED const struct http_tls *tls,
+                                     UNUSED uint64_t deadline_ms, UNUSED char *error, UNUSED size_t error_size)
 {
-    (void)tls;
-    (void)client_id;
-    (void)clean;
-    (void)timeout_ms;
-    (void)error;
-    (void)error_size;
-    taken = (struct mqtt_link){ .server = s, .version = 4, .spoken_ms = clock_monotonic_ms() };
-    return &taken;
+    connack_is_due = true;
+    return (struct stream *)&connack_is_due;
 }
 
-enum status __wrap_mqtt_link_write(struct mqtt_link *l, struct buffer *packets);
-enum status __wrap_mqtt_link_write(struct mqtt_link *l, struct buffer *packets)
+enum status __wrap_stream_write(struct stream *s, struct view bytes, uint64_t deadline_ms);
+enum status __wrap_stream_write(UNUSED struct stream *s, UNUSED struct view bytes, UNUSED uint64_t deadline_ms)
 {
-    (void)l;
-    (void)packets;
-    return heard;
+    return connack_is_due ? ST_OK : heard;
 }
 
-enum status __wrap_mqtt_link_read(struct mqtt_link *l, uint64_t until_ms, struct frame *f, struct view *body);
-enum status __wrap_mqtt_link_read(struct mqtt_link *l, uint64_t until_ms, struct frame *f, struct view *body)
+enum status __wrap_stream_read(struct stream *s, char *to, size_t size, size_t *len, uint64_t deadline_ms);
+enum status __wrap_stream_read(UNUSED struct stream *s, char *to, UNUSED size_t size, size_t *len,
+                               UNUSED uint64_t deadline_ms)
 {
-    (void)l;
-    (void)until_ms;
-    if (!acknowledges)
+    struct view packet = connack_is_due ? VIEW("\x20\2\0\0") : VIEW("\x90\3\0\1\1");    /* SUBACK: ID 1, QoS 1 */
+
+    if (!connack_is_due && !acknowledges)
         return ST_AGAIN;
-    acknowledges = false;
-    *f = (struct frame){ .type = PACKET_SUBACK };
-    *body = VIEW("\0\1\1");    /* packet identifier 1, QoS 1 */
+    connack_is_due = acknowledges = false;
+    memcpy(to, packet.p, packet.len);
+    *len = packet.len;
     return ST_OK;
 }
 
-void __wrap_mqtt_link_close(struct mqtt_link *l);
-void __wrap_mqtt_link_close(struct mqtt_link *l)
+void __wrap_stream_close(struct stream *s);
+void __wrap_stream_close(UNUSED struct stream *s) {}
+
+int __wrap_stream_fd(const struct stream *s);
+int __wrap_stream_fd(UNUSED const struct stream *s)
 {
-    (void)l;
+    return -1;
 }
 
-bool __wrap_streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms);
-bool __wrap_streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms)
+struct pollfd;
+bool __wrap_server_wait_any(struct pollfd *fds, size_t count, uint64_t deadline_ms);
+bool __wrap_server_wait_any(UNUSED struct pollfd *fds, UNUSED size_t count, UNUSED uint64_t deadline_ms)
 {
-    (void)streams;
-    (void)count;
-    (void)deadline_ms;
     return false;
 }
 

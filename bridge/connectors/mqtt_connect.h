@@ -1,0 +1,40 @@
+#pragma once
+/*
+ * mqtt_connect.h - from the connector's settings to an accepted MQTT connection: failover, CONNECT and CONNACK.
+ *
+ * Threads    any that may wait.
+ */
+#include "bridge/connectors/mqtt_settings.h"
+#include "broker/lib/client/stream.h"
+#include "broker/lib/client/tls_files.h"
+
+struct mqtt_login {
+    const struct mqtt_server *server;
+    const struct tls_files   *tls;
+    const char               *client_id;
+    const char               *former_id;    /* used in place of client_id while the server has its session; or NULL */
+    bool                      clean;
+    uint64_t                  timeout_ms;
+};
+
+/* What the server's CONNACK allows. */
+struct mqtt_limits {
+    uint8_t  version;
+    uint8_t  max_qos;
+    bool     retain_available;
+    bool     session_present;
+    uint32_t max_packet_bytes;
+    uint32_t window;           /* unacknowledged PUBLISH packets */
+    uint64_t keep_alive_ms;    /* 0: none */
+};
+
+/* NULL: `error` says why. `in` gets the bytes that followed the CONNACK. */
+struct stream *mqtt_connect(const struct mqtt_login *login, struct mqtt_limits *limits, struct buffer *in, char *error,
+                            size_t error_size);
+/* Sends DISCONNECT, without waiting long for a peer that does not read. */
+void mqtt_say_goodbye(struct stream *s, uint8_t version);
+/* Whether one of the servers accepts a TCP or TLS connection. */
+MUST_USE bool mqtt_server_listens(const struct mqtt_server *s, const struct tls_files *tls, char *error,
+                                  size_t error_size);
+/* A failed read or write in words. */
+const char *mqtt_status_text(enum status st);

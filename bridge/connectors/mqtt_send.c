@@ -1,0 +1,310 @@
+/* mqtt_send.c - a batch of records as PUBLISH packets, within the limits of the server's CONNACK. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/connectors/mqtt_pool.h"
+#include "bridge/rules/pub_props.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/lib/mqtt/utf8.h"
+
+/* One record on its way. */
+struct flight {
+    struct delivery_item *item;
+    struct lane          *lane;
+    uint16_t              packet_id;    /* 0: no answer is due */
+    bool                  tried;
+    bool                  written_is_done;    /* QoS 0 */
+};
+
+struct sending {
+    struct pool   *pool;
+    struct batch  *batch;
+    struct flight *flights;
+    size_t         first_open;       /* all flights before it were tried and answered */
+    size_t         first_untried;
+    struct buffer  out, topic, payload, props, word;
+};
+
+/* ---- one PUBLISH ---- */
+
+static struct view render(struct sending *s, const struct flight *f, const struct text_template *t, struct buffer *to)
+{
+    buffer_clear(to);
+    delivery_text(s->batch, f->item, t, to);
+    return buffer_view(to);
+}
+
+static uint8_t qos_of(struct view text)
+{
+    return view_eq(text, VIEW("2")) ? 2 : view_eq(text, VIEW("0")) ? 0 : 1;
+}
+
+/* The time in the queue counts against the expiry interval [MQTT-3.3.2-6]. False: the item was judged. */
+static bool make_properties(struct sending *s, struct delivery_item *item)
+{
+    uint64_t waited_s = (clock_unix_ms() - min_u64(clock_unix_ms(), item->time_ms)) / 1000;
+    int64_t  expiry_s;
+
+    if (!pub_props_encode(&item->selected, &s->props, &expiry_s)) {
+        delivery_judge(s->batch, item, DELIVERY_REFUSED, "pub_props has a value that MQTT does not allow");
+        return false;
+    }
+    if (expiry_s >= 0 && waited_s > (uint64_t)expiry_s) {
+        delivery_judge(s->batch, item, DELIVERY_REFUSED, "its Message Expiry Interval ended in the queue");
+        return false;
+    }
+    if (expiry_s >= 0)
+        props_put_u32(&s->props, PROP_MESSAGE_EXPIRY, (uint32_t)max_u64((uint64_t)expiry_s - waited_s, expiry_s > 0));
+    return true;
+}
+
+static uint64_t packet_size(const struct publish *m, uint8_t version, size_t props_len)
+{
+    uint64_t body = 2 + m->topic.len + (m->qos ? 2 : 0) + m->payload.len;
+
+    if (version == MQTT_5_0)
+        body += varint_size((uint32_t)props_len) + props_len;
+    return 1 + varint_size((uint32_t)min_u64(body, PACKET_REMAINING_MAX)) + body;
+}
+
+static void obey_limits(const struct pool *p, const struct mqtt_limits *limits, struct publish *m)
+{
+    if (m->qos > limits->max_qos || (m->retain && !limits->retain_available))
+        log_limited(LOG_WARN, NULL, "mqtt_publish_downgraded action=%s max_qos=%u retain_available=%s", p->place->id,
+                    limits->max_qos, limits->retain_available ? "true" : "false");
+    m->qos = m->qos > limits->max_qos ? limits->max_qos : m->qos;
+    m->retain &= limits->retain_available;
+}
+
+/* False: the record cannot be published, and was judged. */
+static bool make_publish(struct sending *s, const struct flight *f, struct publish *m)
+{
+    const struct pool        *p = s->pool;
+    const struct mqtt_limits *limits = mqtt_link_limits(f->lane->link);
+    uint64_t                  size;
+
+    m->topic = render(s, f, p->topic, &s->topic);
+    m->payload = render(s, f, p->payload, &s->payload);
+    m->retain = view_eq(render(s, f, p->retain, &s->word), VIEW("true"));
+    m->qos = qos_of(render(s, f, p->qos, &s->word));
+    obey_limits(p, limits, m);
+    if (!topic_name_valid(m->topic) || !utf8_valid(m->topic, false)) {
+        delivery_judge(s->batch, f->item, DELIVERY_REFUSED, "\"%.*s\" is no topic to publish to",
+                       (int)min_size(m->topic.len, 80), m->topic.p);
+        return false;
+    }
+    buffer_clear(&s->props);
+    if (limits->version == MQTT_5_0 && !make_properties(s, f->item))
+        return false;
+    size = packet_size(m, limits->version, buffer_len(&s->props));
+    if (size > limits->max_packet_bytes)
+        delivery_judge(s->batch, f->item, DELIVERY_REFUSED,
+                       "the packet has %llu bytes, and the other broker's Maximum Packet Size is %u",
+                       (unsigned long long)size, limits->max_packet_bytes);
+    return size <= limits->max_packet_bytes;
+}
+
+/* False: the window is full. */
+static bool take_off(struct sending *s, struct flight *f)
+{
+    struct mqtt_link *link = f->lane->link;
+    struct publish    m = { .dup = false };
+
+    if (make_publish(s, f, &m)) {
+        if (m.qos > 0 && !(m.packet_id = mqtt_link_take_id(link, m.qos, &s->out)))
+            return false;
+        f->packet_id = m.packet_id;
+        f->written_is_done = m.qos == 0;
+        f->lane->under_way += m.qos > 0;
+        encode_publish(&s->out, mqtt_link_limits(link)->version, &m, buffer_view(&s->props));
+    }
+    f->tried = true;
+    return true;
+}
+
+/* ---- answers ---- */
+
+static enum delivery_outcome outcome_of(uint8_t reason)
+{
+    switch (reason) {
+    case RC_TOPIC_NAME_INVALID:
+    case RC_PAYLOAD_FORMAT_INVALID:
+    case RC_PACKET_TOO_LARGE: return DELIVERY_REFUSED;
+    case RC_QUOTA_EXCEEDED: return DELIVERY_AGAIN;
+    default: return reason < RC_UNSPECIFIED_ERROR ? DELIVERY_DONE : DELIVERY_DOUBTED;    /* 0x87 is about one topic */
+    }
+}
+
+static void on_answer(struct sending *s, struct lane *x, uint8_t type, struct view body)
+{
+    struct ack a;
+
+    if (decode_ack(type, body, mqtt_link_limits(x->link)->version, false, &a) != RC_SUCCESS)
+        return;
+    for (size_t i = s->first_open; i < s->batch->count; i++) {
+        struct flight *f = &s->flights[i];
+
+        if (f->lane != x || f->packet_id != a.packet_id)
+            continue;
+        f->packet_id = 0;
+        if (outcome_of(a.reason) == DELIVERY_DONE)
+            f->item->outcome = DELIVERY_DONE;
+        else
+            delivery_judge(s->batch, f->item, outcome_of(a.reason), "%s", reason_name(a.reason));
+        x->under_way--;
+        x->until_ms = clock_monotonic_ms() + s->pool->place->timeout_ms;
+        break;
+    }
+    while (s->first_open < s->batch->count && s->flights[s->first_open].tried && !s->flights[s->first_open].packet_id)
+        s->first_open++;
+}
+
+static enum status read_answers(struct sending *s, struct lane *x)
+{
+    struct frame f;
+    struct view  body;
+    enum status  st;
+
+    while ((st = mqtt_link_read(x->link, &f, &body)) == ST_OK)
+        on_answer(s, x, f.type, body);
+    if (st != ST_AGAIN || clock_monotonic_ms() >= x->until_ms)
+        return st;
+    return mqtt_link_keep_alive(x->link);
+}
+
+/* ---- the batch ---- */
+
+/* Each record goes to the lane of its key. */
+static bool assign_lanes(struct sending *s)
+{
+    struct pool  *p = s->pool;
+    struct batch *d = s->batch;
+
+    for (size_t i = 0; i < p->count; i++) {
+        p->lanes[i].under_way = 0;
+        p->lanes[i].until_ms = clock_monotonic_ms() + p->place->timeout_ms;
+    }
+    for (size_t i = 0; i < d->count; i++) {
+        size_t lane = p->count > 1 ? hash_view(d->items[i].key) % p->count : 0;
+
+        if (!mqtt_pool_open_lane(p, lane, d->error, sizeof(d->error)))
+            return false;
+        s->flights[i] = (struct flight){ .item = &d->items[i], .lane = &p->lanes[lane] };
+    }
+    return true;
+}
+
+static bool is_settled(const struct flight *f)
+{
+    return f->item->outcome == DELIVERY_DONE || f->item->outcome == DELIVERY_REFUSED;
+}
+
+/* Whether an earlier record of its key has not arrived yet. */
+static bool has_to_wait(const struct flight *flights, size_t i)
+{
+    for (size_t k = 0; k < i; k++)
+        if (!is_settled(&flights[k]) && !flights[k].written_is_done &&
+            view_eq(flights[k].item->key, flights[i].item->key))
+            return true;
+    return false;
+}
+
+/* Sends as many records as the window takes. */
+static enum status fill_window(struct sending *s, struct lane *x)
+{
+    size_t      begin = s->first_untried, end = begin;
+    enum status st;
+
+    x->starved = false;
+    for (; end < s->batch->count && x->under_way < mqtt_link_limits(x->link)->window && !x->starved; end++) {
+        struct flight *f = &s->flights[end];
+
+        if (f->lane == x && !f->tried && !(s->pool->careful && has_to_wait(s->flights, end)))
+            x->starved = !take_off(s, f);
+    }
+    while (s->first_untried < s->batch->count && s->flights[s->first_untried].tried)
+        s->first_untried++;
+    if (buffer_len(&s->out) == 0)
+        return ST_OK;
+    st = mqtt_link_write(x->link, &s->out);
+    x->until_ms = clock_monotonic_ms() + s->pool->place->timeout_ms;
+    for (size_t i = begin; st == ST_OK && i < end; i++)
+        if (s->flights[i].lane == x && s->flights[i].written_is_done)
+            s->flights[i].item->outcome = DELIVERY_DONE;
+    return st;
+}
+
+static bool is_waiting(const struct lane *x)
+{
+    return x->under_way > 0 || x->starved;
+}
+
+/* 0: no lane waits. */
+static uint64_t next_deadline(const struct pool *p)
+{
+    uint64_t until_ms = 0;
+
+    for (size_t i = 0; i < p->count; i++)
+        if (is_waiting(&p->lanes[i]))
+            until_ms = until_ms ? min_u64(until_ms, p->lanes[i].until_ms) : p->lanes[i].until_ms;
+    return until_ms;
+}
+
+static bool succeeded(struct sending *s, const struct lane *x, enum status st)
+{
+    if (st != ST_OK)
+        mqtt_link_explain(x->link, st, s->batch->error, sizeof(s->batch->error));
+    return st == ST_OK;
+}
+
+static bool exchange(struct sending *s)
+{
+    struct pool *p = s->pool;
+
+    /* A server that has gone since the last batch would swallow records of QoS 0. */
+    for (struct lane *x = p->lanes; x < p->lanes + p->count; x++)
+        if (x->link && !succeeded(s, x, read_answers(s, x)))
+            return false;
+    s->batch->reconnect = false;    /* from here on a record may be the cause */
+    for (;;) {
+        uint64_t until_ms;
+
+        for (struct lane *x = p->lanes; x < p->lanes + p->count; x++)
+            if (x->link && !succeeded(s, x, fill_window(s, x)))
+                return false;
+        until_ms = next_deadline(p);
+        if (until_ms == 0)
+            return true;
+        if (!mqtt_pool_wait(p, until_ms)) {
+            (void)snprintf(s->batch->error, sizeof(s->batch->error), "%s", mqtt_status_text(ST_AGAIN));
+            return false;
+        }
+        for (struct lane *x = p->lanes; x < p->lanes + p->count; x++)
+            if (is_waiting(x) && !succeeded(s, x, read_answers(s, x)))
+                return false;
+    }
+}
+
+bool mqtt_pool_send(void *link, struct batch *d)
+{
+    struct pool   *p = link;
+    struct sending s = { .pool = p, .batch = d, .flights = mem_zalloc(d->count * sizeof(*s.flights)) };
+    bool           ok;
+
+    d->reconnect = true;
+    ok = assign_lanes(&s) && exchange(&s);
+    p->careful = false;
+    for (size_t i = 0; i < d->count && ok; i++)
+        p->careful |= !is_settled(&s.flights[i]);
+    free(s.flights);
+    buffer_fini(&s.out);
+    buffer_fini(&s.topic);
+    buffer_fini(&s.payload);
+    buffer_fini(&s.props);
+    buffer_fini(&s.word);
+    return ok;
+}

@@ -1,0 +1,48 @@
+#pragma once
+/* mqtt_settings.h - the settings of the MQTT connector and of its sources. */
+#include "bridge/delivery/connector.h"
+
+/* clang-format off */
+#define MQTT_SERVER(F)                                                                                                 \
+    F(STRING,     server, "127.0.0.1:1883", NULL, "HOST[:PORT]. With mqtt:// or mqtts:// in front, the scheme decides about TLS.") \
+    F(STRINGS,    failover_servers, "",     NULL, "Further servers, tried in order when server cannot be used.")       \
+    F(STRING,     clientid_prefix, "",      NULL, "Prefix of generated client IDs.")                                   \
+    F(RAW,        static_clientids, NULL,   NULL, "[{ node, ids }]: the client IDs of each node, in place of pool_size. An entry without node is for every node. The IDs are dealt out to the connector's actions and sources; if there are too few, they share connections.") \
+    F(STRING,     proto_ver, "v4",          NULL, "v3, v4 or v5.")                                                     \
+    F(BOOL,       bridge_mode, "false",     NULL, "Sets the bridge bit in CONNECT, if the server accepts it.")         \
+    F(STRING,     username, "",             NULL, "User name.")                                                        \
+    F(SECRET,     password, "",             NULL, "Password; file://PATH reads it from a file.")                       \
+    F(BOOL,       clean_start, "true",      NULL, "false: a source resumes its session on the server.")                \
+    F(DURATION_S, keepalive, "160s",        NULL, "Keep alive. A PINGREQ must be answered within half of it.")         \
+    F(DURATION,   connect_timeout, "10s",   NULL, "How long connecting to one server may take.")                       \
+    F(DURATION,   retry_interval, "15s",    NULL, "No effect: a message that is not acknowledged in time is sent over a new connection.") \
+    F(UINT,       max_inflight, "32",       NULL, "Unacknowledged messages per connection.")                           \
+    F(UINT,       pool_size, "8",           NULL, "Connections of an action, and of a source whose topic begins with $share/; at most 64, opened on demand. Records with the same key use the same connection.") \
+    F(RAW,        connect_properties, NULL, NULL, "v5: { session_expiry_interval, receive_maximum, maximum_packet_size, request_problem_information, request_response_information, user_properties }.") \
+    F(RAW,        will, NULL,               NULL, "{ topic, payload, qos, retain, properties }: the will of each connection.") \
+    F(TLS,        ssl, NULL,                NULL, "TLS towards the server.")
+
+#define MQTT_SOURCE(F)                                                                                                 \
+    F(STRING, topic, "",                   NULL, "Topic filter on the server.")                                        \
+    F(UINT,   qos, "1",                    NULL, "QoS of the subscription.")                                           \
+    F(BOOL,   no_local, "false",           NULL, "v5: leaves out what this connection published.")                     \
+    F(BOOL,   retain_as_published, "true", NULL, "v5: keeps the retain flag.")                                         \
+    F(RAW,    subscriptions, NULL,         NULL, "Further subscriptions, as [{ topic, qos, no_local, retain_as_published, retain_handling }].") \
+    F(RAW,    subscribe_properties, NULL,  NULL, "v5: { subscription_identifier, user_properties }.")                  \
+    F(BOOL,   transparent, "false",        NULL, "Also subscribes to every filter that a local client subscribes to.")
+/* clang-format on */
+
+struct mqtt_server {
+    MQTT_SERVER(CONF_SECTION_FIELD)
+};
+conf_schema_fn mqtt_server_schema;
+
+struct mqtt_source {
+    MQTT_SOURCE(CONF_SECTION_FIELD)
+};
+conf_schema_fn mqtt_source_schema;
+
+/* Members of a RAW setting; `otherwise` where the member is absent. */
+const char *mqtt_setting_text(const struct conf_value *object, const char *name, const char *otherwise);
+uint32_t    mqtt_setting_number(const struct conf_value *object, const char *name, uint32_t otherwise);
+bool        mqtt_setting_flag(const struct conf_value *object, const char *name, bool otherwise);

@@ -1,0 +1,78 @@
+/*
+ * action_relay.c - { function = relay }: publishes the selected topic, payload, qos, retain and pub_props unchanged.
+ *
+ * It is the inbound half of a bridge. With args.origin = "mqtt:NAME", the action of that name does not get the message,
+ * so a topic tree that is bridged both ways has no echo.
+ */
+#include <stdlib.h>
+
+#include "bridge/rules/action_parts.h"
+#include "bridge/rules/pub_props.h"
+#include "bridge/sql/sql_parts.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+#include "conf/conf.h"
+
+static _Thread_local const char *origin;    /* of the message that is being published; NULL: none is */
+
+bool action_relay_came_from(const char *action_id)
+{
+    return origin && strcmp(origin, action_id) == 0;
+}
+
+static void *create(const struct conf_value *args, char *error, size_t error_size)
+{
+    const struct conf_value *v = conf_value_get(args, VIEW("origin"));
+
+    if (error_size > 0)
+        error[0] = '\0';
+    return mem_strdup(conf_value_is_scalar(v) ? v->text : "");
+}
+
+static enum action_outcome publish(const char *from, const struct action_call *call, struct buffer *props)
+{
+    const struct value *topic = map_find(call->selected, VIEW("topic")),
+                       *payload = map_find(call->selected, VIEW("payload"));
+    const struct value  *qos = map_find(call->selected, VIEW("qos")), *retain = map_find(call->selected, VIEW("retain"));
+    struct message_parts parts = { .now_ms = call->worker->now_ms };
+    const char          *outer = origin;
+    int64_t              expiry_s;
+
+    if (!topic || topic->type != VALUE_STRING || !topic_name_valid(topic->string) || !payload ||
+        payload->type != VALUE_STRING || !pub_props_encode(call->selected, props, &expiry_s)) {
+        (void)eval_fail(call->eval, "relay needs a valid topic, payload and pub_props");
+        return ACTION_FAILED;
+    }
+    parts.topic = topic->string;
+    parts.payload = payload->string;
+    parts.props = buffer_view(props);
+    parts.qos = qos && qos->type == VALUE_INT && qos->number >= 0 && qos->number <= 2 ? (uint8_t)qos->number : 0;
+    parts.flags = retain && retain->type == VALUE_BOOL && retain->truth ? MESSAGE_RETAIN : 0;
+    if (expiry_s >= 0) {
+        parts.flags |= MESSAGE_EXPIRES;
+        parts.expiry_s = (uint32_t)expiry_s;
+    }
+    origin = from;
+    (void)publish_parts(call->worker, &parts);
+    origin = outer;
+    return ACTION_DONE;
+}
+
+static enum action_outcome run(const void *state, const struct action_call *call)
+{
+    struct buffer       props;
+    enum action_outcome outcome;
+
+    if (call->recursive) {
+        (void)eval_fail(call->eval, "the rule selects the message that it relays");
+        return ACTION_FAILED;
+    }
+    buffer_init(&props);
+    outcome = publish(state, call, &props);
+    buffer_fini(&props);
+    return outcome;
+}
+
+const struct action_kind action_relay = { .function = "relay", .create = create, .run = run, .destroy = free };

@@ -1,0 +1,336 @@
+/* command.c - NanoMQ's command line: start, stop, restart and reload, with check, convert and ctl. */
+#include <getopt.h>
+#include <jansson.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/core/broker.h"
+#include "broker/ctl/ctl.h"
+#include "broker/edge/edge.h"
+#include "broker/edge/process.h"
+#include "broker/edge/pub_sub.h"
+#include "broker/lib/base/mem.h"
+#include "conf/nanomq/nanomq.h"
+
+#define SYSTEM_FILE "/etc/nanomq.conf"
+
+static const char usage[] =
+    "Usage: mainspring-edge start|restart [OPTION]...   run the broker from a nanomq.conf\n"
+    "       mainspring-edge stop                        stop it, and wait until it has ended\n"
+    "       mainspring-edge reload [--conf FILE]        read its files again\n"
+    "       mainspring-edge check [OPTION]...           report what is wrong or has no effect\n"
+    "       mainspring-edge convert [OPTION]...         print the equivalent Mainspring configuration\n"
+    "       mainspring-edge ctl COMMAND                 talk to the running broker; `ctl help` lists the commands\n"
+    "       mainspring-edge pub|sub [OPTION]...         an MQTT client; `pub --help` lists its options\n"
+    "The same commands work as `nanomq ...` and `mainspring edge ...`.\n\n"
+    "  --conf FILE, --old_conf FILE   default: NANOMQ_CONF_PATH, nanomq.conf beside the program, " SYSTEM_FILE "\n"
+    "  --data DIR                     the data folder\n"
+    "  --set KEY=VALUE                a Mainspring setting\n"
+    "  -d, --daemon                   run in the background\n"
+    "  --url URL                      nmq-tcp://, tls+nmq-tcp://, nmq-ws:// or nmq-wss://HOST:PORT[/PATH]\n"
+    "  --http, -p, --port PORT        serve the REST API; its port\n"
+    "  -S, --msq_len N                messages queued for a slow client\n"
+    "  -D, --qos_duration SECONDS     resend interval\n"
+    "  --cacert FILE, -E, --cert FILE, --key FILE, --keypass TEXT, --verify, --fail\n"
+    "  --log_level LEVEL, --log_file PATH, --log_stdout true|false, --log_syslog true|false\n"
+    "  -t, -T, -n, -s N               accepted, without effect\n";
+
+struct arguments {
+    struct nanomq *nanomq;
+    const char    *file;
+    const char    *data_dir;
+    const char   **overrides;
+    size_t         override_count;
+};
+
+/* ---- options ---- */
+
+enum { OPT_CONF = 256, OPT_OLD_CONF, OPT_DATA, OPT_SET, OPT_URL, OPT_LOG_FILE, OPT_OTHER };
+
+/* clang-format off */
+static const struct option_row {
+    const char *name;
+    int         letter;    /* or one of OPT_... */
+    const char *key;       /* in nanomq.conf */
+    const char *value;     /* NULL: the option takes one */
+} option_rows[] = {
+    { "conf",          OPT_CONF,      NULL,                                 NULL },
+    { "old_conf",      OPT_OLD_CONF,  NULL,                                 NULL },
+    { "data",          OPT_DATA,      NULL,                                 NULL },
+    { "set",           OPT_SET,       NULL,                                 NULL },
+    { "url",           OPT_URL,       NULL,                                 NULL },
+    { "log_file",      OPT_LOG_FILE,  "log.file",                           NULL },
+    { "http",          OPT_OTHER,     "switch.http",                        "true" },
+    { "port",          'p',           "http_server.port",                   NULL },
+    { "tq_thread",     't',           "system.num_taskq_thread",            NULL },
+    { "max_tq_thread", 'T',           "system.max_taskq_thread",            NULL },
+    { "parallel",      'n',           "system.parallel",                    NULL },
+    { "property_size", 's',           "mqtt.property_size",                 NULL },
+    { "msq_len",       'S',           "mqtt.max_mqueue_len",                NULL },
+    { "qos_duration",  'D',           "mqtt.retry_interval",                NULL },
+    { "daemon",        'd',           "system.daemon",                      "true" },
+    { "cacert",        OPT_OTHER + 1, "listeners.ssl.cacertfile",           NULL },
+    { "cert",          'E',           "listeners.ssl.certfile",             NULL },
+    { "key",           OPT_OTHER + 2, "listeners.ssl.keyfile",              NULL },
+    { "keypass",       OPT_OTHER + 3, "listeners.ssl.key_password",         NULL },
+    { "verify",        OPT_OTHER + 4, "listeners.ssl.verify_peer",          "true" },
+    { "fail",          OPT_OTHER + 5, "listeners.ssl.fail_if_no_peer_cert", "true" },
+    { "log_level",     OPT_OTHER + 6, "log.level",                          NULL },
+    { "log_stdout",    OPT_OTHER + 7, "switch.log_console",                 NULL },
+    { "log_syslog",    OPT_OTHER + 8, "switch.log_syslog",                  NULL },
+};
+/* clang-format on */
+
+/* NULL: the options have ended, and *wrong says whether with an error. */
+static const struct option_row *next_option(int argc, char **argv, bool *wrong)
+{
+    struct option options[ARRAY_LEN(option_rows) + 1] = { { NULL, 0, NULL, 0 } };
+    int           letter;
+
+    for (size_t i = 0; i < ARRAY_LEN(option_rows); i++)
+        options[i] = (struct option){ option_rows[i].name, option_rows[i].value ? no_argument : required_argument, NULL, option_rows[i].letter };
+    letter = getopt_long(argc, argv, "+p:t:T:n:s:S:D:dE:", options, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(option_rows); i++) {
+        if (option_rows[i].letter == letter)
+            return &option_rows[i];
+    }
+    if (letter == -1 && optind < argc)
+        (void)fprintf(stderr, "mainspring: unexpected argument %s\n", argv[optind]);
+    *wrong = letter != -1 || optind < argc;
+    return NULL;
+}
+
+static const char *default_file(void)
+{
+    static char beside[4200];
+    char        program[4096] = "";
+
+    if (getenv("NANOMQ_CONF_PATH"))
+        return getenv("NANOMQ_CONF_PATH");
+    if (readlink("/proc/self/exe", program, sizeof(program) - 1) > 0) {
+        (void)snprintf(beside, sizeof(beside), "%s/nanomq.conf", dirname(program));
+        if (access(beside, F_OK) == 0)
+            return beside;
+    }
+    return access(SYSTEM_FILE, F_OK) == 0 ? SYSTEM_FILE : NULL;
+}
+
+static bool apply_option(struct arguments *a, const struct option_row *row, const char *value)
+{
+    char seconds[32];
+
+    if (row->letter == OPT_DATA)
+        a->data_dir = value;
+    if (row->letter == OPT_SET)
+        a->overrides[a->override_count++] = value;
+    if (row->letter == OPT_LOG_FILE)
+        nanomq_set_option(a->nanomq, "switch.log_file", "true");
+    if (row->letter == 'D') {
+        (void)snprintf(seconds, sizeof(seconds), "%.20ss", value);
+        value = seconds;
+    }
+    if (row->key)
+        nanomq_set_option(a->nanomq, row->key, value);
+    if (row->letter != OPT_URL || nanomq_set_url(a->nanomq, value))
+        return true;
+    (void)fprintf(stderr, "mainspring: --url %s: the schemes are nmq-tcp, tls+nmq-tcp, nmq-ws and nmq-wss\n", value);
+    return false;
+}
+
+/* argv[0] is the command. False after a message. */
+static bool read_arguments(int argc, char **argv, struct arguments *a)
+{
+    const struct option_row *row;
+    bool                     wrong = false, flat = false;
+
+    for (optind = 0; (row = next_option(argc, argv, &wrong));) {
+        if (row->letter == OPT_CONF || row->letter == OPT_OLD_CONF) {
+            a->file = optarg;
+            flat = row->letter == OPT_OLD_CONF;
+        }
+    }
+    a->nanomq = nanomq_new(a->file ? a->file : default_file(), flat, environ);
+    a->overrides = mem_zalloc((size_t)argc * sizeof(char *));
+    for (optind = 0; !wrong && (row = next_option(argc, argv, &wrong));)
+        wrong = !apply_option(a, row, row->value ? row->value : optarg);
+    return !wrong;
+}
+
+static struct conf_source source_of(const struct arguments *a)
+{
+    return (struct conf_source){ .data_dir = a->data_dir,
+                                 .environment = environ,
+                                 .overrides = a->overrides,
+                                 .override_count = a->override_count,
+                                 .nanomq = a->nanomq };
+}
+
+/* ---- commands ---- */
+
+static bool wants_daemon(struct nanomq *n)
+{
+    struct buffer text;
+    json_t       *settings = NULL;
+    bool          daemon;
+
+    buffer_init(&text);
+    if (nanomq_settings(n, &text))
+        settings = json_loadb(buffer_view(&text).p, buffer_len(&text), JSON_DECODE_INT_AS_REAL, NULL);
+    daemon = json_is_true(json_object_get(json_object_get(settings, "system"), "daemon"));
+    json_decref(settings);
+    buffer_fini(&text);
+    return daemon && !getenv("NOTIFY_SOCKET");    /* systemd watches the process that it started */
+}
+
+static int start(const struct arguments *a, edge_verb_fn *run_verb)
+{
+    struct conf_source source = source_of(a);
+    int                code;
+
+    if (wants_daemon(a->nanomq) && !process_detach())
+        return 1;
+    process_want_pid_file(nanomq_file(a->nanomq));
+    code = run_verb("foreground", &source);
+    process_remove_pid_file();
+    return code;
+}
+
+static int restart(const struct arguments *a, edge_verb_fn *run_verb)
+{
+    struct running_broker running;
+
+    return !process_find(&running) || process_stop(running.pid) ? start(a, run_verb) : 1;
+}
+
+static bool find_running(struct running_broker *running)
+{
+    if (!process_find(running))
+        (void)fprintf(stderr, "mainspring: no broker is running; NANOMQ_PID_FILE must be as it was at the start\n");
+    return running->pid > 0;
+}
+
+static int stop(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
+{
+    struct running_broker running;
+
+    if (a->data_dir)
+        return ctl_client_stop(a->data_dir);
+    return find_running(&running) && process_stop(running.pid) ? 0 : 1;
+}
+
+static int reload(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
+{
+    static char           conf_word[] = "conf", reload_word[] = "reload";
+    struct running_broker running = { .pid = 0 };
+    char                 *file = a->file ? realpath(a->file, NULL) : NULL;
+    bool                  ok = a->data_dir || find_running(&running);
+
+    if (ok && a->file && !a->data_dir && (!file || strcmp(file, running.file) != 0)) {
+        (void)fprintf(stderr, "mainspring: the broker was started with %s; restart it to use another file\n",
+                      *running.file ? running.file : "no file");
+        ok = false;
+    }
+    ok = ok && ctl_client(a->data_dir ? a->data_dir : running.data_dir, broker_majority_listens, 2, (char *[]){ conf_word, reload_word }) == 0;
+    (void)printf("%s\n", ok ? "reload succeed!" : "reload failed!");
+    free(file);
+    return ok ? 0 : 1;
+}
+
+static int check(const struct arguments *a, edge_verb_fn *run_verb)
+{
+    struct conf_source source = source_of(a);
+
+    return run_verb("check", &source);
+}
+
+static int convert(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
+{
+    struct conf_report report;
+    struct buffer      text;
+    bool               ok;
+
+    conf_report_init(&report);
+    buffer_init(&text);
+    ok = nanomq_convert(a->nanomq, &report, &text);
+    conf_report_print(&report, stderr);
+    ok = ok && fwrite(buffer_view(&text).p, 1, buffer_len(&text), stdout) == buffer_len(&text) && fflush(stdout) == 0;
+    buffer_fini(&text);
+    conf_report_fini(&report);
+    return ok ? 0 : 1;
+}
+
+static int ctl(int argc, char **argv)
+{
+    struct running_broker running = { .pid = 0 };
+
+    if (argc > 2 && strcmp(argv[1], "--data") == 0)
+        return ctl_client(argv[2], broker_majority_listens, argc - 3, argv + 3);
+    if (argc > 1 && strcmp(argv[1], "help") != 0 && !find_running(&running))
+        return 1;
+    return ctl_client(running.data_dir, broker_majority_listens, argc - 1, argv + 1);
+}
+
+static const struct command {
+    const char *name;
+    int (*with_options)(const struct arguments *a, edge_verb_fn *run_verb);
+    int (*with_words)(int argc, char **argv);
+} commands[] = {
+    { "start", start, NULL }, { "restart", restart, NULL }, { "stop", stop, NULL }, { "reload", reload, NULL },
+    { "check", check, NULL }, { "convert", convert, NULL }, { "ctl", NULL, ctl },   { "pub", NULL, pub_main },
+    { "sub", NULL, sub_main },
+};
+
+static const struct command *command_named(const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(commands); i++) {
+        if (strcmp(commands[i].name, name) == 0)
+            return &commands[i];
+    }
+    return NULL;
+}
+
+static bool asks_for_help(const char *arg)
+{
+    return strcmp(arg, "--help") == 0 || strcmp(arg, "-h") == 0 || strcmp(arg, "help") == 0;
+}
+
+/* Other commands, and those with a Mainspring file (-c), mean what they mean under the name mainspring. */
+bool edge_is_called(int argc, char **argv)
+{
+    const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL, *name = slash ? slash + 1 : argc > 0 ? argv[0] : "";
+
+    if (argc > 1 && strcmp(argv[1], "edge") == 0)
+        return true;
+    if (strncmp(name, "mainspring-edge", 15) != 0 && strcmp(name, "nanomq") != 0 && strcmp(name, "nanomq_cli") != 0)
+        return false;
+    if (argc < 2 || asks_for_help(argv[1]) || strcmp(argv[1], "pub") == 0 || strcmp(argv[1], "sub") == 0)
+        return true;
+    for (int i = 2; i < argc; i++) {
+        if (strcmp(argv[i], "-c") == 0 || strcmp(argv[i], "--config") == 0)
+            return false;
+    }
+    return command_named(argv[1]) != NULL;
+}
+
+int edge_main(int argc, char **argv, edge_verb_fn *run_verb)
+{
+    int                   skip = argc > 1 && strcmp(argv[1], "edge") == 0 ? 2 : 1, code;
+    const struct command *command = argc > skip ? command_named(argv[skip]) : NULL;
+    struct arguments      a = { .nanomq = NULL };
+
+    argc -= skip;
+    argv += skip;
+    if (command && command->with_words)
+        return command->with_words(argc, argv);
+    if (!command || (argc > 1 && asks_for_help(argv[1]))) {
+        bool asked = command || (argc > 0 && asks_for_help(argv[0]));
+
+        (void)fputs(usage, asked ? stdout : stderr);
+        return asked ? 0 : 2;
+    }
+    code = read_arguments(argc, argv, &a) ? command->with_options(&a, run_verb) : 2;
+    nanomq_free(a.nanomq);
+    free((void *)a.overrides);
+    return code;
+}

@@ -1,0 +1,24 @@
+#pragma once
+/*
+ * edge.h - NanoMQ's interfaces, as the node's main() sees them.
+ *
+ * Threads    main.
+ */
+#include <stdbool.h>
+
+struct admin;
+struct broker;
+struct conf_source;
+
+/* Whether the arguments are NanoMQ's: `mainspring edge ...`, or a command under the name mainspring-edge or nanomq. */
+bool edge_is_called(int argc, char **argv);
+/* Runs a sub-command of the program ("foreground", "check") on this configuration; returns its exit code. */
+typedef int edge_verb_fn(const char *verb, const struct conf_source *source);
+int         edge_main(int argc, char **argv, edge_verb_fn *run_verb);
+
+/* Before the workers run. */
+void edge_start(struct broker *b);
+/* The node serves clients: starts what the section `edge` asks for, and tells systemd or the waiting parent. */
+void edge_open(struct admin *a);
+/* Before admin_stop(). */
+void edge_close(struct admin *a);

@@ -1,0 +1,81 @@
+#!/usr/bin/env bash
+#
+# package.sh ARCH FOLDER - packs FOLDER/mainspring-edge as a .deb, and as the root of an image in FOLDER/image.
+
+set -euo pipefail
+umask 022
+
+arch=$1
+folder=$2
+here=$(dirname "${BASH_SOURCE[0]}")
+source=$here/../../..
+version=$(sed -nE 's/^project\(mainspring VERSION ([0-9.]+).*/\1/p' "$source/CMakeLists.txt")
+
+# The copyright files of the libraries that are inside the program.
+install_licences() {
+    local to=$1/usr/share/doc/mainspring-edge package
+
+    install -D -m 644 "$source/LICENSE" "$to/copyright"
+    for package in libc6-dev libssl-dev libevent-dev libwebsockets-dev libuv1-dev libjansson-dev libpcre2-dev \
+        libcurl4-openssl-dev librocksdb-dev libraft-dev zlib1g-dev libcrypt-dev libargon2-dev libzstd-dev liblz4-dev \
+        libsnappy-dev libbz2-dev; do
+        if [ -e "/usr/share/doc/$package/copyright" ]; then
+            install -m 644 "/usr/share/doc/$package/copyright" "$to/copyright.$package"
+        fi
+    done
+}
+
+make_deb() {
+    local root=$folder/deb
+
+    rm -rf "$root"
+    install -D -m 755 "$folder/mainspring-edge" "$root/usr/bin/mainspring-edge"
+    install -D -m 644 "$here/mainspring-edge.service" "$root/lib/systemd/system/mainspring-edge.service"
+    install_licences "$root"
+    mkdir "$root/DEBIAN"
+    cat >"$root/DEBIAN/control" <<END
+Package: mainspring-edge
+Version: $version
+Architecture: $arch
+Maintainer: ${DEB_MAINTAINER:-Mainspring project}
+Section: net
+Priority: optional
+Depends: passwd
+Recommends: ca-certificates
+Description: MQTT broker for gateways that reads NanoMQ's configuration
+ One static file with a durable bridge queue. The service is not enabled on installation.
+END
+    cat >"$root/DEBIAN/postinst" <<'END'
+#!/bin/sh
+set -e
+getent passwd mainspring-edge >/dev/null ||
+    useradd --system --user-group --home-dir /var/lib/mainspring-edge --shell /usr/sbin/nologin mainspring-edge
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload
+    systemctl try-restart mainspring-edge.service
+fi
+END
+    cat >"$root/DEBIAN/prerm" <<'END'
+#!/bin/sh
+set -e
+if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
+    systemctl disable --now mainspring-edge.service
+fi
+END
+    chmod 755 "$root/DEBIAN/postinst" "$root/DEBIAN/prerm"
+    dpkg-deb --root-owner-group -Zgzip --build "$root" "$folder/mainspring-edge_${version}_$arch.deb" >/dev/null
+}
+
+make_image_root() {
+    local root=$folder/image
+
+    rm -rf "$root"
+    install -D -m 755 "$folder/mainspring-edge" "$root/usr/bin/mainspring-edge"
+    install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
+    install -d "$root/var/lib/mainspring-edge" "$root/tmp"
+    ln -s mainspring-edge "$root/usr/bin/nanomq"
+    install_licences "$root"
+}
+
+make_deb
+make_image_root

@@ -1,0 +1,203 @@
+#!/usr/bin/python3
+"""The figures of the static edge file: `./dev bench --only edge [OPTIONS]`.
+
+The peer, such as NanoMQ, is a command in which {conf} stands for a nanomq.conf: --peer 'nanomq start --conf {conf}'.
+"""
+import argparse
+import os
+import select
+import shlex
+import socket
+import struct
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+MIB = 1 << 20
+CLIENTS, RATE, WINDOW = 1000, 5000, 100
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as s:
+        return int(s.getsockname()[1])
+
+
+def packet(first: int, body: bytes) -> bytes:
+    length, n = b"", len(body)
+    while n > 127:
+        length, n = length + bytes([n & 127 | 128]), n >> 7
+    return bytes([first]) + length + bytes([n]) + body
+
+
+def string(text: str) -> bytes:
+    return struct.pack(">H", len(text)) + text.encode()
+
+
+def publish(topic: str, packet_id: int, size: int) -> bytes:
+    return packet(0x32, string(topic) + struct.pack(">H", packet_id) + os.urandom(size))
+
+
+def receive(s: socket.socket, count: int) -> None:
+    while count > 0:
+        data = s.recv(min(count, MIB))
+        if not data:
+            raise ConnectionError("the broker closed the connection")
+        count -= len(data)
+
+
+def connect(port: int, client_id: str) -> socket.socket:
+    """Returns after the CONNACK. Waits for a broker that is still starting."""
+    deadline = time.monotonic() + 120
+    while True:
+        s = socket.socket()
+        if s.connect_ex(("127.0.0.1", port)) == 0:
+            s.settimeout(120)
+            s.sendall(packet(0x10, string("MQTT") + b"\x04\x02\x00\x00" + string(client_id)))
+            receive(s, 4)
+            return s
+        s.close()
+        if time.monotonic() > deadline:
+            raise ConnectionError(f"nobody listens on port {port}")
+        time.sleep(0.005)
+
+
+def proc_field(pid: int, file: str, name: str) -> int:
+    return next(int(line.split()[1]) for line in Path(f"/proc/{pid}/{file}").read_text().splitlines() if line.startswith(name + ":"))
+
+
+def memory(pid: int) -> str:
+    return ", ".join(f"{name} {proc_field(pid, 'status', name) / 1024:.1f} MiB" for name in ("VmRSS", "RssAnon", "VmHWM"))
+
+
+def cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+@contextmanager
+def running(command: str, folder: Path) -> Iterator[int]:
+    """Ends with kill -9."""
+    words = [word.format(conf=folder / "nanomq.conf", data=folder / "data") for word in shlex.split(command)]
+    with subprocess.Popen(words, cwd=folder, env={**os.environ, "NANOMQ_PID_FILE": str(folder / "pid")},
+                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process.pid
+        finally:
+            process.kill()
+
+
+@contextmanager
+def site() -> Iterator[tuple[Path, int, int]]:
+    """A folder with a nanomq.conf, the broker's port, and the port of its bridge's server, which is away."""
+    with tempfile.TemporaryDirectory(prefix="mainspring-edge-") as name:
+        port, upstream = free_port(), free_port()
+        Path(name, "nanomq.conf").write_text(
+            f'listeners.tcp {{ bind = "127.0.0.1:{port}" }}\nbridges.mqtt.up {{\n server = "mqtt-tcp://127.0.0.1:{upstream}"\n'
+            ' backoff_max = 1s\n forwards = [{ local_topic = "up", remote_topic = "up" }]\n}\n')
+        yield Path(name), port, upstream
+
+
+def measure_idle(command: str, seconds: float) -> None:
+    with site() as (folder, port, _), running(command, folder) as pid:
+        connect(port, "probe").close()
+        time.sleep(75)    # the alarm about the absent server is written once
+        before = proc_field(pid, "io", "write_bytes")
+        time.sleep(seconds)
+        written = proc_field(pid, "io", "write_bytes") - before
+        print(f"  idle with a bridge: {memory(pid)}, {proc_field(pid, 'status', 'Threads')} threads")
+        print(f"  written while idle: {written * 60 / seconds / 1000:.1f} kB a minute over {seconds:g} s")
+        print(f"  empty data folder: {sum(p.stat().st_blocks for p in (folder / 'data').rglob('*')) * 512 / 1e6:.1f} MB")
+
+
+def measure_load(command: str, seconds: float) -> None:
+    """Each client subscribes to the topic that it publishes to."""
+    with site() as (folder, port, _), running(command, folder) as pid, ExitStack() as stack, select.epoll() as ready:
+        clients = [stack.enter_context(connect(port, f"c{i}")) for i in range(CLIENTS)]
+        for i, s in enumerate(clients):
+            s.sendall(packet(0x82, b"\x00\x01" + string(f"t/{i:04}") + b"\x00"))
+            receive(s, 5)
+            ready.register(s, select.EPOLLIN)
+        total, sent = int(RATE * seconds), 0
+        due = total * (4 + len(publish("t/0000", 1, 100)) - 2)
+        began, cpu = time.monotonic(), cpu_seconds(pid)
+        while due > 0:
+            while sent < min(total, (time.monotonic() - began) * RATE):
+                clients[sent % CLIENTS].sendall(publish(f"t/{sent % CLIENTS:04}", sent // CLIENTS % 65535 + 1, 100))
+                sent += 1
+            due -= sum(len(os.read(fd, 65536)) for fd, _ in ready.poll(0.001))
+            if time.monotonic() > began + seconds + 120:
+                raise ConnectionError("messages were lost")
+        took = time.monotonic() - began
+        print(f"  {CLIENTS} clients at {total / took:.0f} QoS 1 messages a second: {(cpu_seconds(pid) - cpu) * 100 / took:.1f} % of a core, {memory(pid)}")
+
+
+def fill_queue(port: int, count: int, size: int) -> None:
+    with connect(port, "filler") as s:
+        for _ in range(count // WINDOW):
+            s.sendall(b"".join(publish("up", i + 1, size) for i in range(WINDOW)))
+            receive(s, 4 * WINDOW)
+
+
+def measure_backlog(command: str, megabytes: int) -> None:
+    with site() as (folder, port, _):
+        with running(command, folder) as pid:
+            fill_queue(port, megabytes * 250, 4000)
+            print(f"  with a backlog of {megabytes} MB: {memory(pid)}")
+        began = time.monotonic()
+        with running(command, folder) as pid, connect(port, "first"):
+            print(f"  kill -9 with that backlog, until CONNACK: {time.monotonic() - began:.2f} s, {memory(pid)}")
+
+
+def measure_drain(command: str, count: int) -> None:
+    """The bridge's server is a socket that acknowledges every PUBLISH."""
+    size = len(publish("up", 1, 100))
+    with site() as (folder, port, upstream), running(command, folder):
+        fill_queue(port, count, 100)
+        with socket.create_server(("127.0.0.1", upstream)) as server:
+            server.settimeout(120)
+            while not (s := server.accept()[0]).recv(1000):
+                s.close()
+            with s:
+                s.settimeout(120)
+                s.sendall(b"\x20\x02\x00\x00")
+                began, data, left = time.monotonic(), b"", count // WINDOW * WINDOW
+                while left > 0:
+                    data += s.recv(MIB)
+                    at, acks = 0, []
+                    while len(data) - at >= 2 and (data[at] == 0xC0 or len(data) - at >= size):
+                        is_ping = data[at] == 0xC0
+                        acks.append(b"\xd0\x00" if is_ping else b"\x40\x02" + data[at + 6:at + 8])
+                        at, left = at + (2 if is_ping else size), left - (not is_ping)
+                    s.sendall(b"".join(acks))
+                    data = data[at:]
+                print(f"  backlog drain: {count / (time.monotonic() - began):.0f} messages a second")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--file", default="build/edge/mainspring-edge")
+    parser.add_argument("--peer", help="the command that starts another broker in the foreground")
+    parser.add_argument("--rows", default="idle,load,backlog,drain")
+    parser.add_argument("--seconds", type=float, default=300, help="of the idle row; the load row takes a tenth")
+    parser.add_argument("--backlog-mb", type=int, default=5000)
+    parser.add_argument("--drain", type=int, default=200000, metavar="MESSAGES")
+    args = parser.parse_args()
+    file, rows = Path(args.file).resolve(), args.rows.split(",")
+    ours = f"{shlex.quote(str(file))} start --conf {{conf}} --data {{data}} --set dashboard.listeners.http.bind=127.0.0.1:0"
+    for command in filter(None, (args.peer, ours)):
+        print(f"mainspring-edge, {file.stat().st_size / 1e6:.1f} MB" if command == ours else command)
+        if "idle" in rows:
+            measure_idle(command, args.seconds)
+        if "load" in rows:
+            measure_load(command, args.seconds / 10)
+    if "backlog" in rows:
+        measure_backlog(ours, args.backlog_mb)
+    if "drain" in rows:
+        measure_drain(ours, args.drain)
+
+
+if __name__ == "__main__":
+    main()

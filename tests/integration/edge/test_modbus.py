@@ -1,0 +1,136 @@
+"""mainspring-modbus against Debian's pymodbus server, over TCP and over a serial line."""
+import contextlib
+import json
+import os
+import select
+import socket
+import struct
+import subprocess
+import sys
+import threading
+import tty
+
+from support.nodes.broker import _die_with_parent, binary
+from support.nodes.edge import mqtt
+from support.nodes.ports import free_port
+from support.servers.mqtt_peers import Upstream
+from support.waiting import eventually
+
+POLLER = "mainspring-modbus"
+SERVER = """
+import json, sys
+from pymodbus.datastore import ModbusSequentialDataBlock as Block, ModbusServerContext, ModbusSlaveContext
+from pymodbus.server import StartSerialServer, StartTcpServer
+from pymodbus.transaction import ModbusRtuFramer
+registers = json.loads(sys.argv[2])
+unit = ModbusSlaveContext(hr=Block(0, registers), ir=Block(0, [7]), co=Block(0, [False, True]), zero_mode=True)
+context = ModbusServerContext(slaves=unit, single=True)
+if sys.argv[1].isdigit():
+    StartTcpServer(context=context, address=("127.0.0.1", int(sys.argv[1])), allow_reuse_address=True)
+else:
+    StartSerialServer(context=context, framer=ModbusRtuFramer, port=sys.argv[1], baudrate=19200)
+"""
+LOOP = "loop { raw_4ma = 4000, raw_20ma = 20000, low = 0, high = 16 }"
+# name: registers, settings, and the message without its time
+TAGS = {
+    "level": ([100], "deadband = 5", {"value": 100, "quality": "good"}),
+    "signed": ([0xFF9C], 'type = i16, scale = 0.1, offset = 0.5, unit = "°C"', {"value": -9.5, "unit": "°C", "quality": "good"}),
+    "abcd": ([0x4148, 0xF5C3], "type = f32", {"value": 12.56, "quality": "good"}),
+    "cdab": ([0xF5C3, 0x4148], "type = f32, byte_order = CDAB", {"value": 12.56, "quality": "good"}),
+    "badc": ([0x0201, 0x0403], "type = u32, byte_order = BADC", {"value": 0x01020304, "quality": "good"}),
+    "dcba": ([0xFEFF, 0xFFFF], "type = i32, byte_order = DCBA", {"value": -2, "quality": "good"}),
+    "wide": (list(struct.unpack(">4H", struct.pack(">d", 1234.5678))), "type = f64", {"value": 1234.5678, "quality": "good"}),
+    "nan": ([0x7FA0, 0], "type = f32", {"value": None, "quality": "bad", "reason": "not_a_number"}),
+    "ma36": ([3600], LOOP, {"value": None, "quality": "bad", "reason": "ne43_failure_low", "ma": 3.6}),
+    "ma37": ([3750], LOOP, {"value": -0.25, "quality": "uncertain", "reason": "ne43_under_range", "ma": 3.75}),
+    "ma38": ([3800], LOOP, {"value": -0.2, "quality": "good", "ma": 3.8}),
+    "ma205": ([20500], LOOP, {"value": 16.5, "quality": "good", "ma": 20.5}),
+    "ma21": ([21000], LOOP, {"value": None, "quality": "bad", "reason": "ne43_failure_high", "ma": 21}),
+    "input": ([], "table = input, address = 0, period = 1h", {"value": 7, "quality": "good"}),
+    "coil": ([], "table = coil, address = 1", {"value": True, "quality": "good"}),
+    "absent": ([], "address = 999", {"value": None, "quality": "bad", "reason": "illegal_address"}),
+}
+REGISTERS = [word for words, _, _ in TAGS.values() for word in words]
+
+
+@contextlib.contextmanager
+def running(*command):
+    with subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, preexec_fn=_die_with_parent) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def device(where):
+    return running(sys.executable, "-c", SERVER, where, json.dumps(REGISTERS))
+
+
+def poller(folder, broker, connection, tags):
+    (folder / "modbus.conf").write_text(f'broker.server = "127.0.0.1:{broker.port}"\ndevices.d {{ {connection}\n tags {{ {tags} }} }}')
+    return running(binary().parent / POLLER, folder / "modbus.conf")
+
+
+def await_values(client, seen, expected):
+    """Reads until the latest message of every tag is the expected one."""
+    def read_one():
+        m = client.message()
+        seen[m.topic.rpartition("/")[2]] = value = json.loads(m.payload)
+        assert value.pop("ts") > 1e12
+        return seen == expected
+    eventually(read_one)
+
+
+def test_tags_over_tcp_and_a_device_that_stops_answering(tmp_path):
+    port, address, tags, seen = free_port(), 0, "", {}
+    for name, (words, settings, _) in TAGS.items():
+        tags += f"{name} {{ address = {address}, period = 50ms, {settings} }}\n"
+        address += len(words)
+    good = {name: message for name, (_, _, message) in TAGS.items()}
+
+    def all_bad(reason):
+        return {name: {"value": None, "quality": "bad", "reason": reason, **({"unit": "°C"} if name == "signed" else {})} for name in TAGS}
+    with Upstream() as broker, mqtt(broker.port, "c", "modbus/d/+") as c, poller(tmp_path, broker, f'tcp = "127.0.0.1:{port}", timeout = 30s', tags) as p:
+        with device(port):
+            await_values(c, seen, good)
+            with socket.create_connection(("127.0.0.1", port), 60) as master:
+                for level in (104, 106):
+                    master.sendall(struct.pack(">3H2B2H", 1, 0, 6, 1, 6, 0, level))
+                    assert master.recv(12)
+            assert json.loads(c.message().payload)["value"] == 106
+        await_values(c, seen, all_bad("no_answer"))
+        p.terminate()
+        await_values(c, seen, all_bad("poller_stopped"))
+        assert p.wait(60) == 0
+
+
+def test_a_tag_over_rtu_and_a_silent_line(tmp_path):
+    (a, a_line), (b, b_line), (stop, stopper) = os.openpty(), os.openpty(), os.pipe()
+    for line in (a_line, b_line):
+        tty.setraw(line)
+
+    def cable():
+        while stop not in (ready := select.select([a, b, stop], [], [])[0]):
+            for end in ready:
+                os.write(a + b - end, os.read(end, 256))
+    thread = threading.Thread(target=cable)
+    thread.start()
+    try:
+        line = f'rtu {{ device = "{os.ttyname(a_line)}", parity = none }}'
+        with Upstream() as broker, mqtt(broker.port, "c", "modbus/d/+") as c, poller(tmp_path, broker, line, "t { address = 0, period = 50ms }"):
+            with device(os.ttyname(b_line)):
+                await_values(c, {}, {"t": {"value": 100, "quality": "good"}})
+            await_values(c, {}, {"t": {"value": None, "quality": "bad", "reason": "no_answer"}})
+    finally:
+        os.write(stopper, b"x")
+        thread.join()
+        for fd in (a, a_line, b, b_line, stop, stopper):
+            os.close(fd)
+
+
+def test_a_wrong_file_gets_line_and_cause(tmp_path):
+    (tmp_path / "f").write_text('devices.d { tcp = "h:502"\n tags.t { adress = 1\n type = f16\n period = 5 } }')
+    result = subprocess.run([binary().parent / POLLER, "--check", "f"], cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    assert result.returncode == 1
+    for line in ("f:2 adress: unknown key", "f:2 address: is required", "f:3 type: must be one of", "f:4 period: must be a duration"):
+        assert line in result.stderr

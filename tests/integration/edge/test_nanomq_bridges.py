@@ -1,0 +1,99 @@
+"""bridges.mqtt of a nanomq.conf, against mosquitto and against Mainspring."""
+import json
+
+import pytest
+
+from support.nodes.broker import Broker
+from support.nodes.edge import LOOPBACK, REST, Edge, mqtt
+from support.servers.mqtt_peers import Upstream
+from support.waiting import eventually
+
+
+def bridge(port, settings):
+    return LOOPBACK + REST + f'bridges.mqtt.up {{ server = "mqtt-tcp://127.0.0.1:{port}"\n clientid = gateway\n backoff_max = 1s\n{settings} }}\n'
+
+
+# filter, target, further keys, a topic, and what becomes of it
+REMAPS = [
+    ("k/#", "", "", "k//a", "k//a"),
+    ("f/+", "fixed", "", "f/x", "fixed"),
+    ("+/nanomq/#", "#", "", "cmd/nanomq/a//b", "a//b"),
+    ("m/+/n/+/o", "+/n", "", "m/1/n/2/o", "1/n"),
+    ("t/+/u", "+/u", 'prefix = "it\'s/", suffix = "/end"', "t/1/u", "it's/1/u/end"),
+]
+
+
+def test_topics_qos_and_retain_are_remapped_in_both_directions_on_one_connection():
+    forwards = [f'{{ local_topic = "{f}", remote_topic = "{to}", {more} }}' for f, to, more, _, _ in REMAPS]
+    subscriptions = [f'{{ remote_topic = "{f}", local_topic = "{to}", qos = 1, {more} }}' for f, to, more, _, _ in REMAPS]
+    forwards += ['{ local_topic = "two", remote_topic = "one", qos = 0, retain = 1 }', '{ local_topic = "two", remote_topic = "", retain = 0 }']
+    subscriptions += ['{ remote_topic = "r", local_topic = "kept", qos = 1, retain = 1 }']
+    settings = "proto_ver = 5\nforwards = [%s]\nsubscription = [%s]" % ("\n".join(forwards), "\n".join(subscriptions))
+    with Upstream() as up, Edge(bridge(up.port, settings)) as b:
+        b.await_bridge()
+        for sender, receiver in ((b.port(), up.port), (up.port, b.port())):
+            with mqtt(sender, "from") as source, mqtt(receiver, "to", "#") as sink:
+                for _, _, _, topic, _ in REMAPS:
+                    source.publish(topic, b"\x00\xff", qos=1, properties=[("user_property", ("k", "v"))])
+                got = [sink.message() for _ in REMAPS]
+                assert [m.topic for m in got] == [row[4] for row in REMAPS]
+                assert {(m.payload, m.qos, m.get("user_property")) for m in got} == {(b"\x00\xff", 1, ("k", "v"))}
+        with mqtt(b.port(), "here", "kept") as here, mqtt(up.port, "there", "+") as there:
+            here.publish("two", "x", qos=2, retain=True)
+            assert {(m.topic, m.qos, m.retain) for m in (there.message(), there.message())} == {("one", 0, True), ("two", 2, False)}
+            there.publish("r", "x", qos=1)
+            assert here.message().retain
+        assert up.logins().count("gateway") == 1
+
+
+@pytest.mark.parametrize("upstream, version", [(Upstream, 4), (Broker, 4), (Broker, 5)])
+def test_a_two_way_tree_has_no_echo(upstream, version):
+    both = '[{ local_topic = "t/#", remote_topic = "t/#", qos = 1 }]'
+    with upstream() as up:
+        port = up.port() if upstream is Broker else up.port
+        with Edge(bridge(port, f"proto_ver = {version}\nforwards = {both}\nsubscription = {both}")) as b:
+            b.await_bridge()
+            with mqtt(b.port(), "here", "t/#") as here, mqtt(port, "there", "t/#") as there:
+                for sender, payload in [(here, b"1"), (there, b"2"), (here, b"3"), (there, b"4")]:
+                    sender.publish("t/x", payload, qos=1)    # an echo would come before the next message
+                    assert (here.message().payload, there.message().payload) == (payload, payload)
+
+
+def test_an_outage_and_a_kill_lose_nothing_and_a_full_queue_refuses():
+    with Upstream() as up:
+        mqtt(up.port, "there", "t", clean=False, version=4).disconnect()
+        up.stop()
+        text = bridge(1, f'hybrid_bridging = true\nhybrid_servers = ["mqtt-tcp://127.0.0.1:{up.port}"]\n'
+                         'forwards = [{ local_topic = t, remote_topic = "" }]') + "bridges.mqtt.cache.disk_cache_size = 20"
+        with Edge(text) as b:
+            acknowledged = []
+            with mqtt(b.port(), "plc") as plc:
+                def is_refused():
+                    payload = b"%d" % len(acknowledged)
+                    code = plc.publish("t", payload, qos=1).code
+                    acknowledged.extend([payload] * (code < 0x80))
+                    return code == 0x97
+                eventually(is_refused)
+            assert len(acknowledged) >= 20
+            assert b.rest("POST", "/mqtt/publish", {"topic": "t", "payload": "late", "qos": 1})[1] == {"code": 102}
+            b.kill9()
+            up.start()
+            with mqtt(up.port, "there", clean=False, version=4) as there:
+                b.start()
+                assert [there.message().payload for _ in acknowledged] == acknowledged
+
+
+def test_a_transparent_bridge_follows_local_subscriptions_and_tells_its_state():
+    with Upstream() as up, Edge(bridge(up.port, "proto_ver = 5\ntransparent = true")) as b:
+        with mqtt(up.port, "there") as there, mqtt(b.port(), "here", "cmd/+") as here:
+            eventually(lambda: there.publish("cmd/a", "x", qos=1).code == 0)
+            assert here.message().topic == "cmd/a"
+            here.unsubscribe("cmd/+")
+            eventually(lambda: there.publish("cmd/a", "x", qos=1).code == 0x10)
+        with mqtt(b.port(), "watcher", "$SYS/brokers/client_status") as watcher:
+            def next_state():
+                status = json.loads(watcher.message().payload)
+                return status["status"] if status["client_id"] == "gateway" else None
+            eventually(lambda: next_state() == "online")
+            up.stop()
+            assert eventually(next_state) == "offline"

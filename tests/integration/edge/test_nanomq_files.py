@@ -1,0 +1,88 @@
+"""Reading a nanomq.conf: the report, errors with file and line, both forms, and convert."""
+import pytest
+
+from support.nodes.broker import Broker
+from support.nodes.edge import Edge, edge_command, mqtt
+from support.mqtt.mqtt_raw import Client
+
+BRIDGE = 'bridges.mqtt.b {\n server = "mqtt-tcp://127.0.0.1:1"\n clientid = c\n %s\n}\n'
+
+
+def check(folder, text, verb="check", env=None):
+    (folder / "nanomq.conf").write_bytes(text if isinstance(text, bytes) else text.encode())
+    return edge_command(verb, "--conf", "nanomq.conf", "--data", "data", cwd=folder, env=env)
+
+
+def test_the_report_names_each_key_without_effect(tmp_path):
+    lines = {
+        "mqtt.allow_anonymous = false": "warning nanomq.conf:1 mqtt.allow_anonymous: is ignored, as by NanoMQ: it looks like protection",
+        "mqtt.retry_interval = 60": "warning nanomq.conf:2 mqtt.retry_interval: is ignored, as by NanoMQ, and the default applies",
+        "http_server.enable = false": "warning nanomq.conf:3 http_server.enable: is ignored, as by NanoMQ: the REST API IS STARTED",
+        'auth.password { a = "b" }': "warning nanomq.conf:4 auth.password: PROTECTS NOTHING",
+        "auth.no_match = deny": "warning nanomq.conf:5 auth.no_match: PROTECTS NOTHING",
+        'bridges.mqtt.q.server = "mqtt-quic://127.0.0.1:1"': "warning nanomq.conf:6 bridges.mqtt.q: QUIC is not supported",
+        'bridges.mqtt.h { server = "mqtt-quic://127.0.0.1:1", hybrid_bridging = true, hybrid_servers = ["mqtt-tcp://127.0.0.1:2"] }':
+            "bridges.mqtt.h.server: QUIC is not supported: the bridge uses mqtt://127.0.0.1:2",
+        "rules.sqlite.path = x": "warning nanomq.conf:8 rules.sqlite: is not supported",
+        "system.parallel = 4": "notice nanomq.conf:9 system.parallel: has no effect",
+    }
+    result = check(tmp_path, "\n".join(lines))
+    assert result.returncode == 0, result.stdout
+    assert [expected for expected in lines.values() if expected not in result.stdout] == []
+
+
+@pytest.mark.parametrize("text, error", [
+    ("mqtt {\n a = 1\n", "nanomq.conf:1: this { is not closed"),
+    ('\nlog.dir = "/tmp\n', "nanomq.conf:2: a string is not closed"),
+    ("log.level =\nlog.dir = x", "nanomq.conf:1: a value is missing"),
+    ('\nauth.acl = {include "absent"}', "nanomq.conf:2: cannot read absent"),
+    ('a = {include "nanomq.conf"}', "includes are nested more than 10 deep"),
+    ("a = " + "[" * 100, "nested too deeply"),
+    ("mqtt {}".encode("utf-16"), "save it as UTF-8"),
+    ('\nlisteners.tcp.bind = "1.2.3:99999"', "nanomq.conf:2 listeners.tcp.default.bind"),
+    ('auth.acl.rules = [\n{ permit = allow, user = "typo" }]', "nanomq.conf:2 auth.acl.rules.1: is not a rule"),
+    (BRIDGE % 'forwards = [{ local_topic = "a/#/b", remote_topic = "" }]', "nanomq.conf:4 bridges.mqtt.b.forwards.1.local_topic: is not a topic filter"),
+    ("url=nmq-tcp://127.0.0.1:1\nlog.level=warn\nnonsense", "nanomq.conf:3"),
+])
+def test_a_broken_file_gets_file_line_and_cause(tmp_path, text, error):
+    result = check(tmp_path, text)
+    assert result.returncode == 1 and error in result.stdout, result.stdout + result.stderr
+
+
+def test_a_file_reads_the_same_however_it_was_saved(tmp_path):
+    clean = BRIDGE % 'forwards = [\n{ local_topic = "a", remote_topic = "" }\n{ local_topic = "b", remote_topic = "c" } # °C\n]'
+    expected = check(tmp_path, clean, "convert").stdout
+    assert "b_forward_2" in expected
+    for saved in ("\ufeff" + clean.replace("\n", "\r\n").rstrip(), clean.replace("\n", "\r").replace(" ", "\t"),
+                  clean.replace("b {", "b = {").replace(" = ", "\u00a0=\u00a0").replace("clientid", "ClientID")):
+        assert check(tmp_path, saved, "convert").stdout == expected
+
+
+def test_the_environment_is_above_the_file(tmp_path):
+    converted = check(tmp_path, "log.level = info\n" + BRIDGE % 'forwards = [{ local_topic = "a", remote_topic = "${VIN}/a" }]', "convert",
+                      {"NANOMQ_LOG_LEVEL": "error", "NANOMQ_VIN": "V7", "NANOMQ_HTTP_SERVER_PORT": "9"}).stdout
+    assert 'level = "error"' in converted and "'V7/a'" in converted and '"cV7"' in converted
+    assert 'enable = false\n    bind = "0.0.0.0:9"' in converted
+
+
+FLAT = """url=nmq-tcp://127.0.0.1:0
+allow_anonymous=false
+auth.1.login=plc
+auth.1.password=p#ss word
+acl_nomatch=deny
+acl.rule.1={"permit": "allow", "username": "plc", "topics": ["line/#"]}
+"""
+
+
+def obeys_the_flat_file(b):
+    with Client(b.port()) as stranger:
+        assert stranger.connect("x", username="plc", password="other").code == 0x86
+    with mqtt(b.port(), "plc", "line/1", username="plc", password="p#ss word") as plc:
+        assert plc.subscribe("other").codes == [0x87]
+
+
+def test_the_flat_form_starts_and_converts_to_a_file_that_behaves_the_same(tmp_path):
+    with Edge(FLAT) as b:
+        obeys_the_flat_file(b)
+    with Broker(check(tmp_path, FLAT, "convert").stdout + 'dashboard.listeners.http.bind = "127.0.0.1:0"') as b:
+        obeys_the_flat_file(b)

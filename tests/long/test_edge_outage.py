@@ -1,0 +1,63 @@
+"""With the upstream broker away, kills and power cuts lose no message that the edge broker acknowledged.
+
+EDGE_DEATHS sets their number. Power cuts come from a preloaded library, so they need the dynamically linked program.
+"""
+import os
+import random
+import threading
+
+from support.faults.crash import PowerCutBroker
+from support.mqtt.mqtt_raw import PUBACK, Closed, publish
+from support.nodes.edge import LOOPBACK, Edge, NanomqFile, mqtt
+from support.servers.mqtt_peers import Upstream
+
+DEATHS = int(os.environ.get("EDGE_DEATHS", "5"))
+WINDOW = 20
+
+
+class EdgeOnFlash(NanomqFile, PowerCutBroker):
+    pass
+
+
+def publish_until_death(b, rng, ledger, first):
+    """Notes each acknowledged number in the ledger, and returns the next unused one."""
+    killer = threading.Timer(rng.uniform(0, 0.1), b.process.kill)
+    with mqtt(b.port(), "plc", version=4) as plc:
+        try:
+            while True:
+                base, first = first, first + WINDOW
+                plc.send_bytes(*(publish("t", b"%d" % (base + i), 1, i + 1) for i in range(WINDOW)))
+                for _ in range(WINDOW):
+                    ledger.append(base + plc.expect(PUBACK).packet_id - 1)
+                if killer.ident is None:
+                    killer.start()
+        except Closed:
+            killer.join()
+    b.kill9()
+    return first
+
+
+def survives(make_broker, after_death):
+    rng, ledger, number = random.Random(1), [], 0
+    with Upstream() as up:
+        mqtt(up.port, "there", "t", version=4, clean=False).disconnect()
+        up.stop()
+        with make_broker(LOOPBACK + f'bridges.mqtt.up {{ server = "mqtt-tcp://127.0.0.1:{up.port}", backoff_max = 1s\n'
+                                    'forwards = [{ local_topic = t, remote_topic = "" }] }') as b:
+            for _ in range(DEATHS):
+                number = publish_until_death(b, rng, ledger, number)
+                after_death(b)
+                b.start()
+            with mqtt(up.start().port, "there", version=4, clean=False) as there:
+                arrived = [int(there.message().payload)]
+                while arrived[-1] < ledger[-1]:
+                    arrived.append(int(there.message().payload))
+    assert len(ledger) >= DEATHS * WINDOW and set(ledger) <= set(arrived) and arrived == sorted(arrived)
+
+
+def test_kills():
+    survives(Edge, lambda b: None)
+
+
+def test_power_cuts():
+    survives(lambda text: EdgeOnFlash(text, 1), EdgeOnFlash.died)
