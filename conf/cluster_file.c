@@ -175,7 +175,7 @@ static void say_who_wins(struct put *p, const char *key, const struct conf_value
     const char *file = p->file->source->file;
 
     if (!setter || (file && strcmp(setter->file, file) == 0))
-        (void)snprintf(why, sizeof(why), "the configuration file sets it, and wins");
+        (void)snprintf(why, sizeof(why), "the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here");
     else
         (void)snprintf(why, sizeof(why), "%s sets it, and wins", setter->file);
     refuse_or_pass(p, key, why);

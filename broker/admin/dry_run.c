@@ -14,6 +14,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/api_key_file.h"
 #include "broker/core/durable_store.h"
+#include "broker/core/node_state.h"
 #include "broker/core/placeholder.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
@@ -24,6 +25,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/offline.h"
 #include "broker/lib/client/tls_check.h"
+#include "cluster/membership/link_check.h"
 #include "conf/report.h"
 #include "conf/walk.h"
 
@@ -261,6 +263,9 @@ static void run_steps(struct conf *conf, bool is_offline)
     check_output_files(conf);
     begin_step("durable.encryption", CONF_WARNING);
     durable_store_check_key(&conf->durable.encryption);
+    begin_step("cluster.link", CONF_WARNING);
+    if (node_state_expects_peers(conf->data_dir, conf))
+        link_setup_check(conf);
     check_chain("mqtt:global", "", conf->authentication, conf->authentication_count);
     check_access_files(conf);
     check_authorization(conf);

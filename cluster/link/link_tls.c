@@ -109,14 +109,34 @@ static void name_unreadable_file(const struct link_tls *t, char *reason, size_t 
     }
 }
 
+/* Verifies this node's certificate as its peers will, assuming that they have the same CA file and peer_name. */
+static void check_own_certificate(const struct link_tls *t, SSL_CTX *ctx)
+{
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    STACK_OF(X509) *chain = NULL;
+
+    (void)SSL_CTX_get0_chain_certs(ctx, &chain);
+    if (store && X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ctx), SSL_CTX_get0_certificate(ctx), chain) == 1) {
+        if (t->peer_name[0])
+            (void)X509_VERIFY_PARAM_set1_host(X509_STORE_CTX_get0_param(store), t->peer_name, 0);
+        if (X509_verify_cert(store) != 1)
+            log_warn(NULL, "cluster_own_certificate_invalid certfile=%s reason=\"%s\"", t->files[1],
+                     X509_verify_cert_error_string(X509_STORE_CTX_get_error(store)));
+    }
+    X509_STORE_CTX_free(store);
+    ERR_clear_error();
+}
+
 static SSL_CTX *read_files(const struct link_tls *t)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     char     reason[256];
 
     ERR_clear_error();
-    if (ctx && configure(t, ctx))
+    if (ctx && configure(t, ctx)) {
+        check_own_certificate(t, ctx);
         return ctx;
+    }
     ERR_error_string_n(ERR_peek_last_error(), reason, sizeof(reason));
     ERR_clear_error();
     name_unreadable_file(t, reason, sizeof(reason));

@@ -2,6 +2,8 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/log.h"
+#include "cluster/link/link_tls.h"
+#include "cluster/membership/link_check.h"
 #include "cluster/membership/membership_parts.h"
 #include "storage/db/file.h"
 
@@ -47,6 +49,16 @@ static bool cookie_is_usable(const struct conf *conf, const char *certfile)
     return true;
 }
 
+static enum status load_credentials_only(const struct links_config *config)
+{
+    struct link_tls *tls = NULL;
+    enum status      st = config->plain ? ST_OK : link_tls_new(config, &tls);
+
+    link_tls_free(tls);
+    return st;
+}
+
+/* `links` is NULL in a dry run. */
 enum status link_setup_start(struct links *links, const struct conf *conf, uint64_t site, uint64_t cluster,
                              uint32_t incarnation)
 {
@@ -74,9 +86,14 @@ enum status link_setup_start(struct links *links, const struct conf *conf, uint6
     if (!config.plain && !uses_certificates(&l->ssl_options, &config))
         config.cookie = conf->node.cookie;
     if (!config.cookie || cookie_is_usable(conf, cert))
-        st = links_start(links, &config);
+        st = links ? links_start(links, &config) : load_credentials_only(&config);
     free(ca);
     free(cert);
     free(key);
     return st;
+}
+
+void link_setup_check(const struct conf *conf)
+{
+    (void)!link_setup_start(NULL, conf, 0, 0, 0);
 }

@@ -220,6 +220,9 @@ bool text_file_next_line(struct text_file *f, struct view *line)
             return true;
         }
     }
+    if (!f->_is_read && text_trim(buffer_view(&f->_text)).len == 0)
+        text_file_warn(f, "the file is empty"); /* as a failed export leaves it */
+    f->_is_read = true;
     return false;
 }
 

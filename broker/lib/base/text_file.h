@@ -26,6 +26,7 @@ struct text_file {
     text_problem_fn *problem;    /* set by the caller after opening; NULL: problems are not reported */
     void            *problem_arg;
     unsigned         _lines_read;
+    bool             _is_read; /* to its end */
     struct buffer    _text;
 };
 

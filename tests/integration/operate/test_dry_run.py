@@ -16,9 +16,11 @@ FILES = {
     "bans.csv": "as,who,until\nclientid,a,\nclientid,b,soon\n",
     "keys": "ops\n",
     "junk": "junk\n",
+    "empty.csv": "\r\n",
 }
 BUILT_IN = "authentication = [{ mechanism = password_based, backend = built_in_database, "
 HTTP = 'connectors.http.c.url = "http://127.0.0.1:9"\n'
+CLUSTER = 'cluster { discovery_strategy = static, static.seeds = ["127.0.0.1:9"] }\n'
 RULE = 'rule_engine.rules.r { sql = """SELECT * FROM "t" """, '
 
 
@@ -58,6 +60,8 @@ ERRORS = [
     ('connectors.http.c { url = "https://127.0.0.1:9", ssl { enable = true, certfile = nowhere } }', "certfile nowhere: No such file"),
     ("actions.http.a.connector = nowhere", "there is no connector http:nowhere"),
     ('schema_registry.schemas.s { type = avro, source = "{" }', "schema_registry.schemas.s: "),
+    (CLUSTER + "profile = secure", "there are no link certificates, and node.cookie is not set"),
+    (CLUSTER + "cluster.link.ssl_options.cacertfile = nowhere", "cluster.link.ssl_options.cacertfile: No such file"),
     ("exhook.servers = [{ name = gate }]", "refuses every MQTT client"),
     ("dashboard.default_mfa.mechanism = totp", "refuses every login"),
 ]
@@ -68,6 +72,7 @@ WARNINGS = [
     ('connectors.redis.r.parameters { server = "127.0.0.1:9", pasword = x }', "pasword: unknown key"),
     ('rule_engine.rules.r.sql = """SELECT * FROM "$bridges/mqtt:gone" """', "there is no source mqtt:gone"),
     (BUILT_IN + "bootstrap_file = nowhere }]", "users_not_loaded"),
+    ("banned.bootstrap_file = empty.csv", "the file is empty"),
     ("cluster.links = [{ name = other }]", "cluster.links: No effect"),
     ("cluster.proto_dist = inet_tls", "cluster.link.ssl_options"),
     ("rpc.certfile = x", "cluster.link.ssl_options"),
@@ -106,6 +111,14 @@ def test_what_is_ignored_or_refused_is_a_warning(folder, conf, text):
     result = check(folder, conf)
     assert any(line.startswith("warning") and text in line for line in result.stdout.splitlines()), result.stdout
     assert result.returncode == 0, result.stdout
+
+
+def test_a_link_certificate_without_the_expected_name_is_reported(folder):
+    certs = certificates()
+    conf = CLUSTER + (f'cluster.link.ssl_options {{ cacertfile = "{certs.ca}", certfile = "{certs.server_cert}", '
+                      f'keyfile = "{certs.server_key}", peer_name = %s }}')
+    assert "cluster_own_certificate_invalid" in check(folder, conf % "nodes.example").stdout
+    assert "cluster_own_certificate_invalid" not in check(folder, conf % "localhost").stdout
 
 
 def test_a_good_configuration_passes_without_a_connection_or_a_new_file(tmp_path):

@@ -61,10 +61,10 @@ static void test_changes_one_after_the_other(void **state)
         { "node.name = x", { NULL }, false, false, "node: it cannot be changed here\n", "mqtt.max_inflight", "11" },
         /* the file says 7 */
         { "mqtt.max_topic_levels = 7", { NULL }, false, false, NULL, "mqtt.max_topic_levels", "7" },
-        { "mqtt.max_topic_levels = 8", { NULL }, false, false, "mqtt.max_topic_levels: the configuration file sets it, and wins\n",
+        { "mqtt.max_topic_levels = 8", { NULL }, false, false, "mqtt.max_topic_levels: the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here\n",
           "mqtt.max_topic_levels", "7" },
         { "mqtt { max_topic_levels = 8, max_inflight = 12 }, node.name = x", { NULL }, false, true, NULL, "mqtt.max_inflight", "12" },
-        { "", { "mqtt", "max_topic_levels" }, false, false, "mqtt.max_topic_levels: the configuration file sets it, and wins\n",
+        { "", { "mqtt", "max_topic_levels" }, false, false, "mqtt.max_topic_levels: the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here\n",
           "mqtt.max_topic_levels", "7" },
         { "", { "mqtt", "max_inflight" }, false, false, NULL, "mqtt.max_inflight", "32" },
         /* a place as a whole */

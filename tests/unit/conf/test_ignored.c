@@ -76,7 +76,7 @@ static void expect_warning_if_without_effect(const char *key, const struct conf_
 
     /* The other value of these two is what the broker does. */
     if (!conf_row_has_no_effect(row) || strcmp(row->name, "client_renegotiation") == 0 ||
-        strcmp(row->name, "reuse_sessions") == 0 || strcmp(row->name, "cookie") == 0)
+        strcmp(row->name, "reuse_sessions") == 0)
         return;
     l = load_setting(key, other_value(row));
     if (!has_issue(&l, CONF_WARNING, key))
