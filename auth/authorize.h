@@ -76,6 +76,7 @@ void        authorization_stop(void);
 struct authorization_counts {
     uint64_t allow, deny, nomatch;
     struct pace_seen pace;    /* of all of them */
+    size_t           rules;   /* the file source's number of rules */
 };
 /* Once a second, by one thread. */
 void authorization_counts_sample(void);

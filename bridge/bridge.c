@@ -151,7 +151,7 @@ static void on_subscribed(struct session *s, const struct topic_filter *filter, 
 static void on_unsubscribed(struct session *s, struct view filter)
 {
     if (rules_want(EVENT_SESSION_UNSUBSCRIBED))
-        run_subscription(s, EVENT_SESSION_UNSUBSCRIBED, filter, 0);
+        run_subscription(s, EVENT_SESSION_UNSUBSCRIBED, filter, s->worker->hooked.qos);
 }
 
 static void on_conf_changed(struct broker *b, const struct conf *before, const struct conf *after)

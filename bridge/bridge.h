@@ -34,6 +34,8 @@ enum bridge_part { BRIDGE_CONNECTORS, BRIDGE_ACTIONS, BRIDGE_SOURCES };
 MUST_USE json_t *bridge_parts(const struct broker *b, enum bridge_part part, struct view id);
 /* Connects now, whatever the back-off says; false: there is none. */
 bool bridge_start_part(enum bridge_part part, struct view id);
+/* { received, matched } of a source since it started; NULL: there is none. `reset`: they begin at 0 again. */
+MUST_USE json_t *bridge_source_metrics(struct view id, bool reset);
 /* Tells what is wrong with the settings of a snapshot, by key: "actions.http.plant". */
 struct conf;
 typedef void bridge_wrong_fn(void *arg, const char *key, const char *why);
@@ -97,6 +99,8 @@ void bridge_reset_gate(bool transformations, const char *name);
 
 /* What stands behind FROM, as a list; NULL: the statement cannot be read. */
 MUST_USE json_t *bridge_sql_topics(struct view sql);
+
+bool             bridge_sql_is_foreach(struct view sql);
 
 /* Runs a statement over an event described as a JSON object, without any effect. PASSED: *result has what was selected, as a
  * JSON list. INVALID: `error` says why. Thread: any that may wait, and is not known to qsbr.h. */

@@ -196,3 +196,13 @@ json_t *bridge_action_metrics(struct view id)
     (void)json_object_set_new(o, "rate_last5m", json_real(atomic_load(&s->pace.last5m)));
     return o;
 }
+
+json_t *bridge_source_metrics(struct view id, bool reset)
+{
+    const struct integration_entry *e = integration_find(CONDUIT_SOURCE, id);
+    json_int_t                      received = 0;
+
+    if (e && e->link)
+        received = (json_int_t)(reset ? atomic_exchange(&e->link->received, 0) : atomic_load(&e->link->received));
+    return e ? json_pack("{s:I, s:I}", "received", received, "matched", received) : NULL;
+}

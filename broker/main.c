@@ -11,6 +11,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/dry_run.h"
+#include "broker/admin/migrate/installation.h"
 #include "broker/admin/migrate/emqx_archive.h"
 #include "broker/admin/migrate/emqx_import.h"
 #include "broker/admin/settings.h"
@@ -50,6 +51,7 @@ const char        *malloc_conf = "background_thread:true,narenas:4,dirty_decay_m
 struct options {
     const char        *file;
     const char        *data_dir;
+    const char        *from;          /* of `migrate` */
     const char       **overrides;
     size_t             override_count;
     char             **words;         /* behind the options: of `ctl` */
@@ -83,6 +85,8 @@ static bool parse_options(int argc, char **argv, struct options *o, enum words w
             value = &o->file;
         else if (strcmp(argv[i], "--data") == 0)
             value = &o->data_dir;
+        else if (strcmp(argv[i], "--from") == 0)
+            value = &o->from;
         else if (strcmp(argv[i], "--set") == 0)
             value = &o->overrides[o->override_count++];
         if (!value || i + 1 == argc) {
@@ -572,6 +576,14 @@ static int restore(const struct options *o)
     return status_exit_code(st);
 }
 
+static int migrate(const struct options *o)
+{
+    if (o->word_count == 1 && o->from && strcmp(o->from, "emqx") == 0)
+        return migrate_report(o->words[0], o->data_dir, stdout);
+    (void)fprintf(stderr, "mainspring: migrate needs --from emqx and the folder of the installation\n");
+    return 2;
+}
+
 /* ---- sub-commands ---- */
 
 static int version(const struct options *o)
@@ -602,6 +614,7 @@ static const struct verb {
     { { "pid" }, print_pid, NO_WORDS, NODE_OPTIONS, "its process id" },
     { { "stop" }, stop, NO_WORDS, NODE_OPTIONS, "stop it, and wait until it has ended" },
     { { "restore" }, restore, ONE_WORD, "PATH " NODE_OPTIONS, "put a backup into the data folder of a node that does not run" },
+    { { "migrate" }, migrate, ONE_WORD, "--from emqx DIR [--data DIR]", "report what becomes of the settings of an EMQX installation" },
     { { "version", "--version" }, version, NO_WORDS, "", "print the version" },
     { { "man" }, man, NO_WORDS, "", "print the man page" },
     { { "completion" }, completion, NO_WORDS, "", "print what bash needs to complete commands: source <(mainspring completion)" },

@@ -6,6 +6,7 @@
 #include "conf/convert.h"
 #include "conf/section.h"
 #include "conf/walk.h"
+#include "conf/edit.h"
 
 /* Takes the next name off a dotted key; quotes around one that has dots itself are left out. */
 static struct view next_name(struct view *key)
@@ -89,7 +90,37 @@ static json_t *as_list(const struct conf_strings *s)
     return list;
 }
 
-static json_t *value_of(const struct conf_row *row, const void *field)
+/* Whether `text` is this duration or size with a unit, such as "300s" for "5m". */
+static bool spells(const struct conf_row *row, const void *field, const char *text)
+{
+    struct conf_value v = { .type = CONF_V_STRING, .file = "", .text = text };
+    struct buffer     why;
+    uint64_t          n;
+    bool              is_same;
+
+    if (!text || !text[strspn(text, "0123456789")])
+        return false;
+    buffer_init(&why);
+    is_same = conf_convert(row, NULL, &v, &n, &why) && n == *(const uint64_t *)field;
+    buffer_fini(&why);
+    return is_same;
+}
+
+static json_t *as_comma_separated(const struct conf_strings *s)
+{
+    struct buffer text;
+    json_t       *v;
+
+    buffer_init(&text);
+    for (size_t i = 0; i < s->count; i++)
+        buffer_printf(&text, "%s%s", i ? ", " : "", s->items[i]);
+    v = json_stringn(s->count ? buffer_view(&text).p : "", buffer_len(&text));
+    buffer_fini(&text);
+    return v;
+}
+
+/* `written` may be NULL. */
+static json_t *value_of(const struct conf_row *row, const void *field, const char *written)
 {
     json_t *text;
     char   *end;
@@ -98,7 +129,16 @@ static json_t *value_of(const struct conf_row *row, const void *field)
     switch (row->kind) {
     case CONF_KIND_BOOL: return json_boolean(*(const bool *)field);
     case CONF_KIND_NUMBER: return json_real(*(const double *)field);
-    case CONF_KIND_STRINGS: return as_list(field);
+    case CONF_KIND_STRINGS: /* EMQX has these two as one text */
+        return conf_key_is_listed("check_origins supported_subprotocols", row->name) ? as_comma_separated(field) : as_list(field);
+    case CONF_KIND_DURATION:
+    case CONF_KIND_DURATION_S:
+    case CONF_KIND_BYTES:
+        written = spells(row, field, written) ? written : spells(row, field, row->dflt) ? row->dflt : NULL;
+        return written ? json_string(written) : as_text(row, field);
+    case CONF_KIND_CHOICE:
+        written = conf_word_of(row->words, *(const unsigned *)field);
+        return conf_key_is_listed("true false", written) ? json_boolean(written[0] == 't') : as_text(row, field);
     case CONF_KIND_RAW: return as_parsed(*(const struct conf_value *const *)field);
     case CONF_KIND_UINT:    /* or a word: infinity, auto */
         text = as_text(row, field);
@@ -111,12 +151,22 @@ static json_t *value_of(const struct conf_row *row, const void *field)
     }
 }
 
+struct rendering {
+    const struct conf *conf;
+    json_t            *root;
+};
+
 static bool put_setting(void *arg, const char *key, const struct conf_row *row, const void *field)
 {
-    json_t *v = field ? value_of(row, field) : json_object();
+    const struct rendering  *r = arg;
+    const struct conf_value *written = conf_value_at(r->conf->_tree, key);
+    json_t                  *v;
 
+    if (!written && conf_key_in_zone(key))
+        written = conf_value_at(r->conf->_tree, conf_key_in_zone(key));
+    v = field ? value_of(row, field, conf_value_is_scalar(written) ? written->text : NULL) : json_object();
     if (v)
-        put_at(arg, view_of(key), !field && row->kind == CONF_KIND_LIST, v);
+        put_at(r->root, view_of(key), !field && row->kind == CONF_KIND_LIST, v);
     return true;
 }
 
@@ -131,7 +181,7 @@ static json_t *section_as_json(const struct conf_schema *s, const char *settings
         if (row->kind == CONF_KIND_CHILD)
             v = section_as_json(row->sub(), settings + row->offset);
         else if (conf_row_is_setting(row))
-            v = value_of(row, settings + row->offset);
+            v = value_of(row, settings + row->offset, NULL);
         if (v)
             (void)json_object_set_new(all, row->name, v);
     }
@@ -147,7 +197,7 @@ json_t *conf_as_json(const struct conf *c)
 {
     json_t *root = json_object();
 
-    conf_walk(c, put_setting, root);
+    conf_walk(c, put_setting, &(struct rendering){ c, root });
     return root;
 }
 

@@ -257,6 +257,17 @@ static enum status write_values(const char *path, const struct conf_value *value
     return st;
 }
 
+/* In a file an unknown key is a warning; here the caller can be told. */
+static void find_unknown(struct put *p, const struct conf_report *report, const struct conf_value *asked)
+{
+    for (size_t i = 0; p->change->refuse_unknown && i < report->count; i++) {
+        const struct conf_issue *issue = &report->items[i];
+
+        if (view_starts_with(view_of(issue->message), VIEW("unknown key")) && conf_value_at(asked, issue->key))
+            refuse_or_pass(p, issue->key, issue->message);
+    }
+}
+
 static bool is_good(struct put *p, const char *part, struct conf_value *asked)
 {
     struct conf_report report;
@@ -265,6 +276,7 @@ static bool is_good(struct put *p, const char *part, struct conf_value *asked)
     conf_report_init(&report);
     if (conf_load_trial(p->file->source, part, NULL, &candidate, &report) == ST_OK) {
         p->candidate = candidate;
+        find_unknown(p, &report, asked);
         find_shadowed(p, part, asked);
         if (p->errors == 0 && p->file->check && !p->file->check(p->file->arg, candidate))
             p->errors++;

@@ -37,6 +37,7 @@ struct conf_change {
     const struct view *place;        /* names on the way to what goes before `text` is laid over the rest */
     unsigned           depth;        /* of `place`; 0: nothing goes */
     bool               by_root;      /* every root that `text` names goes first */
+    bool               refuse_unknown; /* a key that no row declares counts as one that cannot be changed */
     bool               pass_over;    /* what cannot be changed here is no error: it is logged, and has no effect */
 };
 

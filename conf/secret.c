@@ -22,6 +22,12 @@ bool conf_key_is_secret(const char *key)
     return false;
 }
 
+bool conf_setting_is_secret(const char *key, const char *text)
+{
+    return conf_key_is_secret(key) && strcmp(text, "${password}") != 0 && strcmp(text, "${username}") != 0 &&
+           strcmp(text, "${clientid}") != 0;
+}
+
 /* Takes "joe:password@", if there is such, off a text that follows "://". */
 static void show_user(struct view *text, struct buffer *out)
 {

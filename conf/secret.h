@@ -12,6 +12,8 @@
 
 /* Whether the values of such a key are secrets: password, secret ... */
 bool conf_key_is_secret(const char *key);
+/* The same for a key with its text: a placeholder such as "${password}" is no secret. */
+bool conf_setting_is_secret(const char *key, const char *text);
 /* Appends a text without what is secret in it: "http://joe:******@host", and of a private key nothing. */
 void conf_text_show(struct view text, struct buffer *out);
 

@@ -85,7 +85,7 @@ static void write_fields(struct writer *w, const struct conf_value *object)
         else
             conf_value_print(&key, w->out, false);
         buffer_printf(w->out, v->type == CONF_V_OBJECT && v->count > 0 ? " " : " = ");
-        if (w->hide_secrets && conf_value_is_scalar(v) && conf_key_is_secret(key.text))
+        if (w->hide_secrets && conf_value_is_scalar(v) && conf_setting_is_secret(key.text, v->text))
             buffer_printf(w->out, "\"" CONF_HIDDEN "\"");
         else
             write_value(w, v);

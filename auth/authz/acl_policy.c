@@ -60,13 +60,27 @@ static const struct acl_counted *counted_of(const char *type)
     return NULL;
 }
 
+static atomic_size_t file_rules;
+
+void acl_policy_count_rules(const struct acl_policy *p)
+{
+    size_t rules = 0;
+
+    for (unsigned i = 0; i < p->step_count; i++) {
+        if (p->steps[i].rules && p->steps[i].counted == counted_of("file"))
+            rules += acl_rules_count(p->steps[i].rules);
+    }
+    atomic_store(&file_rules, rules);
+}
+
 bool authorization_counts(const char *type, struct authorization_counts *out)
 {
     const struct acl_counted *c = counted_of(type);
 
     if (c)
         *out = (struct authorization_counts){ (uint64_t)metric_get(c->allow), (uint64_t)metric_get(c->deny),
-                                              (uint64_t)metric_get(c->nomatch), pace_see(&paces[c - counted]) };
+                                              (uint64_t)metric_get(c->nomatch), pace_see(&paces[c - counted]),
+                                              strcmp(type, "file") == 0 ? atomic_load(&file_rules) : 0 };
     return c != NULL;
 }
 

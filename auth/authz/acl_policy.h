@@ -58,3 +58,6 @@ void               acl_policy_close_sources(struct acl_policy *p);
 /* What was decided under another one is forgotten: the policy, and rules that change under it. */
 uint64_t           acl_policy_version(const struct acl_policy *p);
 void               acl_policy_unref(struct acl_policy *p);    /* NULL does nothing */
+
+/* It comes into force: authorization_counts() reports its number of rules from now on. */
+void acl_policy_count_rules(const struct acl_policy *p);

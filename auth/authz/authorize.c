@@ -420,6 +420,7 @@ static void put_in_force(struct acl_policy *p)
 {
     struct acl_policy *old = atomic_exchange_explicit(&current, p, memory_order_acq_rel);
 
+    acl_policy_count_rules(p);
     if (old != &nothing)
         qsbr_defer(&old->retired, retire);
 }

@@ -66,6 +66,7 @@ struct conduit {
     struct connector_place       place;
     struct mailbox              *mailbox;       /* of its thread */
     atomic_bool                  stopping;
+    atomic_ullong                received;      /* messages of a source */
     void                        *handle;        /* the type's; NULL: not connected */
     void                        *owner;         /* whoever runs it */
     /* its own */

@@ -28,6 +28,7 @@ void inflow_take(struct inflow *to, const struct member *columns, size_t count)
     const struct value map = { .type = VALUE_MAP, .members = (struct member *)(uintptr_t)columns, .count = count };
     size_t             before = buffer_len(&to->records);
 
+    (void)atomic_fetch_add_explicit(&to->link->received, 1, memory_order_relaxed);
     put_le(&to->records, 0, 4);
     if (!record_put(&to->records, VIEW(""), &map)) {
         to->records.end = to->records.start + before;

@@ -23,12 +23,15 @@ enum action_outcome {
     ACTION_DISCARDED,         /* it is disabled, or nobody has made it */
 };
 
+struct rule_event;
+
 struct action_call {
     struct worker      *worker;
     struct eval        *eval;         /* what was selected lies there */
     const struct value *selected;
     const char         *rule_id;
     struct view         key;          /* whose order counts: the publisher, else the topic */
+    struct rule_event  *event;        /* what the rule saw; NULL in a trial */
     bool                recursive;    /* the rule made the message itself that it sees */
 };
 

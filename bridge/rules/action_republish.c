@@ -16,6 +16,8 @@
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "conf/conf.h"
+#include "bridge/rules/rule_event.h"
+#include "bridge/sql/sql.h"
 
 static const struct {
     const char      *name;
@@ -109,6 +111,26 @@ static void add_user_properties(const struct value *v, struct buffer *out)
     }
 }
 
+static bool keeps_user_properties(const struct republish *r)
+{
+    struct view text = template_text(r->user_properties);
+
+    return view_eq_str(text, "${pub_props.'User-Property'}") || view_eq_str(text, "${.pub_props.'User-Property'}");
+}
+
+/* That one template means the pairs of the original message, whatever the rule selects. */
+static bool user_properties(const struct republish *r, const struct action_call *call, struct value *out)
+{
+    struct value original;
+
+    if (!call->event || !keeps_user_properties(r))
+        return action_value(r->user_properties, call, out);
+    if (!rule_event_column(call->eval, call->event, VIEW("pub_props"), &original) ||
+        !value_find_path(call->eval, &original, VIEW("User-Property-Pairs"), out))
+        return false;
+    return out->type != VALUE_UNDEFINED || value_find_path(call->eval, &original, VIEW("User-Property"), out);
+}
+
 static bool add_properties(const struct republish *r, const struct action_call *call, struct message_parts *parts,
                            struct buffer *out)
 {
@@ -135,7 +157,7 @@ static bool add_properties(const struct republish *r, const struct action_call *
             parts->expiry_s = (uint32_t)n;
         }
     }
-    if (!action_value(r->user_properties, call, &v))
+    if (!user_properties(r, call, &v))
         return false;
     add_user_properties(&v, out);
     return true;

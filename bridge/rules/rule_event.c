@@ -232,7 +232,7 @@ COLUMN(flags)
     *out = (struct value){ .type = VALUE_MAP, .members = eval_alloc(e, 3 * sizeof(struct member)), .count = 3 };
     if (!out->members)
         return false;
-    out->members[0] = (struct member){ VIEW("retain"), value_bool((flags & MESSAGE_RETAIN) != 0) };
+    out->members[0] = (struct member){ VIEW("retain"), value_bool((flags & MESSAGE_RETAIN) && !event->retain_cleared) };
     out->members[1] = (struct member){ VIEW("dup"), value_bool(event->dup) };
     out->members[2] = (struct member){ VIEW("sys"), value_bool((flags & MESSAGE_SYS) != 0) };
     return true;
@@ -287,7 +287,7 @@ bool rule_event_properties(struct eval *e, struct view raw, struct value *out)
         count += p.id != PROP_USER_PROPERTY;
         users += p.id == PROP_USER_PROPERTY;
     }
-    *out = (struct value){ .type = VALUE_MAP, .members = eval_alloc(e, (count + 3) * sizeof(struct member)) };
+    *out = (struct value){ .type = VALUE_MAP, .members = eval_alloc(e, (count + 4) * sizeof(struct member)) };
     if (!out->members)
         return false;
     for (rest = raw; props_next(&rest, &p);) {
@@ -300,8 +300,10 @@ bool rule_event_properties(struct eval *e, struct view raw, struct value *out)
             return false;
         out->count++;
     }
-    if (users == 0)
+    if (users == 0) {
+        out->members[out->count++] = (struct member){ VIEW("User-Property"), { .type = VALUE_MAP } };
         return true;
+    }
     struct member *m = &out->members[out->count];
 
     m[0].key = VIEW("User-Property");
@@ -316,6 +318,8 @@ COLUMN(pub_props)
         return false;
     if (event->message->flags & MESSAGE_EXPIRES)
         out->members[out->count++] = (struct member){ VIEW("Message-Expiry-Interval"), value_int(event->message->expiry_s) };
+    if (event->subscription_id)
+        out->members[out->count++] = (struct member){ VIEW("Subscription-Identifier"), value_int(event->subscription_id) };
     return true;
 }
 

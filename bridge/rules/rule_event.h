@@ -38,6 +38,8 @@ struct rule_event {
     struct view               topic;         /* SESSION_..., CLIENT_AUTHORIZED: as the client wrote it */
     uint8_t                   qos;           /* SESSION_SUBSCRIBED, MESSAGE_DELIVERED: as sent */
     bool                      dup;
+    bool                      retain_cleared;     /* MESSAGE_DELIVERED, _ACKED: it was sent without RETAIN */
+    uint32_t                  subscription_id;    /* ... and with this Subscription Identifier, or 0 */
     struct view               name;          /* ..._FAILED: of the validation or transformation */
     struct view               source;        /* SOURCE: "mqtt:plant" */
     struct view               record;        /* the columns, as record.h has them: of a source, or of an event that is past */
@@ -64,7 +66,7 @@ bool rule_from_is_topic(struct view from);
 bool rule_event_column(struct eval *e, void *event, struct view name, struct value *out);
 bool rule_event_all(struct eval *e, void *event, struct value *out);
 
-/* Encoded properties of MQTT 5.0 as rules see them, a map with room for one member more. */
+/* Encoded properties of MQTT 5.0 as rules see them, a map with room for two more members. */
 MUST_USE bool rule_event_properties(struct eval *e, struct view encoded, struct value *out);
 
 /* Appends all its columns as a record (record.h), for when it is past: what a later struct rule_event has as `record`. */

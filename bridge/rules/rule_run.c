@@ -131,6 +131,7 @@ void rule_act(void *arg, struct eval *e, const struct value *selected)
                                  .selected = selected,
                                  .rule_id = p->rule->id,
                                  .key = rule_event_key(p->event),
+                                 .event = p->event,
                                  .recursive = is_recursive(p->rule->id) };
     for (size_t i = 0; i < p->rule->action_count; i++) {
         switch (action_run(p->rule->actions[i], &call)) {

@@ -21,6 +21,7 @@ static const struct sample {
     { "payload",          "{\"msg\": \"hello\"}", 0, "Payload of the message." },
     { "topic",            "t/a",                  0, "Topic, or topic filter." },
     { "qos",              NULL,                   1, "Quality of service." },
+    { "node",             "emqx@127.0.0.1",       0, "Node on which it happened." },
     { "peerhost",         "127.0.0.1",            0, "Address of the client." },
     { "peername",         "127.0.0.1:52918",      0, "Address and port of the client." },
     { "sockname",         "0.0.0.0:1883",         0, "Address and port it came to." },
@@ -50,6 +51,10 @@ static const struct sample {
 
 enum event_type rule_sample_type(struct view event_type)
 {
+    if (view_starts_with(event_type, VIEW("$bridges/")) || view_starts_with(event_type, VIEW("$sources/")))
+        return EVENT_SOURCE;
+    if (view_eq_str(event_type, "message_delivery_dropped"))
+        return EVENT_DELIVERY_DROPPED;
     for (int type = 0; type < EVENT_TYPES; type++) {
         char   name[64];
         size_t len = (size_t)snprintf(name, sizeof(name), "%s", rule_event_table[type].name);
@@ -59,7 +64,7 @@ enum event_type rule_sample_type(struct view event_type)
         if (view_eq_str(event_type, name) || view_eq_str(event_type, rule_event_table[type].name))
             return (enum event_type)type;
     }
-    return EVENT_MESSAGE_PUBLISH;
+    return EVENT_TYPES;
 }
 
 static const struct sample *sample_of(struct view column)
@@ -101,6 +106,12 @@ static json_t *json_of(const struct value *v)
                                    : json_integer(v->number);
 }
 
+/* EMQX gives each text in English and Chinese. Both keys hold the English text here. */
+static json_t *translated(const char *text)
+{
+    return json_pack("{s:s, s:s}", "en", text, "zh", text);
+}
+
 static json_t *describe(enum event_type type)
 {
     const struct event_info *info = &rule_event_table[type];
@@ -120,9 +131,10 @@ static json_t *describe(enum event_type type)
         }
     }
     (void)snprintf(example, sizeof(example), "SELECT * FROM \"%s\"", from);
-    return json_pack("{s:s, s:s, s:s, s:o, s:o, s:s}", "event",
-                     type == EVENT_MESSAGE_PUBLISH ? "$events/message_publish" : info->topic, "title", info->name,
-                     "description", info->text, "test_columns", tests, "columns", columns, "sql_example", example);
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "event",
+                     type == EVENT_MESSAGE_PUBLISH ? "$events/message_publish" : info->topic, "title", translated(info->name),
+                     "description", translated(info->text),
+                     "test_columns", tests, "columns", columns, "sql_example", example);
 }
 
 json_t *bridge_rule_events(void)

@@ -54,30 +54,75 @@ static void keep(void *arg, struct eval *e, const struct value *selected)
     buffer_append_view(t->out, buffer_view(&e->text));
 }
 
-/* What such an event has that nobody described. */
-static bool add_samples(struct eval *e, struct value *context)
+static bool map_of(struct eval *e, const char *json, struct value *out)
 {
-    const struct value *named = map_find(context, VIEW("event_type"));
-    enum event_type     type = rule_sample_type(named && named->type == VALUE_STRING ? named->string : VIEW_NONE);
-    struct view         name;
-    struct value        v;
+    return json_read(e, view_of(json), out) == ST_OK;
+}
 
-    for (size_t i = 0; (name = rule_event_column_name(type, i)).p; i++)
-        if (!map_find(context, name) && rule_sample(type, name, &v) && !map_with(e, context, name, &v, context))
+/* Columns that have no row among the samples. Returns false for those that stay absent. */
+static bool made_sample(struct eval *e, struct view name, struct value *out)
+{
+    if (view_eq_str(name, "id"))
+        return give_string(VIEW("0005E27C1D24E44FF440000017520000"), out);
+    if (view_eq_str(name, "flags") || view_eq_str(name, "client_attrs"))
+        return map_of(e, "{}", out);
+    if (view_eq_str(name, "metadata"))
+        return map_of(e, "{\"rule_id\": \"sql_tester\"}", out);
+    return memmem(name.p, name.len, "_props", 6) && map_of(e, "{\"User-Property\": {}}", out);
+}
+
+/* Adds the columns that such an event has and the caller did not give. */
+static bool add_samples(struct eval *e, enum event_type type, struct value *context)
+{
+    struct view  name;
+    struct value v;
+
+    for (size_t i = 0; (name = rule_event_column_name(type, i)).p; i++) {
+        if (!map_find(context, name) && (rule_sample(type, name, &v) || made_sample(e, name, &v)) &&
+            !map_with(e, context, name, &v, context))
             return false;
+    }
     return true;
 }
 
-/* A topic that was described is one the statement selects from; events are not told apart. */
-static bool is_selected(const struct sql *s, const struct value *context)
+static bool selects_event(const struct sql *s, enum event_type type)
+{
+    for (size_t i = 0; i < sql_from_count(s); i++) {
+        struct view from = sql_from(s, i);
+
+        if (type == EVENT_MESSAGE_PUBLISH ? rule_from_is_topic(from) : rule_event_is_selected(type, VIEW_NONE, from))
+            return true;
+    }
+    return false;
+}
+
+/* The event that the context names, else the first that the statement selects. EVENT_TYPES: an unknown name. */
+static enum event_type type_of(const struct sql *s, const struct value *context)
+{
+    const struct value *named = map_find(context, VIEW("event_type"));
+
+    if (named)
+        return named->type == VALUE_STRING ? rule_sample_type(named->string) : EVENT_TYPES;
+    for (int type = 0; type < EVENT_TYPES; type++) {
+        if (selects_event(s, (enum event_type)type))
+            return (enum event_type)type;
+    }
+    return EVENT_MESSAGE_PUBLISH;
+}
+
+/* FROM is compared with the event, and for a published message with its topic. */
+static bool is_selected(const struct sql *s, enum event_type type, const struct value *context)
 {
     const struct value *topic = map_find(context, VIEW("topic"));
 
-    if (!topic || topic->type != VALUE_STRING)
+    if (type == EVENT_MESSAGE_PUBLISH && selects_event(s, EVENT_SOURCE))
         return true;
-    for (size_t i = 0; i < sql_from_count(s); i++)
-        if (!rule_from_is_topic(sql_from(s, i)) || topic_matches(sql_from(s, i), topic->string))
+    if (type != EVENT_MESSAGE_PUBLISH || !topic || topic->type != VALUE_STRING)
+        return selects_event(s, type);
+    for (size_t i = 0; i < sql_from_count(s); i++) {
+        if (rule_from_is_topic(sql_from(s, i)) && topic_matches(sql_from(s, i), topic->string))
             return true;
+    }
     return false;
 }
 
@@ -85,6 +130,7 @@ static enum bridge_trial try(struct view text, struct view context, struct trial
 {
     struct sql_input  in = { column, all_columns, t, { .type = VALUE_UNDEFINED } };
     enum bridge_trial outcome = TRIAL_INVALID;
+    enum event_type   type;
     struct sql       *sql;
     struct eval       e;
 
@@ -93,10 +139,12 @@ static enum bridge_trial try(struct view text, struct view context, struct trial
     eval_begin(&e, error, size);
     if (json_read(&e, context, &t->context) != ST_OK || t->context.type != VALUE_MAP) {
         (void)eval_fail(&e, "the context is no JSON object");
-    } else if (!is_selected(sql, &t->context)) {
+    } else if ((type = type_of(sql, &t->context)) == EVENT_TYPES) {
+        (void)eval_fail(&e, "context.event_type: unknown event");
+    } else if (!is_selected(sql, type, &t->context)) {
         outcome = TRIAL_NO_RESULT;
-    } else if (add_samples(&e, &t->context)) {
-        enum sql_outcome ran = sql_run(sql, &e, &in, keep, t);
+    } else if (add_samples(&e, type, &t->context)) {
+        enum sql_outcome ran = sql_try(sql, &e, &in, keep, t);
 
         outcome = ran == SQL_PASSED ? TRIAL_PASSED : ran == SQL_NO_RESULT ? TRIAL_NO_RESULT : TRIAL_INVALID;
     }
@@ -184,6 +232,19 @@ void bridge_follow_trial(struct worker *w, const struct conf_rule *r, enum bridg
     case TRIAL_NO_RESULT: hook_rule_traced(w, r->id, "sql_yielded_no_result", VIEW_NONE); break;
     case TRIAL_INVALID:   hook_rule_traced(w, r->id, "sql_failed", view_of(error)); break;
     }
+}
+
+bool bridge_sql_is_foreach(struct view text)
+{
+    struct sql *sql;
+    char        error[8];
+    bool        foreach;
+
+    if (sql_parse(text, error, sizeof(error), &sql) != ST_OK)
+        return false;
+    foreach = sql_is_foreach(sql);
+    sql_free(sql);
+    return foreach;
 }
 
 json_t *bridge_sql_topics(struct view text)

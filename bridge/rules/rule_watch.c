@@ -14,6 +14,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
+#include "broker/lib/mqtt/topic.h"
 
 /* ---- an event waits ---- */
 
@@ -102,33 +103,37 @@ static bool is_marked(const struct message *m)
     return m->flags & MESSAGE_SYS || view_eq(username, VIEW("\1"));
 }
 
-static void tell_delivery(struct session *s, struct message *m, enum event_type type, uint8_t qos, const char *reason)
+static void tell_delivery(struct session *s, struct message *m, struct rule_event *event)
 {
-    struct rule_event event = { .type = type,
-                                .client = s->connection ? s->connection->client : NULL,
-                                .session = s,
-                                .message = m,
-                                .qos = qos,
-                                .reason = reason };
-
-    if (rules_want(type) && !is_marked(m))
-        tell(s->worker, &event);
+    event->client = s->connection ? s->connection->client : NULL;
+    event->session = s;
+    event->message = m;
+    if (rules_want(event->type) && !is_marked(m))
+        tell(s->worker, event);
 }
 
 static void on_delivered(struct session *s, struct message *m, uint8_t qos)
 {
-    tell_delivery(s, m, EVENT_MESSAGE_DELIVERED, qos, NULL);
+    tell_delivery(s, m,
+                  &(struct rule_event){ .type = EVENT_MESSAGE_DELIVERED,
+                                        .qos = qos,
+                                        .retain_cleared = !s->worker->hooked.retain,
+                                        .subscription_id = s->worker->hooked.subscription_id });
 }
 
 static void on_acked(struct session *s, const struct inflight_slot *slot)
 {
     if (slot->message)
-        tell_delivery(s, slot->message, EVENT_MESSAGE_ACKED, slot->message->qos, NULL);
+        tell_delivery(s, slot->message,
+                      &(struct rule_event){ .type = EVENT_MESSAGE_ACKED,
+                                            .qos = slot->message->qos,
+                                            .retain_cleared = !slot->retain,
+                                            .subscription_id = slot->subscription_id });
 }
 
 static void on_delivery_dropped(struct session *s, struct message *m, const char *reason)
 {
-    tell_delivery(s, m, EVENT_DELIVERY_DROPPED, m->qos, reason);
+    tell_delivery(s, m, &(struct rule_event){ .type = EVENT_DELIVERY_DROPPED, .qos = m->qos, .reason = reason });
 }
 
 static void on_dropped(struct worker *w, const struct client_info *ci, struct message *m, const char *reason)
@@ -183,6 +188,10 @@ static void on_authenticated(struct connection *c, enum mqtt_reason reason)
 
 static void on_authorized(struct connection *c, const char *action, struct view topic, bool allowed)
 {
+    struct topic_filter f;
+
+    if (strcmp(action, "subscribe") == 0 && topic_filter_parse(topic, &f))
+        topic = f.filter;    /* access is checked without the prefix of a shared subscription */
     tell_client(c, &(struct rule_event){ .type = EVENT_CLIENT_AUTHORIZED,
                                          .action = action,
                                          .topic = topic,

@@ -53,6 +53,9 @@ typedef void sql_result_fn(void *arg, struct eval *e, const struct value *select
 
 /* SQL_FAILED: the evaluation's error says why. Results may have been given before that only by FOREACH. */
 enum sql_outcome sql_run(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg);
+/* As sql_run(), but a FOREACH whose WHERE holds has passed even if no item gave a result. */
+enum sql_outcome sql_try(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg);
+bool             sql_is_foreach(const struct sql *s);
 
 /* ---- statements with GROUP BY: window.h ---- */
 

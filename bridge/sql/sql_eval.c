@@ -126,7 +126,15 @@ bool value_same(const struct value *a, const struct value *b)
 
 static struct view word_of(const struct value *v)
 {
+    if (v->type == VALUE_NULL)
+        return VIEW("null");
     return v->type == VALUE_STRING ? v->string : v->truth ? VIEW("true") : VIEW("false");
+}
+
+/* true, false and null compare with text by their names. */
+static bool is_word(const struct value *v)
+{
+    return v->type == VALUE_BOOL || v->type == VALUE_NULL;
 }
 
 /* Text beside a number is read as one. */
@@ -154,7 +162,7 @@ bool value_compare(struct eval *e, const struct value *a, const struct value *b,
         *order = order_of_numbers(&x, &y);
         return true;
     }
-    if ((a->type == VALUE_BOOL && b->type == VALUE_STRING) || (a->type == VALUE_STRING && b->type == VALUE_BOOL)) {
+    if ((is_word(a) && b->type == VALUE_STRING) || (a->type == VALUE_STRING && is_word(b))) {
         *order = order_of_views(word_of(a), word_of(b));
         return true;
     }
@@ -174,7 +182,7 @@ static bool compare(struct eval *e, enum comparison how, const struct value *a, 
         *truth = topic_matches(filter, topic);
         return true;
     }
-    if (value_is_none(a) != value_is_none(b)) {    /* nothing is neither equal to something, nor unequal */
+    if ((a->type == VALUE_UNDEFINED) != (b->type == VALUE_UNDEFINED)) {    /* missing: neither equal nor unequal */
         *truth = false;
         return true;
     }
@@ -401,9 +409,11 @@ static bool eval_in(struct eval *e, const struct sql_node *n, struct value *out)
 
     if (!node_eval(e, n->args, &what))
         return false;
-    for (const struct sql_node *arg = n->args->next; arg && !truth; arg = arg->next)
-        if (!node_eval(e, arg, &other) || !compare(e, CMP_EQ, &what, &other, &truth))
+    for (const struct sql_node *arg = n->args->next; arg && !truth; arg = arg->next) {
+        if (!node_eval(e, arg, &other))
             return false;
+        truth = value_same(&what, &other);    /* unlike "=", IN converts nothing */
+    }
     return give_bool(truth, out);
 }
 

@@ -1,12 +1,23 @@
 /* sql_fn_collection.c - functions of rules on maps and lists. */
 #include "bridge/sql/sql_parts.h"
 
+/* JSON text, such as a payload, is decoded wherever a map is wanted. Other values are passed on as they are. */
+static bool opened_argument(struct eval *e, const struct call *c, size_t i, const struct value **out)
+{
+    struct value *opened;
+
+    *out = &c->args[i];
+    if (c->args[i].type != VALUE_STRING)
+        return true;
+    opened = eval_alloc(e, sizeof(*opened));
+    if (opened && json_read(e, c->args[i].string, opened) == ST_OK && opened->type == VALUE_MAP)
+        *out = opened;
+    return e->status == ST_OK;
+}
+
 static bool map_argument(struct eval *e, const struct call *c, size_t i, const struct value **out)
 {
-    if (c->args[i].type != VALUE_MAP)
-        return eval_wrong(e, "a map");
-    *out = &c->args[i];
-    return true;
+    return opened_argument(e, c, i, out) && ((*out)->type == VALUE_MAP || eval_wrong(e, "a map"));
 }
 
 /* ---- maps ---- */
@@ -41,27 +52,31 @@ FN(map_put)
     static const struct value nothing = { .type = VALUE_MAP };
     struct view               key;
     struct step              *path;
+    const struct value       *map;
 
-    if (!string_argument(e, c, 0, &key))
+    if (!string_argument(e, c, 0, &key) || !opened_argument(e, c, 2, &map))
         return false;
     path = path_of_text(e, key);
     if (!path)
         return e->status == ST_OK ? eval_wrong(e, "a key") : false;
-    return path_write(e, value_is_none(&c->args[2]) ? &nothing : &c->args[2], path, &c->args[1], out);
+    return path_write(e, value_is_none(map) ? &nothing : map, path, &c->args[1], out);
 }
 
 FN(mget)
 {
-    struct view key;
+    struct view         key;
+    const struct value *map;
 
-    return string_argument(e, c, 0, &key) && give_or_default(c, map_find(&c->args[1], key), out);
+    return string_argument(e, c, 0, &key) && opened_argument(e, c, 1, &map) &&
+           give_or_default(c, map_find(map, key), out);
 }
 
 FN(mput)
 {
-    struct view key;
+    struct view         key;
+    const struct value *map;
 
-    return string_argument(e, c, 0, &key) && map_with(e, &c->args[2], key, &c->args[1], out);
+    return string_argument(e, c, 0, &key) && opened_argument(e, c, 2, &map) && map_with(e, map, key, &c->args[1], out);
 }
 
 FN(map_keys)

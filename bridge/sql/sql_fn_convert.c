@@ -203,6 +203,11 @@ FN(hexstr2bin)
     if (!string_argument(e, c, 0, &s) || !option_argument(e, c, 1, &prefix))
         return false;
     rest = value_string(view_starts_with(s, prefix) ? view_skip(s, prefix.len) : s);
+    if (rest.string.len % 2) {    /* read as if a 0 stood in front */
+        text_begin(e);
+        if (!text_add(e, VIEW("0")) || !text_add(e, rest.string) || !text_keep(e, &rest))
+            return false;
+    }
     return function_find(VIEW("hexstr2bin"))->fn(e, &plain, out);
 }
 
@@ -252,7 +257,7 @@ static bool first_of(const struct call *c, bool not_empty, struct value *out)
 
     *out = (struct value){ .type = VALUE_UNDEFINED };
     for (size_t i = 0; i < count; i++) {
-        if (value_is_none(&all[i]) || (not_empty && all[i].type == VALUE_STRING && all[i].string.len == 0))
+        if (all[i].type == VALUE_UNDEFINED || (not_empty && all[i].type == VALUE_STRING && all[i].string.len == 0))
             continue;
         *out = all[i];
         break;

@@ -88,7 +88,11 @@ FN(random)
 
 FN(eq)
 {
-    return give_bool(value_same(&c->args[0], &c->args[1]), out);
+    int order;
+
+    if (!value_is_number(&c->args[0]) || !value_is_number(&c->args[1]))
+        return give_bool(value_same(&c->args[0], &c->args[1]), out);
+    return value_compare(e, &c->args[0], &c->args[1], &order) && give_bool(order == 0, out);    /* 1 is 1.0 */
 }
 
 /* ---- bits of numbers ---- */

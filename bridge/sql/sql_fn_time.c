@@ -279,7 +279,7 @@ FN(unix_ts_to_rfc3339)
            give_rfc3339(e, ns, per_second, out);
 }
 
-/* mongo_date([time [, unit]]): milliseconds, if no unit is named; as MongoDB's shell writes it. */
+/* mongo_date([time [, unit]]): milliseconds, if no unit is named; as EMQX shows it in a rule test. */
 FN(mongo_date)
 {
     struct parts p;
@@ -289,7 +289,7 @@ FN(mongo_date)
         (c->count > 0 && (!int_argument(e, c, 0, &n) || !to_ns(e, n, per_second, &ns))))
         return false;
     parts_of(ns, 0, &p);
-    return write_date(e, VIEW("ISODate(\"%Y-%m-%dT%H:%M:%S.%3NZ\")"), &p, out);
+    return write_date(e, VIEW("ISODate(%Y-%m-%dT%H:%M:%S.%3NZ)"), &p, out);
 }
 
 FN(now_timestamp)
@@ -346,6 +346,14 @@ static bool read_part(struct view *text, enum directive d, struct parts *p)
     }
 }
 
+static bool day_exists(const struct tm *date)
+{
+    struct tm normal = { .tm_year = date->tm_year, .tm_mon = date->tm_mon, .tm_mday = date->tm_mday };
+
+    (void)timegm(&normal);
+    return normal.tm_mday == date->tm_mday;
+}
+
 /* Literal text in the pattern takes as many characters of the date, whatever they are. */
 static bool read_date(struct view text, struct view pattern, struct parts *p)
 {
@@ -361,7 +369,7 @@ static bool read_date(struct view text, struct view pattern, struct parts *p)
         if (!read_part(&text, read_directive(&pattern), p))
             return false;
     }
-    return text.len == 0;
+    return text.len == 0 && day_exists(&p->tm);
 }
 
 static bool give_time(struct eval *e, struct parts *p, int64_t per_second, struct value *out)

@@ -172,6 +172,7 @@ struct run {
     struct value             selected;    /* so far; looked at first */
     struct value             extra;       /* FOREACH: its other fields and the item */
     const struct sql_window *window;      /* that closes; or NULL */
+    bool                     iterated;    /* FOREACH: WHERE held, so the items were looked at */
     unsigned                 steps;       /* calls and names so far */
     uint64_t                 until_ms;    /* of the thread's processor time; 0: not asked yet */
 };

@@ -133,6 +133,7 @@ static enum sql_outcome run_foreach(const struct sql *s, struct eval *e, sql_res
 
     if (!gather(s, e, &list, &item) || (s->where && !node_test(e, s->where, &wanted)))
         return SQL_FAILED;
+    run->iterated = wanted;
     if (!wanted || list.type != VALUE_LIST)
         return SQL_NO_RESULT;
     extra = run->extra;
@@ -148,16 +149,35 @@ static enum sql_outcome run_foreach(const struct sql *s, struct eval *e, sql_res
     return outcome;
 }
 
+static enum sql_outcome run_statement(const struct sql *s, struct eval *e, struct run *run, sql_result_fn *result,
+                                      void *arg)
+{
+    e->context = run;
+    e->says_undefined = true;
+    e->status = ST_OK;
+    if (s->group)
+        return run_window_of_one(s, e, run->in, result, arg);
+    return s->foreach ? run_foreach(s, e, result, arg) : run_select(s, e, result, arg);
+}
+
 enum sql_outcome sql_run(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg)
 {
     struct run run = { .in = in, .selected = { .type = VALUE_MAP }, .extra = { .type = VALUE_MAP } };
 
-    e->context = &run;
-    e->says_undefined = true;
-    e->status = ST_OK;
-    if (s->group)
-        return run_window_of_one(s, e, in, result, arg);
-    return s->foreach ? run_foreach(s, e, result, arg) : run_select(s, e, result, arg);
+    return run_statement(s, e, &run, result, arg);
+}
+
+enum sql_outcome sql_try(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg)
+{
+    struct run       run = { .in = in, .selected = { .type = VALUE_MAP }, .extra = { .type = VALUE_MAP } };
+    enum sql_outcome outcome = run_statement(s, e, &run, result, arg);
+
+    return outcome == SQL_NO_RESULT && run.iterated ? SQL_PASSED : outcome;
+}
+
+bool sql_is_foreach(const struct sql *s)
+{
+    return s->foreach;
 }
 
 bool sql_is_slow(const struct sql *s)

@@ -18,6 +18,8 @@ static struct step *default_name(struct parser *p, const struct sql_node *value,
 
     if (value->type == NODE_PATH)
         return value->path;
+    if (value->type == NODE_RANGE && value->count > 0 && value->args->type == NODE_PATH)
+        return value->args->path;
     s = arena_alloc(&p->sql->arena, sizeof(*s));
     *s = (struct step){ .key = value->type == NODE_CONSTANT && value->constant.type == VALUE_STRING
                                    ? value->constant.string

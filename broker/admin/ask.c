@@ -18,6 +18,11 @@ void question_init(struct question *q, void (*look)(struct worker *w, struct que
     (void)sem_init(&q->_answered, 0, 0);
 }
 
+void question_ref(struct question *q)
+{
+    atomic_fetch_add_explicit(&q->_refs, 1, memory_order_relaxed);
+}
+
 void question_unref(struct question *q)
 {
     if (atomic_fetch_sub_explicit(&q->_refs, 1, memory_order_acq_rel) != 1)

@@ -38,4 +38,5 @@ void question_init(struct question *q, void (*look)(struct worker *w, struct que
                    void (*free)(struct question *q));
 /* False: some worker did not answer within ASK_WAIT_S, and may still write. */
 MUST_USE bool question_ask(struct question *q, struct broker *b, int worker);
+void question_ref(struct question *q);
 void question_unref(struct question *q);

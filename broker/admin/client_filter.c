@@ -6,6 +6,7 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/session/session.h"
+#include "broker/core/durable/session/last_connection.h"
 
 static bool one_of(const struct view *names, unsigned count, struct view v)
 {
@@ -114,9 +115,11 @@ bool client_filter_takes_away(const struct client_filter *f, const struct listed
 {
     struct view id = { s->text, s->client_id_len };
     struct view user = { s->text + s->client_id_len, s->username_len };
+    struct last_connection last = last_connection_get(s->attributes);
+    uint64_t               since = last.connected_ms ? last.connected_ms : s->created_ms;
 
-    return (f->state == CLIENT_ANY || f->state == CLIENT_DISCONNECTED) && !f->host.p &&
-           (!f->version || f->version == s->version) && !f->connected_from && f->connected_to == UINT64_MAX &&
+    return (f->state == CLIENT_ANY || f->state == CLIENT_DISCONNECTED) && (!f->host.p || view_eq(f->host, last.host)) &&
+           (!f->version || f->version == s->version) && since >= f->connected_from && since <= f->connected_to &&
            (f->clean_start < 0 || f->clean_start == s->clean_start) && one_of(f->ids, f->id_count, id) &&
            one_of(f->users, f->user_count, user) && contains(id, f->like_id) && contains(user, f->like_user) &&
            s->created_ms >= f->created_from && s->created_ms <= f->created_to;

@@ -2,6 +2,7 @@
 #include "broker/admin/client_row.h"
 
 #include <stdlib.h>
+#include <stdio.h>
 
 #include "auth/client_info.h"
 #include "broker/lib/base/clock.h"
@@ -14,6 +15,9 @@
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/transport/listener.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/last_connection.h"
+#include "broker/core/durable/session/session_copy.h"
 
 /* ---- copied ---- */
 
@@ -42,6 +46,7 @@ static void copy_connection(struct client_row *r, const struct connection *c)
     r->has_username = ci->has_username;
     r->keep_alive_s = c->keep_alive_s;
     r->port = ci->peer_port;
+    r->auth_expires_ms = client_info_expires(ci);
     r->connected_ms = ci->connected_unix_ms;
     (void)client_info_peer_host(ci, r->host, sizeof(r->host));
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next) {
@@ -76,6 +81,7 @@ struct client_row *client_row_copy(const struct session *s)
     put_text(r, 1, ci && ci->has_username ? client_info_shown_name(ci) : VIEW(""));
     put_text(r, 2, session_mountpoint(s));
     put_text(r, 3, ci && ci->listener ? view_of(ci->listener) : VIEW(""));
+    put_text(r, 4, ci && ci->tls ? ci->tls->sni : VIEW(""));
     r->clean_start = s->clean_start;
     r->bridge = s->bridge;
     r->durable = s->durable != NULL;
@@ -101,16 +107,50 @@ struct client_row *client_row_copy(const struct session *s)
     return r;
 }
 
+static void copy_last_connection(struct client_row *r, struct last_connection last)
+{
+    struct view name, value;
+
+    r->authenticated = last.authenticated;
+    r->keep_alive_s = last.keep_alive_s;
+    r->port = last.port;
+    r->connected_ms = last.connected_ms;
+    if (last.host.len)
+        (void)snprintf(r->host, sizeof(r->host), "%.*s", VIEW_ARG(last.host));
+    r->attrs = json_object();
+    while (last_connection_next_attr(&last.client_attrs, &name, &value))
+        (void)json_object_setn_new(r->attrs, name.p, name.len, json_text(value));
+}
+
+void client_row_add_backlog(struct client_row *r, const struct call *c, const struct listed_session *s)
+{
+    struct durable        *d = c->broker->durable;
+    struct session_copy   *copy = s->sid && s->subscriptions ? session_copy_of(d, text_at(r, 0), s->sid) : NULL;
+    struct session_backlog backlog;
+
+    if (copy && session_copy_backlog(copy, d, &backlog)) {
+        uint64_t excess = r->mqueue_max && backlog.waiting > r->mqueue_max ? backlog.waiting - r->mqueue_max : 0;
+
+        r->mqueue = (uint32_t)min_u64(backlog.waiting - excess, UINT32_MAX);
+        r->dropped = (uint32_t)min_u64(backlog.dropped + excess, UINT32_MAX);
+        r->drops[DROP_QUEUE_FULL] = r->dropped;
+    }
+    session_copy_free(copy);
+}
+
 struct client_row *client_row_away(const struct call *c, const struct listed_session *s)
 {
     const struct conf_mqtt *mqtt = &c->conf->mqtt;
     struct client_row      *r = mem_zalloc(sizeof(*r));
+    struct last_connection  last = last_connection_get(s->attributes);
 
     buffer_init(&r->text);
     put_text(r, 0, (struct view){ s->text, s->client_id_len });
     put_text(r, 1, (struct view){ s->text + s->client_id_len, s->username_len });
-    put_text(r, 2, VIEW(""));
-    put_text(r, 3, VIEW(""));
+    put_text(r, 2, session_attributes_get(s->attributes).mountpoint);
+    put_text(r, 3, last.listener);
+    put_text(r, 4, VIEW(""));
+    copy_last_connection(r, last);
     r->has_username = s->username_len > 0;
     r->clean_start = s->clean_start;
     r->durable = true;
@@ -191,6 +231,29 @@ static void set_traffic(json_t *o, const struct client_row *r)
     set_number(o, "send_msg.dropped.too_large", r->drops[DROP_TOO_LARGE]);
 }
 
+static json_t *text_or_null(struct view text)
+{
+    return text.len ? json_text(text) : json_null();
+}
+
+/* Of the present connection, or of the last. A session that does not remember one has the same keys. */
+static void set_connection(json_t *o, const struct client_row *r)
+{
+    set(o, "ip_address", json_string(r->host));
+    set_number(o, "port", r->port);
+    set(o, "listener", json_text(text_at(r, 3)));
+    set_number(o, "keepalive", r->keep_alive_s);
+    set(o, "connected_at", json_time(r->connected_ms ? r->connected_ms : r->created_ms));
+    set(o, "enable_authn", json_boolean(r->authenticated));
+    set(o, "client_attrs", r->attrs ? json_incref(r->attrs) : json_object());
+    set(o, "auth_expire_at", r->auth_expires_ms ? json_integer((json_int_t)r->auth_expires_ms) : json_null());
+    set(o, "peersni", text_or_null(text_at(r, 4)));
+    if (r->connected)
+        return;
+    set(o, "disconnected_at", json_time(r->disconnected_ms));
+    set(o, "disconn_props", json_object());
+}
+
 json_t *client_row_json(const struct call *c, const struct client_row *r)
 {
     json_t *o = json_object();
@@ -201,21 +264,11 @@ json_t *client_row_json(const struct call *c, const struct client_row *r)
     set(o, "connected", json_boolean(r->connected));
     set(o, "proto_name", json_string(r->version == 3 ? "MQIsdp" : "MQTT"));
     set_number(o, "proto_ver", r->version);
-    set(o, "mountpoint", json_text(text_at(r, 2)));
+    set(o, "mountpoint", text_or_null(text_at(r, 2)));
     set(o, "clean_start", json_boolean(r->clean_start));
     set_number(o, "expiry_interval", r->expiry_s);
     set(o, "created_at", json_time(r->created_ms));
-    if (r->connected) {
-        set(o, "ip_address", json_string(r->host));
-        set_number(o, "port", r->port);
-        set(o, "listener", json_text(text_at(r, 3)));
-        set_number(o, "keepalive", r->keep_alive_s);
-        set(o, "connected_at", json_time(r->connected_ms));
-        set(o, "enable_authn", json_boolean(r->authenticated));
-        set(o, "client_attrs", r->attrs ? json_incref(r->attrs) : json_object());
-    } else {
-        set(o, "disconnected_at", json_time(r->disconnected_ms));
-    }
+    set_connection(o, r);
     set_number(o, "subscriptions_cnt", r->subscriptions);
     set_limit(o, "subscriptions_max", r->subscriptions_max);
     set_number(o, "inflight_cnt", r->inflight);

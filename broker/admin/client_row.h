@@ -42,16 +42,19 @@ struct client_row {
     uint64_t           created_ms;
     uint64_t           connected_ms;
     uint64_t           disconnected_ms;
+    uint64_t           auth_expires_ms;    /* 0: never */
     struct traffic    *traffic;            /* owned; NULL: nothing was published */
     char               host[64];
-    struct buffer      text;               /* client id, user name, mountpoint, listener */
-    size_t             ends[4];
+    struct buffer      text;               /* client id, user name, mountpoint, listener, server name */
+    size_t             ends[5];
     json_t            *attrs;
 };
 
 struct client_row *client_row_copy(const struct session *s);
 /* One whose client is away: it is on disk, and what it is owed is not counted. */
 struct client_row *client_row_away(const struct call *c, const struct listed_session *s);
+/* Counts what such a session is owed. Asks the log, so it waits. */
+void               client_row_add_backlog(struct client_row *r, const struct call *c, const struct listed_session *s);
 void               client_rows_free(struct client_row *first);
 
 json_t *client_row_json(const struct call *c, const struct client_row *r);

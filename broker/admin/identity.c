@@ -275,9 +275,12 @@ enum login identity_login(const char *username, const char *password, const char
     return LOGIN_OK;
 }
 
-void identity_logout(const char *username)
+void identity_logout(const struct http_request *q)
 {
-    token_forget(username);
+    struct view shown = http_header_get(&q->head, "authorization");
+
+    if (shown.len >= TOKEN_TEXT)
+        token_revoke(view_skip(shown, shown.len - TOKEN_TEXT));
 }
 
 /* ---- keys ---- */

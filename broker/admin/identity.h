@@ -45,7 +45,7 @@ enum login { LOGIN_OK, LOGIN_WRONG, LOGIN_LOCKED };
 /* `peer`: http_request's. `token` has room for 65 bytes. */
 MUST_USE enum login identity_login(const char *username, const char *password, const char *peer, char *token,
                                    enum role *role);
-void identity_logout(const char *username);    /* all his tokens */
+void identity_logout(const struct http_request *q);    /* ends the token that it shows */
 
 /* ---- users and keys, as JSON that the API shows ---- */
 

@@ -134,10 +134,10 @@ bool api_time_parse(const char *text, uint64_t *unix_ms)
         (void)sscanf(rest + 1, "%3u", &ms);
         rest += 1 + strspn(rest + 1, "0123456789");
     }
-    if (strcmp(rest, "Z") != 0 &&
-        (sscanf(rest, "%c%2d:%2d", &sign, &hours, &minutes) != 3 || (sign != '+' && sign != '-')))
+    if (strcmp(rest, "Z") != 0 &&    /* a + that was not escaped in a query arrives as a space */
+        (sscanf(rest, "%c%2d:%2d", &sign, &hours, &minutes) != 3 || !strchr("+ -", sign)))
         return false;
-    *unix_ms = (uint64_t)(timegm(&t) - (sign == '+' ? 1 : -1) * (hours * 3600 + minutes * 60)) * 1000 + ms;
+    *unix_ms = (uint64_t)(timegm(&t) - (sign == '-' ? -1 : 1) * (hours * 3600 + minutes * 60)) * 1000 + ms;
     return true;
 }
 
@@ -320,9 +320,9 @@ static bool value_fits(struct view name, struct view value)
             continue;
         if (strcmp(params[i].type, "int") == 0)
             return is_number(value);
-        if (strcmp(params[i].type, "bool") == 0)
-            return view_eq_str(value, "true") || view_eq_str(value, "false");
-        return true;
+        if (strcmp(params[i].type, "time") == 0)
+            return api_time_parse(value.p, &(uint64_t){ 0 });
+        return schema_accepts_text(params[i].type, value);
     }
     return true;
 }
@@ -343,7 +343,7 @@ static bool read_query(struct call *c)
         if (name.len == 0)
             continue;
         if (!decode(c, &name, true) || !decode(c, &value, true) || !value_fits(name, value)) {
-            reply_error(c, 400, "INVALID_PARAMETER", "%.*s: not a value for it", VIEW_ARG(name));
+            reply_error(c, 400, "BAD_REQUEST", "%.*s: invalid value of this query parameter", VIEW_ARG(name));
             return false;
         }
         c->query[c->query_count].name = name;
@@ -416,6 +416,10 @@ static bool read_body(struct call *c)
 
     if (!*c->route->body || strcmp(c->route->body, "text") == 0)
         return true;
+    if (q->body.len == 0 && strcmp(c->route->body, "@export") == 0) { /* the one body that is optional */
+        c->body = json_object();
+        return true;
+    }
     if (type.len && !view_starts_with(type, VIEW("application/json")) && !q->local) {
         reply_error(c, 415, "UNSUPPORTED_MEDIA_TYPE", "content-type:application/json Required");
         return false;
@@ -427,6 +431,7 @@ static bool read_body(struct call *c)
         return false;
     }
     buffer_init(&why);
+    schema_coerce(c->route->body, c->body);
     good = check_no_nul(c->body, "the body", has_message, &why) && schema_check(c->route->body, c->body, &why);
     if (!good)
         reply_error(c, 400, "BAD_REQUEST", "%.*s", (int)buffer_len(&why), buffer_view(&why).p);
@@ -553,6 +558,8 @@ static void allow_origins(struct call *c)
 /* /status, /api-docs and /api-spec stand beside the base path. */
 static struct view below_base(struct view path)
 {
+    if (path.len > 1 && path.p[path.len - 1] == '/')
+        path.len--;
     if (view_starts_with(path, VIEW(BASE "/")))
         return view_skip(path, sizeof(BASE) - 1);
     if (view_eq_str(path, "/status") || view_starts_with(path, VIEW("/api-")))

@@ -60,7 +60,7 @@ static bool take_field(const char **p, struct field *f)
     size_t len;
 
     skip_space(p);
-    if (**p == '}' || **p == '\0')
+    if (**p == '}' || **p == '.' || **p == '\0')
         return false;
     len = strcspn(*p, "?=:");
     *f = (struct field){ .name = { *p, len } };
@@ -102,8 +102,24 @@ static bool fail(struct check *c, const char *expected)
     return false;
 }
 
+/* "0..2" */
+static bool read_range(struct view word, json_int_t *min, json_int_t *max)
+{
+    char *end;
+
+    if (word.p[0] < '0' || word.p[0] > '9')
+        return false;
+    *min = strtoll(word.p, &end, 10);
+    *max = strtoll(end + strlen(".."), NULL, 10);
+    return true;
+}
+
 static bool is_of_word(struct view word, const json_t *v)
 {
+    json_int_t min, max;
+
+    if (read_range(word, &min, &max))
+        return json_is_integer(v) && json_integer_value(v) >= min && json_integer_value(v) <= max;
     if (view_eq_str(word, "any"))
         return true;
     if (view_eq_str(word, "string") || view_eq_str(word, "time"))
@@ -145,7 +161,7 @@ static bool check_object(struct check *c, const char *p, const json_t *v)
         known += member != NULL;
         c->path[at] = '\0';
     }
-    return known == json_object_size(v) || fail(c, "no other fields than those documented");
+    return known == json_object_size(v) || *p == '.' || fail(c, "no other fields than those documented");
 }
 
 static bool check_value(struct check *c, struct view type, const json_t *v)
@@ -187,6 +203,78 @@ bool schema_check(const char *schema, const json_t *value, struct buffer *why)
     return check_value(&c, view_of(schema), value);
 }
 
+/* ---- converting ---- */
+
+static bool is_of_words(struct view type, const json_t *v)
+{
+    while (v && type.len > 0) {
+        if (is_of_word(next_word(&type), v))
+            return true;
+    }
+    return false;
+}
+
+/* The number or boolean that a text spells, or the text of one; else NULL. */
+static json_t *respelt(const json_t *v)
+{
+    char   *text = json_is_number(v) || json_is_boolean(v) ? json_dumps(v, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15)) : NULL;
+    json_t *other = text ? json_string(text) : json_is_string(v) ? json_loads(json_string_value(v), JSON_DECODE_ANY, NULL) : NULL;
+
+    bool    is_made = text != NULL;
+
+    free(text);
+    if (is_made || json_is_number(other) || json_is_boolean(other))
+        return other;
+    json_decref(other);
+    return NULL;
+}
+
+static void coerce_value(struct view type, json_t *v);
+
+static void coerce_field(const struct field *f, json_t *object)
+{
+    json_t *member = json_object_getn(object, f->name.p, f->name.len), *other;
+
+    if (json_is_null(member) && f->optional) {
+        (void)json_object_deln(object, f->name.p, f->name.len);
+    } else if (strchr("@{[", f->type.p[0])) {
+        coerce_value(f->type, member);
+    } else if (member && !is_of_words(f->type, member)) {
+        other = respelt(member);
+        if (is_of_words(f->type, other))
+            (void)json_object_setn(object, f->name.p, f->name.len, other);
+        json_decref(other);
+    }
+}
+
+static void coerce_value(struct view type, json_t *v)
+{
+    const char  *fields = type.p + 1;
+    struct field f;
+
+    if (type.p[0] == '@')
+        coerce_value(view_of(schema_find(view_skip(type, 1))), v);
+    for (size_t i = 0; type.p[0] == '[' && i < json_array_size(v); i++)
+        coerce_value((struct view){ type.p + 1, type.len - 2 }, json_array_get(v, i));
+    while (type.p[0] == '{' && take_field(&fields, &f))
+        coerce_field(&f, v);
+}
+
+void schema_coerce(const char *schema, json_t *value)
+{
+    coerce_value(view_of(schema), value);
+}
+
+bool schema_accepts_text(const char *type, struct view text)
+{
+    json_t *as_text = json_stringn_nocheck(text.p, text.len), *other = respelt(as_text);
+    bool    fits = is_of_words(view_of(type), as_text) || is_of_words(view_of(type), other);
+
+    json_decref(as_text);
+    json_decref(other);
+    return fits;
+}
+
 /* ---- describing ---- */
 
 static json_t *describe(struct view type);
@@ -202,6 +290,10 @@ static json_t *describe_word(struct view w)
         { "number", "number", NULL }, { "bool", "boolean", NULL },       { "object", "object", NULL },
     };
 
+    json_int_t min, max;
+
+    if (read_range(w, &min, &max))
+        return json_pack("{s:s, s:I, s:I}", "type", "integer", "minimum", min, "maximum", max);
     if (view_eq_str(w, "any"))
         return json_object();
     for (size_t i = 0; i < ARRAY_LEN(known); i++) {

@@ -92,6 +92,16 @@ bool token_use(struct view token, uint64_t life_ms, char *username, char *salt)
     return found;
 }
 
+void token_revoke(struct view token)
+{
+    (void)pthread_mutex_lock(&lock);
+    for (size_t i = 0; i < TOKENS_MAX && token.len == TOKEN_TEXT; i++) {
+        if (CRYPTO_memcmp(tokens[i].text, token.p, TOKEN_TEXT) == 0)
+            memset(&tokens[i], 0, sizeof(tokens[i]));
+    }
+    (void)pthread_mutex_unlock(&lock);
+}
+
 void token_forget(const char *username)
 {
     (void)pthread_mutex_lock(&lock);

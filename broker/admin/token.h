@@ -18,6 +18,7 @@ void token_add(const char *username, const char *salt, char *out);
  * TOKEN_SALT + 1. */
 MUST_USE bool token_use(struct view token, uint64_t life_ms, char *username, char *salt);
 void token_forget(const char *username);
+void token_revoke(struct view token);
 
 /* `peer`: the address it comes from. Who guesses there locks the name for nobody elsewhere. Who tries name after name is refused
  * for the rest of the minute. */

@@ -127,6 +127,11 @@ struct worker {
     struct durable_worker *durable;      /* NULL: nothing is kept on disk */
     struct hold          *hold;          /* hold.h: what happens now is waited for; NULL: nothing did yet */
     bool                  holding;
+    struct {
+        uint32_t subscription_id;
+        bool     retain;
+        uint8_t  qos;
+    } hooked;                            /* for hooks: the delivery that is being sent, or the subscription that ends */
     struct view           packet_props;  /* of the acknowledgement, SUBSCRIBE or UNSUBSCRIBE that is being handled, for hooks */
     size_t                parked_bytes;  /* on their way to disk by other roads than durable's: too much, and publishers wait */
     bool                  sent_away;     /* publishers that had waited too long, since durable has looked: their messages come again */

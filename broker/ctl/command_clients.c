@@ -22,6 +22,7 @@ static void print_clients_rows(const struct ctl_request *r, struct ctl_reply *re
     if (one && document && json_array_size(json_object_get(document, "data")) == 0) {
         json_decref(document);
         ctl_fail(reply, "Not Found.");
+        reply->exit_code = r->json;    /* EMQX, which has no --json, exits with 0 */
         return;
     }
     ctl_print_rows(r, reply, document, none, line);

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "broker/ctl/command.h"
+#include "broker/lib/base/clock.h"
 
 static const char *backup_failure(enum status st)
 {
@@ -91,9 +92,53 @@ static void carry(const struct ctl_request *r, struct ctl_reply *reply,
     buffer_fini(&counts);
 }
 
+/* "a,b" */
+static json_t *names_in(const char *list)
+{
+    json_t *names = json_array();
+
+    for (size_t len; *list; list += len + (list[len] == ',')) {
+        len = strcspn(list, ",");
+        (void)json_array_append_new(names, json_stringn(list, len));
+    }
+    return names;
+}
+
+/* As EMQX: into <data>/backup, with --root-keys and --table-sets. */
+static void export_to_backup(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    json_t *body = json_object(), *answer = NULL;
+
+    for (size_t i = 0; i < r->arg_count; i += 2) {
+        const char *field = strcmp(r->args[i], "--root-keys") == 0 ? "root_keys" : strcmp(r->args[i], "--table-sets") == 0 ? "table_sets" : NULL;
+
+        if (!field || i + 1 == r->arg_count) {
+            ctl_fail(reply, "Usage: data export [<path> | --dir <folder> | [--root-keys a,b] [--table-sets a,b]]");
+            json_decref(body);
+            return;
+        }
+        (void)json_object_set_new(body, field, names_in(r->args[i + 1]));
+    }
+    if (ctl_rest(r, reply, &answer, "POST", body, "/data/export"))
+        buffer_printf(&reply->text, "Data has been successfully exported to %s/backup/%s.\n", r->node->data_dir,
+                      json_string_value(json_object_get(answer, "filename")));
+    json_decref(answer);
+}
+
 void ctl_data_export(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    carry(r, reply, r->node->export_data, "Data has been successfully exported to", export_failure);
+    struct ctl_request to_file = *r;
+    char               in_folder[PATH_MAX];
+    const char        *path = in_folder;
+
+    if (r->arg_count == 2 && strcmp(r->args[0], "--dir") == 0) {
+        (void)snprintf(in_folder, sizeof(in_folder), "%s/mainspring-export-%llu.jsonl", r->args[1], (unsigned long long)clock_unix_ms());
+        to_file.args = &path;
+    } else if (r->arg_count != 1 || r->args[0][0] == '-') {
+        export_to_backup(r, reply);
+        return;
+    }
+    carry(&to_file, reply, r->node->export_data, "Data has been successfully exported to", export_failure);
 }
 
 static void import_with_report(const struct ctl_request *r, struct ctl_reply *reply, const char *path, bool dry_run)

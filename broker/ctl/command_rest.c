@@ -345,6 +345,8 @@ void ctl_retainer_topics(const struct ctl_request *r, struct ctl_reply *reply)
         return;
     }
     (void)snprintf(path, sizeof(path), "/mqtt/retainer/messages?limit=%lu&page=%lu", limit, (start - 1) / limit + 1);
+    if (!r->json)
+        ctl_retainer_info(r, reply);
     list(r, reply, path, "No retained messages.", line_topic);
 }
 
@@ -433,4 +435,10 @@ void ctl_parts_list(const struct ctl_request *r, struct ctl_reply *reply)
 
     (void)snprintf(path, sizeof(path), "/%s", r->words[0]);
     list(r, reply, path, "None.", line_part);
+}
+
+void ctl_plugins_list(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    (void)r;
+    ctl_print_json(reply, json_array());
 }

@@ -181,6 +181,10 @@ void ctl_log_set_level(const struct ctl_request *r, struct ctl_reply *reply)
 {
     enum log_level level;
 
+    if (r->arg_count == 0) {
+        buffer_printf(&reply->text, "%s\n", log_level_name(atomic_load(&log_threshold)));
+        return;
+    }
     if (!read_level(reply, r->args[0], &level))
         return;
     for (unsigned i = 0; i < LOG_COMPONENTS; i++)

@@ -32,3 +32,7 @@ MUST_USE bool api_time_parse(const char *text, uint64_t *unix_ms);
 struct message;
 /* Sets from_clientid and from_username; both are "" where the message does not name its sender. */
 void api_set_sender(json_t *row, const struct message *m);
+/* Waits, for some seconds at most, until the action and source of this id have tried to connect. */
+void api_await_first_attempt(struct call *c, const char *id);
+/* The status of an authenticator or access source. Takes `metrics` over. */
+void api_reply_backend_status(struct call *c, const char *status, json_t *metrics);

@@ -49,7 +49,7 @@ void api_logout(struct call *c)
         reply_error(c, 401, "WRONG_TOKEN_OR_USERNAME", "Wrong token or username");
         return;
     }
-    identity_logout(username);
+    identity_logout(c->request);
     reply_nothing(c);
 }
 
@@ -97,7 +97,7 @@ void api_users_add(struct call *c)
         return;
     st = users_put(name, password, body_role(c), call_string(c, "description", ""), true);
     if (st == ST_EXISTS)
-        reply_error(c, 400, "ALREADY_EXISTS", "username_already_exists");
+        reply_error(c, 400, "BAD_REQUEST", "username_already_exists");
     else if (st != ST_OK)
         reply_status(c, st, name);
     else
@@ -129,12 +129,12 @@ void api_users_delete(struct call *c)
         return;
     }
     if (c->who.kind == IDENTITY_USER && strcmp(c->who.name, name) == 0) {
-        reply_error(c, 400, "BAD_REQUEST", "Cannot delete self");
+        reply_error(c, 400, "NOT_ALLOWED", "Cannot delete self");
         return;
     }
     st = users_delete(name);
     if (st == ST_DENIED)
-        reply_error(c, 400, "BAD_REQUEST", "Cannot delete the last administrator");
+        reply_error(c, 400, "NOT_ALLOWED", "Cannot delete the last administrator");
     else if (st != ST_OK)
         reply_status(c, st, name);
     else
@@ -168,7 +168,7 @@ void api_users_password(struct call *c)
         reply_status(c, st, name);
         return;
     }
-    identity_logout(name);
+    token_forget(name);
     reply_nothing(c);
 }
 

@@ -9,6 +9,7 @@
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
 #include "broker/core/broker.h"
+#include "broker/admin/api/defaults.h"
 
 /* ---- which chain ---- */
 
@@ -71,6 +72,18 @@ static json_t *chain_read(const struct call *c, const struct chain *ch, bool hid
     return list;
 }
 
+/* As an answer has them: without secrets, with defaults. */
+static json_t *chain_shown(const struct call *c, const struct chain *ch)
+{
+    json_t *list = chain_read(c, ch, true), *in_force = settings_shown(c, ch->place, ch->depth), *item;
+    size_t  i;
+
+    json_array_foreach(list, i, item)
+        defaults_of_backend(item, json_array_get(in_force, i));
+    json_decref(in_force);
+    return list;
+}
+
 /* Takes the list over; false after an answer. */
 static bool chain_write(struct call *c, const struct chain *ch, json_t *list)
 {
@@ -99,7 +112,7 @@ void api_authenticators(struct call *c)
     struct chain ch;
 
     if (chain_of(c, &ch))
-        reply_json(c, 200, chain_read(c, &ch, true));
+        reply_json(c, 200, chain_shown(c, &ch));
 }
 
 void api_authenticator(struct call *c)
@@ -110,7 +123,7 @@ void api_authenticator(struct call *c)
 
     if (!chain_of(c, &ch))
         return;
-    list = chain_read(c, &ch, true);
+    list = chain_shown(c, &ch);
     at = find(c, &ch, list);
     if (at >= 0)
         reply_json(c, 200, json_incref(json_array_get(list, (size_t)at)));
@@ -122,6 +135,19 @@ void api_set_pace(json_t *metrics, struct pace_seen pace)
     (void)json_object_set_new(metrics, "rate", json_real(pace.now));
     (void)json_object_set_new(metrics, "rate_max", json_real(pace.most));
     (void)json_object_set_new(metrics, "rate_last5m", json_real(pace.last5m));
+}
+
+void api_reply_backend_status(struct call *c, const char *status, json_t *metrics)
+{
+    const char *node = c->conf->node.name;
+    json_t     *resource = json_pack("{s:O, s:O, s:O, s:O}", "matched", json_object_get(metrics, "total"), "rate", json_object_get(metrics, "rate"),
+                                     "rate_max", json_object_get(metrics, "rate_max"), "rate_last5m", json_object_get(metrics, "rate_last5m"));
+
+    reply_json(c, 200,
+               json_pack("{s:s, s:O, s:[{s:s, s:s}], s:[{s:s, s:o}], s:[], s:O, s:[{s:s, s:o}]}", "status", status, "metrics", metrics,
+                         "node_status", "node", node, "status", status, "node_metrics", "node", node, "metrics", metrics, "node_error",
+                         "resource_metrics", resource, "node_resource_metrics", "node", node, "metrics", resource));
+    together_parts(c);
 }
 
 void api_authenticator_status(struct call *c)
@@ -144,11 +170,7 @@ void api_authenticator_status(struct call *c)
     metrics = json_pack("{s:I, s:I, s:I, s:I}", "total", (json_int_t)n.total, "success", (json_int_t)n.success, "failed",
                         (json_int_t)n.failed, "nomatch", (json_int_t)n.nomatch);
     api_set_pace(metrics, n.pace);
-    reply_json(c, 200,
-               json_pack("{s:s, s:O, s:[{s:s, s:s}], s:[{s:s, s:o}], s:[]}", "status", status, "metrics", metrics,
-                         "node_status", "node", c->conf->node.name, "status", status, "node_metrics", "node",
-                         c->conf->node.name, "metrics", metrics, "node_error"));
-    together_parts(c);
+    api_reply_backend_status(c, status, metrics);
 }
 
 void api_authenticator_reset(struct call *c)
@@ -209,7 +231,7 @@ static void add(struct call *c)
     (void)json_array_append_new(list, sent);
     if (!chain_write(c, &ch, list))
         return;
-    list = chain_read(c, &ch, true);
+    list = chain_shown(c, &ch);
     reply_json(c, 200, json_incref(json_array_get(list, (size_t)ordered_find(list, "id", view_of(id)))));
     json_decref(list);
 }

@@ -10,6 +10,7 @@
 #include "broker/admin/api/ordered.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
+#include "broker/admin/api/defaults.h"
 
 #define DEFAULT_FILE "${EMQX_ETC_DIR}/acl.conf"
 #define RULES_MAX    (4 * 1024 * KIB)    /* of a file that is shown */
@@ -102,9 +103,22 @@ static long find(struct call *c, const json_t *list)
 
 /* ---- reading ---- */
 
+/* As an answer has them: without secrets, with defaults. */
+static json_t *sources_shown(const struct call *c)
+{
+    const struct view place[] = { VIEW("authorization"), VIEW("sources") };
+    json_t           *list = sources_read(c->conf, true), *in_force = settings_shown(c, place, ARRAY_LEN(place)), *item;
+    size_t            i;
+
+    json_array_foreach(list, i, item)
+        defaults_of_backend(item, json_array_get(in_force, i));
+    json_decref(in_force);
+    return list;
+}
+
 void api_authorization_sources(struct call *c)
 {
-    json_t *list = sources_read(c->conf, true), *item;
+    json_t *list = sources_shown(c), *item;
     size_t  i;
 
     json_array_foreach(list, i, item)
@@ -114,7 +128,7 @@ void api_authorization_sources(struct call *c)
 
 void api_authorization_source(struct call *c)
 {
-    json_t *list = sources_read(c->conf, true);
+    json_t *list = sources_shown(c);
     long    at = find(c, list);
 
     if (at >= 0) {
@@ -137,12 +151,9 @@ void api_authorization_source_status(struct call *c)
         (void)!authorization_counts(c->path[0].p, &n);
         metrics = json_pack("{s:I, s:I, s:I, s:I}", "total", (json_int_t)(n.allow + n.deny + n.nomatch), "allow",
                             (json_int_t)n.allow, "deny", (json_int_t)n.deny, "nomatch", (json_int_t)n.nomatch);
+        (void)json_object_set_new(metrics, "ignore", json_integer(0));    /* a source that is asked always has a result */
         api_set_pace(metrics, n.pace);
-        reply_json(c, 200,
-                   json_pack("{s:s, s:O, s:[{s:s, s:s}], s:[{s:s, s:o}], s:[]}", "status", status, "metrics", metrics,
-                             "node_status", "node", c->conf->node.name, "status", status, "node_metrics", "node",
-                             c->conf->node.name, "metrics", metrics, "node_error"));
-        together_parts(c);
+        api_reply_backend_status(c, status, metrics);
     }
     json_decref(list);
 }
@@ -165,7 +176,7 @@ static void add(struct call *c)
     json_t     *list = sources_read(c->conf, false);
 
     if (ordered_find(list, "type", view_of(type)) >= 0) {
-        reply_error(c, 400, "ALREADY_EXISTS", "There is a source of type %s already", type);
+        reply_error(c, 400, "BAD_REQUEST", "There is a source of type %s already", type);
     } else {
         (void)json_array_insert_new(list, 0, sent_source(c));    /* as EMQX: asked first */
         if (sources_write(c, json_incref(list)))

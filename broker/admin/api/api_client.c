@@ -14,6 +14,8 @@
 #include "broker/core/inspect/session_seek.h"
 #include "broker/core/protocol/subscribe.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/core/durable/session/session_visit.h"
 
 /* ---- where it is ---- */
 
@@ -79,18 +81,56 @@ static void answer_from_elsewhere(struct call *c, enum session_place place)
         reply_error(c, 404, "CLIENTID_NOT_FOUND", "Client ID not found");
 }
 
+struct visitor {
+    struct awaited          awaited;
+    struct client_question *question;    /* one reference */
+};
+
+static void on_visit(struct session *s, void *arg)
+{
+    struct visitor         *v = arg;
+    struct client_question *q = v->question;
+
+    if (s) {
+        q->act(s, q);
+        atomic_store(&q->found, true);
+    }
+    question_unref(&q->question);
+    if (awaited_answer(&v->awaited))
+        free(v);
+}
+
+/* Acts on a session that is only on disk. The node that had it last does that, as it would if it were in memory. */
+static enum session_place visit(const struct call *c, struct client_question *q, const struct listed_session *s)
+{
+    struct visitor *v;
+
+    if (!s->rests_here)
+        return PLACE_NOWHERE;
+    v = mem_zalloc(sizeof(*v));
+    v->question = q;
+    question_ref(&q->question);
+    awaited_init(&v->awaited, "stored session");
+    session_visit(c->broker, s, on_visit, v);
+    if (!awaited_in_time(&v->awaited) && awaited_leave(&v->awaited))
+        return PLACE_UNKNOWN;
+    free(v);
+    return atomic_load(&q->found) ? PLACE_MEMORY : PLACE_UNKNOWN;
+}
+
 bool client_ask(struct call *c, struct client_question *q, struct view client_id)
 {
     struct session_list *away;
     enum session_place   place = ask_everywhere(c, q, client_id, &away);
 
+    if (place == PLACE_DISK && q->read_stored)
+        place = q->read_stored(c, away->first, q) ? PLACE_MEMORY : PLACE_UNKNOWN;
+    else if (place == PLACE_DISK)
+        place = visit(c, q, away->first);
     session_list_free(away);
     if (place == PLACE_MEMORY)
         return true;
-    if (place == PLACE_DISK)
-        reply_error(c, 501, "NOT_IMPLEMENTED", "The client is away, and its session on disk");
-    else
-        answer_from_elsewhere(c, place);
+    answer_from_elsewhere(c, place);
     question_unref(&q->question);
     return false;
 }
@@ -151,8 +191,10 @@ void api_client(struct call *c)
     struct session_list     *away;
     enum session_place       place = ask_everywhere(c, &q->client, c->path[0], &away);
 
-    if (place == PLACE_DISK)
+    if (place == PLACE_DISK) {
         q->row = client_row_away(c, away->first);
+        client_row_add_backlog(q->row, c, away->first);
+    }
     if (is_here(place))
         reply_json(c, 200, client_row_json(c, q->row));
     else
@@ -214,7 +256,14 @@ static int option(const json_t *o, const char *name)
     return (int)json_integer_value(json_object_get(o, name));
 }
 
-/* Who is away has no connection whose limits and hooks would apply. */
+/* Shared and exclusive subscriptions need a connected client. */
+static bool may_subscribe(const struct session *s, const char *topic)
+{
+    struct topic_filter f;
+
+    return s->connection || (topic_filter_parse(view_of(topic), &f) && f.kind == FILTER_PLAIN);
+}
+
 static void act_subscribe(struct session *s, struct client_question *question)
 {
     struct session_question *q = (struct session_question *)question;
@@ -222,17 +271,17 @@ static void act_subscribe(struct session *s, struct client_question *question)
     json_t *wish;
 
     q->result = json_array();
-    if (!s->connection)
-        return;
     json_array_foreach(q->request, i, wish) {
         struct sub_options o = { .qos = (uint8_t)option(wish, "qos"),
                                  .no_local = option(wish, "nl") != 0,
                                  .retain_as_published = option(wish, "rap") != 0,
                                  .retain_handling = (uint8_t)option(wish, "rh") };
         const char        *topic = json_string_value(json_object_get(wish, "topic"));
+        enum mqtt_reason   reason = RC_NOT_AUTHORIZED;
 
-        (void)json_array_append_new(q->result,
-                                    json_integer(subscribe_on_behalf(s, s->connection->client, view_of(topic), &o)));
+        if (may_subscribe(s, topic))
+            reason = subscribe_on_behalf(s, s->connection ? s->connection->client : NULL, view_of(topic), &o);
+        (void)json_array_append_new(q->result, json_integer(reason));
     }
 }
 
@@ -241,7 +290,7 @@ static bool options_are_valid(const json_t *wish)
     struct topic_filter f;
 
     return topic_filter_parse(view_of(json_string_value(json_object_get(wish, "topic"))), &f) &&
-           option(wish, "qos") >= 0 && option(wish, "qos") <= 2 && option(wish, "rh") >= 0 && option(wish, "rh") <= 2;
+           !(option(wish, "nl") && f.group.len > 0);    /* [MQTT-3.8.3-4] */
 }
 
 static json_t *subscribed_row(const struct call *c, const json_t *wish)
@@ -263,7 +312,7 @@ static json_t *subscribe(struct call *c, json_t *wishes)
         if (options_are_valid(wish))
             continue;
         json_decref(wishes);
-        reply_error(c, 400, "BAD_REQUEST", "topic is not a filter, or qos or rh is not 0, 1 or 2");
+        reply_error(c, 400, "BAD_REQUEST", "topic is not a topic filter, or a shared subscription has nl = 1");
         return NULL;
     }
     q = ask_client(c, c->path[0], json_deep_copy(wishes), act_subscribe);
@@ -277,10 +326,7 @@ static json_t *subscribe(struct call *c, json_t *wishes)
             (void)json_array_append_new(rows, subscribed_row(c, wish));
     }
     if (json_array_size(rows) < json_array_size(wishes)) {
-        bool away = json_array_size(q->result) == 0;
-
-        reply_error(c, away ? 404 : 400, away ? "CLIENTID_NOT_FOUND" : "BAD_REQUEST",
-                    away ? "The client is not connected" : "A subscription was refused");
+        reply_error(c, 400, "BAD_REQUEST", "A subscription was refused");
         json_decref(rows);
         rows = NULL;
     }

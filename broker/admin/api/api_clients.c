@@ -144,12 +144,17 @@ static bool takes_away(const void *filter, const struct listed_session *s, const
     return client_filter_takes_away(filter, s);
 }
 
+enum { BACKLOG_ROWS_MAX = 1000 };    /* longer pages do not ask the log about each session */
+
 static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
 {
     struct client_row *r = client_row_away(c, s);
-    json_t            *o = shown(c, r);
+    json_t            *o;
 
     (void)sub;
+    if (call_query_number(c, "limit", 100) <= BACKLOG_ROWS_MAX)
+        client_row_add_backlog(r, c, s);
+    o = shown(c, r);
     client_rows_free(r);
     return o;
 }

@@ -10,6 +10,9 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "conf/as_json.h"
+#include "conf/hocon.h"
+#include "conf/secret.h"
+#include "conf/write.h"
 
 /* ---- reading ---- */
 
@@ -41,27 +44,50 @@ static void reply_no_such(struct call *c, struct view path)
         reply_error(c, 404, "NOT_FOUND", "No such setting: %.*s", VIEW_ARG(path));
 }
 
+static bool accepts(const struct call *c, const char *type)
+{
+    struct view accept = http_header_get(&c->request->head, "accept");
+
+    return accept.len > 0 && memmem(accept.p, accept.len, type, strlen(type));
+}
+
+/* An object as HOCON; another value as JSON. */
+static void reply_hocon(struct call *c, const json_t *v)
+{
+    char              *text = json_dumps(v, JSON_INDENT(2) | JSON_ENCODE_ANY);
+    struct conf_report report;
+    struct hocon       h;
+    struct conf_value *tree = NULL;
+
+    conf_report_init(&report);
+    hocon_init(&h, &report);
+    if (json_is_object(v) && hocon_add_text(&h, "settings", view_of(text)) == ST_OK)
+        tree = hocon_resolve(&h);
+    reply_text(c, 200, "%s%s", tree ? "" : text, tree ? "" : "\n");
+    if (tree)
+        conf_value_write(tree, &c->response->body, false);
+    hocon_fini(&h);
+    conf_report_fini(&report);
+    free(text);
+}
+
 /* Everything, one value, or a root with its name: that can be put back. */
 static void reply_configs(struct call *c)
 {
-    struct view accept = http_header_get(&c->request->head, "accept"), key = call_query(c, "key");
+    struct view key = call_query(c, "key");
+    bool        as_text = accepts(c, "*/*") || accepts(c, "text/plain") || !accepts(c, "/");
     json_t     *all = conf_as_json(c->conf), *v = shown_at(all, key);
-    char       *text;
 
-    if (!v) {
-        reply_no_such(c, key);
-        json_decref(all);
-        return;
-    }
-    if (key.len > 0 && view_find(key, '.') == key.len && json_is_object(v))
+    if (v && key.len > 0 && view_find(key, '.') == key.len && (json_is_object(v) || as_text))
         v = json_pack("{s:o}", key.p, v);
-    if (view_eq_str(accept, "application/json")) {
+    if (!v)
+        reply_no_such(c, key);
+    else if (as_text)
+        reply_hocon(c, v);
+    else if (accepts(c, "application/json"))
         reply_json(c, 200, json_incref(v));
-    } else {    /* JSON is HOCON */
-        text = json_dumps(v, JSON_INDENT(2) | JSON_ENCODE_ANY);
-        reply_text(c, 200, "%s\n", text);
-        free(text);
-    }
+    else
+        reply_error(c, 400, "INVALID_ACCEPT", "no_suitable_accept: expected text/plain or application/json");
     json_decref(v);
     json_decref(all);
 }
@@ -70,6 +96,8 @@ void api_configs(struct call *c)
 {
     if (!elsewhere_by_query(c))
         reply_configs(c);
+    else if (c->response->status == 500)
+        reply_error(c, 404, "NOT_FOUND", "Node is not running: %s", call_query(c, "node").p);
 }
 
 /* The settings of a zone, node-wide: zones.default. */
@@ -96,16 +124,44 @@ void api_config_root(struct call *c)
 
 /* ---- all at once, as HOCON ---- */
 
+/* `errors` with what EMQX has there: an object for each root, or the place of a syntax error. */
+static json_t *detailed_errors(struct view text, json_t *errors)
+{
+    json_t            *details = json_copy(errors), *why;
+    struct conf_report report;
+    struct hocon       h;
+    struct conf_value *tree;
+    const char        *key;
+
+    conf_report_init(&report);
+    hocon_init(&h, &report);
+    tree = hocon_add_text(&h, "request", text) == ST_OK ? hocon_resolve(&h) : NULL;
+    if (!tree && report.count > 0)
+        (void)json_object_update_new(details, json_pack("{s:s, s:i, s:o}", "type", "parse_error", "line", (int)report.items[0].line, "reason",
+                                                        json_text(view_of(report.items[0].message))));
+    json_object_foreach(tree ? errors : NULL, key, why) {
+        bool is_secret = conf_key_is_secret(key);
+
+        (void)json_object_setn_new(details, key, strcspn(key, "."),
+                                   json_pack("{s:s, s:s, s:O, s:o*}", "kind", "validation_error", "path", key, "reason", why, "value",
+                                             is_secret ? NULL : settings_json(conf_value_at(tree, key), true)));
+    }
+    hocon_fini(&h);
+    conf_report_fini(&report);
+    return details;
+}
+
 static void put_text(struct call *c)
 {
     json_t            *errors = json_object();
     struct conf_change change = { .text = c->request->body,
                                   .by_root = view_eq_str(call_query(c, "mode"), "replace"),
+                                  .refuse_unknown = true,
                                   .pass_over = view_eq_str(call_query(c, "ignore_readonly"), "true") };
     enum status        st = settings_apply(c->admin, &change, errors);
 
     if (st == ST_INVALID)
-        reply_json(c, 400, json_pack("{s:s, s:O, s:O}", "code", "BAD_REQUEST", "message", errors, "errors", errors));
+        reply_json(c, 400, json_pack("{s:s, s:O, s:o}", "code", "BAD_REQUEST", "message", errors, "errors", detailed_errors(change.text, errors)));
     else if (st != ST_OK)
         reply_status(c, st, "settings");
     json_decref(errors);
@@ -144,17 +200,26 @@ static void put_root(struct call *c, const char *root)
     json_decref(all);
 }
 
+/* As one change, so that a refused root leaves the others as they were. */
 static void put_global_zone(struct call *c)
 {
-    json_t     *all = conf_as_json(c->conf), *value;
+    json_t     *all = conf_as_json(c->conf), *changed = json_object(), *value;
     const char *root;
-    bool        done = true;
 
-    json_object_foreach(c->body, root, value)
-        done = done && (json_equal(value, json_object_get(all, root)) || set_root(c, root, value));
+    json_object_foreach(c->body, root, value) {
+        const struct view place = view_of(root);
+        json_t           *kept = settings_kept(c, &place, 1), *shown = json_object_get(all, root);
+
+        if (!json_equal(value, shown))
+            (void)json_object_set_new(changed, root, json_is_object(value) ? settings_less_unchanged(value, shown, kept) : json_incref(value));
+        json_decref(kept);
+    }
     json_decref(all);
-    if (done)
+    if (!json_is_object(c->body))
+        reply_error(c, 400, "BAD_REQUEST", "expected an object");
+    else if (json_object_size(changed) == 0 || settings_set(c, NULL, 0, json_incref(changed)))
         reply_root(c, "global_zone");
+    json_decref(changed);
 }
 
 static void put_named_root(struct call *c)
@@ -241,6 +306,16 @@ static void reply_list(struct call *c, const char *path)
 
 static void put_rewrite(struct call *c)
 {
+    size_t  i;
+    json_t *rule;
+
+    json_array_foreach(c->body, i, rule) {
+        if (strcmp(json_string_value(json_object_get(rule, "action")), "subscribe") != 0 &&
+            strpbrk(json_string_value(json_object_get(rule, "dest_topic")), "+#")) {
+            reply_error(c, 400, "BAD_REQUEST", "dest_topic of rule %zu: cannot publish to a topic with a wildcard", i + 1);
+            return;
+        }
+    }
     if (set_root(c, "rewrite", c->body))
         reply_list(c, "rewrite");
 }

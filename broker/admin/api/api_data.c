@@ -18,6 +18,8 @@
 #include "broker/core/broker.h"
 #include "broker/admin/migrate/emqx_archive.h"
 #include "broker/admin/migrate/emqx_import.h"
+#include "conf/edit.h"
+#include "conf/schema.h"
 
 enum { EXPORT_WAIT_MS = 10 * 60 * 1000 };
 
@@ -44,6 +46,30 @@ static json_t *file_row(const struct call *c, const char *name, const struct sta
                      (json_int_t)st->st_size);
 }
 
+static bool is_root_key(const char *name)
+{
+    return conf_schema_find(conf_schema_root(), view_of(name)) || conf_root_is_later(view_of(name));
+}
+
+static bool is_table_set(const char *name)
+{
+    return conf_key_is_listed(ARCHIVE_TABLE_SETS, name);
+}
+
+/* False after an answer. */
+static bool are_known(struct call *c, const json_t *names, bool (*is_known)(const char *name), const char *what)
+{
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+
+        if (!is_known(name)) {
+            reply_error(c, 400, "BAD_REQUEST", "Invalid %s: %s", what, name);
+            return false;
+        }
+    }
+    return true;
+}
+
 void api_data_export(struct call *c)
 {
     uint64_t              now_ms = clock_unix_ms();
@@ -55,14 +81,17 @@ void api_data_export(struct call *c)
     struct archive_counts counts;
     struct stat           st;
     enum status           result;
+    struct archive_selection selection = { json_object_get(c->body, "root_keys"), json_object_get(c->body, "table_sets") };
 
+    if (!are_known(c, selection.root_keys, is_root_key, "root keys") || !are_known(c, selection.table_sets, is_table_set, "table sets"))
+        return;
     if (elsewhere_by_core(c, EXPORT_WAIT_MS))    /* the file is there, as its row says */
         return;
     (void)gmtime_r(&now_s, &utc);
     (void)strftime(date, sizeof(date), "%Y-%m-%d-%H-%M-%S", &utc);
     (void)snprintf(name, sizeof(name), "mainspring-export-%s.%03u.jsonl", date, (unsigned)(now_ms % 1000));
     path = path_of(c, name);
-    result = archive_export(c->broker, path, &counts);
+    result = archive_export_part(c->broker, path, &selection, &counts);
     if (result == ST_OK && stat(path, &st) == 0)
         reply_json(c, 200, file_row(c, name, &st));
     else
@@ -142,6 +171,10 @@ void api_data_upload(struct call *c)
 
     if (!upload_find(c->request, &name, &content)) {
         reply_error(c, 400, "BAD_REQUEST", "multipart/form-data with a file is wanted");
+        return;
+    }
+    if (!view_starts_with(content, VIEW("{\"archive\":")) && !emqx_archive_begins(content)) {
+        reply_error(c, 400, "BAD_REQUEST", "The file is no export of Mainspring or EMQX");
         return;
     }
     text = mem_strndup(name);

@@ -80,13 +80,22 @@ static void not_there(struct call *c)
     reply_error(c, 404, "MESSAGE_ID_NOT_FOUND", "Message ID not found");
 }
 
+/* False after an answer. */
+static bool has_valid_id(struct call *c)
+{
+    if (strspn(c->path[1].p, "0123456789abcdefABCDEF") == c->path[1].len)
+        return true;
+    reply_error(c, 400, "MESSAGE_ID_SCHEMA_ERROR", "Bad message ID %s", c->path[1].p);
+    return false;
+}
+
 void api_delayed_one(struct call *c)
 {
     struct delayed_message       *list;
     const struct delayed_message *found;
     size_t                        count;
 
-    if (!list_all(c, &list, &count))
+    if (!has_valid_id(c) || !list_all(c, &list, &count))
         return;
     found = find(list, count, c->path[1]);
     if (found)
@@ -112,7 +121,7 @@ void api_delayed_delete(struct call *c)
     const struct delayed_message *found;
     size_t                        count;
 
-    if (!list_all(c, &list, &count))
+    if (!has_valid_id(c) || !list_all(c, &list, &count))
         return;
     found = find(list, count, c->path[1]);
     reply_removed(c, found ? delayed_remove(c->broker->durable, found) : ST_NOT_FOUND);

@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 #include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
@@ -13,6 +14,8 @@
 #include "broker/admin/together.h"
 #include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
+#include "broker/admin/api/defaults.h"
+#include "conf/edit.h"
 
 static const char *const roots[] = { "connectors", "actions", "sources" };
 static const char *const words[] = { "Connector", "Action", "Source" };
@@ -33,10 +36,54 @@ static enum bridge_part part_of(const struct call *c)
 
 /* ---- showing ---- */
 
+/* Rules that name an action, or select from a source. */
+static json_t *rules_on(const struct call *c, enum bridge_part part, const char *id)
+{
+    json_t *names = json_array();
+
+    for (size_t i = 0; i < c->conf->rule_engine.rules_count; i++) {
+        const struct conf_rule *r = &c->conf->rule_engine.rules[i];
+        json_t                 *actions = settings_json(r->actions, true), *item;
+        bool                    names_it = false;
+        size_t                  k;
+
+        json_array_foreach(actions, k, item)
+            names_it |= part == BRIDGE_ACTIONS && json_is_string(item) && strcmp(json_string_value(item), id) == 0;
+        names_it |= part == BRIDGE_SOURCES && strstr(r->sql, id) != NULL;
+        if (names_it && !conf_value_get(r->metadata, VIEW("generated")))    /* that one goes with it */
+            (void)json_array_append_new(names, json_string(r->id));
+        json_decref(actions);
+    }
+    return names;
+}
+
+/* As bridge_parts(), with what EMQX has besides. On main. */
+static json_t *parts_shown(const struct call *c, enum bridge_part part, struct view id)
+{
+    const struct conf_value *types = conf_value_get(c->conf->_tree, view_of(roots[part]));
+    json_t                  *list = bridge_parts(c->broker, part, id), *one;
+    size_t                   i;
+
+    json_array_foreach(list, i, one) {
+        const char *type = json_string_value(json_object_get(one, "type")), *name = json_string_value(json_object_get(one, "name"));
+        json_t     *written = settings_json(conf_value_get(conf_value_get(types, view_of(type)), view_of(name)), true);
+        char        its_id[600];
+
+        (void)snprintf(its_id, sizeof(its_id), "%s:%s", type, name);
+        defaults_of_part(one, written, roots[part]);
+        json_decref(written);
+        if (part == BRIDGE_CONNECTORS)
+            continue;
+        (void)json_object_set(one, "error", json_object_get(one, "status_reason"));
+        (void)json_object_set_new(one, "rules", rules_on(c, part, its_id));
+    }
+    return list;
+}
+
 /* On main: integration.h is its. */
 static json_t *found(struct call *c, enum bridge_part part, struct view id)
 {
-    json_t *list = bridge_parts(c->broker, part, id), *one = json_incref(json_array_get(list, 0));
+    json_t *list = parts_shown(c, part, id), *one = json_incref(json_array_get(list, 0));
 
     json_decref(list);
     if (!one)
@@ -44,7 +91,7 @@ static json_t *found(struct call *c, enum bridge_part part, struct view id)
     return one;
 }
 
-static void list_all(struct call *c) { reply_json(c, 200, bridge_parts(c->broker, part_of(c), VIEW_NONE)); }
+static void list_all(struct call *c) { reply_json(c, 200, parts_shown(c, part_of(c), VIEW_NONE)); }
 
 static void show_one(struct call *c)
 {
@@ -78,27 +125,6 @@ void api_part_types(struct call *c)
         (void)json_array_append(names, json_object_get(type, "type"));
     json_decref(all);
     reply_json(c, 200, names);
-}
-
-/* Rules that name an action, or select from a source. */
-static json_t *rules_on(const struct call *c, enum bridge_part part, const char *id)
-{
-    json_t *names = json_array();
-
-    for (size_t i = 0; i < c->conf->rule_engine.rules_count; i++) {
-        const struct conf_rule *r = &c->conf->rule_engine.rules[i];
-        json_t                 *actions = settings_json(r->actions, true), *item;
-        bool                    names_it = false;
-        size_t                  k;
-
-        json_array_foreach(actions, k, item)
-            names_it |= part == BRIDGE_ACTIONS && json_is_string(item) && strcmp(json_string_value(item), id) == 0;
-        names_it |= part == BRIDGE_SOURCES && strstr(r->sql, id) != NULL;
-        if (names_it)
-            (void)json_array_append_new(names, json_string(r->id));
-        json_decref(actions);
-    }
-    return names;
 }
 
 static void summarize(struct call *c)
@@ -147,7 +173,8 @@ static json_t *sent_settings(const struct call *c)
 {
     static const char *const shown[] = { "type",        "name",         "status",     "status_reason",
                                          "node_status", "actions",      "sources",    "rules",
-                                         "metrics",     "node_metrics", "created_at", "last_modified_at" };
+                                         "metrics",     "node_metrics", "created_at", "last_modified_at",
+                                         "error" };
     json_t                  *o = json_copy(c->body);
 
     for (size_t i = 0; i < ARRAY_LEN(shown); i++)
@@ -160,6 +187,31 @@ static bool write_part(struct call *c, enum bridge_part part, struct view type, 
     const struct view place[] = { view_of(roots[part]), type, name };
 
     return settings_set(c, place, ARRAY_LEN(place), value);
+}
+
+/* What EMQX requires, and has a default here only in files. False after an answer. */
+static bool has_required(struct call *c, enum bridge_part part, struct view type)
+{
+    static const struct {
+        enum bridge_part part;
+        const char      *types, *key;
+    } required[] = { { BRIDGE_CONNECTORS, "http", "url" },
+                     { BRIDGE_CONNECTORS, "mqtt pgsql timescale mysql influxdb elasticsearch", "server" },
+                     { BRIDGE_CONNECTORS, "kafka_producer kafka_consumer", "bootstrap_hosts" },
+                     { BRIDGE_SOURCES, "mqtt kafka_consumer", "topic" } };
+    const json_t *settings = part == BRIDGE_CONNECTORS ? c->body : json_object_get(c->body, "parameters");
+    char          name[64];
+
+    (void)snprintf(name, sizeof(name), "%.*s", VIEW_ARG(type));
+    for (size_t i = 0; i < ARRAY_LEN(required); i++) {
+        const json_t *value = json_object_get(settings, required[i].key);
+
+        if (required[i].part != part || !conf_key_is_listed(required[i].types, name) || json_string_length(value) + json_array_size(value) > 0)
+            continue;
+        reply_error(c, 400, "BAD_REQUEST", "%s%s: expected a value: it is required", part == BRIDGE_CONNECTORS ? "" : "parameters.", required[i].key);
+        return false;
+    }
+    return true;
 }
 
 static json_t *now(void) { return json_integer((json_int_t)clock_unix_ms()); }
@@ -177,7 +229,7 @@ static void create(struct call *c)
         reply_error(c, 400, "BAD_REQUEST", "type and name are needed; a name has letters, digits, _ and -");
     } else if (json_array_size(there) > 0) {
         reply_error(c, 400, "ALREADY_EXISTS", "%s already exists", words[part]);
-    } else {
+    } else if (has_required(c, part, view_of(type))) {
         value = sent_settings(c);
         (void)json_object_set_new(value, "created_at", now());
         (void)json_object_set_new(value, "last_modified_at", now());
@@ -204,8 +256,10 @@ static void change(struct call *c)
     enum bridge_part part = part_of(c);
     json_t          *before = found(c, part, c->path[0]), *value;
 
-    if (!before)
+    if (!before || !has_required(c, part, type_in(c->path[0]))) {
+        json_decref(before);
         return;
+    }
     value = sent_settings(c);
     (void)json_object_set(value, "created_at", json_object_get(before, "created_at"));
     (void)json_object_set_new(value, "last_modified_at", now());
@@ -275,7 +329,7 @@ static bool is_in_use(struct call *c, enum bridge_part part, const json_t *one)
     if (in_use && part == BRIDGE_ACTIONS && view_eq(call_query(c, "also_delete_dep_actions"), VIEW("true")))
         in_use = !take_from_rules(c, rules);
     else if (in_use)
-        reply_json(c, 400, json_pack("{s:s, s:{s:s, s:O}}", "code", "BAD_REQUEST", "message", "reason",
+        reply_json(c, 400, json_pack("{s:s, s:s, s:O}", "code", "BAD_REQUEST", "message",
                                      "Cannot delete while active rules are depending on it", "rules", rules));
     json_decref(rules);
     return in_use;
@@ -291,8 +345,65 @@ static void remove_one(struct call *c)
     json_decref(one);
 }
 
-void api_parts_add(struct call *c) { settings_change(c, create); }
-void api_part_change(struct call *c) { settings_change(c, change); }
+/* ---- the first attempt to connect ---- */
+
+struct attempt {
+    struct call     *call;
+    enum bridge_part part;
+    const char      *id;
+    json_t          *shown;    /* NULL: there is none */
+};
+
+static void look_at_attempt(void *arg)
+{
+    struct attempt *a = arg;
+    json_t         *list = parts_shown(a->call, a->part, view_of(a->id));
+
+    json_decref(a->shown);
+    a->shown = json_incref(json_array_get(list, 0));
+    json_decref(list);
+}
+
+/* The part as it is after its first attempt, or after EMQX's default start_timeout. Main is free meanwhile. */
+static json_t *after_first_attempt(struct call *c, enum bridge_part part, const char *id)
+{
+    enum { START_TIMEOUT_MS = 5000, POLL_NS = 5000000 };
+    struct attempt a = { .call = c, .part = part, .id = id };
+    uint64_t       deadline_ms = clock_monotonic_ms() + START_TIMEOUT_MS;
+
+    while (admin_on_main(c->admin, look_at_attempt, &a) && a.shown && clock_monotonic_ms() < deadline_ms &&
+           strcmp(json_string_value(json_object_get(a.shown, "status")), "connecting") == 0)
+        (void)nanosleep(&(struct timespec){ 0, POLL_NS }, NULL);
+    return a.shown;
+}
+
+void api_await_first_attempt(struct call *c, const char *id)
+{
+    json_decref(after_first_attempt(c, BRIDGE_ACTIONS, id));
+    json_decref(after_first_attempt(c, BRIDGE_SOURCES, id));
+}
+
+static void write_and_await(struct call *c, void (*write)(struct call *c), const char *id)
+{
+    json_t *shown;
+
+    settings_change(c, write);
+    shown = c->response->status < 300 ? after_first_attempt(c, part_of(c), id) : NULL;
+    if (!shown)
+        return;
+    buffer_clear(&c->response->body);
+    reply_json(c, c->response->status, shown);
+}
+
+void api_parts_add(struct call *c)
+{
+    char id[600];
+
+    (void)snprintf(id, sizeof(id), "%s:%s", call_string(c, "type", ""), call_string(c, "name", ""));
+    write_and_await(c, create, id);
+}
+
+void api_part_change(struct call *c) { write_and_await(c, change, c->path[0].p); }
 void api_part_enable(struct call *c) { settings_change(c, enable); }
 
 void api_part_delete(struct call *c)
@@ -312,11 +423,14 @@ void api_part_delete(struct call *c)
 static void begin(struct call *c)
 {
     struct view id = c->path[is_of_node(c)];
+    json_t     *one = found(c, part_of(c), id);
+    bool        is_tolerated = part_of(c) == BRIDGE_CONNECTORS && c->conf->compat == CONF_COMPAT_5_8;
 
-    if (bridge_start_part(part_of(c), id))
+    if (one && json_is_false(json_object_get(one, "enable")) && !is_tolerated)
+        reply_error(c, 400, "BAD_REQUEST", "Forbidden operation, %s not enabled", part_of(c) == BRIDGE_CONNECTORS ? "connector" : "bridge");
+    else if (one && bridge_start_part(part_of(c), id))
         reply_nothing(c);
-    else
-        reply_error(c, 404, "NOT_FOUND", "%s not found: %s", words[part_of(c)], id.p);
+    json_decref(one);
 }
 
 void api_part_start(struct call *c)
@@ -371,6 +485,36 @@ void api_action_metrics(struct call *c)
     else
         reply_error(c, 404, "NOT_FOUND", "Action not found: %s", c->path[0].p);
     together_parts(c);
+}
+
+static void show_source_metrics(struct call *c)
+{
+    json_t *metrics = bridge_source_metrics(c->path[0], false);
+
+    if (metrics)
+        reply_json(c, 200, json_pack("{s:o, s:[{s:s, s:O}]}", "metrics", metrics, "node_metrics", "node", c->broker->node_name, "metrics", metrics));
+    else
+        reply_error(c, 404, "NOT_FOUND", "Source not found: %s", c->path[0].p);
+}
+
+void api_source_metrics(struct call *c) { show(c, show_source_metrics); }
+
+static void reset_source_metrics(struct call *c)
+{
+    json_t *before = bridge_source_metrics(c->path[0], true);
+
+    if (before)
+        reply_nothing(c);
+    else
+        reply_error(c, 404, "NOT_FOUND", "Source not found: %s", c->path[0].p);
+    json_decref(before);
+}
+
+void api_source_metrics_reset(struct call *c)
+{
+    settings_change(c, reset_source_metrics);
+    if (c->response->status == 204)
+        elsewhere_too(c);
 }
 
 void api_action_metrics_reset(struct call *c)

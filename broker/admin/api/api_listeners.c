@@ -34,6 +34,8 @@ static json_t *listener_json(const struct call *c, json_t *settings, const json_
     (void)json_object_set(o, "enable", json_object_get(row, "enable"));
     (void)json_object_set(o, "bind", json_object_get(row, "listen_on"));
     (void)json_object_set_new(o, "number", json_integer(1));
+    (void)json_object_set(o, "running", json_object_get(row, "running"));
+    (void)json_object_set(o, "current_connections", json_object_get(row, "current_conn"));
     (void)json_object_set(o, "status", status);
     (void)json_object_set_new(o, "node_status", json_pack("[{s:s, s:o}]", "node", c->broker->node_name, "status", status));
     return o;
@@ -94,18 +96,21 @@ static void show_types(struct call *c)
     for (enum conf_listener_type type = 0; type < CONF_LISTENER_TYPES; type++) {
         const char *word = conf_listener_type_name(type);
         json_t     *list = list_listeners(c, view_of(word), VIEW_NONE), *ids = json_array(), *l, *status;
-        json_int_t  connections = 0;
-        bool        enable = false, running = false;
+        json_int_t  connections = 0, most = 0;
+        bool        enable = false, running = false, is_unlimited = false;
         size_t      i;
 
         json_array_foreach(list, i, l) {
             (void)json_array_append(ids, json_object_get(l, "id"));
             connections += json_integer_value(json_object_get(json_object_get(l, "status"), "current_connections"));
+            most += json_integer_value(json_object_get(json_object_get(l, "status"), "max_connections"));
+            is_unlimited |= json_is_string(json_object_get(json_object_get(l, "status"), "max_connections"));
             running |= json_is_true(json_object_get(json_object_get(l, "status"), "running"));
             enable |= json_is_true(json_object_get(l, "enable"));
         }
         json_decref(list);
-        status = json_pack("{s:b, s:I}", "running", running, "current_connections", connections);
+        status = json_pack("{s:b, s:I, s:o}", "running", running, "current_connections", connections, "max_connections",
+                           is_unlimited ? json_string("infinity") : json_integer(most));
         (void)json_array_append_new(all, json_pack("{s:s, s:b, s:o, s:O, s:[{s:s, s:o}]}", "type", word, "enable", enable, "ids",
                                                    ids, "status", status, "node_status", "node", c->broker->node_name,
                                                    "status", status));

@@ -87,8 +87,6 @@ static void publish_here(struct worker *w, struct question *question)
                                                 .expiry_s = p->expiry_s,
                                                 .now_ms = w->now_ms } };
 
-        if (p->wrong)
-            continue;
         r.refusable = true;
         p->reason = publish_request(w, &r).reason;
         if (r.handled && p->reason == RC_NO_MATCHING_SUBSCRIBERS)    /* delayed: it is too early to say */
@@ -201,8 +199,6 @@ static void read_publication(struct publication *p, json_t *body, uint64_t max_b
         buffer_append_view(&p->payload, text);
     else if (!base64_read(text, &p->payload))
         p->wrong = "payload: not base64";
-    if (qos < 0 || qos > 2)
-        p->wrong = "qos: 0, 1 or 2";
     if (buffer_len(&p->payload) + buffer_len(&p->topic) + buffer_len(&p->props) > max_bytes) {
         p->wrong = "packet_too_large";
         p->reason = RC_QUOTA_EXCEEDED;
@@ -245,6 +241,14 @@ static json_t *publish(struct call *c, json_t *bodies, int *worst)
     for (size_t i = 0; i < count; i++)
         read_publication(&q->items[i], json_array_get(bodies, i), c->conf->mqtt.max_packet_size);
     json_decref(bodies);
+    for (size_t i = 0; i < count; i++) {
+        if (!q->items[i].wrong)
+            continue;
+        reply_json(c, 400, outcome(&q->items[i], worst));    /* none of them is published */
+        json_decref(all);
+        question_unref(&q->question);
+        return NULL;
+    }
     if (count > 0)    /* messages of a topic keep their order */
         worker = (int)(hash_view(buffer_view(&q->items[0].topic)) % c->broker->worker_count);
     *worst = 200;

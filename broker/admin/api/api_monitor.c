@@ -78,5 +78,10 @@ void api_monitor_current(struct call *c)
         (void)json_object_set_new(o, gauges[i].field, json_integer(metric_get(gauges[i].gauge)));
     for (size_t i = 0; i < ARRAY_LEN(figures); i++)
         (void)json_object_set_new(o, figures[i].field, json_integer(monitor_now(figures[i].figure)));
-    reply_json(c, 200, is_of_one(c) ? o : together_numbers(c, o));
+    if (!is_of_one(c))
+        o = together_numbers(c, o);
+    (void)json_object_set_new(o, "subscriptions_ram",
+                              json_integer(json_integer_value(json_object_get(o, "subscriptions")) -
+                                           json_integer_value(json_object_get(o, "subscriptions_durable"))));
+    reply_json(c, 200, o);
 }

@@ -25,7 +25,7 @@ void api_status(struct call *c)
 
     http_response_header(c->response, "Retry-After", "15");
     if (view_eq_str(call_query(c, "format"), "json"))
-        reply_json(c, 200, json_pack("{s:s, s:s, s:s, s:s}", "node_name", node, "cluster", c->conf->cluster.name, "broker_status", "started",
+        reply_json(c, 200, json_pack("{s:o, s:s, s:s, s:s, s:s}", "rel_vsn", json_sprintf("v%s", broker_version), "node_name", node, "cluster", c->conf->cluster.name, "broker_status", "started",
                                      "app_status", "running"));
     else
         reply_text(c, 200, "Node %s is started\nemqx is running", node);
@@ -280,4 +280,9 @@ void api_ctl(struct call *c)
     buffer_fini(&words);
     (void)snprintf(code, sizeof(code), "%d", exit_code);
     http_response_header(c->response, "X-Exit-Code", code);
+}
+
+void api_empty_list(struct call *c)
+{
+    reply_json(c, 200, json_array());
 }

@@ -15,6 +15,7 @@
 #include "broker/lib/mqtt/topic.h"
 #include "broker/core/worker.h"
 #include "broker/lib/expr/json_text.h"
+#include "broker/admin/api/defaults.h"
 
 /* ---- showing ---- */
 
@@ -54,7 +55,7 @@ static json_t *rule_row(const struct call *c, const struct conf_rule *r)
     json_t *actions = settings_json(r->actions, true), *topics = bridge_sql_topics(view_of(r->sql));
     json_t *metadata = settings_json(r->metadata, true);
     json_t *row = json_pack("{s:s, s:s, s:s, s:o, s:o, s:b, s:s, s:o, s:o}", "id", r->id, "name", r->name, "sql", r->sql,
-                            "from", topics ? topics : json_array(), "actions", actions ? actions : json_array(), "enable",
+                            "from", topics ? topics : json_array(), "actions", actions ? defaults_of_rule_actions(actions) : json_array(), "enable",
                             r->enable, "description", r->description, "created_at", time_of(c, metadata, "created_at"),
                             "last_modified_at",
                             time_of(c, metadata, json_object_get(metadata, "last_modified_at") ? "last_modified_at" : "created_at"));
@@ -247,7 +248,16 @@ static json_t *sent_metadata(const struct call *c)
 static bool write_rule(struct call *c, const char *id, json_t *rule)
 {
     const struct view place[] = { VIEW("rule_engine"), VIEW("rules"), view_of(id) };
+    size_t            i;
+    json_t           *action;
 
+    json_array_foreach(json_object_get(rule, "actions"), i, action) {
+        if (json_is_string(action) && !strchr(json_string_value(action), ':')) {
+            reply_error(c, 400, "BAD_REQUEST", "actions: expected TYPE:NAME, got \"%s\"", json_string_value(action));
+            json_decref(rule);
+            return false;
+        }
+    }
     return settings_set(c, place, ARRAY_LEN(place), rule);
 }
 
@@ -265,15 +275,20 @@ static void create(struct call *c)
         reply_json(c, 201, rule_row(c, rule_of(c->conf, sent ? sent : made)));
 }
 
-/* What is not named stays, as in EMQX. */
+/* What is not named stays, and a rule that does not exist is created, as in EMQX. */
 static void change(struct call *c)
 {
     const struct view       place[] = { VIEW("rule_engine"), VIEW("rules"), c->path[0] };
-    const struct conf_rule *r = rule_find(c);
+    const struct conf_rule *r = rule_of(c->conf, c->path[0].p);
     json_t                 *rule, *shown, *kept, *metadata;
 
-    if (!r)
+    if (!r) {
+        if (!json_object_get(c->body, "sql"))
+            reply_error(c, 400, "BAD_REQUEST", "sql: expected a value: it is required for a new rule");
+        else if (write_rule(c, c->path[0].p, sent_rule(c, "created_at", sent_metadata(c))))
+            reply_json(c, 200, rule_row(c, rule_of(c->conf, c->path[0].p)));
         return;
+    }
     shown = rule_row(c, r);
     kept = settings_kept(c, place, ARRAY_LEN(place));
     metadata = json_copy(json_object_get(shown, "metadata"));
@@ -322,9 +337,10 @@ void api_rule_engine_put(struct call *c) { settings_change(c, change_engine); }
 
 /* ---- trying ---- */
 
-/* One result stands alone, several are a list. */
-static void answer_trial(struct call *c, enum bridge_trial outcome, const struct buffer *result, const char *error)
+/* The result of SELECT stands alone; those of FOREACH are a list. */
+static void answer_trial(struct call *c, const char *sql, enum bridge_trial outcome, const struct buffer *result, const char *error)
 {
+    bool    is_one;
     json_t *list;
 
     if (outcome == TRIAL_INVALID) {
@@ -336,14 +352,16 @@ static void answer_trial(struct call *c, enum bridge_trial outcome, const struct
         return;
     }
     list = json_text_read(buffer_view(result), JSON_TEXT_KEEP_NUMBERS, NULL);
-    reply_json(c, 200, json_array_size(list) == 1 ? json_incref(json_array_get(list, 0)) : json_incref(list));
+    is_one = json_array_size(list) == 1 && !bridge_sql_is_foreach(view_of(sql));
+    reply_json(c, 200, json_incref(is_one ? json_array_get(list, 0) : list));
     json_decref(list);
 }
 
 static enum bridge_trial try_sql(struct call *c, const char *sql, struct buffer *result, char *error, size_t size)
 {
-    char             *context = json_text_write(json_object_get(c->body, "context"), JSON_COMPACT);
-    enum bridge_trial outcome = bridge_try_sql(view_of(sql), view_of(context), result, error, size);
+    const json_t     *given = json_object_get(c->body, "context");
+    char             *context = given ? json_text_write(given, JSON_COMPACT) : NULL;
+    enum bridge_trial outcome = bridge_try_sql(view_of(sql), view_of(context ? context : "{}"), result, error, size);
 
     free(context);
     return outcome;
@@ -357,7 +375,7 @@ void api_rule_test(struct call *c)
 
     buffer_init(&result);
     outcome = try_sql(c, call_string(c, "sql", ""), &result, error, sizeof(error));
-    answer_trial(c, outcome, &result, error);
+    answer_trial(c, call_string(c, "sql", ""), outcome, &result, error);
     buffer_fini(&result);
 }
 
@@ -391,12 +409,14 @@ static void trial_free(struct question *q)
 
 void api_rule_apply(struct call *c)
 {
-    const struct conf_rule *r = rule_find(c);
+    const struct conf_rule *r = rule_of(c->conf, c->path[0].p);
     const json_t           *stops = json_object_get(c->body, "stop_action_after_template_rendering");
     struct rule_trial      *t;
 
-    if (!r)
+    if (!r) {
+        reply_error(c, 404, "RULE_NOT_FOUND", "The rule could not be found");
         return;
+    }
     t = mem_zalloc(sizeof(*t));
     question_init(&t->question, follow_on_worker, trial_free);
     buffer_init(&t->result);
@@ -404,7 +424,7 @@ void api_rule_apply(struct call *c)
     t->with_actions = json_is_false(stops);
     t->outcome = try_sql(c, r->sql, &t->result, t->error, sizeof(t->error));
     if (question_ask(&t->question, c->broker, 0))
-        answer_trial(c, t->outcome, &t->result, t->error);
+        answer_trial(c, r->sql, t->outcome, &t->result, t->error);
     else
         api_no_answer(c);
     question_unref(&t->question);

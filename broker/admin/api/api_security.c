@@ -7,6 +7,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/feature/banned.h"
+#include "auth/client_acl.h"
+#include "broker/admin/api/defaults.h"
 
 /* ---- banned ---- */
 
@@ -73,11 +75,49 @@ static bool read_time(const json_t *v, uint64_t otherwise_s, uint64_t *out_s)
     return true;
 }
 
+/* Without milliseconds, as in the list. */
+static json_t *ban_time(uint64_t unix_s)
+{
+    json_t *full = json_time(unix_s * 1000), *shorter = json_sprintf("%.19s+00:00", json_string_value(full));
+
+    json_decref(full);
+    return shorter;
+}
+
 static json_t *ban_json(const struct ban *b)
 {
     return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "as", ban_as_name(b->as), "who", json_text(b->who), "by",
-                     json_text(b->by), "reason", json_text(b->reason), "at", json_time(b->at_s * 1000), "until",
-                     b->until_s == BAN_FOR_EVER ? json_string("infinity") : json_time(b->until_s * 1000));
+                     json_text(b->by), "reason", json_text(b->reason), "at", ban_time(b->at_s), "until",
+                     b->until_s == BAN_FOR_EVER ? json_string("infinity") : ban_time(b->until_s));
+}
+
+struct ban_search {
+    const struct ban *wanted;
+    json_t           *found;
+};
+
+static void compare_ban(void *arg, const struct ban *ban)
+{
+    struct ban_search *s = arg;
+
+    if (!s->found && ban->as == s->wanted->as && view_eq(ban->who, s->wanted->who))
+        s->found = ban_json(ban);
+}
+
+/* True after an answer that has the ban in force, as text. */
+static bool refuse_existing_ban(struct call *c, const struct ban *ban)
+{
+    struct ban_search search = { .wanted = ban };
+    char             *text;
+
+    banned_each(compare_ban, &search);
+    if (!search.found)
+        return false;
+    text = json_dumps(search.found, JSON_COMPACT);
+    reply_json(c, 400, json_pack("{s:s, s:s}", "code", "ALREADY_EXISTS", "message", text));
+    free(text);
+    json_decref(search.found);
+    return true;
 }
 
 void api_banned_add(struct call *c)
@@ -93,6 +133,12 @@ void api_banned_add(struct call *c)
         reply_error(c, 400, "BAD_REQUEST", "as, at or until cannot be read");
         return;
     }
+    if (b.until_s <= clock_unix_ms() / 1000) {
+        reply_error(c, 400, "BAD_REQUEST", "Cannot create expired banned: until is in the past");
+        return;
+    }
+    if (refuse_existing_ban(c, &b))
+        return;
     st = banned_put(c->broker, &b);
     if (st == ST_OK)
         reply_json(c, 200, ban_json(&b));
@@ -161,7 +207,7 @@ static void add_rules(void *arg, struct view who, const json_t *rules)
     const struct rules_walk *w = arg;
 
     if (!w->like.p || memmem(who.p, who.len, w->like.p, w->like.len))
-        (void)json_array_append_new(w->list, json_pack("{s:o, s:o}", w->name, json_text(who), "rules", json_deep_copy(rules)));
+        (void)json_array_append_new(w->list, json_pack("{s:o, s:o}", w->name, json_text(who), "rules", defaults_of_access_rules(json_deep_copy(rules))));
 }
 
 static void list_rules(struct call *c, enum acl_for whom, const char *name, const char *like)
@@ -186,6 +232,27 @@ static bool put_rules(struct call *c, enum acl_for whom, struct view who, const 
     return false;
 }
 
+/* What acl_builtin_put() would refuse. False after an answer. */
+static bool are_valid_rules(struct call *c, const json_t *rules)
+{
+    const struct conf_authorization *a = &c->conf->authorization;
+    struct client_acl               *checked = NULL;
+    char                             error[256];
+
+    for (size_t i = 0; i < a->sources_count; i++) {
+        if (strcmp(a->sources[i].type, "built_in_database") == 0 && json_array_size(rules) > a->sources[i].max_rules) {
+            reply_error(c, 400, "BAD_REQUEST", "more than %u rules (max_rules)", a->sources[i].max_rules);
+            return false;
+        }
+    }
+    if (client_acl_read(rules, NULL, 0, &checked, error, sizeof(error)) != ST_OK) {
+        reply_error(c, 400, "BAD_REQUEST", "%s", error);
+        return false;
+    }
+    client_acl_free(checked);
+    return true;
+}
+
 /* [{ username, rules }]: none of them may be there. */
 static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
 {
@@ -201,6 +268,8 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
                         json_string_value(json_object_get(row, name)));
             return;
         }
+        if (!are_valid_rules(c, json_object_get(row, "rules")))
+            return;
     }
     json_array_foreach(c->body, i, row) {
         if (!put_rules(c, whom, view_of(json_string_value(json_object_get(row, name))), json_object_get(row, "rules")))
@@ -214,7 +283,7 @@ static void show_rules(struct call *c, enum acl_for whom, const char *name)
     json_t *rules = acl_builtin_get(whom, c->path[0]);
 
     if (rules)
-        reply_json(c, 200, json_pack("{s:o, s:o}", name, json_text(c->path[0]), "rules", rules));
+        reply_json(c, 200, json_pack("{s:o, s:o}", name, json_text(c->path[0]), "rules", defaults_of_access_rules(rules)));
     else
         reply_error(c, 404, "NOT_FOUND", "Not Found");
 }
@@ -335,7 +404,7 @@ void api_rules_all(struct call *c)
     if (has_no_source(c))
         return;
     rules = acl_builtin_get(ACL_FOR_ALL, VIEW(""));
-    reply_json(c, 200, json_pack("{s:o}", "rules", rules ? rules : json_array()));
+    reply_json(c, 200, json_pack("{s:o}", "rules", rules ? defaults_of_access_rules(rules) : json_array()));
 }
 
 void api_rules_all_put(struct call *c)

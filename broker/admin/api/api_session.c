@@ -14,6 +14,7 @@
 #include "broker/core/session/session.h"
 #include "broker/core/inspect/share.h"
 #include "broker/core/worker.h"
+#include "broker/core/durable/session/session_copy.h"
 
 enum { SESSIONS_AT_ONCE = 2048 };    /* of the disk */
 
@@ -72,6 +73,34 @@ static void look_at_messages(struct session *s, struct client_question *question
         mqueue_each(s->mqueue, take_queued, q);
 }
 
+/* Reads the log up to the end of the page. What exceeds the queue's limit is dropped from the front when the client
+ * returns, so it is not listed. Unacknowledged messages count as queued while the client is away. */
+static bool read_stored_messages(const struct call *c, const struct listed_session *s, struct client_question *question)
+{
+    struct messages_look  *q = (struct messages_look *)question;
+    struct durable        *d = c->broker->durable;
+    struct session_copy   *copy = s->sid ? session_copy_of(d, question->id, s->sid) : NULL;
+    struct session_backlog backlog = { 0 };
+    uint32_t               max = c->conf->mqtt.max_mqueue_len;
+    enum status            st = copy && session_copy_backlog(copy, d, &backlog) ? ST_OK : ST_AGAIN;
+    uint64_t               excess = max && backlog.waiting > max ? backlog.waiting - max : 0;
+
+    while (st == ST_OK && !q->inflight && q->seen <= q->skip + q->limit) {
+        st = session_copy_read(copy, d);
+        for (size_t i = 0; i < copy->message_count; i++) {
+            const struct copied_message *m = &copy->messages[i];
+
+            if (excess > 0)
+                excess--;
+            else
+                take(q, m->message, m->qos);
+        }
+        session_copy_free_messages(copy);
+    }
+    session_copy_free(copy);
+    return st == ST_OK || st == ST_NOT_FOUND;
+}
+
 enum payload_form { PAYLOAD_BASE64, PAYLOAD_PLAIN, PAYLOAD_NONE };
 
 static json_t *message_row(const struct message *m, uint8_t qos, enum payload_form form, uint64_t *left)
@@ -106,6 +135,7 @@ static void list_messages(struct call *c, bool inflight)
     q->found = mem_zalloc(q->limit * sizeof(struct message *));
     q->qos = mem_zalloc(q->limit);
     q->question.act = look_at_messages;
+    q->question.read_stored = read_stored_messages;
     q->question.fini = free_messages;
     if (!client_ask(c, &q->question, c->path[0]))
         return;
@@ -151,19 +181,22 @@ static void set_keep_alive(struct session *s, struct client_question *question)
     connection_start_keep_alive(s->connection);
 }
 
+static bool stays_away(const struct call *c, const struct listed_session *s, struct client_question *q)
+{
+    (void)c, (void)s, (void)q;
+    return true;
+}
+
 void api_client_keepalive(struct call *c)
 {
     json_int_t         interval = json_integer_value(json_object_get(c->body, "interval"));
     struct keep_alive *q;
     bool               connected;
 
-    if (interval < 0 || interval > 65535) {
-        reply_error(c, 400, "BAD_REQUEST", "interval: 0 to 65535");
-        return;
-    }
     q = mem_zalloc(sizeof(*q));
     q->seconds = (uint16_t)interval;
     q->question.act = set_keep_alive;
+    q->question.read_stored = stays_away;
     if (!client_ask(c, &q->question, c->path[0]))
         return;
     connected = q->connected;

@@ -6,6 +6,9 @@
 #include "broker/lib/base/qsbr.h"
 #include "broker/core/broker.h"
 #include "broker/core/routing/topic_index.h"
+#include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/lib/mqtt/topic.h"
 
 enum { FILTERS_AT_ONCE = 10000 };    /* filters, before the index may free what has left it */
 
@@ -24,6 +27,40 @@ static json_t *row_json(const struct call *c, struct view filter)
     return json_pack("{s:o, s:s}", "topic", json_text(filter), "node", c->broker->node_name);
 }
 
+static json_t *group_row(const struct call *c, const struct shared_group *g)
+{
+    struct buffer name;
+    json_t       *row;
+
+    buffer_init(&name);
+    if (g->queue)
+        buffer_printf(&name, "$queue/%.*s", VIEW_ARG(g->filter));
+    else
+        buffer_printf(&name, "$share/%.*s/%.*s", VIEW_ARG(g->name), VIEW_ARG(g->filter));
+    row = row_json(c, buffer_view(&name));
+    buffer_fini(&name);
+    return row;
+}
+
+/* One row for each shared group on the filter, and one for all its other subscribers. */
+static void add_rows(const struct call *c, const struct filter_entry *e, json_t *rows)
+{
+    uint64_t                    slots = filter_entry_slots(e), global = 1ull << TOPIC_SLOT_GLOBAL;
+    uint32_t                    count = 0, groups = 0;
+    bool                        plain = (slots & ~global) != 0;
+    struct topic_member *const *members =
+        slots & global ? filter_entry_members((struct filter_entry *)(uintptr_t)e, TOPIC_SLOT_GLOBAL, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (members[i]->spare[0] != GLOBAL_SHARED_GROUP)
+            continue;
+        (void)json_array_append_new(rows, group_row(c, CONTAINER_OF(members[i], const struct shared_group, member)));
+        groups++;
+    }
+    if (plain || groups == 0)
+        (void)json_array_append_new(rows, row_json(c, filter_entry_filter(e)));
+}
+
 static bool add_row(const struct filter_entry *e, void *arg)
 {
     struct topics_portion *t = arg;
@@ -31,7 +68,7 @@ static bool add_row(const struct filter_entry *e, void *arg)
     if (t->p->want == 0)
         return false;
     t->p->want--;
-    (void)json_array_append_new(t->p->rows, row_json(t->call, filter_entry_filter(e)));
+    add_rows(t->call, e, t->p->rows);
     return true;
 }
 
@@ -53,14 +90,23 @@ static bool look(struct gather *gather, struct standing *at, struct portion *p, 
     return true;
 }
 
+/* A plain filter finds all its rows; one with the prefix of a group finds that group's. */
 static json_t *find(const struct call *c, struct view filter)
 {
-    json_t *rows = json_array();
+    json_t                    *rows = json_array();
+    struct topic_filter        f;
+    bool                       shared = topic_filter_parse(filter, &f) && (f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE);
+    const struct filter_entry *e;
 
     qsbr_register();
-    if (topic_index_find(c->broker->index, filter))
-        (void)json_array_append_new(rows, row_json(c, filter));
+    e = topic_index_find(c->broker->index, shared ? f.filter : filter);
+    if (e)
+        add_rows(c, e, rows);
     qsbr_unregister();
+    for (size_t i = json_array_size(rows); shared && i-- > 0;) {
+        if (!view_eq_str(filter, json_string_value(json_object_get(json_array_get(rows, i), "topic"))))
+            (void)json_array_remove(rows, i);
+    }
     return rows;
 }
 

@@ -109,12 +109,17 @@ static void add_topic(const struct topic_figures *f, void *arg)
     (void)json_array_append_new(((struct rows *)arg)->list, figures_json(f));
 }
 
-void api_topic_metrics(struct call *c)
+static void reply_own_topics(struct call *c)
 {
     struct rows rows = { json_array(), NULL };
 
     topic_metrics_each(add_topic, &rows);
     reply_json(c, 200, rows.list);
+}
+
+void api_topic_metrics(struct call *c)
+{
+    reply_own_topics(c);
     together_parts(c);
 }
 
@@ -136,15 +141,20 @@ static void no_such_topic(struct call *c, const char *topic)
     reply_error(c, 404, "TOPIC_NOT_FOUND", "Topic not found: %s", topic);
 }
 
-void api_topic_metric(struct call *c)
+static void reply_topic(struct call *c, const char *topic)
 {
-    struct wanted w = { c->path[0].p, NULL };
+    struct wanted w = { topic, NULL };
 
     topic_metrics_each(look_for_topic, &w);
     if (w.found)
         reply_json(c, 200, w.found);
     else
         no_such_topic(c, w.topic);
+}
+
+void api_topic_metric(struct call *c)
+{
+    reply_topic(c, c->path[0].p);
     together_parts(c);
 }
 
@@ -157,7 +167,7 @@ void api_topic_metrics_reset(struct call *c)
         return;
     }
     elsewhere_too(c);
-    reply_nothing(c);
+    reply_own_topics(c);
 }
 
 /* The topics are a setting: a change is one of the list as a whole. On main, one after the other. */
@@ -189,7 +199,7 @@ static void add_setting(struct call *c)
         reply_error(c, 409, "EXCEED_LIMIT", "Max topic metrics count is %d", TOPIC_METRICS_MAX);
     else if (json_array_append_new(list, json_pack("{s:s}", "topic", topic)) == 0 &&
              settings_set(c, &VIEW("topic_metrics"), 1, json_incref(list)))
-        c->response->status = 200;
+        reply_topic(c, topic);
     json_decref(list);
 }
 

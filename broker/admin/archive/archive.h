@@ -6,6 +6,7 @@
  *
  *   {"archive":"mainspring","format":1,"node":"emqx@10.0.0.7","version":"0.1.0","created_at":1766000000000}
  *   {"settings":"mqtt { max_inflight = 50 }"}                        what was changed while the node ran: cluster.hocon
+ *   {"settings":"...","merge":true}                                 only some roots of it
  *   {"row":{"table":4,"key":"...","value":"..."}}                    cluster/tables/tables.def has the numbers
  *   {"retained":{"topic":"a/b","payload":"...","props":"...","qos":1,"expires_in":60}}
  *   {"session":{"clientid":"c","version":5,"expiry":7200,"owner":"8c3f...","released":[7],"subscriptions":[
@@ -32,6 +33,8 @@
  *
  * Threads    any that may wait. Not where node.private_fd_tables is set: ST_UNSUPPORTED.
  */
+#include <jansson.h>
+
 #include "broker/lib/base/status.h"
 #include "cluster/tables/tables.h"
 
@@ -70,6 +73,16 @@ struct archive_counts {
 /* The counts in words, on two lines, and a line for each kind of omission. No line end after the last. */
 void archive_describe(const struct archive_counts *n, struct buffer *out);
 
+/* A part of the data, by EMQX's names; a NULL list selects all of its kind. Sessions are only in a complete export. */
+struct archive_selection {
+    const json_t *root_keys;     /* of the settings */
+    const json_t *table_sets;    /* of ARCHIVE_TABLE_SETS */
+};
+#define ARCHIVE_TABLE_SETS "api_keys banned builtin_authn builtin_authz builtin_retainer dashboard_users psk"
+
+/* archive_export() of a selection. An import merges its settings, where it would otherwise replace all. */
+MUST_USE enum status archive_export_part(struct broker *b, const char *path, const struct archive_selection *selection,
+                                         struct archive_counts *out);
 /* ST_EXISTS: there is something at that path. ST_IO; ST_AGAIN: a worker, or a node with shards that this one lacks, did not answer in time;
  * ST_CLOSED: the node stops: logged, and the file is gone. */
 MUST_USE enum status archive_export(struct broker *b, const char *path, struct archive_counts *out);

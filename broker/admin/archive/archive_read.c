@@ -584,6 +584,22 @@ static void take_omissions(struct reader *r, const json_t *end)
         r->counts->omitted[i] = (unsigned long)json_integer_value(json_array_get(json_object_get(end, "omitted"), i));
 }
 
+/* In HOCON a later value wins, and objects merge. */
+static enum status merge_settings(const struct reader *r, struct view more)
+{
+    struct buffer text;
+    enum status   st;
+
+    buffer_init(&text);
+    shared_settings_text(r->broker, &text);
+    buffer_printf(&text, "\n%.*s", VIEW_ARG(more));
+    st = check_settings(r, buffer_view(&text));
+    if (st == ST_OK)
+        st = shared_settings_replace(buffer_view(&text));
+    buffer_fini(&text);
+    return st;
+}
+
 static enum status take_line(struct reader *r, const json_t *line)
 {
     json_t     *o = json_object_get(line, "message");
@@ -593,6 +609,8 @@ static enum status take_line(struct reader *r, const json_t *line)
         return st;
     if ((o = json_object_get(line, "row")) != NULL)
         return take_row(r, o);
+    if (json_is_true(json_object_get(line, "merge")))
+        return merge_settings(r, text_of(line, "settings"));
     if (json_object_get(line, "settings"))
         return shared_settings_replace(text_of(line, "settings"));
     if ((o = json_object_get(line, "retained")) != NULL) {

@@ -16,6 +16,9 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/shutdown.h"
+#include "auth/authn/psk.h"
+#include "broker/admin/settings.h"
+#include "conf/cluster_file.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/delayed_list.h"
 #include "broker/core/durable/durable.h"
@@ -39,6 +42,7 @@ struct writer {
     json_t                *group_names;      /* an object: the shared groups that were met */
     struct session_copy   *groups;           /* ... and their backlogs, written after the sessions */
     json_t                *wills;            /* lines, likewise */
+    struct archive_selection selection;
     bool                   failed;
     bool                   is_incomplete;    /* a shard could not be read: nobody has it at the moment */
     bool                   is_cut;           /* the node stops */
@@ -57,28 +61,52 @@ static void put_line(struct writer *w, json_t *line)
     json_decref(line);
 }
 
+static bool is_selected(const json_t *names, const char *name)
+{
+    for (size_t i = 0; name && i < json_array_size(names); i++)
+        if (strcmp(json_string_value(json_array_get(names, i)), name) == 0)
+            return true;
+    return !names;
+}
+
+/* NULL: the row belongs to none. */
+static const char *table_set_of(enum tables_id table, struct view key)
+{
+    switch (table) {
+    case TABLES_BANNED: return "banned";
+    case TABLES_AUTH_USERS: return view_starts_with(key, VIEW(PSK_IMPORTED_STORE)) ? "psk" : "builtin_authn";
+    case TABLES_AUTH_RULES: return "builtin_authz";
+    case TABLES_API_KEYS: return "api_keys";
+    case TABLES_DASHBOARD_USERS: return "dashboard_users";
+    default: return NULL;
+    }
+}
+
 /* ---- rows ---- */
 
 struct row_list {
     json_t     *rows;
     enum tables_id table;
     struct buffer last;
+    const json_t *table_sets;
+    size_t        seen;
 };
 
 static bool add_row(void *arg, struct view key, struct view value)
 {
     struct row_list *l = arg;
 
-    (void)json_array_append_new(l->rows, json_pack("{s:{s:i, s:o, s:o}}", "row", "table", (int)l->table, "key", base64_json(key),
+    if (is_selected(l->table_sets, table_set_of(l->table, key)))
+        (void)json_array_append_new(l->rows, json_pack("{s:{s:i, s:o, s:o}}", "row", "table", (int)l->table, "key", base64_json(key),
                                                    "value", base64_json(value)));
     buffer_clear(&l->last);
     buffer_append_view(&l->last, key);
-    return json_array_size(l->rows) < 1000;    /* a lock is held */
+    return ++l->seen < 1000;    /* a lock is held */
 }
 
 static void write_table(struct writer *w, enum tables_id table)
 {
-    struct row_list l = { .table = table };
+    struct row_list l = { .table = table, .table_sets = w->selection.table_sets };
     size_t          count;
 
     buffer_init(&l.last);
@@ -88,13 +116,14 @@ static void write_table(struct writer *w, enum tables_id table)
         json_t     *row;
 
         l.rows = json_array();
+        l.seen = 0;
         tables_each(w->broker->state->tables, table, VIEW(""), after.len ? &after : NULL, add_row, &l);
         count = json_array_size(l.rows);
         json_array_foreach(l.rows, i, row)
             put_line(w, json_incref(row));
         json_decref(l.rows);
         w->counts->rows += count;
-    } while (count > 0 && goes_on(w));
+    } while (l.seen > 0 && goes_on(w));
     buffer_fini(&l.last);
 }
 
@@ -105,6 +134,27 @@ static void write_tables(struct writer *w)
         write_table(w, TABLES_##name);
 #include "cluster/tables/tables.def"
 #undef TABLE
+}
+
+static void write_selected_settings(struct writer *w)
+{
+    char         *path = settings_file(w->broker);
+    struct buffer text;
+
+    buffer_init(&text);
+    for (size_t i = 0; i < json_array_size(w->selection.root_keys); i++) {
+        struct view   root = view_of(json_string_value(json_array_get(w->selection.root_keys, i)));
+        struct buffer value;
+
+        buffer_init(&value);
+        if (conf_cluster_file_get(path, &root, 1, &value))
+            buffer_printf(&text, "%.*s = %.*s\n", VIEW_ARG(root), VIEW_ARG(buffer_view(&value)));
+        buffer_fini(&value);
+    }
+    if (buffer_len(&text) > 0)
+        put_line(w, json_pack("{s:o, s:b}", "settings", json_text(buffer_view(&text)), "merge", 1));
+    buffer_fini(&text);
+    free(path);
 }
 
 static void write_settings(struct writer *w)
@@ -537,7 +587,7 @@ void archive_describe(const struct archive_counts *n, struct buffer *out)
 
 static enum status write_all(struct writer *w)
 {
-    bool answered = true;
+    bool answered = true, with_sessions = !w->selection.root_keys && !w->selection.table_sets;
 
     put_line(w, json_pack("{s:s, s:i, s:s, s:s, s:I}", "archive", "mainspring", "format", 1, "node", w->broker->node_name,
                           "version", broker_version, "created_at", (json_int_t)clock_unix_ms()));
@@ -545,15 +595,19 @@ static enum status write_all(struct writer *w)
         (void)!node_settle(w->broker->state);
     w->group_names = json_object();
     w->wills = json_array();
-    write_settings(w);
+    if (w->selection.root_keys)
+        write_selected_settings(w);
+    else
+        write_settings(w);
     write_tables(w);
-    w->is_incomplete = !retainer_each(write_retained_one, w);
-    for (uint16_t i = 0; w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w); i++)
+    w->is_incomplete = is_selected(w->selection.table_sets, "builtin_retainer") && !retainer_each(write_retained_one, w);
+    for (uint16_t i = 0; with_sessions && w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w); i++)
         write_shard(w, i);
-    if (goes_on(w))
+    if (with_sessions && goes_on(w))
         answered = write_sessions(w);
     write_groups(w);
-    write_delayed(w);
+    if (with_sessions)
+        write_delayed(w);
     write_wills(w);
     json_decref(w->group_names);
     json_decref(w->wills);
@@ -566,7 +620,13 @@ static enum status write_all(struct writer *w)
 
 enum status archive_export(struct broker *b, const char *path, struct archive_counts *out)
 {
-    struct writer w = { .broker = b, .counts = out };
+    return archive_export_part(b, path, &(struct archive_selection){ 0 }, out);
+}
+
+enum status archive_export_part(struct broker *b, const char *path, const struct archive_selection *selection,
+                                struct archive_counts *out)
+{
+    struct writer w = { .broker = b, .counts = out, .selection = *selection };
     enum status   st = ST_IO;
     int           fd;
 

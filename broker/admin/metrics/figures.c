@@ -25,12 +25,26 @@ void figures_write(struct buffer *out, const char *series, double value)
     buffer_printf(out, value == (double)(long long)value ? "%s %.0f\n" : "%s %.9g\n", series, value);
 }
 
+/* These have no label `node`, as in EMQX: they are summed over the nodes in every mode that gathers. */
+static bool is_of_cluster(const char *family)
+{
+    static const char *const prefixes[] = { "topics_", "retained_", "cluster_sessions_", "subscriptions_shared_" };
+
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+        size_t len = strlen(prefixes[i]);
+
+        if (strncmp(family, prefixes[i], len) == 0 && (strcmp(family + len, "count") == 0 || strcmp(family + len, "max") == 0))
+            return true;
+    }
+    return false;
+}
+
 /* suffix: of a histogram's series */
 static void put(struct figures *f, const char *suffix, const char *labels, double value)
 {
     char node[300] = "";
 
-    if (f->node)
+    if (f->node && !is_of_cluster(f->family))
         (void)figures_label(node, sizeof(node), "node", f->node);
     buffer_printf(f->out, "emqx_%s%s", f->family, suffix);
     if (*node || *labels)

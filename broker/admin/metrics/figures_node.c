@@ -19,6 +19,7 @@
 #include "broker/core/session/session.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/worker.h"
+#include "broker/core/transport/departures.h"
 
 enum { LISTENERS_MAX = 256 };
 
@@ -28,6 +29,10 @@ struct listener_figures {
     char      id[160];
     unsigned  connections;
     long long expires_at;    /* its certificate, seconds since 1970; 0: it has none */
+    struct {
+        const char *reason;
+        uint64_t    count;
+    } departures[DEPARTURE_REASONS];
 };
 
 struct listeners_errand {
@@ -56,6 +61,25 @@ static void look_at_listeners(void *arg)
         (void)snprintf(f->id, sizeof(f->id), "%s", listener_id(l));
         f->connections = listener_connections(l);
         f->expires_at = expiry_of(l);
+        for (size_t k = 0; k < DEPARTURE_REASONS; k++)
+            f->departures[k].reason = departures_at(listener_departures(l), k, &f->departures[k].count);
+    }
+}
+
+static void put_departures(struct figures *f, const struct listener_figures *l)
+{
+    char        type[16], label[3][200], all[sizeof(label)];
+    const char *name = strchr(l->id, ':');
+
+    if (!name)
+        return;
+    (void)snprintf(type, sizeof(type), "%.*s", (int)(name - l->id), l->id);
+    (void)figures_label(label[0], sizeof(label[0]), "listener_type", type);
+    (void)figures_label(label[1], sizeof(label[1]), "listener_name", name + 1);
+    for (size_t i = 0; i < DEPARTURE_REASONS && l->departures[i].reason; i++) {
+        (void)figures_label(label[2], sizeof(label[2]), "reason", l->departures[i].reason);
+        if (snprintf(all, sizeof(all), "%.199s,%.199s,%.199s", label[0], label[1], label[2]) > 0)
+            figures_sample(f, all, (double)l->departures[i].count);
     }
 }
 
@@ -66,6 +90,9 @@ static void put_listeners(struct figures *f, const struct listeners_errand *e)
     figures_family(f, "listener_connections", "gauge", "Connections of a listener.");
     for (size_t i = 0; i < e->count; i++)
         figures_sample(f, figures_label(label, sizeof(label), "listener", e->list[i].id), e->list[i].connections);
+    figures_family(f, "client_disconnected_reason", "counter", "Clients of a listener that disconnected, by reason.");
+    for (size_t i = 0; i < e->count; i++)
+        put_departures(f, &e->list[i]);
     figures_family(f, "cert_expiry_at", "gauge", "When a listener's certificate expires, in seconds since 1970.");
     for (size_t i = 0; i < e->count; i++) {
         char  *id = e->list[i].id;

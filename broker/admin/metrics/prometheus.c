@@ -23,6 +23,7 @@
 #include "broker/core/stats.h"
 #include "cluster/tables/tables.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/admin/shared_settings.h"
 
 /* Where EMQX's two names do not follow from one another. */
 static const struct {
@@ -131,15 +132,19 @@ static void put_members(struct figures *f, struct broker *b)
 
 void api_prometheus_stats(struct call *c)
 {
-    struct figures f = figures_begin(c);
+    struct figures               f = figures_begin(c);
+    struct shared_settings_state settings;
 
     put_stats(&f);
     put_metrics(&f);
     figures_put_alarms(&f);
     put_process(&f, c->broker);
     put_members(&f, c->broker);
+    shared_settings_state(&settings);
+    figures_one(&f, "conf_sync_txid", "gauge", "Revision of the settings in force.", (long long)settings.revision);
     (void)figures_put_node(&f, c);
     together_figures(c);
+    figures_as_json_if_asked(c);
 }
 
 /* ---- authentication ---- */
@@ -224,13 +229,40 @@ static void put_sources(struct figures *f, const struct conf *conf)
     }
 }
 
+static void put_source_states(struct figures *f, const struct call *c)
+{
+    static const char *const names[][2] = {
+        { "authz_enable", "1: this source of access rules is asked." },
+        { "authz_status", "1: it is in service." },
+        { "authz_rules_count", "Rules of the file source; clients and users with rules in the built-in database." },
+    };
+    const struct conf_authorization *a = &c->conf->authorization;
+    char                             label[64];
+
+    for (unsigned r = 0; r < ARRAY_LEN(names); r++) {
+        figures_family(f, names[r][0], "gauge", names[r][1]);
+        for (size_t i = 0; i < (a->sources_count ? a->sources_count : 1); i++) {
+            const char                 *type = a->sources_count ? a->sources[i].type : "file";
+            struct authorization_counts n = { 0 };
+            bool                        is_in_service = authorization_counts(type, &n), is_built_in = strcmp(type, "built_in_database") == 0;
+            double values[] = { a->sources_count ? a->sources[i].enable : 1, is_in_service,
+                                (double)(is_built_in ? tables_count(c->broker->state->tables, TABLES_AUTH_RULES) : n.rules) };
+
+            if (a->sources_count || is_in_service)
+                figures_sample(f, figures_label(label, sizeof(label), "type", type), values[r]);
+        }
+    }
+}
+
 void api_prometheus_auth(struct call *c)
 {
     struct figures f = figures_begin(c);
 
     put_authenticators(&f, c->conf);
     put_sources(&f, c->conf);
+    put_source_states(&f, c);
     figures_one(&f, "banned_count", "gauge", "Bans in force.",
                 (long long)tables_count(c->broker->state->tables, TABLES_BANNED));
     together_figures(c);
+    figures_as_json_if_asked(c);
 }

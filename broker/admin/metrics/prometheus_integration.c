@@ -60,6 +60,16 @@ static json_t *figures_of(const struct broker *b, enum bridge_part part)
     return all;
 }
 
+/* Also of rules that are off, which have no counters. */
+static void put_rules_enabled(struct figures *f, const struct conf_rule_engine *engine)
+{
+    char label[800];
+
+    figures_family(f, "rule_enable", "gauge", "1: the rule is enabled.");
+    for (size_t i = 0; i < engine->rules_count; i++)
+        figures_sample(f, figures_label(label, sizeof(label), "id", engine->rules[i].id), engine->rules[i].enable);
+}
+
 static void put_integration(struct call *c)
 {
     struct figures f = figures_begin(c);
@@ -70,6 +80,7 @@ static void put_integration(struct call *c)
                 (long long)c->conf->schema_registry.schemas_count); /* so spelt */
     figures_one(&f, "actions_count", "gauge", "Actions.", (long long)json_object_size(actions));
     figures_one(&f, "connectors_count", "gauge", "Connectors.", (long long)json_object_size(connectors));
+    put_rules_enabled(&f, &c->conf->rule_engine);
     put_by_id(&f, "rule", bridge_rule_metrics());
     put_by_id(&f, "action", actions);
     put_by_id(&f, "connector", connectors);
@@ -79,6 +90,7 @@ void api_prometheus_integration(struct call *c)
 {
     settings_change(c, put_integration);
     together_figures(c);
+    figures_as_json_if_asked(c);
 }
 
 /* ---- validations and transformations: EMQX labels both with validation_name ---- */
@@ -101,4 +113,5 @@ void api_prometheus_gates(struct call *c)
                            json_number_value(json_object_get(one, names[i])));
     }
     json_decref(all);
+    figures_as_json_if_asked(c);
 }

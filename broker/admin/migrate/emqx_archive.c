@@ -6,16 +6,22 @@
 
 enum { TAR_MAGIC_AT = 257 };
 
+bool emqx_archive_begins(struct view content)
+{
+    return view_starts_with(content, VIEW("\x1f\x8b")) ||
+           (content.len > TAR_MAGIC_AT && content.p[0] != '{' &&
+            view_starts_with(view_skip(content, TAR_MAGIC_AT), VIEW("ustar")));
+}
+
 bool emqx_archive_is_at(const char *path)
 {
-    char  head[TAR_MAGIC_AT + 5] = "";
-    FILE *f = fopen(path, "re");
+    char   head[TAR_MAGIC_AT + 5] = "";
+    FILE  *f = fopen(path, "re");
+    size_t len = f ? fread(head, 1, sizeof(head), f) : 0;
 
-    if (!f)
-        return false;
-    (void)!fread(head, 1, sizeof(head), f);
-    (void)fclose(f);
-    return memcmp(head, "\x1f\x8b", 2) == 0 || (head[0] != '{' && memcmp(head + TAR_MAGIC_AT, "ustar", 5) == 0);
+    if (f)
+        (void)fclose(f);
+    return emqx_archive_begins((struct view){ head, len });
 }
 
 const struct emqx_file *emqx_archive_file(const struct emqx_archive *a, const char *name)

@@ -32,3 +32,4 @@ const struct emqx_file *emqx_archive_file(const struct emqx_archive *a, const ch
 
 /* Whether the file begins like a gzip or tar file. */
 bool emqx_archive_is_at(const char *path);
+bool emqx_archive_begins(struct view content);

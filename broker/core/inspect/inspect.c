@@ -24,6 +24,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/stats.h"
 #include "broker/core/worker.h"
+#include "broker/core/transport/departures.h"
 
 /* The rows one thread has found. */
 struct rows {
@@ -529,14 +530,29 @@ json_t *inspect_stats(void)
 
 /* ---- listeners ---- */
 
-static json_t *listener_row(const char *id, const char *address, const struct conf_listener *conf, bool running,
-                            unsigned connections)
+static json_t *departures_json(const struct listener *l)
+{
+    json_t     *counts = json_object();
+    const char *reason;
+    uint64_t    count;
+
+    for (size_t i = 0; l && (reason = departures_at(listener_departures(l), i, &count)) != NULL; i++)
+        (void)json_object_set_new(counts, reason, json_integer((json_int_t)count));
+    return counts;
+}
+
+/* `l` is NULL for a listener that does not run. */
+static json_t *listener_row(const char *id, const char *address, const struct conf_listener *conf,
+                            const struct listener *l)
 {
     uint32_t max = conf->max_connections;
 
-    return json_pack("{s:s, s:s, s:b, s:b, s:I, s:o}", "id", id, "listen_on", address, "enable", (int)conf->enable,
-                     "running", (int)running, "current_conn", (json_int_t)connections, "max_conns",
-                     max == CONF_INFINITY_U32 ? json_string("infinity") : json_integer((json_int_t)max));
+    return json_pack("{s:s, s:s, s:I, s:b, s:b, s:b, s:I, s:o, s:o}", "id", id, "listen_on", address, "acceptors",
+                     (json_int_t)conf->acceptors, "proxy_protocol", (int)conf->proxy_protocol, "enable",
+                     (int)conf->enable, "running", l != NULL, "current_conn",
+                     (json_int_t)(l ? listener_connections(l) : 0), "max_conns",
+                     max == CONF_INFINITY_U32 ? json_string("infinity") : json_integer((json_int_t)max),
+                     "shutdown_count", departures_json(l));
 }
 
 static const struct listener *running_as(const struct broker *b, const char *id)
@@ -557,7 +573,7 @@ json_t *inspect_listeners(struct broker *b)
         char                   address[128];
 
         listener_address(l, address, sizeof(address));
-        add_row(&rows, listener_row(listener_id(l), address, listener_conf(l), true, listener_connections(l)));
+        add_row(&rows, listener_row(listener_id(l), address, listener_conf(l), l));
     }
     for (size_t i = 0; i < b->conf->listeners_count; i++) {
         const struct conf_listener *conf = &b->conf->listeners[i];
@@ -569,7 +585,7 @@ json_t *inspect_listeners(struct broker *b)
             continue;
         (void)snprintf(address, sizeof(address), strchr(conf->bind.host, ':') ? "[%s]:%u" : "%s:%u", conf->bind.host,
                        conf->bind.port);
-        add_row(&rows, listener_row(id, address, conf, false, 0));
+        add_row(&rows, listener_row(id, address, conf, NULL));
     }
     return document(&rows);
 }

@@ -21,6 +21,7 @@
 #include "broker/core/transport/listener.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/core/transport/departures.h"
 
 #define CLOSE_DRAIN_S 5u    /* a closing connection may take this long to take its last bytes */
 
@@ -162,6 +163,8 @@ static void part_with_session(struct connection *c)
     c->session = NULL;
     metric_inc(METRIC_CLIENT_DISCONNECTED);
     metric_dec(METRIC_LIVE_CONNECTIONS_COUNT);
+    if (c->listener && c->close_text)
+        departures_count(listener_departures(c->listener), c->close_text);
     hook_client_disconnected(c, s, c->close_text);
     if (c->flags & CONN_CLEAN_CLOSE)
         will_delete(s);

@@ -116,6 +116,8 @@ static enum mqtt_reason refuse_unauthorized(struct connection *c, const struct p
     struct log_context ctx = connection_log(c);
 
     metric_inc(METRIC_PACKETS_PUBLISH_AUTH_ERROR);
+    if (p->qos == 0)
+        metric_inc(METRIC_PACKETS_PUBLISH_DROPPED);
     hook_client_authorized(c, "publish", p->topic, false);
     log_limited(LOG_WARN, &ctx, "publish_refused reason=not_authorized topic=\"%.*s\"", VIEW_ARG(p->topic));
     if (c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT)
@@ -239,6 +241,7 @@ static enum mqtt_reason publish_exactly_once(struct connection *c, const struct 
     case RECEIPT_TOO_MANY:
         metric_inc(METRIC_MESSAGES_DROPPED);
         metric_inc(METRIC_MESSAGES_DROPPED_RECEIVE_MAXIMUM);
+        metric_inc(METRIC_PACKETS_PUBLISH_DROPPED);
         tell_dropped(c, p, "receive_maximum_exceeded");
         return RC_RECEIVE_MAXIMUM_EXCEEDED;
     case RECEIPT_NEW:

@@ -13,6 +13,21 @@
 #include "broker/core/protocol/subscribe_job.h"
 #include "broker/core/worker.h"
 #include "conf/conf.h"
+#include "broker/core/routing/shared_sub.h"
+
+/* Ends the subscription, and leaves its QoS where the hooks find it. */
+static enum status end_subscription(struct session *s, const struct topic_filter *f)
+{
+    bool                       shared = f->kind == FILTER_SHARED || f->kind == FILTER_QUEUE;
+    const struct subscription *sub = shared ? NULL : session_find_subscription(s, f->filter);
+
+    s->worker->hooked.qos = sub ? subscription_options(sub).qos : 0;
+    for (const struct shared_member *m = shared ? s->shared : NULL; m; m = m->next) {
+        if (view_eq(m->group->filter, f->filter) && (m->group->queue || view_eq(m->group->name, f->group)))
+            s->worker->hooked.qos = m->options.qos;
+    }
+    return session_unsubscribe(s, f);
+}
 
 static uint8_t unsubscribe_one(struct subscribe_job *job, struct view text)
 {
@@ -29,7 +44,7 @@ static uint8_t unsubscribe_one(struct subscribe_job *job, struct view text)
     }
     if (UNLIKELY(exclusive_is_clusterwide()) && exclusive_release_then(s, mounted.filter, subscribe_job_stored, job))
         job->waiting++;    /* ‖ nor another client is refused for it, on whichever node */
-    if (session_unsubscribe(s, &mounted) != ST_OK) {
+    if (end_subscription(s, &mounted) != ST_OK) {
         metric_inc(METRIC_PACKETS_UNSUBSCRIBE_ERROR);
         return RC_NO_SUBSCRIPTION_EXISTED;
     }
@@ -89,7 +104,7 @@ enum mqtt_reason unsubscribe_on_behalf(struct session *s, const struct client_in
     if (!asked_filter_parse(s->zone, s->version, filter, &f) || !asked_filter_resolve(s, ci, &f, &mounted))
         return RC_TOPIC_FILTER_INVALID;
     durable_unsubscribe(s, &mounted, NULL, NULL);
-    if (session_unsubscribe(s, &mounted) != ST_OK)
+    if (end_subscription(s, &mounted) != ST_OK)
         return RC_NO_SUBSCRIPTION_EXISTED;
     hook_session_unsubscribed(s, f.full);
     return RC_SUCCESS;

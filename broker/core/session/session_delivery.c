@@ -240,10 +240,14 @@ static struct inflight_slot *occupy(struct session *s, const struct delivery *d,
 }
 
 /* It is about to be queued for the socket. */
-static void count_delivery(struct session *s, struct message *m, uint8_t qos)
+static void count_delivery(struct session *s, struct message *m, uint8_t qos, bool retain, uint32_t subscription_id)
 {
     s->delivered++;
     metric_inc(METRIC_MESSAGES_DELIVERED);
+    if (!hook_message_delivered_is_watched())
+        return;
+    s->worker->hooked.retain = retain;
+    s->worker->hooked.subscription_id = subscription_id;
     hook_message_delivered(s, m, qos);
 }
 
@@ -268,7 +272,7 @@ static bool send_now(struct session *s, const struct delivery *d, struct shared_
     } else {
         shared_group_unref(group);
     }
-    count_delivery(s, d->message, d->qos);
+    count_delivery(s, d->message, d->qos, d->retain, d->subscription_id);
     connection_send_publish(c, d->message, packet_id, flags, d->subscription_id);
     return true;
 }
@@ -302,7 +306,7 @@ static void write_queued(struct session *s, struct inflight_slot *slot, uint16_t
     slot->sent_ms = (uint16_t)s->worker->now_ms;
     if (!s->connection || s->connection->state != CONN_CONNECTED)
         return;    /* the next connection gets it, as what was in flight */
-    count_delivery(s, slot->message, qos);
+    count_delivery(s, slot->message, qos, slot->retain, slot->subscription_id);
     if (UNLIKELY(s->resend_left > 0)) {    /* older messages are still to be sent again */
         slot->resend = true;
         s->resend_left++;
@@ -375,7 +379,7 @@ enum log_send session_send_logged(struct session *s, const struct delivery *d, b
             return LOG_SENT;
         }
     }
-    count_delivery(s, d->message, d->qos);
+    count_delivery(s, d->message, d->qos, d->retain, d->subscription_id);
     connection_send_publish(s->connection, d->message, *packet_id, flags, d->subscription_id);
     return LOG_SENT;
 }

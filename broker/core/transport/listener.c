@@ -202,6 +202,7 @@ static struct listener *listener_new(struct broker *b, const struct conf_listene
     size_t           size = strlen(type) + 1 + strlen(conf->name) + 1;
 
     atomic_init(&l->refs, 1);
+    l->departures = mem_zalloc(sizeof(*l->departures));
     l->broker = b;
     l->type = conf->type;
     l->id = mem_alloc(size);
@@ -351,6 +352,7 @@ void listener_unref(struct listener *l)
     if (!l || atomic_fetch_sub_explicit(&l->refs, 1, memory_order_acq_rel) > 1)
         return;
     settings_free(atomic_load_explicit(&l->settings, memory_order_relaxed));
+    free(l->departures);
     free(l->sockets);
     free(l->id);
     free(l);
@@ -380,6 +382,11 @@ struct conf *listener_snapshot(const struct listener *l)
 void listener_address(const struct listener *l, char *out, size_t size)
 {
     peer_to_text(&l->address, out, size);
+}
+
+struct departures *listener_departures(const struct listener *l)
+{
+    return l->departures;
 }
 
 unsigned listener_connections(const struct listener *l)

@@ -56,4 +56,5 @@ struct tls_context *listener_tls(const struct listener *l);          /* in force
 /* "127.0.0.1:45123": where it really listens. */
 void listener_address(const struct listener *l, char *out, size_t size);
 unsigned listener_connections(const struct listener *l);
+struct departures *listener_departures(const struct listener *l);    /* departures.h */
 bool listener_is_loopback(const struct listener *l);

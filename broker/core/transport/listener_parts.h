@@ -22,6 +22,7 @@
 
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/peer.h"
+#include "broker/core/transport/departures.h"
 
 struct access_rule {
     bool                allow;
@@ -65,6 +66,7 @@ struct listener {
     struct listening_socket   *sockets;    /* one per worker */
     unsigned                   socket_count;
     bool                       inside;     /* listener_start_inside() */
+    struct departures         *departures;
 };
 
 static inline bool uses_tls(enum conf_listener_type type)

@@ -21,7 +21,7 @@ static ssize_t tcp_read(struct transport *t, char *buf, size_t size)
     while (n < 0 && errno == EINTR);
     if (n > 0)
         return n;
-    if (n == 0)
+    if (n == 0 || errno == ECONNRESET)
         return TRANSPORT_CLOSED;
     return errno == EAGAIN ? TRANSPORT_AGAIN : TRANSPORT_ERROR;
 }

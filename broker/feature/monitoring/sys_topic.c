@@ -235,9 +235,10 @@ static json_t *who_and_where(const struct client_info *ci)
 static json_t *properties(struct view raw)
 {
     json_t         *o = json_object();
-    json_t         *user = NULL;
+    json_t         *user = json_object();
     struct property p;
 
+    put(o, "User-Property", user);
     while (props_next(&raw, &p)) {
         const struct property_info *info = &property_table[p.id];
         char                        name[48];
@@ -247,8 +248,6 @@ static json_t *properties(struct view raw)
             name[n] = info->name[n] == ' ' ? '-' : info->name[n];
         name[n] = '\0';
         if (info->type == PROP_PAIR) {
-            if (!user)
-                put(o, name, user = json_object());
             (void)json_object_setn_new(user, p.value.p, p.value.len, text(p.second));
         } else if (info->type == PROP_STRING) {
             put(o, name, text(p.value));
@@ -316,7 +315,6 @@ static void on_subscribed(struct session *s, const struct topic_filter *f, const
     json_t     *event;
     json_t     *options;
 
-    (void)is_new;
     if (!s->worker->conf->sys_topics.sys_event_messages.client_subscribed || !s->connection)
         return;
     topic = event_topic(s->worker, session_client_id(s), "subscribed");
@@ -328,6 +326,8 @@ static void on_subscribed(struct session *s, const struct topic_filter *f, const
     put(options, "nl", json_integer(o->no_local));
     put(options, "rap", json_integer(o->retain_as_published));
     put(options, "rh", json_integer(o->retain_handling));
+    put(options, "is_new", json_boolean(is_new));
+    put(options, "sub_props", properties(s->worker->packet_props));
     if (o->id)
         put(options, "subid", json_integer(o->id));
     put(event, "topic", text(f->full));

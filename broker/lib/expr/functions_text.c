@@ -4,25 +4,33 @@
 
 #include "broker/lib/expr/expression.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/letter_case.h"
 
 #define ANY 255
 
 /* ---- letters ---- */
 
-static bool map_bytes(struct eval *e, const struct call *c, int (*fn)(int), struct value *out)
+static bool change_case(struct eval *e, const struct call *c, enum letter_case to, struct value *out)
 {
     struct view s;
-    char       *p;
+    char        changed[256];
 
-    if (!string_argument(e, c, 0, &s) || !(p = new_string(e, s.len, out)))
+    if (!string_argument(e, c, 0, &s))
         return false;
-    for (size_t i = 0; i < s.len; i++)
-        p[i] = (unsigned char)s.p[i] < 0x80 ? (char)fn((unsigned char)s.p[i]) : s.p[i];
-    return true;
+    text_begin(e);
+    while (s.len) {
+        size_t len = 0;
+
+        while (s.len && len + LETTER_BYTES_MAX <= sizeof(changed))
+            len += letter_change_case(&s, to, changed + len);
+        if (!text_add(e, (struct view){ changed, len }))
+            return false;
+    }
+    return text_keep(e, out);
 }
 
-FN(lower) { return map_bytes(e, c, tolower, out); }
-FN(upper) { return map_bytes(e, c, toupper, out); }
+FN(lower) { return change_case(e, c, LETTER_LOWER, out); }
+FN(upper) { return change_case(e, c, LETTER_UPPER, out); }
 
 enum { TRIM_LEFT = 1, TRIM_RIGHT = 2 };
 
@@ -362,7 +370,7 @@ static bool join(struct eval *e, struct view separator, const struct value *item
 {
     text_begin(e);
     for (size_t i = 0; i < count; i++) {
-        if (items[i].type == VALUE_UNDEFINED)
+        if (items[i].type == VALUE_UNDEFINED && !e->says_undefined)
             return eval_fail(e, "a variable has no value");
         if ((i && !text_add(e, separator)) || !text_add_value(e, &items[i]))
             return false;

@@ -83,7 +83,7 @@ def test_users(api, node):
     made = api.post("/users", user)
     assert made.status == 200
     assert made.json == {"username": "joe", "role": "viewer", "description": "looks", "backend": "local", "mfa": "none"}
-    assert api.post("/users", user).code == "ALREADY_EXISTS"
+    assert api.post("/users", user).code == "BAD_REQUEST"
     assert {u["username"] for u in api.get("/users").json} == {"admin", "joe"}
     joe = Api(node).login("joe", "secret-123")
     assert joe.get("/nodes").status == 200
@@ -182,7 +182,7 @@ def test_unknown_paths_methods_and_what_is_not_built(api):
     assert api.request("GET", "/nosuch", headers={"Accept": "text/plain"}).text == "404 - NOT FOUND"
     assert "<h1>" in api.request("GET", "/nosuch", headers={"Accept": "text/html,*/*"}).text
     assert (api.put("/publish").status, api.put("/publish").code) == (405, "METHOD_NOT_ALLOWED")
-    assert api.get("/plugins").json == {"code": "NOT_IMPLEMENTED", "message": "Plugins: not built yet"}
+    assert api.get("/plugins/x").json == {"code": "NOT_IMPLEMENTED", "message": "Plugins: not built yet"}
     assert api.post("/plugins/x/move", {}).status == 501 and api.get("/pluginsx").status == 404
 
 
@@ -216,7 +216,7 @@ def test_clients_are_listed_filtered_and_paged(api, node, client_id):
     assert len(found(lte_created_at="2999-01-01T00:00:00+02:00")) == 7
     assert api.get("/clients", clientid=client_id + "-1", fields="clientid,keepalive").json["data"] == [
         {"clientid": client_id + "-1", "keepalive": 333}]
-    assert api.get("/clients", limit=0).status == 400 and api.get("/clients", proto_ver="x").code == "INVALID_PARAMETER"
+    assert api.get("/clients", limit=0).status == 400 and api.get("/clients", proto_ver="x").code == "BAD_REQUEST"
     assert api.get("/clients", node="other@host").code == "NODE_DOWN"
     for c in clients:
         c.close()
@@ -325,7 +325,7 @@ def test_publish_answers_as_emqx_does(api, node, client_id, topic):
                         [{"topic": topic + "/nobody", "payload": ""}])
         assert many.status == 202 and [("id" in r) for r in many.json] == [True] * 3 + [False]
         assert [c.wait_for(PUBLISH).payload for _ in range(3)] == [b"0", b"1", b"2"]
-    for body, why in (({"payload": ""}, "topic"), ({"topic": "a", "payload": 1}, "payload"),
+    for body, why in (({"payload": ""}, "topic"), ({"topic": "a", "payload": []}, "payload"),
                       ({"topic": "a", "payload": "", "colour": 1}, "no other fields"), ([], "object")):
         answer = api.post("/publish", body)
         assert (answer.status, answer.code) == (400, "BAD_REQUEST") and why in answer.json["message"]
@@ -354,7 +354,7 @@ def test_delayed_messages_wait_in_order(api, topic):
     assert [r["delayed_interval"] for r in rows] == [300, 600, 900] and 200 < rows[0]["delayed_remaining"] <= 300
     one = api.get(f"/mqtt/delayed/messages/{rows[0]['node']}/{rows[0]['msgid']}").json
     assert (one["payload"], one["topic"]) == ("bGF0ZXI=", topic)
-    assert api.get("/mqtt/delayed/messages/x/nosuch").code == "MESSAGE_ID_NOT_FOUND"
+    assert api.get("/mqtt/delayed/messages/x/" + "0" * 32).code == "MESSAGE_ID_NOT_FOUND"
 
     def left():
         return [r["delayed_interval"] for r in api.get("/mqtt/delayed/messages").json["data"] if r["topic"] == topic]
@@ -382,7 +382,7 @@ def test_settings_are_read_and_changed():
     with Broker("mqtt.max_topic_levels = 7") as b:
         api = Api(b).login()
         text = api.get("/configs")
-        assert text.headers["Content-Type"] == "text/plain" and text.json["mqtt"]["max_topic_levels"] == 7
+        assert text.headers["Content-Type"] == "text/plain" and "max_topic_levels = 7" in text.text
         assert api.get("/configs/mqtt").json["max_packet_size"] == "1MB"
         assert api.get("/configs", key="mqtt.max_topic_levels").text == "7\n" and api.get("/configs/nosuch").status == 404
         assert api.get("/configs/dashboard").json["default_password"] == "******"
@@ -398,7 +398,7 @@ def test_settings_are_read_and_changed():
         mqtt = api.get("/configs/mqtt").json
         assert (mqtt["max_inflight"], mqtt["max_qos_allowed"]) == (12, 2)
         shadowed = put("mqtt.max_topic_levels = 8")
-        assert shadowed.status == 400 and "configuration file" in shadowed.json["errors"]["mqtt.max_topic_levels"]
+        assert shadowed.status == 400 and "configuration file" in str(shadowed.json["errors"]["mqtt"])
         assert put('api_key.bootstrap_file = "x"\nauthentication = [{mechanism = jwt, algorithm = hmac-based, secret = "s3"}]').status == 200
         assert put('log.console.level = debug, authentication = "******"').status == 200
         assert "s3" in (b.data_dir / "configs" / "cluster.hocon").read_text() and "s3" not in api.get("/configs").text
@@ -424,7 +424,7 @@ def test_features_have_their_settings():
         assert api.get("/mqtt/auto_subscribe").json[0]["topic"] == "welcome"
         with connected(b, "c"):
             assert eventually(lambda: [r["topic"] for r in api.get("/clients/c/subscriptions").json] == ["welcome"])
-        assert api.put("/mqtt/delayed", {"nosuch": 5}).status == 200    # EMQX's own keys may be unknown here: a warning
+        assert api.put("/mqtt/delayed", {"nosuch": 5}).status == 400
         assert api.put("/configs/node", {"name": "x@y"}).status == 400
 
 

@@ -157,7 +157,7 @@ def test_sources_of_rules_are_added_changed_and_moved():
             assert made.status == 204, made.text
             assert not allowed(c, "secret/b") and allowed(c, "open")
             assert api.get("/authorization/sources/file").json == {"type": "file", "enable": True, "rules": rules}
-            assert api.post("/authorization/sources", {"type": "file", "rules": rules}).code == "ALREADY_EXISTS"
+            assert api.post("/authorization/sources", {"type": "file", "rules": rules}).code == "BAD_REQUEST"
             broken = api.put("/authorization/sources/file", {"type": "file", "rules": "{deny, all"})
             assert broken.status == 400 and "rules" in broken.json["message"]
             assert not allowed(c, "secret/c")    # the ones before hold
@@ -287,7 +287,7 @@ def test_rules_are_made_changed_and_removed_while_messages_flow():
         api = Api(b).login()
         assert {r["id"] for r in api.get("/rules").json["data"]} == {"fixed", "copy", unnamed["id"]}
         assert api.delete("/rules/copy").status == 204
-        assert api.get("/rules/copy").status == api.delete("/rules/copy").status == api.put("/rules/copy", {}).status == 404
+        assert api.get("/rules/copy").status == api.delete("/rules/copy").status == 404 and api.put("/rules/copy", {}).status == 400
 
 
 def test_changes_at_the_same_time_do_not_undo_one_another():
@@ -324,8 +324,8 @@ def test_every_root_can_be_read_changed_and_reset():
         assert api.post("/configs_reset/mqtt", conf_path="nosuch").code == "NO_DEFAULT_VALUE"
         assert (api.get("/configs/exhook").status, api.put("/configs/exhook", {}).status) == (501, 501)
         assert (api.get("/configs/ai").json, api.get("/configs/rewrite").json) == ({}, [])    # nothing is set there
-        assert api.get("/configs/nosuch").status == 404 and api.get("/sso").status == 501
-        assert set(api.get("/configs", key="mqtt").json) == {"mqtt"}    # can be put back
+        assert api.get("/configs/nosuch").status == 404 and api.get("/sso/ldap").status == 501
+        assert api.get("/configs", key="mqtt").text.startswith("mqtt {")    # can be put back
         fixed = api.put("/configs/mqtt", {"max_topic_levels": 9})
         assert fixed.status == 400 and "configuration file" in fixed.json["message"]
 

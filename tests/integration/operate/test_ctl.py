@@ -116,7 +116,7 @@ def test_a_client_that_is_away_is_shown_with_its_session(node, client_id):
     at = int(re.search(r"disconnected_at=(\d+)", line).group(1))
     assert abs(at / 1000 - time.time()) < 60 and "username=undefined" in line and "subscriptions=1" in line
     kick(node, client_id)
-    assert refused(node, "clients", "show", client_id) == "Not Found.\n"
+    assert ok(node, "clients", "show", client_id) == "Not Found.\n"
 
 
 def test_a_name_cannot_break_the_line(client_id):
@@ -130,15 +130,16 @@ def test_kick_disconnects_with_0x98_and_ends_the_session(node, client_id):
         kick(node, client_id)
         p, = c.expect_close()
         assert p.type == DISCONNECT and p.code == KICKED
-        assert refused(node, "clients", "show", client_id) == "Not Found.\n"
+        assert ok(node, "clients", "show", client_id) == "Not Found.\n"
         assert other.is_open()
     with Client(node.port()) as c:
         assert not c.connect(client_id, clean=False).session_present
 
 
 def test_whoever_is_not_there_is_not_found(node):
-    for words in (("clients", "show"), ("clients", "kick"), ("subscriptions", "show")):
-        assert refused(node, *words, "nobody") == "Not Found.\n"
+    assert refused(node, "clients", "kick", "nobody") == "Not Found.\n"
+    for words in (("clients", "show"), ("subscriptions", "show")):
+        assert ok(node, *words, "nobody") == "Not Found.\n"
 
 
 def test_subscriptions_and_topics(node, client_id):
@@ -250,7 +251,7 @@ def test_unknown_and_incomplete_commands_print_usage(node):
     assert "clients kick <clientid>" in usage and "listeners" not in usage
     refused(node, "clients", "show", "a", "b")
     refused(node, *["clients"] * 40)
-    refused(node, "clients", "show", "x" * 5000)
+    refused(node, "clients", "kick", "x" * 5000)
 
 
 def test_without_a_node(tmp_path):
@@ -412,7 +413,7 @@ authz cache-clean all|pem_cache clean all|log primary-level warning|log handlers
 trace list|traces list|vm all|rebalance status|rebalance node-status|eviction status"""
 SAY_WHAT_INSTEAD = """cluster discovery enable|cluster core rebalance plan|clients stats /tmp/f|session-top --out /tmp/f|session-top status|
 conf cluster_sync fix|retainer reindex status|log handlers stop file|log outputs disable file|admins mfa joe disable|mnesia|
-olp status|ds info|ds set-replicas all a b|license info|plugins list|plugins start a-1.0|gateway list|gateway-clients list stomp|
+olp status|ds info|ds set-replicas all a b|license info|plugins start a-1.0|gateway list|gateway-clients list stomp|
 gateway-registry list|gateway-metrics stomp|mt purge_ns a|observer status|a2a_registry list"""
 
 

@@ -242,7 +242,7 @@ def test_topics_are_counted_apart(node, api):
         assert {k: figures()[f"messages.{k}.count"] for k in wanted} == wanted
         assert eventually(lambda: c.publish("a/b", b"x", qos=1) and figures()["messages.in.rate"] > 0, 30)
     assert 'emqx_topic_metrics_messages_qos2_in{topic="a/b"} 1\n' in api.get("/prometheus/topic_metrics").text
-    assert api.put("/mqtt/topic_metrics", {"action": "reset", "topic": "a/b"}).status == 204
+    assert api.put("/mqtt/topic_metrics", {"action": "reset", "topic": "a/b"}).status == 200
     assert figures()["messages.in.count"] == 0 and "reset_time" in api.get(one).json
     assert [t["topic"] for t in api.get("/mqtt/topic_metrics").json] == ["a/b"]
     assert api.delete(one).status == 204 and api.delete(one).code == "TOPIC_NOT_FOUND"

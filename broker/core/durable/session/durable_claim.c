@@ -19,6 +19,7 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
+#include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/window_messages.h"
@@ -175,6 +176,7 @@ static void propose_claim(struct claim *claim)
     if (claim->session && claim->session->durable)
         claim->unrecorded_ms = claim->session->durable->unrecorded_ms;
     put_attributes(&attributes, claim);
+    last_connection_put(&attributes, claim->connection);
     claim_put(durable_command(&r->request),
               &(struct claim_command){ .client_id = registry_client_id(claim->entry),
                                        .site = d->site,

@@ -441,6 +441,22 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
     return true;
 }
 
+/* The message is gone from the log, so the event has the subscription's filter for a topic, and no payload. */
+static void tell_skipped(const struct durable_cursor *c)
+{
+    struct session *s = c->sub->owner->session;
+    const char *reason = c->trimmed_by == TRIM_RETENTION ? "retention" : c->trimmed_by == TRIM_QUOTA ? "quota" : "queue_full";
+    struct message *m;
+
+    log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));
+    if (!hook_delivery_dropped_is_watched())
+        return;
+    m = message_new(&(struct message_parts){
+        .topic = { c->sub->filter, c->sub->filter_len }, .payload = VIEW(""), .qos = 1, .now_ms = s->worker->now_ms });
+    hook_delivery_dropped(s, m, reason);
+    message_unref(m);
+}
+
 /* Ordinals between were dropped by a limit. Ends early where what is not acknowledged bounds the way ahead. */
 void cursor_skip_to(struct durable_cursor *c, uint64_t n)
 {
@@ -453,11 +469,7 @@ void cursor_skip_to(struct durable_cursor *c, uint64_t n)
             continue;
         c->gaps -= c->gaps > 0;
         session_count_drops(c->sub->owner->session, why[c->trimmed_by], 1);
-        log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"",
-                    c->trimmed_by == TRIM_RETENTION ? "retention"
-                    : c->trimmed_by == TRIM_QUOTA   ? "quota"
-                                                    : "queue_full",
-                    VIEW_ARG(session_client_id(c->sub->owner->session)));
+        tell_skipped(c);
         cursor_mark(c, c->next);
     }
 }

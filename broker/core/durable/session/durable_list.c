@@ -15,6 +15,8 @@
 #include "broker/core/session/registry.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
+#include "broker/core/node_state.h"
+#include "cluster/link/links.h"
 
 enum {
     ROWS_AT_ONCE = 1000,        /* then others have their turn */
@@ -40,6 +42,8 @@ struct asking {
     unsigned             max;
     uint64_t             skip;
     bool                 subscriptions;
+    bool                 details;       /* between nodes: sid, epoch and attributes are told, too */
+    uint64_t             site;          /* of the node that wants to know */
     struct standing      standing;
     uint16_t             end;           /* shard to stop before */
     size_t               bytes;         /* listed; only counted for another node */
@@ -186,15 +190,20 @@ static bool is_passed_over(struct asking *a, struct view client_id, const struct
     return true;
 }
 
-static struct listed_session *add_session(struct asking *a, struct view client_id, struct view username)
+static struct listed_session *add_session(struct asking *a, struct view client_id, struct view username,
+                                          struct view attributes)
 {
-    struct listed_session *s = mem_zalloc(sizeof(*s) + client_id.len + username.len);
+    struct listed_session *s = mem_zalloc(sizeof(*s) + client_id.len + username.len + attributes.len);
+    char                  *behind = s->text + client_id.len + username.len;
 
     s->client_id_len = client_id.len;
     s->username_len = username.len;
     memcpy(s->text, client_id.p, client_id.len);
     if (username.len)
         memcpy(s->text + client_id.len, username.p, username.len);
+    if (attributes.len)
+        memcpy(behind, attributes.p, attributes.len);
+    s->attributes = (struct view){ behind, attributes.len };
     *a->last = s;
     a->last = &s->next;
     a->subs_end = &s->subs;
@@ -215,14 +224,17 @@ static void list_session(void *arg, struct view client_id, const struct session_
     }
     if (is_passed_over(a, client_id, row))
         return;
-    s = add_session(a, client_id, more.username);
+    s = add_session(a, client_id, more.username, row->attributes);
+    s->sid = row->sid;
+    s->epoch = row->epoch;
+    s->rests_here = row->state == SESSION_ROW_DETACHED && row->owner_site == a->site && !row->in_memory;
     s->created_ms = row->created_ms;
     s->detached_ms = row->detached_ms;
     s->expiry_s = row->expiry_s;
     s->subscriptions = row->subscriptions;
     s->clean_start = more.clean_start;
     s->version = row->version;
-    a->bytes += a->asked ? client_id.len + more.username.len : 0;
+    a->bytes += a->asked ? client_id.len + more.username.len + row->attributes.len : 0;
     if (a->subscriptions)
         list_subscriptions(a, client_id, row);
     else
@@ -313,6 +325,7 @@ static struct asking *asking_new(struct durable *d, const struct session_wish *w
 
     a->letter.open = open_asking;
     a->durable = d;
+    a->site = d->site;
     a->end = d->placement.shards;
     a->max = wish->max;
     a->skip = wish->skip;
@@ -334,26 +347,34 @@ static struct asking *asking_new(struct durable *d, const struct session_wish *w
 
 /* ---- the same on another node, for one shard ---- */
 
-/* skip8 max4 subscriptions1 one1 len2 client id | place */
+enum { WISH_SUBSCRIPTIONS = 1, WISH_DETAILS = 2 };    /* the second from LINK_FEATURE_AWAY_DETAILS on */
+
+/* skip8 max4 wishes1 [site8, with details] one1 len2 client id | place */
 static void put_wish(struct buffer *b, const struct asking *a)
 {
     put_le(b, a->skip, 8);
     put_le(b, a->max - a->list->count, 4);
-    put_le(b, a->subscriptions, 1);
+    put_le(b, (a->subscriptions ? WISH_SUBSCRIPTIONS : 0u) | (a->details ? WISH_DETAILS : 0u), 1);
+    if (a->details)
+        put_le(b, a->site, 8);
     put_le(b, a->client_id != NULL, 1);
     put_le_view(b, (struct view){ a->client_id, a->client_id_len }, 2);
     buffer_append(b, &a->standing, sizeof(a->standing));
     buffer_append_view(b, buffer_view(&a->at.client_id));
 }
 
-static struct session_wish read_wish(struct cursor *c)
+static struct session_wish read_wish(struct cursor *c, bool *details, uint64_t *site)
 {
     struct session_wish wish = { .skip = read_le(c, 8) };
     struct view         client_id;
     bool                one;
+    uint64_t            wishes;
 
     wish.max = (unsigned)read_le(c, 4);
-    wish.subscriptions = read_le(c, 1) != 0;
+    wishes = read_le(c, 1);
+    wish.subscriptions = (wishes & WISH_SUBSCRIPTIONS) != 0;
+    *details = (wishes & WISH_DETAILS) != 0;
+    *site = *details ? read_le(c, 8) : 0;
     one = read_le(c, 1) != 0;
     client_id = read_le_view(c, 2);
     wish.client_id = one ? client_id : VIEW_NONE;
@@ -361,7 +382,7 @@ static struct session_wish read_wish(struct cursor *c)
     return wish;
 }
 
-static void put_session(struct buffer *b, const struct listed_session *s)
+static void put_session(struct buffer *b, const struct listed_session *s, bool details)
 {
     uint32_t subs = 0;
 
@@ -375,6 +396,12 @@ static void put_session(struct buffer *b, const struct listed_session *s)
     put_le(b, s->version, 1);
     put_le_view(b, (struct view){ s->text, s->client_id_len }, 2);
     put_le_view(b, (struct view){ s->text + s->client_id_len, s->username_len }, 2);
+    if (details) {
+        put_le(b, s->sid, 8);
+        put_le(b, s->epoch, 4);
+        put_le(b, s->rests_here, 1);
+        put_le_view(b, s->attributes, 2);
+    }
     put_le(b, subs, 4);
     for (const struct listed_subscription *sub = s->subs; sub; sub = sub->next) {
         put_le(b, sub->options, 1);
@@ -398,10 +425,19 @@ static void take_session(struct asking *a, struct cursor *c)
     told.version = (uint8_t)read_le(c, 1);
     client_id = read_le_view(c, 2);
     username = read_le_view(c, 2);
+    if (a->details) {
+        told.sid = read_le(c, 8);
+        told.epoch = (uint32_t)read_le(c, 4);
+        told.rests_here = read_le(c, 1) != 0;
+        told.attributes = read_le_view(c, 2);
+    }
     subs = (uint32_t)read_le(c, 4);
     known = cursor_failed(c) || registry_knows(a->durable->broker->registry, client_id);
     if (!known) {
-        s = add_session(a, client_id, username);
+        s = add_session(a, client_id, username, told.attributes);
+        s->sid = told.sid;
+        s->epoch = told.epoch;
+        s->rests_here = told.rests_here;
         s->created_ms = told.created_ms;
         s->detached_ms = told.detached_ms;
         s->expiry_s = told.expiry_s;
@@ -428,7 +464,7 @@ static void tell_asker(struct asking *a)
     put_le(b, a->list->more, 1);
     put_le_view(b, buffer_view(&a->list->next), 4);
     for (const struct listed_session *s = a->list->first; s; s = s->next)
-        put_session(b, s);
+        put_session(b, s, a->details);
     far_answer(a->asked);
 }
 
@@ -460,6 +496,7 @@ static void list_told(struct far_question *q, struct worker *w)
 
 static void ask_elsewhere(struct asking *a)
 {
+    a->details = node_state_all_know(a->durable->broker->state, LINK_FEATURE_AWAY_DETAILS);
     session_ask_begin(&a->question, a->standing.shard, ASK_LIST, list_told);
     put_wish(&a->question.bytes, a);
     far_ask_from_state(a->durable, &a->question);
@@ -467,10 +504,14 @@ static void ask_elsewhere(struct asking *a)
 
 void session_answer_list(struct far_asked *asked, struct cursor *c)
 {
-    struct session_wish wish = read_wish(c);
+    bool                details;
+    uint64_t            site;
+    struct session_wish wish = read_wish(c, &details, &site);
     struct asking      *a = asking_new(asked->durable, &wish);
 
     a->asked = asked;
+    a->details = details;
+    a->site = site;
     a->standing.shard = asked->shard;
     a->end = (uint16_t)(asked->shard + 1);
     open_asking(&a->letter, NULL);

@@ -644,11 +644,10 @@ static enum status take_read(struct session_copy *c, struct copied_cursor *from,
     return st;
 }
 
-/* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
-static enum status read_some(struct session_copy *c, struct copied_cursor *from, struct durable *d)
+/* NULL: there was no answer in time. */
+static struct awaited_read *read_and_wait(const struct copied_cursor *from, struct durable *d, unsigned max_count)
 {
     struct awaited_read *a = mem_zalloc(sizeof(*a));
-    enum status          st;
 
     a->read = (struct feed_read){ .feed = d->feed,
                                   .worker = d->broker->workers[0],
@@ -656,12 +655,24 @@ static enum status read_some(struct session_copy *c, struct copied_cursor *from,
                                   .fid = from->fid,
                                   .from = from->from,
                                   .max_bytes = READ_AT_ONCE,
-                                  .max_count = READ_MESSAGES,
+                                  .max_count = max_count,
+                                  .no_big = max_count == 1,
                                   .done = on_read };
     awaited_init(&a->awaited, "messages of a session");
     log_feed_read(&a->read);
     if (!awaited_in_time(&a->awaited) && awaited_leave(&a->awaited))
-        return ST_AGAIN;    /* a is the answer's now */
+        return NULL;    /* a is the answer's now */
+    return a;
+}
+
+/* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
+static enum status read_some(struct session_copy *c, struct copied_cursor *from, struct durable *d)
+{
+    struct awaited_read *a = read_and_wait(from, d, READ_MESSAGES);
+    enum status          st;
+
+    if (!a)
+        return ST_AGAIN;
     st = take_read(c, from, &a->read);
     free(a->read.messages);
     free(a);
@@ -684,6 +695,52 @@ enum status session_copy_read(struct session_copy *c, struct durable *d)
         c->_cursor_count--;
     }
     return ST_NOT_FOUND;
+}
+
+/* ---- for operators ---- */
+
+struct session_copy *session_copy_of(struct durable *d, struct view client_id, uint64_t sid)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+
+    c->client_id = copy(client_id);
+    c->_shard = placement_client(&d->placement, client_id);
+    c->_sid = sid;
+    if (session_copy_open(c, d))
+        return c;
+    session_copy_free(c);
+    return NULL;
+}
+
+/* Ordinals in [from, until) that the cursor has not marked as done. */
+static uint64_t count_open(const struct copied_cursor *c, uint64_t from, uint64_t until)
+{
+    uint64_t open = until > from ? until - from : 0;
+
+    for (uint64_t n = from; n < until && n - c->base - 1 < c->done_bits; n++)
+        open -= (c->done[(n - c->base - 1) / 8] >> (n - c->base - 1) % 8) & 1u;
+    return open;
+}
+
+bool session_copy_backlog(const struct session_copy *c, struct durable *d, struct session_backlog *out)
+{
+    *out = (struct session_backlog){ 0 };
+    for (size_t i = 0; i < c->_cursor_count; i++) {
+        const struct copied_cursor *from = &c->_cursors[i];
+        struct awaited_read        *a = read_and_wait(from, d, 1);
+        uint64_t                    first;
+
+        if (!a)
+            return false;
+        first = max_u64(from->from, a->read.count ? a->read.messages[0].n : a->read.first);
+        out->dropped += count_open(from, from->from, first);
+        out->waiting += count_open(from, first, a->read.head + 1);
+        for (unsigned k = 0; k < a->read.count; k++)
+            message_unref(a->read.messages[k].message);
+        free(a->read.messages);
+        free(a);
+    }
+    return true;
 }
 
 /* ---- life ---- */

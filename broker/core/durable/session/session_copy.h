@@ -73,6 +73,8 @@ MUST_USE enum status session_copies_stored(struct durable *d, uint16_t shard, st
                                            struct session_copy **out);
 /* Adds subscriptions, owner and will. False: the same. */
 MUST_USE bool session_copy_open(struct session_copy *c, struct durable *d);
+/* The stored session `sid` of this client, opened. NULL: there was no answer in time. */
+struct session_copy *session_copy_of(struct durable *d, struct view client_id, uint64_t sid);
 /* Adds messages from the log. ST_NOT_FOUND: there are no more. ST_AGAIN: neither this node nor another could read them in time. */
 MUST_USE enum status session_copy_read(struct session_copy *c, struct durable *d);
 
@@ -90,5 +92,13 @@ uint64_t session_unreleased_in(struct durable *d, uint16_t shard);
 
 /* Whether every node can store a message for shared groups alone. */
 bool session_copy_can_import_groups(const struct broker *b);
+
+/* What an opened copy is owed, and what limits have dropped of it since it was last told; reads one message of each index.
+ * False: there was no answer in time. */
+struct session_backlog {
+    uint64_t waiting, dropped;
+};
+MUST_USE bool session_copy_backlog(const struct session_copy *c, struct durable *d, struct session_backlog *out);
+
 void session_copy_free_messages(struct session_copy *c);
 void session_copy_free(struct session_copy *c);    /* this one, not the list */

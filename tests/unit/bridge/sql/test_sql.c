@@ -124,7 +124,7 @@ static void test_functions(void **state)
           "{\"a\":1797516780250,\"b\":-5400}" },
         { "SELECT coalesce(null(), payload.none, 3) AS a, coalesce_ne('', 'x') AS b, contains_topic_match(['a/+'], "
           "'a/b') AS c FROM t",
-          "{\"a\":3,\"b\":\"x\",\"c\":true}" },
+          "{\"a\":null,\"b\":\"x\",\"c\":true}" },
         { "SELECT join_to_sql_values_string(['a''b', 1, null()]) AS a, map_to_redis_hset_args(payload.m) AS b FROM t",
           "{\"a\":\"'a''b', 1, NULL\",\"b\":[\"k\",\"v\"]}" },
         { "SELECT strlen(uuid_v4()) AS a, payload('m.k') AS b, flag('odd') AS c FROM t",

@@ -173,8 +173,8 @@ static void test_nobody_and_no_answer_are_told_apart(void **state)
     node_said.clients = "{\"data\": [], \"left_off\": 0}";
     assert_answer("clients list", 0, "No clients.\n");
     assert_answer("subscriptions list", 0, "No subscriptions.\n");
-    assert_answer("clients show a", 1, "Not Found.\n");
-    assert_answer("subscriptions show a", 1, "Not Found.\n");
+    assert_answer("clients show a", 0, "Not Found.\n");
+    assert_answer("subscriptions show a", 0, "Not Found.\n");
     assert_answer("clients kick a", 1, "Not Found.\n");
     node_said.clients = NULL;
     assert_answer("clients list", 1, "Error: the node did not answer in time.\n");

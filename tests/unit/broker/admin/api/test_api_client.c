@@ -95,7 +95,7 @@ static void test_a_client_that_leaves_while_it_is_looked_for_is_shown(void **sta
     assert_int_equal(answer(never, later, false), 200);
     assert_int_equal(answer(never, never, false), 404);
     assert_int_equal(answer(later, never, true), 0);    /* it came back between two looks */
-    assert_int_equal(answer(never, later, true), 501);    /* nobody can subscribe for one who is away */
+    assert_int_equal(answer(never, later, true), 404);    /* it is away, and was last on a node that does not answer */
 }
 
 static void test_what_nobody_could_say_is_not_said(void **state)

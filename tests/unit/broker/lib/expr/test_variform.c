@@ -99,7 +99,7 @@ static void test_values(void **state)
         { "not(str_eq(username, 'Ada'))", "false" },
         { "not('true')", "false" },
         /* letters and code points */
-        { "lower('ABC\xc3\x9c')", "abc\xc3\x9c" },
+        { "lower('ABC\xc3\x9c')", "abc\xc3\xbc" },
         { "upper(username)", "ADA" },
         { "trim('  x ')", "x" },
         { "ltrim('xxay', 'x')", "ay" },

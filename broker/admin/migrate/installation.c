@@ -1,0 +1,224 @@
+/* installation.c - see installation.h. */
+#include "broker/admin/migrate/installation.h"
+
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/admin/dry_run.h"
+#include "broker/lib/base/arena.h"
+#include "broker/lib/base/buffer.h"
+#include "conf/conf.h"
+#include "conf/hocon.h"
+#include "conf/layers.h"
+#include "conf/load.h"
+#include "conf/old_forms.h"
+#include "conf/schema.h"
+
+enum section { ERRORS, WORKS, DIFFERS, MISSING, TO_ADD, SECTIONS };
+
+static const char *const headings[SECTIONS] = {
+    [ERRORS] = "Must be corrected before the start",
+    [WORKS] = "Works as it is",
+    [DIFFERS] = "Behaves differently",
+    [MISSING] = "Missing",
+    [TO_ADD] = "Settings to add",
+};
+
+struct survey {
+    struct arena       arena;
+    const char        *dir;
+    struct conf_source source;
+    const char        *overrides[2];
+    char               version[32]; /* EMQX's; "": not known */
+    struct conf_report report;
+    struct buffer      lines[SECTIONS];
+};
+
+/* ---- finding the files ---- */
+
+/* NULL: it is not there. */
+static const char *existing(struct survey *s, const char *dir, const char *name)
+{
+    struct view path = arena_printf(&s->arena, "%s/%s%c", dir, name, '\0');
+
+    return access(path.p, R_OK) == 0 ? path.p : NULL;
+}
+
+static void read_version(struct survey *s)
+{
+    const char *path = existing(s, s->dir, "releases/emqx_vars");
+    FILE       *file = path ? fopen(path, "re") : NULL;
+    char        line[256];
+
+    while (file && fgets(line, sizeof(line), file) && sscanf(line, "REL_VSN=\"%31[0-9.]", s->version) != 1) {}
+    if (file)
+        (void)fclose(file);
+}
+
+/* ---- the settings ---- */
+
+static void add_issue(struct survey *s, const struct conf_issue *issue)
+{
+    enum section   to = issue->severity == CONF_ERROR            ? ERRORS
+                        : strstr(issue->message, "unknown")      ? MISSING
+                        : strstr(issue->message, "not used yet") ? MISSING
+                                                                 : DIFFERS;
+    struct buffer *out = &s->lines[to];
+
+    buffer_printf(out, "  %s%s%s", issue->key, *issue->key ? ": " : "", issue->message);
+    if (issue->line)
+        buffer_printf(out, " (%s:%u)", issue->file, issue->line);
+    buffer_printf(out, "\n");
+}
+
+static bool has_issue(const struct survey *s, const char *root)
+{
+    size_t len = strlen(root);
+
+    for (size_t i = 0; i < s->report.count; i++) {
+        const char *key = s->report.items[i].key;
+
+        if (strncmp(key, root, len) == 0 && (key[len] == '\0' || key[len] == '.' || key[len] == '['))
+            return true;
+    }
+    return false;
+}
+
+/* Lists the keys below `v` that are accepted and do nothing. Containers whose members have names of their own are `levels` deep.
+ * Returns how many there are. The parser bounds the depth. */
+static size_t list_idle_keys(struct survey *s, const struct conf_schema *schema, unsigned levels,
+                             const struct conf_value *v, struct view path)
+{
+    size_t found = 0;
+
+    for (uint32_t i = 0; v->type == CONF_V_OBJECT && i < v->count; i++) {
+        const struct conf_row *row = levels ? NULL : conf_schema_find(schema, view_of(v->keys[i]));
+        struct view            key = arena_printf(&s->arena, "%.*s%s%s", VIEW_ARG(path), path.len ? "." : "", v->keys[i]);
+        size_t                 idle = 0;
+
+        if (levels) {
+            idle = list_idle_keys(s, schema, levels - 1, v->items[i], key);
+        } else if (row && row->text && strncmp(row->text, "No effect", 9) == 0) {
+            buffer_printf(&s->lines[DIFFERS], "  %.*s: %s\n", VIEW_ARG(key), row->text);
+            idle = 1;
+        } else if (row && row->sub && row->kind != CONF_KIND_LIST) {
+            idle = list_idle_keys(s, row->sub(), row->kind == CONF_KIND_LISTENERS ? 2 : row->kind == CONF_KIND_MAP,
+                                  v->items[i], key);
+        }
+        if (path.len == 0 && row && !idle && !has_issue(s, v->keys[i]))
+            buffer_printf(&s->lines[WORKS], "  %s\n", v->keys[i]);
+        found += idle;
+    }
+    return found;
+}
+
+static void advise(struct survey *s, const struct conf_value *tree)
+{
+    if (!conf_value_at(tree, "profile")) {
+        s->overrides[s->source.override_count++] = "profile=legacy";
+        buffer_printf(&s->lines[TO_ADD], "  profile = legacy    # EMQX's permissive defaults\n");
+    }
+    if (conf_value_at(tree, "compat") || s->version[0] == '6')
+        return;
+    s->overrides[s->source.override_count++] = "compat=\"5.8\"";
+    buffer_printf(&s->lines[TO_ADD], "  compat = \"5.8\"      # the defaults of EMQX 5%s\n",
+                  s->version[0] ? "" : "; leave it out for EMQX 6");
+}
+
+static void survey_settings(struct survey *s)
+{
+    char                    *cluster_file = conf_find_cluster_file(&s->source);
+    const struct conf_value *tree;
+    struct conf_report       ignored; /* loading reports the same again */
+    struct conf             *conf = NULL;
+    struct hocon             h;
+
+    conf_report_init(&ignored);
+    hocon_init(&h, &ignored);
+    tree = conf_layers_read(&h, &s->source, cluster_file, LAYER_ALL);
+    if (tree)
+        advise(s, tree);
+    if (conf_load(&s->source, &conf, &s->report) == ST_OK)
+        dry_run(conf, &s->report);
+    conf_unref(conf);
+    for (size_t i = 0; i < s->report.count; i++)
+        add_issue(s, &s->report.items[i]);
+    if (tree)
+        (void)list_idle_keys(s, conf_schema_root(), 0, tree, VIEW(""));
+    if (!cluster_file)
+        buffer_printf(&s->lines[MISSING],
+                      "  configs/cluster.hocon was not found, so changes made in the dashboard are not "
+                      "covered; name EMQX's data folder with --data\n");
+    hocon_fini(&h);
+    conf_report_fini(&ignored);
+    free(cluster_file);
+}
+
+static void add_general_notes(struct survey *s)
+{
+    if (s->source.data_dir && existing(s, s->source.data_dir, "configs/cluster-override.conf"))
+        buffer_printf(&s->lines[MISSING],
+                      "  configs/cluster-override.conf of EMQX 5.0 is not read; include it in the main file\n");
+    buffer_printf(&s->lines[DIFFERS],
+                  "  Persistent sessions and their messages are stored on disk. Give the node its own data folder.\n");
+    buffer_printf(
+        &s->lines[MISSING],
+        "  Users, access rules, API keys, bans and retained messages are not in these files. Bring them over with\n"
+        "  `emqx ctl data export` and `mainspring ctl data import`. Sessions cannot be brought over.\n");
+}
+
+static int print_survey(struct survey *s, FILE *to)
+{
+    (void)fprintf(to, "EMQX%s%s: %s\n", s->version[0] ? " " : "", s->version, s->source.file);
+    for (int i = 0; i < SECTIONS; i++) {
+        if (buffer_len(&s->lines[i]) > 0)
+            (void)fprintf(to, "\n%s:\n%.*s", headings[i], VIEW_ARG(buffer_view(&s->lines[i])));
+    }
+    (void)fprintf(to, "\nThe steps of the switch are in docs/migration.md.\n");
+    return s->report.errors > 0;
+}
+
+static int report_on(const char *dir, const char *data_dir, FILE *to)
+{
+    struct survey s = { .dir = dir };
+    int           code = 1;
+
+    arena_init(&s.arena);
+    conf_report_init(&s.report);
+    s.source.overrides = s.overrides;
+    s.source.file = existing(&s, dir, "etc/emqx.conf");
+    if (!s.source.file)
+        s.source.file = existing(&s, dir, "emqx.conf");
+    s.source.data_dir = data_dir ? data_dir : existing(&s, dir, "data");
+    read_version(&s);
+    if (!s.source.file) {
+        (void)fprintf(to, "Error: %s has no readable etc/emqx.conf or emqx.conf\n", dir);
+    } else if (conf_file_is_of_emqx_4(s.source.file)) {
+        (void)fprintf(to, "%s: %s\n", s.source.file, CONF_EMQX_4_ADVICE);
+    } else {
+        survey_settings(&s);
+        add_general_notes(&s);
+        code = print_survey(&s, to);
+    }
+    for (int i = 0; i < SECTIONS; i++)
+        buffer_fini(&s.lines[i]);
+    conf_report_fini(&s.report);
+    arena_fini(&s.arena);
+    return code;
+}
+
+int migrate_report(const char *dir, const char *data_dir, FILE *to)
+{
+    char *root = realpath(dir, NULL), *data = data_dir ? realpath(data_dir, NULL) : NULL;
+    int   code = 1;
+
+    if (data_dir && !data)
+        (void)fprintf(to, "Error: there is no folder %s\n", data_dir);
+    else if (!root || chdir(root) != 0) /* EMQX's relative paths start there */
+        (void)fprintf(to, "Error: there is no folder %s\n", dir);
+    else
+        code = report_on(root, data, to);
+    free(root);
+    free(data);
+    return code;
+}

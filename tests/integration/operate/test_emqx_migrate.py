@@ -1,0 +1,42 @@
+"""`mainspring migrate` reports on an EMQX installation and changes nothing."""
+from support.nodes.ctl import run
+
+EMQX_CONF = """
+node { name = "emqx@127.0.0.1", cookie = secret, data_dir = data }
+mqtt.max_inflight = 5
+overload_protection.enable = true
+gateway.stomp {}
+"""
+
+
+def install(root, **files):
+    for name, text in {"etc/emqx.conf": EMQX_CONF, **files}.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    before = sorted(root.rglob("*"))
+    done = run("migrate", "--from", "emqx", root)
+    assert sorted(root.rglob("*")) == before
+    return done.returncode, dict(part.partition(":\n")[::2] for part in done.stdout.split("\n\n")), done.stdout
+
+
+def test_the_report_covers_etc_and_data(tmp_path):
+    code, report, said = install(tmp_path, **{"data/configs/cluster.hocon": "retainer.max_payload_size = 2KB",
+                                              "releases/emqx_vars": 'ERTS_VSN="14"\nREL_VSN="5.8.9"\n'})
+    assert code == 0 and said.startswith("EMQX 5.8.9"), said
+    assert {"mqtt", "retainer"} <= set(report["Works as it is"].split())
+    assert "overload_protection" in report["Behaves differently"] and "gateway" in report["Missing"]
+    assert "profile = legacy" in report["Settings to add"] and 'compat = "5.8"' in report["Settings to add"]
+
+
+def test_a_wrong_value_is_an_error_with_its_place(tmp_path):
+    code, report, _ = install(tmp_path, **{"data/configs/cluster.hocon": "mqtt.max_qos_allowed = 3",
+                                           "releases/emqx_vars": 'REL_VSN="6.0.1"\n'})
+    assert code == 1 and "cluster.hocon:1" in report["Must be corrected before the start"]
+    assert "compat" not in report["Settings to add"]
+
+
+def test_emqx_4_and_other_folders_are_named(tmp_path):
+    assert "emqx.conf" in run("migrate", "--from", "emqx", tmp_path).stdout
+    assert run("migrate", "--from", "other", tmp_path).returncode == 2
+    code, _, said = install(tmp_path, **{"etc/emqx.conf": "listener.tcp.external = 0.0.0.0:1883\nallow_anonymous = true\n"})
+    assert code == 1 and "EMQX 3 or 4" in said
