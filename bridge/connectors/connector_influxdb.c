@@ -13,10 +13,10 @@
 enum { ANSWER_MAX = 64 * 1024 };
 
 #define SERVER(F)                                                                              \
-    F(STRING,   server, "127.0.0.1:8086", NULL, "HOST[:PORT].")                                \
+    F(STRING,   server, "127.0.0.1:8086", NULL, "Server address, as HOST[:PORT].")             \
     F(RAW, parameters, NULL, NULL,                                                                                \
       "influxdb_type, and database, username, password (v1) or bucket, org, token (v2) or database, token (v3).") \
-    F(DURATION, connect_timeout, "10s",   NULL, "How long connecting may take.")               \
+    F(DURATION, connect_timeout, "10s",   NULL, "Connection timeout.")                         \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action sends in batches.")    \
     F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 CONF_SECTION(influxdb_server, SERVER)

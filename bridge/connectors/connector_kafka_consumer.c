@@ -12,13 +12,13 @@
 #include "broker/lib/base/mem.h"
 
 #define SOURCE(F)                                                                                     \
-    F(STRING,   topic, "",                     NULL, "Topic there.")                                  \
+    F(STRING,   topic, "",                     NULL, "Topic on the remote server.")                   \
     F(STRING,   group_id, "",                  NULL, "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX.") \
-    F(STRING,   offset_reset_policy, "latest", NULL, "Where a new group begins: latest or earliest.") \
+    F(STRING,   offset_reset_policy, "latest", NULL, "Start of a new group: latest or earliest.")     \
     F(BYTES,    max_batch_bytes, "896KB",      NULL, "Maximum size of a fetch response.")             \
-    F(DURATION, max_wait_time, "1s",           NULL, "How long the server may wait for more.")        \
+    F(DURATION, max_wait_time, "1s",           NULL, "Maximum time that a fetch waits for data.")     \
     F(STRING,   key_encoding_mode, "none",     NULL, "none or base64.")                               \
-    F(STRING,   value_encoding_mode, "none",   NULL, "As key_encoding_mode.")                         \
+    F(STRING,   value_encoding_mode, "none",   NULL, "Like key_encoding_mode, for the value.")        \
     F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: committed once stored.")
 CONF_SECTION(kafka_source, SOURCE)
 

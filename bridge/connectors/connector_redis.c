@@ -22,7 +22,7 @@ CONF_SECTION(redis_connector, SERVER)
     F(STRING,  redis_type, "single",      NULL, "single, sentinel or cluster.")                \
     F(STRING,  server, "127.0.0.1:6379",  NULL, "single: HOST[:PORT].")                        \
     F(STRINGS, servers, "",               NULL, "sentinel: the sentinels; cluster: some of its servers.") \
-    F(STRING,  sentinel, "",              NULL, "sentinel: the name they know the master by.") \
+    F(STRING,  sentinel, "",              NULL, "sentinel: name of the master.")               \
     F(STRING,  sentinel_username, "",     NULL, "sentinel: user at the sentinels, where they have users.") \
     F(SECRET,  sentinel_password, "",     NULL, "sentinel: password at the sentinels.")        \
     F(STRING,  database, "0",             NULL, "Number of the database.")                     \

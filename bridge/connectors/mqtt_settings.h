@@ -20,7 +20,7 @@
     F(UINT,       pool_size, "8",           NULL, "Connections of an action, and of a source whose topic begins with $share/; at most 64, opened on demand. Records with the same key use the same connection.") \
     F(RAW,        connect_properties, NULL, NULL, "v5: { session_expiry_interval, receive_maximum, maximum_packet_size, request_problem_information, request_response_information, user_properties }.") \
     F(RAW,        will, NULL,               NULL, "{ topic, payload, qos, retain, properties }: the will of each connection.") \
-    F(TLS,        ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,        ssl, NULL,                NULL, "TLS settings.")
 
 #define MQTT_SOURCE(F)                                                                                                 \
     F(STRING, topic, "",                   NULL, "Topic filter on the server.")                                        \

@@ -16,8 +16,8 @@ enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody sa
     F(STRING,   endpoint_uri, "",                  NULL, "URL of the token endpoint.")                    \
     F(STRING,   client_id, "",                     NULL, "OAuth 2.0 client ID.")                          \
     F(SECRET,   client_secret, "",                 NULL, "Client secret; file://PATH reads it from a file.") \
-    F(STRING,   scope, "",                         NULL, "What the token is to be for.")                  \
-    F(DURATION, timeout, "10s",                    NULL, "How long fetching one may take.")              \
+    F(STRING,   scope, "",                         NULL, "Scope of the token.")                           \
+    F(DURATION, timeout, "10s",                    NULL, "Timeout of a token request.")                  \
     F(TLS,      ssl, NULL,                         NULL, "TLS towards the token server; without it, the connector's applies.")
 CONF_SECTION(oauth2_settings, SETTINGS)
 

@@ -7,39 +7,39 @@
 #include "broker/lib/client/server.h"
 
 #define RABBITMQ_SERVER(F)                                                                      \
-    F(STRING,   server, "localhost",      NULL, "HOST[:PORT].")                                 \
-    F(UINT,     port, "5672",             NULL, "Port, where server has none.")                 \
+    F(STRING,   server, "localhost",      NULL, "Server address, as HOST[:PORT].")              \
+    F(UINT,     port, "5672",             NULL, "Port, if server names none.")                  \
     F(STRING, protocol, "auto", NULL,                                                                              \
       "amqp091, amqp10, or auto: AMQP 0-9-1 unless there is an address or the server lacks it.")                   \
-    F(STRING,   username, "",             NULL, "User; empty: nobody, or who the certificate says.") \
+    F(STRING,   username, "",             NULL, "User name. Empty: anonymous, or by certificate.")   \
     F(SECRET,   password, "",             NULL, "Password; file://PATH reads it from a file.")  \
     F(STRING,   virtual_host, "/",        NULL, "RabbitMQ's virtual host.")                     \
-    F(DURATION, timeout, "5s",            NULL, "How long connecting may take.")                \
+    F(DURATION, timeout, "5s",            NULL, "Connection timeout.")                          \
     F(UINT,     pool_size, "8",           NULL, "No effect: each action has a connection and sends in batches.") \
     F(DURATION, heartbeat, "30s",         NULL, "A source asks a server that is silent for this long for a sign of life.") \
     F(DURATION, auto_reconnect, "2s",     NULL, "No effect.")                                   \
-    F(TLS,      ssl, NULL,                NULL, "TLS towards the server.")
+    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
 struct rabbitmq_server {
     RABBITMQ_SERVER(CONF_SECTION_FIELD)
 };
 
 #define RABBITMQ_ACTION(F)                                                                      \
     F(STRING, exchange, "",               NULL, "Exchange; empty: straight to the queue of routing_key's name.") \
-    F(STRING, routing_key, "",            NULL, "May have placeholders.") \
+    F(STRING, routing_key, "",            NULL, "Value; may have placeholders.") \
     F(STRING, address, "",                NULL, "Instead of an exchange: an AMQP 1.0 address, of any server.") \
     F(STRING, delivery_mode, "persistent", NULL, "persistent or non_persistent.")               \
-    F(STRING, payload_template, "${.}",   NULL, "The message; ${.} is all that was selected, as JSON.") \
+    F(STRING, payload_template, "${.}",   NULL, "Payload template; ${.} is the whole result as JSON.")  \
     F(RAW,    headers_template, NULL,     NULL, "[{ key, value }], values may have placeholders.") \
     F(RAW,    properties_template, NULL,  NULL, "The same, for properties such as content_type and correlation_id.") \
-    F(BOOL,   wait_for_publish_confirmations, "true", NULL, "No effect: they are always waited for.")
+    F(BOOL,   wait_for_publish_confirmations, "true", NULL, "No effect: confirmations are always awaited.")
 struct rabbitmq_action {
     RABBITMQ_ACTION(CONF_SECTION_FIELD)
 };
 
 #define RABBITMQ_SOURCE(F)                                                                      \
-    F(STRING, queue, "",                  NULL, "A queue that is there.")                       \
+    F(STRING, queue, "",                  NULL, "Name of an existing queue.")                   \
     F(STRING, address, "",                NULL, "Instead of a queue: an AMQP 1.0 address, of any server.") \
-    F(BOOL,   no_ack, "false",            NULL, "No effect: a message is taken from the queue when it is ours.") \
+    F(BOOL,   no_ack, "false",            NULL, "No effect: a message is acknowledged once it is stored.")       \
     F(BOOL,   wait_for_publish_confirmations, "true", NULL, "No effect.")
 struct rabbitmq_source {
     RABBITMQ_SOURCE(CONF_SECTION_FIELD)

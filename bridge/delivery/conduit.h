@@ -37,20 +37,20 @@ conf_schema_fn conduit_common_schema;
 /* resource_opts. What is not here EMQX has and we need not; it is accepted. */
 #define CONDUIT_OPTIONS(F)                                                                                            \
     F(DURATION, health_check_interval, "15s",  NULL, "Interval between health checks of an idle connection.")      \
-    F(DURATION, request_timeout, "30s", "infinity", "How long one exchange with the server may take.")             \
+    F(DURATION, request_timeout, "30s", "infinity", "Timeout of one request to the server.")                       \
     F(DURATION, max_reconnect_interval, "30s", NULL, "Longest pause between two attempts to connect.")             \
-    F(DURATION, request_ttl, "infinity", "infinity", "Records older than that are dropped; only where it is written.") \
+    F(DURATION, request_ttl, "infinity", "infinity", "If set, older records are dropped.")                             \
     F(UINT,     inflight_window, "0",    NULL, "Maximum records in flight. 0: the type's default.")                \
     F(UINT,     batch_size, "1",         NULL, "Batch size to wait for, for up to batch_time.")                    \
     F(BYTES,    batch_bytes, "1MB",      NULL, "Maximum bytes in flight. A single larger record is still sent.")               \
     F(DURATION, batch_time, "0ms",       NULL, "Maximum time to wait for a batch to fill.")                        \
     F(BYTES,    max_buffer_bytes, "infinity", "infinity", "Maximum size of the queue on disk.")                    \
     F(UINT,     max_buffer_records, "infinity", "infinity", "Maximum number of queued records.")                   \
-    F(DURATION, max_buffer_age, "infinity", "infinity", "How old the oldest may be before it is dropped.")         \
+    F(DURATION, max_buffer_age, "infinity", "infinity", "Age at which a queued record is dropped.")                \
     F(DURATION, stall_alarm_after, "1m", "infinity",                                                                   \
       "Raise an alarm when records wait and none has left the queue for this long.")                                   \
     F(DURATION, age_alarm_after, "10m",  "infinity", "Raise an alarm when the oldest record has waited this long.") \
-    F(STRING,   overflow, "backpressure", NULL, "A full queue: backpressure refuses the publish, drop_oldest, drop_new.")
+    F(STRING,   overflow, "backpressure", NULL, "Policy of a full queue: backpressure, drop_oldest or drop_new.")
 struct conduit_options {
     CONDUIT_OPTIONS(CONF_SECTION_FIELD)
 };
