@@ -7,10 +7,10 @@
 #include <strings.h>
 
 #include "auth/services.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/url_template.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { ANSWER_MAX = 1024 * 1024 };
 

@@ -3,8 +3,8 @@
 
 #include <unistd.h>
 
-#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 
 static struct {
     struct thread_pool *hashes;

@@ -12,8 +12,8 @@
 #include "broker/core/broker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
-#include "cluster/consensus/cluster.h"
 #include "broker/lib/expr/json_text.h"
+#include "cluster/consensus/cluster.h"
 
 /* ---- settings ---- */
 

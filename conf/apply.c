@@ -2,9 +2,9 @@
 #include "conf/apply.h"
 
 #include "conf/convert.h"
+#include "conf/edit.h"
 #include "conf/ignored.h"
 #include "conf/unknown.h"
-#include "conf/edit.h"
 
 /* ---- where we are ---- */
 

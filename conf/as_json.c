@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "conf/convert.h"
+#include "conf/edit.h"
 #include "conf/section.h"
 #include "conf/walk.h"
-#include "conf/edit.h"
 
 /* Takes the next name off a dotted key; quotes around one that has dots itself are left out. */
 static struct view next_name(struct view *key)
@@ -130,7 +130,8 @@ static json_t *value_of(const struct conf_row *row, const void *field, const cha
     case CONF_KIND_BOOL: return json_boolean(*(const bool *)field);
     case CONF_KIND_NUMBER: return json_real(*(const double *)field);
     case CONF_KIND_STRINGS: /* EMQX has these two as one text */
-        return conf_key_is_listed("check_origins supported_subprotocols", row->name) ? as_comma_separated(field) : as_list(field);
+        return conf_key_is_listed("check_origins supported_subprotocols", row->name) ? as_comma_separated(field)
+                                                                                     : as_list(field);
     case CONF_KIND_DURATION:
     case CONF_KIND_DURATION_S:
     case CONF_KIND_BYTES:

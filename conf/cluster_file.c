@@ -10,9 +10,9 @@
 #include "broker/lib/base/log.h"
 #include "conf/hocon.h"
 #include "conf/load.h"
+#include "conf/old_forms.h"
 #include "conf/secret.h"
 #include "conf/write.h"
-#include "conf/old_forms.h"
 
 struct put {
     const struct conf_cluster_file *file;
@@ -175,7 +175,9 @@ static void say_who_wins(struct put *p, const char *key, const struct conf_value
     const char *file = p->file->source->file;
 
     if (!setter || (file && strcmp(setter->file, file) == 0))
-        (void)snprintf(why, sizeof(why), "the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here");
+        (void)snprintf(
+            why, sizeof(why),
+            "the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here");
     else
         (void)snprintf(why, sizeof(why), "%s sets it, and wins", setter->file);
     refuse_or_pass(p, key, why);

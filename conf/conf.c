@@ -274,7 +274,8 @@ void conf_listener_key(const struct conf_listener *l, char *out, size_t size)
 bool conf_listener_names_certificate(const struct conf *c, const struct conf_listener *l)
 {
     return strcmp(l->name, "default") != 0 ||
-           conf_key_is_set(c, l->type == CONF_SSL ? "listeners.ssl.default.ssl_options" : "listeners.wss.default.ssl_options");
+           conf_key_is_set(c, l->type == CONF_SSL ? "listeners.ssl.default.ssl_options"
+                                                  : "listeners.wss.default.ssl_options");
 }
 
 const struct conf_shared_group *conf_shared_group_find(const struct conf *c, struct view name)

@@ -215,7 +215,8 @@ static void warn_unknown(struct conf_report *r, const struct conf_schema *s, con
     if (near_key)
         conf_report_add(r, CONF_WARNING, v->file, v->line, full, "unknown key; the nearest known one is %s%s%s", path,
                         *path ? "." : "", near_key);
-    else if (!is_common_name(key) && !is_in_server_settings(s, path) && find_elsewhere(conf_schema_root(), key, &elsewhere))
+    else if (!is_common_name(key) && !is_in_server_settings(s, path) &&
+             find_elsewhere(conf_schema_root(), key, &elsewhere))
         conf_report_add(r, CONF_WARNING, v->file, v->line, full, "unknown key here; there is %.*s",
                         VIEW_ARG(buffer_view(&elsewhere)));
     else

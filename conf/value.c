@@ -455,7 +455,8 @@ static void print_container(const struct conf_value *v, struct buffer *out, bool
             print_string(v->keys[i], out);
             buffer_append(out, ":", 1);
         }
-        if (is_object && hide_secrets && conf_value_is_scalar(v->items[i]) && conf_setting_is_secret(v->keys[i], v->items[i]->text))
+        if (is_object && hide_secrets && conf_value_is_scalar(v->items[i]) &&
+            conf_setting_is_secret(v->keys[i], v->items[i]->text))
             buffer_append_view(out, VIEW("\"" CONF_HIDDEN "\""));
         else
             conf_value_print(v->items[i], out, hide_secrets);

@@ -74,7 +74,8 @@ static enum status element_open(struct element *e, const struct authn_place *pla
 
     (void)snprintf(error, error_size,
                    "%s: Mainspring does not support it; password_based has built_in_database, http, "
-                   "postgresql, mysql, redis and ldap; others are jwt, scram and cinfo", e->id);
+                   "postgresql, mysql, redis and ldap; others are jwt, scram and cinfo",
+                   e->id);
     if (guard) {
         (void)snprintf(error, error_size, "%s is not supported", guard->key);
         st = ST_UNSUPPORTED;

@@ -2,13 +2,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "auth/backend/backend.h"
 #include "auth/authn/directory.h"
 #include "auth/authn/grants.h"
 #include "auth/authn/password_check.h"
 #include "auth/authn/password_hash.h"
-#include "broker/lib/expr/json_text.h"
+#include "auth/backend/backend.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 
 struct database {
     const struct conf_authenticator *conf;

@@ -8,8 +8,8 @@
 #include "auth/authn/grants.h"
 #include "auth/backend/backend.h"
 #include "broker/lib/base/base64.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 
 static const char *setting(const struct conf_authenticator *conf, const char *key, const char *dflt)
 {

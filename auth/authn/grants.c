@@ -5,8 +5,8 @@
 #include <strings.h>
 
 #include "auth/client_acl.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 
 static bool is_name(const char *s)
 {
@@ -19,8 +19,10 @@ void grants_take_attrs(struct client_info *ci, json_t *attrs)
     json_t     *value;
 
     json_object_foreach(attrs, name, value) {
-        if (is_name(name) && json_string_length(value) > 0 && strlen(json_string_value(value)) == json_string_length(value))
-            client_info_set_attr(ci, view_of(name), (struct view){ json_string_value(value), json_string_length(value) });
+        if (is_name(name) && json_string_length(value) > 0 &&
+            strlen(json_string_value(value)) == json_string_length(value))
+            client_info_set_attr(ci, view_of(name),
+                                 (struct view){ json_string_value(value), json_string_length(value) });
     }
 }
 

@@ -5,8 +5,8 @@
 #include "auth/http_service.h"
 #include "auth/services.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 
 /* One login on its way to the server. */
 struct question {

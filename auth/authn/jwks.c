@@ -8,12 +8,12 @@
 #include "auth/authn/jwt_keys.h"
 #include "auth/services.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/client/http_client.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/fields.h"
+#include "broker/lib/client/http_client.h"
 #include "broker/lib/client/tls_files.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { FIRST_WAIT_MS = 3000, RETRY_MS = 5000, JWKS_BYTES_MAX = 1024 * 1024 };
 /* Tokens with unknown keys cause at most MISSING_BURST requests at once, and then one in MISSING_MS. */

@@ -11,8 +11,8 @@
 
 #include "auth/authn/jwt_keys.h"
 #include "broker/lib/base/base64.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { TOKEN_MAX = 65536 };    /* of CONNECT */
 

@@ -5,10 +5,10 @@
 #include <openssl/ssl.h>
 #include <stdlib.h>
 
+#include "auth/authn/scram_parts.h"
 #include "auth/authn/user_store.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/text_file.h"
-#include "auth/authn/scram_parts.h"
 
 #define STORE "psk_authentication"
 

@@ -10,8 +10,8 @@
 #include <jansson.h>
 
 #include "auth/authn/authenticator.h"
-#include "auth/http_service.h"
 #include "auth/authn/scram_keys.h"
+#include "auth/http_service.h"
 
 enum { SCRAM_SALT_BYTES = 16, SCRAM_SALT_MAX = 256 };
 

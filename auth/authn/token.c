@@ -8,9 +8,9 @@
 #include "auth/authn/jwt.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/fields.h"
+#include "broker/lib/expr/json_text.h"
 
 struct token_authn {
     const struct conf_authenticator *conf;

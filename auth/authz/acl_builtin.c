@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "auth/auth_tables.h"
 #include "auth/authz/acl_raw.h"
 #include "auth/authz/acl_source.h"
-#include "auth/auth_tables.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/table.h"

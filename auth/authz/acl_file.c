@@ -235,7 +235,9 @@ static bool add_topic(struct parsing *p, const struct term *t, struct acl_topic 
 
     if (text->kind != TERM_TEXT)
         return complain(p, t, "is neither a topic filter nor {eq, \"filter\"}");
-    topic = acl_builder_topic(p->builder, exact || view_find(text->text, '%') == text->text.len ? text->text : with_placeholders(p, text->text));
+    topic = acl_builder_topic(p->builder, exact || view_find(text->text, '%') == text->text.len
+                                              ? text->text
+                                              : with_placeholders(p, text->text));
     topic->exact |= exact;
     **last = topic;
     *last = &topic->next;

@@ -11,8 +11,8 @@
 #include "auth/client_info.h"
 #include "auth/http_service.h"
 #include "auth/services.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 
 struct asked {
     struct http_question  http;

@@ -150,7 +150,8 @@ static void read_file(struct making *m, struct acl_step *step, const char *where
 
 static void open_source(struct making *m, struct acl_step *step, const struct conf_authz_source *source)
 {
-    char reason[300] = "there is no such type; the types are file, built_in_database, http, postgresql, mysql, redis and ldap";
+    char reason[300] =
+        "there is no such type; the types are file, built_in_database, http, postgresql, mysql, redis and ldap";
 
     for (unsigned i = 0; i < registered_count; i++) {
         if (strcmp(registered[i]->type, source->type) != 0)

@@ -19,9 +19,9 @@
 #include <jansson.h>
 
 #include "auth/reply_cache.h"
-#include "broker/lib/expr/template.h"
 #include "broker/lib/base/thread_pool.h"
 #include "broker/lib/client/tls_files.h"
+#include "broker/lib/expr/template.h"
 #include "conf/conf.h"
 
 /* What a section that includes conf/schema/backend.def says. Strings live as long as the back end. */

@@ -282,7 +282,7 @@ static enum status ask(struct backend *b, void *connection, const struct backend
     struct timeval        limit = span(max_u64(deadline_ms - min_u64(clock_monotonic_ms(), deadline_ms), 1));
     LDAPMessage          *found = NULL;
     int            result = ldap_search_ext_s(connection, base, LDAP_SCOPE_SUBTREE, filter, NULL, 0, NULL, NULL, &limit,
-                                              ENTRIES_MAX, &found);
+                                           ENTRIES_MAX, &found);
     enum status st = status_of(result);
 
     if (st == ST_OK) {

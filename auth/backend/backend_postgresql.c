@@ -4,8 +4,8 @@
 #include "auth/backend/backend_driver.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/db/postgresql.h"
 #include "broker/lib/client/sql_statement.h"
+#include "broker/lib/db/postgresql.h"
 
 #define STATEMENT "mainspring"
 

@@ -485,7 +485,8 @@ static void check_files(struct check *c)
     LIST_FOREACH(n, &from_files) {
         struct crl *l = NODE_OWNER(n, struct crl, link);
 
-        if (X509_NAME_cmp(X509_CRL_get_issuer(l->list), X509_get_subject_name(c->issuer)) != 0 || !is_from(l, c->issuer))
+        if (X509_NAME_cmp(X509_CRL_get_issuer(l->list), X509_get_subject_name(c->issuer)) != 0 ||
+            !is_from(l, c->issuer))
             continue;
         c->is_named = true;
         (void)consult(c, l, false);

@@ -58,7 +58,8 @@ static struct ocsp_reply judge(OCSP_BASICRESP *basic, OCSP_CERTID *id, X509 *iss
     if ((status != V_OCSP_CERTSTATUS_REVOKED || reason == OCSP_REVOKED_STATUS_CERTIFICATEHOLD) &&
         OCSP_check_validity(from, until, CLOCKS_DIFFER_S, until ? -1 : AGE_MAX_S) != 1)
         return (struct ocsp_reply){ .status = REVOCATION_UNKNOWN,
-                                    .why = until ? "not valid now" : "no nextUpdate, and not made in the last 24 hours" };
+                                    .why =
+                                        until ? "not valid now" : "no nextUpdate, and not made in the last 24 hours" };
     if (status == V_OCSP_CERTSTATUS_UNKNOWN)
         return (struct ocsp_reply){ REVOCATION_UNKNOWN, asn1_time_unix_ms(until), "the responder does not know it", 0 };
     return (struct ocsp_reply){ status == V_OCSP_CERTSTATUS_GOOD ? REVOCATION_GOOD : REVOCATION_REVOKED,

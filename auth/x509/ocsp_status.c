@@ -69,8 +69,9 @@ static void answered(void *about, const struct http_request *r)
     bool              revoked;
 
     if (r->st == ST_OK)
-        reply = r->code == 200 ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
-                               : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
+        reply = r->code == 200
+                    ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
+                    : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
     if (reply.status == REVOCATION_UNKNOWN && r->st != ST_CLOSED) {
         char *shown = http_url_shown(s->url);
 
@@ -80,8 +81,9 @@ static void answered(void *about, const struct http_request *r)
     (void)pthread_mutex_lock(&revocation_lock);
     s->inquiry = NULL;
     /* An answer from before the revocation, which a cache may still have, does not undo it. */
-    s->failed = reply.status == REVOCATION_UNKNOWN || (s->known == REVOCATION_REVOKED && reply.status == REVOCATION_GOOD &&
-                                                       reply.this_update_unix_ms <= s->made_unix_ms);
+    s->failed =
+        reply.status == REVOCATION_UNKNOWN || (s->known == REVOCATION_REVOKED && reply.status == REVOCATION_GOOD &&
+                                               reply.this_update_unix_ms <= s->made_unix_ms);
     revoked = reply.status == REVOCATION_REVOKED && s->known != REVOCATION_REVOKED;
     if (s->failed) {
         s->ask_ms = now_ms + INQUIRY_RETRY_MS;

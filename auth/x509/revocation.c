@@ -4,11 +4,11 @@
 #include <openssl/x509v3.h>
 #include <stdlib.h>
 
+#include "auth/services.h"
 #include "auth/x509/crl.h"
 #include "auth/x509/inquiry.h"
 #include "auth/x509/ocsp.h"
 #include "auth/x509/ocsp_status.h"
-#include "auth/services.h"
 #include "auth/x509/staple_parts.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"

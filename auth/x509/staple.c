@@ -57,8 +57,9 @@ static void answered(void *about, const struct http_request *r)
     uint64_t          now_unix_ms = clock_unix_ms();
 
     if (r->st == ST_OK)
-        reply = r->code == 200 ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
-                               : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
+        reply = r->code == 200
+                    ? ocsp_read_reply(buffer_view(&r->answer), s->id, s->issuer)
+                    : (struct ocsp_reply){ .status = REVOCATION_UNKNOWN, .why = "the server does not answer with 200" };
     if (reply.status != REVOCATION_GOOD && r->st != ST_CLOSED) {
         char *shown = http_url_shown(s->url);
 

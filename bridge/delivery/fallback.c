@@ -3,17 +3,17 @@
 
 #include <stdlib.h>
 
-#include "bridge/rules/action.h"
 #include "bridge/delivery/conduit.h"
-#include "bridge/sql/record.h"
 #include "bridge/queue/sink.h"
+#include "bridge/rules/action.h"
+#include "bridge/sql/record.h"
+#include "broker/core/broker.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
-#include "broker/core/hold.h"
-#include "broker/core/worker.h"
 
 enum { ACTIONS_MAX = 8 };
 

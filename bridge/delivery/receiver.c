@@ -2,14 +2,14 @@
 #include "bridge/delivery/receiver.h"
 
 #include "bridge/delivery/conduit.h"
-#include "bridge/sql/record.h"
 #include "bridge/rules/rule.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/little_endian.h"
+#include "bridge/sql/record.h"
 #include "broker/core/broker.h"
 #include "broker/core/hold.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
 
 #define INFLOW_FULL (4 * MIB)    /* one record may be larger */
 

@@ -4,9 +4,9 @@
 #include <semaphore.h>
 
 #include "bridge/queue/sink.h"
-#include "broker/lib/base/little_endian.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
 #include "cluster/consensus/cluster.h"
 
 struct errand {

@@ -3,14 +3,14 @@
 
 #include "bridge/queue/handover.h"
 #include "bridge/queue/sink.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/hold.h"
 #include "broker/core/peers/node_ask.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 /* A question on its way to a worker. */
 struct intake {

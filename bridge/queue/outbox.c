@@ -5,14 +5,14 @@
  */
 #include <stdlib.h>
 
-#include "bridge/sql/record.h"
 #include "bridge/queue/sink.h"
+#include "bridge/sql/record.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/hold.h"
-#include "broker/core/worker.h"
 #include "cluster/consensus/cluster.h"
 
 enum {

@@ -8,16 +8,16 @@
 #include <stdlib.h>
 
 #include "bridge/rules/action_parts.h"
+#include "bridge/rules/rule_event.h"
 #include "bridge/rules/rule_watch.h"
+#include "bridge/sql/sql.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/worker.h"
 #include "conf/conf.h"
-#include "bridge/rules/rule_event.h"
-#include "bridge/sql/sql.h"
 
 static const struct {
     const char      *name;

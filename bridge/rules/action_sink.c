@@ -1,8 +1,8 @@
 /* action_sink.c - "TYPE:NAME": a result goes to an action of the configuration, by way of its queue. */
 #include <stdio.h>
 
-#include "bridge/rules/action_parts.h"
 #include "bridge/queue/sink.h"
+#include "bridge/rules/action_parts.h"
 #include "conf/conf.h"
 
 /* Never NULL: the configuration may yet name it. */

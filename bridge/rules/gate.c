@@ -6,15 +6,15 @@
 
 #include "bridge/bridge.h"
 #include "bridge/rules/rule_watch.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/qsbr.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/worker.h"
 #include "conf/conf.h"
 
 static const struct kind {

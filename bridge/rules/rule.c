@@ -2,11 +2,11 @@
 #include <stdlib.h>
 
 #include "bridge/rules/action.h"
-#include "bridge/sql/jq_pool.h"
 #include "bridge/rules/rule_index.h"
 #include "bridge/rules/rule_memo.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_slow.h"
+#include "bridge/sql/jq_pool.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"

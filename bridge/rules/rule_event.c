@@ -7,15 +7,15 @@
 #include "auth/client_info.h"
 #include "bridge/sql/record.h"
 #include "bridge/sql/sql_parts.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/random.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
-#include "broker/lib/mqtt/message.h"
-#include "broker/lib/mqtt/property.h"
 #include "broker/core/session/session.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/property.h"
 
 #define BIT(type) (1u << EVENT_##type)
 

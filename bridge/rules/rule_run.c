@@ -6,13 +6,13 @@
 #include "bridge/rules/rule_memo.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_slow.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/worker.h"
 
 /* A worker's evaluations: rules may publish what makes others run. */
 static _Thread_local struct {

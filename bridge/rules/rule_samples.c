@@ -132,9 +132,9 @@ static json_t *describe(enum event_type type)
     }
     (void)snprintf(example, sizeof(example), "SELECT * FROM \"%s\"", from);
     return json_pack("{s:s, s:o, s:o, s:o, s:o, s:s}", "event",
-                     type == EVENT_MESSAGE_PUBLISH ? "$events/message_publish" : info->topic, "title", translated(info->name),
-                     "description", translated(info->text),
-                     "test_columns", tests, "columns", columns, "sql_example", example);
+                     type == EVENT_MESSAGE_PUBLISH ? "$events/message_publish" : info->topic, "title",
+                     translated(info->name), "description", translated(info->text), "test_columns", tests, "columns",
+                     columns, "sql_example", example);
 }
 
 json_t *bridge_rule_events(void)

@@ -4,11 +4,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/sql/record.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_watch.h"
+#include "bridge/sql/record.h"
 #include "bridge/sql/schema/schema.h"
 #include "bridge/sql/sql_parts.h"
+#include "broker/core/broker.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
@@ -16,9 +19,6 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/thread_pool.h"
-#include "broker/core/broker.h"
-#include "broker/core/hold.h"
-#include "broker/core/worker.h"
 
 #define RESULTS_MAX (64 * MIB)    /* of one evaluation */
 

@@ -1,14 +1,14 @@
 /* rule_trial.c - a statement tried on an event that somebody describes, without any effect; and other questions of operators. */
-#include "bridge/rules/action.h"
 #include "bridge/bridge.h"
-#include "bridge/sql/completion.h"
+#include "bridge/rules/action.h"
 #include "bridge/rules/rule_samples.h"
+#include "bridge/rules/trial.h"
+#include "bridge/sql/completion.h"
 #include "bridge/sql/schema/schema.h"
 #include "bridge/sql/sql_parts.h"
-#include "bridge/rules/trial.h"
+#include "broker/core/hook.h"
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/client/server.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/topic.h"
 #include "conf/conf.h"
 

@@ -4,16 +4,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "bridge/sql/record.h"
 #include "bridge/rules/rule.h"
+#include "bridge/sql/record.h"
 #include "bridge/sql/sql_parts.h"
-#include "broker/lib/base/log.h"
 #include "broker/core/broker.h"
+#include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/mqtt/topic.h"
 
 /* ---- an event waits ---- */

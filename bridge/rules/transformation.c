@@ -14,11 +14,11 @@
 #include "bridge/rules/gate_parts.h"
 #include "bridge/sql/schema/schema.h"
 #include "bridge/sql/sql_parts.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/hook.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/property.h"
-#include "broker/core/worker.h"
 #include "conf/conf.h"
 
 struct transformation {

@@ -5,8 +5,8 @@
 
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/client/server.h"
-#include "conf/conf.h"
 #include "broker/lib/expr/json_text.h"
+#include "conf/conf.h"
 
 void eval_servers_load(struct eval_servers *s, const struct conf *conf, bool any)
 {
@@ -59,9 +59,7 @@ static void on_answer(struct letter *l, void *owner)
 
 static json_t *read_answer(struct eval *e, const char *who, const struct http_request *r)
 {
-    json_t *answer = r->st == ST_OK && r->code == 200
-                         ? json_text_read(buffer_view(&r->answer), 0, NULL)
-                         : NULL;
+    json_t *answer = r->st == ST_OK && r->code == 200 ? json_text_read(buffer_view(&r->answer), 0, NULL) : NULL;
 
     if (answer)
         return answer;

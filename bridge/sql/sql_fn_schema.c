@@ -143,7 +143,7 @@ static struct view field_for(const struct value *metric, const struct value *v)
     return v->type == VALUE_BOOL     ? VIEW("boolean_value")
            : v->type == VALUE_STRING ? VIEW("string_value")
            : v->type == VALUE_FLOAT && !value_is_long(v) ? VIEW("double_value")
-                                     : VIEW("long_value");
+                                                         : VIEW("long_value");
 }
 
 /* ... and back. A negative integer goes as its bits. */

@@ -19,14 +19,14 @@
 #include "broker/admin/metrics/push.h"
 #include "broker/admin/probes.h"
 #include "broker/admin/shared_settings.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/health.h"
 #include "broker/core/node_state.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_watch.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 #define HTTPS_ID "https:dashboard"
 

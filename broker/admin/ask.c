@@ -5,8 +5,8 @@
 #include <time.h>
 
 #include "broker/core/broker.h"
-#include "broker/lib/base/clock.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
 
 void question_init(struct question *q, void (*look)(struct worker *w, struct question *q),
                    void (*free)(struct question *q))

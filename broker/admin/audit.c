@@ -12,17 +12,17 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/together.h"
+#include "broker/core/broker.h"
+#include "broker/core/limiter.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/log_sink.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/limiter.h"
+#include "broker/lib/expr/json_text.h"
 #include "conf/hocon.h"
 #include "conf/secret.h"
 #include "conf/value.h"
-#include "broker/lib/expr/json_text.h"
 
 #define TAIL_BYTES (8u * MIB)     /* of an old file that is read at start */
 #define BODY_MAX   (16u * KIB)    /* of a request that is kept */

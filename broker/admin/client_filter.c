@@ -3,10 +3,10 @@
 
 #include "auth/client_info.h"
 #include "broker/admin/api/api.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/session/durable_list.h"
-#include "broker/core/session/session.h"
 #include "broker/core/durable/session/last_connection.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/session/session.h"
 
 static bool one_of(const struct view *names, unsigned count, struct view v)
 {

@@ -1,23 +1,23 @@
 /* client_row.c - see client_row.h. */
 #include "broker/admin/client_row.h"
 
-#include <stdlib.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
+#include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/durable/session/durable_session.h"
-#include "broker/core/session/mqueue.h"
-#include "broker/core/protocol/output.h"
-#include "broker/core/protocol/traffic.h"
-#include "broker/core/transport/listener.h"
-#include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/session_copy.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/output.h"
+#include "broker/core/protocol/traffic.h"
+#include "broker/core/session/mqueue.h"
+#include "broker/core/transport/listener.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- copied ---- */
 

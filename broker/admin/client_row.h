@@ -7,8 +7,8 @@
  * Threads    client_row_copy(): the session's worker; the rest: any.
  */
 #include "broker/admin/route.h"
-#include "broker/lib/base/buffer.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/base/buffer.h"
 
 struct listed_session;
 struct traffic;

@@ -6,14 +6,14 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/http/crew.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
 #include "broker/core/peers/node_ask.h"
-#include "cluster/membership/membership.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
+#include "cluster/membership/membership.h"
 
 enum { NODES_MAX = 64, ANSWERERS = 4 };
 

@@ -20,13 +20,13 @@
 #include <unistd.h>
 
 #include "broker/admin/api_key_file.h"
+#include "broker/admin/emqx_hash.h"
 #include "broker/admin/token.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/tables/tables.h"
-#include "broker/admin/emqx_hash.h"
 
 enum { HASH_LEN = 32, SALT_TEXT = TOKEN_SALT, ROUNDS = IDENTITY_ROUNDS };
 
@@ -232,7 +232,8 @@ bool users_password_is(const char *name, const char *password)
     bool    right;
 
     hash_password(password, text_of(row, "salt"), rounds, hash);    /* also for nobody: it takes as long */
-    right = row && (same_hash(hash, text_of(row, "hash")) || emqx_hash_matches(text_of(row, "emqx_hash"), view_of(password)));
+    right = row &&
+            (same_hash(hash, text_of(row, "hash")) || emqx_hash_matches(text_of(row, "emqx_hash"), view_of(password)));
     json_decref(row);
     return right;
 }
@@ -532,7 +533,8 @@ static void name_password_node(const struct conf *conf)
     const char *node = json_string_value(json_object_get(row, "password_node"));
 
     if (node && strcmp(node, conf->node.name) != 0)
-        log_warn(NULL, "initial_admin_password_elsewhere node=%s hint=\"read initial_admin_password in its data folder\"",
+        log_warn(NULL,
+                 "initial_admin_password_elsewhere node=%s hint=\"read initial_admin_password in its data folder\"",
                  node);
     json_decref(row);
 }

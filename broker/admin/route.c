@@ -11,10 +11,10 @@
 #include "broker/admin/audit.h"
 #include "broker/admin/http/cross_site.h"
 #include "broker/admin/schema.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
 #include "broker/lib/expr/json_text.h"
 
 #define BASE "/api/v5"
@@ -396,7 +396,8 @@ static bool check_no_nul(json_t *value, const char *field, bool has_message, str
             return false;
     }
     json_object_foreach(value, key, item) {
-        bool is_content = strcmp(key, "payload") == 0 || strcmp(key, "correlation_data") == 0 || strcmp(key, "context") == 0;
+        bool is_content =
+            strcmp(key, "payload") == 0 || strcmp(key, "correlation_data") == 0 || strcmp(key, "context") == 0;
 
         if (!(has_message && is_content) && !check_no_nul(item, key, has_message, why))
             return false;
@@ -424,8 +425,8 @@ static bool read_body(struct call *c)
         reply_error(c, 415, "UNSUPPORTED_MEDIA_TYPE", "content-type:application/json Required");
         return false;
     }
-    c->body = json_text_read(q->body, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY | (is_rule_test ? JSON_TEXT_KEEP_NUMBERS : 0),
-                             &error);
+    c->body = json_text_read(
+        q->body, JSON_REJECT_DUPLICATES | JSON_DECODE_ANY | (is_rule_test ? JSON_TEXT_KEEP_NUMBERS : 0), &error);
     if (!c->body) {
         reply_error(c, 400, "BAD_REQUEST", "Invalid json message received: %s, line %d", error.text, error.line);
         return false;

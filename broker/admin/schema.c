@@ -217,8 +217,11 @@ static bool is_of_words(struct view type, const json_t *v)
 /* The number or boolean that a text spells, or the text of one; else NULL. */
 static json_t *respelt(const json_t *v)
 {
-    char   *text = json_is_number(v) || json_is_boolean(v) ? json_dumps(v, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15)) : NULL;
-    json_t *other = text ? json_string(text) : json_is_string(v) ? json_loads(json_string_value(v), JSON_DECODE_ANY, NULL) : NULL;
+    char *text =
+        json_is_number(v) || json_is_boolean(v) ? json_dumps(v, JSON_ENCODE_ANY | JSON_REAL_PRECISION(15)) : NULL;
+    json_t *other = text                ? json_string(text)
+                    : json_is_string(v) ? json_loads(json_string_value(v), JSON_DECODE_ANY, NULL)
+                                        : NULL;
 
     bool    is_made = text != NULL;
 

@@ -11,10 +11,10 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/shared_settings.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/tls_context.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 #include "conf/as_json.h"
 #include "conf/secret.h"
 
@@ -340,8 +340,11 @@ static bool put(struct call *c, const struct view *place, unsigned depth, json_t
 {
     json_t            *all = wrapped(place, depth, value), *errors = json_object();
     char              *text = all ? json_dumps(all, JSON_COMPACT) : NULL;
-    struct conf_change change = { .text = view_of(text ? text : ""), .place = place, .depth = replace ? depth : 0,
-                                  .by_root = replace && depth == 0, .refuse_unknown = depth <= 1 && json_is_object(value) };
+    struct conf_change change = { .text = view_of(text ? text : ""),
+                                  .place = place,
+                                  .depth = replace ? depth : 0,
+                                  .by_root = replace && depth == 0,
+                                  .refuse_unknown = depth <= 1 && json_is_object(value) };
     enum status        st = apply_once(c->admin, &change, errors);
 
     overtaken = st == ST_BUSY;

@@ -10,11 +10,11 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/settings.h"
-#include "broker/lib/base/decimal.h"
-#include "broker/lib/base/log.h"
 #include "broker/core/backup_settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/decimal.h"
+#include "broker/lib/base/log.h"
 #include "cluster/tables/tables.h"
 
 #define PART_BYTES (256u * 1024)

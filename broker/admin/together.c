@@ -130,12 +130,14 @@ static void add_part(json_t *to, const json_t *from)
 {
     (void)json_array_extend(json_object_get(to, "node_status"), json_object_get(from, "node_status"));
     (void)json_array_extend(json_object_get(to, "node_metrics"), json_object_get(from, "node_metrics"));
-    (void)json_array_extend(json_object_get(to, "node_resource_metrics"), json_object_get(from, "node_resource_metrics"));
+    (void)json_array_extend(json_object_get(to, "node_resource_metrics"),
+                            json_object_get(from, "node_resource_metrics"));
     add_figures(json_object_get(to, "metrics"), json_object_get(from, "metrics"));
     add_figures(json_object_get(to, "resource_metrics"), json_object_get(from, "resource_metrics"));
     add_status(to, from);
     if (json_object_get(to, "current_connections"))    /* of a listener */
-        (void)json_object_set(to, "current_connections", json_object_get(json_object_get(to, "status"), "current_connections"));
+        (void)json_object_set(to, "current_connections",
+                              json_object_get(json_object_get(to, "status"), "current_connections"));
 }
 
 static void add_parts(json_t *to, const json_t *from)

@@ -6,9 +6,9 @@
  * Ownership  main() owns the one broker.
  * Threads    broker_new/start/reload/stop/free: main. The rest says so itself.
  */
+#include "broker/core/transport/listener.h"
 #include "broker/lib/base/status.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/transport/listener.h"
 #include "conf/conf.h"
 
 struct durable;

@@ -6,13 +6,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "broker/core/backup_settings.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/backup_settings.h"
-#include "storage/log/backup.h"
 #include "storage/db/crypt.h"
+#include "storage/log/backup.h"
 #include "storage/log/log_store.h"
 #include "storage/state/state_cipher.h"
 #include "storage/state/state_store.h"

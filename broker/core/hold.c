@@ -4,8 +4,8 @@
 #include <stdlib.h>
 
 #include "broker/core/protocol/ack_queue.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 
 struct hold {
     unsigned parties;    /* hold_then() is one */

@@ -16,8 +16,8 @@
  * Watchers are counted, so that each function is also called when another one
  * watches. Thread of hook_watch_...: any.
  */
-#include "broker/lib/base/view.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/base/view.h"
 
 struct broker;
 struct client_info;

@@ -9,17 +9,17 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_state.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
-#include "broker/core/durable_store.h"
-#include "broker/core/node_state.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/tables/tables.h"
-#include "storage/log/backup.h"
 #include "storage/db/file.h"
+#include "storage/log/backup.h"
 #include "storage/log/log_store.h"
 #include "storage/queue/queues.h"
 #include "storage/shard/command.h"
@@ -266,7 +266,8 @@ void node_backup_lacks(struct broker *b, struct buffer *lines)
     if (has_queues && b->state->membership)
         buffer_printf(lines, "Not included: records in the action queues of the other nodes\n");
     if (!b->durable)
-        buffer_printf(lines, "Not included: sessions, retained and delayed messages (durable_sessions.enable = false)\n");
+        buffer_printf(lines,
+                      "Not included: sessions, retained and delayed messages (durable_sessions.enable = false)\n");
     else if (some_zone_has_memory_sessions(conf))
         buffer_printf(lines, "Not included: sessions of zones with durable_sessions.enable = false\n");
     if (b->durable && conf->retainer.backend.storage_type == CONF_RETAINER_RAM)

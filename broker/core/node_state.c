@@ -5,15 +5,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/os/container.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/random.h"
-#include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/health.h"
 #include "broker/core/node_backup.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/base/shutdown.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"

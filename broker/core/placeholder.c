@@ -6,12 +6,12 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/variform.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/lib/mqtt/utf8.h"
-#include "broker/core/worker.h"
 #include "conf/conf.h"
 
 /* The piece that stands for "${name...": what is known, or the text itself. */
@@ -253,7 +253,8 @@ static bool evaluate_described(const struct variform *v, const struct client_inf
            buffer_len(out) > 0;
 }
 
-struct client_info *placeholder_complete_described(struct conf *conf, const struct conf_zone *zone, struct client_info *ci)
+struct client_info *placeholder_complete_described(struct conf *conf, const struct conf_zone *zone,
+                                                   struct client_info *ci)
 {
     struct zone_expressions *e = expressions_new(conf, zone);
     struct buffer            value;

@@ -26,12 +26,12 @@
 #include <event2/event_struct.h>
 #include <pthread.h>
 
+#include "broker/core/session/session_table.h"
 #include "broker/lib/base/arena.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/timer.h"
-#include "broker/core/session/session_table.h"
 
 struct broker;
 struct connection;

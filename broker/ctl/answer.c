@@ -98,8 +98,9 @@ void ctl_answer_starting(const struct ctl_node *node, struct view words, struct 
 {
     struct ctl_request r = { .node = node };
     struct ctl_reply   reply = { .exit_code = 0 };
-    bool               asks_state = ctl_request_parse(&r, words.p, words.len) &&
-                      (ctl_words_matched(r.words, r.count, "status") || ctl_words_matched(r.words, r.count, "cluster status"));
+    bool               asks_state =
+        ctl_request_parse(&r, words.p, words.len) &&
+        (ctl_words_matched(r.words, r.count, "status") || ctl_words_matched(r.words, r.count, "cluster status"));
 
     buffer_init(&reply.text);
     if (asks_state && r.json) {

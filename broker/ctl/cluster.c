@@ -129,7 +129,8 @@ static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, co
     if (!read_removal_options(r, first_option, reply, &o))
         return;
     buffer_init(&why);
-    st = r->node->remove_node(r->node->broker, name, o.timeout_s * 1000, o.waits && strcmp(name, r->node->name) == 0, &why);
+    st = r->node->remove_node(r->node->broker, name, o.timeout_s * 1000, o.waits && strcmp(name, r->node->name) == 0,
+                              &why);
     if (st == ST_OK) {
         buffer_printf(&reply->text, "%s\n", done);
         ctl_cluster_status(r, reply);

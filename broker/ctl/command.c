@@ -392,8 +392,11 @@ static const struct ctl_command commands[] = {
     { "authn delete-user",  "<id> <user>", "Delete an MQTT user",                       2, 2, false, ctl_authn_delete_user },
     { "authz list",         "",            "List authorization sources in order", 0, 0, false, ctl_authz_list },
     { "authz status",       "<type>",      "Show a source's allow, deny and no-match counters", 1, 1, false, ctl_authz_status },
-    { "authz cache-clean",  "all|<clientid>","Clear cached authorization decisions", 1, 2, false, ctl_authz_forget },
-    { "acl explain",        "<what> <topic> ...",   "Show whether a client may publish or subscribe, and which rule decides; describe it with --client, --username, --ip, --cert FILE, --cn, --subject, --listener, --zone", 2, 24, true, run_acl_explain },
+    { "authz cache-clean", "all|<clientid>", "Clear cached authorization decisions", 1, 2, false, ctl_authz_forget },
+    { "acl explain", "<what> <topic> ...",
+      "Show whether a client may publish or subscribe, and which rule decides; describe it with --client, --username, "
+      "--ip, --cert FILE, --cn, --subject, --listener, --zone",
+      2, 24, true, run_acl_explain },
     { "banned list",        "",            "List bans",              0, 0, false, run_banned_list },
     { "banned add",         "<as> <who> [<s>]", "Add a ban, e.g. clientid plc7 600; permanent without seconds", 2, 3, false, run_banned_add },
     { "banned delete",      "<as> <who>",  "Delete a ban",             2, 2, false, run_banned_delete },

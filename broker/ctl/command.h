@@ -2,8 +2,8 @@
 /*
  * command.h - the words of `mainspring ctl` as rows, and how a request finds its row.
  */
-#include "broker/lib/base/buffer.h"
 #include "broker/ctl/ctl.h"
+#include "broker/lib/base/buffer.h"
 
 #define CTL_SOCKET      "ctl.sock"
 #define CTL_REQUEST_MAX 4096u

@@ -2,8 +2,8 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/lib/base/log.h"
 #include "broker/ctl/command.h"
+#include "broker/lib/base/log.h"
 
 enum {
     KICK_WAIT_MS = 8000,    /* where the disk is slow */

@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
+#include "broker/lib/base/mem.h"
 #include "conf/as_json.h"
 #include "conf/cluster_file.h"
 #include "conf/hocon.h"
@@ -252,7 +252,8 @@ void ctl_conf_remove(const struct ctl_request *r, struct ctl_reply *reply)
 }
 
 /* `--merge` and `--replace` are EMQX's: here the files are read as at the start. */
-static void name_restart_key(void *text, const char *key, const char *before, const char *after, enum conf_applies applies)
+static void name_restart_key(void *text, const char *key, const char *before, const char *after,
+                             enum conf_applies applies)
 {
     (void)before;
     (void)after;

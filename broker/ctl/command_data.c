@@ -110,7 +110,9 @@ static void export_to_backup(const struct ctl_request *r, struct ctl_reply *repl
     json_t *body = json_object(), *answer = NULL;
 
     for (size_t i = 0; i < r->arg_count; i += 2) {
-        const char *field = strcmp(r->args[i], "--root-keys") == 0 ? "root_keys" : strcmp(r->args[i], "--table-sets") == 0 ? "table_sets" : NULL;
+        const char *field = strcmp(r->args[i], "--root-keys") == 0    ? "root_keys"
+                            : strcmp(r->args[i], "--table-sets") == 0 ? "table_sets"
+                                                                      : NULL;
 
         if (!field || i + 1 == r->arg_count) {
             ctl_fail(reply, "Usage: data export [<path> | --dir <folder> | [--root-keys a,b] [--table-sets a,b]]");
@@ -132,7 +134,8 @@ void ctl_data_export(const struct ctl_request *r, struct ctl_reply *reply)
     const char        *path = in_folder;
 
     if (r->arg_count == 2 && strcmp(r->args[0], "--dir") == 0) {
-        (void)snprintf(in_folder, sizeof(in_folder), "%s/mainspring-export-%llu.jsonl", r->args[1], (unsigned long long)clock_unix_ms());
+        (void)snprintf(in_folder, sizeof(in_folder), "%s/mainspring-export-%llu.jsonl", r->args[1],
+                       (unsigned long long)clock_unix_ms());
         to_file.args = &path;
     } else if (r->arg_count != 1 || r->args[0][0] == '-') {
         export_to_backup(r, reply);
@@ -152,7 +155,8 @@ static void import_with_report(const struct ctl_request *r, struct ctl_reply *re
     } else {
         buffer_append_view(&reply->text, buffer_view(&report));
         if (!r->json)
-            buffer_printf(&reply->text, dry_run ? "Dry run: nothing was imported.\n" : "Data has been imported successfully.\n");
+            buffer_printf(&reply->text,
+                          dry_run ? "Dry run: nothing was imported.\n" : "Data has been imported successfully.\n");
     }
     buffer_fini(&report);
 }

@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/client/http_client.h"
-#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/http_client.h"
 
 enum { TOPICS_AT_ONCE = 1000 };
 

@@ -4,8 +4,8 @@
 #include <sys/resource.h>
 #include <sys/sysinfo.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/ctl/command.h"
+#include "broker/lib/base/mem.h"
 
 static double entries_of(const char *folder)
 {

@@ -1,10 +1,10 @@
 /* command_watch.c - the commands about what happens on the node: alarms, traces, the log. */
 #include <stdlib.h>
 
+#include "broker/ctl/command.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
-#include "broker/ctl/command.h"
 
 static void put_field(struct buffer *out, const json_t *row, const char *key)
 {

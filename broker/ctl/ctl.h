@@ -44,7 +44,8 @@ struct ctl_node {
     void (*kick)(struct broker *b, struct view client_id);
     json_t *(*nodes)(struct broker *b);
     /* departure_remove_node(), rebalance_drain() */
-    enum status (*remove_node)(struct broker *b, const char *name, uint64_t timeout_ms, bool with_queues, struct buffer *why);
+    enum status (*remove_node)(struct broker *b, const char *name, uint64_t timeout_ms, bool with_queues,
+                               struct buffer *why);
     bool (*drain)(struct broker *b, const json_t *options, struct buffer *why);
     enum status (*join)(struct broker *b, const char *node);
     bool (*hears_majority)(struct broker *b, struct buffer *how);

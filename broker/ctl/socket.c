@@ -7,8 +7,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "broker/lib/base/log.h"
 #include "broker/ctl/command.h"
+#include "broker/lib/base/log.h"
 
 #define BACKLOG 16
 

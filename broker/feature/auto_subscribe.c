@@ -4,14 +4,14 @@
  * Thread: the connection's worker.
  */
 #include "auth/client_info.h"
-#include "broker/lib/base/log.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/placeholder.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/subscribe.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/log.h"
 
 static size_t wildcards(struct view v)
 {

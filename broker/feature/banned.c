@@ -12,20 +12,20 @@
 #include <time.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/node_state.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/pack.h"
-#include "broker/lib/expr/regex.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/node_state.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/transport/peer.h"
-#include "broker/core/worker.h"
+#include "broker/lib/expr/regex.h"
 #include "cluster/tables/tables.h"
 
 #define SWEEP_S   30

@@ -6,11 +6,11 @@
  */
 #include "auth/auth.h"
 #include "auth/x509/revocation.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/transport/client_certificate.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 
 enum { CHECKS_PER_TICK = 4000 };    /* some 10 ms */
 

@@ -14,20 +14,20 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/decimal.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
-#include "broker/feature/retainer/retainer.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/routing/topic_index.h"
-#include "broker/core/protocol/topic_prefix.h"
-#include "broker/core/worker.h"
 
 #define INTERVAL_MAX 42949670u    /* seconds; from there on a number is a date */
 

@@ -14,17 +14,17 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
+#include "broker/feature/banned.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/banned.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/worker.h"
 
 #define WATCHED_MAX 100000u
 #define SWEEP_S     60

@@ -5,17 +5,17 @@
  * its connections with the longest queues until its part of the excess is gone.
  * A session that outlives its connection keeps its queue, within its limits.
  */
-#include "broker/lib/base/os/container.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/output.h"
+#include "broker/core/session/mqueue.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/session/mqueue.h"
-#include "broker/core/protocol/output.h"
-#include "broker/core/worker.h"
+#include "broker/lib/base/os/container.h"
 
 #define WORST       16             /* closed by a worker in one second, at most */
 #define WORTH_BYTES (16 * KIB)     /* shorter queues are nobody's fault */

@@ -6,10 +6,10 @@
  *
  * Threads    main at the start, then node_tick.
  */
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/inspect/inspect.h"
 #include "broker/core/limiter.h"
+#include "broker/feature/feature.h"
 
 static void count_nodes(struct broker *b)
 {

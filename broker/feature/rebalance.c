@@ -17,20 +17,20 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/inspect/inspect.h"
+#include "broker/core/node_state.h"
+#include "broker/core/peers/node_departure.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/redirect.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/shutdown.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/node_state.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/inspect/inspect.h"
-#include "broker/core/peers/node_departure.h"
-#include "broker/core/protocol/redirect.h"
-#include "broker/core/worker.h"
 #include "cluster/tables/tables.h"
 
 #define ROW_PREFIX "rebalance\0"
@@ -231,7 +231,8 @@ static bool wait_for_clients(uint64_t until_ms, struct buffer *why)
 {
     while (!atomic_load(&rebalance.refuses) || metric_get(METRIC_LIVE_CONNECTIONS_COUNT) > 0) {
         if (clock_monotonic_ms() >= until_ms || shutdown_is_asked() || !rebalance_is_evacuating()) {
-            buffer_printf(why, "%lld clients are still connected", (long long)metric_get(METRIC_LIVE_CONNECTIONS_COUNT));
+            buffer_printf(why, "%lld clients are still connected",
+                          (long long)metric_get(METRIC_LIVE_CONNECTIONS_COUNT));
             return false;
         }
         (void)poll(NULL, 0, DRAIN_LOOK_MS);

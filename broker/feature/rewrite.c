@@ -12,16 +12,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/expr/regex.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/protocol/topic_prefix.h"
-#include "broker/core/worker.h"
 
 struct rule {
     enum conf_rewrite_action action;

@@ -12,14 +12,14 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/decimal.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
-#include "broker/core/worker.h"
 #include "broker/lib/expr/json_text.h"
 
 #define KEEP_ALIVE_MAX 65535u

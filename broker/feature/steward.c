@@ -7,11 +7,11 @@
 #include <pthread.h>
 #include <time.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 
 static struct {
     pthread_mutex_t lock;

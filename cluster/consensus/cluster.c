@@ -7,10 +7,10 @@
 
 #include "broker/lib/base/mem.h"
 #include "cluster/consensus/consensus.h"
-#include "cluster/raft/log_cut.h"
-#include "cluster/raft/raft_memory.h"
 #include "cluster/consensus/snapshots.h"
 #include "cluster/consensus/state_thread.h"
+#include "cluster/raft/log_cut.h"
+#include "cluster/raft/raft_memory.h"
 #include "storage/db/file.h"
 
 enum { CHECKPOINT_AGE_S = 60, SILENCE_S = 60 };

@@ -284,7 +284,8 @@ static bool is_old(const struct consensus *c, const struct member *m, uint64_t n
 
 static bool rests(const struct member *m, uint64_t now_ms)
 {
-    return now_ms - m->entry_ms >= FAILURE_TIMEOUT_MS(REST_MS) && held_by(m) >= REST_WORTH && group_log_bytes(m->group) >= CHECKPOINT_WORTH;
+    return now_ms - m->entry_ms >= FAILURE_TIMEOUT_MS(REST_MS) && held_by(m) >= REST_WORTH &&
+           group_log_bytes(m->group) >= CHECKPOINT_WORTH;
 }
 
 static void look_at_age(struct consensus *c, struct member *m, uint16_t group, uint64_t now_ms)

@@ -11,11 +11,11 @@
 #include "cluster/consensus/consensus.h"
 #include "cluster/consensus/holdings.h"
 #include "cluster/consensus/keeping.h"
-#include "cluster/raft/member_list.h"
 #include "cluster/consensus/replies.h"
 #include "cluster/consensus/state_thread.h"
 #include "cluster/consensus/voters.h"
 #include "cluster/consensus/whereabouts.h"
+#include "cluster/raft/member_list.h"
 
 struct confirmation;
 struct courier;

@@ -24,9 +24,9 @@
  * Ownership  groups and links outlive it. Proposals as in proposal.h.
  * Threads    consensus.
  */
-#include "cluster/raft/group.h"
-#include "cluster/link/links.h"
 #include "cluster/consensus/whereabouts.h"
+#include "cluster/link/links.h"
+#include "cluster/raft/group.h"
 
 struct courier;
 

@@ -18,8 +18,8 @@
  * Threads    any.
  */
 #include "cluster/consensus/cluster.h"
-#include "cluster/raft/group.h"
 #include "cluster/consensus/holdings.h"
+#include "cluster/raft/group.h"
 
 enum { VOTERS_FEW = 3, VOTERS_MANY = 5 };
 

@@ -27,9 +27,9 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/random.h"
+#include "cluster/consensus/voters.h"
 #include "cluster/membership/discovery.h"
 #include "cluster/membership/membership_parts.h"
-#include "cluster/consensus/voters.h"
 
 enum {
     PODS_AT_ONCE = 3,     /* so many empty pods are evidence of a new StatefulSet */

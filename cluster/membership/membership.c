@@ -319,9 +319,8 @@ static void tell_waiting(struct membership *m, uint64_t now_ms)
     log_warn(NULL,
              "cluster_waiting_for_nodes have=%u want=%u replicants_among_them=%u silent=%u strategy=%s address=%s "
              "hint=\"%s\"",
-             links_each_up(m->links, NULL, NULL) + 1, founding_expects(m), m->bystander_count,
-             links_silent(m->links), conf_discovery_word(m->config.conf->cluster.discovery_strategy),
-             links_address(m->links),
+             links_each_up(m->links, NULL, NULL) + 1, founding_expects(m), m->bystander_count, links_silent(m->links),
+             conf_discovery_word(m->config.conf->cluster.discovery_strategy), links_address(m->links),
              m->suspects ? "a discovered node that does not answer may hold a cluster, so none is bootstrapped; see "
                            "cluster.bootstrap_wait"
                          : "cluster.bootstrap_expect says how many nodes the first start has, without replicants");
@@ -351,13 +350,14 @@ static void describe_wait(struct membership *m)
         return;
     buffer_init(&text);
     if (m->file.state == CLUSTER_MEMBER)
-        buffer_printf(&text, "waiting for a majority of its cluster, and to catch up with it: %u of %zu nodes are connected",
+        buffer_printf(&text,
+                      "waiting for a majority of its cluster, and to catch up with it: %u of %zu nodes are connected",
                       connected, max_size(connected, m->file.peer_count + 1));
     else if (m->member || m->file.peer_count)
         buffer_printf(&text, "waiting to be admitted to the cluster");
     else
-        buffer_printf(&text, "waiting for nodes to join or bootstrap a cluster with: %u connected, %u expected", connected,
-                      founding_expects(m));
+        buffer_printf(&text, "waiting for nodes to join or bootstrap a cluster with: %u connected, %u expected",
+                      connected, founding_expects(m));
     append_silent(m, &text);
     if (m->refusal[0])
         buffer_printf(&text, "; last refusal: %s", m->refusal);

@@ -16,7 +16,20 @@ enum { EXPECTED_MAX = 64, DRAINING_MAX = 64 };
 
 /* The first byte of a LINK_MEMBERSHIP message (founding.c). Older builds ignore those that they do not know. */
 enum founding_word {
-    ASK = 1, YES, NO, STILL, RELEASED, FOUNDED, JOIN, WELCOME, IS_LED, LED, WITHOUT_ME, REJOIN, IS_HEALTHY, HEALTHY
+    ASK = 1,
+    YES,
+    NO,
+    STILL,
+    RELEASED,
+    FOUNDED,
+    JOIN,
+    WELCOME,
+    IS_LED,
+    LED,
+    WITHOUT_ME,
+    REJOIN,
+    IS_HEALTHY,
+    HEALTHY
 };
 
 /* A member that this node has no link to. */

@@ -10,8 +10,8 @@
 #include <unistd.h>
 
 #include "broker/lib/base/log.h"
-#include "cluster/membership/discovery.h"
 #include "cluster/link/links_parts.h"
+#include "cluster/membership/discovery.h"
 #include "cluster/membership/membership_parts.h"
 #include "storage/db/file.h"
 

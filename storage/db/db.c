@@ -7,9 +7,9 @@
 #include <sys/prctl.h>
 
 #include "broker/lib/base/buffer.h"
-#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 #include "storage/db/file.h"
 #include "storage/db/slow_delete.h"
 #include "storage/db/wal_check.h"
@@ -142,7 +142,8 @@ static rocksdb_options_t *family_options(const struct db *db, const struct db_fa
 {
     rocksdb_options_t *to = rocksdb_options_create_copy(db->options);
 
-    rocksdb_options_set_write_buffer_size(to, or_else(f->write_buffer_bytes, container_memory_share(64, p->write_buffer_bytes)));
+    rocksdb_options_set_write_buffer_size(
+        to, or_else(f->write_buffer_bytes, container_memory_share(64, p->write_buffer_bytes)));
     rocksdb_options_set_max_write_buffer_number(to, 3);
     if (f->level0_files)
         rocksdb_options_set_level0_file_num_compaction_trigger(to, (int)f->level0_files);

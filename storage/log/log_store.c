@@ -6,10 +6,10 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 #include "storage/db/disk_reserve.h"
 #include "storage/log/log_keys.h"
 #include "storage/log/log_load.h"

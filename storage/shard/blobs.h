@@ -12,8 +12,8 @@
  * Threads    the state thread; the checkpoint thread reads frozen parts.
  */
 #include "broker/lib/base/table.h"
-#include "storage/state/body_store.h"
 #include "storage/shard/command.h"
+#include "storage/state/body_store.h"
 #include "storage/state/state_machine.h"
 
 struct filter;

@@ -122,7 +122,8 @@ enum pub_flags {
     PUB_GROUPS = 1 << 3,         /* some shared groups have it already */
     PUB_ASKS_GROUPS = 1 << 4,    /* it is routed after the answer: which shared groups get it from the log? */
     PUB_REPLACES = 1 << 5,       /* the retained store is full: it may only take the place of its topic's */
-    PUB_ONLY_GROUPS = 1 << 6,    /* with PUB_GROUPS: it is for those groups and for nobody else; from cluster level 11 on */
+    PUB_ONLY_GROUPS =
+        1 << 6, /* with PUB_GROUPS: it is for those groups and for nobody else; from cluster level 11 on */
 };
 
 struct pub_item {

@@ -4,9 +4,9 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/mqtt/topic.h"
-#include "storage/state/row_map.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
+#include "storage/state/row_map.h"
 #include "storage/state/state_store.h"
 
 /* ---- where the topics of a filter lie ---- */

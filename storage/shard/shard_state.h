@@ -10,12 +10,12 @@
  * clock, no seeded hash, no address may reach a row or an answer.
  */
 #include "broker/lib/base/buffer.h"
-#include "storage/state/rows.h"
 #include "storage/shard/blobs.h"
 #include "storage/shard/filters.h"
 #include "storage/shard/index.h"
 #include "storage/shard/merge.h"
 #include "storage/shard/shard.h"
+#include "storage/state/rows.h"
 
 struct client_shard;
 struct shard_checkpoint;

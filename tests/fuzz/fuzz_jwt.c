@@ -1,7 +1,7 @@
 /* fuzz_jwt.c - anything as a token, and as the JSON of keys and rules. */
+#include "auth/authn/jwt.h"
 #include "auth/client_acl.h"
 #include "auth/client_info.h"
-#include "auth/authn/jwt.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

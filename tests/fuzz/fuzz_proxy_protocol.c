@@ -10,10 +10,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport.h"
+#include "broker/lib/base/mem.h"
 #include "tests/fuzz/check.h"
 
 static void check_inside(struct view part, struct view whole)

@@ -22,10 +22,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/log.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/listener.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
 #include "storage/db/file.h"
 #include "tests/fuzz/check.h"
 

@@ -218,7 +218,8 @@ static int run_many(const struct settings *s)
 static const char usage[] =
     "mainspring-sim --seeds N [--from S] | --seed S [--trace] | --scale [--nodes N] [--clients N] ...\n"
     "    --nodes 1|3|5, --groups 1..4   instead of what the seed says\n"
-    "    --profile 1|2|3|4              mostly some faults, no leader that lasts, leaders nobody hears, voter replacement\n"
+    "    --profile 1|2|3|4              mostly some faults, no leader that lasts, leaders nobody hears, voter "
+    "replacement\n"
     "    --machine ledger|shard|sessions  what the groups apply to; default ledger\n"
     "    --all-met                      fail when a situation of situations.def never came up (sessions)\n"
     "    --jobs N                       processes; default one per core\n"

@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "auth/authz/acl_file.h"
 #include "auth/auth.h"
+#include "auth/authz/acl_file.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/metrics.h"

@@ -6,8 +6,8 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/chain_path.h"
 #include "broker/admin/api/upload.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/lib/base/mem.h"
 
 static json_t *user_json(struct view id, bool is_superuser)
 {
@@ -181,8 +181,8 @@ void api_auth_users_import(struct call *c)
         reply_error(c, 400, "BAD_REQUEST", "Missing required parameter: filename");
         return;
     }
-    st = auth_users_import(ch.name, c->path[ch.next].p, content, !view_eq_str(call_query(c, "type"), "plain"), &n, error,
-                           sizeof(error));
+    st = auth_users_import(ch.name, c->path[ch.next].p, content, !view_eq_str(call_query(c, "type"), "plain"), &n,
+                           error, sizeof(error));
     if (st == ST_OK)
         reply_json(c, 200, import_json(&n));
     else if (st == ST_INVALID)

@@ -4,12 +4,12 @@
 #include "auth/authn/users.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/chain_path.h"
-#include "broker/admin/elsewhere.h"
+#include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
+#include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
 #include "broker/core/broker.h"
-#include "broker/admin/api/defaults.h"
 
 /* ---- which chain ---- */
 

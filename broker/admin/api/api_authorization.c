@@ -6,11 +6,11 @@
 
 #include "auth/auth.h"
 #include "broker/admin/api/api.h"
-#include "broker/admin/elsewhere.h"
+#include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
+#include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
-#include "broker/admin/api/defaults.h"
 
 #define DEFAULT_FILE "${EMQX_ETC_DIR}/acl.conf"
 #define RULES_MAX    (4 * 1024 * KIB)    /* of a file that is shown */

@@ -6,16 +6,16 @@
 #include "broker/admin/ask.h"
 #include "broker/admin/client_row.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/session/registry.h"
+#include "broker/core/durable/session/session_visit.h"
 #include "broker/core/inspect/session_seek.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/subscribe.h"
+#include "broker/core/session/registry.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/awaited.h"
-#include "broker/core/durable/session/session_visit.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- where it is ---- */
 

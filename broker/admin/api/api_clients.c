@@ -7,12 +7,12 @@
 #include "broker/admin/client_row.h"
 #include "broker/admin/disk_rows.h"
 #include "broker/admin/elsewhere.h"
+#include "broker/core/broker.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/inspect/share.h"
-#include "broker/core/worker.h"
 
 /* ---- on a worker ---- */
 

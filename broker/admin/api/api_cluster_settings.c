@@ -14,9 +14,9 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/admin/token.h"
-#include "broker/lib/base/build_id.h"
 #include "broker/core/broker.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/lib/base/build_id.h"
 #include "conf/walk.h"
 
 enum { SALT_BYTES = 16 };

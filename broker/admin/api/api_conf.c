@@ -211,7 +211,9 @@ static void put_global_zone(struct call *c)
         json_t           *kept = settings_kept(c, &place, 1), *shown = json_object_get(all, root);
 
         if (!json_equal(value, shown))
-            (void)json_object_set_new(changed, root, json_is_object(value) ? settings_less_unchanged(value, shown, kept) : json_incref(value));
+            (void)json_object_set_new(changed, root,
+                                      json_is_object(value) ? settings_less_unchanged(value, shown, kept)
+                                                            : json_incref(value));
         json_decref(kept);
     }
     json_decref(all);
@@ -312,7 +314,8 @@ static void put_rewrite(struct call *c)
     json_array_foreach(c->body, i, rule) {
         if (strcmp(json_string_value(json_object_get(rule, "action")), "subscribe") != 0 &&
             strpbrk(json_string_value(json_object_get(rule, "dest_topic")), "+#")) {
-            reply_error(c, 400, "BAD_REQUEST", "dest_topic of rule %zu: cannot publish to a topic with a wildcard", i + 1);
+            reply_error(c, 400, "BAD_REQUEST", "dest_topic of rule %zu: cannot publish to a topic with a wildcard",
+                        i + 1);
             return;
         }
     }

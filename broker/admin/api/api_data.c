@@ -9,15 +9,15 @@
 #include <unistd.h>
 
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/upload.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/admin/together.h"
-#include "broker/admin/api/upload.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
 #include "broker/admin/migrate/emqx_archive.h"
 #include "broker/admin/migrate/emqx_import.h"
+#include "broker/admin/together.h"
+#include "broker/core/broker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 #include "conf/edit.h"
 #include "conf/schema.h"
 
@@ -83,7 +83,8 @@ void api_data_export(struct call *c)
     enum status           result;
     struct archive_selection selection = { json_object_get(c->body, "root_keys"), json_object_get(c->body, "table_sets") };
 
-    if (!are_known(c, selection.root_keys, is_root_key, "root keys") || !are_known(c, selection.table_sets, is_table_set, "table sets"))
+    if (!are_known(c, selection.root_keys, is_root_key, "root keys") ||
+        !are_known(c, selection.table_sets, is_table_set, "table sets"))
         return;
     if (elsewhere_by_core(c, EXPORT_WAIT_MS))    /* the file is there, as its row says */
         return;
@@ -215,7 +216,9 @@ static void import_emqx_archive(struct call *c, const char *path, bool dry_run)
 static void import_own_archive(struct call *c, const char *path, bool dry_run)
 {
     struct archive_counts n;
-    enum status           st = !path ? ST_NOT_FOUND : dry_run ? archive_check(c->broker, path) : archive_import(c->broker, path, &n);
+    enum status           st = !path     ? ST_NOT_FOUND
+                               : dry_run ? archive_check(c->broker, path)
+                                         : archive_import(c->broker, path, &n);
 
     if (st == ST_OK && dry_run)
         reply_json(c, 200, json_pack("{s:b}", "dry_run", 1));

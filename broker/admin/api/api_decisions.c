@@ -3,14 +3,14 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_client.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/inspect/explain.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 
 struct decisions_question {
     struct client_question client;    /* first */

@@ -3,9 +3,9 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/base64_json.h"
-#include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/delayed_list.h"
+#include "broker/lib/base/clock.h"
 
 enum { SHARD_MAX = 10000 };    /* looked at in each shard */
 

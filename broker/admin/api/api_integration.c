@@ -9,12 +9,12 @@
 
 #include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/defaults.h"
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
-#include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
-#include "broker/admin/api/defaults.h"
+#include "broker/lib/base/clock.h"
 #include "conf/edit.h"
 
 static const char *const roots[] = { "connectors", "actions", "sources" };
@@ -65,7 +65,8 @@ static json_t *parts_shown(const struct call *c, enum bridge_part part, struct v
     size_t                   i;
 
     json_array_foreach(list, i, one) {
-        const char *type = json_string_value(json_object_get(one, "type")), *name = json_string_value(json_object_get(one, "name"));
+        const char *type = json_string_value(json_object_get(one, "type")),
+                   *name = json_string_value(json_object_get(one, "name"));
         json_t     *written = settings_json(conf_value_get(conf_value_get(types, view_of(type)), view_of(name)), true);
         char        its_id[600];
 
@@ -206,9 +207,11 @@ static bool has_required(struct call *c, enum bridge_part part, struct view type
     for (size_t i = 0; i < ARRAY_LEN(required); i++) {
         const json_t *value = json_object_get(settings, required[i].key);
 
-        if (required[i].part != part || !conf_key_is_listed(required[i].types, name) || json_string_length(value) + json_array_size(value) > 0)
+        if (required[i].part != part || !conf_key_is_listed(required[i].types, name) ||
+            json_string_length(value) + json_array_size(value) > 0)
             continue;
-        reply_error(c, 400, "BAD_REQUEST", "%s%s: expected a value: it is required", part == BRIDGE_CONNECTORS ? "" : "parameters.", required[i].key);
+        reply_error(c, 400, "BAD_REQUEST", "%s%s: expected a value: it is required",
+                    part == BRIDGE_CONNECTORS ? "" : "parameters.", required[i].key);
         return false;
     }
     return true;
@@ -427,7 +430,8 @@ static void begin(struct call *c)
     bool        is_tolerated = part_of(c) == BRIDGE_CONNECTORS && c->conf->compat == CONF_COMPAT_5_8;
 
     if (one && json_is_false(json_object_get(one, "enable")) && !is_tolerated)
-        reply_error(c, 400, "BAD_REQUEST", "Forbidden operation, %s not enabled", part_of(c) == BRIDGE_CONNECTORS ? "connector" : "bridge");
+        reply_error(c, 400, "BAD_REQUEST", "Forbidden operation, %s not enabled",
+                    part_of(c) == BRIDGE_CONNECTORS ? "connector" : "bridge");
     else if (one && bridge_start_part(part_of(c), id))
         reply_nothing(c);
     json_decref(one);

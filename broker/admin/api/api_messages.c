@@ -7,21 +7,21 @@
 #include "broker/admin/base64_json.h"
 #include "broker/admin/gather.h"
 #include "broker/admin/token.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retained_topics.h"
 #include "broker/feature/retainer/retainer.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/protocol/topic_prefix.h"
-#include "broker/core/worker.h"
-#include "broker/lib/expr/json_text.h"
 
 enum { STORED_MS = 5000 };    /* for the log to take a message */
 
@@ -302,8 +302,8 @@ void api_set_sender(json_t *row, const struct message *m)
 static json_t *retained_row(const struct message *m, bool with_payload)
 {
     json_t  *o = json_pack("{s:o, s:o, s:i, s:o}", "msgid", json_sprintf("%016llx", (unsigned long long)m->topic_hash),
-                           "topic", json_text(message_topic(m)), "qos", (int)m->qos, "publish_at",
-                           json_time(message_published_unix_ms(m)));
+                          "topic", json_text(message_topic(m)), "qos", (int)m->qos, "publish_at",
+                          json_time(message_published_unix_ms(m)));
 
     api_set_sender(o, m);
     if (with_payload)

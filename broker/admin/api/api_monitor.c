@@ -3,9 +3,9 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/together.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
 
 /* All nodes together, unless the path names one. */
 static bool is_of_one(const struct call *c)

@@ -10,14 +10,14 @@
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/os/container.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/node_state.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/node_state.h"
 #include "broker/core/peers/node_departure.h"
 #include "broker/core/stats.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/container.h"
 
 void api_status(struct call *c)
 {

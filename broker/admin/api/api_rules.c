@@ -4,18 +4,18 @@
 
 #include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/defaults.h"
 #include "broker/admin/ask.h"
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
+#include "broker/core/broker.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/random.h"
-#include "broker/core/broker.h"
-#include "broker/lib/mqtt/topic.h"
-#include "broker/core/worker.h"
 #include "broker/lib/expr/json_text.h"
-#include "broker/admin/api/defaults.h"
+#include "broker/lib/mqtt/topic.h"
 
 /* ---- showing ---- */
 
@@ -338,7 +338,8 @@ void api_rule_engine_put(struct call *c) { settings_change(c, change_engine); }
 /* ---- trying ---- */
 
 /* The result of SELECT stands alone; those of FOREACH are a list. */
-static void answer_trial(struct call *c, const char *sql, enum bridge_trial outcome, const struct buffer *result, const char *error)
+static void answer_trial(struct call *c, const char *sql, enum bridge_trial outcome, const struct buffer *result,
+                         const char *error)
 {
     bool    is_one;
     json_t *list;

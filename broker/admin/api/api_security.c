@@ -2,13 +2,13 @@
 #include <stdlib.h>
 
 #include "auth/authz/acl_builtin.h"
+#include "auth/client_acl.h"
 #include "broker/admin/api/api.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
+#include "broker/admin/api/defaults.h"
 #include "broker/core/broker.h"
 #include "broker/feature/banned.h"
-#include "auth/client_acl.h"
-#include "broker/admin/api/defaults.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- banned ---- */
 

@@ -6,15 +6,15 @@
 #include "broker/admin/api/api_client.h"
 #include "broker/admin/base64_json.h"
 #include "broker/admin/elsewhere.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_list.h"
+#include "broker/core/durable/session/session_copy.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/durable/session/durable_list.h"
-#include "broker/core/session/session.h"
-#include "broker/core/inspect/share.h"
-#include "broker/core/worker.h"
-#include "broker/core/durable/session/session_copy.h"
 
 enum { SESSIONS_AT_ONCE = 2048 };    /* of the disk */
 
@@ -108,8 +108,8 @@ static json_t *message_row(const struct message *m, uint8_t qos, enum payload_fo
     uint64_t at_ms = message_published_unix_ms(m);
     json_t  *o = json_pack("{s:o, s:o, s:i, s:I, s:o}", "msgid",
                            json_sprintf("%016llx", (unsigned long long)(m->topic_hash ^ m->received_ms)), "topic",
-                           json_text(message_topic(m)), "qos", (int)qos, "publish_at", (json_int_t)at_ms,
-                           "inserted_at", json_sprintf("%llu000000", (unsigned long long)at_ms));
+                           json_text(message_topic(m)), "qos", (int)qos, "publish_at", (json_int_t)at_ms, "inserted_at",
+                           json_sprintf("%llu000000", (unsigned long long)at_ms));
 
     api_set_sender(o, m);
     if (form == PAYLOAD_NONE || m->payload_len > *left)

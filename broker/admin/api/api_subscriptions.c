@@ -5,16 +5,16 @@
 #include "broker/admin/ask.h"
 #include "broker/admin/disk_rows.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_list.h"
-#include "broker/lib/mqtt/topic.h"
-#include "broker/core/session/registry.h"
 #include "broker/core/inspect/share.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/registry.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/topic.h"
 
 #define SHARED (1u << 31)    /* in subs_place.inside: the n-th membership of a shared group */
 

@@ -3,11 +3,11 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/gather.h"
 #include "broker/admin/together.h"
-#include "broker/lib/base/qsbr.h"
 #include "broker/core/broker.h"
-#include "broker/core/routing/topic_index.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/lib/base/qsbr.h"
 #include "broker/lib/mqtt/topic.h"
 
 enum { FILTERS_AT_ONCE = 10000 };    /* filters, before the index may free what has left it */

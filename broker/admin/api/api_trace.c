@@ -4,9 +4,9 @@
 #include <sys/stat.h>
 
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/zip.h"
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/together.h"
-#include "broker/admin/api/zip.h"
 #include "broker/core/broker.h"
 #include "broker/feature/monitoring/trace.h"
 

@@ -5,11 +5,11 @@
 #include "broker/admin/elsewhere.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/together.h"
-#include "broker/lib/base/alarm.h"
-#include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
 #include "broker/feature/monitoring/slow_subs.h"
 #include "broker/feature/monitoring/topic_metrics.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/mqtt/topic.h"
 
 struct rows {

@@ -5,33 +5,33 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "auth/authn/psk.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/ask.h"
 #include "broker/admin/base64_json.h"
+#include "broker/admin/settings.h"
 #include "broker/admin/shared_settings.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/delayed_list.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/session/session_copy.h"
+#include "broker/core/inspect/share.h"
+#include "broker/core/node_backup.h"
+#include "broker/core/node_state.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/worker.h"
+#include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/shutdown.h"
-#include "auth/authn/psk.h"
-#include "broker/admin/settings.h"
-#include "conf/cluster_file.h"
-#include "broker/core/broker.h"
-#include "broker/core/durable/delayed_list.h"
-#include "broker/core/durable/durable.h"
-#include "broker/core/durable/feed/log_channel.h"
-#include "broker/core/node_backup.h"
-#include "broker/core/node_state.h"
-#include "broker/core/durable/session/session_copy.h"
-#include "broker/feature/retainer/retainer.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/inspect/share.h"
-#include "broker/core/worker.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/tables/tables.h"
+#include "conf/cluster_file.h"
 
 enum { IDS_AT_ONCE = 64 };    /* sessions copied by a worker in one go */
 
@@ -584,7 +584,6 @@ void archive_describe(const struct archive_counts *n, struct buffer *out)
     }
 }
 
-
 static enum status write_all(struct writer *w)
 {
     bool answered = true, with_sessions = !w->selection.root_keys && !w->selection.table_sets;
@@ -600,8 +599,10 @@ static enum status write_all(struct writer *w)
     else
         write_settings(w);
     write_tables(w);
-    w->is_incomplete = is_selected(w->selection.table_sets, "builtin_retainer") && !retainer_each(write_retained_one, w);
-    for (uint16_t i = 0; with_sessions && w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w); i++)
+    w->is_incomplete =
+        is_selected(w->selection.table_sets, "builtin_retainer") && !retainer_each(write_retained_one, w);
+    for (uint16_t i = 0; with_sessions && w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w);
+         i++)
         write_shard(w, i);
     if (with_sessions && goes_on(w))
         answered = write_sessions(w);

@@ -8,15 +8,15 @@
 #include <unistd.h>
 
 #include "broker/admin/ask.h"
-#include "broker/lib/base/buffer.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/session_copy.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/property.h"
 
 enum { ANSWER_S = 10 };

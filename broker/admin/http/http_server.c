@@ -18,12 +18,12 @@
 #include <unistd.h>
 
 #include "broker/admin/http/crew.h"
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/tls_context.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/transport/peer.h"
-#include "broker/core/transport/tls_context.h"
 
 enum {
     LISTENERS_MAX = 4,

@@ -33,7 +33,8 @@ static bool is_of_cluster(const char *family)
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
         size_t len = strlen(prefixes[i]);
 
-        if (strncmp(family, prefixes[i], len) == 0 && (strcmp(family + len, "count") == 0 || strcmp(family + len, "max") == 0))
+        if (strncmp(family, prefixes[i], len) == 0 &&
+            (strcmp(family + len, "count") == 0 || strcmp(family + len, "max") == 0))
             return true;
     }
     return false;

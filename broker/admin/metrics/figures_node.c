@@ -9,17 +9,17 @@
 #include "broker/admin/ask.h"
 #include "broker/admin/metrics/figures.h"
 #include "broker/admin/metrics/monitor.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
-#include "broker/feature/retainer/retainer.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
+#include "broker/core/transport/departures.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/worker.h"
-#include "broker/core/transport/departures.h"
+#include "broker/feature/retainer/retainer.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 enum { LISTENERS_MAX = 256 };
 

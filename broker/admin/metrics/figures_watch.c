@@ -3,9 +3,9 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/metrics/figures.h"
+#include "broker/feature/monitoring/topic_metrics.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/mem.h"
-#include "broker/feature/monitoring/topic_metrics.h"
 
 /* ---- alarms ---- */
 

@@ -14,16 +14,16 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/metrics/figures.h"
 #include "broker/admin/metrics/monitor.h"
+#include "broker/admin/shared_settings.h"
 #include "broker/admin/together.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/os/container.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
+#include "broker/core/inspect/inspect.h"
 #include "broker/core/node_state.h"
 #include "broker/core/stats.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/container.h"
 #include "cluster/tables/tables.h"
-#include "broker/core/inspect/inspect.h"
-#include "broker/admin/shared_settings.h"
 
 /* Where EMQX's two names do not follow from one another. */
 static const struct {
@@ -109,8 +109,9 @@ static void put_process(struct figures *f, const struct broker *b)
     figures_one(f, "vm_total_memory", "gauge", "Bytes of memory of the container, or else of the machine.",
                 (long long)container_memory_total());
     figures_one(f, "vm_used_memory", "gauge", "Bytes of that memory in use.",
-                (long long)(container.memory_limit_bytes ? container.memory_used_bytes
-                                                         : (info.totalram - info.freeram - info.bufferram) * info.mem_unit));
+                (long long)(container.memory_limit_bytes
+                                ? container.memory_used_bytes
+                                : (info.totalram - info.freeram - info.bufferram) * info.mem_unit));
     figures_one(f, "vm_process_messages_in_queues", "gauge", "Messages in session queues.",
                 metric_get(METRIC_MQUEUE_MESSAGES));
     figures_one(f, "vm_mnesia_tm_mailbox_size", "gauge", "Always 0: there is no Mnesia.", 0);
@@ -125,7 +126,8 @@ static void put_members(struct figures *f, struct broker *b)
 
     json_array_foreach(json_object_get(nodes, "data"), i, node)
         running += json_is_true(json_object_get(node, "running"));
-    figures_one(f, "cluster_nodes_running", "gauge", "Members of the cluster that this node reaches, itself included.", running);
+    figures_one(f, "cluster_nodes_running", "gauge", "Members of the cluster that this node reaches, itself included.",
+                running);
     figures_one(f, "cluster_nodes_stopped", "gauge", "Members that it does not reach.", (long long)i - running);
     json_decref(nodes);
 }
@@ -246,7 +248,8 @@ static void put_source_states(struct figures *f, const struct call *c)
             struct authorization_counts n = { 0 };
             bool                        is_in_service = authorization_counts(type, &n), is_built_in = strcmp(type, "built_in_database") == 0;
             double values[] = { a->sources_count ? a->sources[i].enable : 1, is_in_service,
-                                (double)(is_built_in ? tables_count(c->broker->state->tables, TABLES_AUTH_RULES) : n.rules) };
+                                (double)(is_built_in ? tables_count(c->broker->state->tables, TABLES_AUTH_RULES)
+                                                     : n.rules) };
 
             if (a->sources_count || is_in_service)
                 figures_sample(f, figures_label(label, sizeof(label), "type", type), values[r]);

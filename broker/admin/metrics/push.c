@@ -6,12 +6,12 @@
 
 #include "broker/admin/admin.h"
 #include "broker/admin/http/crew.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/client/http_client.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
+#include "broker/lib/client/http_client.h"
 #include "conf/value.h"
 
 enum { ANSWER_WAIT_MS = 10000, CONNECT_MS = 5000, ANSWER_MAX = 64 * 1024 };

@@ -3,10 +3,6 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/awaited.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
@@ -14,6 +10,10 @@
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/command.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/stored.h"

@@ -3,16 +3,16 @@
 
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/durable/durable_parts.h"
-#include "broker/core/durable_store.h"
-#include "broker/core/durable/session/session_far.h"
-#include "broker/core/worker.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/limits.h"
 #include "storage/shard/shard.h"

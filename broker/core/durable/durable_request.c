@@ -1,11 +1,11 @@
 /* durable_request.c - commands of a worker on their way into a group, and back with the answer. */
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 
 void durable_request_init(struct durable_request *r, uint16_t group,

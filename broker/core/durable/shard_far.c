@@ -4,11 +4,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/feed_served.h"
@@ -17,6 +12,11 @@
 #include "broker/core/durable/group/group_place.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 
 /*

@@ -4,15 +4,15 @@
 #include <semaphore.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
-#include "broker/core/durable_store.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/interest/interest_far.h"
+#include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 

@@ -1,11 +1,11 @@
 /* stored.c - messages between memory and log. */
 #include "broker/core/durable/stored.h"
 
-#include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/mqtt/message.h"
 #include "cluster/link/links.h"
 #include "storage/shard/stored.h"
 

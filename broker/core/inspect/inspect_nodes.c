@@ -2,11 +2,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
-#include "broker/core/node_state.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/node_state.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
 #include "cluster/membership/membership.h"

@@ -5,11 +5,11 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
 

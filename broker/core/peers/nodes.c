@@ -1,23 +1,23 @@
 /* nodes.c - messages on their way to other nodes, and from them. */
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable/group/group_word.h"
+#include "broker/core/durable/stored.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/hook.h"
+#include "broker/core/node_state.h"
+#include "broker/core/peers/nodes_parts.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/routing/router.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/takeover.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/durable_store.h"
-#include "broker/core/durable/group/group_word.h"
-#include "broker/core/node_state.h"
-#include "broker/core/durable/stored.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/peers/nodes_parts.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/routing/router.h"
-#include "broker/core/session/takeover.h"
-#include "broker/core/worker.h"
 
 /*
  * LINK_PUBLISH: lane1, then messages, little-endian

@@ -5,13 +5,13 @@
  * node whose place it is picks one of its own, by the same strategy and for the same publisher. So each node gets as many turns
  * as it has members, and what goes by a hash comes to the same member whichever node it was published on.
  */
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/random.h"
 #include "broker/core/broker.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes_parts.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
 enum { HERE = NODES_MAX };

@@ -5,12 +5,12 @@
  */
 #include <pthread.h>
 
-#include "broker/lib/base/buffer.h"
-#include "broker/lib/base/list.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/peers/route_keys.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
 #include "cluster/link/links.h"
 
 enum {

@@ -1,16 +1,16 @@
 /* nodes_routes.c - who wants what: this node's side, and what the others said. */
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/node_state.h"
-#include "broker/core/routing/filter_entry.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes_parts.h"
+#include "broker/core/routing/filter_entry.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 
 /*
  * LINK_ROUTES: records, little-endian

@@ -3,8 +3,8 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/routing/filter_entry.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/placement.h"
 
 enum { FREE = 0, GONE = 1, FIRST_KEY = 2, FIRST_CAPACITY = 64, DEPTH_MAX = KEY_EXACT - 1 };

@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/session/receipts.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 
 static struct ack_queue *queue_of(const struct connection *c)
 {

@@ -2,9 +2,9 @@
 #include "broker/core/protocol/asked_filter.h"
 
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message_filter.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/mqtt/message_filter.h"
 #include "conf/conf.h"
 
 /* A zone may let clients of 5.0 ask for conditions on User Properties; groups do not have them. */

@@ -8,23 +8,23 @@
 #include <sys/socket.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/session/durable_session.h"
-#include "broker/core/protocol/handle.h"
 #include "broker/core/hook.h"
 #include "broker/core/peers/nodes.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/protocol/handle.h"
 #include "broker/core/protocol/pending_connect.h"
+#include "broker/core/protocol/topic_policy.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
-#include "broker/core/protocol/topic_policy.h"
-#include "broker/core/transport/listener.h"
 #include "broker/core/session/will.h"
+#include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 /* ---- CONNACK ---- */
 
@@ -55,7 +55,8 @@ static void put_capabilities(struct buffer *b, const struct conf_mqtt *m, enum c
     put_available(b, PROP_SHARED_AVAILABLE, m->shared_subscription, form);
 }
 
-static void put_connack_props(struct buffer *props, const struct connection *c, uint32_t expiry_s, enum connack_form form)
+static void put_connack_props(struct buffer *props, const struct connection *c, uint32_t expiry_s,
+                              enum connack_form form)
 {
     const struct conf_mqtt       *m = &c->zone->mqtt;
     const struct pending_connect *pending = c->extra->connect;

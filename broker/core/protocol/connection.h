@@ -18,12 +18,12 @@
  */
 #include <event2/event_struct.h>
 
+#include "broker/core/transport/transport.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/timer.h"
 #include "broker/lib/mqtt/packet.h"
-#include "broker/core/transport/transport.h"
 
 struct worker;
 struct session;

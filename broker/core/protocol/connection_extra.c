@@ -3,17 +3,17 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/feed/log_upload.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/protocol/held_packet.h"
 #include "broker/core/protocol/login_guard.h"
-#include "broker/core/session/session.h"
 #include "broker/core/protocol/subscribe_job.h"
+#include "broker/core/session/session.h"
 #include "broker/core/transport/address_limit.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
 
 struct connection_extra *connection_extra(struct connection *c)
 {

@@ -5,10 +5,10 @@
  *
  * Threads    the connection's worker.
  */
-#include "broker/core/protocol/ack_queue.h"
-#include "broker/lib/base/view.h"
 #include "broker/core/limiter.h"
+#include "broker/core/protocol/ack_queue.h"
 #include "broker/core/transport/peer.h"
+#include "broker/lib/base/view.h"
 
 struct connection;
 struct address_place;

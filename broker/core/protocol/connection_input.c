@@ -11,17 +11,17 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/metrics.h"
+#include "broker/core/hook.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
 #include "broker/core/protocol/output.h"
-#include "broker/core/session/session.h"
 #include "broker/core/protocol/subscribe_job.h"
 #include "broker/core/protocol/traffic.h"
-#include "broker/core/worker.h"
-#include "broker/lib/mqtt/strict_fault.h"
+#include "broker/core/session/session.h"
 #include "broker/core/transport/listener.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/strict_fault.h"
 
 #define ANSWERS_MAX       4096u    /* waiting to be written, beside the send window: what we stop reading at */
 #define ANSWERS_MAX_BYTES (1024u * KIB)

@@ -8,15 +8,15 @@
  */
 #include "broker/core/protocol/connection.h"
 
-#include "broker/lib/base/metrics.h"
-#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/output.h"
-#include "broker/core/session/session.h"
 #include "broker/core/protocol/traffic.h"
+#include "broker/core/session/session.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 
 #define FLUSH_TURN_BYTES  (1024u * KIB)   /* written to one connection per turn */
 #define EARLY_FLUSH_BYTES (256u * KIB)    /* queued before the turn ends: write at once, the caches are warm */

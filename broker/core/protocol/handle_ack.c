@@ -1,10 +1,10 @@
 /* handle_ack.c - PUBACK, PUBREC, PUBREL, PUBCOMP from a client. */
-#include "broker/lib/base/metrics.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/metrics.h"
 #include "conf/conf.h"
 
 /* What a client's acknowledgement meets. RC_SUCCESS, or why the connection is closed. */

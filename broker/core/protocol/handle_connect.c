@@ -7,16 +7,13 @@
 
 #include "auth/auth.h"
 #include "auth/client_info.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/limiter.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
 #include "broker/core/protocol/identity.h"
-#include "broker/core/limiter.h"
 #include "broker/core/protocol/login_guard.h"
 #include "broker/core/protocol/pending_connect.h"
 #include "broker/core/protocol/redirect.h"
@@ -24,6 +21,9 @@
 #include "broker/core/transport/client_certificate.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 void connect_pending_free(struct connection *c)
 {
@@ -64,7 +64,8 @@ void connect_refuse(struct connection *c, enum mqtt_reason reason, const char *w
     metric_inc(METRIC_PACKETS_CONNACK_ERROR);
     if (reason == RC_BAD_USERNAME_OR_PASSWORD || reason == RC_NOT_AUTHORIZED)
         metric_inc(METRIC_PACKETS_CONNACK_AUTH_ERROR);
-    log_limited(LOG_WARN, &ctx, "connect_refused reason=%s listener=%s%s", why, listener_id(c->listener), refusal_hint(c, why));
+    log_limited(LOG_WARN, &ctx, "connect_refused reason=%s listener=%s%s", why, listener_id(c->listener),
+                refusal_hint(c, why));
     buffer_init(&b);
     buffer_init(&props);
     redirect_put(&props, reason);

@@ -1,10 +1,10 @@
 /* handle_disconnect.c - DISCONNECT and PINGREQ, and the table of packets. */
-#include "broker/lib/base/metrics.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/metrics.h"
 #include "conf/conf.h"
 
 /* The interval may be changed, but not from zero [MQTT-3.14.2-2]. */

@@ -4,17 +4,17 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/random.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/lib/mqtt/topic.h"
-#include "broker/lib/mqtt/utf8.h"
 #include "broker/core/placeholder.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/random.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/lib/mqtt/utf8.h"
 
 struct view identity_certificate_field(struct arena *a, const struct transport_peer *peer, enum conf_cert_field field)
 {

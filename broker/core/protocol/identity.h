@@ -6,8 +6,8 @@
  * Threads    the connection's worker.
  */
 #include "broker/lib/base/arena.h"
-#include "conf/conf.h"
 #include "broker/lib/mqtt/packet.h"
+#include "conf/conf.h"
 
 struct connection;
 struct conf;

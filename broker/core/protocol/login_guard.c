@@ -5,14 +5,14 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/metrics.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/table.h"
 #include "conf/conf.h"
 
 #define ADDRESSES_MAX 65536u

@@ -4,14 +4,14 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
+#include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
-#include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 
 /* Fixed header, topic length, packet id, property length and our own properties:
  * expiry 5, subscription id 5, topic alias 3. */

@@ -1,7 +1,7 @@
 #pragma once
 /* subscribe.h - subscriptions the broker makes and ends for a client (auto-subscribe, REST). Thread: the session's worker. */
-#include "broker/lib/mqtt/reason_code.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/mqtt/reason_code.h"
 
 struct client_info;
 

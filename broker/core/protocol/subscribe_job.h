@@ -11,8 +11,8 @@
  * Ownership  its own until it has to wait, then the connection's (disk_waits.subscribing); it frees itself.
  * Threads    the connection's worker.
  */
-#include "broker/lib/base/view.h"
 #include "broker/core/routing/exclusive_rows.h"
+#include "broker/lib/base/view.h"
 #include "broker/lib/mqtt/reason_code.h"
 
 struct auth_question;

@@ -1,12 +1,12 @@
 /* topic_policy.c - a few lists, walked for each PUBLISH of a listener that has them. */
 #include "broker/core/protocol/topic_policy.h"
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/protocol/connection.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/topic.h"
 
 #define TAG "topic-policy"
 

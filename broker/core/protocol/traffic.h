@@ -7,10 +7,10 @@
  *
  * Ownership  the session's. Threads: its worker.
  */
-#include "broker/lib/base/mem.h"
 #include "broker/core/protocol/connection.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 
 struct traffic {
     uint64_t received_bytes;

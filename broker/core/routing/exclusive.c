@@ -4,12 +4,12 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/session/session.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
 
 struct holding {
     struct table_item item;

@@ -4,6 +4,13 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/durable_store.h"
+#include "broker/core/node_state.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/little_endian.h"
@@ -11,13 +18,6 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/random.h"
-#include "broker/core/broker.h"
-#include "broker/core/durable_store.h"
-#include "broker/core/node_state.h"
-#include "broker/core/durable/session/durable_session.h"
-#include "broker/core/routing/exclusive.h"
-#include "broker/core/session/session.h"
-#include "broker/core/worker.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
 

@@ -10,15 +10,15 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/buffer.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
@@ -99,7 +99,8 @@ static bool process_is_gone(const struct exclusive_row *row)
         return row->incarnation != self->incarnation;
     if (!n)
         return sweep.now_ms - sweep.began_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS);    /* it left the cluster */
-    return n->gone_ms ? sweep.now_ms - n->gone_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS) : n->incarnation != row->incarnation;
+    return n->gone_ms ? sweep.now_ms - n->gone_ms >= FAILURE_TIMEOUT_MS(MEMBER_GONE_MS)
+                      : n->incarnation != row->incarnation;
 }
 
 static bool is_orphan(const struct exclusive_row *row)

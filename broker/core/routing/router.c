@@ -1,18 +1,18 @@
 /* router.c - from a topic name to everybody who subscribed. */
 #include "broker/core/routing/router.h"
 
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes.h"
-#include "broker/core/session/session.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/routing/topic_index.h"
+#include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
 /* Gives back the reference. */

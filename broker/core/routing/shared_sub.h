@@ -17,11 +17,11 @@
  */
 #include <pthread.h>
 
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/session/session.h"
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/view.h"
-#include "broker/core/session/session.h"
-#include "broker/core/routing/topic_index.h"
 #include "conf/conf.h"
 
 struct broker;

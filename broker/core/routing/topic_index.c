@@ -15,10 +15,10 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/routing/topic_table.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/topic.h"
 
 /* ---- tables ---- */
 

@@ -16,8 +16,8 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/routing/topic_table.h"
+#include "broker/lib/base/mem.h"
 
 #define CACHED_MAX_BYTES 4096u     /* longer routes and topics are matched each time */
 #define TICKS_A_ROUND    32u       /* match_cache_tick() has seen every slot then */

@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
+#include "broker/core/routing/shared_sub.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/routing/shared_sub.h"
 
 #define INFLIGHT_MIN 8u
 #define IDS          65535u    /* 1..65535 */

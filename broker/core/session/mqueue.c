@@ -4,9 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "broker/core/routing/shared_sub.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/routing/shared_sub.h"
 
 #define RING_MIN 8u
 

@@ -4,12 +4,12 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/broker.h"
 #include "broker/core/session/takeover.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
 
 #define SHARDS 64u
 

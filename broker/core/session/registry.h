@@ -21,11 +21,11 @@
  *            belongs to the registry from registry_claim() until granted.
  * Threads    claim, settle, drop, find: any worker; the tables are sharded under locks.
  */
+#include "broker/core/session/session_owner.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/view.h"
-#include "broker/core/session/session_owner.h"
 
 struct broker;
 struct connection;

@@ -15,16 +15,16 @@
  * Ownership  its worker; the registry points to it. session_end() frees it.
  * Threads    the owning worker. Takeover moves it to another (takeover.h).
  */
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/session/inflight.h"
+#include "broker/core/session/mqueue.h"
+#include "broker/core/session/receipts.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/timer.h"
-#include "broker/core/session/inflight.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/message_filter.h"
 #include "broker/lib/mqtt/packet.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/session/mqueue.h"
-#include "broker/core/session/receipts.h"
-#include "broker/core/routing/topic_index.h"
 
 struct worker;
 struct connection;

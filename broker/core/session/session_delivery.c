@@ -4,18 +4,18 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
+#include "broker/core/protocol/traffic.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/takeover.h"
-#include "broker/core/protocol/traffic.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 #define HOUSEKEEPING_S 5u    /* retry and await-rel are looked at this often */
 

@@ -3,14 +3,14 @@
 
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/routing/exclusive.h"
-#include "broker/core/peers/nodes.h"
-#include "broker/core/routing/shared_sub.h"
-#include "broker/core/worker.h"
 
 /* ---- options: in member.spare[0] ---- */
 

@@ -3,22 +3,22 @@
 
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/session/will.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/durable/durable.h"
-#include "broker/core/durable/session/durable_session.h"
-#include "broker/core/routing/exclusive.h"
-#include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/session/session.h"
-#include "broker/core/routing/shared_sub.h"
-#include "broker/core/session/will.h"
-#include "broker/core/worker.h"
 
 /* The messages the old place has received since it told the new one. */
 struct seen {

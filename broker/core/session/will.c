@@ -5,14 +5,14 @@
 
 #include "auth/auth.h"
 #include "auth/client_info.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/session/durable_will.h"
-#include "broker/lib/mqtt/packet.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
 
 static struct will *will_make(struct session *s, struct view topic, struct view payload, struct view props)
 {

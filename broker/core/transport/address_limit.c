@@ -6,15 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "broker/core/limiter.h"
+#include "broker/core/transport/listener.h"
+#include "broker/core/transport/peer.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/limiter.h"
-#include "broker/core/transport/listener.h"
-#include "broker/core/transport/peer.h"
 
 struct key {
     const struct listener *listener;

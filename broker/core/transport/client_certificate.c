@@ -5,15 +5,15 @@
 
 #include "auth/client_info.h"
 #include "auth/x509/revocation.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 /* NULL: it has shown none, or nobody wants to know more of it. */
 static X509 *certificate_to_check(struct connection *c)

@@ -5,14 +5,14 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_watch.h"
 #include "broker/core/transport/ws_door.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 /* ---- asking all workers ---- */
 

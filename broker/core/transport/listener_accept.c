@@ -10,18 +10,18 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
+#include "broker/core/limiter.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
-#include "broker/core/limiter.h"
 #include "broker/core/transport/address_limit.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport_tcp.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/transport/transport_ws.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 #define ACCEPTS_PER_TURN   16    /* with their CONNECTs a millisecond; those who are connected come in between */
 #define PAUSE_NO_FD_MS     1000

@@ -20,9 +20,9 @@
  */
 #include <event2/event_struct.h>
 
+#include "broker/core/transport/departures.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/peer.h"
-#include "broker/core/transport/departures.h"
 
 struct access_rule {
     bool                allow;

@@ -5,10 +5,10 @@
 #include <netinet/tcp.h>
 #include <unistd.h>
 
-#include "broker/lib/base/log.h"
 #include "broker/core/transport/port_holder.h"
 #include "broker/core/transport/ws_door.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
 
 /* ---- options ---- */
 

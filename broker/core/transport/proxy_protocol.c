@@ -5,12 +5,12 @@
 #include <netinet/in.h>
 #include <stdlib.h>
 
+#include "broker/core/transport/peer.h"
+#include "broker/core/transport/transport.h"
 #include "broker/lib/base/cursor.h"
 #include "broker/lib/base/decimal.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/pack.h"
-#include "broker/core/transport/peer.h"
-#include "broker/core/transport/transport.h"
 
 #define V1_LINE_MAX 107    /* with CR LF */
 #define V2_FIXED    16     /* signature, version and command, family, length */

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/transport/tls_pem.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 #define NAMES_BYTES 4096    /* of names a certificate brings itself */
 

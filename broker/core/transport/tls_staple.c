@@ -7,9 +7,9 @@
 #include <stdlib.h>
 
 #include "auth/x509/staple.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/transport/tls_names.h"
 #include "broker/core/transport/tls_pem.h"
+#include "broker/lib/base/mem.h"
 
 struct staples {
     size_t         count;

@@ -13,9 +13,6 @@
 #include <pthread.h>
 
 #include "auth/x509/revocation.h"
-#include "broker/lib/base/asn1_time.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/peer.h"
@@ -25,6 +22,9 @@
 #include "broker/core/transport/tls_verify.h"
 #include "broker/core/transport/transport_tcp.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/asn1_time.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 #define TLS_RECORD_MAX 16384u
 

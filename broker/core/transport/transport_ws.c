@@ -10,12 +10,12 @@
 #include <errno.h>
 #include <libwebsockets.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/mqtt/packet.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport_tcp.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/transport/ws_parts.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
 
 #define WS_CLOSE_S 5    /* for the closing handshake */
 

@@ -11,15 +11,15 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_verify.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/transport/ws_memory.h"
 #include "broker/core/transport/ws_parts.h"
 #include "broker/core/transport/ws_session.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 #define WS_RX_BYTES        2048    /* per connection, held as long as it lives */
 #define WS_HTTP_S          15      /* for the upgrade request */

@@ -5,9 +5,9 @@
  *
  * Threads    the worker.
  */
-#include "broker/lib/base/status.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/status.h"
 
 /* Makes it, or makes it anew after a reload: clients that are in stay with the old one.
  * ST_INVALID: the listener's certificate cannot be used; an older door stays in force. */

@@ -10,9 +10,9 @@
 #include <stdlib.h>
 #include <uv.h>
 
+#include "broker/core/transport/ws_parts.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/transport/ws_parts.h"
 
 #define WS_HELD_RECHECK_US 10000
 #define WS_SWEEP_S         30

@@ -15,10 +15,10 @@
  */
 #include <event2/event_struct.h>
 
-#include "broker/lib/base/list.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/list.h"
 #include "conf/conf.h"
 
 #define WS_WRITE_MAX (16u * KIB)    /* what lws has to keep if the socket takes less */

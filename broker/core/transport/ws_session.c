@@ -3,10 +3,10 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/metrics.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/transport/ws_parts.h"
+#include "broker/lib/base/metrics.h"
 
 #define WS_BACKLOG_MAX (64u * KIB)    /* unparsed input of a client that is not yet connected */
 

@@ -6,13 +6,13 @@
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 
-#include "broker/lib/base/decimal.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport_tcp.h"
 #include "broker/core/transport/ws_parts.h"
+#include "broker/lib/base/decimal.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 enum { HEADERS_MAX = WS_HEADER_BYTES + 1 };
 

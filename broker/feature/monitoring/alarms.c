@@ -14,16 +14,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/property.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/worker.h"
 
 #define SAVE_S 10u    /* the file is written at most this often */
 

@@ -17,12 +17,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/alarm.h"
 #include "broker/core/broker.h"
-#include "broker/core/node_state.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/node_state.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/alarm.h"
 
 enum {
     BEHIND_S = 30,

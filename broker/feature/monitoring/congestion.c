@@ -11,14 +11,14 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/alarm.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/output.h"
 #include "broker/core/routing/topic_index.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/alarm.h"
 
 #define PATIENCE_MS 1000u    /* every socket is full for a moment */
 

@@ -16,16 +16,16 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/topic_index.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/mqtt/message.h"
 
 static const char *const prefixes[] = { "$events/", "$event/" };
 

@@ -6,13 +6,13 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/core/broker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/client/http_client.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
+#include "broker/lib/client/http_client.h"
 #include "broker/lib/expr/json_text.h"
 
 enum { WAITING_MAX = 16, CONNECT_MS = 5000, ANSWER_MAX = 64 * 1024 };

@@ -2,11 +2,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "broker/core/stats.h"
+#include "broker/feature/monitoring/otel.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/histogram.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/feature/monitoring/otel.h"
-#include "broker/core/stats.h"
 
 enum { CUMULATIVE = 2 };    /* aggregationTemporality */
 

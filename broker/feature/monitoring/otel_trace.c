@@ -13,13 +13,13 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
+#include "broker/feature/monitoring/otel.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/random.h"
-#include "broker/feature/monitoring/otel.h"
-#include "broker/core/hook.h"
-#include "broker/core/worker.h"
 
 /* 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01 */
 enum { TRACEPARENT = 55, TRACE_AT = 3, TRACE_LEN = 32, SPAN_AT = 36, SPAN_LEN = 16, FLAGS_AT = 53 };

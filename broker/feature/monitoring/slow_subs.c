@@ -11,13 +11,13 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/clock.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/mqtt/message.h"
 
 #define TOP_MAX 1000
 

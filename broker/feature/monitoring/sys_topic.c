@@ -18,19 +18,19 @@
 #include <time.h>
 
 #include "auth/client_info.h"
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/handle.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/stats.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/feature.h"
-#include "broker/core/protocol/handle.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/topic_path.h"
-#include "broker/core/routing/publish.h"
-#include "broker/core/stats.h"
-#include "broker/core/routing/topic_index.h"
-#include "broker/core/worker.h"
 
 #define RETAINED_S 3600u    /* a node that is gone is forgotten */
 

@@ -14,13 +14,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/log.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
+#include "broker/lib/base/os/container.h"
 
 #define CERTIFICATES_MS (10u * 60u * 1000u)
 
@@ -79,7 +79,8 @@ static double cpu_usage(void)
 static double container_cpu_usage(const struct container_usage *c)
 {
     uint64_t now_ms = clock_monotonic_ms();
-    double   available_us = (double)(now_ms - seen.container_ms) * 1000 * (c->cpu_limit > 0 ? c->cpu_limit : container_cpus());
+    double   available_us =
+        (double)(now_ms - seen.container_ms) * 1000 * (c->cpu_limit > 0 ? c->cpu_limit : container_cpus());
     double   used_us = (double)(c->cpu_used_us - min_u64(c->cpu_used_us, seen.container_us));
     bool     is_known = seen.container_ms != 0 && available_us > 0;
 

@@ -10,13 +10,13 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
-#include "broker/core/broker.h"
-#include "broker/feature/feature.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
 
 #define SLOTS   (2 * TOPIC_METRICS_MAX)    /* a power of two */

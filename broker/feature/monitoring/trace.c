@@ -8,15 +8,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/transport/peer.h"
 #include "broker/feature/feature.h"
 #include "broker/feature/monitoring/trace_file.h"
 #include "broker/feature/monitoring/trace_parts.h"
-#include "broker/core/hook.h"
-#include "broker/core/transport/peer.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 #define DEFAULT_MS (10u * 60u * 1000u)
 

@@ -12,8 +12,8 @@
  */
 #include <jansson.h>
 
-#include "broker/lib/base/status.h"
 #include "broker/feature/monitoring/trace_line.h"
+#include "broker/lib/base/status.h"
 
 enum trace_type { TRACE_CLIENTID, TRACE_TOPIC, TRACE_IP_ADDRESS, TRACE_RULEID, TRACE_TYPES };
 const char *trace_type_name(enum trace_type t);    /* "clientid", "topic", "ip_address", "ruleid" */

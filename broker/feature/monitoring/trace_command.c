@@ -1,8 +1,8 @@
 /* trace_command.c - traces as the command line names them: by what they are of. */
 #include <stdio.h>
 
-#include "broker/lib/base/clock.h"
 #include "broker/feature/monitoring/trace.h"
+#include "broker/lib/base/clock.h"
 
 #define PAYLOAD_LIMIT 1024u
 

@@ -10,13 +10,13 @@
 #include <stdio.h>
 
 #include "auth/client_info.h"
-#include "broker/lib/base/log.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/feature/monitoring/trace_parts.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/output.h"
 #include "broker/core/worker.h"
+#include "broker/feature/monitoring/trace_parts.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/mqtt/message.h"
 
 #define CLIENT_TRACES (TRACE_IS(TRACE_CLIENTID) | TRACE_IS(TRACE_IP_ADDRESS))
 #define PACKET_MAX    2048    /* of a packet in words */

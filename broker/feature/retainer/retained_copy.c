@@ -10,18 +10,18 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/hook.h"
+#include "broker/core/peers/nodes.h"
+#include "broker/core/worker.h"
+#include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/broker.h"
-#include "broker/feature/retainer/retainer.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/peers/nodes.h"
-#include "broker/core/worker.h"
 
 enum {
     SETTLE_MS = 2000,    /* links come up one by one: who publishes should know this node before it asks */

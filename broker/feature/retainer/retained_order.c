@@ -9,10 +9,10 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retainer.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 
 enum {

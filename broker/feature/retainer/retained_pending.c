@@ -4,10 +4,10 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "broker/core/hook.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/hook.h"
 #include "broker/lib/mqtt/message.h"
 
 struct pending_topic {

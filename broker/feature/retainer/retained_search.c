@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/feature/retainer/retained_topics.h"
 #include "broker/feature/retainer/retainer.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 
 #define NODES_PER_LOCK 256u

@@ -33,10 +33,10 @@
 
 #include <stdlib.h>
 
+#include "broker/feature/retainer/retained_nodes.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/mem.h"
-#include "broker/feature/retainer/retained_nodes.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/lib/mqtt/topic_path.h"

@@ -16,24 +16,24 @@
 
 #include <pthread.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/durable/feed/retained_reader.h"
-#include "broker/core/node_state.h"
-#include "broker/feature/feature.h"
-#include "broker/feature/retainer/retained_pending.h"
-#include "broker/feature/retainer/retained_search.h"
-#include "broker/feature/retainer/retained_topics.h"
 #include "broker/core/hook.h"
 #include "broker/core/limiter.h"
+#include "broker/core/node_state.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/feature/retainer/retained_pending.h"
+#include "broker/feature/retainer/retained_search.h"
+#include "broker/feature/retainer/retained_topics.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 
 #define FOUND_MAX 256u
 

@@ -14,8 +14,8 @@
  */
 #include "broker/lib/base/arena.h"
 #include "broker/lib/base/buffer.h"
-#include "broker/lib/expr/regex.h"
 #include "broker/lib/base/status.h"
+#include "broker/lib/expr/regex.h"
 
 #define EVAL_BYTES MIB    /* memory one evaluation may take, unless it says otherwise */
 

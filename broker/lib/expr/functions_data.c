@@ -9,8 +9,8 @@
 #include <pthread.h>
 
 #include "broker/lib/base/clock.h"
-#include "broker/lib/expr/expression.h"
 #include "broker/lib/base/random.h"
+#include "broker/lib/expr/expression.h"
 #include "broker/lib/expr/json_text.h"
 
 #define ANY 255

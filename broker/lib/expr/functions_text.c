@@ -2,8 +2,8 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-#include "broker/lib/expr/expression.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/expression.h"
 #include "broker/lib/expr/letter_case.h"
 
 #define ANY 255

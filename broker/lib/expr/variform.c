@@ -14,8 +14,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/expr/expression.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/expression.h"
 
 enum expr_type { EXPR_CONSTANT, EXPR_VARIABLE, EXPR_ARRAY, EXPR_CALL };
 

@@ -151,7 +151,7 @@ static enum mqtt_reason read_protocol(struct cursor *c, struct connect *out)
 static enum mqtt_reason check_connect_flags(uint8_t flags, uint8_t version, bool strict)
 {
     if (version == MQTT_3_1) /* it does not use these bits, and sets no value for them */
-        flags &= (uint8_t)~(CONNECT_RESERVED | (flags & CONNECT_WILL ? 0 : CONNECT_WILL_QOS | CONNECT_WILL_RETAIN));
+        flags &= (uint8_t) ~(CONNECT_RESERVED | (flags & CONNECT_WILL ? 0 : CONNECT_WILL_QOS | CONNECT_WILL_RETAIN));
     if (flags & CONNECT_RESERVED)    /* [MQTT-3.1.2-3] */
         return RC_MALFORMED_PACKET;
     if (!(flags & CONNECT_WILL) && (flags & (CONNECT_WILL_QOS | CONNECT_WILL_RETAIN)))

@@ -10,8 +10,8 @@
  */
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/table.h"
-#include "storage/state/rows.h"
 #include "storage/shard/client/client_shard.h"
+#include "storage/state/rows.h"
 #include "storage/state/state_db.h"
 
 enum { SWEEPS = 16 };

@@ -8,10 +8,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/core/peers/route_keys.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
-#include "broker/core/peers/route_keys.h"
 #include "tests/sim/dice.h"
 #include "tests/sim/scale/scale.h"
 

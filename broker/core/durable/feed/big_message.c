@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/shard_far.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/durable/durable.h"
-#include "broker/core/durable/shard_far.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/shard.h"
 

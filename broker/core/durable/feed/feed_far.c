@@ -4,15 +4,15 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/feed_served.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/stored.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 
 enum { PEERS_MAX = 256, WORDS_BYTES = 256 * 1024 };    /* peers: as many as the consensus has */

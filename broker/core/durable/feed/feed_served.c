@@ -3,16 +3,16 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/stored.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/table.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 #include "storage/shard/shard.h"

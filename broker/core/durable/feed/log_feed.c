@@ -3,9 +3,6 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
@@ -17,8 +14,11 @@
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/shard_far.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/table.h"
+#include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/placement.h"
 

@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
+#include "broker/core/durable/durable_parts.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
-#include "broker/core/durable/durable_parts.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 
 enum { UPLOADS_MAX = 2, PARTS_MAX = 8 };
 

@@ -3,10 +3,6 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/awaited.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/feed/feed_reader.h"
@@ -14,8 +10,12 @@
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/stored.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/retained_reading.h"
 #include "storage/shard/shard.h"
 #include "storage/shard/stored.h"

@@ -4,9 +4,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/group/group_far.h"
@@ -15,9 +12,12 @@
 #include "broker/core/durable/group/group_word.h"
 #include "broker/core/durable/group/log_group_parts.h"
 #include "broker/core/node_state.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_command.h"
 #include "storage/shard/placement.h"

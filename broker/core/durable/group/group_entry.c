@@ -1,9 +1,9 @@
 /* group_entry.c - messages of a shared group that are not done yet: found by message, and by their places in the log. */
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group_parts.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 

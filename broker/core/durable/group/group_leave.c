@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/group/group_place.h"
 #include "broker/core/durable/group/log_group_parts.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/client/client_command.h"
 
 static const uint64_t SOMEBODY = UINT64_MAX;

@@ -3,14 +3,14 @@
 
 #include "broker/core/durable/group/group_place.h"
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group_parts.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 struct state_question {
     struct far_question    question;

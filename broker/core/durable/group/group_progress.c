@@ -1,11 +1,11 @@
 /* group_progress.c - what members of shared groups have completed, on its way to the log in batches (GDONE). */
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/placement.h"
 
 enum {

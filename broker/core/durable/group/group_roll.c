@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/group/group_far.h"
@@ -11,6 +10,7 @@
 #include "broker/core/peers/nodes.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 
 enum {

@@ -3,14 +3,14 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/group_word.h"
 #include "broker/core/durable/group/log_group_parts.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 
 /* ---- telling ---- */

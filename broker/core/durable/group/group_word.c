@@ -3,15 +3,15 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/group/group_desk.h"
 #include "broker/core/durable/group/group_served.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 
 static void put(struct buffer *b, const struct group_word *word)
 {

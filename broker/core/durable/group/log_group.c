@@ -3,16 +3,16 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/group_far.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/group_served.h"
 #include "broker/core/durable/interest/log_interest.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
 enum {

@@ -17,11 +17,6 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/interest/interest_far.h"
@@ -29,6 +24,11 @@
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/placement.h"

@@ -3,9 +3,6 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/random.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_feed.h"
@@ -13,6 +10,9 @@
 #include "broker/core/durable/interest/interest_teller.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
 #include "storage/shard/shard.h"

@@ -3,11 +3,11 @@
 
 #include <stdlib.h>
 
+#include "broker/core/durable/interest/interest_outbox.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
-#include "broker/core/durable/interest/interest_outbox.h"
 
 enum {
     SILENT_MS = 3000,    /* nothing was heard for so long: the stream begins anew */

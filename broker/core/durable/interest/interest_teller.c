@@ -3,9 +3,9 @@
 
 #include <stdlib.h>
 
+#include "broker/core/durable/interest/interest_outbox.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/core/durable/interest/interest_outbox.h"
 
 enum {
     SLICE_FILTERS = 2000,

@@ -1,9 +1,9 @@
 /* log_interest.c - filters the log keeps messages for. */
 #include "broker/core/durable/interest/log_interest.h"
 
+#include "broker/core/routing/filter_entry.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/routing/filter_entry.h"
 #include "storage/shard/command.h"
 
 enum { ACKNOWLEDGES = 1, READER = 2 };

@@ -1,14 +1,14 @@
 /* durable_ack.c - what a durable session's client has acknowledged, and PUBREL both ways. */
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 /* ---- out ---- */
 

@@ -11,11 +11,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
@@ -24,6 +19,11 @@
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"

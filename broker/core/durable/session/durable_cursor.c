@@ -445,7 +445,9 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
 static void tell_skipped(const struct durable_cursor *c)
 {
     struct session *s = c->sub->owner->session;
-    const char *reason = c->trimmed_by == TRIM_RETENTION ? "retention" : c->trimmed_by == TRIM_QUOTA ? "quota" : "queue_full";
+    const char     *reason = c->trimmed_by == TRIM_RETENTION ? "retention"
+                             : c->trimmed_by == TRIM_QUOTA   ? "quota"
+                                                             : "queue_full";
     struct message *m;
 
     log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));

@@ -8,10 +8,10 @@
  * Ownership  cursors lie in their durable_sub; feed filters belong to the worker.
  * Threads    the session's worker.
  */
-#include "broker/lib/base/list.h"
-#include "broker/lib/base/table.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/session/origins.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
 #include "storage/shard/client/client_command.h"
 
 struct durable_session;

@@ -6,14 +6,14 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/core/durable/durable_parts.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/session/session.h"
-#include "broker/core/worker.h"
 
 enum { FILTER_MAX = sizeof(IMPORT_PREFIX) + 16 + 2 };
 

@@ -5,18 +5,18 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/session_far.h"
+#include "broker/core/node_state.h"
 #include "broker/core/session/registry.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
-#include "broker/core/node_state.h"
-#include "cluster/link/links.h"
 
 enum {
     ROWS_AT_ONCE = 1000,        /* then others have their turn */

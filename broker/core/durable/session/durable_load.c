@@ -11,11 +11,7 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/log_group.h"
@@ -24,14 +20,18 @@
 #include "broker/core/durable/session/session_rows.h"
 #include "broker/core/durable/session/window_messages.h"
 #include "broker/core/durable/stored.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/routing/exclusive_rows.h"
-#include "broker/lib/mqtt/message.h"
-#include "broker/lib/mqtt/topic.h"
+#include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
-#include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
 

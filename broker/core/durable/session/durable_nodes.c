@@ -11,15 +11,15 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/session/takeover.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/membership/membership.h"
 #include "storage/shard/client/client_command.h"

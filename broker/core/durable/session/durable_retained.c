@@ -15,14 +15,14 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/hook.h"
-#include "broker/lib/mqtt/message.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/stored.h"
 
 uint64_t durable_retained_order(struct view topic)

@@ -21,10 +21,10 @@
  * Ownership  of the session, but for its requests under way: they keep it until they are answered.
  * Threads    the session's worker.
  */
+#include "broker/core/routing/topic_index.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/view.h"
-#include "broker/core/routing/topic_index.h"
 #include "storage/shard/client/client_command.h"
 
 struct claim;

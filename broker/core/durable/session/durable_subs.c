@@ -9,12 +9,12 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/hash.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
 
 enum { SUBS_PER_TURN = 1000 };
 

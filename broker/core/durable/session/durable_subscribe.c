@@ -10,21 +10,21 @@
  */
 #include <stdlib.h>
 
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/stored.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/session/session.h"
-#include "broker/core/routing/shared_sub.h"
-#include "broker/core/worker.h"
 
 enum {
     SUBC_ROWS = 500,       /* in one command (I16), */

@@ -3,17 +3,17 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/session/will_order.h"
-#include "broker/lib/mqtt/packet.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/packet.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/client/client_shard.h"
 
 void will_put_stored(struct buffer *b, const struct connect_will *from)

@@ -5,11 +5,6 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/lib/base/awaited.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/durable_parts.h"
@@ -26,6 +21,11 @@
 #include "broker/core/session/registry.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/shutdown.h"
 #include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"

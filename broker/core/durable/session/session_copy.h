@@ -13,9 +13,9 @@
  * Ownership  whoever holds it; it keeps references of messages and nothing of the session.
  * Threads    as said; reading its fields: its holder.
  */
+#include "broker/core/session/session.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/mqtt/message.h"
-#include "broker/core/session/session.h"
 
 struct broker;
 struct durable;

@@ -1,11 +1,11 @@
 /* session_far.c - see session_far.h. */
 #include "broker/core/durable/session/session_far.h"
 
-#include "broker/lib/base/little_endian.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/node_state.h"
 #include "broker/core/session/takeover.h"
+#include "broker/lib/base/little_endian.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
 #include "cluster/membership/membership.h"

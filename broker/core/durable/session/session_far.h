@@ -12,8 +12,8 @@
  *
  * Threads    as shard_far.h says.
  */
-#include "broker/lib/base/cursor.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/lib/base/cursor.h"
 
 struct durable;
 struct session_row;

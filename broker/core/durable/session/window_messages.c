@@ -3,17 +3,17 @@
 
 #include <stdlib.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/durable/session/session_far.h"
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 #include "cluster/link/links.h"
 #include "storage/shard/shard.h"
 

@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "auth/authz/acl_builtin.h"
 #include "auth/auth_tables.h"
+#include "auth/authz/acl_builtin.h"
 #include "tests/unit/auth/policy.h"
 
 /* ---- tables of one node: what is put is there at once ---- */

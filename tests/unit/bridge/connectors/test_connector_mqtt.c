@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "bridge/delivery/conduit.h"
 #include "bridge/connectors/mqtt_link.h"
+#include "bridge/delivery/conduit.h"
 #include "broker/lib/base/clock.h"
 #include "conf/conf.h"
 
@@ -125,7 +125,8 @@ static void test_a_source_is_connected_when_its_subscription_is_acknowledged(voi
     assert_int_equal(conduit_status(l, why, sizeof(why)), CONDUIT_CONNECTING);
     assert_int_equal(state_after_receiving(l), CONDUIT_CONNECTING);
     acknowledges = true;
-    for (unsigned turns = 0; acknowledges && turns < 10; turns++)    /* where the machine stands still, one may read nothing */
+    for (unsigned turns = 0; acknowledges && turns < 10;
+         turns++) /* where the machine stands still, one may read nothing */
         after = state_after_receiving(l);
     assert_int_equal(after, CONDUIT_CONNECTED);
     l->type->close(l->handle);

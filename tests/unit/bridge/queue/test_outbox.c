@@ -6,9 +6,9 @@
 #include <cmocka.h>
 
 #include "bridge/queue/sink.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/hold.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
 
 enum { PARTS = 3 };

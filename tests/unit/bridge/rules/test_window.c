@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "bridge/sql/aggregate.h"
 #include "bridge/rules/window.h"
+#include "bridge/sql/aggregate.h"
 
 struct message {
     const char *line;

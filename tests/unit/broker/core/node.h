@@ -9,17 +9,17 @@
  */
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/output.h"
+#include "broker/core/routing/topic_index.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
-#include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
-#include "broker/core/protocol/output.h"
-#include "broker/core/session/registry.h"
-#include "broker/core/session/session.h"
-#include "broker/core/routing/topic_index.h"
-#include "broker/core/worker.h"
 
 static struct broker *node;
 

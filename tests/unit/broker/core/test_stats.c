@@ -5,9 +5,9 @@
 
 #include <cmocka.h>
 
+#include "broker/core/stats.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/view.h"
-#include "broker/core/stats.h"
 
 static struct stat_value stat_of(const char *name)
 {

@@ -3,9 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "broker/ctl/command.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/mem.h"
-#include "broker/ctl/command.h"
 
 static struct {
     const char *clients;      /* JSON; NULL: no answer in time */

@@ -128,8 +128,8 @@ static void test_usage_is_of_the_group_or_of_all(void **state)
     ctl_usage(&group, "status");
     ctl_usage(&all, "nonsense");
     buffer_append(&all, "", 1);
-    assert_true(
-        view_eq_str(buffer_view(&group), "status                             # Show the node's name, version and state\n"));
+    assert_true(view_eq_str(buffer_view(&group),
+                            "status                             # Show the node's name, version and state\n"));
     assert_non_null(strstr(buffer_view(&all).p, "Usage: mainspring ctl"));
     assert_non_null(strstr(buffer_view(&all).p, "listeners stop <type:name>         # "));
     buffer_fini(&group);

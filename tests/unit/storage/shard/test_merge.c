@@ -1,7 +1,7 @@
 /* test_merge.c - generations of which little is alive (sessions.md §6.2). */
-#include "storage/state/body_store.h"
 #include "storage/shard/invariants.h"
 #include "storage/shard/shard_state.h"
+#include "storage/state/body_store.h"
 #include "tests/unit/storage/shard/topic_fixture.h"
 
 enum { BIG = 32 * 1024, EACH = 20 };

@@ -4,8 +4,8 @@
 #include <stdatomic.h>
 
 #include "broker/lib/base/mailbox.h"
-#include "tests/unit/storage/shard/topic_fixture.h"
 #include "tests/unit/storage/fixture.h"
+#include "tests/unit/storage/shard/topic_fixture.h"
 
 struct disk_bench {
     struct mailbox      mailbox;    /* the state thread's: this one */

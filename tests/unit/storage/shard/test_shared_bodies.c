@@ -1,8 +1,8 @@
 /* test_shared_bodies.c - one copy of a message for all filters that want it (sessions.md §6.2). */
-#include "storage/state/body_store.h"
 #include "storage/shard/bodies.h"
 #include "storage/shard/invariants.h"
 #include "storage/shard/shard_state.h"
+#include "storage/state/body_store.h"
 #include "tests/unit/storage/shard/topic_fixture.h"
 
 enum { BIG = 2000, MESSAGES = 40 };

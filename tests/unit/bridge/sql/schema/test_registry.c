@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "bridge/sql/schema/registry.h"
-#include "broker/lib/client/http_client.h"
 #include "broker/lib/base/qsbr.h"
+#include "broker/lib/client/http_client.h"
 #include "conf/conf.h"
 
 #define SCHEMA "{\"type\": \"record\", \"name\": \"r\", \"fields\": [{\"name\": \"t\", \"type\": \"int\"}]}"

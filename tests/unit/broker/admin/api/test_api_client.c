@@ -10,9 +10,9 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_client.h"
 #include "broker/admin/elsewhere.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/durable_list.h"
+#include "broker/lib/base/mem.h"
 #include "conf/conf.h"
 
 /* What each look finds, one after the other; NOTHING twice is NOTHING from then on. */

@@ -5,11 +5,11 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mailbox.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mailbox.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/command.h"
 

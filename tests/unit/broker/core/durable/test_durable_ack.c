@@ -6,8 +6,8 @@
 #include <cmocka.h>
 
 #include "broker/core/broker.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
 

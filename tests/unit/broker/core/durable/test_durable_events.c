@@ -8,10 +8,10 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/shutdown.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/shutdown.h"
 #include "cluster/consensus/cluster.h"
 
 enum { SHARDS = 3 };

@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/feed/feed_chunks.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 
 static struct feed_chunks *chunks;

@@ -6,13 +6,13 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/feed_far.h"
 #include "broker/core/durable/feed/feed_served.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/stored.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 

@@ -7,8 +7,8 @@
 
 #include "broker/core/durable/group/group_served.h"
 #include "broker/core/durable/group/group_word.h"
-#include "broker/lib/mqtt/topic.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/lib/mqtt/topic.h"
 #include "tests/unit/broker/core/node.h"
 
 static uint64_t          told;    /* the site, */

@@ -13,10 +13,10 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/list.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/durable/interest/interest_mirror.h"
 #include "broker/core/durable/interest/interest_teller.h"
+#include "broker/lib/base/list.h"
+#include "broker/lib/base/mem.h"
 #include "storage/shard/command.h"
 #include "tests/unit/model.h"
 

@@ -5,15 +5,15 @@
 
 #include <cmocka.h>
 
-#include "broker/core/protocol/ack_queue.h"
-#include "broker/lib/base/little_endian.h"
-#include "broker/lib/base/metrics.h"
-#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/node_state.h"
-#include "broker/lib/mqtt/message.h"
+#include "broker/core/protocol/ack_queue.h"
+#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/routing/publish.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
 #include "storage/shard/command.h"
 #include "tests/unit/broker/core/node.h"
 

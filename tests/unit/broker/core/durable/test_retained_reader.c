@@ -9,11 +9,11 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/little_endian.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/lib/base/little_endian.h"
 
 static struct far_question *asked;
 static bool                 answers, was_given_up;

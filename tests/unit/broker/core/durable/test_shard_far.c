@@ -6,11 +6,11 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/shard.h"
 

@@ -7,10 +7,10 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/lib/base/mem.h"
 
 static unsigned found_at;    /* the look that finds the session; 0: none does */
 static bool     is_silent;

@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/peers/nodes_parts.h"
+#include "broker/lib/mqtt/message.h"
 #include "tests/unit/broker/core/node.h"
 
 enum { THERE = 7, LARGE = LINK_MESSAGE_MAX + 1 };

@@ -7,9 +7,9 @@
 
 #include <cmocka.h>
 
+#include "broker/core/peers/route_keys.h"
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/mqtt/topic.h"
-#include "broker/core/peers/route_keys.h"
 
 static bool wants(const struct key_set *s, const char *topic, bool qos0)
 {

@@ -8,9 +8,9 @@
 
 #include "auth/client_info.h"
 #include "broker/core/protocol/ack_queue.h"
-#include "broker/lib/base/metrics.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
+#include "broker/lib/base/metrics.h"
 #include "tests/unit/broker/core/node.h"
 
 static enum mqtt_reason refused;

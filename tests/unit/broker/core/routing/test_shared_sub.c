@@ -7,9 +7,9 @@
 
 #include "tests/unit/broker/core/node.h"
 
-#include "broker/lib/base/metrics.h"
 #include "broker/core/routing/router.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/lib/base/metrics.h"
 
 static int setup(void **state)
 {

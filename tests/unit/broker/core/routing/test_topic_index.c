@@ -8,10 +8,10 @@
 
 #include <cmocka.h>
 
+#include "broker/core/routing/topic_index.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/qsbr.h"
-#include "broker/core/routing/topic_index.h"
 #include "tests/unit/heap.h"
 #include "tests/unit/model.h"
 

@@ -5,8 +5,8 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/mqtt/message.h"
 #include "broker/core/session/mqueue.h"
+#include "broker/lib/mqtt/message.h"
 #include "tests/unit/model.h"
 
 #define MODEL_MAX 512u

@@ -9,10 +9,10 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/mem.h"
 #include "broker/core/broker.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
 
 static struct worker   *workers[2];
 static struct broker    broker = { .workers = workers, .worker_count = 2 };

@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/mqtt/packet.h"
 #include "broker/core/session/will.h"
+#include "broker/lib/mqtt/packet.h"
 #include "tests/unit/broker/core/node.h"
 
 enum { DELAY_S = 5, EXPIRY_S = 60 };

@@ -6,10 +6,10 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/buffer.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport.h"
+#include "broker/lib/base/buffer.h"
 
 #define SIGNATURE "\r\n\r\n\0\r\nQUIT\n"
 #define V4 "\xc0\x00\x02\x01" "\xc6\x33\x64\x01" "\xdc\x04" "\x07\x5b"    /* 192.0.2.1:56324 to 198.51.100.1:1883 */

@@ -9,10 +9,10 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-#include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/transport/tls_context.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 struct identity {
     EVP_PKEY *key;

@@ -7,9 +7,9 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/alarm.h"
-#include "broker/feature/monitoring/cluster_watch.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/monitoring/cluster_watch.h"
+#include "broker/lib/base/alarm.h"
 
 /* Two nodes; this one has applied `applied` entries, leads 9 shards, and its clock is right. */
 struct other {

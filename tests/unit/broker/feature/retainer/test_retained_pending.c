@@ -11,8 +11,8 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/hash.h"
 #include "broker/core/hook.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/mqtt/message.h"
 
 /* What memory was last told to have: the letter in the message, '-' for a deletion; 0: it was told nothing. */

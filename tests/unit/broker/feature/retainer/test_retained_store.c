@@ -7,9 +7,9 @@
 
 #include <cmocka.h>
 
+#include "broker/feature/retainer/retained_store.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
-#include "broker/feature/retainer/retained_store.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "tests/unit/heap.h"

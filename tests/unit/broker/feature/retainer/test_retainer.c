@@ -5,12 +5,12 @@
 
 #include <cmocka.h>
 
-#include "broker/lib/base/metrics.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/feature/feature.h"
 #include "broker/feature/retainer/retainer.h"
-#include "broker/core/hook.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
 #include "tests/unit/broker/core/node.h"
 
