@@ -19,7 +19,7 @@
 
 struct status_message {
     char       *payload;
-    const char *old_topic;    /* of NanoMQ before 0.23; NULL: it is about a bridge, and is retained */
+    const char *old_topic;    /* of older NanoMQ versions; NULL: it is about a bridge, and is retained */
 };
 
 static void publish_status(struct worker *w, void *arg)
