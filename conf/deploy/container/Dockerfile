@@ -1,0 +1,47 @@
+# The broker's image, with the directories, ports, variables and command names of EMQX's image.
+#
+#   docker build -f conf/deploy/container/Dockerfile -t mainspring .
+#
+# PACKAGES_FROM=prebuilt takes the packages from build/package instead of compiling them.
+ARG BASE=debian:12-slim
+ARG PACKAGES_FROM=source
+
+FROM ${BASE} AS source
+WORKDIR /src
+COPY CMakeLists.txt CMakePresets.json LICENSE dev ./
+COPY auth auth
+COPY bridge bridge
+COPY broker broker
+COPY cluster cluster
+COPY conf conf
+COPY docs docs
+COPY loadtest loadtest
+COPY storage storage
+RUN ./dev package && mv build/package /package
+
+FROM scratch AS prebuilt
+COPY build/package /package
+
+FROM ${PACKAGES_FROM} AS packages
+
+FROM ${BASE}
+COPY --from=packages /package /tmp/package
+RUN apt-get -qq update \
+    && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends curl \
+        /tmp/package/mainspring_*.deb /tmp/package/mainspring-tools_*.deb \
+    && rm -rf /tmp/package /var/lib/apt/lists/* /var/cache/apt/* \
+    && groupadd --gid 1000 emqx && useradd --uid 1000 --gid 1000 --home-dir /opt/emqx emqx \
+    && install -d /opt/emqx/bin && install -d -o 1000 -g 1000 /opt/emqx/data /opt/emqx/etc /opt/emqx/log \
+    && mv /etc/mainspring/acl.conf /opt/emqx/etc/ \
+    && ln -s /opt/emqx/etc/base.hocon /etc/mainspring/base.hocon \
+    && ln -s /usr/bin/mainspring /opt/emqx/bin/emqx && ln -s /usr/bin/mainspring /opt/emqx/bin/emqx_ctl
+COPY conf/deploy/container/mainspring.conf /etc/mainspring/mainspring.conf
+COPY conf/deploy/container/docker-entrypoint.sh conf/deploy/container/mainspring-backup conf/deploy/container/mainspring-zone /usr/bin/
+
+ENV EMQX_ETC_DIR=/opt/emqx/etc EMQX_LOG_DIR=/opt/emqx/log
+USER 1000:1000
+WORKDIR /opt/emqx
+VOLUME ["/opt/emqx/data", "/opt/emqx/log"]
+EXPOSE 1883 8883 8083 8084 18083 18084 4370
+ENTRYPOINT ["/usr/bin/docker-entrypoint.sh"]
+CMD ["/opt/emqx/bin/emqx", "foreground"]
