@@ -19,6 +19,8 @@ PATIENCE = 40.0    # seconds; a sanitizer build on a busy machine
 
 
 class Loop:
+    host, connect_timeout = "127.0.0.1", 30
+
     def __init__(self):
         self.selector = selectors.DefaultSelector()
         self.peers = set()
@@ -95,7 +97,7 @@ class Peer:
         self.outstanding = {} # identifier -> qos, of what we publish
         self.last_id = 0
         self.incoming, self.outgoing = bytearray(), bytearray()
-        self.sock = socket.create_connection(("127.0.0.1", port), timeout=30)
+        self.sock = socket.create_connection((loop.host, port), timeout=loop.connect_timeout)
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.sock.setblocking(False)
         loop.peers.add(self)

@@ -8,12 +8,13 @@ from support.nodes.ports import free_port
 
 
 class Gate:
-    def __init__(self, target):
+    def __init__(self, target, host="127.0.0.1"):
+        self.host = host
         self.port, self.target, self.delay, self.unbearable = free_port(), target, 0.0, None
         self._listener, self._passing, self._lock = None, set(), threading.Lock()
 
     def open(self):
-        self._listener = socket.create_server(("127.0.0.1", self.port), backlog=64)
+        self._listener = socket.create_server((self.host, self.port), backlog=64)
         threading.Thread(target=self._accept, args=(self._listener,), daemon=True).start()
         return self
 

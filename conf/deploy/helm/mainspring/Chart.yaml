@@ -1,0 +1,7 @@
+apiVersion: v2
+name: mainspring
+description: A Mainspring MQTT cluster as a StatefulSet
+type: application
+version: 0.1.0
+appVersion: dev
+kubeVersion: ">=1.26.0-0"

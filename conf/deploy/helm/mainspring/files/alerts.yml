@@ -1,0 +1,1 @@
+../../../prometheus/mainspring.rules.yml

@@ -1,0 +1,28 @@
+{{- if .Values.autoscaling.enabled }}
+{{- $targets := .Values.autoscaling }}
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata:
+  {{- include "mainspring.metadata" (list . "") | nindent 2 }}
+spec:
+  scaleTargetRef: { apiVersion: apps/v1, kind: StatefulSet, name: {{ include "mainspring.fullname" . }} }
+  minReplicas: {{ $targets.minReplicas }}
+  maxReplicas: {{ $targets.maxReplicas }}
+  metrics:
+    {{- range $name, $percent := dict "cpu" $targets.cpuPercent "memory" $targets.memoryPercent }}
+    {{- if $percent }}
+    - type: Resource
+      resource: { name: {{ $name }}, target: { type: Utilization, averageUtilization: {{ $percent }} } }
+    {{- end }}
+    {{- end }}
+    {{- range $name, $value := dict "emqx_connections_count" $targets.connectionsPerPod "emqx_messages_received_per_second" $targets.messagesPerSecondPerPod }}
+    {{- if $value }}
+    - type: Pods
+      pods: { metric: { name: {{ $name }} }, target: { type: AverageValue, averageValue: "{{ int64 $value }}" } }
+    {{- end }}
+    {{- end }}
+  behavior:
+    scaleDown:    # one pod at a time, with time for its shards to move
+      stabilizationWindowSeconds: 600
+      policies: [{ type: Pods, value: 1, periodSeconds: 600 }]
+{{- end }}

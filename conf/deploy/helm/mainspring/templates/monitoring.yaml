@@ -1,0 +1,48 @@
+{{- if .Values.metrics.serviceMonitor.enabled }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "mainspring.metadata" (list . "") | nindent 2 }}
+    {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  selector:
+    matchLabels:
+      {{- include "mainspring.selector" . | nindent 6 }}
+      app.kubernetes.io/component: headless
+  endpoints:
+    {{- range list "stats" "auth" "data_integration" }}
+    - port: dashboard
+      path: /api/v5/prometheus/{{ . }}
+      interval: {{ $.Values.metrics.serviceMonitor.interval }}
+      scheme: {{ include "mainspring.apiScheme" $ }}
+      relabelings:
+        - { targetLabel: job, replacement: mainspring }    # the alert rules select this job
+        - { targetLabel: metrics_path, replacement: {{ . }} }
+      {{- if eq $.Values.profile "secure" }}
+      tlsConfig:
+        serverName: {{ include "mainspring.headless" $ }}
+        ca: { secret: { name: {{ include "mainspring.serverSecret" $ }}, key: ca.crt } }
+      {{- end }}
+    {{- end }}
+{{- end }}
+{{- if .Values.metrics.prometheusRule.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "mainspring.metadata" (list . "") | nindent 2 }}
+    {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+{{- end }}
+{{- if .Values.metrics.grafanaDashboard.enabled }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "mainspring.metadata" (list . "-grafana") | nindent 2 }}
+    grafana_dashboard: "1"
+data:
+  mainspring.json: {{ .Files.Get "files/dashboard.json" | toJson }}
+{{- end }}

@@ -1,0 +1,34 @@
+{{- $ports := dict "mqtt" 1883 "mqtts" 8883 "ws" 8083 "wss" 8084 "dashboard" (include "mainspring.apiPort" .) }}
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "mainspring.metadata" (list . "") | nindent 2 }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type }}
+  {{- with .Values.service.externalTrafficPolicy }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
+  {{- with .Values.service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  selector:
+    {{- include "mainspring.selector" . | nindent 4 }}
+  ports:
+    {{- range .Values.service.ports }}
+    - { name: {{ . }}, port: {{ get $ports . }}, targetPort: {{ . }} }
+    {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "mainspring.metadata" (list . "-headless") | nindent 2 }}
+    app.kubernetes.io/component: headless
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true    # nodes must find each other before any is ready
+  selector:
+    {{- include "mainspring.selector" . | nindent 4 }}
+  ports:
+    - { name: link, port: 4370 }
+    - { name: dashboard, port: {{ include "mainspring.apiPort" . }} }

@@ -1,0 +1,110 @@
+replicaCount: 3
+
+image:
+  repository: localhost/mainspring
+  tag: ""    # empty: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+nameOverride: ""
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# secure: clients need credentials, and the API is served over TLS only. legacy: EMQX's open defaults.
+profile: secure
+
+# Broker settings, as a map or as HOCON text. They override what the chart sets. A change restarts the pods one by one.
+config: {}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+
+admin:
+  # A Secret with the keys admin-password and backup-api-key (key:secret). Empty: the chart generates one and keeps it.
+  existingSecret: ""
+
+tls:
+  # Certificate of the MQTT and API listeners: a Secret with tls.crt, tls.key and ca.crt, or a cert-manager issuer.
+  # With neither, the chart generates a CA and a certificate and keeps them.
+  server:
+    existingSecret: ""
+    issuerRef: {}
+    extraDnsNames: []
+  # Certificate of the links between nodes, likewise. Its CA must sign nothing else.
+  link:
+    existingSecret: ""
+    issuerRef: {}
+  # CA of the devices: a Secret with ca.crt, or a cert-manager issuer that signs a new CA. With one of them, ports 8883
+  # and 8084 require a client certificate, and its common name becomes the user name.
+  deviceCA:
+    existingSecret: ""
+    issuerRef: {}
+
+persistence:
+  enabled: true
+  size: 10Gi
+  storageClassName: ""
+  accessMode: ReadWriteOnce
+
+resources:
+  requests: { cpu: 250m, memory: 512Mi }
+  limits: { memory: 512Mi }
+
+service:
+  type: ClusterIP
+  annotations: {}
+  externalTrafficPolicy: ""
+  loadBalancerSourceRanges: []
+  # The ports of the client Service.
+  ports: [mqtt, mqtts, ws, wss, dashboard]
+
+serviceAccount:
+  annotations: {}
+
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+priorityClassName: ""
+terminationGracePeriodSeconds: 60    # all but the last 30 s are for the drain
+
+zones:
+  # Spreads pods over zones, and sets cluster.availability_zone from the node's label. Needs a ClusterRole that reads nodes.
+  enabled: true
+  label: topology.kubernetes.io/zone
+  whenUnsatisfiable: ScheduleAnyway
+
+podDisruptionBudget:
+  enabled: true
+
+networkPolicy:
+  # Only the release's own pods reach the link port. The lists name who reaches the others; empty means everybody.
+  enabled: true
+  clientsFrom: []
+  apiFrom: []
+
+metrics:
+  labels: {}    # for the selectors of Prometheus
+  serviceMonitor: { enabled: false, interval: 15s }
+  prometheusRule: { enabled: false }
+  grafanaDashboard: { enabled: false }
+
+backup:
+  enabled: false
+  schedule: "17 2 * * *"
+  keep: 7
+  existingClaim: ""
+  size: 10Gi
+  storageClassName: ""
+
+autoscaling:
+  # A target of 0 is not used. Connections and message rate need a custom-metrics adapter; see docs/kubernetes.md.
+  enabled: false
+  minReplicas: 3
+  maxReplicas: 9
+  cpuPercent: 70
+  memoryPercent: 0
+  connectionsPerPod: 0
+  messagesPerSecondPerPod: 0

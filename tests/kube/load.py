@@ -1,0 +1,90 @@
+"""Ledger clients that reach a release through its Service, and a rule whose target is down until the end."""
+import json
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from kube.release import PATIENCE
+from support.mqtt.ledger import judge
+from support.mqtt.mqtt_raw import Client
+from support.mqtt.roaming import Roaming, load_until
+from support.servers.gate import Gate
+from support.servers.targets import HttpServer
+from support.waiting import eventually
+
+USE_ANOTHER_SERVER = 0x9C
+DURABLE = dict(clean=False, properties=[("session_expiry_interval", 600)])
+
+
+class ServiceClients(Roaming):
+    """longest_wait: the longest time in which a publisher had messages to send and got no acknowledgement."""
+
+    def __init__(self, folder, address):
+        super().__init__(folder, seed=1)
+        self.loop.host, self.loop.connect_timeout = address, 0.5
+        self.progress, self.longest_wait = {}, 0.0
+        for c in self.clients:
+            c.tries_again_after += (USE_ANOTHER_SERVER,)
+
+    def some_port(self, _):
+        return 1883
+
+    def turn(self):
+        super().turn()
+        now = time.monotonic()
+        for w in self.writers:
+            count, since = self.progress.get(w, (-1, now))
+            self.longest_wait = max(self.longest_wait, now - since)
+            if count != len(w.promised) or not (w.out or w.budget):
+                self.progress[w] = len(w.promised), now
+
+    def during(self, step, *arguments, **named):
+        """Runs a step on another thread, under 20 messages a second of each publisher."""
+        self.progress, self.longest_wait = {}, 0.0
+        with ThreadPoolExecutor(1) as thread:
+            work = thread.submit(step, *arguments, **named)
+            load_until(self, None, work.done, messages=2, patience=4 * PATIENCE)
+            return work.result()
+
+    def assert_nothing_lost(self):
+        self.finish(None)
+        verdict = judge(self.folder)
+        assert verdict.clean and verdict.promised and not any(w.out for w in self.writers), verdict
+        assert_64_durable_clients_connect(self.loop.host)
+
+
+def assert_64_durable_clients_connect(address):
+    """So many client IDs reach every shard."""
+    for number in range(64):
+        with Client(1883, host=address, timeout=60) as c:
+            assert c.connect(f"probe-{time.monotonic_ns()}-{number}", **DURABLE).code == 0
+            c.disconnect(0, {"session_expiry_interval": 0})
+
+
+class RuleTarget:
+    """An HTTP server on this machine that pods reach only after open()."""
+
+    def __init__(self, namespace):
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as route:    # sends nothing
+            route.connect((namespace.get("nodes")["items"][0]["status"]["addresses"][0]["address"], 1))
+            host = route.getsockname()[0]
+        self.server = HttpServer().__enter__()
+        self.gate = Gate(self.server.port, host=host).__enter__()
+        self.gate.close()
+        self.config = f"""
+            connectors.http.target.url = "http://{host}:{self.gate.port}"
+            actions.http.target {{ connector = target, resource_opts.health_check_interval = 1s }}
+            rule_engine.rules.all {{ sql = "SELECT payload FROM \\"plant/#\\"", actions = ["http:target"] }}
+        """
+
+    def assert_all_arrive(self, clients):
+        wanted = {" ".join(map(str, m)) for w in clients.writers for m in w.promised if m[1].startswith("plant/")}
+        self.gate.open()
+
+        def missing():
+            return wanted - {json.loads(body)["payload"].rstrip(". ") for body in self.server.taken()}
+        eventually(lambda: not missing(), PATIENCE, pause=1)
+
+    def close(self):
+        self.gate.__exit__(None, None, None)
+        self.server.__exit__(None, None, None)

@@ -1,0 +1,98 @@
+"""What the chart installs, its backups, and the image under the variables of EMQX's chart."""
+import json
+import ssl
+import urllib.request
+
+import pytest
+
+from kube.load import DURABLE, assert_64_durable_clients_connect
+from kube.release import PATIENCE, Release
+from support.mqtt.mqtt_raw import Client
+from support.nodes.broker import certificates
+
+
+def trusting(release):
+    return ssl.create_default_context(cadata=release.secret("server-tls")["ca.crt"].decode())
+
+
+def test_default_values_give_three_secure_nodes_whose_secrets_survive_an_upgrade(namespace):
+    release = Release(namespace, "m")
+    assert all(f"m-{ordinal}." in release.ctl("cluster", "status") for ordinal in range(3))
+    assert "3" in release.ctl("conf", "show", "durable.replicas")
+    with Client(1883, host=release.address) as anonymous:
+        assert anonymous.connect("anonymous").code >= 0x80
+    secrets = [release.secret(suffix) for suffix in ("admin", "link-tls", "server-tls")]
+    context = trusting(release)
+    context.check_hostname = False    # it is reached by address
+    login = urllib.request.Request(f"https://{release.address}:18084/api/v5/login", headers={"Content-Type": "application/json"},
+                                   data=json.dumps({"username": "admin", "password": secrets[0]["admin-password"].decode()}).encode())
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+    assert "token" in json.load(opener.open(login, timeout=60))
+
+    namespace.kubectl("create", "secret", "generic", "devices", f"--from-file=ca.crt={certificates().ca}")
+    release.upgrade(tls={"deviceCA": {"existingSecret": "devices"}})
+    assert secrets == [release.secret(suffix) for suffix in ("admin", "link-tls", "server-tls")]
+    device = trusting(release)
+    device.load_cert_chain(certificates().client_cert, certificates().client_key)
+    with Client(8883, host=release.address, tls=device) as c:
+        assert c.connect("device").code == 0
+        assert "username=test-client" in release.ctl("clients", "show", "device")
+    with pytest.raises((OSError, AssertionError)), Client(8883, host=release.address, tls=trusting(release)) as c:
+        c.connect("no-certificate")
+
+
+def test_the_zone_comes_from_the_label_of_the_node(namespace):
+    release = Release(namespace, "m", replicaCount=1, zones={"label": "kubernetes.io/arch"})
+    node = namespace.get("node", namespace.get("pod", "m-0")["spec"]["nodeName"])
+    assert node["metadata"]["labels"]["kubernetes.io/arch"] in release.ctl("conf", "show", "cluster.availability_zone")
+
+
+@pytest.mark.parametrize("profile", ("secure", "legacy"))
+def test_a_backup_is_restored_into_a_new_release(namespace, profile):
+    open_to_all = {"listeners.tcp.default.enable_authn": False, "authorization": {"no_match": "allow", "sources": []}}
+    old = Release(namespace, "old", profile=profile, config=open_to_all, backup={"enabled": True, "keep": 1})
+    with Client(1883, host=old.address, timeout=60) as c:
+        assert c.connect("reader", **DURABLE).code == 0 and c.subscribe("plant/#", 2).codes == [2]
+        c.disconnect()
+    with Client(1883, host=old.address, timeout=60) as c:
+        c.connect("writer")
+        for number in range(100):
+            assert c.publish("plant/a", b"%d" % number, 2).code == 0
+    for job in ("first", "second"):
+        namespace.kubectl("create", "job", job, "--from", "cronjob/old-backup")
+        namespace.kubectl("wait", f"job/{job}", "--for", "condition=complete", f"--timeout={PATIENCE}s")
+    namespace.helm("uninstall", "old")
+
+    new = Release(namespace, "new", profile=profile, config=open_to_all,
+                  extraVolumes=[{"name": "backup", "persistentVolumeClaim": {"claimName": "old-backup", "readOnly": True}}],
+                  extraVolumeMounts=[{"name": "backup", "mountPath": "/backup", "readOnly": True}])
+    kept, = namespace.kubectl("exec", "new-0", "--", "ls", "/backup").split()
+    new.ctl("data", "import", f"/backup/{kept}")
+    with Client(1883, host=new.address, timeout=60) as c:
+        assert c.connect("reader", **DURABLE).session_present
+        assert [int(c.message().payload) for _ in range(100)] == list(range(100))
+    assert_64_durable_clients_connect(new.address)
+
+
+@pytest.mark.parametrize("replicas", (1, 3))
+def test_the_image_starts_with_only_the_variables_of_emqx(namespace, replicas):
+    """No command, no certificates, no volume, and settings in /opt/emqx/etc/emqx.conf."""
+    labels = {"app": "emqx"}
+    variables = {"EMQX_PROFILE": "legacy", "EMQX_NAME": "emqx", "EMQX_CLUSTER__DISCOVERY_STRATEGY": "dns",
+                 "EMQX_CLUSTER__DNS__RECORD_TYPE": "srv", "EMQX_CLUSTER__DNS__NAME": f"headless.{namespace.name}.svc.cluster.local"}
+    namespace.kubectl("create", "configmap", "settings", "--from-literal=emqx.conf=mqtt.max_topic_levels = 77")
+    for name, spec in (("headless", {"clusterIP": "None", "publishNotReadyAddresses": True}), ("clients", {})):
+        namespace.apply({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
+                         "spec": {"selector": labels, "ports": [{"name": "mqtt", "port": 1883}], **spec}})
+    container = {"name": "emqx", "image": namespace.image, "env": [{"name": k, "value": v} for k, v in variables.items()],
+                 "readinessProbe": {"httpGet": {"path": "/readyz", "port": 18083}, "periodSeconds": 2},
+                 "volumeMounts": [{"name": "settings", "mountPath": "/opt/emqx/etc/emqx.conf", "subPath": "emqx.conf"}]}
+    namespace.apply({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "emqx"}, "spec": {
+        "replicas": replicas, "serviceName": "headless", "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels},
+                     "spec": {"containers": [container], "volumes": [{"name": "settings", "configMap": {"name": "settings"}}]}}}})
+    namespace.await_statefulset("emqx")
+    assert "77" in namespace.kubectl("exec", "emqx-0", "--", "emqx_ctl", "conf", "show", "mqtt.max_topic_levels")
+    status = namespace.kubectl("exec", "emqx-0", "--", "/opt/emqx/bin/emqx", "ctl", "cluster", "status")
+    assert all(f"emqx@emqx-{ordinal}.headless" in status for ordinal in range(replicas))
+    assert_64_durable_clients_connect(namespace.get("service", "clients")["spec"]["clusterIP"])
