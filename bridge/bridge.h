@@ -70,6 +70,12 @@ bool bridge_reset_action(struct view action);
 
 /* The types there are, with their settings. */
 MUST_USE json_t *bridge_part_types(enum bridge_part part);
+/* { type: JSON Schema of its settings }, with the defaults of the snapshot's profile. */
+MUST_USE json_t *bridge_part_schemas(enum bridge_part part, const struct conf *conf);
+/* The names of the functions of rule SQL, as a list. */
+MUST_USE json_t *bridge_rule_functions(void);
+/* How long the oldest record in an action's queue has waited; 0 if none waits. */
+uint64_t bridge_action_backlog_ms(struct view id);
 /* Counters of an action by EMQX's names; NULL: there is none of that id. */
 MUST_USE json_t *bridge_action_metrics(struct view id);
 

@@ -6,6 +6,7 @@
 #include "bridge/integration.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
+#include "broker/lib/base/clock.h"
 
 static json_t *as_written(const struct conf_value *v)
 {
@@ -174,6 +175,15 @@ static void put_counter(json_t *o, const char *name, uint64_t value)
     if (mark)
         *mark = '.';
     (void)json_object_set_new(o, dotted, json_integer((json_int_t)value));
+}
+
+uint64_t bridge_action_backlog_ms(struct view id)
+{
+    const struct sink *s = sink_find(id);
+    uint64_t           now_ms = clock_unix_ms();
+    uint64_t           oldest_ms = s && s->queue && atomic_load(&s->queue->waiting) > 0 ? atomic_load(&s->queue->oldest_ms) : 0;
+
+    return oldest_ms > 0 ? now_ms - min_u64(now_ms, oldest_ms) : 0;
 }
 
 json_t *bridge_action_metrics(struct view id)

@@ -461,6 +461,8 @@ static bool role_allows(const struct call *c)
         return c->route->access == PUBLISH;
     if (c->route->access == OWNER)
         return false;
+    if (strcmp(c->route->path, "/users/{username}/change_pwd") == 0)    /* a viewer's own password */
+        return view_eq_str(c->path[0], c->who.name);
     return m == HTTP_GET || m == HTTP_HEAD || strcmp(c->route->path, "/logout") == 0;
 }
 

@@ -85,7 +85,7 @@ void api_client_decisions_forget(struct call *c)
 
 struct explanation {
     struct broker *broker;
-    const char    *words[12];
+    const char    *words[16];
     size_t         count;
     struct buffer  text;
     enum status    st;
@@ -129,8 +129,13 @@ void api_authorization_explain(struct call *c)
 {
     char               qos[2] = { (char)('0' + json_integer_value(json_object_get(c->body, "qos")) % 10), '\0' };
     const char        *client = call_string(c, "clientid", "");
+    const char        *certificate = call_string(c, "certificate", "");
     struct explanation e = { .broker = c->broker };
 
+    if (*certificate && !strstr(certificate, "-----BEGIN ")) {    /* --cert would take it for a path on this node */
+        reply_error(c, 400, "BAD_REQUEST", "certificate must be PEM text");
+        return;
+    }
     if (*client && !registry_knows(c->broker->registry, view_of(client))) {
         if (elsewhere_has(c))
             return;
@@ -143,6 +148,8 @@ void api_authorization_explain(struct call *c)
     say(&e, "--client", client);
     say(&e, "--username", call_string(c, "username", ""));
     say(&e, "--ip", call_string(c, "ip_address", ""));
+    say(&e, "--listener", call_string(c, "listener", ""));
+    say(&e, "--cert", certificate);
     say(&e, "--qos", qos);
     say(&e, call_string(c, "action", "publish"), call_string(c, "topic", ""));
     if (admin_on_main(c->admin, explain, &e))

@@ -446,9 +446,25 @@ void api_part_start(struct call *c)
         elsewhere_too(c);
 }
 
+/* A form that edits an existing one sends its secrets back as ******. */
+static char *trial_settings(const struct call *c)
+{
+    const struct conf_value *const all[] = { c->conf->connectors, c->conf->actions, c->conf->sources };
+    const struct conf_value       *of_type = conf_value_get(all[part_of(c)], view_of(call_string(c, "type", "")));
+    json_t *existing = settings_json(conf_value_get(of_type, view_of(call_string(c, "name", ""))), false);
+    json_t *sent = json_deep_copy(c->body);
+    char   *text;
+
+    settings_restore_secrets(sent, existing);
+    text = json_dumps(sent, JSON_COMPACT);
+    json_decref(sent);
+    json_decref(existing);
+    return text;
+}
+
 static void load_trial(struct call *c)
 {
-    char *text = json_dumps(c->body, JSON_COMPACT), *setting = NULL;
+    char *text = trial_settings(c), *setting = NULL;
 
     if (asprintf(&setting, "%s.%s.probe_of_api=%s", roots[part_of(c)], call_string(c, "type", ""), text) < 0)
         abort();
@@ -484,8 +500,9 @@ void api_action_metrics(struct call *c)
     json_t *metrics = bridge_action_metrics(c->path[0]);
 
     if (metrics)
-        reply_json(c, 200, json_pack("{s:o, s:[{s:s, s:O}]}", "metrics", metrics, "node_metrics", "node",
-                                     c->broker->node_name, "metrics", metrics));
+        reply_json(c, 200, json_pack("{s:o, s:[{s:s, s:O, s:I}]}", "metrics", metrics, "node_metrics", "node",
+                                     c->broker->node_name, "metrics", metrics, "backlog_age_ms",
+                                     (json_int_t)bridge_action_backlog_ms(c->path[0])));
     else
         reply_error(c, 404, "NOT_FOUND", "Action not found: %s", c->path[0].p);
     together_parts(c);

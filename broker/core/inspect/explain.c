@@ -80,7 +80,7 @@ static enum status read_words(struct wish *w, const char *const *words, size_t c
         return complain(out, "wants publish TOPIC or subscribe FILTER", "");
     if (w->file && w->file[0] != '/')
         return complain(out, "the path must be absolute: ", w->file);
-    if (w->cert && w->cert[0] != '/')
+    if (w->cert && w->cert[0] != '/' && !strstr(w->cert, "-----BEGIN "))
         return complain(out, "the path must be absolute: ", w->cert);
     return ST_OK;
 }

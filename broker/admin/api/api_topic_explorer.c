@@ -1,0 +1,143 @@
+/* api_topic_explorer.c - the topics that are being published to, merged from all workers and nodes. */
+#include <stdlib.h>
+
+#include "broker/admin/api/api.h"
+#include "broker/admin/ask.h"
+#include "broker/admin/base64_json.h"
+#include "broker/admin/elsewhere.h"
+#include "broker/core/broker.h"
+#include "broker/core/worker.h"
+#include "broker/feature/monitoring/topic_explorer.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+
+enum { PREVIEW_BYTES = 120 };
+
+struct explorer_question {
+    struct question       question; /* first */
+    char                 *filter;
+    unsigned              worker_count;
+    struct topic_snapshot snapshots[]; /* one for each worker */
+};
+
+struct merged_topics {
+    json_t *by_topic;
+    bool    is_partial;
+};
+
+static void look_on_worker(struct worker *w, struct question *question)
+{
+    struct explorer_question *q = (struct explorer_question *)question;
+
+    topic_explorer_look(w, view_of(q->filter), &q->snapshots[w->index]);
+}
+
+static void free_question(struct question *question)
+{
+    struct explorer_question *q = (struct explorer_question *)question;
+
+    for (unsigned i = 0; i < q->worker_count; i++)
+        topic_snapshot_fini(&q->snapshots[i]);
+    free(q->filter);
+    free(q);
+}
+
+/* Only the topic `detail` gets all of its recorded payload. */
+static json_t *topic_row(const struct explored_topic *topic, struct view detail)
+{
+    const struct message *m = topic->last;
+    struct view           payload = message_payload(m);
+    uint64_t              now_ms = clock_monotonic_ms();
+
+    if (!detail.p || !view_eq(detail, message_topic(m)))
+        payload.len = min_size(payload.len, PREVIEW_BYTES);
+    return json_pack("{s:o, s:I, s:i, s:b, s:o, s:I, s:o, s:I}", "topic", json_text(message_topic(m)), "count",
+                     (json_int_t)topic->count, "qos", (int)m->qos, "retain", (m->flags & MESSAGE_RETAIN) != 0,
+                     "payload", base64_json(payload), "payload_bytes", (json_int_t)topic->payload_bytes, "clientid",
+                     json_text(view_of(topic->client_id)), "age_ms",
+                     (json_int_t)(now_ms - min_u64(now_ms, m->received_ms)));
+}
+
+static json_int_t integer_at(const json_t *row, const char *key)
+{
+    return json_integer_value(json_object_get(row, key));
+}
+
+/* Counts add up, and the newest message stays. */
+static void merge_row(struct merged_topics *merged, json_t *row)
+{
+    const char *topic = json_string_value(json_object_get(row, "topic"));
+    json_t     *known = topic ? json_object_get(merged->by_topic, topic) : NULL;
+    json_int_t  count = integer_at(row, "count") + integer_at(known, "count");
+    json_t     *newest = known && integer_at(known, "age_ms") <= integer_at(row, "age_ms") ? known : row;
+
+    if (!topic || (!known && json_object_size(merged->by_topic) >= TOPIC_EXPLORER_TOPICS)) {
+        merged->is_partial = true;
+        return;
+    }
+    (void)json_object_set_new(newest, "count", json_integer(count));
+    (void)json_object_set(merged->by_topic, topic, newest);
+}
+
+static void merge_workers(struct merged_topics *merged, const struct explorer_question *q, struct view detail)
+{
+    for (unsigned i = 0; i < q->worker_count; i++) {
+        merged->is_partial |= q->snapshots[i].is_partial;
+        for (size_t k = 0; k < q->snapshots[i].count; k++) {
+            json_t *row = topic_row(&q->snapshots[i].topics[k], detail);
+
+            merge_row(merged, row);
+            json_decref(row);
+        }
+    }
+}
+
+static void merge_other_nodes(struct merged_topics *merged, struct call *c)
+{
+    json_t *answers = elsewhere_documents(c, NULL, NULL);
+
+    for (size_t i = 0; i < json_array_size(answers); i++) {
+        const json_t *document = json_object_get(json_array_get(answers, i), "document");
+        const json_t *rows = json_object_get(document, "data");
+
+        merged->is_partial |= json_is_true(json_object_get(document, "partial"));
+        for (size_t k = 0; k < json_array_size(rows); k++)
+            merge_row(merged, json_array_get(rows, k));
+    }
+    json_decref(answers);
+}
+
+static void reply_topics(struct call *c, const struct explorer_question *q)
+{
+    struct merged_topics merged = { .by_topic = json_object() };
+    json_t              *rows = json_array();
+
+    merge_workers(&merged, q, call_query(c, "detail"));
+    merge_other_nodes(&merged, c);
+    for (void *at = json_object_iter(merged.by_topic); at; at = json_object_iter_next(merged.by_topic, at))
+        (void)json_array_append(rows, json_object_iter_value(at));
+    json_decref(merged.by_topic);
+    reply_json(c, 200, json_pack("{s:o, s:b}", "data", rows, "partial", (int)merged.is_partial));
+}
+
+void api_topic_explorer(struct call *c)
+{
+    struct view               filter = call_query(c, "topic").p ? call_query(c, "topic") : VIEW("#");
+    struct explorer_question *q;
+
+    if (filter.len > TOPIC_EXPLORER_TOPIC_BYTES || !topic_filter_valid(filter)) {
+        reply_error(c, 400, "BAD_REQUEST", "topic must be a topic filter of at most %d bytes",
+                    TOPIC_EXPLORER_TOPIC_BYTES);
+        return;
+    }
+    q = mem_zalloc(sizeof(*q) + c->broker->worker_count * sizeof(q->snapshots[0]));
+    q->filter = mem_strndup(filter);
+    q->worker_count = c->broker->worker_count;
+    question_init(&q->question, look_on_worker, free_question);
+    if (question_ask(&q->question, c->broker, ASK_ALL))
+        reply_topics(c, q);
+    else
+        api_no_answer(c);
+    question_unref(&q->question);
+}

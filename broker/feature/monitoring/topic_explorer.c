@@ -1,0 +1,164 @@
+/* topic_explorer.c - see topic_explorer.h. */
+#include "broker/feature/monitoring/topic_explorer.h"
+
+#include <stdlib.h>
+
+#include "auth/client_info.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
+#include "broker/feature/feature.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
+
+enum { SLOTS = 4096 };
+_Static_assert(SLOTS >= 2 * TOPIC_EXPLORER_TOPICS, "probing needs free slots");
+
+struct watch {
+    char                 *filter;
+    uint64_t              renewed_ms;
+    size_t                count;
+    bool                  is_partial;
+    uint16_t              slots[SLOTS]; /* open addressing by topic hash: 1 + the index in topics, or 0 */
+    struct explored_topic topics[TOPIC_EXPLORER_TOPICS];
+};
+
+static _Thread_local struct watch *watches[TOPIC_EXPLORER_WATCHES];
+
+static void watch_end(struct watch **place)
+{
+    struct watch *watch = *place;
+
+    if (!watch)
+        return;
+    for (size_t i = 0; i < watch->count; i++)
+        message_unref(watch->topics[i].last);
+    free(watch->filter);
+    free(watch);
+    *place = NULL;
+    hook_watch_message_routed(false);
+}
+
+static struct watch *watch_find_or_start(struct view filter)
+{
+    struct watch **place = &watches[0];
+
+    for (size_t i = 0; i < ARRAY_LEN(watches); i++) {
+        if (watches[i] && view_eq_str(filter, watches[i]->filter))
+            return watches[i];
+        if (*place && (!watches[i] || watches[i]->renewed_ms < (*place)->renewed_ms))
+            place = &watches[i];
+    }
+    watch_end(place);
+    *place = mem_zalloc(sizeof(**place));
+    (*place)->filter = mem_strndup(filter);
+    hook_watch_message_routed(true);
+    return *place;
+}
+
+/* NULL: the topic is new and over a limit. A new entry has no message yet. */
+static struct explored_topic *topic_find_or_add(struct watch *watch, const struct message *m)
+{
+    size_t slot = m->topic_hash % SLOTS;
+
+    for (; watch->slots[slot]; slot = (slot + 1) % SLOTS) {
+        struct explored_topic *topic = &watch->topics[watch->slots[slot] - 1];
+
+        if (topic->last->topic_hash == m->topic_hash && view_eq(message_topic(topic->last), message_topic(m)))
+            return topic;
+    }
+    if (watch->count == TOPIC_EXPLORER_TOPICS || m->topic_len > TOPIC_EXPLORER_TOPIC_BYTES) {
+        watch->is_partial = true;
+        return NULL;
+    }
+    watch->slots[slot] = (uint16_t)++watch->count;
+    return &watch->topics[watch->count - 1];
+}
+
+/* A small message is shared. Of a large one, only the start of the payload is copied. */
+static struct message *bounded_reference(struct message *m)
+{
+    if ((size_t)m->payload_len + m->props_len + m->sender_len <= TOPIC_EXPLORER_PAYLOAD_BYTES)
+        return message_ref(m);
+    return message_new(&(struct message_parts){
+        .topic = message_topic(m),
+        .payload = { message_payload(m).p, min_size(m->payload_len, TOPIC_EXPLORER_PAYLOAD_BYTES) },
+        .qos = m->qos,
+        .flags = m->flags & MESSAGE_RETAIN,
+        .now_ms = m->received_ms });
+}
+
+static void record_message(struct explored_topic *topic, const struct client_info *client, struct message *m)
+{
+    size_t id_len = client && client->client_id.len < sizeof(topic->client_id) ? client->client_id.len : 0;
+
+    message_unref(topic->last);
+    topic->last = bounded_reference(m);
+    topic->payload_bytes = m->payload_len;
+    topic->count++;
+    if (id_len > 0)
+        memcpy(topic->client_id, client->client_id.p, id_len);
+    topic->client_id[id_len] = '\0';
+}
+
+static void on_routed(struct worker *w, const struct publish_request *r, struct message *m)
+{
+    (void)w;
+    for (size_t i = 0; i < ARRAY_LEN(watches); i++) {
+        struct explored_topic *topic;
+
+        if (!watches[i] || !topic_matches(view_of(watches[i]->filter), message_topic(m)))
+            continue;
+        topic = topic_find_or_add(watches[i], m);
+        if (topic)
+            record_message(topic, r ? r->client : NULL, m);
+    }
+}
+
+static void on_worker_tick(struct worker *w)
+{
+    for (size_t i = 0; i < ARRAY_LEN(watches); i++) {
+        if (watches[i] && w->now_ms > watches[i]->renewed_ms + TOPIC_EXPLORER_LEASE_MS)
+            watch_end(&watches[i]);
+    }
+}
+
+static void on_worker_stopped(struct worker *w)
+{
+    (void)w;
+    for (size_t i = 0; i < ARRAY_LEN(watches); i++)
+        watch_end(&watches[i]);
+}
+
+void topic_explorer_look(struct worker *w, struct view filter, struct topic_snapshot *out)
+{
+    struct watch *watch = watch_find_or_start(filter);
+
+    watch->renewed_ms = w->now_ms;
+    out->count = watch->count;
+    out->is_partial = watch->is_partial;
+    out->topics = mem_zalloc((watch->count + 1) * sizeof(*out->topics));
+    for (size_t i = 0; i < watch->count; i++) {
+        out->topics[i] = watch->topics[i];
+        (void)message_ref(out->topics[i].last);
+    }
+}
+
+void topic_snapshot_fini(struct topic_snapshot *snapshot)
+{
+    for (size_t i = 0; i < snapshot->count; i++)
+        message_unref(snapshot->topics[i].last);
+    free(snapshot->topics);
+}
+
+void topic_explorer_start(struct broker *b)
+{
+    (void)b;
+    hook_add_message_routed(on_routed);
+    hook_add_worker_tick(on_worker_tick);
+    hook_add_worker_stopped(on_worker_stopped);
+}
+
+void topic_explorer_stop(struct broker *b)
+{
+    (void)b;
+}

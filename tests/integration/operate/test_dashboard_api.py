@@ -1,0 +1,104 @@
+"""The endpoints that exist for the dashboard: JSON Schemas, the topic explorer, and details of clients."""
+import base64
+
+import pytest
+
+from support.mqtt.mqtt_raw import Client
+from support.nodes.api import Api
+from support.nodes.broker import Broker
+
+
+@pytest.fixture(scope="module")
+def node():
+    with Broker() as broker:
+        yield broker
+
+
+def explore(api, topic_filter, **query):
+    answer = api.get("/topic_explorer", topic=topic_filter, **query).json
+    return {row["topic"]: row for row in answer["data"]}, answer["partial"]
+
+
+def test_every_section_and_connector_type_has_a_schema(node):
+    api = Api(node).login()
+    schemas = api.get("/settings_schema").json
+    assert set(schemas["connectors"]) == {row["type"] for row in api.get("/connector_types").json}
+    assert set(schemas["actions"]) == set(api.get("/action_types").json)
+    assert set(schemas["sources"]) == set(api.get("/source_types").json)
+    settings = schemas["settings"]["properties"]
+    assert set(api.get("/configs/mqtt").json) <= set(settings["mqtt"]["properties"])
+    assert settings["authorization"]["properties"]["no_match"]["default"] == "allow"    # the legacy profile's
+    listeners = {kind: schema["additionalProperties"]["properties"] for kind, schema in settings["listeners"]["properties"].items()}
+    assert {kind for kind, fields in listeners.items() if "ssl_options" in fields} == {"ssl", "wss"}
+    assert listeners["tcp"]["max_connections"]["type"] == ["integer", "string"]
+    assert listeners["ssl"]["ssl_options"]["properties"]["versions"]["default"] == ["tlsv1.3", "tlsv1.2"]
+    assert schemas["connectors"]["pgsql"]["properties"]["password"]["writeOnly"] is True
+    assert "json_decode" in api.get("/rule_functions").json
+
+
+def test_the_explorer_records_only_while_it_is_asked(node):
+    api = Api(node).login()
+    with Client(node.port()) as client:
+        client.connect("oven", keepalive=0)
+        client.publish("a/before", "0", 1)
+        assert explore(api, "a/#") == ({}, False)
+        for topic, payload in (("a/x", "1"), ("b/x", "2"), ("a/x", "3"), ("a/big", "x" * 5000)):
+            client.publish(topic, payload, 1)
+        rows, _ = explore(api, "a/#")
+        assert set(rows) == {"a/x", "a/big"}
+        assert (rows["a/x"]["count"], rows["a/x"]["clientid"], base64.b64decode(rows["a/x"]["payload"])) == (2, "oven", b"3")
+        assert (rows["a/big"]["payload_bytes"], base64.b64decode(rows["a/big"]["payload"])) == (5000, b"x" * 120)
+        assert base64.b64decode(explore(api, "a/#", detail="a/big")[0]["a/big"]["payload"]) == b"x" * 4096
+        node.advance_clock(11)
+        client.publish("a/after", "0", 1)
+        assert explore(api, "a/#") == ({}, False)
+
+
+def test_the_explorer_is_bounded(node):
+    api = Api(node).login()
+    assert api.get("/topic_explorer", topic="a/#/b").status == 400
+    with Client(node.port()) as client:
+        client.connect("many")
+        explore(api, "many/#")
+        for n in range(2001):
+            client.publish(f"many/{n}", "1", int(n == 2000))
+        rows, partial = explore(api, "many/#")
+        assert (len(rows), partial) == (2000, True)
+        for n in range(8):
+            node.advance_clock(1)
+            explore(api, f"other/{n}")
+        assert explore(api, "many/#") == ({}, False)    # newer filters have replaced it
+
+
+def test_a_viewer_may_not_explore_and_changes_only_the_own_password(node):
+    assert Api(node).login().post("/users", {"username": "eve", "password": "Viewer-123", "role": "viewer"}).status == 200
+    viewer = Api(node).login("eve", "Viewer-123")
+    assert viewer.get("/topic_explorer").status == 403
+    assert viewer.post("/users/admin/change_pwd", {"old_pwd": "public", "new_pwd": "Viewer-456"}).status == 403
+    assert viewer.post("/users/eve/change_pwd", {"old_pwd": "Viewer-123", "new_pwd": "Viewer-456"}).status == 204
+
+
+def test_the_queue_of_an_offline_session_is_listed_and_left_alone(node):
+    api = Api(node).login()
+    session = {"clean": False, "properties": [("session_expiry_interval", 3600)]}
+    with Client(node.port()) as away, Client(node.port()) as publisher:
+        away.connect("away", **session)
+        away.subscribe("orders/#", 1)
+        away.disconnect()
+        publisher.connect("publisher")
+        for n in range(101):
+            publisher.publish(f"orders/{n}", str(n), 1)
+        queue = api.get("/clients/away/durable_messages").json
+        assert (queue["count"], len(queue["data"]), queue["partial"]) == (101, 100, False)
+        assert all(row["topic"] == f"orders/{base64.b64decode(row['payload']).decode()}" for row in queue["data"])
+        assert api.get("/clients/publisher/durable_messages").json["count"] == 0
+        assert api.get("/clients/nobody/durable_messages").status == 404
+        assert api.get("/clients/publisher/tls").json == {}
+    with Client(node.port()) as back:
+        back.connect("away", **session)
+        assert len({back.message().topic for _ in range(101)}) == 101
+
+
+def test_explain_refuses_what_is_not_a_certificate(node):
+    answer = Api(node).login().post("/authorization/explain", {"action": "publish", "topic": "a", "certificate": "hello"})
+    assert answer.status == 400 and "PEM" in answer.text
