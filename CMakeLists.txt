@@ -232,8 +232,17 @@ target_link_libraries(ms_bridge_delivery INTERFACE ms_bridge_connectors)
 # The dashboard is inside the program: assets.c takes its files in.
 set(DASHBOARD ${CMAKE_SOURCE_DIR}/broker/admin/dashboard)
 file(GLOB_RECURSE assets CONFIGURE_DEPENDS ${DASHBOARD}/*)
+set(asset_folders "DASHBOARD=\"${DASHBOARD}\"")
+find_path(CODEMIRROR_DIR lib/codemirror.js PATHS /usr/share/javascript/codemirror NO_CMAKE_FIND_ROOT_PATH)
+find_file(CODEMIRROR_LICENSE copyright PATHS /usr/share/doc/libjs-codemirror NO_DEFAULT_PATH NO_CMAKE_FIND_ROOT_PATH)
+if(CODEMIRROR_DIR AND CODEMIRROR_LICENSE)
+    list(APPEND asset_folders "CODEMIRROR=\"${CODEMIRROR_DIR}\"" "CODEMIRROR_LICENSE=\"${CODEMIRROR_LICENSE}\"")
+    list(APPEND assets ${CODEMIRROR_DIR}/lib/codemirror.js)
+else()
+    message(STATUS "libjs-codemirror is not installed: the dashboard edits SQL without highlighting or completion")
+endif()
 set_source_files_properties(${CMAKE_SOURCE_DIR}/broker/admin/assets.c PROPERTIES
-    COMPILE_DEFINITIONS "DASHBOARD=\"${DASHBOARD}\"" OBJECT_DEPENDS "${assets}")
+    COMPILE_DEFINITIONS "${asset_folders}" OBJECT_DEPENDS "${assets}")
 
 # ---- programs ------------------------------------------------------------------------------------------------------
 

@@ -5,19 +5,22 @@
 #define CSS  "text/css; charset=utf-8"
 #define JS   "text/javascript; charset=utf-8"
 #define SVG  "image/svg+xml"
+#define TEXT "text/plain; charset=utf-8"
+
+#define ASSET(symbol, file, type) ASSET_FROM(symbol, file, type, DASHBOARD "/" file)
 
 /* clang-format off */
-#define ASSET(symbol, file, type)                                   \
+#define ASSET_FROM(symbol, file, type, source)                      \
     __asm__(".section .rodata\n"                                    \
             ".global asset_" #symbol "\n"                           \
             ".global asset_" #symbol "_end\n"                       \
             "asset_" #symbol ":\n"                                  \
-            ".incbin \"" DASHBOARD "/" file "\"\n"                  \
+            ".incbin \"" source "\"\n"                              \
             "asset_" #symbol "_end:\n"                              \
             ".previous\n");                                         \
     extern const char asset_##symbol[], asset_##symbol##_end[];
 #include "broker/admin/assets.def"
-#undef ASSET
+#undef ASSET_FROM
 /* clang-format on */
 
 /* EMQX's addresses of what is a file here. */
@@ -39,9 +42,9 @@ bool asset_find(struct view path, struct asset *out)
     static const struct {
         const char *path, *type, *begin, *end;
     } assets[] = {
-#define ASSET(symbol, file, type) { "/" file, type, asset_##symbol, asset_##symbol##_end },
+#define ASSET_FROM(symbol, file, type, source) { "/" file, type, asset_##symbol, asset_##symbol##_end },
 #include "broker/admin/assets.def"
-#undef ASSET
+#undef ASSET_FROM
     };
 
     path = page_at(path);

@@ -13,6 +13,7 @@ export class ApiError extends Error {
         super(`${code}: ${said(message)}`);
         this.status = status;
         this.code = code;
+        if (typeof message === "object" && Object.values(message).every((why) => typeof why === "string")) this.reasons = message;
     }
 }
 
@@ -30,12 +31,15 @@ export const session = {
     forget() { sessionStorage.clear(); },
 };
 
-// The answer as it comes; `body` is text.
+// A viewer may only read, so pages offer a viewer nothing else.
+export const mayChange = () => session.role === "administrator";
+
+// The answer as it comes; `body` is text or FormData.
 export async function send(method, path, body, type = "application/json") {
     const headers = { Accept: type };
 
     if (session.token) headers.Authorization = `Bearer ${session.token}`;
-    if (body !== undefined) headers["Content-Type"] = type;
+    if (body !== undefined && !(body instanceof FormData)) headers["Content-Type"] = type;
     try {
         return await fetch(`/api/v5${path}`, { method, headers, body });
     } catch {
@@ -44,7 +48,7 @@ export async function send(method, path, body, type = "application/json") {
 }
 
 export async function api(method, path, body, type = "application/json") {
-    const answer = await send(method, path, body === undefined || type !== "application/json" ? body : JSON.stringify(body), type);
+    const answer = await send(method, path, body === undefined || body instanceof FormData || type !== "application/json" ? body : JSON.stringify(body), type);
     const text = await answer.text();
     const missing = answer.headers.get("X-Missing-Nodes");
 
@@ -61,6 +65,17 @@ export async function api(method, path, body, type = "application/json") {
 }
 
 export const get = (path, query) => api("GET", path + (query ? `?${new URLSearchParams(query)}` : ""));
+
+// Saves an answer as a file. A plain link would not carry the token.
+export async function download(path, filename) {
+    const answer = await send("GET", path, undefined, "*/*");
+
+    if (!answer.ok) throw new ApiError(answer.status, answer.status, await answer.text());
+    const url = URL.createObjectURL(await answer.blob());
+
+    Object.assign(document.createElement("a"), { href: url, download: filename }).click();
+    setTimeout(() => URL.revokeObjectURL(url), 60000);
+}
 
 // What this node's API has: pages for anything else are not offered.
 export async function learn() {

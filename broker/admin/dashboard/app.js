@@ -1,22 +1,37 @@
 // app.js - logging in, the frame around the pages, and which page is shown.
 //
 //   #/clients?like_clientid=press  ──►  pages/clients.js: show(place, rest of the path, query) ──► function that ends it
-import { api, has, learn, session } from "./api.js";
+import { api, has, learn, mayChange, session } from "./api.js";
 import { act, field, h, problem, values } from "./dom.js";
-import access from "./pages/access.js";
+import { account, banned, system } from "./pages/access.js";
 import auth from "./pages/auth.js";
+import authorization from "./pages/authorization.js";
 import clients from "./pages/clients.js";
+import data from "./pages/data.js";
+import delayed from "./pages/delayed.js";
+import drain from "./pages/drain.js";
+import explorer from "./pages/explorer.js";
 import integration from "./pages/integration.js";
 import nodes from "./pages/nodes.js";
 import overview from "./pages/overview.js";
 import publish from "./pages/publish.js";
 import retained from "./pages/retained.js";
+import rules from "./pages/rules.js";
+import schemas from "./pages/schemas.js";
 import settings from "./pages/settings.js";
 import topics from "./pages/topics.js";
-import watch from "./pages/watch.js";
+import { alarmPages, auditPages, diagnosis } from "./pages/watch.js";
 
-// A page: { path, title, needs: row of the API without which it makes no sense, show }. A string begins a group.
-const menu = ["Watch", ...overview, ...nodes, ...clients, ...topics, ...retained, ...watch, "Try", ...publish, "Who may", ...auth, ...access, "Integration", ...integration, "Node", ...settings];
+// A page: { path, title, needs: row of the API without which it makes no sense, adminOnly, show }.
+const menu = {
+    Monitoring: [...overview, ...alarmPages, ...nodes, ...clients, ...explorer, ...topics, ...retained, ...delayed],
+    "Access control": [...auth, ...authorization, ...banned],
+    Integration: [...rules, ...integration, ...schemas],
+    Management: [...settings, ...drain, ...data],
+    Diagnostics: [...diagnosis, ...publish],
+    System: [...system, ...auditPages, ...account],
+};
+const isOffered = (page) => has(page.needs) && (!page.adminOnly || mayChange());
 
 let end = () => {};
 let turn = 0;    // of route(): a page may be left before it has come
@@ -37,7 +52,7 @@ const brand = () => h("span.brand", {}, h("img", { src: "icon.svg", alt: "" }), 
 
 function showLogin() {
     const form = h("form.card", {},
-        brand(),
+        h("h1", {}, brand()),
         field("User name", h("input", { name: "username", autocomplete: "username", required: true, autofocus: true })),
         field("Password", h("input", { name: "password", type: "password", autocomplete: "current-password", required: true })),
         h("button.main", {}, "Log in"));
@@ -48,7 +63,7 @@ function showLogin() {
         session.keep(who.username, await api("POST", "/login", who));
         await route();
     }));
-    document.body.replaceChildren(h("div.login", {}, form));
+    document.body.replaceChildren(h("main.login", {}, form));
     form.elements.username.focus();
 }
 
@@ -62,19 +77,18 @@ async function logOut() {
 }
 
 function frame(current) {
-    const items = menu.filter((m) => typeof m === "string" || has(m.needs));
+    const group = ([title, pages], i) => h("details", { open: i === 0 || pages.includes(current) }, h("summary.group", {}, title),
+        pages.filter(isOffered).map((page) => h("a.item", { href: `#/${page.path}`, "aria-current": page === current && "page" }, page.title)));
     const side = h("nav.side", { "aria-label": "Pages" },
         h("div.top", {}, brand(), h("button.menu", { onclick: () => side.classList.toggle("open") }, "Menu")),
-        items.filter((m, i) => typeof m !== "string" || typeof (items[i + 1] ?? "") !== "string").map((m) => typeof m === "string"
-            ? h("span.group", {}, m)
-            : h("a.item", { href: `#/${m.path}`, "aria-current": m.path === current.path && "page" }, m.title)),
+        Object.entries(menu).map(group),
         h("div.foot", {}, `${session.user} (${session.role})`,
             h("a", { href: "/api-docs" }, "API"),
             h("button", { onclick: logOut }, "Log out"),
-            h("button", { onclick: (e) => { e.target.textContent = `Colours: ${theme(true)}`; } }, `Colours: ${theme(false)}`)));
-    const place = h("main", { id: "content", tabindex: "-1" });
+            h("button", { onclick: (e) => { e.target.textContent = `Theme: ${theme(true)}`; } }, `Theme: ${theme(false)}`)));
+    const place = h("main", { id: "content", tabindex: "-1", "aria-busy": "true" });
 
-    document.body.replaceChildren(h("a.skip", { href: "#content", onclick: (e) => { e.preventDefault(); place.focus(); } }, "To the content"),
+    document.body.replaceChildren(h("a.skip", { href: "#content", onclick: (e) => { e.preventDefault(); place.focus(); } }, "Skip to content"),
         h("div.frame", {}, side, place));
     return place;
 }
@@ -96,7 +110,7 @@ async function route() {
     }
     const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
     const [name, ...rest] = path.split("/");
-    const page = menu.find((m) => m.path === (name || "overview")) ?? menu.find((m) => m.path === "overview");
+    const page = Object.values(menu).flat().filter(isOffered).find((p) => p.path === name || p.formerPath === name) ?? overview[0];
     const place = frame(page);
 
     document.title = `${page.title} – Mainspring`;
@@ -109,6 +123,7 @@ async function route() {
     } catch (error) {
         place.append(problem(error));
     }
+    place.removeAttribute("aria-busy");
     return undefined;
 }
 
@@ -117,7 +132,7 @@ addEventListener("missing", ({ detail }) => {
     const place = document.querySelector("main");
     const note = place?.querySelector(".missing") ?? h("div.missing", { role: "status" });
 
-    note.textContent = `Without ${detail}: no answer from there.`;
+    note.textContent = `No answer from ${detail}. This page is incomplete.`;
     place?.prepend(note);
 });
 addEventListener("hashchange", route);

@@ -1,4 +1,5 @@
 // dom.js - elements from code. What clients named themselves gets into the page as text only, never as HTML.
+import { mayChange } from "./api.js";
 
 export function h(tag, attributes = {}, ...children) {
     const [name, ...classes] = tag.split(".");
@@ -46,12 +47,20 @@ export function problem(error) {
     return h("div.problem", { role: "alert" }, error.message ?? String(error));
 }
 
+// Only a cell with a long word may break inside words, so that short names stay whole.
+function cellContent(content) {
+    const element = h("div", {}, content);
+
+    element.classList.toggle("long", /\S{27}/.test(element.textContent));
+    return element;
+}
+
 // columns: [title, row => text or element, "number"?]
 export function table(columns, rows, nothing) {
     if (!rows.length) return h("p.empty", {}, nothing);
-    const cell = (tag, [title, , given], content, kind = given ?? (title ? "" : "actions")) => h(kind ? `${tag}.${kind}` : tag, tag === "th" ? { scope: "col" } : {}, content);
+    const cell = (tag, [title, , given], content, kind = given ?? (title ? "" : "actions")) => h(kind ? `${tag}.${kind}` : tag, tag === "th" ? { scope: "col" } : { "data-label": title }, tag === "th" ? content || h("span.unseen", {}, "Actions") : cellContent(content));
 
-    return h("div.scroll", {}, h("table", {},
+    return h("div.table", {}, h("table", {},
         h("thead", {}, h("tr", {}, columns.map((c) => cell("th", c, c[0])))),
         h("tbody", {}, rows.map((row) => h("tr", {}, columns.map((c) => cell("td", c, c[1](row) ?? "–")))))));
 }
@@ -62,6 +71,7 @@ export function values(form) {
 }
 
 export function field(label, input) {
+    if (input.tagName === "SELECT") input.setAttribute("aria-label", label);    // else the options are part of its name
     return h("label.field", {}, label, input);
 }
 
@@ -72,22 +82,24 @@ export function act(place, run) {
         const button = event.submitter ?? event.currentTarget;
 
         place.querySelector(":scope > .problem")?.remove();
-        button.disabled = true;
+        if (button.ariaDisabled === "true") return;
+        button.ariaDisabled = "true";    // `disabled` would drop the keyboard focus
         try {
             await run(event);
         } catch (error) {
             place.prepend(problem(error));
-            place.firstElementChild.scrollIntoView({ block: "nearest" });
+            if (!place.querySelector("[aria-invalid]")) place.firstElementChild.scrollIntoView({ block: "nearest" });
         }
-        button.disabled = false;
+        button.ariaDisabled = null;
     };
 }
 
 // The page that is shown, anew.
 export const again = () => dispatchEvent(new Event("hashchange"));
 
-// A button that does something and shows what has become of it; `sure` is asked before.
+// A button that does something and shows what has become of it; `sure` is asked before. A viewer gets none.
 export function button(place, text, run, { kind = "", sure } = {}) {
+    if (!mayChange()) return "";
     return h(kind ? `button.${kind}` : "button", { type: "button", onclick: act(place, async () => {
         if (sure && !confirm(sure)) return;
         await run();
@@ -95,8 +107,9 @@ export function button(place, text, run, { kind = "", sure } = {}) {
     }) }, text);
 }
 
-// What is typed into the form is sent, and the page shown anew.
+// What is typed into the form is sent, and the page shown anew. A viewer does not see the form.
 export function submit(place, form, run) {
+    form.hidden = !mayChange();
     form.addEventListener("submit", act(place, async () => {
         await run(values(form));
         again();
@@ -105,7 +118,65 @@ export function submit(place, form, run) {
 
 export const choice = (name, options, chosen) => h("select", { name }, options.map((o) => h("option", { selected: o === chosen }, o)));
 
-// Settings as JSON, in a field of their own.
-export function editor(label, value, rows = 12) {
-    return h("textarea", { rows, spellcheck: "false", "aria-label": label }, typeof value === "string" ? value : JSON.stringify(value, null, 2));
+export function goTo(path) {
+    if (location.hash === `#/${path}`) again();
+    else location.hash = `#/${path}`;
+}
+
+export const card = (title, ...content) => h("section.card", {}, title && h("h2", {}, title), content);
+export const tile = (name, value) => h("div.tile", {}, h("div.name", {}, name), h("div.value", {}, value));
+export const crumbs = (path, title, here) => h("p.crumbs", {}, h("a", { href: `#/${path}` }, title), ` / ${here}`);
+export const createLink = (path, text, kind = "button") => mayChange() ? h(`a.${kind}`, { href: `#/${path}` }, text) : "";
+
+// rows: [label, value]. A row without a value is left out.
+export function facts(rows) {
+    return h("dl", {}, rows.filter(([, value]) => value != null).map(([label, value]) => [h("dt", {}, label), h("dd", {}, value)]));
+}
+
+// A Base64 payload as text, or as hexadecimal if it is not UTF-8. `wholeBytes` is its size before the server cut it.
+export function payloadText(base64, wholeBytes = 0) {
+    const bytes = Uint8Array.from(atob(base64 ?? ""), (c) => c.charCodeAt(0));
+    const isCut = bytes.length < wholeBytes;
+
+    try {
+        return new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: isCut }) + (isCut ? "…" : "");
+    } catch {
+        return [...bytes.slice(0, 256)].map((b) => b.toString(16).padStart(2, "0")).join(" ") + (isCut || bytes.length > 256 ? " …" : "");
+    }
+}
+
+// Replaces the children if they differ, and keeps the keyboard focus at the same position.
+export function update(element, ...children) {
+    const next = h("div", {}, children);
+    const focusable = () => [...element.querySelectorAll("a, button")];
+    const focused = focusable().indexOf(document.activeElement);
+
+    if (next.childNodes.length === element.childNodes.length && [...next.childNodes].every((node, i) => node.isEqualNode(element.childNodes[i]))) return;
+    element.replaceChildren(...next.childNodes);
+    focusable()[focused]?.focus({ preventScroll: true });
+}
+
+// Runs run(isCurrent) now and then at intervals, and shows its error at the top of `place`. It pauses while the tab is hidden
+// and ends with the page. Returns the function that stops it.
+export function poll(place, everyMs, run) {
+    let isStopped = false;
+    let shown;
+    const isCurrent = () => !isStopped && place.isConnected;
+
+    async function round() {
+        if (!isCurrent()) return;
+        try {
+            if (!document.hidden) await run(isCurrent);
+            shown?.remove();
+        } catch (error) {
+            shown?.remove();
+            place.prepend(shown = problem(error));
+        }
+        setTimeout(round, everyMs);
+    }
+    round();
+    return () => {
+        isStopped = true;
+        shown?.remove();
+    };
 }

@@ -16,7 +16,7 @@ from support.mqtt.mqtt_raw import Client
 
 ROOT = Path(__file__).resolve().parents[3]
 FILES = ROOT / "broker/admin/dashboard"
-SCREENSHOTS = os.environ.get("MAINSPRING_SCREENSHOTS")    # where they are wanted; else they go with the test
+SCREENSHOTS = os.environ.get("MAINSPRING_SCREENSHOTS", "")    # a folder; without it, none are taken
 
 
 def test_every_file_is_served_and_the_first_view_is_light():
@@ -29,7 +29,8 @@ def test_every_file_is_served_and_the_first_view_is_light():
         assert api.request("GET", "/").bytes == files["index.html"]
         assert "default-src 'self'" in api.request("GET", "/").headers["Content-Security-Policy"]
         assert api.request("GET", "/no-such.js").status == 404
-    assert sum(map(len, files.values())) < 200_000
+        assert b"CodeMirror" in api.request("GET", "/lib/codemirror.js").bytes and b"Haverbeke" in api.request("GET", "/lib/LICENSE.txt").bytes
+    assert sum(map(len, files.values())) < 250_000    # as sent, without compression; CodeMirror is not part of the first view
     linked = re.findall(r'from "\./(\S+)"', files["app.js"].decode())
     assert set(linked) <= set(files)
 
@@ -49,8 +50,7 @@ def crowd(b, size):
 
 
 @pytest.mark.skipif(not shutil.which("chromium"), reason="no Chromium")
-def test_a_walk_through_the_dashboard(tmp_path):
-    folder = SCREENSHOTS or tmp_path
+def test_a_walk_through_the_dashboard():
     with Broker("""sysmon.os.sysmem_high_watermark = 0.01%
                    log.audit.enable = true
                    dashboard.sample_interval = 1s
@@ -67,7 +67,7 @@ def test_a_walk_through_the_dashboard(tmp_path):
             assert c.connect("oven-0123").code == 0
             assert eventually(lambda: api.get("/stats", aggregate="true").json["live_connections.count"] == 10000, 100)
             done = subprocess.run(["node", ROOT / "tests/support/js/dashboard.js", f"http://127.0.0.1:{b.api_port()}/",
-                                   folder, "oven-0123", f"ws://127.0.0.1:{b.port('ws:default')}/mqtt"],
+                                   SCREENSHOTS, "oven-0123", f"ws://127.0.0.1:{b.port('ws:default')}/mqtt"],
                                   capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL)
             if done.returncode == 0:
                 c.expect_close()
@@ -79,4 +79,9 @@ def test_a_walk_through_the_dashboard(tmp_path):
         assert seen["explained"].startswith("denied") and "secret/#" in seen["explained"]
         assert "BAD_" in seen["listener"] or "bind" in seen["listener"], seen["listener"]
         assert "mqtt.max_inflight" in seen["wrongSetting"] and api.get("/configs/mqtt").json["max_inflight"] == 64
+        assert [api.get("/configs/mqtt").json[key] for key in ("max_topic_levels", "max_topic_alias")] == [77, 78]
+        assert len(seen["timeLabels"]) >= 2 and all(re.fullmatch(r"\d\d.\d\d", label) for label in seen["timeLabels"])
+        assert api.post("/listeners", {"type": "tcp", "name": "guarded", "bind": "127.0.0.1:0"}).status == 200
+        with Client(b.port("tcp:guarded")) as c:
+            assert c.connect("plc", username="plc", password="Other-456").code == 0
         assert seen["received"] == "from the page: <b>ä</b>" and '"node_status": "running"' in seen["tried"]

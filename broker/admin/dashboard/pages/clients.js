@@ -1,10 +1,10 @@
 // clients.js - find a client, see its session, disconnect it.
-import { api, get, has, severalNodes } from "../api.js";
-import { act, button, choice, field, h, number, pill, problem, submit, table, values, when } from "../dom.js";
+import { api, get, mayChange, severalNodes } from "../api.js";
+import { act, button, card, choice, duration, facts, field, h, number, payloadText, pill, problem, submit, table, values, when } from "../dom.js";
 
 export const link = (clientid) => h("a", { href: `#/clients/${encodeURIComponent(clientid)}` }, clientid || "(empty)");
 
-const state = (c) => c.connected ? pill("connected", "good") : pill("away", "warn");
+const state = (c) => c.connected ? pill("connected", "good") : pill("disconnected", "warn");
 
 // The query in the address is the form: a page can be sent to a colleague.
 function filters(query, nodes) {
@@ -12,13 +12,13 @@ function filters(query, nodes) {
     const filter = (name, ...options) => h("select", { name }, h("option", { value: "" }, "any"),
         options.map((o) => h("option", { selected: query[name] === o }, o)));
     const form = h("form.bar", {},
-        field("Client identifier has", input("like_clientid", { type: "search", autofocus: true })),
-        field("User name has", input("like_username", { type: "search" })),
+        field("Client ID contains", input("like_clientid", { type: "search", autofocus: true })),
+        field("User name contains", input("like_username", { type: "search" })),
         field("Address", input("ip_address")),
-        field("State", filter("conn_state", "connected", "disconnected")),
+        field("Status", filter("conn_state", "connected", "disconnected")),
         field("MQTT", filter("proto_ver", "3", "4", "5")),
         nodes.length > 0 && field("Node", filter("node", ...nodes)),
-        h("button.main", {}, "Find"));
+        h("button.main", {}, "Search"));
 
     form.addEventListener("submit", (event) => {
         event.preventDefault();
@@ -30,9 +30,9 @@ function filters(query, nodes) {
 export function pages(path, query, { page, hasnext, count }) {
     const to = (n) => () => { location.hash = `#/${path}?${new URLSearchParams({ ...query, page: n })}`; };
 
-    return h("div.bar.middle", {}, h("button", { disabled: page <= 1, onclick: to(page - 1) }, "Back"),
-        h("span", {}, `Page ${page}${count === undefined ? "" : `, ${number(count)} in all`}`),
-        h("button", { disabled: !hasnext, onclick: to(page + 1) }, "On"));
+    return h("div.bar.middle", {}, h("button", { disabled: page <= 1, onclick: to(page - 1) }, "Previous"),
+        h("span", {}, `Page ${page}${count === undefined ? "" : `, ${number(count)} in total`}`),
+        h("button", { disabled: !hasnext, onclick: to(page + 1) }, "Next"));
 }
 
 async function list(place, query) {
@@ -43,65 +43,100 @@ async function list(place, query) {
 
     place.append(h("section.card", {}, table([
         ["Client", (c) => link(c.clientid)],
-        ["State", state],
+        ["Status", state],
         ["User", (c) => c.username],
         ["Address", (c) => c.ip_address && `${c.ip_address}:${c.port}`],
         ["Listener", (c) => c.listener],
         ...(nodes.length > 0 ? [["Node", (c) => c.node]] : []),
         ["Subscriptions", (c) => number(c.subscriptions_cnt), "number"],
-        ["Waiting", (c) => number(c.mqueue_len), "number"],
+        ["Queued", (c) => c.durable && !c.connected ? "on disk" : number(c.mqueue_len), "number"],
         ["Dropped", (c) => number(c.mqueue_dropped), "number"],
         ["Since", (c) => when(c.connected ? c.connected_at : c.disconnected_at)],
-    ], data, "No client like this."), pages("clients", query, meta)));
+    ], data, "No clients found."), pages("clients", query, meta)));
 }
 
-async function messages(title, path) {
+// read() returns { data, note }; payloads are in Base64.
+async function messages(title, read) {
     try {
-        const { data } = await get(path, { limit: 50, payload: "plain" });
+        const { data, note } = await read();
 
-        return h("section.card", {}, h("h2", {}, title), table([
-            ["Topic", (m) => m.topic], ["QoS", (m) => m.qos, "number"], ["From", (m) => m.from_clientid], ["Payload", (m) => m.payload],
+        return card(title, note && h("p", {}, note), table([
+            ["Topic", (m) => m.topic], ["QoS", (m) => m.qos, "number"], ["Payload", (m) => h("code", {}, payloadText(m.payload, m.payload_bytes).slice(0, 1024))],
         ], data, "None."));
     } catch (error) {
-        return h("section.card", {}, h("h2", {}, title), problem(error));
+        return card(title, problem(error));
     }
+}
+
+async function durableQueue(path) {
+    const { data, count, partial } = await get(`${path}/durable_messages`);
+
+    return { data, note: count > 0 && `Waiting on disk: ${partial ? "at least " : ""}${number(count)}.${count > data.length ? ` The first ${data.length} are shown.` : ""}` };
 }
 
 function subscribing(place, path) {
     const form = h("form.bar", {},
         field("Topic filter", h("input", { name: "topic", required: true })),
         field("QoS", choice("qos", ["0", "1", "2"])),
-        h("button", {}, "Subscribe it"));
+        h("button", {}, "Subscribe"));
 
     submit(place, form, ({ topic, qos }) => api("POST", `${path}/subscribe`, { topic, qos: Number(qos) }));
     return form;
 }
 
-function shown(name, value) {
-    if (value === null || value === "") return "–";
-    if (name.endsWith("_at")) return when(value);
-    return typeof value === "object" ? JSON.stringify(value) : String(value);
+function sessionFacts(c) {
+    const yesNo = (value) => value ? "yes" : "no";
+    const traffic = (count, bytes) => count === undefined ? undefined : `${number(count)} messages, ${number(bytes)} bytes`;
+
+    return facts([
+        ["User name", c.username], ["Node", c.node], ["Address", c.ip_address && `${c.ip_address}:${c.port}`], ["Listener", c.listener],
+        ["Protocol", `MQTT ${{ 3: "3.1", 4: "3.1.1", 5: "5.0" }[c.proto_ver]}`], ["Keep alive", c.keepalive === undefined ? undefined : `${c.keepalive} s`],
+        [c.connected ? "Connected at" : "Disconnected at", when(c.connected ? c.connected_at : c.disconnected_at)], ["Session created at", when(c.created_at)],
+        ["Clean start", yesNo(c.clean_start)], ["Session expiry", c.expiry_interval === 0xFFFFFFFF ? "never" : duration(c.expiry_interval * 1000)], ["Durable", yesNo(c.durable)],
+        ["Mountpoint", c.mountpoint || undefined], ["In flight", `${number(c.inflight_cnt)} of ${number(c.inflight_max)}`],
+        ["Queued", c.durable ? undefined : `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
+        ["Received", traffic(c.recv_msg, c.recv_oct)], ["Sent", traffic(c.send_msg, c.send_oct)],
+        ...Object.entries(c.client_attrs ?? {}).map(([name, value]) => [`Attribute ${name}`, value]),
+    ]);
+}
+
+async function tlsCard(path) {
+    const tls = await get(`${path}/tls`).catch((error) => ({ error }));
+
+    return card("TLS and certificate", tls.error ? problem(tls.error) : Object.keys(tls).length === 0 ? h("p.empty", {}, "This connection does not use TLS.") : facts([
+        ["TLS version", tls.version], ["Cipher", tls.cipher], ["Server name (SNI)", tls.sni], ["Subject", tls.subject ?? tls.common_name ?? "No client certificate"], ["Issuer", tls.issuer],
+        ["Expires", tls.expires_at && when(tls.expires_at)], ["Serial number", tls.serial], ["SHA-256 fingerprint", tls.fingerprint],
+    ]));
+}
+
+// Browsers resolve "." and ".." in a path, so those clients are read from the lists.
+async function readClient(clientid, path) {
+    if (path) return Promise.all([get(path), get(`${path}/subscriptions`)]);
+    const [clients, subscriptions] = await Promise.all([get("/clients", { clientid }), get("/subscriptions", { clientid })]);
+
+    if (clients.data.length === 0) throw new Error("Client ID not found");
+    return [clients.data[0], subscriptions.data];
 }
 
 async function one(place, clientid) {
-    const path = `/clients/${encodeURIComponent(clientid)}`;
-    const [client, subscriptions] = await Promise.all([get(path), get(`${path}/subscriptions`)]);
+    const path = /^\.\.?$/.test(clientid) ? "" : `/clients/${encodeURIComponent(clientid)}`;
+    const [client, subscriptions] = await readClient(clientid, path);
     const kick = h("button.danger", { onclick: act(place, async () => {
         if (!confirm(`Disconnect "${clientid}" and end its session?`)) return;
-        await api("DELETE", path);
+        await (path ? api("DELETE", path) : api("POST", "/clients/kickout/bulk", [clientid]));
         location.hash = "#/clients";
     }) }, "Kick");
-    const leave = (s) => button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic }));
+    const isLive = Boolean(path) && client.connected;
+    const leave = (s) => path && (client.connected || !client.durable) ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic })) : "";
+    const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
+        isLive && subscribing(place, path)));
 
-    place.append(h("div.bar.middle", {}, h("strong.grow", {}, clientid), state(client), kick),
-        h("div.columns", {},
-            h("section.card", {}, h("h2", {}, "Session"), h("dl", {}, Object.entries(client).flatMap(([key, value]) =>
-                [h("dt", {}, key), h("dd", {}, shown(key, value))]))),
-            h("section.card", {}, h("h2", {}, "Subscriptions"), table([
-                ["Topic filter", (s) => s.topic], ["QoS", (s) => s.qos, "number"], ["", leave],
-            ], subscriptions, "None."), has("POST /clients/{clientid}/subscribe") && subscribing(place, path))));
-    for (const [title, what] of [["In flight", "inflight_messages"], ["Waiting", "mqueue_messages"]])
-        if (has(`GET /clients/{clientid}/${what}`)) place.append(await messages(title, `${path}/${what}`));
+    place.append(h("div.bar.middle", {}, h("strong.grow", {}, clientid), state(client), mayChange() && kick),
+        h("div.columns", {}, card("Session", sessionFacts(client), h("details", {}, h("summary", {}, "All fields"), h("pre", {}, JSON.stringify(client, null, 2)))), side));
+    if (!path) return;
+    if (isLive) side.prepend(await tlsCard(path));
+    if (client.connected || !client.durable) place.append(await messages("In-flight messages", () => get(`${path}/inflight_messages`, { limit: 50 })));
+    place.append(await messages("Message queue", () => client.durable ? durableQueue(path) : get(`${path}/mqueue_messages`, { limit: 50 })));
 }
 
 const show = (place, [clientid], query) => clientid === undefined ? list(place, query) : one(place, clientid);

@@ -1,6 +1,7 @@
 // nodes.js - the machines, what they do not have alike, and every counter of theirs.
 import { get, has } from "../api.js";
 import { duration, h, number, pill, table } from "../dom.js";
+import { labelOf } from "../fields.js";
 
 const KINDS = { in_sync: "good", behind: "warn", refused: "bad" };
 
@@ -19,10 +20,10 @@ async function list(place) {
 
     place.append(h("section.card", {}, table([
         ["Node", (n) => h("a", { href: `#/nodes/${encodeURIComponent(n.node)}` }, n.node)],
-        ["State", (n) => pill(n.node_status, n.node_status === "running" ? "good" : "bad")],
+        ["Status", (n) => pill(n.node_status, n.node_status === "running" ? "good" : "bad")],
         ["Settings", (n) => state(told(n))],
         ["Version", (n) => n.version && h("span", { title: `Build ${told(n)?.build ?? "unknown"}` }, n.version)],
-        ["Up for", (n) => n.uptime === undefined ? undefined : duration(n.uptime)],
+        ["Uptime", (n) => n.uptime === undefined ? undefined : duration(n.uptime)],
         ["Connected", (n) => number(n.live_connections), "number"],
         ["Memory", (n) => n.memory_used && `${n.memory_used} of ${n.memory_total}`, "number"],
         ["Load", (n) => number(n.load1), "number"],
@@ -40,12 +41,12 @@ async function one(place, name) {
         const rows = all.filter(([key]) => key.includes(filter.value));
 
         found.replaceChildren(table([["Counter", ([key]) => h("code", {}, key)], ["Value", ([, value]) => number(value), "number"]],
-            rows, "No counter is called like this."));
+            rows, "No counters found."));
     };
 
     filter.addEventListener("input", refresh);
     refresh();
-    place.append(h("section.card", {}, h("dl", {}, Object.entries(node).flatMap(([key, value]) => [h("dt", {}, key), h("dd", {}, String(value))]))),
+    place.append(h("section.card", {}, h("dl", {}, Object.entries(node).flatMap(([key, value]) => [h("dt", {}, labelOf(key)), h("dd", {}, String(value))]))),
         h("section.card", {}, h("div.bar", {}, filter), found));
 }
 

@@ -19,7 +19,7 @@ const qos = () => choice("qos", ["0", "1", "2"]);
 async function show(place) {
     let client;
     const state = h("span", {}, pill("not connected"));
-    const log = h("ul.log", { "aria-live": "polite" });
+    const log = h("ul.log", { "aria-live": "polite", "aria-label": "Received messages", tabindex: 0 });
     const entry = (...what) => {
         log.prepend(h("li", {}, h("small", {}, new Date().toLocaleTimeString(), " "), ...what));
         while (log.children.length > MOST) log.lastChild.remove();
@@ -30,7 +30,7 @@ async function show(place) {
     };
     const connecting = h("form.bar", {},
         field("Address", h("input", { name: "url", value: await address(), size: 24, required: true })),
-        field("Client identifier", h("input", { name: "clientid", value: `dashboard-${Math.random().toString(36).slice(2, 8)}`, required: true })),
+        field("Client ID", h("input", { name: "clientid", value: `dashboard-${Math.random().toString(36).slice(2, 8)}`, required: true })),
         field("User name", h("input", { name: "username", autocomplete: "off" })),
         field("Password", h("input", { name: "password", type: "password", autocomplete: "off" })),
         h("button.main", {}, "Connect"), h("button", { type: "button", onclick: () => client?.close() }, "Disconnect"), state);
@@ -63,7 +63,7 @@ async function show(place) {
     }));
     place.append(h("section.card", {}, connecting), h("div.columns", {},
         h("section.card", {}, h("h2", {}, "Publish"), publishing),
-        h("section.card", {}, h("h2", {}, "What comes"), subscribing, log)));
+        h("section.card", {}, h("h2", {}, "Received"), subscribing, log)));
     return () => client?.close();
 }
 

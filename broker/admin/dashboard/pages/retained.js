@@ -1,20 +1,10 @@
 // retained.js - retained messages: find, read, remove.
-import { api, get } from "../api.js";
-import { act, field, h, table, values, when } from "../dom.js";
+import { api, get, mayChange } from "../api.js";
+import { act, field, h, payloadText, table, values, when } from "../dom.js";
 import { pages } from "./clients.js";
 
-function text(base64) {
-    const bytes = Uint8Array.from(atob(base64 ?? ""), (c) => c.charCodeAt(0));
-
-    try {
-        return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-    } catch {
-        return [...bytes.slice(0, 256)].map((b) => b.toString(16).padStart(2, "0")).join(" ");
-    }
-}
-
 async function list(place, query) {
-    const form = h("form.bar", {}, field("Topic filter", h("input", { name: "topic", value: query.topic, placeholder: "plant/#" })), h("button.main", {}, "Find"));
+    const form = h("form.bar", {}, field("Topic filter", h("input", { name: "topic", value: query.topic, placeholder: "plant/#" })), h("button.main", {}, "Search"));
 
     form.addEventListener("submit", (event) => {
         event.preventDefault();
@@ -25,22 +15,22 @@ async function list(place, query) {
 
     place.append(h("section.card", {}, table([
         ["Topic", (m) => h("a", { href: `#/retained/${encodeURIComponent(m.topic)}` }, m.topic)],
-        ["QoS", (m) => m.qos, "number"], ["From", (m) => m.from_clientid], ["Published", (m) => when(m.publish_at)],
-    ], data, "No retained message like this."), pages("retained", query, meta)));
+        ["QoS", (m) => m.qos, "number"], ["Publisher", (m) => m.from_clientid], ["Published", (m) => when(m.publish_at)],
+    ], data, "No retained messages found."), pages("retained", query, meta)));
 }
 
 async function one(place, topic) {
     const path = `/mqtt/retainer/message/${encodeURIComponent(topic)}`;
     const message = await get(path);
     const remove = h("button.danger", { onclick: act(place, async () => {
-        if (!confirm(`Remove the retained message of "${topic}"?`)) return;
+        if (!confirm(`Delete the retained message of "${topic}"?`)) return;
         await api("DELETE", path);
         location.hash = "#/retained";
-    }) }, "Remove");
+    }) }, "Delete");
 
-    place.append(h("div.bar", {}, h("strong.grow", {}, topic), remove),
+    place.append(h("div.bar", {}, h("strong.grow", {}, topic), mayChange() && remove),
         h("section.card", {}, h("dl", {}, h("dt", {}, "QoS"), h("dd", {}, String(message.qos)), h("dt", {}, "Published"), h("dd", {}, when(message.publish_at)),
-            h("dt", {}, "Payload"), h("dd", {}, h("pre", {}, text(message.payload))))));
+            h("dt", {}, "Payload"), h("dd", {}, h("pre", {}, payloadText(message.payload))))));
 }
 
 const show = (place, [topic], query) => topic === undefined ? list(place, query) : one(place, topic);

@@ -8,10 +8,10 @@ const MOST = 10000;
 async function subscriptions(place, _, query) {
     const form = h("form.bar", {},
         field("Topic filter", h("input", { name: "topic", value: query.topic })),
-        field("That a topic matches", h("input", { name: "match_topic", value: query.match_topic, placeholder: "plant/press/state" })),
-        field("Client identifier", h("input", { name: "clientid", value: query.clientid })),
+        field("Matches topic", h("input", { name: "match_topic", value: query.match_topic, placeholder: "plant/press/state" })),
+        field("Client ID", h("input", { name: "clientid", value: query.clientid })),
         field("Shared group", h("input", { name: "share_group", value: query.share_group })),
-        h("button.main", {}, "Find"));
+        h("button.main", {}, "Search"));
 
     form.addEventListener("submit", (event) => {
         event.preventDefault();
@@ -22,8 +22,8 @@ async function subscriptions(place, _, query) {
 
     place.append(h("section.card", {}, table([
         ["Topic filter", (s) => s.topic], ["Client", (s) => link(s.clientid)], ["QoS", (s) => s.qos, "number"],
-        ["No local", (s) => s.nl ? "yes" : ""], ["As published", (s) => s.rap ? "yes" : ""], ["On disk", (s) => s.durable ? "yes" : ""],
-    ], data, "No subscription like this."), pages("subscriptions", query, meta)));
+        ["No local", (s) => s.nl ? "yes" : ""], ["Retain as published", (s) => s.rap ? "yes" : ""], ["Durable", (s) => s.durable ? "yes" : ""],
+    ], data, "No subscriptions found."), pages("subscriptions", query, meta)));
 }
 
 function branch(topics) {
@@ -55,5 +55,5 @@ async function tree(place) {
 
 export default [
     { path: "subscriptions", title: "Subscriptions", needs: "GET /subscriptions", show: subscriptions },
-    { path: "topics", title: "Topics", needs: "GET /topics", show: tree },
+    { path: "topics", title: "Subscribed topics", needs: "GET /topics", show: tree },
 ];

@@ -1,5 +1,5 @@
 // watch.js - what happens: alarms, traces, slow subscriptions, single topics, who changed what.
-import { api, get, session } from "../api.js";
+import { api, download, get } from "../api.js";
 import { act, button, choice, duration, field, h, number, pill, submit, table, when } from "../dom.js";
 import { link, pages } from "./clients.js";
 
@@ -7,29 +7,18 @@ async function alarms(place, _, query) {
     const history = query.activated === "false";
     const { data, meta } = await get("/alarms", { limit: 50, activated: !history, ...query });
 
-    place.append(h("div.bar", {}, h("a", { href: history ? "#/alarms" : "#/alarms?activated=false" }, history ? "Those that are on" : "Those that were"),
-        history && data.length > 0 && button(place, "Forget them", () => api("DELETE", "/alarms"))),
+    place.append(h("div.bar", {}, h("a", { href: history ? "#/alarms" : "#/alarms?activated=false" }, history ? "Active alarms" : "History"),
+        history && data.length > 0 && button(place, "Clear history", () => api("DELETE", "/alarms"))),
         h("section.card", {}, table([
-            ["Alarm", (a) => a.name], ["What", (a) => [a.message, h("div.details.mono", {}, Object.entries(a.details).map(([k, v]) => `${k}=${typeof v === "number" ? number(v) : v}`).join(" "))]], ["Node", (a) => a.node], ["Since", (a) => when(a.activate_at)],
-            ["For", (a) => duration(Number(a.duration))],
-            ["", (a) => !history && button(place, "End", () => api("POST", "/alarms/force_deactivate", { name: a.name }))],
-        ], data, history ? "There was none." : "No alarm is on."), pages("alarms", query, meta)));
-}
-
-// Downloads need the token, so that a plain link does not do.
-async function download(name) {
-    const answer = await fetch(`/api/v5/trace/${encodeURIComponent(name)}/download`, { headers: { Authorization: `Bearer ${session.token}` } });
-
-    if (!answer.ok) throw new Error(`${answer.status}: ${await answer.text()}`);
-    const url = URL.createObjectURL(await answer.blob());
-
-    h("a", { href: url, download: `${name}.zip` }).click();
-    setTimeout(() => URL.revokeObjectURL(url), 60000);
+            ["Alarm", (a) => a.name], ["Message", (a) => [a.message, h("div.details.mono", {}, Object.entries(a.details).map(([k, v]) => `${k}=${typeof v === "number" ? number(v) : v}`).join(" "))]], ["Node", (a) => a.node], ["Since", (a) => when(a.activate_at)],
+            ["Duration", (a) => duration(Number(a.duration))],
+            ["", (a) => !history && button(place, "Deactivate", () => api("POST", "/alarms/force_deactivate", { name: a.name }))],
+        ], data, history ? "The history is empty." : "No alarm is active."), pages("alarms", query, meta)));
 }
 
 async function trace(place, name) {
     const path = `/trace/${encodeURIComponent(name)}`;
-    const lines = h("pre.log", {});
+    const lines = h("pre.log", { tabindex: 0 });
     let position = 0;
     const more = async () => {
         for (;;) {
@@ -42,8 +31,8 @@ async function trace(place, name) {
     };
 
     await more();
-    place.append(h("div.bar", {}, h("strong.grow", {}, name), h("button", { onclick: act(place, more) }, "What is new"),
-        h("button.main", { onclick: act(place, () => download(name)) }, "Download")), h("section.card", {}, lines));
+    place.append(h("div.bar", {}, h("strong.grow", {}, name), h("button", { onclick: act(place, more) }, "Refresh"),
+        h("button.main", { onclick: act(place, () => download(`${path}/download`, `${name}.zip`)) }, "Download")), h("section.card", {}, lines));
     const timer = setInterval(() => more().catch(() => clearInterval(timer)), 2000);
 
     return () => clearInterval(timer);
@@ -54,20 +43,20 @@ async function traces(place, [name]) {
     const kinds = ["clientid", "topic", "ip_address", "ruleid"];
     const form = h("form.bar", {},
         field("Name", h("input", { name: "name", required: true, pattern: "[A-Za-z][A-Za-z0-9_\\-]*" })),
-        field("What", choice("type", kinds)),
-        field("Which", h("input", { name: "value", required: true })),
+        field("Type", choice("type", kinds)),
+        field("Value", h("input", { name: "value", required: true })),
         field("Minutes", h("input", { name: "minutes", type: "number", min: 1, value: 10 })),
         field("Payload", choice("payload_encode", ["text", "hex", "hidden"])),
-        h("button.main", {}, "Trace"));
+        h("button.main", {}, "Start trace"));
 
     submit(place, form, ({ value, minutes, ...row }) =>
         api("POST", "/trace", { ...row, [row.type]: value, end_at: new Date(Date.now() + minutes * 60000).toISOString() }));
     place.append(form, h("section.card", {}, table([
-        ["Trace", (t) => h("a", { href: `#/traces/${encodeURIComponent(t.name)}` }, t.name)], ["Of", (t) => `${t.type} ${t[t.type]}`],
-        ["State", (t) => pill(t.status, t.status === "running" ? "good" : "soft")], ["Until", (t) => t.end_at === "infinity" ? "stopped" : when(t.end_at)],
+        ["Trace", (t) => h("a", { href: `#/traces/${encodeURIComponent(t.name)}` }, t.name)], ["Filter", (t) => `${t.type} ${t[t.type]}`],
+        ["Status", (t) => pill(t.status, t.status === "running" ? "good" : "soft")], ["Until", (t) => t.end_at === "infinity" ? "stopped" : when(t.end_at)],
         ["Bytes", (t) => number(Object.values(t.log_size).reduce((a, b) => a + b, 0)), "number"],
         ["", (t) => [t.status === "running" && button(place, "Stop", () => api("PUT", `/trace/${encodeURIComponent(t.name)}/stop`)), " ",
-            button(place, "Remove", () => api("DELETE", `/trace/${encodeURIComponent(t.name)}`), { kind: "danger" })]],
+            button(place, "Delete", () => api("DELETE", `/trace/${encodeURIComponent(t.name)}`), { kind: "danger" })]],
     ], await get("/trace"), "Nothing is traced.")));
     return undefined;
 }
@@ -76,25 +65,25 @@ async function slow(place) {
     const settings = await get("/slow_subscriptions/settings");
     const { data } = await get("/slow_subscriptions", { limit: 1000 });
 
-    place.append(h("div.bar", {}, h("span.grow", {}, settings.enable ? `Deliveries that take longer than ${settings.threshold}.` : "Nothing is measured."),
-        button(place, settings.enable ? "Do not measure" : "Measure", () => api("PUT", "/slow_subscriptions/settings", { ...settings, enable: !settings.enable }), { kind: settings.enable ? "" : "main" }),
-        data.length > 0 && button(place, "Begin anew", () => api("DELETE", "/slow_subscriptions"))),
+    place.append(h("div.bar", {}, h("span.grow", {}, settings.enable ? `Deliveries that take longer than ${settings.threshold}.` : "Slow subscriptions are not measured."),
+        button(place, settings.enable ? "Disable" : "Enable", () => api("PUT", "/slow_subscriptions/settings", { ...settings, enable: !settings.enable }), { kind: settings.enable ? "" : "main" }),
+        data.length > 0 && button(place, "Clear", () => api("DELETE", "/slow_subscriptions"))),
     h("section.card", {}, table([
-        ["Client", (s) => link(s.clientid)], ["Topic", (s) => s.topic], ["Took", (s) => `${number(s.timespan)} ms`, "number"], ["Last", (s) => when(s.last_update_time)],
+        ["Client", (s) => link(s.clientid)], ["Topic", (s) => s.topic], ["Latency", (s) => `${number(s.timespan)} ms`, "number"], ["Last", (s) => when(s.last_update_time)],
     ], data, "No subscription is slow.")));
 }
 
 async function topics(place) {
-    const form = h("form.bar", {}, field("Topic", h("input", { name: "topic", required: true, placeholder: "plant/oven/temp" })), h("button.main", {}, "Count"));
+    const form = h("form.bar", {}, field("Topic", h("input", { name: "topic", required: true, placeholder: "plant/oven/temp" })), h("button.main", {}, "Add"));
     const count = (name) => (t) => number(t.metrics[`messages.${name}.count`]);
 
     submit(place, form, (row) => api("POST", "/mqtt/topic_metrics", row));
     place.append(form, h("section.card", {}, table([
-        ["Topic", (t) => t.topic], ["In", count("in"), "number"], ["A second", (t) => number(t.metrics["messages.in.rate"]), "number"],
+        ["Topic", (t) => t.topic], ["In", count("in"), "number"], ["In per second", (t) => number(t.metrics["messages.in.rate"]), "number"],
         ["Out", count("out"), "number"], ["Dropped", count("dropped"), "number"], ["Since", (t) => when(t.reset_time ?? t.create_time)],
-        ["", (t) => [button(place, "From zero", () => api("PUT", "/mqtt/topic_metrics", { action: "reset", topic: t.topic })), " ",
-            button(place, "Remove", () => api("DELETE", `/mqtt/topic_metrics/${encodeURIComponent(t.topic)}`), { kind: "danger" })]],
-    ], await get("/mqtt/topic_metrics"), "No topic is counted apart.")));
+        ["", (t) => [button(place, "Reset", () => api("PUT", "/mqtt/topic_metrics", { action: "reset", topic: t.topic })), " ",
+            button(place, "Delete", () => api("DELETE", `/mqtt/topic_metrics/${encodeURIComponent(t.topic)}`), { kind: "danger" })]],
+    ], await get("/mqtt/topic_metrics"), "No topic has its own metrics.")));
 }
 
 async function audit(place, _, query) {
@@ -102,16 +91,16 @@ async function audit(place, _, query) {
     const detail = (a) => a.from === "cli" ? a.args.join(" ") : JSON.stringify({ ...a.http_request.bindings, ...a.http_request.query_string, ...(typeof a.http_request.body === "string" ? { body: a.http_request.body } : a.http_request.body) });
 
     place.append(h("section.card", {}, table([
-        ["When", (a) => when(a.created_at)], ["Who", (a) => a.source || a.from], ["From", (a) => a.source_ip],
-        ["What", (a) => `${a.http_method} ${a.operation_id}`], ["Result", (a) => pill(a.operation_result, a.operation_result === "success" ? "good" : "bad")],
-        ["With", (a) => h("code", {}, detail(a).slice(0, 300))],
+        ["Time", (a) => when(a.created_at)], ["User", (a) => a.source || a.from], ["IP address", (a) => a.source_ip],
+        ["Operation", (a) => `${a.http_method} ${a.operation_id}`], ["Result", (a) => pill(a.operation_result, a.operation_result === "success" ? "good" : "bad")],
+        ["Details", (a) => h("code", {}, detail(a).slice(0, 300))],
     ], data, "Nothing was changed."), pages("audit", query, meta)));
 }
 
-export default [
-    { path: "alarms", title: "Alarms", needs: "GET /alarms", show: alarms },
+export const alarmPages = [{ path: "alarms", title: "Alarms", needs: "GET /alarms", show: alarms }];
+export const auditPages = [{ path: "audit", title: "Audit log", needs: "GET /audit", show: audit }];
+export const diagnosis = [
     { path: "traces", title: "Traces", needs: "GET /trace", show: traces },
     { path: "slow", title: "Slow subscriptions", needs: "GET /slow_subscriptions", show: slow },
     { path: "counted", title: "Topic metrics", needs: "GET /mqtt/topic_metrics", show: topics },
-    { path: "audit", title: "Changes", needs: "GET /audit", show: audit },
 ];

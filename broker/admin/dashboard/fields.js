@@ -1,0 +1,255 @@
+// fields.js - the input for one node of a JSON Schema from GET /settings_schema.
+//
+// A control is { element, read() }. read() returns undefined for a setting that was absent and was left alone, so that the
+// server's default applies. Each element has data-name, from which form.js finds the field of an error.
+import { h } from "./dom.js";
+
+const LABELS = {
+    bind: "Address and port", cacertfile: "CA certificate", certfile: "Certificate", keyfile: "Private key", ssl: "TLS", ssl_options: "TLS",
+    fail_if_no_peer_cert: "Require a client certificate", verify: "Verify the peer", resource_opts: "Queue and health checks",
+    enable_authn: "Authenticate clients", re: "Regular expression", dest_topic: "Destination topic", cmd: "Command", clientid: "Client ID",
+};
+const ACRONYMS = /\b(sql|url|qos|mqtt|tcp|tls|ttl|crl|ocsp|sni|psk|api|ai|id|ip|dn|acl|jwks|http|https|cpu)\b/g;
+const PEM_FIELDS = ["cacertfile", "certfile", "keyfile", "public_key", "issuer_pem"];
+const LONG_FIELDS = ["sql", "query", "source", "body", "rules", "payload", "payload_template", "write_syntax"];
+const EXAMPLES = { duration: "Such as 500ms, 30s or 2h.", bytes: "Such as 64KB or 1MB.", rate: "Such as 100/s.", strings: "One per line." };
+const APPLIES = { restart: "Applies after a restart of the node.", listener_restart: "Applies when the listener restarts." };
+const UPLOAD_BYTES_MAX = 1 << 20;
+export const MASK = "******";
+
+let lastId = 0;
+
+export function labelOf(name) {
+    const words = Object.hasOwn(LABELS, name) ? LABELS[name]
+        : name.replaceAll("_", " ").replace(ACRONYMS, (word) => word === "qos" ? "QoS" : word.toUpperCase());
+
+    return words.charAt(0).toUpperCase() + words.slice(1);
+}
+
+export const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+
+// The text of a file that the user chose. text() drops a byte order mark.
+export async function uploadedText(file) {
+    if (file.size > UPLOAD_BYTES_MAX) throw new Error(`${file.name} is larger than 1 MB.`);
+    return (await file.text()).replaceAll("\r\n", "\n");
+}
+
+// A certificate or key as PEM text. A binary certificate (DER) is converted.
+export async function uploadedPem(file, isKey = false) {
+    const text = await uploadedText(file);
+    const bytes = new Uint8Array(await file.arrayBuffer());
+    const isDerCertificate = bytes[0] === 0x30 && bytes[1] === 0x82 && bytes[4] === 0x30 && bytes.length < 65536;
+
+    if (text.includes("-----BEGIN ")) return text;
+    if (isKey || !isDerCertificate) throw new Error(`${file.name} is not in PEM format.`);
+    return `-----BEGIN CERTIFICATE-----\n${btoa(String.fromCharCode(...bytes)).replace(/.{1,64}/g, "$&\n")}-----END CERTIFICATE-----\n`;
+}
+
+function helpOf(schema) {
+    const preset = schema.default === undefined || String(schema.default) === "" ? "" : `Default: ${schema.default}.`;
+
+    return [schema.description, schema["x-kind"] === "strings" || !preset ? EXAMPLES[schema["x-kind"]] : "", preset, APPLIES[schema["x-applies"]]].filter(Boolean).join(" ");
+}
+
+function labelled(name, schema, input, ...more) {
+    const id = `field-${++lastId}`;
+
+    input.id = id;
+    input.setAttribute("aria-describedby", `${id}-help ${id}-error`);
+    return h(input.tagName === "TEXTAREA" && input.rows > 2 ? "div.setting.wide" : "div.setting", { "data-name": name },
+        h("label", { for: id }, schema.title ?? labelOf(name)), input, more,
+        h("small.error", { id: `${id}-error` }), h("small", { id: `${id}-help` }, helpOf(schema)));
+}
+
+// A field that is emptied returns to its default.
+const emptied = (schema, value) => value === undefined ? undefined : schema.default ?? "";
+
+function booleanControl(name, schema, value) {
+    const before = (value ?? schema.default) === true || value === "true";
+    const input = h("input", { type: "checkbox", checked: before });
+
+    return { element: labelled(name, schema, input), read: () => input.checked === before ? value : input.checked };
+}
+
+function choiceControl(name, schema, value) {
+    const before = String(value ?? schema.default ?? "");
+    const words = schema.enum.includes(before) || !before ? schema.enum : [before, ...schema.enum];
+    const input = h("select", {}, words.map((word) => h("option", { selected: word === before }, word)));
+
+    return { element: labelled(name, schema, input), read: () => input.value === before ? value : input.value };
+}
+
+function textControl(name, schema, value) {
+    const before = String(value ?? "");
+    const isNumber = ["integer", "number"].includes(schema["x-kind"]);
+    const common = { placeholder: schema.default, spellcheck: "false", required: schema["x-required"], pattern: schema.pattern };
+    const input = LONG_FIELDS.includes(name) || before.includes("\n") ? h("textarea", { ...common, rows: 4 }, before)
+        : h("input", { ...common, value: before, type: schema.writeOnly ? "password" : "text", autocomplete: schema.writeOnly ? "new-password" : "off" });
+    const shown = input.value;
+
+    return { element: labelled(name, schema, input), read() {
+        if (input.value === shown) return value;
+        if (input.value === "") return emptied(schema, value);
+        return isNumber && /^\s*-?\d+(\.\d+)?\s*$/.test(input.value) ? Number(input.value) : input.value;
+    } };
+}
+
+// A path on the server, or an uploaded file. Uploaded text is never shown.
+function pemControl(name, schema, value) {
+    let pem = value === MASK || value?.includes("-----BEGIN ") ? value : undefined;
+    const input = h("input", { value: pem ? "" : value, placeholder: pem ? "Uploaded" : schema.default || "Path on the server", autocomplete: "off" });
+    const upload = h("input", { type: "file", "aria-label": `Upload ${labelOf(name)}` });
+    const element = labelled(name, schema, input, upload);
+
+    upload.addEventListener("change", async () => {
+        const error = element.querySelector(".error");
+
+        try {
+            if (!upload.files[0]) return;
+            pem = await uploadedPem(upload.files[0], name === "keyfile");
+            input.value = error.textContent = "";
+            input.placeholder = `Uploaded ${upload.files[0].name}`;
+        } catch (failure) {
+            upload.value = "";
+            error.textContent = failure.message;
+        }
+    });
+    return { element, read: () => input.value || pem || emptied(schema, value) };
+}
+
+function stringsControl(name, schema, value) {
+    const before = [value ?? []].flat().join("\n");
+    const input = h("textarea", { rows: 2, spellcheck: "false", placeholder: schema.default?.join("\n") }, before);
+
+    return { element: labelled(name, schema, input), read: () => input.value === before ? value : input.value.split("\n").map((line) => line.trim()).filter(Boolean) };
+}
+
+// Rows that can be added and removed. makeRow(entry) returns a control; `ordered` rows can also be moved.
+function rowList(title, entries, makeRow, ordered) {
+    const controls = new Map();
+    const rows = h("div.rows");
+    const renumber = () => ordered && [...rows.children].forEach((row, i) => { row.dataset.name = i + 1; });
+    const adder = h("button", { type: "button", "aria-label": `Add to ${title}`, onclick: () => add().querySelector("input, select, textarea")?.focus() }, "Add");
+
+    function add(entry) {
+        const made = makeRow(entry);
+        const row = h("div.row", {}, made.element, h("div.bar", {},
+            ordered && h("button", { type: "button", onclick: (event) => { row.previousElementSibling?.before(row); renumber(); event.target.focus(); } }, "Move up"),
+            h("button", { type: "button", onclick: () => { row.remove(); renumber(); adder.focus(); } }, "Remove")));
+
+        controls.set(row, made);
+        rows.append(row);
+        renumber();
+        return row;
+    }
+    entries.forEach((entry) => add(entry));
+    return { element: h("div", {}, rows, adder), read: () => [...rows.children].map((row) => controls.get(row).read()) };
+}
+
+function group(name, schema, ...content) {
+    return h("fieldset.wide", { "data-name": name }, h("legend", {}, schema.title ?? labelOf(name)), h("small", {}, helpOf(schema)), h("small.error"), content);
+}
+
+function listControl(name, schema, value) {
+    const list = rowList(schema.title ?? labelOf(name), Array.isArray(value) ? value : [], (item) => sectionControl(schema.items, item ?? {}), true);
+
+    return { element: group(name, schema, list.element), read: () => value === undefined && list.read().length === 0 ? undefined : list.read() };
+}
+
+// Entries by name: makeValue(value) returns the control of one.
+function namedRows(title, value, makeValue, suggestions = []) {
+    const listId = `field-${++lastId}`;
+    const list = rowList(title, Object.entries(value ?? {}), ([key, item] = [""]) => {
+        const input = h("input", { value: key, list: listId, autocomplete: "off" });
+        const inner = makeValue(item);
+
+        return { element: h("div.settings", { "data-name": key }, labelled("", { title: "Key" }, input), inner.element), read: () => [input.value.trim(), inner.read() ?? ""] };
+    });
+
+    list.element.append(h("datalist", { id: listId }, suggestions.map((word) => h("option", { value: word }))));
+    return { element: list.element, read() {
+        const entries = list.read().filter(([key]) => key);
+
+        return value === undefined && entries.length === 0 ? undefined : Object.fromEntries(entries);
+    } };
+}
+
+function mapControl(name, schema, value) {
+    const rows = namedRows(labelOf(name), value, (item) => sectionControl(schema.additionalProperties, item ?? {}));
+
+    return { element: group(name, schema, rows.element), read: rows.read };
+}
+
+function jsonControl(name, value) {
+    const input = h("textarea", { rows: 3, spellcheck: "false" }, value === undefined ? "" : JSON.stringify(value, null, 2));
+
+    return { element: labelled("", { title: `${labelOf(name)} as JSON` }, input), read() {
+        try {
+            return input.value.trim() ? JSON.parse(input.value) : undefined;
+        } catch (error) {
+            throw Object.assign(new Error(`${labelOf(name)}: ${error.message}`), { reasons: { [name]: error.message } });
+        }
+    } };
+}
+
+// A value whose shape the schema does not give: keys and values, one text, or JSON.
+function rawControl(name, schema, value) {
+    const isFlat = isObject(value) && Object.values(value).every((item) => typeof item !== "object");
+    const isText = value !== undefined && typeof value !== "object";
+    const title = schema.title ?? labelOf(name);
+    const modes = {
+        "Keys and values": namedRows(title, isFlat ? value : undefined, (item) => textControl("", { title: "Value" }, item), schema["x-keys"]),
+        Text: textControl("", { title: `${title} as text` }, isText ? value : undefined),
+        JSON: jsonControl(name, value),
+    };
+    const first = value === undefined || isFlat ? "Keys and values" : isText ? "Text" : "JSON";
+    const mode = h("select", { "aria-label": `Format of ${title}` }, Object.keys(modes).map((word) => h("option", { selected: word === first }, word)));
+    const holder = h("div", {}, modes[first].element);
+
+    mode.addEventListener("change", () => holder.replaceChildren(modes[mode.value].element));
+    holder.addEventListener("input", maskSecrets);
+    maskSecrets();
+    function maskSecrets() {
+        for (const row of holder.querySelectorAll(".row")) {
+            const [key, text] = row.querySelectorAll("input");
+
+            if (text) text.type = /password|secret|token|authorization|api.?key/i.test(key.value) ? "password" : "text";
+        }
+    }
+    return { element: group(name, schema, mode, holder), read: () => modes[mode.value].read() };
+}
+
+// The fields of an object. If `first` lists dotted names, the others are folded away. Keys without a field are kept.
+export function sectionControl(schema, value, first) {
+    const top = first && [...new Set(first.map((path) => path.split(".")[0]))];
+    const names = Object.keys(schema.properties).filter((name) => !/^(No effect|Accepted)\b/.test(schema.properties[name].description ?? ""));
+    const controls = new Map(names.map((name) => {
+        const below = first?.filter((path) => path.startsWith(`${name}.`)).map((path) => path.slice(name.length + 1));
+
+        return [name, control(name, schema.properties[name], value?.[name], below?.length ? below : undefined, top?.includes(name))];
+    }));
+    const grid = (some) => h("div.settings.wide", {}, some.filter((name) => controls.has(name)).map((name) => controls.get(name).element));
+    const rest = names.filter((name) => top && !top.includes(name));
+
+    return {
+        element: h("div.wide", {}, grid(top ?? names), rest.length > 0 && h("details", {}, h("summary", {}, "More settings"), grid(rest))),
+        read() {
+            const entries = Object.entries({ ...value, ...Object.fromEntries([...controls].map(([name, c]) => [name, c.read()])) }).filter(([, item]) => item !== undefined);
+
+            return value === undefined && entries.length === 0 ? undefined : Object.fromEntries(entries);
+        },
+    };
+}
+
+function control(name, schema, value, first, isOpen) {
+    if (schema.properties) {
+        const { element, read } = sectionControl(schema, value, first);
+
+        return { read, element: h("details.section.wide", { "data-name": name, open: isOpen }, h("summary", {}, labelOf(name)), h("small", {}, schema.description), element) };
+    }
+    if (schema.enum) return choiceControl(name, schema, value);
+    if (PEM_FIELDS.includes(name)) return pemControl(name, schema, value);
+    const make = { boolean: booleanControl, strings: stringsControl, list: listControl, map: mapControl, raw: rawControl }[schema["x-kind"]];
+
+    return (make ?? textControl)(name, schema, value);
+}

@@ -1,0 +1,69 @@
+// data.js - backup and restore, and the import of an EMQX export.
+import { api, download, get } from "../api.js";
+import { act, button, card, facts, field, h, number, submit, table, when } from "../dom.js";
+import { labelOf } from "../fields.js";
+import { pages } from "./clients.js";
+
+function upload(file) {
+    const body = new FormData();
+
+    body.append("filename", file, file.name.replaceAll(/[^\w.-]/g, "_"));
+    return api("POST", "/data/files", body).then(() => body.get("filename").name);
+}
+
+async function backup(place, _, query) {
+    const { data, meta } = await get("/data/files", { limit: 50, ...query });
+    const path = (f) => `/data/files/${encodeURIComponent(f.filename)}?${new URLSearchParams({ node: f.node })}`;
+    const form = h("form.bar", {}, field("Backup file", h("input", { type: "file", name: "file", required: true })), h("button", {}, "Upload"));
+    const status = h("p.done", { role: "status" });
+    const restore = (f) => act(place, async () => {
+        status.textContent = "";
+        if (!confirm(`Restore ${f.filename}? Its contents replace current entries of the same name.`)) return;
+        await api("POST", "/data/import", { filename: f.filename, node: f.node });
+        status.textContent = `Restored ${f.filename}.`;
+    });
+
+    submit(place, form, ({ file }) => upload(file));
+    place.append(h("div.bar.middle", {}, h("span.grow", {}, "A backup holds sessions, retained messages, users and settings. It contains secrets."),
+        button(place, "Create backup", () => api("POST", "/data/export", {}), { kind: "main" })), form, status, card("", table([
+        ["File", (f) => f.filename], ["Node", (f) => f.node], ["Created", (f) => when(f.created_at)], ["Bytes", (f) => number(f.size), "number"],
+        ["", (f) => [h("button", { onclick: act(place, () => download(path(f), f.filename)) }, "Download"), " ", h("button", { onclick: restore(f) }, "Restore"), " ",
+            button(place, "Delete", () => api("DELETE", path(f)), { kind: "danger", sure: `Delete ${f.filename}?` })]],
+    ], data, "There are no backups."), pages("backup", query, meta)));
+}
+
+function importReport({ version, counts, settings = {}, left_out: leftOut = {}, changed = {} }) {
+    const notes = (title, byReason) => Object.keys(byReason).length > 0 && card(title, table([["Reason", ([reason]) => reason], ["Count", ([, note]) => number(note.count), "number"],
+        ["Examples", ([, note]) => note.examples.join(", ")]], Object.entries(byReason), ""));
+
+    return [card(`Export of EMQX ${version ?? ""}`, table([["Data", ([kind]) => labelOf(kind)],
+        ...["added", "changed", "unchanged"].map((key) => [labelOf(key), ([, n]) => number(n[key]), "number"])], Object.entries(counts), "It holds no data.")),
+    notes("Not imported", leftOut), notes("Imported with changes", changed),
+    card("Settings", h("details", {}, h("summary", {}, `${Object.keys(settings).length} settings change`), facts(Object.entries(settings).map(([key, value]) => [key, value ?? "removed"]))))];
+}
+
+function emqxImport(place) {
+    const file = h("input", { type: "file", required: true });
+    const form = h("form.bar", {}, field("EMQX export", file), h("button.main", {}, "Check"));
+    const report = h("div");
+
+    form.addEventListener("submit", act(place, async () => {
+        report.replaceChildren();
+        const filename = await upload(file.files[0]);
+        const plan = await api("POST", "/data/import?dry_run=true", { filename });
+
+        if (!plan.counts) throw new Error("This file is a Mainspring backup. Restore it on the page Backup and restore.");
+        const run = h("button.main", { onclick: act(place, async () => {
+            await api("POST", "/data/import", { filename });
+            run.replaceWith(h("span.done", { role: "status" }, `Imported ${filename}.`));
+        }) }, "Import");
+
+        report.append(h("div", {}, importReport(plan), h("p", {}, run)));
+    }));
+    place.append(card("", h("p", {}, "Run ", h("code", {}, "emqx ctl data export"), " on EMQX 5 or 6 and choose the file. Check shows what the import would do and changes nothing."), form), report);
+}
+
+export default [
+    { path: "backup", title: "Backup and restore", needs: "GET /data/files", adminOnly: true, show: backup },
+    { path: "import", title: "Import from EMQX", needs: "POST /data/import", adminOnly: true, show: emqxImport },
+];

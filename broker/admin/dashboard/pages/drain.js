@@ -1,0 +1,33 @@
+// drain.js - moving the clients off a node before maintenance.
+import { api, get } from "../api.js";
+import { button, card, choice, field, h, number, pill, poll, submit, table, update } from "../dom.js";
+
+const EVERY_MS = 2000;
+
+const path = (node, word) => `/load_rebalance/${encodeURIComponent(node)}/evacuation/${word}`;
+
+async function show(place) {
+    const list = card("");
+    const form = h("form.bar", {},
+        field("Node", choice("node", (await get("/nodes")).filter((n) => n.node_status === "running").map((n) => n.node))),
+        field("Wait for load balancers (s)", h("input", { name: "wait", type: "number", min: 0, value: 60, required: true })),
+        field("Disconnects per second", h("input", { name: "rate", type: "number", min: 1, value: 500, required: true })),
+        field("Redirect to (optional)", h("input", { name: "redirect", placeholder: "host:1883" })), h("button.main", {}, "Start drain"));
+
+    submit(place, form, ({ node, wait, rate, redirect }) => confirm(`Disconnect all clients of ${node}?`) &&
+        api("POST", path(node, "start"), { wait_health_check: Number(wait), conn_evict_rate: Number(rate), redirect_to: redirect }));
+    place.append(h("p", {}, "A draining node reports itself unavailable, refuses new clients and disconnects its own. A single node needs an address to redirect them to."), form, list);
+    return poll(place, EVERY_MS, async () => {
+        const [nodes, { evacuations }] = await Promise.all([get("/nodes"), get("/load_rebalance/global_status")]);
+        const drain = (n) => evacuations.find((e) => e.node === n.node);
+
+        update(list, table([
+            ["Node", (n) => n.node], ["Status", (n) => drain(n) ? pill("draining", "warn") : pill(n.node_status, n.node_status === "running" ? "good" : "bad")],
+            ["Step", (n) => drain(n)?.state?.replaceAll("_", " ")], ["Connected", (n) => number(n.live_connections), "number"],
+            ["Queued records", (n) => number(drain(n)?.stats?.queued_records), "number"],
+            ["", (n) => drain(n) ? button(place, "Stop drain", () => api("POST", path(n.node, "stop"))) : ""],
+        ], nodes, "No node answers."));
+    });
+}
+
+export default [{ path: "drain", title: "Node drain", needs: "GET /load_rebalance/global_status", show }];

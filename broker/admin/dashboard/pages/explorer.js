@@ -1,0 +1,172 @@
+// explorer.js - the live tree of published topics, with a plot of a numeric field. The broker records only while this page asks.
+import { get } from "../api.js";
+import { chart } from "../chart.js";
+import { card, duration, facts, field, goTo, h, number, payloadText, pill, poll, update, values } from "../dom.js";
+
+const EVERY_MS = 1000;
+const RATE_WINDOW_MS = 10000;
+const PLOT_POINTS = 600;
+const RETAINED_LISTED = 1000;
+const UNFOLDED_TOPICS = 100;    // branches that appear after so many topics start folded
+
+// [path, number] for each number in a JSON payload, or in a payload that is a number.
+function numericFields(text) {
+    const walk = (value, path) => typeof value === "number" ? [[path || "(payload)", value]]
+        : typeof value === "object" && value !== null ? Object.entries(value).flatMap(([key, item]) => walk(item, path ? `${path}.${key}` : key)) : [];
+
+    try {
+        return walk(JSON.parse(text), "");
+    } catch {
+        return [];
+    }
+}
+
+// Rows stay in the page once they are made, so that folds and the focus survive each update.
+function topicTree(onSelect) {
+    const root = h("div.tree");
+    const branches = new Map();
+    const rows = new Map();
+
+    function insertSorted(parent, element, name) {
+        element.dataset.level = name;
+        parent.insertBefore(element, [...parent.children].find((other) => other.dataset.level > name) ?? null);
+    }
+
+    function branchOf(levels) {
+        const key = levels.join("/");
+
+        if (levels.length === 0) return root;
+        if (!branches.has(key)) {
+            branches.set(key, h("details.level", { open: rows.size < UNFOLDED_TOPICS }, h("summary", {}, h("code", {}, levels.at(-1) || "(empty)"))));
+            insertSorted(branchOf(levels.slice(0, -1)), branches.get(key), levels.at(-1));
+        }
+        return branches.get(key);
+    }
+
+    function rowOf(topic) {
+        if (!rows.has(topic)) {
+            const levels = topic.split("/");
+            const parts = { value: h("span.value.mono"), flag: h("span"), rate: h("small") };
+            const element = h("button.topic", { type: "button", title: topic, onclick: () => onSelect(topic) }, h("code", {}, levels.at(-1) || "(empty)"), Object.values(parts));
+
+            insertSorted(branchOf(levels.slice(0, -1)), element, levels.at(-1));
+            rows.set(topic, { element, ...parts, counts: [] });
+        }
+        return rows.get(topic);
+    }
+
+    return {
+        element: root,
+        size: () => rows.size,
+        markRetained: (topic) => update(rowOf(topic).flag, pill("retained")),
+        show(message, now) {
+            const row = rowOf(message.topic);
+
+            row.counts = [...row.counts.filter(([time, count]) => now - time <= RATE_WINDOW_MS && count <= message.count), [now, message.count]];
+            const [since, before] = row.counts[0];
+
+            row.value.textContent = payloadText(message.payload, message.payload_bytes);
+            row.rate.textContent = now > since ? `${number((message.count - before) * 1000 / (now - since))}/s` : "";
+            if (message.retain) update(row.flag, message.payload_bytes > 0 ? pill("retained") : "");
+        },
+        search(text) {
+            for (const [topic, row] of rows) row.element.hidden = !`${topic} ${row.value.textContent}`.toLowerCase().includes(text.toLowerCase());
+            for (const branch of branches.values()) {
+                branch.hidden = Boolean(text) && !branch.querySelector("button:not([hidden])");
+                if (text) branch.open = true;
+            }
+        },
+    };
+}
+
+// The selected topic. The plot gets a point for each poll that finds a new message.
+function topicDetail(topic) {
+    let samples = [];
+    let lastCount;
+    let plot;
+    const about = h("div");
+    const payload = h("pre");
+    const select = h("select");
+    const chooser = h("div.bar.submit", { hidden: true }, field("Plot field", select));
+    const plotHolder = h("div");
+
+    function draw() {
+        const points = samples.map(([time, fields]) => [time, fields.get(select.value)]);
+
+        plot?.show(points, Math.max(30000, (samples.at(-1)?.[0] ?? 0) - (samples[0]?.[0] ?? 0)));
+    }
+
+    function choose() {
+        plot = chart(select.value, [select.value], "", { fromZero: false });
+        plotHolder.replaceChildren(plot);
+        draw();
+    }
+
+    select.addEventListener("change", choose);
+    return {
+        topic,
+        element: h("div", {}, card(topic, about, payload, chooser), plotHolder),
+        show(message) {
+            const text = payloadText(message.payload, message.payload_bytes);
+            const fields = new Map(numericFields(text));
+
+            update(about, facts([["Publisher", message.clientid || undefined], ["QoS", message.qos], ["Retained", message.retain ? "yes" : "no"],
+                ["Size", `${number(message.payload_bytes)} bytes`], ["Age", duration(message.age_ms)], ["Messages seen", number(message.count)]]));
+            update(payload, text);
+            if (message.count === lastCount) return;
+            lastCount = message.count;
+            samples = [...samples.slice(1 - PLOT_POINTS), [Date.now() - message.age_ms, fields]];
+            for (const name of fields.keys())
+                if (select.length < 200 && ![...select.options].some((option) => option.value === name)) select.append(h("option", { value: name }, name));
+            chooser.hidden = select.length === 0;
+            if (!plot && select.length > 0) choose();
+            draw();
+        },
+    };
+}
+
+async function retainedMessage(topic) {
+    const { payload = "", qos, from_clientid: clientid, publish_at: time } = await get(`/mqtt/retainer/message/${encodeURIComponent(topic)}`);
+
+    return { topic, payload, qos, clientid, retain: true, count: 0, payload_bytes: atob(payload).length, age_ms: Math.max(0, Date.now() - new Date(time)) };
+}
+
+async function show(place, _, { topic: filter = "#" }) {
+    let detail;
+    const side = h("div", {}, card("", h("p.empty", {}, "Select a topic to see its payload and to plot a value.")));
+    const note = h("p");
+    const search = h("input", { type: "search", oninput: () => tree.search(search.value) });
+    const form = h("form.bar", { onsubmit: (event) => { event.preventDefault(); goTo(`explorer?${new URLSearchParams(values(form))}`); } },
+        field("Topic filter", h("input", { name: "topic", value: filter })), h("button", {}, "Watch"), field("Search", search));
+    const retained = new Set();
+    const tree = topicTree((topic) => {
+        detail = topicDetail(topic);
+        side.replaceChildren(detail.element);
+        side.scrollIntoView({ block: "nearest" });
+    });
+
+    place.append(form, h("div.columns", {}, card("", note, tree.element), side));
+    for (const { topic } of (await get("/mqtt/retainer/messages", { topic: filter, limit: RETAINED_LISTED })).data) {
+        retained.add(topic);
+        tree.markRetained(topic);
+    }
+    return poll(place, EVERY_MS, async () => {
+        const selected = detail;
+        const { data, partial } = await get("/topic_explorer", { topic: filter, ...selected && { detail: selected.topic } });
+        const now = Date.now();
+        let current = data.find((message) => message.topic === selected?.topic);
+
+        data.forEach((message) => tree.show(message, now));
+        if (!current && retained.delete(selected?.topic)) {
+            current = await retainedMessage(selected.topic);
+            tree.show(current, now);
+            retained.add(selected.topic);
+        }
+        if (current) selected.show(current);
+        if (search.value) tree.search(search.value);
+        note.textContent = partial ? "Not all topics are shown: the limit is 2,000 topics of up to 512 bytes. Narrow the topic filter."
+            : tree.size() ? `Topics: ${number(tree.size())}` : `Waiting for messages on ${filter} …`;
+    });
+}
+
+export default [{ path: "explorer", title: "Topic explorer", needs: "GET /topic_explorer", adminOnly: true, show }];

@@ -1,0 +1,78 @@
+// health.js - the part of the overview that answers "is anything wrong?".
+import { get } from "../api.js";
+import { duration, h, number, poll, update } from "../dom.js";
+import { actionsWithMetrics, at, idOf } from "./integration.js";
+
+const EVERY_MS = 3000;
+const BACKLOG_WARNING_MS = 60000;
+const PROBLEMS_SHOWN = 8;
+
+// Each check returns { text, kind, problems }; a problem is [text, page].
+const verdict = (text, problems, kind = "bad") => ({ text, problems, kind: problems.length ? kind : "good" });
+const isCertificateAlarm = (alarm) => alarm.name.startsWith("certificate_expiry");
+
+async function nodes() {
+    const all = await get("/nodes");
+    const down = all.filter((node) => node.node_status !== "running");
+
+    return verdict(`${all.length - down.length} of ${all.length} running`, down.map((node) => [`Node ${node.node} is ${node.node_status}.`, "nodes"]));
+}
+
+async function quorum() {
+    const { quorum: held, groups_without_leader: count } = await get("/cluster/quorum");
+
+    return held ? verdict("held", []) : verdict("lost", [[`${count} Raft groups have no leader. Durable messages wait.`, "nodes"]]);
+}
+
+async function alarms(active) {
+    const { data, meta } = await active;
+
+    return verdict(data.length ? `${number(meta.count ?? data.length)} active` : "none", data.map((alarm) => [`Alarm ${alarm.name} on ${alarm.node}: ${alarm.message}`, "alarms"]));
+}
+
+async function certificates(active) {
+    const count = (await active).data.filter(isCertificateAlarm).length;
+
+    return { text: count ? `${count} near expiry` : "none near expiry", kind: count ? "warn" : "good", problems: [] };
+}
+
+async function connectors(actions) {
+    const kinds = { connectors: await get("/connectors"), actions: await actions, sources: await get("/sources") };
+    const enabled = Object.entries(kinds).flatMap(([kind, parts]) => parts.filter((part) => part.enable).map((part) => ({ kind, ...part })));
+    const down = enabled.filter((part) => part.status !== "connected");
+
+    return verdict(down.length ? `${down.length} not connected` : enabled.length ? "all connected" : "none", down.map((part) =>
+        [`The ${part.kind.slice(0, -1)} ${idOf(part)} is ${part.status}${part.status_reason ? `: ${part.status_reason}` : "."}`, `connectors${at(part.kind, idOf(part))}`]));
+}
+
+async function backlog(actions) {
+    const all = await actions;
+    const page = (action) => `connectors${at("actions", idOf(action))}`;
+    const waiting = all.filter((action) => action.metrics.queuing > 0).sort((a, b) => b.backlogMs - a.backlogMs);
+    const stuck = waiting.filter((action) => action.status !== "connected" || action.backlogMs > BACKLOG_WARNING_MS);
+
+    return verdict(waiting.length ? duration(waiting[0].backlogMs) : "none", [
+        ...stuck.map((a) => [`Backlog of ${idOf(a)}: ${number(a.metrics.queuing)} queued, the oldest for ${duration(a.backlogMs)}.`, page(a)]),
+        ...all.filter((a) => a.metrics.failed_records > 0).map((a) => [`Dead letters of ${idOf(a)}: ${number(a.metrics.failed_records)}.`, page(a)]),
+    ], "warn");
+}
+
+// Appends the panel and keeps it current. Returns the function that stops it.
+export function showHealth(place) {
+    const panel = h("section.health", { "aria-label": "Health" });
+
+    place.append(panel);
+    return poll(place, EVERY_MS, async () => {
+        const active = get("/alarms", { activated: true, limit: 1000 });
+        const actions = actionsWithMetrics();
+        const checks = [["Nodes", "nodes", nodes()], ["Quorum", "nodes", quorum()], ["Oldest backlog", "flow", backlog(actions)], ["Alarms", "alarms", alarms(active)],
+            ["Connectors", "connectors", connectors(actions)], ["Certificates", "alarms", certificates(active)]];
+        const results = await Promise.all(checks.map(([title, page, check]) => check.catch((error) => verdict("unknown", [[`${title}: ${error.message}`, page]], "warn"))));
+        const problems = results.flatMap((result) => result.problems);
+
+        update(panel, h("div.tiles", {}, checks.map(([title, page], i) => h(`a.tile.${results[i].kind}`, { href: `#/${page}` }, h("div.name", {}, title), h("div.status", {}, results[i].text)))),
+            problems.length === 0 ? h("p.done", {}, "No problems found.") : h("div.card", {}, h("h2", {}, "Needs attention"),
+                h("ul", {}, problems.slice(0, PROBLEMS_SHOWN).map(([text, page]) => h("li", {}, h("a", { href: `#/${page}` }, text))),
+                    problems.length > PROBLEMS_SHOWN && h("li", {}, `${problems.length - PROBLEMS_SHOWN} more`))));
+    });
+}

@@ -1,0 +1,65 @@
+// rules.js - the list of rules, and the flow from topics through rules to actions.
+import { api, get } from "../api.js";
+import { button, card, createLink, duration, h, number, pill, poll, table, update } from "../dom.js";
+import { actionsWithMetrics, at, idOf, partLink, state } from "./integration.js";
+import { RULE_COUNTERS, editRule } from "./rule-editor.js";
+
+const WITH_METRICS = 100;    // each rule's counters take one request
+const FLOW_EVERY_MS = 3000;
+
+const ruleLink = (rule) => h("a", { href: `#${at("rules", rule.id)}` }, rule.id);
+const ruleState = (rule) => rule.enable ? pill("enabled", "good") : pill("disabled");
+
+async function rulesWithMetrics() {
+    const { data } = await get("/rules", { limit: 1000 });
+
+    return Promise.all(data.map(async (rule, i) => ({ ...rule, metrics: i < WITH_METRICS ? (await get(`${at("rules", rule.id)}/metrics`)).metrics : {} })));
+}
+
+async function list(place, [id]) {
+    if (id !== undefined) return editRule(place, id);
+    place.append(h("div.bar", {}, createLink("rules/", "Create rule")), card("", table([
+        ["Rule", (r) => [ruleLink(r), h("div.details", {}, r.description)]], ["Status", ruleState], ["From", (r) => h("code", {}, r.from.join(", "))],
+        ...RULE_COUNTERS.map(([title, key]) => [title, (r) => number(r.metrics[key]), "number"]),
+        ["", (r) => [button(place, r.enable ? "Disable" : "Enable", () => api("PUT", at("rules", r.id), { enable: !r.enable })), " ",
+            button(place, "Delete", () => api("DELETE", at("rules", r.id)), { kind: "danger", sure: `Delete the rule ${r.id}?` })]],
+    ], await rulesWithMetrics(), "There are no rules.")));
+    return undefined;
+}
+
+function actionBox(named, actions) {
+    if (typeof named !== "string") return h("div.box", {}, named.function, h("small", {}, named.args?.topic));
+    const action = actions.find((a) => idOf(a) === named);
+
+    if (!action) return h("div.box", {}, named, " ", pill("missing", "bad"));
+    const { rate, queuing, failed_records: dead } = action.metrics;
+
+    return h("div.box", {}, partLink("actions", action), " ", state(action),
+        h("small", {}, `${number(rate)}/s, ${number(queuing)} queued${queuing ? ` for ${duration(action.backlogMs)}` : ""}, ${number(dead)} dead letters`));
+}
+
+function flowRow(rule, actions) {
+    const arrow = () => h("span.arrow", { "aria-hidden": "true" }, "→");
+
+    return h("div.flow", {},
+        h("div", {}, rule.from.map((topic) => h("div.box", {}, h("code", {}, topic)))), arrow(),
+        h("div.box", {}, ruleLink(rule), " ", ruleState(rule),
+            h("small", {}, `${number(rule.metrics["matched.rate"])}/s, ${RULE_COUNTERS.slice(1).map(([title, key]) => `${title.toLowerCase()}: ${number(rule.metrics[key])}`).join(", ")}`)), arrow(),
+        h("div", {}, rule.actions.length ? rule.actions.map((named) => actionBox(named, actions)) : h("div.box", {}, "No action")));
+}
+
+function flow(place) {
+    const rows = h("div");
+
+    place.append(card("Topics → rules → actions", rows));
+    return poll(place, FLOW_EVERY_MS, async () => {
+        const [rules, actions] = await Promise.all([rulesWithMetrics(), actionsWithMetrics()]);
+
+        update(rows, rules.length ? rules.map((rule) => flowRow(rule, actions)) : h("p.empty", {}, "There are no rules."));
+    });
+}
+
+export default [
+    { path: "flow", title: "Flow", needs: "GET /rules", show: flow },
+    { path: "rules", title: "Rules", needs: "GET /rules", show: list },
+];

@@ -1,0 +1,27 @@
+// schemas.js - the payload schemas of the schema registry.
+import { api, get } from "../api.js";
+import { button, card, createLink, crumbs, goTo, h, table } from "../dom.js";
+import { NAME_FIELD, schemaForm, schemas, withFields, without } from "../form.js";
+
+const pathOf = (name) => `/schema_registry/${encodeURIComponent(name)}`;
+
+async function edit(place, name) {
+    const schema = (await schemas()).settings.properties.schema_registry.properties.schemas.additionalProperties;
+
+    place.append(crumbs("schemas", "Schemas", name || "New schema"), schemaForm({
+        schema: name ? schema : withFields(schema, { name: NAME_FIELD }), value: name ? without(await get(pathOf(name)), ["name"]) : { type: "json" }, saveText: name ? "Save" : "Create",
+        save: (settings) => name ? api("PUT", pathOf(name), settings) : api("POST", "/schema_registry", settings), done: () => goTo("schemas"),
+    }));
+}
+
+async function show(place, [name]) {
+    if (name !== undefined) return edit(place, name);
+    place.append(h("div.bar.middle", {}, h("span.grow", {}, "Rules, ", h("a", { href: "#/settings/schema_validation" }, "validations"), " and ",
+        h("a", { href: "#/settings/message_transformation" }, "transformations"), " refer to schemas by name."), createLink("schemas/", "Create schema")), card("", table([
+        ["Name", (s) => h("a", { href: `#/schemas/${encodeURIComponent(s.name)}` }, s.name)], ["Type", (s) => s.type], ["Description", (s) => s.description],
+        ["", (s) => button(place, "Delete", () => api("DELETE", pathOf(s.name)), { kind: "danger", sure: `Delete the schema ${s.name}?` })],
+    ], await get("/schema_registry"), "There are no schemas.")));
+    return undefined;
+}
+
+export default [{ path: "schemas", title: "Schemas", needs: "GET /schema_registry", show }];
