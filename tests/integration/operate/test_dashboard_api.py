@@ -78,25 +78,12 @@ def test_a_viewer_may_not_explore_and_changes_only_the_own_password(node):
     assert viewer.post("/users/eve/change_pwd", {"old_pwd": "Viewer-123", "new_pwd": "Viewer-456"}).status == 204
 
 
-def test_the_queue_of_an_offline_session_is_listed_and_left_alone(node):
+def test_a_plain_connection_has_no_tls_details(node):
     api = Api(node).login()
-    session = {"clean": False, "properties": [("session_expiry_interval", 3600)]}
-    with Client(node.port()) as away, Client(node.port()) as publisher:
-        away.connect("away", **session)
-        away.subscribe("orders/#", 1)
-        away.disconnect()
-        publisher.connect("publisher")
-        for n in range(101):
-            publisher.publish(f"orders/{n}", str(n), 1)
-        queue = api.get("/clients/away/durable_messages").json
-        assert (queue["count"], len(queue["data"]), queue["partial"]) == (101, 100, False)
-        assert all(row["topic"] == f"orders/{base64.b64decode(row['payload']).decode()}" for row in queue["data"])
-        assert api.get("/clients/publisher/durable_messages").json["count"] == 0
-        assert api.get("/clients/nobody/durable_messages").status == 404
-        assert api.get("/clients/publisher/tls").json == {}
-    with Client(node.port()) as back:
-        back.connect("away", **session)
-        assert len({back.message().topic for _ in range(101)}) == 101
+    with Client(node.port()) as client:
+        client.connect("plain")
+        assert api.get("/clients/plain/tls").json == {}
+        assert api.get("/clients/nobody/tls").status == 404
 
 
 def test_explain_refuses_what_is_not_a_certificate(node):

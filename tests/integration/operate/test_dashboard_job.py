@@ -47,6 +47,8 @@ class Plant:
         offline.subscribe("orders/#", 1)
         offline.disconnect()
         self.other.publish("orders/1", HOSTILE, 1)
+        api = Api(self.broker).login()
+        eventually(lambda: api.get("/clients/offline/mqueue_messages").status == 200)    # the session has left memory
         self.other.publish("$delayed/3600/later", HOSTILE, 1)
 
     def publish(self):

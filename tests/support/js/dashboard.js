@@ -149,7 +149,7 @@ run(async () => {
   await shot('settings-refused')
   await page.getByLabel('Settings to change').fill('mqtt.max_inflight = 64')
   await page.getByRole('button', { name: 'Apply' }).click()
-  await page.getByText('"max_inflight": 64').first().waitFor()
+  await page.locator('pre', { hasText: 'max_inflight = 64' }).waitFor()
   await shot('settings')
 
   await go('MQTT client')

@@ -196,7 +196,7 @@ async function inspectClients() {
   await check('client-details')
   await go('Clients')
   await link('offline').click()
-  await text('Waiting on disk: 1.')
+  await text('Queued: 1.')
   await page.getByRole('cell', { name: plan.hostile }).waitFor()
   await go('Clients')
   await link('..').click()

@@ -60,7 +60,7 @@ async function messages(title, read) {
     try {
         const { data, note } = await read();
 
-        return card(title, note && h("p", {}, note), table([
+        return card(title, note && h("p", {}, note), data && table([
             ["Topic", (m) => m.topic], ["QoS", (m) => m.qos, "number"], ["Payload", (m) => h("code", {}, payloadText(m.payload, m.payload_bytes).slice(0, 1024))],
         ], data, "None."));
     } catch (error) {
@@ -68,10 +68,15 @@ async function messages(title, read) {
     }
 }
 
-async function durableQueue(path) {
-    const { data, count, partial } = await get(`${path}/durable_messages`);
+async function queue(client, path) {
+    try {
+        const { data } = await get(`${path}/mqueue_messages`, { limit: 50 });
 
-    return { data, note: count > 0 && `Waiting on disk: ${partial ? "at least " : ""}${number(count)}.${count > data.length ? ` The first ${data.length} are shown.` : ""}` };
+        return { data, note: data.length > 0 && `Queued: ${number(client.mqueue_len)}.${client.mqueue_len > data.length ? ` The first ${data.length} are shown.` : ""}` };
+    } catch (error) {
+        if (error.status !== 501) throw error;
+        return { note: "This durable session reads its messages from disk. They are listed while the client is offline." };
+    }
 }
 
 function subscribing(place, path) {
@@ -94,7 +99,7 @@ function sessionFacts(c) {
         [c.connected ? "Connected at" : "Disconnected at", when(c.connected ? c.connected_at : c.disconnected_at)], ["Session created at", when(c.created_at)],
         ["Clean start", yesNo(c.clean_start)], ["Session expiry", c.expiry_interval === 0xFFFFFFFF ? "never" : duration(c.expiry_interval * 1000)], ["Durable", yesNo(c.durable)],
         ["Mountpoint", c.mountpoint || undefined], ["In flight", `${number(c.inflight_cnt)} of ${number(c.inflight_max)}`],
-        ["Queued", c.durable ? undefined : `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
+        ["Queued", `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
         ["Received", traffic(c.recv_msg, c.recv_oct)], ["Sent", traffic(c.send_msg, c.send_oct)],
         ...Object.entries(c.client_attrs ?? {}).map(([name, value]) => [`Attribute ${name}`, value]),
     ]);
@@ -127,7 +132,7 @@ async function one(place, clientid) {
         location.hash = "#/clients";
     }) }, "Kick");
     const isLive = Boolean(path) && client.connected;
-    const leave = (s) => path && (client.connected || !client.durable) ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic })) : "";
+    const leave = (s) => path ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic })) : "";
     const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
         isLive && subscribing(place, path)));
 
@@ -136,7 +141,7 @@ async function one(place, clientid) {
     if (!path) return;
     if (isLive) side.prepend(await tlsCard(path));
     if (client.connected || !client.durable) place.append(await messages("In-flight messages", () => get(`${path}/inflight_messages`, { limit: 50 })));
-    place.append(await messages("Message queue", () => client.durable ? durableQueue(path) : get(`${path}/mqueue_messages`, { limit: 50 })));
+    place.append(await messages("Message queue", () => queue(client, path)));
 }
 
 const show = (place, [clientid], query) => clientid === undefined ? list(place, query) : one(place, clientid);

@@ -10,7 +10,7 @@ export const partLink = (kind, part) => h("a", { href: `#/connectors${at(kind, i
 export const state = (p) => !p.enable ? pill("disabled") : pill(p.status, p.status === "connected" ? "good" : p.status === "disconnected" ? "bad" : "warn");
 
 const SINGULAR = { connectors: "connector", actions: "action", sources: "source" };
-const NOT_SETTINGS = ["type", "name", "status", "status_reason", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
+const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
 const COMMON = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl"];
 const DEAD_LETTERS_SHOWN = 100;
 
@@ -33,7 +33,7 @@ function partForm(kind, type, typeSchema, connectors, existing) {
 
     return schemaForm({
         schema,
-        value: existing ? without(existing, NOT_SETTINGS) : kind === "connectors" ? {} : { connector: names[0] },
+        value: existing ? without(existing, NOT_SETTINGS) : kind === "connectors" ? { server: schema.properties.server?.default || undefined } : { connector: names[0] },
         first: Object.keys(schema.properties).filter((name) => !COMMON.includes(name)),
         hoconKey: existing && `${kind}.${type}."${existing.name}"`,
         saveText: existing ? "Save" : "Create",

@@ -25,7 +25,7 @@ function sourceOf(sql) {
 function eventOf(events, source) {
     const flat = (name) => name.replace(/^\$events\//, "").replaceAll(/[/.]/g, "_");
 
-    return events.find((e) => source.startsWith("$events/") && [flat(e.event), flat(e.title)].includes(flat(source))) ?? events.find((e) => e.event === PUBLISH_EVENT);
+    return events.find((e) => source.startsWith("$events/") && flat(e.event) === flat(source)) ?? events.find((e) => e.event === PUBLISH_EVENT);
 }
 
 // Returns { element, read }. Actions that stay keep their order and the arguments that have no field.
@@ -102,9 +102,7 @@ function tester(events, readSql) {
     async function run() {
         result.textContent = "";
         try {
-            const context = { ...sample.read(), event_type: event.title.replaceAll(".", "_") };
-
-            result.textContent = JSON.stringify(await api("POST", "/rule_test", { sql: readSql(), context }), null, 2);
+            result.textContent = JSON.stringify(await api("POST", "/rule_test", { sql: readSql(), context: sample.read() }), null, 2);
         } catch (error) {
             if (error.code !== "NOT_MATCH") throw error;
             result.textContent = "No result: the sample does not match FROM or WHERE.";
