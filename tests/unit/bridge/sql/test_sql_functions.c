@@ -221,6 +221,8 @@ static const struct { const char *name, *call, *result; } cases[] = {
     { "base64_decode", "base64_decode('YQ==')", "\"a\"" },
     { "base64_decode", "base64_decode('YQ', 'no_padding')", "\"a\"" },
     { "json_encode", "json_encode([1, null()])", "\"[1,\\\"undefined\\\"]\"" },
+    { "json_or_text", "json_or_text('[1, 2]')", "[1,2]" },
+    { "json_or_text", "json_or_text('[1, 2')", "\"[1, 2\"" },
     { "json_decode", "json_decode('[1, {\"a\": null}]')", "[1,{\"a\":null}]" },
     { "term_encode", "bin2hexstr(term_encode(1))", "\"836101\"" },
     { "term_decode", "term_decode(term_encode([1, 'a']))", "[1,\"a\"]" },

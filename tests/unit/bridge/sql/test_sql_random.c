@@ -256,6 +256,12 @@ static struct dull compare(enum operation o, struct dull a, struct dull b)
                              : order >= 0);
 }
 
+/* IN converts nothing. */
+static bool is_identical(const struct dull *a, const struct dull *b)
+{
+    return a->type == b->type && compare(EQ, *a, *b).truth;
+}
+
 static struct dull evaluate(const struct tree *t);
 
 /* 1, 0, or -1 where it can be neither. */
@@ -295,12 +301,10 @@ static struct dull evaluate(const struct tree *t)
     if (b.type == FAILURE)
         return b;
     if (t->operation == IN) {
-        struct dull found = compare(EQ, a, b);
-
-        if (found.type == FAILURE || found.truth)
-            return found;
+        if (is_identical(&a, &b))
+            return boolean(true);
         b = evaluate(t->args[2]);
-        return b.type == FAILURE ? b : compare(EQ, a, b);
+        return b.type == FAILURE ? b : boolean(is_identical(&a, &b));
     }
     return t->operation >= ADD ? calculate(t->operation, &a, &b) : compare(t->operation, a, b);
 }

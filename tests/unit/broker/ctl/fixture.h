@@ -112,6 +112,20 @@ static inline enum status fixture_reload(struct broker *b)
     return node_said.outcome;
 }
 
+/* The default settings. */
+static inline struct conf *fixture_conf(struct broker *b)
+{
+    struct conf_report report;
+    struct conf       *conf = NULL;
+
+    (void)b;
+    conf_report_init(&report);
+    if (conf_load(&(struct conf_source){ 0 }, &conf, &report) != ST_OK)
+        abort();
+    conf_report_fini(&report);
+    return conf;
+}
+
 static struct ctl_node fixture = {
     .name = "emqx@127.0.0.1",
     .version = "9.9.9",
@@ -129,4 +143,5 @@ static struct ctl_node fixture = {
     .listener_stop = fixture_stop,
     .listener_restart = fixture_start,
     .reload = fixture_reload,
+    .conf = fixture_conf,
 };
