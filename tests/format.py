@@ -11,6 +11,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import tempfile
 from concurrent.futures import ProcessPoolExecutor
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
@@ -29,11 +30,19 @@ def is_one_liner(have, want):
             and re.sub(r"[\s\\]", "", "".join(have)) == re.sub(r"[\s\\]", "", "".join(want)))
 
 
-def laid_out(path):
-    """(what the file is, what it should be), both as lists of lines."""
-    formatted = subprocess.run(["clang-format", "--style=file", str(path)], check=True, capture_output=True, text=True)
-    have = path.read_text().splitlines()
-    want = formatted.stdout.splitlines()
+def laid_out_together(paths):
+    """laid_out() of each file. One clang-format rewrites copies of them all, because its start costs more than a file."""
+    with tempfile.TemporaryDirectory() as folder:
+        copies = [pathlib.Path(folder, str(number), path.name) for number, path in enumerate(paths)]
+        for path, copy in zip(paths, copies):
+            copy.parent.mkdir()
+            copy.write_bytes(path.read_bytes())
+        subprocess.run(["clang-format", f"--style=file:{ROOT / '.clang-format'}", "-i", *copies], check=True)
+        return [laid_out(path.read_text().splitlines(), copy.read_text().splitlines()) for path, copy in zip(paths, copies)]
+
+
+def laid_out(have, want):
+    """(what the file is, what it should be), both as lists of lines; `want` is clang-format's output."""
     if list(map(essence, have)) == list(map(essence, want)):
         return have, [l.rstrip() for l in have]
     result = []
@@ -52,7 +61,8 @@ def main():
         files = sorted(p for f in FOLDERS for p in (ROOT / f).rglob("*.[ch]") if "node_modules" not in p.parts)
     wrong = 0
     with ProcessPoolExecutor() as pool:
-        results = list(pool.map(laid_out, files, chunksize=8))
+        batches = pool.map(laid_out_together, [files[i:i + 50] for i in range(0, len(files), 50)])
+        results = [result for batch in batches for result in batch]
     for path, (have, want) in zip(files, results):
         if have == want:
             continue

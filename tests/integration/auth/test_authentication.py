@@ -135,11 +135,10 @@ def test_the_chain_goes_on_until_one_decides(tmp_path):
 
 
 @pytest.mark.parametrize(("authenticator", "why"), (
-    ({"mechanism": "password_based", "backend": "mongodb"}, "Mainspring does not support it"),
-    ({"mechanism": "gssapi", "backend": "kerberos"}, "Mainspring does not support it"),
-    ({"mechanism": "password_based", "backend": "redis", "redis_type": "cluster", "servers": "127.0.0.1:1", "server": "127.0.0.1:1",
-      "cmd": "HGET a b"}, "Redis clusters are not supported"),
-), ids=("mongodb", "kerberos", "redis cluster"))
+    ({"mechanism": "password_based", "backend": "mongodb"}, "password_based:mongodb: Mainspring does not support it"),
+    ({"mechanism": "gssapi", "backend": "kerberos"}, "gssapi:kerberos: Mainspring does not support it"),
+    ({"mechanism": "password_based", "backend": "redis", "server": "127.0.0.1:1", "cmd": "GET a"}, "cmd should be HGET"),
+), ids=("mongodb", "kerberos", "redis command"))
 def test_an_authenticator_that_cannot_be_set_up_lets_nobody_in(authenticator, why):
     with Broker(chain(authenticator)) as b:
         assert code(b, "u", "p") == UNAVAILABLE
