@@ -109,6 +109,13 @@ static json_t *hocon_as_json(struct view text)
     return v;
 }
 
+/* The sample of a rule or transformation test may be a live message, and viewers can read the audit log. */
+static void hide_payload(json_t *sample)
+{
+    if (json_object_get(sample, "payload"))
+        (void)json_object_set_new(sample, "payload", json_string(CONF_HIDDEN));
+}
+
 /* ---- a record ---- */
 
 static json_t *body_of(const struct call *c)
@@ -126,6 +133,8 @@ static json_t *body_of(const struct call *c)
     if (!v)
         return json_sprintf("%zu bytes", body.len);
     audit_hide_secrets(v);
+    hide_payload(json_object_get(v, "context"));
+    hide_payload(json_object_get(v, "message"));
     return v;
 }
 
