@@ -42,7 +42,9 @@ foreach(source IN LISTS sources)
         FAIL_REGULAR_EXPRESSION "\\[  SKIPPED \\]")
 endforeach()
 
-target_link_libraries(test_broker_lib_base_container PRIVATE ms_storage_db)    # its fixture writes files
+if(CMOCKA_FOUND)
+    target_link_libraries(test_broker_lib_base_container PRIVATE ms_storage_db)    # its fixture writes files
+endif()
 
 # stands_in(TEST FUNCTIONS...): the test has __wrap_FUNCTION, which other files call in its place
 function(stands_in path)

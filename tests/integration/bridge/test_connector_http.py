@@ -143,9 +143,14 @@ def test_settings_that_cannot_work_are_refused():
              ("kafka_producer", {"authentication": "msk_iam"}, None, "msk_iam is not supported"),
              ("kafka_consumer", {"authentication": {"mechanism": "oauth"}}, None, "oauth is not supported"),
              ("http", {"url": "http://${clientid}/"}, None, "placeholders in its path")]
+    database = {"server": "127.0.0.1:1", "database": "d", "username": "u"}
+    required = {"pgsql": database, "mysql": database, "http": {},
+                "influxdb": {"server": "127.0.0.1:1", "parameters": {"influxdb_type": "influxdb_api_v1", "database": "d"}},
+                "kafka_producer": {"bootstrap_hosts": "127.0.0.1:1"}, "kafka_consumer": {"bootstrap_hosts": "127.0.0.1:1"}}
     with DataPath() as b:
         for n, (kind, connector, parameters, words) in enumerate(wrong):
-            answer = b.api.post("/connectors", {"type": kind, "name": f"c{n}", **(connector or {"enable": False})})
+            answer = b.api.post("/connectors", {"type": kind, "name": f"c{n}", **required[kind], **(connector or {"enable": False})})
             if parameters:
+                assert answer.status == 201, answer.text
                 answer = b.api.post("/actions", {"type": kind, "name": f"a{n}", "connector": f"c{n}", "parameters": parameters})
             assert answer.status == 400 and words in answer.text, answer.text

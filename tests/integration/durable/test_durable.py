@@ -95,4 +95,4 @@ rule_engine.rules.all {{ sql = "SELECT payload FROM \\"plant/#\\"", actions = ["
             missing = {n for n in promised if n % 2 == 0}
             while missing:
                 missing.discard(int(c.message().payload))
-        assert eventually(lambda: target.exists() and promised <= set(map(int, target.read_text().split())), 60), f"seed {SEED}"
+        assert eventually(lambda: target.exists() and promised <= {int(line.strip('"') or -1) for line in target.read_text().split()}, 60), f"seed {SEED}"

@@ -398,7 +398,7 @@ def test_ctl_loads_removes_and_says_where_settings_come_from():
         assert places[0]["where"].startswith(str(b.conf_file) + ":") and places[1]["where"] == "environment EMQX_MQTT__MAX_INFLIGHT"
         levels = rows["mqtt.max_topic_levels"]
         assert levels["value"] == "7" and [(p["value"], p["state"]) for p in levels["places"]] == [("9", "after a reload")]
-        assert ctl(b, "conf", "reload", "--merge").stdout == "ok\n"
+        assert ctl(b, "conf", "reload", "--merge").stdout == "ok\nnode.workers takes effect after a restart of the node\n"
         text = ctl(b, "conf", "diff").stdout
         assert "mqtt.max_topic_levels" not in text and "node.workers = auto\n  after a restart : 2    " in text
 

@@ -88,7 +88,7 @@ def test_help_and_lists_come_before_anything_is_built(tmp_path):
 def test_help_has_every_verb():
     said = subprocess.run([ROOT / "dev", "help"], capture_output=True, text=True, timeout=60).stdout
     helped = {line.split()[0] for line in said.splitlines()[1:] if line[4:5].isalpha()}
-    assert helped == set(re.findall(r"^verb_(\w+)\(", (ROOT / "dev").read_text(), re.M))
+    assert helped == set(re.findall(r"^verb_([\w-]+)\(", (ROOT / "dev").read_text(), re.M))
     assert helped >= {"run", "test", "build", "bench", "fmt", "lint", "fuzz", "tsan", "asan", "clean"}
 
 

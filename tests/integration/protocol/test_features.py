@@ -204,7 +204,8 @@ def test_subscribed_and_unsubscribed_are_off_unless_asked_for():
                     "client_unsubscribed = true, client_connected = false, client_disconnected = false }")
     assert got.keys() == {"subscribed", "unsubscribed"}
     assert got["subscribed"].keys() == {"clientid", "username", "protocol", "topic", "subopts", "ts"}
-    assert got["subscribed"]["subopts"] == {"qos": 1, "nl": 1, "rap": 0, "rh": 0}
+    assert got["subscribed"]["subopts"] == {"qos": 1, "nl": 1, "rap": 0, "rh": 0, "is_new": True,
+                                            "sub_props": {"User-Property": {}}}
     assert got["unsubscribed"].keys() == {"clientid", "username", "protocol", "topic", "ts"}
     assert got["unsubscribed"]["topic"] == "a/+"
 
@@ -222,7 +223,7 @@ def test_reason_of_disconnected(how, reason):
                     assert json.loads(w.message(timeout=30).payload)["reason"] == reason
                 return
             event = json.loads(w.message(timeout=30).payload)
-            assert (event["reason"], event["disconn_props"]) == (reason, {})
+            assert (event["reason"], event["disconn_props"]) == (reason, {"User-Property": {}})
 
 
 @pytest.mark.parametrize("clean, expiry_s, discarded, takenover", [(True, 0, 1, 0), (True, 60, 1, 0), (False, 60, 0, 1)])
