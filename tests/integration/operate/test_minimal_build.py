@@ -40,7 +40,7 @@ def test_a_shipped_build_has_no_test_controls(minimal):
 def test_connectors_and_functions_that_need_a_library_are_not_in_this_build(minimal):
     with Broker() as b:
         api = Api(b).login()
-        answers = [api.post("/connectors", {"type": kind, "name": "c", "server": "127.0.0.1:1"})
+        answers = [api.post("/connectors", {"type": kind, "name": "c", "bootstrap_hosts" if "kafka" in kind else "server": "127.0.0.1:1"})
                    for kind in ("pgsql", "timescale", "mysql", "redis", "kafka_producer", "kafka_consumer", "rabbitmq")]
         answers.append(api.post("/rules", {"id": "r", "sql": 'SELECT jq(\'.\', payload) AS x FROM "t"'}))
     for answer in answers:
