@@ -126,7 +126,7 @@ bool mqtt_client_publish(struct mqtt_client *c, struct publish message, struct v
         return flush(c);
     if (!exchange(c, type, &body))
         return false;
-    if (decode_ack(type, body, c->version, false, &a) != RC_SUCCESS || a.packet_id != message.packet_id)
+    if (decode_ack((uint8_t)type, body, c->version, false, &a) != RC_SUCCESS || a.packet_id != message.packet_id)
         return failed(c, "the answer is not MQTT", -1);
     if (a.reason >= RC_UNSPECIFIED_ERROR)
         return refused(c, "the broker refuses the message", a.reason);
