@@ -1,5 +1,5 @@
 # Tests that ctest runs: label "unit" (cmocka), "fuzz" (corpus replay), "sim" (consensus, seeded), "house" (the shape of
-# the source).
+# the source). Those that are also labelled "long" belong to ./dev test-long.
 # The Python suites (conformance, integration) are started by ./dev test.
 
 pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)    # a machine that only runs the broker has none
@@ -130,6 +130,9 @@ if(SINGLE_THREADED_TESTS)
     function(sim_test name)
         add_test(NAME sim_${name} COMMAND mainspring-sim ${ARGN})
         set_tests_properties(sim_${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT "${SANITIZER_ENV}")
+        if(name MATCHES "^finds_")
+            set_property(TEST sim_${name} APPEND PROPERTY LABELS long)
+        endif()
     endfunction()
     sim_test(slice --seeds 2000)
     sim_test(slice_of_replacement --seeds 200 --profile 4)
@@ -192,6 +195,8 @@ if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
     add_test(NAME lint_can_fail
         COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR} --self-test)
     set_tests_properties(clang_accepts clang_can_refuse format lint lint_can_fail PROPERTIES LABELS house TIMEOUT 900)
+    set_property(TEST clang_accepts APPEND PROPERTY LABELS long)
+    set_tests_properties(lint PROPERTIES COST 1000)    # the longest starts first
 endif()
 
 # ---- a Paho C client for tests/integration; not ours to sanitize ----------------------------------------------------
