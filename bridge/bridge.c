@@ -24,6 +24,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "cluster/link/links.h"
@@ -33,21 +34,24 @@ static _Thread_local bool     somebody_waits;
 static _Thread_local unsigned relieved;    /* when those who wait were last let try */
 static atomic_uint            times_changed;    /* settings: a rule may be gone, a queue may drop what is too much */
 
-/* A publish that an action with a full queue would have to take is refused as a whole, before anybody has it. */
+/* A publish that an action with a full queue would have to take is refused as a whole, before anybody has it. So is one that a
+ * rule would republish to the log while the disk is below its reserve. */
 static bool on_arriving(struct worker *w, struct publish_request *r)
 {
     struct view topic = r->parts.topic;
+    bool        queue_full = sinks_hold_back() || slow_rules_are_full();
 
     /* A client without a session publishes over REST v4, and can be refused, too. A will cannot. */
-    if (LIKELY(!sinks_hold_back() && !slow_rules_are_full()) ||
-        (!r->session && (!r->client || (r->parts.flags & MESSAGE_WILL))))
+    if (LIKELY(!queue_full && !(rules_want(EVENT_MESSAGE_PUBLISH) && publish_disk_is_full(w))) ||
+        (!r->session && !r->refusable && (!r->client || (r->parts.flags & MESSAGE_WILL))))
         return true;
     if (r->mountpoint.len)
         topic = arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(r->mountpoint), VIEW_ARG(topic));
     if (!rules_hold_back(topic))
         return true;
-    somebody_waits = true;
-    r->queue_full = true;
+    somebody_waits |= queue_full;    /* publish_disk_is_full() arranges for the others to try again */
+    r->queue_full = queue_full;
+    r->disk_full = !queue_full;
     r->refused = RC_QUOTA_EXCEEDED;
     return false;
 }

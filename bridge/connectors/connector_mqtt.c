@@ -219,6 +219,13 @@ bool mqtt_pool_wait(const struct pool *p, uint64_t until_ms)
     return mqtt_links_wait(links, count, until_ms);
 }
 
+static bool is_shared(const void *link)
+{
+    const struct pool *p = link;
+
+    return p->names.key_prefix != NULL;
+}
+
 const struct connector_type connector_mqtt = {
     .name = "mqtt",
     .title = "MQTT broker",
@@ -233,4 +240,5 @@ const struct connector_type connector_mqtt = {
     .check = check,
     .send = mqtt_pool_send,
     .receive = mqtt_pool_receive,
+    .is_shared = is_shared,
 };

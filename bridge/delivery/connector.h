@@ -111,6 +111,8 @@ struct connector_type {
     bool (*send)(void *link, struct batch *d);
     /* Waits for a second at most. False: the link is lost. */
     bool (*receive)(void *link, struct inflow *to, char *error, size_t error_size);
+    /* May be NULL. True: actions use this source's connection too, and would get no answers if the source did not read. */
+    bool (*is_shared)(const void *link);
 };
 
 /* NULL: there is none of that name. */

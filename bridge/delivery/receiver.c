@@ -2,16 +2,20 @@
 #include "bridge/delivery/receiver.h"
 
 #include "bridge/delivery/conduit.h"
+#include "bridge/queue/sink.h"
 #include "bridge/rules/rule.h"
 #include "bridge/sql/record.h"
 #include "broker/core/broker.h"
 #include "broker/core/hold.h"
+#include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
 
 #define INFLOW_FULL (4 * MIB)    /* one record may be larger */
+#define ROOM_CHECK_MS 250
 
 /* Of one source. */
 struct inflow {
@@ -21,6 +25,7 @@ struct inflow {
     struct buffer  records;     /* { len4 record } not settled yet */
     bool           away;
     bool           stored;
+    bool           no_room;     /* its records went to a disk that is still below its reserve */
 };
 
 void inflow_take(struct inflow *to, const struct member *columns, size_t count)
@@ -83,6 +88,7 @@ static void open_on_worker(struct letter *l, void *owner)
     if (rules_want(EVENT_SOURCE))
         run_rules(w, f);
     h = hold_close(w);
+    f->no_room = (h || f->no_room) && (sinks_disk_is_full() || publish_disk_is_full(w));
     if (h)
         hold_then(h, on_held, f);
     else
@@ -91,17 +97,35 @@ static void open_on_worker(struct letter *l, void *owner)
 
 /* ---- on the link's thread ---- */
 
-bool inflow_settle(struct inflow *to)
+static void pass_to_worker(struct inflow *to)
 {
-    if (buffer_len(&to->records) == 0)
-        return true;
     to->away = true;
     to->letter.open = open_on_worker;
     mailbox_post(&to->worker->mailbox, &to->letter);
     while (to->away)
         conduit_wait(to->link, clock_monotonic_ms() + 1000);
     buffer_clear(&to->records);
+}
+
+bool inflow_settle(struct inflow *to)
+{
+    if (buffer_len(&to->records) == 0)
+        return true;
+    pass_to_worker(to);
     return to->stored;
+}
+
+/* A source cannot refuse a message, so it stops reading instead. All that it has read is stored and acknowledged by now. */
+static void await_room(struct conduit *l, struct inflow *f)
+{
+    if (!f->no_room || !l->handle || (l->type->is_shared && l->type->is_shared(l->handle)))
+        return;
+    log_limited(LOG_WARN, NULL, "source_paused source=%s reason=disk_reserve", l->id);
+    while (f->no_room && !atomic_load(&l->stopping)) {
+        conduit_wait(l, clock_monotonic_ms() + ROOM_CHECK_MS);
+        if (!atomic_load(&l->stopping))
+            pass_to_worker(f);    /* without records, the worker only looks at the disk */
+    }
 }
 
 void receiver_run(struct conduit *l)
@@ -123,6 +147,7 @@ void receiver_run(struct conduit *l)
             conduit_failed(l, true, 0, error);
         conduit_wait(l, 0);
         buffer_clear(&f.records);    /* what was not settled comes again */
+        await_room(l, &f);
     }
     buffer_fini(&f.records);
 }

@@ -3,6 +3,10 @@
  *
  * A message that a rule made never makes the same rule publish again, at any
  * distance: EMQX stops only the shortest such circle.
+ *
+ * Whether the log takes a result is known only after its cause was accepted, so
+ * the first result is stored even below the disk reserve. From then on the action
+ * holds back the rule's input whenever the disk is below its reserve.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -31,6 +35,7 @@ static const struct {
 struct republish {
     struct text_template *topic, *payload, *qos, *retain, *user_properties, *direct_dispatch;
     struct text_template *properties[ARRAY_LEN(properties)];    /* NULL: not set */
+    atomic_bool           stored_below_reserve;
 };
 
 static void destroy(void *state)
@@ -190,6 +195,7 @@ static enum action_outcome run(const void *state, const struct action_call *call
 {
     struct buffer       props;
     enum action_outcome outcome;
+    unsigned            below_reserve = publish_count_below_reserve();
 
     if (call->recursive) {
         log_limited(LOG_WARN, NULL, "recursive_republish_detected rule=%s", call->rule_id);
@@ -199,7 +205,16 @@ static enum action_outcome run(const void *state, const struct action_call *call
     buffer_init(&props);
     outcome = publish(state, call, &props);
     buffer_fini(&props);
+    if (publish_count_below_reserve() != below_reserve)    /* also by the rules that the result triggered */
+        atomic_store(&((struct republish *)(uintptr_t)state)->stored_below_reserve, true);
     return outcome;
 }
 
-const struct action_kind action_republish = { "republish", create, run, destroy, NULL };
+static bool holds_back(const void *state)
+{
+    const struct republish *r = state;
+
+    return atomic_load(&r->stored_below_reserve) && publish_disk_is_full(this_worker);
+}
+
+const struct action_kind action_republish = { "republish", create, run, destroy, holds_back };

@@ -124,6 +124,13 @@ static void export_to_backup(const struct ctl_request *r, struct ctl_reply *repl
     if (ctl_rest(r, reply, &answer, "POST", body, "/data/export"))
         buffer_printf(&reply->text, "Data has been successfully exported to %s/backup/%s.\n", r->node->data_dir,
                       json_string_value(json_object_get(answer, "filename")));
+    for (size_t i = 0; i < json_array_size(json_object_get(answer, "omitted")); i++) {
+        const json_t *omission = json_array_get(json_object_get(answer, "omitted"), i);
+
+        buffer_printf(&reply->text, "Not included: %lld %s\n",
+                      (long long)json_integer_value(json_object_get(omission, "count")),
+                      json_string_value(json_object_get(omission, "description")));
+    }
     json_decref(answer);
 }
 

@@ -93,10 +93,14 @@ void api_data_export(struct call *c)
     (void)snprintf(name, sizeof(name), "mainspring-export-%s.%03u.jsonl", date, (unsigned)(now_ms % 1000));
     path = path_of(c, name);
     result = archive_export_part(c->broker, path, &selection, &counts);
-    if (result == ST_OK && stat(path, &st) == 0)
-        reply_json(c, 200, file_row(c, name, &st));
-    else
+    if (result == ST_OK && stat(path, &st) == 0) {
+        json_t *row = file_row(c, name, &st);
+
+        (void)json_object_set_new(row, "omitted", archive_omissions(&counts));
+        reply_json(c, 200, row);
+    } else {
         reply_status(c, result == ST_OK ? ST_IO : result, "export");
+    }
     free(path);
 }
 

@@ -10,6 +10,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/hold.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
@@ -44,6 +45,8 @@ struct publication {
 struct publish_question {
     struct question    question;    /* first */
     atomic_bool        stored;
+    atomic_uint        holds;       /* messages whose rule results are not on disk yet */
+    atomic_bool        lost;        /* a rule result could not be stored */
     size_t             count;
     struct publication items[];
 };
@@ -71,6 +74,35 @@ static struct log_channel *channel_of(struct worker *w, const struct publication
     return durable_channel(w, topic);
 }
 
+static void on_held(void *arg, bool stored)
+{
+    struct publish_question *q = arg;
+
+    if (!stored)
+        atomic_store(&q->lost, true);
+    (void)atomic_fetch_sub(&q->holds, 1);
+    question_unref(&q->question);
+}
+
+/* At QoS 1 and 2 the answer also waits for what rules make of the message, as a client's acknowledgement does. */
+static enum mqtt_reason publish_held(struct worker *w, struct publish_question *q, struct publish_request *r)
+{
+    enum mqtt_reason reason;
+    struct hold     *h;
+
+    if (r->parts.qos == 0)
+        return publish_request(w, r).reason;
+    hold_open(w);
+    reason = publish_request(w, r).reason;
+    h = hold_close(w);
+    if (h) {
+        question_ref(&q->question);
+        (void)atomic_fetch_add(&q->holds, 1);
+        hold_then(h, on_held, q);
+    }
+    return reason;
+}
+
 static void publish_here(struct worker *w, struct question *question)
 {
     struct publish_question *q = (struct publish_question *)question;
@@ -88,7 +120,7 @@ static void publish_here(struct worker *w, struct question *question)
                                                 .now_ms = w->now_ms } };
 
         r.refusable = true;
-        p->reason = publish_request(w, &r).reason;
+        p->reason = publish_held(w, q, &r);
         if (r.handled && p->reason == RC_NO_MATCHING_SUBSCRIBERS)    /* delayed: it is too early to say */
             p->reason = RC_SUCCESS;
         if (p->qos > 0 && w->broker->durable)
@@ -100,7 +132,7 @@ static void publish_here(struct worker *w, struct question *question)
 static void look_at_log(struct worker *w, struct question *question)
 {
     struct publish_question *q = (struct publish_question *)question;
-    bool                     stored = true;
+    bool                     stored = atomic_load(&q->holds) == 0;
 
     for (size_t i = 0; i < q->count && stored; i++)
         stored = !q->items[i].batch || log_channel_is_stored(channel_of(w, &q->items[i]), q->items[i].batch);
@@ -115,7 +147,7 @@ static bool wait_until_stored(struct publish_question *q, struct broker *b, int 
     q->question.look = look_at_log;
     while (question_ask(&q->question, b, worker)) {
         if (atomic_load(&q->stored))
-            return true;
+            return !atomic_load(&q->lost);
         if (clock_monotonic_ms() > until_ms)
             break;
         (void)nanosleep(&(struct timespec){ 0, 300000 }, NULL);
@@ -129,7 +161,7 @@ static bool must_wait(const struct publish_question *q)
         if (q->items[i].batch)
             return true;
     }
-    return false;
+    return atomic_load(&q->holds) > 0 || atomic_load(&q->lost);
 }
 
 static void put_string(struct buffer *out, enum property_id id, const json_t *properties, const char *field)

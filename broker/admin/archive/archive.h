@@ -72,6 +72,8 @@ struct archive_counts {
 
 /* The counts in words, on two lines, and a line for each kind of omission. No line end after the last. */
 void archive_describe(const struct archive_counts *n, struct buffer *out);
+/* The omissions as a new list of { kind, count, description }; kinds with a count of 0 are left out. */
+json_t *archive_omissions(const struct archive_counts *n);
 
 /* A part of the data, by EMQX's names; a NULL list selects all of its kind. Sessions are only in a complete export. */
 struct archive_selection {

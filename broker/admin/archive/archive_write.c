@@ -584,6 +584,23 @@ void archive_describe(const struct archive_counts *n, struct buffer *out)
     }
 }
 
+json_t *archive_omissions(const struct archive_counts *n)
+{
+    static const char *const kinds[ARCHIVE_OMISSIONS] = {
+        [OMITTED_ACTION_RECORDS] = "action_records", [OMITTED_LIVE_WILLS] = "live_wills",
+        [OMITTED_UNRELEASED] = "qos2_receipts",      [OMITTED_PACKET_IDS] = "packet_ids",
+        [OMITTED_DELAYED] = "delayed_messages",
+    };
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++) {
+        if (n->omitted[i])
+            (void)json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "kind", kinds[i], "description",
+                                                        omission_texts[i], "count", (json_int_t)n->omitted[i]));
+    }
+    return list;
+}
+
 static enum status write_all(struct writer *w)
 {
     bool answered = true, with_sessions = !w->selection.root_keys && !w->selection.table_sets;

@@ -251,7 +251,9 @@ void durable_limits_trimmed(const struct durable *d, enum trim_reason why, uint6
     if (!atomic_load_explicit(&d->running, memory_order_acquire))    /* replayed: it was counted when it happened */
         return;
     metric_add(metrics[why], (long long)count);
-    if (why != TRIM_RETENTION)
+    if (why == TRIM_RETENTION)    /* its own rate limit, so that it does not hide the others */
+        log_limited(LOG_WARN, NULL, "messages_dropped reason=retention count=%llu", (unsigned long long)count);
+    else
         log_limited(LOG_WARN, NULL, "messages_dropped reason=%s count=%llu",
                     why == TRIM_QUOTA ? "storage_quota" : "queue_full", (unsigned long long)count);
 }

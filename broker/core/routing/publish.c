@@ -133,7 +133,7 @@ static bool goes_by_log(struct worker *w, const struct message *m)
         return true;
     metric_add(METRIC_DELIVERY_DROPPED, wish.away);
     metric_add(METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
-    log_limited(LOG_INFO, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
+    log_limited(LOG_WARN, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
     return false;
 }
 
@@ -316,6 +316,18 @@ void publish_count_unmatched(struct worker *w, const struct client_info *client,
     hook_message_dropped(w, client, m, "no_subscribers");
 }
 
+static _Thread_local unsigned below_reserve;
+
+bool publish_disk_is_full(struct worker *w)
+{
+    return durable_is_full(w);
+}
+
+unsigned publish_count_below_reserve(void)
+{
+    return below_reserve;
+}
+
 static struct publish_outcome route(struct worker *w, struct publish_request *r)
 {
     struct publish_outcome outcome;
@@ -354,8 +366,10 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     hook_message_routed(w, r, m);
     matched = UNLIKELY(publish_may_be_known(r)) ? 0 : publish_to_all(w, m, &groups_wait);
     outcome = (struct publish_outcome){ .reason = matched ? RC_SUCCESS : RC_NO_MATCHING_SUBSCRIBERS };
-    if (UNLIKELY(log_wants(w, r, m)))
+    if (UNLIKELY(log_wants(w, r, m))) {
+        below_reserve += !r->session && durable_is_full(w);
         outcome = to_log(w, r, m, matched > 0, groups_wait);
+    }
     if (UNLIKELY(r->hold != NULL))
         answer_when_held(r, &outcome);
     if (matched == 0 && !publish_may_be_known(r) && !(r->parts.flags & MESSAGE_SYS))

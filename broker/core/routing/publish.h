@@ -40,6 +40,10 @@ unsigned publish_parts(struct worker *w, const struct message_parts *parts);
 struct publish_outcome publish_imported(struct worker *w, struct publish_request *r);
 /* publish_parts() for subscribers alone: neither rules nor the retained store see it. */
 unsigned publish_to_subscribers(struct worker *w, const struct message_parts *parts);
+/* The log refuses new messages. Connections of this worker that wait for the disk are resumed when that ends. */
+MUST_USE bool publish_disk_is_full(struct worker *w);
+/* How many messages that could not be refused this thread has put into the log while the disk was below its reserve. */
+MUST_USE unsigned publish_count_below_reserve(void);
 /* For message_parts.sender, in the worker's arena. */
 MUST_USE struct view publish_sender(struct worker *w, struct view client_id, struct view username);
 /* Sets r->parts.sender to r->client, if there is one. */

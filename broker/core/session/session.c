@@ -144,7 +144,7 @@ static void redispatch_queued(struct session *s)
             shared_redispatch(s->worker, item.group, item.message);
         } else {
             metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
-            log_limited(LOG_INFO, NULL, "message_dropped reason=session_ended topic=\"%.*s\"",
+            log_limited(LOG_WARN, NULL, "message_dropped reason=session_ended topic=\"%.*s\"",
                         VIEW_ARG(message_topic(item.message)));
         }
         metric_dec(METRIC_MQUEUE_MESSAGES);

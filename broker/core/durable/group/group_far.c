@@ -42,7 +42,7 @@ void group_far_give(struct worker *w, struct shared_group *g, const struct far_g
     } else {
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_EXPIRED);
-        log_limited(LOG_INFO, NULL, "message_dropped reason=expired topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
+        log_limited(LOG_WARN, NULL, "message_dropped reason=expired topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
         (void)log_group_done(w, g, m);
     }
     message_unref(m);

@@ -508,7 +508,7 @@ static void discard_assigned(struct durable_session *ds)
             continue;
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
-        log_limited(LOG_INFO, NULL, "message_dropped reason=session_ended clientid=\"%.*s\"",
+        log_limited(LOG_WARN, NULL, "message_dropped reason=session_ended clientid=\"%.*s\"",
                     VIEW_ARG(session_client_id(ds->session)));
     }
 }

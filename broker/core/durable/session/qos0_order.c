@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 
@@ -189,6 +190,8 @@ void qos0_order_clear(struct durable_session *ds)
 
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_QOS0_MSG);
+        log_limited(LOG_WARN, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"",
+                    VIEW_ARG(message_topic(live->delivery.message)));
         message_unref(live->delivery.message);
         free(live);
     }

@@ -1,0 +1,59 @@
+"""The operator is told what was dropped, what an export lacks and which bans are not in force."""
+import re
+
+from support.mqtt.durable_steps import come, numbered, send, subscribed
+from support.mqtt.mqtt_raw import Client
+from support.nodes.api import Api
+from support.nodes.broker import Broker
+from support.nodes.ctl import ok
+from support.nodes.data_path import DataPath, action
+from support.nodes.login import metrics
+from support.nodes.ports import free_port
+from support.waiting import eventually
+
+
+def test_drops_without_a_rule_event_have_a_counter_and_a_warning():
+    with Broker("mqtt.mqueue_store_qos0 = false\ndurable_sessions.message_retention_period = 1m") as b:
+        def await_report(counter, event):
+            eventually(lambda: metrics(b)[counter] > 0 and event in b.log_text())
+
+        for topic_filter, reason in (("t", "session_ended"), ("$share/g/t", "no_member")):
+            with Client(b.port()) as slow:
+                assert slow.connect("slow", properties=[("receive_maximum", 1)]).code == 0
+                slow.subscribe(topic_filter, qos=1)
+                send(b, "t", numbered(3))
+                slow.message(acknowledge=False)
+                b.barrier()
+            await_report(f"delivery.dropped.{reason}", f"message_dropped reason={reason}")
+
+        subscribed(b, "offline", "kept", 1)
+        b.advance_clock(3)
+        with come(b, "writer", clean=True, properties=()) as writer:
+            writer.publish("kept", b"dropped", 0)
+            assert writer.publish("kept", b"trimmed", 1).code == 0
+        await_report("delivery.dropped.qos0_msg", "message_dropped reason=qos0_msg")
+        eventually(lambda: b.advance_clock(120) or metrics(b)["durable.trimmed.retention"])
+        await_report("durable.trimmed.retention", "messages_dropped reason=retention")
+
+
+def test_an_export_to_the_backup_folder_says_what_it_omits(tmp_path):
+    with DataPath(action("http", "a", f'url = "http://127.0.0.1:{free_port()}"', 'body = "${payload}"')) as b:
+        assert b.api.post("/data/export").json["omitted"] == []
+        b.publish("d", ("a", "1"), ("a", "2"))
+        [omitted] = b.api.post("/data/export").json["omitted"]
+        assert (omitted["kind"], omitted["count"]) == ("action_records", 2)
+        said = ok(b, "data", "export")
+        assert f"Not included: 2 {omitted['description']}\n" in said
+        name = re.search(r"/backup/(\S+\.jsonl)\.\n", said)[1]
+        assert (b.data_dir / "backup" / name).read_text().startswith('{"archive":')
+        assert "Not included: 2 " in ok(b, "data", "export", "--dir", tmp_path)
+        assert len(list(tmp_path.glob("mainspring-export-*.jsonl"))) == 1
+
+
+def test_an_unreadable_ban_file_raises_an_alarm_that_names_the_node(tmp_path):
+    bans = tmp_path / "bans.csv"
+    bans.write_text("neither,of,the,columns\n1,2,3,4\n")
+    with Broker(f'node.name = "n7@127.0.0.1"\nbanned.bootstrap_file = "{bans}"') as b:
+        [line] = [line for line in ok(b, "alarms", "list").splitlines() if "bans_not_loaded" in line]
+        assert str(bans) in line and ", node=n7@127.0.0.1," in line
+        assert "bans_not_loaded" in [alarm["name"] for alarm in Api(b).login().get("/alarms", activated="true").json["data"]]
