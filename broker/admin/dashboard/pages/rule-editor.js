@@ -5,7 +5,8 @@ import { labelOf, sectionControl } from "../fields.js";
 import { sqlEditor } from "../sql-editor.js";
 import { at, idOf, state } from "./integration.js";
 
-export const RULE_COUNTERS = [["Matched", "matched"], ["Passed", "passed"], ["No result", "failed.no_result"], ["Errors", "failed.exception"], ["Failed actions", "actions.failed"]];
+export const RULE_COUNTERS = [["Matched", "matched"], ["Passed", "passed"], ["No result", "failed.no_result"], ["Errors", "failed.exception"], ["Failed actions", "actions.failed"],
+    ["Discarded", "actions.discarded"]];
 
 const NEW_RULE = { sql: 'SELECT payload.temp AS temp, clientid\nFROM "plant/#"', actions: [], description: "" };
 const PUBLISH_EVENT = "$events/message_publish";

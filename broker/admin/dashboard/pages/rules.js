@@ -8,7 +8,13 @@ const WITH_METRICS = 100;    // each rule's counters take one request
 const FLOW_EVERY_MS = 3000;
 
 const ruleLink = (rule) => h("a", { href: `#${at("rules", rule.id)}` }, rule.id);
-const ruleState = (rule) => rule.enable ? pill("enabled", "good") : pill("disabled");
+
+function ruleState(rule, actions) {
+    const missing = rule.actions.filter((named) => typeof named === "string" && !actions.some((a) => idOf(a) === named));
+
+    if (!rule.enable) return pill("disabled");
+    return missing.length ? pill(`missing action ${missing.join(", ")}`, "bad") : pill("enabled", "good");
+}
 
 async function rulesWithMetrics() {
     const { data } = await get("/rules", { limit: 1000 });
@@ -18,8 +24,10 @@ async function rulesWithMetrics() {
 
 async function list(place, [id]) {
     if (id !== undefined) return editRule(place, id);
+    const actions = await get("/actions");
+
     place.append(h("div.bar", {}, createLink("rules/", "Create rule")), card("", table([
-        ["Rule", (r) => [ruleLink(r), h("div.details", {}, r.description)]], ["Status", ruleState], ["From", (r) => h("code", {}, r.from.join(", "))],
+        ["Rule", (r) => [ruleLink(r), h("div.details", {}, r.description)]], ["Status", (r) => ruleState(r, actions)], ["From", (r) => h("code", {}, r.from.join(", "))],
         ...RULE_COUNTERS.map(([title, key]) => [title, (r) => number(r.metrics[key]), "number"]),
         ["", (r) => [button(place, r.enable ? "Disable" : "Enable", () => api("PUT", at("rules", r.id), { enable: !r.enable })), " ",
             button(place, "Delete", () => api("DELETE", at("rules", r.id)), { kind: "danger", sure: `Delete the rule ${r.id}?` })]],
@@ -43,7 +51,7 @@ function flowRow(rule, actions) {
 
     return h("div.flow", {},
         h("div", {}, rule.from.map((topic) => h("div.box", {}, h("code", {}, topic)))), arrow(),
-        h("div.box", {}, ruleLink(rule), " ", ruleState(rule),
+        h("div.box", {}, ruleLink(rule), " ", ruleState(rule, actions),
             h("small", {}, `${number(rule.metrics["matched.rate"])}/s, ${RULE_COUNTERS.slice(1).map(([title, key]) => `${title.toLowerCase()}: ${number(rule.metrics[key])}`).join(", ")}`)), arrow(),
         h("div", {}, rule.actions.length ? rule.actions.map((named) => actionBox(named, actions)) : h("div.box", {}, "No action")));
 }
