@@ -11,10 +11,11 @@ from support.waiting import eventually
 from support.nodes.login import NOT_AUTHORIZED
 from support.nodes.broker import SANITIZERS, _die_with_parent, binary
 from support.mqtt.mqtt_raw import Client
+from support.faults.mounts import UNSHARE, need_mount_namespace
 from support.faults.network import Network, possible
 
 # In a mount namespace of its own, where /etc is the folder named first.
-WITH_ETC = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--mount", "sh", "-c",
+WITH_ETC = [*UNSHARE, "sh", "-c",
             'mount --bind "$0" /etc && exec "$@"']
 
 
@@ -23,6 +24,7 @@ def started(folder, conf=None):
     """Without an argument, in `folder`, on a host of its own. conf: what /etc/mainspring/mainspring.conf says, if it is there."""
     if not possible():
         pytest.skip("no network namespaces here")
+    need_mount_namespace()
     etc = folder / "etc"
     (etc / "mainspring").mkdir(parents=True)
     if conf:

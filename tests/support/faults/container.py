@@ -5,6 +5,8 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from support.faults.mounts import need_mount_namespace
+
 NEW_MOUNTS = 0x00020000
 
 
@@ -23,6 +25,7 @@ def _cover_cgroup_mounts(files):
 @contextlib.contextmanager
 def in_container(broker, memory_bytes, milli_cpus):
     """Starts and stops `broker`, which finds these limits in the files of cgroup v1 and v2."""
+    need_mount_namespace()
     files = {"memory.max": memory_bytes, "memory.limit_in_bytes": memory_bytes,
              "cpu.max": f"{milli_cpus * 100} 100000", "cpu.cfs_quota_us": milli_cpus * 100, "cpu.cfs_period_us": 100000}
     with ThreadPoolExecutor(1) as thread, contextlib.ExitStack() as stack:

@@ -1,0 +1,13 @@
+"""Tests that mount something do so in a mount namespace of their own."""
+import os
+import subprocess
+
+import pytest
+
+UNSHARE = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--mount"]
+
+
+def need_mount_namespace():
+    """Skips the test where mounts cannot be made private, as in a chroot."""
+    if subprocess.run([*UNSHARE, "true"], stderr=subprocess.DEVNULL).returncode:
+        pytest.skip("no mount namespaces here")
