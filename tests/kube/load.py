@@ -72,6 +72,7 @@ class RuleTarget:
         self.gate = Gate(self.server.port, host=host).__enter__()
         self.gate.close()
         self.config = f"""
+            authorization {{ sources = [], no_match = allow }}    # the default rules deny "#" to other hosts
             connectors.http.target.url = "http://{host}:{self.gate.port}"
             actions.http.target {{ connector = target, resource_opts.health_check_interval = 1s }}
             rule_engine.rules.all {{ sql = "SELECT payload FROM \\"plant/#\\"", actions = ["http:target"] }}
