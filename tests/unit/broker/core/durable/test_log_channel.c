@@ -7,6 +7,7 @@
 
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
 #include "broker/core/protocol/ack_queue.h"
 #include "broker/core/protocol/connection_extra.h"
@@ -17,7 +18,8 @@
 #include "storage/shard/command.h"
 #include "tests/unit/broker/core/node.h"
 
-static struct durable          durable = { .site = 7, .incarnation = 1, .placement = { 1, 1 } };
+static struct durable_store    disk;
+static struct durable          durable = { .disk = &disk, .site = 7, .incarnation = 1, .placement = { 1, 1 } };
 static struct node_state       alone;
 static struct durable_request *proposed;
 
