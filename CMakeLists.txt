@@ -129,6 +129,12 @@ ms_optional(ARCHIVE "Import of EMQX's export archives" PACKAGE libarchive
 
 ms_optional(MODBUS "The program mainspring-modbus" PACKAGE libmodbus
     SOURCES bridge/plant/*.c)
+ms_optional(PLANTSIM "The program mainspring-plantsim" PACKAGE libmosquitto
+    SOURCES loadtest/plantsim/*.c)
+if(MAINSPRING_WITH_PLANTSIM)    # the devices use libmosquitto, the consumer uses Paho
+    find_library(PAHO_ASYNC paho-mqtt3as REQUIRED)
+    list(APPEND PLANTSIM_LIBS ${PAHO_ASYNC})
+endif()
 
 set(BASE_LIBS OpenSSL::SSL OpenSSL::Crypto PkgConfig::EVENT ${EVENT_SSL} PkgConfig::JANSSON Threads::Threads m)
 if(MAINSPRING_JEMALLOC)
@@ -143,6 +149,7 @@ endif()
 # It has the sources of the folder, and of each sub-folder that is not a library itself. broker/lib/base/log.h lists the
 # log components.
 set(PROGRAM_SOURCES bridge/plant/modbus_main.c broker/edge/static_start.c broker/main.c conf/docgen.c loadtest/main.c)
+list(APPEND PROGRAM_SOURCES loadtest/plantsim/plantsim_main.c)
 file(STRINGS CMakeLists.txt MS_LIBRARIES REGEX "^ms_library\\(")
 list(TRANSFORM MS_LIBRARIES REPLACE "^ms_library\\(([^ ]+) .*" "\\1")
 
@@ -219,6 +226,7 @@ ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature 
 ms_library(broker/ctl         LOG ADMIN   USES broker/lib/client)
 ms_library(broker/edge        LOG ADMIN   USES broker/admin broker/ctl)
 ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
+ms_library(loadtest/plantsim  LOG BASE    USES broker/lib/base LINK ${PLANTSIM_LIBS})
 
 # Each bridge/connectors/connector_TYPE.c is a connector type. connector.c gets the list of them from here, and therefore
 # links the library above it.
@@ -259,6 +267,11 @@ if(MAINSPRING_WITH_MODBUS)
     target_link_libraries(mainspring-modbus PRIVATE ms_bridge_plant)
 endif()
 
+if(MAINSPRING_WITH_PLANTSIM)
+    add_executable(mainspring-plantsim loadtest/plantsim/plantsim_main.c)
+    target_link_libraries(mainspring-plantsim PRIVATE ms_loadtest_plantsim)
+endif()
+
 if(MAINSPRING_STATIC)
     include(conf/deploy/edge/static.cmake)
 endif()
@@ -283,6 +296,9 @@ if(TARGET mainspring)
     install(TARGETS mainspring RUNTIME)
     if(TARGET mainspring-modbus)
         install(TARGETS mainspring-modbus RUNTIME OPTIONAL)
+    endif()
+    if(TARGET mainspring-plantsim)
+        install(TARGETS mainspring-plantsim RUNTIME OPTIONAL)
     endif()
     if(TARGET mainspring-bench)
         install(TARGETS mainspring-bench RUNTIME OPTIONAL)    # if it was built
