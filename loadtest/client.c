@@ -2,16 +2,20 @@
 #include "loadtest/client.h"
 
 #include <errno.h>
+#include <math.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
+#include "broker/lib/mqtt/reason_code.h"
 #include "loadtest/client_parts.h"
 
 #define SUBSCRIBE_BATCH 500u    /* filters in one SUBSCRIBE */
 #define READ_ROUNDS     8u      /* before others get their turn */
+#define SLOW_READ_BYTES 4096u
+#define SLOW_CATCH_UP_NS 20000000u    /* a slow consumer gets its turn every 10 ms, and reads what was due meanwhile */
 
 /* ---- life ------------------------------------------------------------------------------------------------------- */
 
@@ -38,9 +42,18 @@ static void close_transport(struct client *c)
 }
 
 /* The connection could not be made, was refused, or is lost. */
-static void fail(struct client *c)
+static void fail(struct client *c, const char *reason)
 {
-    if (c->state == CLIENT_UP)
+    const struct plan *p = c->worker->plan;
+
+    failures_note(&c->worker->stats->failures, 1, "%s %s port %u: %s",
+                  c->state != CLIENT_UP  ? "cannot connect to"
+                  : c->role == ROLE_SLOW ? "a slow consumer lost"
+                                         : "lost",
+                  plan_target(p, c->role, c->index)->host, plan_port(p, c->role, c->index), reason);
+    if (c->state == CLIENT_UP && c->role == ROLE_SLOW)
+        COUNT(c, slow_disconnected);
+    else if (c->state == CLIENT_UP)
         COUNT(c, disconnected);
     else
         COUNT(c, connect_failed);
@@ -56,6 +69,20 @@ static uint32_t ordinal(const struct client *c)
     return c->index + (c->role == ROLE_PUB ? p->clients[ROLE_SUB] : 0);
 }
 
+static bool load_own_certificate(struct client *c)
+{
+    const struct plan *p = c->worker->plan;
+    struct buffer      certfile = { 0 }, keyfile = { 0 };
+    bool               is_loaded = true;
+
+    if (c->transport.ssl && plan_own_file(p, c->role, c->index, CREDENTIAL_CERTFILE, &certfile) &&
+        plan_own_file(p, c->role, c->index, CREDENTIAL_KEYFILE, &keyfile))
+        is_loaded = transport_use_certificate(&c->transport, buffer_view(&certfile).p, buffer_view(&keyfile).p);
+    buffer_fini(&certfile);
+    buffer_fini(&keyfile);
+    return is_loaded;
+}
+
 void client_open(struct client *c)
 {
     struct worker     *w = c->worker;
@@ -64,10 +91,23 @@ void client_open(struct client *c)
     c->began_ns = clock_monotonic_ns();
     c->state = CLIENT_OPENING;
     w->opening++;
-    if (!transport_open(&c->transport, w->plan, w->tls, plan_port(w->plan, c->role, c->index), ordinal(c)) ||
-        epoll_ctl(w->epoll, EPOLL_CTL_ADD, c->transport.fd, &ev) < 0)
-        fail(c);
+    if (!transport_open(&c->transport, w->plan, plan_target(w->plan, c->role, c->index), w->tls,
+                        plan_port(w->plan, c->role, c->index), ordinal(c)) ||
+        !load_own_certificate(c))
+        fail(c, transport_failure());
+    else if (epoll_ctl(w->epoll, EPOLL_CTL_ADD, c->transport.fd, &ev) < 0)
+        fail(c, strerror(errno));
 }
+
+void client_drop(struct client *c)
+{
+    assert(c->role == ROLE_IDLE && c->state == CLIENT_UP);
+    COUNT(c, dropped);
+    c->is_in_storm = true;
+    close_transport(c);
+}
+
+void client_give_up(struct client *c) { fail(c, "no answer within a minute"); }
 
 void client_end(struct client *c)
 {
@@ -91,7 +131,7 @@ void client_flush(struct client *c)
     st = transport_flush(&c->transport, &written);
     counter_add(&c->worker->stats->counters.bytes_sent, written);
     if (st == TRANSPORT_FAILED)
-        fail(c);
+        fail(c, transport_failure());
     else if (st == TRANSPORT_OK && c->role != ROLE_PUB)
         buffer_release_if_empty(&c->transport.out);
 }
@@ -104,19 +144,18 @@ static void send_connect(struct client *c)
     struct buffer      id = { 0 };
     struct buffer      user = { 0 };
     struct buffer      props = { 0 };
+    const char        *own_password = plan_credential(p, c->role, c->index, CREDENTIAL_PASSWORD);
     struct connect     connect = {
             .version = p->version,
             .clean_start = p->o->clean,
             .keep_alive_s = (uint16_t)p->keepalive_s,
-            .has_username = p->o->username != NULL,
-            .has_password = p->o->password != NULL,
-            .password = view_of(p->o->password),
+            .has_password = own_password || p->o->password,
+            .password = view_of(own_password ? own_password : p->o->password),
     };
 
     plan_client_id(p, c->role, c->index, &id);
     connect.client_id = buffer_view(&id);
-    if (p->o->username)
-        plan_expand(p, c->role, c->index, p->o->username, &user);
+    connect.has_username = plan_username(p, c->role, c->index, &user);
     connect.username = buffer_view(&user);
     if (p->version == MQTT_5_0 && p->o->expiry_s)
         props_put_u32(&props, PROP_SESSION_EXPIRY, p->o->expiry_s);
@@ -139,8 +178,13 @@ static bool on_connack(struct client *c, struct view body)
         return false;
     c->state = CLIENT_UP;
     w->opening--;
-    COUNT(c, connected);
-    histogram_record(&w->stats->connect, clock_monotonic_ns() - c->began_ns);
+    if (c->is_in_storm) {
+        COUNT(c, reconnected);
+        histogram_record(&w->stats->reconnect, clock_monotonic_ns() - w->storm_ns);
+    } else {
+        COUNT(c, connected);
+        histogram_record(&w->stats->connect, clock_monotonic_ns() - c->began_ns);
+    }
     if (w->plan->version == MQTT_5_0 && props_has(&ack.props, PROP_SERVER_KEEP_ALIVE))
         w->keepalive_s = ack.props.server_keep_alive_s;
     if (w->keepalive_s > 0) {
@@ -149,7 +193,7 @@ static bool on_connack(struct client *c, struct view body)
     }
     if (c->role == ROLE_PUB)
         client_make_publisher(c, w->plan->version == MQTT_5_0 ? ack.props.receive_maximum : 65535);
-    else if (c->role == ROLE_SUB)
+    else if (c->role != ROLE_IDLE)
         make_subscriber(c, ack.session_present);    /* what waited for it may follow in the same read */
     return true;
 }
@@ -175,6 +219,12 @@ static void make_subscriber(struct client *c, bool resumed)
     c->sub->resumed = resumed;
 }
 
+static uint32_t filter_count(const struct client *c)
+{
+    return c->role == ROLE_SLOW ? plan_slow_filter_count(c->worker->plan)
+                                : plan_filter_count(c->worker->plan, c->index);
+}
+
 void client_subscribe(struct client *c)
 {
     struct worker              *w = c->worker;
@@ -182,7 +232,7 @@ void client_subscribe(struct client *c)
     struct subscription_request requests[SUBSCRIBE_BATCH];
     size_t                      ends[SUBSCRIBE_BATCH];
     struct buffer               text = { 0 };
-    uint32_t                    total = plan_filter_count(w->plan, c->index);
+    uint32_t                    total = filter_count(c);
     uint32_t                    n = 0;
     size_t                      start = 0;
 
@@ -191,7 +241,7 @@ void client_subscribe(struct client *c)
         return;
     }
     for (; n < SUBSCRIBE_BATCH && s->next_filter < total; n++, s->next_filter++) {
-        plan_filter(w->plan, c->index, s->next_filter, &text);
+        (c->role == ROLE_SLOW ? plan_slow_filter : plan_filter)(w->plan, c->index, s->next_filter, &text);
         ends[n] = buffer_len(&text);
     }
     for (uint32_t i = 0; i < n; i++) {    /* now that the text does not move any more */
@@ -212,16 +262,18 @@ static bool on_suback(struct client *c, struct view body)
     struct worker *w = c->worker;
     struct suback  ack;
 
-    if (c->role != ROLE_SUB || decode_suback(body, w->plan->version, &ack) != RC_SUCCESS)
+    if (!client_is_subscriber(c) || !c->sub || decode_suback(body, w->plan->version, &ack) != RC_SUCCESS)
         return false;
     for (size_t i = 0; i < ack.codes.len; i++) {
-        if ((uint8_t)ack.codes.p[i] <= 2)
+        if ((uint8_t)ack.codes.p[i] <= 2) {
             COUNT(c, subscribed);
-        else
+        } else {
             COUNT(c, subscribe_failed);
+            failures_note(&w->stats->failures, 1, "subscription refused: %s", reason_name((uint8_t)ack.codes.p[i]));
+        }
     }
     c->sub->acked_filters += (uint32_t)ack.codes.len;
-    if (c->sub->next_filter < plan_filter_count(w->plan, c->index))
+    if (c->sub->next_filter < filter_count(c))
         client_subscribe(c);
     else if (c->sub->acked_filters == c->sub->next_filter)
         COUNT(c, subscribers_ready);
@@ -287,7 +339,7 @@ static bool on_publish(struct client *c, uint8_t flags, struct view body)
     const uint8_t *p = (const uint8_t *)body.p;
     size_t         at;
 
-    if (body.len < 2 || c->role != ROLE_SUB || !c->sub)
+    if (body.len < 2 || !client_is_subscriber(c) || !c->sub)
         return false;
     at = 2 + ((size_t)p[0] << 8 | p[1]);
     if (qos > 0) {
@@ -311,6 +363,14 @@ static bool on_publish(struct client *c, uint8_t flags, struct view body)
     }
     if (at > body.len)
         return false;
+    if (c->role == ROLE_SLOW) {
+        uint64_t earliest_ns = c->worker->now_ns - SLOW_CATCH_UP_NS;
+
+        COUNT(c, slow_received);
+        c->sub->read_at_ns =
+            max_u64(c->sub->read_at_ns, earliest_ns) + (uint64_t)(1e9 / fmax(c->worker->plan->o->slow_rate, 1e-9));
+        return true;
+    }
     COUNT(c, received);
     atomic_store_explicit(&c->worker->stats->last_ns, c->worker->now_ns, memory_order_relaxed);
     if (atomic_load_explicit(&c->worker->stats->first_ns, memory_order_relaxed) == 0)
@@ -335,21 +395,45 @@ static bool on_packet(struct client *c, const struct frame *f, struct view body)
     return false;
 }
 
-/* Takes whole packets off the front; false when the connection is of no use any more. */
-static bool consume(struct client *c, struct view *in)
+/* Why that packet ends the connection. */
+static const char *refusal(const struct client *c, const struct frame *f, struct view body)
+{
+    static const char *const old_codes[] = { "an unexpected CONNACK",     "unacceptable protocol version",
+                                             "identifier rejected",       "server unavailable",
+                                             "bad user name or password", "not authorized" };
+    uint8_t                  code = body.len > 1 ? (uint8_t)body.p[1] : 0;
+
+    if (f->type == PACKET_DISCONNECT)
+        return reason_name(body.len > 0 ? (uint8_t)body.p[0] : 0);
+    if (f->type == PACKET_CONNACK)
+        return code < ARRAY_LEN(old_codes) ? old_codes[code] : reason_name(code);
+    COUNT(c, protocol_errors);
+    return "an unexpected packet";
+}
+
+/* A slow consumer that may not take a message yet. Before the run it reads freely, to get to its SUBACK. */
+static bool must_pause(const struct client *c)
+{
+    return UNLIKELY(c->role == ROLE_SLOW) && c->sub && c->worker->phase >= PHASE_RUN &&
+           c->sub->read_at_ns > c->worker->now_ns;
+}
+
+/* Takes whole packets off the front; NULL, or why the connection is of no use any more. */
+static const char *consume(struct client *c, struct view *in)
 {
     struct frame f;
 
     for (;;) {
         enum frame_status st = packet_frame(*in, PACKET_REMAINING_MAX, &f);
 
-        if (st == FRAME_PARTIAL)
-            return true;
-        if (st != FRAME_OK || !on_packet(c, &f, (struct view){ in->p + f.header_len, f.remaining })) {
-            if (f.type != PACKET_DISCONNECT && f.type != PACKET_CONNACK)
-                COUNT(c, protocol_errors);
-            return false;
+        if (st == FRAME_PARTIAL || must_pause(c))
+            return NULL;
+        if (st != FRAME_OK) {
+            COUNT(c, protocol_errors);
+            return "the answer is not MQTT; check -p, -S and --ws";
         }
+        if (!on_packet(c, &f, (struct view){ in->p + f.header_len, f.remaining }))
+            return refusal(c, &f, (struct view){ in->p + f.header_len, f.remaining });
         *in = view_skip(*in, f.header_len + f.remaining);
     }
 }
@@ -367,13 +451,14 @@ static void keep_rest(struct client *c, struct view left)
     c->rest_len = (uint32_t)left.len;
 }
 
-/* False: the connection failed. */
-static bool read_once(struct client *c, bool *more)
+/* NULL, or why the connection failed. */
+static const char *read_once(struct client *c, bool *more)
 {
     struct worker        *w = c->worker;
     enum transport_status st;
     struct view           in;
     size_t                got;
+    const char           *reason;
 
     if (c->rest_len > w->input_size / 2) {
         w->input_size *= 2;
@@ -381,24 +466,37 @@ static bool read_once(struct client *c, bool *more)
     }
     if (c->rest_len)
         memcpy(w->input, c->rest, c->rest_len);
-    st = transport_read(&c->transport, w->input + c->rest_len, w->input_size - c->rest_len, &got, more);
+    st = transport_read(&c->transport, w->input + c->rest_len,
+                        c->role == ROLE_SLOW ? SLOW_READ_BYTES : w->input_size - c->rest_len, &got, more);
     if (st != TRANSPORT_OK)
-        return st == TRANSPORT_WAIT;
+        return st == TRANSPORT_WAIT ? NULL : transport_failure();
     counter_add(&w->stats->counters.bytes_received, got);
     w->now_ns = clock_monotonic_ns();
     in = (struct view){ w->input, c->rest_len + got };
-    if (!consume(c, &in))
-        return false;
+    if ((reason = consume(c, &in)))
+        return reason;
     if (in.len > 0 || c->rest)
         keep_rest(c, in);
     if (c->transport.ws && buffer_len(&c->transport.ws->wire) > 0)
         mark_dirty(c);    /* a pong is owed */
-    return true;
+    return NULL;
+}
+
+/* A slow consumer takes what it has read already before it reads more. */
+static const char *consume_rest(struct client *c)
+{
+    struct view in = { c->rest, c->rest_len };
+    const char *reason = consume(c, &in);
+
+    if (!reason && in.len < c->rest_len)
+        keep_rest(c, in);
+    return reason;
 }
 
 void client_ready(struct client *c)
 {
-    bool more = true;
+    bool        more = true;
+    const char *reason = NULL;
 
     list_remove(&c->again);
     if (c->state == CLIENT_GONE)
@@ -407,19 +505,23 @@ void client_ready(struct client *c)
         enum transport_status st = transport_handshake(&c->transport);
 
         if (st == TRANSPORT_FAILED)
-            fail(c);
+            fail(c, transport_failure());
         if (st != TRANSPORT_OK)
             return;
         send_connect(c);
         return;
     }
-    for (unsigned i = 0; more && i < READ_ROUNDS; i++) {
-        if (!read_once(c, &more)) {
-            fail(c);
-            return;
-        }
+    if (c->role == ROLE_SLOW && c->rest)
+        reason = consume_rest(c);
+    for (unsigned i = 0; !reason && more && i < READ_ROUNDS && !must_pause(c); i++)
+        reason = read_once(c, &more);
+    if (reason) {
+        fail(c, reason);
+        return;
     }
-    if (more)
+    if (must_pause(c))
+        list_push_back(&c->worker->paused, &c->again);
+    else if (more)
         list_push_back(&c->worker->again, &c->again);
     if (buffer_len(&c->transport.out) > 0 || (c->transport.ws && buffer_len(&c->transport.ws->wire) > 0))
         mark_dirty(c);    /* it may have been blocked */

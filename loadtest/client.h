@@ -39,6 +39,7 @@ struct subscriber {
     bool            resumed;      /* the broker had kept the session: its subscriptions are there */
     uint32_t        next_filter;
     uint32_t        acked_filters;
+    uint64_t        read_at_ns;   /* a slow consumer takes its next message then */
     uint16_t        packet_id;
 };
 
@@ -51,6 +52,7 @@ struct client {
     struct node       ping;       /* by the time of the next PINGREQ */
     enum client_state state;
     enum role         role;
+    bool              is_in_storm;    /* it is reconnecting */
     uint32_t          index;      /* within the role, over all processes */
     uint32_t          rest_len;
     char             *rest;       /* the beginning of a packet whose end has not come */
@@ -62,6 +64,8 @@ struct client {
     };
 };
 
+static inline bool client_is_subscriber(const struct client *c) { return c->role == ROLE_SUB || c->role == ROLE_SLOW; }
+
 /* Names of payload fields: publisher (4 bytes), sequence (4), time (8, its first byte PAYLOAD_MARK), big endian. */
 #define PAYLOAD_HEADER 16u
 #define PAYLOAD_MARK   0xB7ull
@@ -69,6 +73,10 @@ struct client {
 void client_init(struct client *c, struct worker *w, enum role role, uint32_t index);
 /* Starts to connect; failures are counted. */
 void client_open(struct client *c);
+/* Closes the socket without a DISCONNECT, as a failing network would. client_open() then counts as a reconnect. */
+void client_drop(struct client *c);
+/* Counts and closes a connection that the broker does not answer. */
+void client_give_up(struct client *c);
 /* The socket is ready, for reading or writing. */
 void client_ready(struct client *c);
 /* Sends the next SUBSCRIBE; those after it follow its SUBACK. */

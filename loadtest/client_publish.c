@@ -3,6 +3,7 @@
 
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
+#include "broker/lib/mqtt/reason_code.h"
 #include "loadtest/client_parts.h"
 
 static void put_u32(char *p, uint32_t v)
@@ -172,7 +173,7 @@ bool client_on_ack(struct client *c, uint8_t type, struct view body)
         return false;
     id = (uint16_t)((uint8_t)body.p[0] << 8 | (uint8_t)body.p[1]);
     if (type == PACKET_PUBREL) {
-        if (c->role != ROLE_SUB)
+        if (!client_is_subscriber(c))
             return false;
         encode_ack(&c->transport.out, PACKET_PUBCOMP, w->plan->version, id, 0, VIEW_NONE);
         mark_dirty(c);
@@ -186,8 +187,10 @@ bool client_on_ack(struct client *c, uint8_t type, struct view body)
         return true;
     }
     c->pub->inflight--;
-    if (reason >= 0x80)
+    if (reason >= 0x80) {
         COUNT(c, refused);
+        failures_note(&w->stats->failures, 1, "publish refused: %s", reason_name(reason));
+    }
     COUNT(c, acked);
     record_ack(c, id);
     want_refill(c);

@@ -28,6 +28,7 @@ struct coordinator {
     pid_t             *pids;
     uint64_t           began_ns;
     uint64_t           shown_ns;
+    uint64_t           sampled_ns;    /* for the timeline; 0: not yet */
     struct counters    shown;
 };
 
@@ -145,6 +146,26 @@ static void progress(struct coordinator *c, const struct counters *now)
     c->shown_ns = now_ns;
 }
 
+/* Latency is that of delivery, or of acknowledgement in a run without subscribers. */
+static void sample_timeline(struct coordinator *c, uint64_t every_ns)
+{
+    static struct histogram latency;
+    const struct plan      *p = c->plan;
+    uint64_t                now_ns = clock_monotonic_ns();
+    struct counters         now;
+    struct process_use      broker;
+
+    if ((!p->o->json && !p->o->report) || (c->sampled_ns && now_ns - c->sampled_ns < every_ns))
+        return;
+    memset(&latency, 0, sizeof(latency));
+    for (uint32_t i = 0; i < p->processes; i++)
+        histogram_add(&latency, p->clients[ROLE_SUB] ? &c->shared->workers[i].latency : &c->shared->workers[i].ack);
+    shared_sum(c->shared, p->processes, &now);
+    timeline_add(&c->result->timeline, c->sampled_ns ? (double)(now_ns - c->began_ns) * 1e-9 : 0, &now, &latency,
+                 p->o->broker_pids.count > 0 && broker_use(&p->o->broker_pids, &broker) ? &broker : NULL);
+    c->sampled_ns = now_ns;
+}
+
 static void set_phase(struct coordinator *c, enum phase phase)
 {
     atomic_store(&c->shared->phase, phase);
@@ -168,7 +189,13 @@ static bool connected(const struct plan *p, const struct counters *now)
 
 static bool subscribed(const struct plan *p, const struct counters *now)
 {
-    return now->subscribers_ready + now->connect_failed + now->disconnected >= p->clients[ROLE_SUB];
+    return now->subscribers_ready + now->connect_failed + now->disconnected + now->slow_disconnected >=
+           p->clients[ROLE_SUB] + p->clients[ROLE_SLOW];
+}
+
+static bool storm_is_over(const struct plan *p, const struct counters *now)
+{
+    return now->connected + now->reconnected + now->connect_failed >= plan_total(p) + now->dropped;
 }
 
 static bool limit_reached(const struct plan *p, const struct counters *now)
@@ -199,9 +226,10 @@ static void wait_for(struct coordinator *c, bool (*done)(const struct plan *, co
 
         shared_sum(c->shared, c->plan->processes, &now);
         progress(c, &now);
+        sample_timeline(c, SECOND_NS);
         check_workers(c);
         new_sum = now.connected + now.connect_failed + now.disconnected + now.subscribed + now.subscribe_failed +
-                  now.received + now.acked;
+                  now.received + now.acked + now.reconnected;
         if (new_sum != sum) {
             sum = new_sum;
             moved_ns = now_ns;
@@ -239,6 +267,7 @@ static void run_phases(struct coordinator *c)
     uint64_t           stop_ns;
 
     take(c, POINT_BEFORE);
+    sample_timeline(c, 0);
     set_phase(c, PHASE_CONNECT);
     wait_for(c, connected, UINT64_MAX, PATIENCE_NS);
     settle(c);
@@ -247,7 +276,7 @@ static void run_phases(struct coordinator *c)
         skip_rest(c);
         return;
     }
-    if (p->clients[ROLE_SUB] > 0) {
+    if (p->clients[ROLE_SUB] + p->clients[ROLE_SLOW] > 0) {
         set_phase(c, PHASE_SUBSCRIBE);
         wait_for(c, subscribed, UINT64_MAX, PATIENCE_NS);
         settle(c);
@@ -270,8 +299,11 @@ static void run_phases(struct coordinator *c)
     if (p->clients[ROLE_PUB] > 0)
         wait_for(c, all_arrived, clock_monotonic_ns() + (uint64_t)(p->o->drain_s * 1e9),
                  (uint64_t)(p->o->drain_s * 1e9) / STALLS);
+    if (p->o->storm_s > 0)
+        wait_for(c, storm_is_over, UINT64_MAX, PATIENCE_NS);
     settle(c);
     take(c, POINT_DRAINED);
+    sample_timeline(c, SECOND_NS / 10);
     set_phase(c, PHASE_END);
 }
 
@@ -290,6 +322,9 @@ static void collect(struct coordinator *c)
         histogram_add(&r->ack, &w->ack);
         histogram_add(&r->connect, &w->connect);
         histogram_add(&r->late, &w->late);
+        histogram_add(&r->reconnect, &w->reconnect);
+        for (unsigned n = 0; n < w->failures.count; n++)
+            failures_note(&r->failures, w->failures.reasons[n].count, "%s", w->failures.reasons[n].text);
         if (w->first_ns) {
             first_ns = min_u64(first_ns, w->first_ns);
             last_ns = max_u64(last_ns, w->last_ns);
@@ -344,6 +379,7 @@ bool result_ok(const struct plan *p, const struct result *r, const char **why)
            : r->broker_died               ? "the broker's process is gone"
            : t->connect_failed > 0        ? "connections failed"
            : t->connected < plan_total(p) ? "not all clients connected"
+           : t->reconnected < t->dropped  ? "not all clients reconnected"
            : t->disconnected > 0          ? "connections were lost"
            : t->subscribe_failed > 0      ? "subscriptions were refused"
            : t->protocol_errors > 0       ? "the broker sent something unexpected"

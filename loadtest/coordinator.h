@@ -10,6 +10,7 @@
 #include "loadtest/plan.h"
 #include "loadtest/procstat.h"
 #include "loadtest/shared.h"
+#include "loadtest/timeline.h"
 
 enum point {
     POINT_BEFORE,
@@ -34,6 +35,9 @@ struct result {
     struct histogram ack;
     struct histogram connect;
     struct histogram late;
+    struct histogram reconnect;
+    struct failures failures;
+    struct timeline timeline;       /* only for --json and --report */
     uint64_t        expected;       /* deliveries that should have come; 0 when unknown */
     uint64_t        lost;
     double          receiving_s;    /* from the first PUBLISH received to the last */

@@ -21,7 +21,7 @@ static const struct option_row {
     const char      *fallback;    /* as if it had been given; NULL: zero */
     const char      *text;
 } rows[] = {
-    { 'h', "host", OPT_TEXT, ALL, AT(host), "127.0.0.1", "broker's name or address" },
+    { 'h', "host", OPT_TEXT, ALL, AT(host), "127.0.0.1", "broker's name or address; H,H,...: of nodes, taken in turn as with -p" },
     { 'p', "port", OPT_NUMBERS, ALL, AT(ports), NULL,
       "port [1883, 8883, 8083 or 8084 by transport]; "
       "P,P,...: of nodes, which clients take in turn, a subscriber the one after its publisher's" },
@@ -31,13 +31,14 @@ static const struct option_row {
     { 0, "ws", OPT_FLAG, ALL, AT(ws), NULL, "WebSocket; with -S over TLS" },
     { 0, "ws-path", OPT_TEXT, ALL, AT(ws_path), "/mqtt", "path of the WebSocket listener" },
     { 0, "cafile", OPT_TEXT, ALL, AT(cafile), NULL, "verify the broker's certificate against these" },
-    { 0, "certfile", OPT_TEXT, ALL, AT(certfile), NULL, "client certificate" },
-    { 0, "keyfile", OPT_TEXT, ALL, AT(keyfile), NULL, "its key" },
+    { 0, "certfile", OPT_TEXT, ALL, AT(certfile), NULL, "client certificate, with %c %i %u" },
+    { 0, "keyfile", OPT_TEXT, ALL, AT(keyfile), NULL, "its key, with %c %i %u" },
     { 0, "ssl-version", OPT_TEXT, ALL, AT(tls_version), NULL, "only tlsv1.2 or only tlsv1.3" },
     { 0, "ssl-groups", OPT_TEXT, ALL, AT(tls_groups), NULL, "offered for the exchange of keys, e.g. X25519:P-256; else as openssl.cnf says" },
     { 'V', "version", OPT_U32, ALL, AT(version), "5", "MQTT 3 (3.1), 4 (3.1.1) or 5" },
     { 'u', "username", OPT_TEXT, ALL, AT(username), NULL, "user name, with %c %i" },
     { 'P', "password", OPT_TEXT, ALL, AT(password), NULL, "password" },
+    { 0, "credentials", OPT_TEXT, ALL, AT(credentials), NULL, "CSV file with a row for each client: username, and password, clientid, certfile, keyfile, role" },
     { 0, "prefix", OPT_TEXT, ALL, AT(prefix), NULL, "how client identifiers begin [bench<process id>]" },
     { 0, "shortids", OPT_FLAG, ALL, AT(shortids), NULL, "client identifiers are prefix and number only" },
     { 'k', "keepalive", OPT_U32, ALL, AT(keepalive_s), "300", "keep alive, seconds" },
@@ -55,9 +56,10 @@ static const struct option_row {
     { 0, "drain", OPT_REAL, TRAFFIC, AT(drain_s), "10", "seconds to wait at most for what is under way at the end; a fifth of them when nothing comes" },
     { 0, "processes", OPT_U32, ALL, AT(processes), NULL, "processes; 0: one per 15,000 connections" },
     { 't', "topic", OPT_TOPIC, TRAFFIC, AT(topics), NULL, "topic or filter, repeatable, with %c client id, %u user, %i number, %m message number" },
+    { 0, "sub-topic", OPT_TEXT, CMD_SCENARIO, AT(sub_topic), NULL, "the subscribers' filter, with %c %u %i; else it follows from -t" },
     { 'q', "qos", OPT_U32, TRAFFIC, AT(qos), NULL, "quality of service" },
     { 's', "size", OPT_U32, SENDS, AT(size), "256", "payload bytes; from 16 on they are numbered and timed" },
-    { 0, "payload", OPT_TEXT, CMD_PUB, AT(payload), NULL, "what every message says, instead of -s; neither numbered nor timed" },
+    { 'm', "payload", OPT_TEXT, CMD_PUB, AT(payload), NULL, "what every message says, instead of -s; neither numbered nor timed" },
     { 'r', "retain", OPT_FLAG, SENDS, AT(retain), NULL, "retained messages" },
     { 'F', "inflight", OPT_U32, SENDS, AT(inflight), NULL, "unacknowledged messages of a publisher at most; 0: no limit" },
     { 0, "window", OPT_U32, SENDS, AT(window), NULL, "closed loop: messages of a publisher not yet acknowledged and delivered; replaces -I" },
@@ -66,7 +68,13 @@ static const struct option_row {
     { 0, "pubs", OPT_U32, CMD_SCENARIO, AT(pubs), NULL, "publishers, instead of the set's" },
     { 0, "subs", OPT_U32, CMD_SCENARIO, AT(subs), NULL, "subscribers, instead of the set's" },
     { 0, "filters", OPT_U32, CMD_SCENARIO, AT(filters), "1000000", "filters of the scenario of that name" },
+    { 0, "idle", OPT_U32, CMD_SCENARIO, AT(idle), NULL, "further clients that only connect" },
+    { 0, "storm", OPT_REAL, CMD_CONN | CMD_SCENARIO, AT(storm_s), NULL, "every so many seconds, all idle clients lose their connection and reconnect at once" },
+    { 0, "slow", OPT_U32, CMD_SUB | CMD_SCENARIO, AT(slow), NULL, "further subscribers of all topics that read slowly; their losses do not fail the run" },
+    { 0, "slow-rate", OPT_REAL, CMD_SUB | CMD_SCENARIO, AT(slow_rate), "1", "messages a second that each of them reads" },
     { 0, "json", OPT_TEXT, ALL, AT(json), NULL, "write the result here as well" },
+    { 0, "report", OPT_TEXT, ALL, AT(report), NULL, "write an HTML page with charts" },
+    { 0, "label", OPT_TEXT, ALL, AT(label), NULL, "the run's name in a report" },
     { 0, "quiet", OPT_FLAG, ALL, AT(quiet), NULL, "no progress lines" },
     { 0, "broker-pid", OPT_NUMBERS, ALL, AT(broker_pids), NULL, "measure CPU time and memory of this process; P,P,...: of all" },
     { 0, "help", OPT_FLAG, ALL, AT(help), NULL, "this text" },
@@ -260,7 +268,8 @@ bool options_parse(struct options *o, int argc, char **argv, FILE *err)
         return true;
     }
     if (!parse_command(o, argc > 0 ? argv[0] : NULL)) {
-        (void)fprintf(err, "usage: mainspring-bench conn | pub | sub | scenario NAME [--help]\n");
+        (void)fprintf(err, "usage: mainspring-bench conn | pub | sub | scenario NAME | run FILE | report PAGE.html "
+                           "RUN.json... [--help]\n");
         return false;
     }
     for (int i = 1; i < argc; i++)
@@ -279,7 +288,8 @@ bool options_given(const char *long_name)
 
 void options_help(FILE *out, enum command command)
 {
-    (void)fprintf(out, "usage: mainspring-bench conn | pub | sub | scenario NAME [OPTIONS]\n\n");
+    (void)fprintf(out, "usage: mainspring-bench conn | pub | sub | scenario NAME | run FILE [OPTIONS]\n"
+                       "       mainspring-bench report PAGE.html RUN.json...\n\n");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct option_row *r = &rows[i];
         char                     head[40];

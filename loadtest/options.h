@@ -47,6 +47,7 @@ struct options {
     uint32_t    version;        /* 3, 4, 5 */
     const char *username;
     const char *password;
+    const char *credentials;    /* a CSV file */
     const char *prefix;
     bool        shortids;
     uint32_t    keepalive_s;
@@ -69,6 +70,7 @@ struct options {
     /* what */
     const char *topics[OPTION_TOPICS_MAX];
     unsigned    topic_count;
+    const char *sub_topic;          /* scenario: the subscribers' filter; NULL: derived from the topic */
     uint32_t    qos;
     uint32_t    size;
     const char *payload;
@@ -82,9 +84,17 @@ struct options {
     uint32_t    pubs;
     uint32_t    subs;
     uint32_t    filters;
+    uint32_t    idle;
+
+    /* disturbances */
+    double   storm_s;      /* between reconnect storms; 0: none */
+    uint32_t slow;         /* slow consumers */
+    double   slow_rate;    /* messages a second of each */
 
     /* report */
     const char    *json;
+    const char    *report;
+    const char    *label;
     bool           quiet;
     struct numbers broker_pids;
 };

@@ -7,11 +7,15 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "broker/lib/base/mem.h"
+
 #define SPREAD_ABOVE    4000u
 #define PER_PROCESS     15000u
 #define NUMBER_DIGITS   8u
 #define NUMBER_STRIDE   1000003u    /* prime: consecutive messages go to far-apart topics */
 #define CLASSES         10u         /* of ten filters eight are exact, one has +, one has # */
+
+static const char *const role_words[ROLES] = { "sub", "pub", "conn", "slow" };
 
 /* ---- scenarios -----------------------------------------------------------------------------------------------------
  * The Open MQTT Benchmark Suite: QoS 1, 16 bytes, one message a second and publisher (fan-out enterprise: 50). Behind
@@ -63,6 +67,31 @@ static uint32_t scaled(uint32_t n, double scale)
     return n == 0 ? 0 : v < 1 ? 1 : v > UINT32_MAX ? UINT32_MAX : (uint32_t)v;
 }
 
+static bool varies_by_client(const char *pattern)
+{
+    return strstr(pattern, "%i") || strstr(pattern, "%c") || strstr(pattern, "%u");
+}
+
+/* NULL, or why the scenario cannot run with these topics and clients. */
+static const char *scenario_mistake(const struct plan *p)
+{
+    const struct options *o = p->o;
+    bool                  has_pairs_or_all = p->pattern == PATTERN_PAIRS || p->pattern == PATTERN_ALL;
+
+    if (o->topic_count > 1)
+        return "a scenario takes one -t";
+    if ((o->topic_count || o->sub_topic || o->slow) && (p->pattern == PATTERN_FILTERS || p->pattern == PATTERN_TOPICS))
+        return "the scenarios connections and filters take no -t, --sub-topic or --slow";
+    if (o->topic_count && strpbrk(o->topics[0], "+#"))
+        return "-t is the publishers' topic and cannot have wildcards; see --sub-topic";
+    if (o->topic_count && has_pairs_or_all && !o->sub_topic && p->clients[ROLE_PUB] > 1 &&
+        !varies_by_client(o->topics[0]))
+        return "this scenario needs a topic for each publisher: put %i, %c or %u into -t";
+    if (o->topic_count && p->pattern == PATTERN_NUMBERED && !strstr(o->topics[0], "%m"))
+        return "the scenario retained needs %m in -t";
+    return NULL;
+}
+
 static bool from_scenario(struct plan *p, FILE *err)
 {
     const struct options  *o = p->o;
@@ -80,6 +109,11 @@ static bool from_scenario(struct plan *p, FILE *err)
         p->clients[ROLE_PUB] = o->pubs;
     if (o->subs)
         p->clients[ROLE_SUB] = o->subs;
+    p->clients[ROLE_IDLE] += o->idle;
+    if (scenario_mistake(p)) {
+        (void)fprintf(err, "mainspring-bench: %s\n", scenario_mistake(p));
+        return false;
+    }
     if (p->pattern == PATTERN_PAIRS && p->clients[ROLE_SUB] != p->clients[ROLE_PUB]) {
         (void)fprintf(err, "mainspring-bench: p2p needs as many publishers as subscribers\n");
         return false;
@@ -115,26 +149,87 @@ static bool is_loopback(const struct sockaddr *a)
     return false;
 }
 
+static bool resolve_target(struct target *t, bool allow_remote, FILE *err)
+{
+    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
+    struct addrinfo      *found = NULL;
+    int                   rc = getaddrinfo(t->host, NULL, &hints, &found);
+
+    if (rc != 0) {
+        (void)fprintf(err, "mainspring-bench: %s: %s\n", t->host, gai_strerror(rc));
+        return false;
+    }
+    memcpy(&t->address, found->ai_addr, found->ai_addrlen);
+    t->address_len = found->ai_addrlen;
+    freeaddrinfo(found);
+    if (!allow_remote && !is_loopback((const struct sockaddr *)&t->address)) {
+        (void)fprintf(err, "mainspring-bench: %s is not this host; load on others needs --allow-remote\n", t->host);
+        return false;
+    }
+    return true;
+}
+
 static bool resolve(struct plan *p, FILE *err)
 {
     const struct options *o = p->o;
-    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
-    struct addrinfo      *found = NULL;
-    int                   rc = getaddrinfo(o->host, NULL, &hints, &found);
+    size_t                len;
 
-    if (rc != 0) {
-        (void)fprintf(err, "mainspring-bench: %s: %s\n", o->host, gai_strerror(rc));
+    p->spread = !o->ifaddr && plan_total(p) > SPREAD_ABOVE;
+    for (const char *host = o->host; host; host = host[len] ? host + len + 1 : NULL) {
+        struct target *t = &p->targets[p->target_count];
+
+        host += strspn(host, " ");
+        len = strcspn(host, ",");
+        if (len == 0 || len >= sizeof(t->host) || p->target_count++ == OPTION_NUMBERS_MAX) {
+            (void)fprintf(err, "mainspring-bench: -h takes 1 to %u names, with commas between them\n",
+                          OPTION_NUMBERS_MAX);
+            return false;
+        }
+        memcpy(t->host, host, len);
+        if (!resolve_target(t, o->allow_remote, err))
+            return false;
+        p->spread &= t->address.ss_family == AF_INET && is_loopback((const struct sockaddr *)&t->address);
+    }
+    if (p->target_count > 1 && o->ports.count > 1 && p->target_count != o->ports.count) {
+        (void)fprintf(err, "mainspring-bench: several hosts need one port, or one for each\n");
         return false;
     }
-    memcpy(&p->target, found->ai_addr, found->ai_addrlen);
-    p->target_len = found->ai_addrlen;
-    freeaddrinfo(found);
-    if (!o->allow_remote && !is_loopback((const struct sockaddr *)&p->target)) {
-        (void)fprintf(err, "mainspring-bench: %s is not this host; load on others needs --allow-remote\n", o->host);
+    return true;
+}
+
+/* ---- identities ------------------------------------------------------------------------------------------------- */
+
+static bool has_enough_rows(struct plan *p, enum role role, FILE *err)
+{
+    uint64_t needed = (uint64_t)p->o->start_number + p->clients[role];
+
+    if (!credentials_read(&p->identities[role], p->o->credentials, role_words[role], err))
         return false;
+    if (p->identities[role].count < needed)
+        (void)fprintf(err, "mainspring-bench: %s has %zu rows for the role %s; the run needs %llu\n", p->o->credentials,
+                      p->identities[role].count, role_words[role], (unsigned long long)needed);
+    return p->identities[role].count >= needed;
+}
+
+static bool read_identities(struct plan *p, FILE *err)
+{
+    const char *earlier_id = NULL;
+
+    for (enum role role = 0; p->o->credentials && role < ROLES; role++) {
+        const char *id;
+
+        if (p->clients[role] == 0)
+            continue;
+        if (!has_enough_rows(p, role, err))
+            return false;
+        id = plan_credential(p, role, 0, CREDENTIAL_CLIENT_ID);
+        if (id && earlier_id && strcmp(id, earlier_id) == 0) {
+            (void)fprintf(err, "mainspring-bench: two clients would be %s: give the rows of %s a role\n", id,
+                          p->o->credentials);
+            return false;
+        }
+        earlier_id = id;
     }
-    p->spread = !o->ifaddr && p->target.ss_family == AF_INET && is_loopback((const struct sockaddr *)&p->target) &&
-                plan_total(p) > SPREAD_ABOVE;
     return true;
 }
 
@@ -183,6 +278,11 @@ bool plan_make(struct plan *p, const struct options *o, FILE *err)
             return false;
         break;
     }
+    p->clients[ROLE_SLOW] = o->slow;
+    if (o->storm_s > 0 && p->clients[ROLE_IDLE] == 0) {
+        (void)fprintf(err, "mainspring-bench: --storm strikes idle clients: add --idle N\n");
+        return false;
+    }
     if (plan_total(p) == 0) {
         (void)fprintf(err, "mainspring-bench: no clients\n");
         return false;
@@ -192,12 +292,12 @@ bool plan_make(struct plan *p, const struct options *o, FILE *err)
         return false;
     }
     p->processes = o->processes ? o->processes : (plan_total(p) + PER_PROCESS - 1) / PER_PROCESS;
-    return resolve(p, err);
+    return resolve(p, err) && read_identities(p, err);
 }
 
 uint32_t plan_total(const struct plan *p)
 {
-    return p->clients[ROLE_SUB] + p->clients[ROLE_PUB] + p->clients[ROLE_IDLE];
+    return p->clients[ROLE_SUB] + p->clients[ROLE_PUB] + p->clients[ROLE_IDLE] + p->clients[ROLE_SLOW];
 }
 
 uint32_t plan_process(const struct plan *p, enum role role, uint32_t index)
@@ -217,6 +317,16 @@ uint16_t plan_port(const struct plan *p, enum role role, uint32_t index)
     return (uint16_t)ports->item[(index + (role == ROLE_SUB)) % ports->count];
 }
 
+const struct target *plan_target(const struct plan *p, enum role role, uint32_t index)
+{
+    return &p->targets[(index + (role == ROLE_SUB)) % p->target_count];
+}
+
+const char *plan_credential(const struct plan *p, enum role role, uint32_t index, enum credential which)
+{
+    return p->identities[role].count ? p->identities[role].rows[p->o->start_number + index].fields[which] : NULL;
+}
+
 /* ---- names ------------------------------------------------------------------------------------------------------ */
 
 static uint32_t shown_number(const struct plan *p, uint32_t index)
@@ -226,12 +336,14 @@ static uint32_t shown_number(const struct plan *p, uint32_t index)
 
 void plan_client_id(const struct plan *p, enum role role, uint32_t index, struct buffer *out)
 {
-    static const char *const words[ROLES] = { "sub", "pub", "conn" };
+    const char *own = plan_credential(p, role, index, CREDENTIAL_CLIENT_ID);
 
-    if (p->o->shortids)
+    if (own)
+        buffer_printf(out, "%s", own);
+    else if (p->o->shortids)
         buffer_printf(out, "%s%u", p->prefix, shown_number(p, index));
     else
-        buffer_printf(out, "%s_%s_%u", p->prefix, words[role], shown_number(p, index));
+        buffer_printf(out, "%s_%s_%u", p->prefix, role_words[role], shown_number(p, index));
 }
 
 void plan_expand(const struct plan *p, enum role role, uint32_t index, const char *pattern, struct buffer *out)
@@ -244,8 +356,8 @@ void plan_expand(const struct plan *p, enum role role, uint32_t index, const cha
             buffer_printf(out, "%u", shown_number(p, index));
             s++;
         } else if (s[0] == '%' && s[1] == 'u') {
-            if (p->o->username && !strstr(p->o->username, "%u"))
-                plan_expand(p, role, index, p->o->username, out);
+            if (!p->o->username || !strstr(p->o->username, "%u"))
+                (void)plan_username(p, role, index, out);
             s++;
         } else {
             buffer_append(out, s, 1);
@@ -253,10 +365,37 @@ void plan_expand(const struct plan *p, enum role role, uint32_t index, const cha
     }
 }
 
+bool plan_username(const struct plan *p, enum role role, uint32_t index, struct buffer *out)
+{
+    const char *own = plan_credential(p, role, index, CREDENTIAL_USERNAME);
+
+    if (own)
+        buffer_printf(out, "%s", own);
+    else if (p->o->username)
+        plan_expand(p, role, index, p->o->username, out);
+    return own || p->o->username;
+}
+
+bool plan_own_file(const struct plan *p, enum role role, uint32_t index, enum credential which, struct buffer *out)
+{
+    const char *own = plan_credential(p, role, index, which);
+
+    if (own)
+        buffer_printf(out, "%s", own);
+    else if (p->o->certfile && strchr(p->o->certfile, '%'))
+        plan_expand(p, role, index, which == CREDENTIAL_CERTFILE ? p->o->certfile : p->o->keyfile, out);
+    else
+        return false;
+    buffer_append(out, "", 1);
+    return true;
+}
+
 uint32_t plan_filter_count(const struct plan *p, uint32_t subscriber)
 {
     uint32_t subs = p->clients[ROLE_SUB];
 
+    if (p->o->sub_topic)
+        return 1;
     switch (p->pattern) {
     case PATTERN_TOPICS: return p->o->topic_count;
     case PATTERN_ALL: return p->clients[ROLE_PUB];
@@ -281,8 +420,54 @@ static void numbered_filter(const struct plan *p, uint32_t n, struct buffer *out
     }
 }
 
+/* The filter for a scenario's -t: + stands for each level that differs from message to message. `publisher` is the only
+ * one to match, or NULL for all. */
+static void filter_of_topic(const struct plan *p, const uint32_t *publisher, struct buffer *out)
+{
+    char *levels = mem_strdup(p->o->topics[0]);
+
+    for (char *rest = levels, *level; (level = strsep(&rest, "/"));) {
+        if (strstr(level, "%m") || (!publisher && varies_by_client(level)))
+            buffer_printf(out, "+");
+        else
+            plan_expand(p, ROLE_PUB, publisher ? *publisher : 0, level, out);
+        if (rest)
+            buffer_printf(out, "/");
+    }
+    free(levels);
+}
+
+static void own_scenario_filter(const struct plan *p, uint32_t subscriber, uint32_t i, struct buffer *out)
+{
+    if (p->pattern == PATTERN_SHARED && !(p->o->sub_topic && strncmp(p->o->sub_topic, "$share/", 7) == 0))
+        buffer_printf(out, "$share/benchmark/");
+    if (p->o->sub_topic)
+        plan_expand(p, ROLE_SUB, subscriber, p->o->sub_topic, out);
+    else
+        filter_of_topic(p, p->pattern == PATTERN_PAIRS ? &subscriber : p->pattern == PATTERN_ALL ? &i : NULL, out);
+}
+
+uint32_t plan_slow_filter_count(const struct plan *p)
+{
+    return p->pattern == PATTERN_TOPICS ? p->o->topic_count : 1;
+}
+
+void plan_slow_filter(const struct plan *p, uint32_t consumer, uint32_t i, struct buffer *out)
+{
+    if (p->pattern == PATTERN_TOPICS)
+        plan_expand(p, ROLE_SLOW, consumer, p->o->topics[i], out);
+    else if (p->o->topic_count)
+        filter_of_topic(p, NULL, out);
+    else
+        buffer_printf(out, "%s/#", p->prefix);
+}
+
 void plan_filter(const struct plan *p, uint32_t subscriber, uint32_t i, struct buffer *out)
 {
+    if (p->pattern != PATTERN_TOPICS && (p->o->topic_count || p->o->sub_topic)) {
+        own_scenario_filter(p, subscriber, i, out);
+        return;
+    }
     switch (p->pattern) {
     case PATTERN_TOPICS: plan_expand(p, ROLE_SUB, subscriber, p->o->topics[i], out); break;
     case PATTERN_PAIRS: buffer_printf(out, "%s/test/%u", p->prefix, subscriber + 1); break;
@@ -318,7 +503,7 @@ int plan_topic(const struct plan *p, uint32_t publisher, struct buffer *out)
 {
     size_t start = buffer_len(out);
 
-    switch (p->pattern) {
+    switch (p->o->topic_count ? PATTERN_TOPICS : p->pattern) {
     case PATTERN_TOPICS: plan_expand(p, ROLE_PUB, publisher, p->o->topics[publisher % p->o->topic_count], out); break;
     case PATTERN_FILTERS: buffer_printf(out, "%s/%03u/%%m/temp", p->prefix, publisher); break;
     case PATTERN_NUMBERED: buffer_printf(out, "%s/retained/%%m/value", p->prefix); break;

@@ -9,9 +9,16 @@
 #include <sys/socket.h>
 
 #include "broker/lib/base/buffer.h"
+#include "loadtest/credentials.h"
 #include "loadtest/options.h"
 
-enum role { ROLE_SUB, ROLE_PUB, ROLE_IDLE, ROLES };
+enum role { ROLE_SUB, ROLE_PUB, ROLE_IDLE, ROLE_SLOW, ROLES };
+
+struct target {
+    char                    host[256];
+    struct sockaddr_storage address;    /* without the port: plan_port() */
+    socklen_t               address_len;
+};
 
 /* Where subscribers listen and publishers send. */
 enum pattern {
@@ -45,8 +52,9 @@ struct plan {
     uint32_t              processes;
     bool                  spread;          /* many source addresses */
     char                  prefix[64];
-    struct sockaddr_storage target;          /* the port in it: plan_port() */
-    socklen_t             target_len;
+    struct target         targets[OPTION_NUMBERS_MAX];
+    unsigned              target_count;
+    struct identity_rows  identities[ROLES];    /* empty without --credentials */
 };
 
 /* False: a line on `err` says why (unknown scenario, host not found, target not on loopback ...). */
@@ -58,12 +66,22 @@ uint32_t plan_process(const struct plan *p, enum role role, uint32_t index);
 
 /* Of the node a client connects to. The two ends of a pair are on different nodes when there are several. */
 uint16_t plan_port(const struct plan *p, enum role role, uint32_t index);
+const struct target *plan_target(const struct plan *p, enum role role, uint32_t index);
+/* A client's own value from --credentials, or NULL. */
+const char *plan_credential(const struct plan *p, enum role role, uint32_t index, enum credential which);
+/* False if the client has none. */
+bool plan_username(const struct plan *p, enum role role, uint32_t index, struct buffer *out);
+/* The path of CREDENTIAL_CERTFILE or CREDENTIAL_KEYFILE, with a terminating NUL. False if it is not the client's own. */
+bool plan_own_file(const struct plan *p, enum role role, uint32_t index, enum credential which, struct buffer *out);
 
 /* Texts are appended, without a terminating NUL. */
 void plan_client_id(const struct plan *p, enum role role, uint32_t index, struct buffer *out);
 void plan_expand(const struct plan *p, enum role role, uint32_t index, const char *pattern, struct buffer *out);
 uint32_t plan_filter_count(const struct plan *p, uint32_t subscriber);
 void plan_filter(const struct plan *p, uint32_t subscriber, uint32_t i, struct buffer *out);
+/* The same for slow consumers, whose filters match every publisher. */
+uint32_t plan_slow_filter_count(const struct plan *p);
+void plan_slow_filter(const struct plan *p, uint32_t consumer, uint32_t i, struct buffer *out);
 /* Returns where in the topic eight digits stand for the message number, or -1 if all messages go to the same topic. */
 int plan_topic(const struct plan *p, uint32_t publisher, struct buffer *out);
 /* The number in the topic of a publisher's message. */

@@ -1,9 +1,13 @@
-/* report.c - two ways of writing a result down. */
+/* report.c - a result as a table and as JSON. */
 #include "loadtest/report.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
+#include <stdlib.h>
 #include <string.h>
+
+#include "loadtest/report_html.h"
 
 static const char *const point_names[POINTS] = { "before",        "connected",   "subscribed",
                                                  "measure_start", "measure_end", "drained" };
@@ -131,16 +135,25 @@ void report_table(FILE *out, const struct plan *p, const struct result *r)
                       r->lost, t->duplicates, t->reordered,
                       p->pattern == PATTERN_SHARED ? " (members race: not an error)" : "", t->misrouted, t->refused);
     }
+    if (p->o->storm_s > 0)
+        (void)fprintf(out, "storms   %" PRIu64 " connections dropped, %" PRIu64 " reconnected\n", t->dropped,
+                      t->reconnected);
+    if (p->clients[ROLE_SLOW] > 0)
+        (void)fprintf(out, "slow     %u consumers read %" PRIu64 " messages, %" PRIu64 " were disconnected\n",
+                      p->clients[ROLE_SLOW], t->slow_received, t->slow_disconnected);
     (void)fprintf(out, "  %-22s %10s %10s %10s %10s %10s %10s\n", "milliseconds", "p50", "p90", "p99", "p99.9", "max",
                   "mean");
     latency_row(out, p->window ? "sent to received" : "scheduled to received", &r->latency);
     latency_row(out, p->window ? "sent to ack" : "scheduled to ack", &r->ack);
     latency_row(out, "connect to CONNACK", &r->connect);
+    latency_row(out, "storm to CONNACK", &r->reconnect);
     latency_row(out, "generator behind", &r->late);
     if (p->o->broker_pids.count > 0)
         broker_rows(out, r, &f);
     (void)fprintf(out, "load     CPU %.2f s in %u process%s\n", r->generator_cpu_s, p->processes,
                   p->processes == 1 ? "" : "es");
+    for (unsigned i = 0; i < r->failures.count; i++)
+        (void)fprintf(out, "reason   %" PRIu64 " x %s\n", r->failures.reasons[i].count, r->failures.reasons[i].text);
     (void)fprintf(out, "%s%s\n", ok ? "ok" : "FAILED: ", ok ? "" : why);
 }
 
@@ -170,17 +183,57 @@ static void json_counters(FILE *out, const struct counters *c)
     (void)fprintf(out, " }");
 }
 
-bool report_json(const char *path, const struct plan *p, const struct result *r)
+/* Takes the value over. */
+static void json_member(FILE *out, const char *name, json_t *value)
+{
+    (void)fprintf(out, "  \"%s\": ", name);
+    (void)json_dumpf(value ? value : json_null(), out, JSON_ENCODE_ANY | JSON_REAL_PRECISION(7));
+    (void)fprintf(out, ",\n");
+    json_decref(value);
+}
+
+static json_t *failures_json(const struct failures *f)
+{
+    json_t *all = json_array();
+
+    for (unsigned i = 0; i < f->count; i++)
+        (void)json_array_append_new(all, json_pack("{sI ss}", "count", (json_int_t)f->reasons[i].count, "reason", f->reasons[i].text));
+    return all;
+}
+
+/* json_real() refuses NAN, so what was not measured is left out. */
+static json_t *timeline_json(const struct timeline *t)
+{
+    json_t *all = json_array();
+
+    for (size_t i = 0; i < t->count; i++) {
+        json_t *point = json_object();
+
+#define SERIES(name) (void)json_object_set_new(point, #name, json_real(t->points[i].name));
+        TIMELINE_SERIES(SERIES)
+#undef SERIES
+        (void)json_array_append_new(all, point);
+    }
+    return all;
+}
+
+/* From 0 to 99.99 %, evenly in "nines": 2 is 99 %. */
+static json_t *percentiles_json(const struct histogram *h)
+{
+    json_t *all = json_array();
+
+    for (int tenths = 0; h->count > 0 && tenths <= 40; tenths++)
+        (void)json_array_append_new(all, json_pack("{sf sf}", "nines", tenths / 10.0, "ms",
+                                                   (double)histogram_percentile(h, 100 - 100 * pow(10, tenths / -10.0)) * 1e-6));
+    return all;
+}
+
+static void write_json(FILE *out, const struct plan *p, const struct result *r)
 {
     struct figures f = figures_of(r);
     const char    *why;
     bool           ok = result_ok(p, r, &why);
-    FILE          *out = fopen(path, "we");
 
-    if (!out) {
-        (void)fprintf(stderr, "mainspring-bench: %s: %s\n", path, strerror(errno));
-        return false;
-    }
     (void)fprintf(out, "{\n  \"name\": \"%s\",\n  \"ok\": %s,\n", p->name, ok ? "true" : "false");
     (void)fprintf(out, "  \"why\": \"%s\",\n", ok ? "" : why);
     (void)fprintf(out, "  \"version\": %u, \"qos\": %u, \"size\": %u, \"window\": %u,\n", p->version, p->qos, p->size,
@@ -203,6 +256,11 @@ bool report_json(const char *path, const struct plan *p, const struct result *r)
     json_histogram(out, "ack", &r->ack);
     json_histogram(out, "connect", &r->connect);
     json_histogram(out, "late", &r->late);
+    json_histogram(out, "reconnect", &r->reconnect);
+    json_member(out, "label", json_string(p->o->label ? p->o->label : p->name));
+    json_member(out, "failures", failures_json(&r->failures));
+    json_member(out, "timeline", timeline_json(&r->timeline));
+    json_member(out, "percentiles", percentiles_json(p->clients[ROLE_SUB] ? &r->latency : &r->ack));
     (void)fprintf(out, "  \"points\": {\n");
     for (int i = 0; i < POINTS; i++) {
         const struct sample *s = &r->points[i];
@@ -217,7 +275,34 @@ bool report_json(const char *path, const struct plan *p, const struct result *r)
     (void)fprintf(out, "  },\n  \"counters\": ");
     json_counters(out, &r->total);
     (void)fprintf(out, "\n}\n");
-    if (fclose(out) != 0) {
+}
+
+bool report_page(const char *path, const struct plan *p, const struct result *r)
+{
+    char   *text = NULL;
+    size_t  len = 0;
+    FILE   *memory = open_memstream(&text, &len);
+    json_t *runs = json_array();
+    bool    is_written;
+
+    if (!memory)
+        abort();    /* out of memory */
+    write_json(memory, p, r);
+    (void)fclose(memory);
+    (void)json_array_append_new(runs, json_loadb(text, len, 0, NULL));
+    is_written = report_html(path, runs);
+    json_decref(runs);
+    free(text);
+    return is_written;
+}
+
+bool report_json(const char *path, const struct plan *p, const struct result *r)
+{
+    FILE *out = fopen(path, "we");
+
+    if (out)
+        write_json(out, p, r);
+    if (!out || fclose(out) != 0) {
         (void)fprintf(stderr, "mainspring-bench: %s: %s\n", path, strerror(errno));
         return false;
     }

@@ -5,3 +5,5 @@
 void report_table(FILE *out, const struct plan *p, const struct result *r);
 /* False when the file could not be written (a line on stderr). */
 MUST_USE bool report_json(const char *path, const struct plan *p, const struct result *r);
+/* The same as an HTML page. */
+MUST_USE bool report_page(const char *path, const struct plan *p, const struct result *r);

@@ -7,6 +7,7 @@
  * Everything is relaxed: figures may be a moment old, the phase orders nothing.
  */
 #include "broker/lib/base/base.h"
+#include "loadtest/failures.h"
 #include "loadtest/histogram.h"
 
 enum phase {
@@ -36,6 +37,10 @@ enum phase {
     COUNTER(misrouted)          /* reached a subscriber it was not for */                                              \
     COUNTER(untracked)          /* without our numbers in the payload */                                               \
     COUNTER(gaps)               /* numbers missing below the highest seen; written at the end */                       \
+    COUNTER(dropped)            /* connections that a storm ended */                                                   \
+    COUNTER(reconnected)                                                                                               \
+    COUNTER(slow_received)      /* by slow consumers; not part of `received` */                                        \
+    COUNTER(slow_disconnected)  /* slow consumers that the broker sent away */                                         \
     COUNTER(pings)                                                                                                     \
     COUNTER(pongs)                                                                                                     \
     COUNTER(bytes_sent)                                                                                                \
@@ -63,6 +68,8 @@ struct worker_stats {
     struct histogram ack;          /* the same until acknowledged; QoS 1 and 2 */
     struct histogram connect;      /* connect() until CONNACK */
     struct histogram late;         /* how far the generator itself was behind its schedule */
+    struct histogram reconnect;    /* start of a storm until CONNACK */
+    struct failures  failures;
 };
 
 struct publisher_stats {

@@ -14,12 +14,33 @@
 
 #define PER_SOURCE 4000u    /* connections of one source address: connect() slows down when its ports run out */
 
+static char failure[200];
+
+const char *transport_failure(void) { return failure; }
+
+static enum transport_status failed(const char *reason)
+{
+    (void)snprintf(failure, sizeof(failure), "%s", reason);
+    return TRANSPORT_FAILED;
+}
+
+/* Of OpenSSL's oldest error, which is the cause. */
+static const char *tls_reason(void)
+{
+    unsigned long error = ERR_get_error();
+    const char   *reason = ERR_SYSTEM_ERROR(error) ? strerror(ERR_GET_REASON(error)) : ERR_reason_error_string(error);
+
+    ERR_clear_error();
+    return reason ? reason : "the broker closed the connection";
+}
+
 /* ---- opening ---------------------------------------------------------------------------------------------------- */
 
 SSL_CTX *transport_context(const struct options *o)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
     bool     ok = ctx != NULL;
+    const char *what = "TLS";
 
     if (ok && o->tls_version) {
         int version = strcmp(o->tls_version, "tlsv1.2") == 0 ? TLS1_2_VERSION : TLS1_3_VERSION;
@@ -30,13 +51,13 @@ SSL_CTX *transport_context(const struct options *o)
         ok = SSL_CTX_set1_groups_list(ctx, o->tls_groups);
     if (ok && o->cafile) {
         SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
-        ok = SSL_CTX_load_verify_locations(ctx, o->cafile, NULL);
+        ok = SSL_CTX_load_verify_locations(ctx, what = o->cafile, NULL);
     }
-    if (ok && o->certfile)
-        ok = SSL_CTX_use_certificate_chain_file(ctx, o->certfile) &&
-             SSL_CTX_use_PrivateKey_file(ctx, o->keyfile, SSL_FILETYPE_PEM);
+    if (ok && o->certfile && !strchr(o->certfile, '%'))
+        ok = SSL_CTX_use_certificate_chain_file(ctx, what = o->certfile) &&
+             SSL_CTX_use_PrivateKey_file(ctx, what = o->keyfile, SSL_FILETYPE_PEM);
     if (!ok) {
-        (void)fprintf(stderr, "mainspring-bench: TLS: %s\n", ERR_reason_error_string(ERR_get_error()));
+        (void)fprintf(stderr, "mainspring-bench: %s: %s\n", what, tls_reason());
         SSL_CTX_free(ctx);
         return NULL;
     }
@@ -63,30 +84,38 @@ static bool bind_source(int fd, const struct plan *p, uint32_t ordinal)
     return bind(fd, (const struct sockaddr *)&from, sizeof(from)) == 0;
 }
 
-static bool start_connect(int fd, const struct plan *p, uint16_t port)
+static bool start_connect(int fd, const struct target *target, uint16_t port)
 {
-    struct sockaddr_storage to = p->target;
+    struct sockaddr_storage to = target->address;
 
     if (to.ss_family == AF_INET6)
         ((struct sockaddr_in6 *)(void *)&to)->sin6_port = htons(port);
     else
         ((struct sockaddr_in *)(void *)&to)->sin_port = htons(port);
-    return connect(fd, (const struct sockaddr *)&to, p->target_len) == 0 || errno == EINPROGRESS;
+    return connect(fd, (const struct sockaddr *)&to, target->address_len) == 0 || errno == EINPROGRESS;
 }
 
-bool transport_open(struct transport *t, const struct plan *p, SSL_CTX *context, uint16_t port, uint32_t ordinal)
+static bool is_address(const char *host)
+{
+    struct in6_addr address;
+
+    return inet_pton(AF_INET, host, &address) == 1 || inet_pton(AF_INET6, host, &address) == 1;
+}
+
+bool transport_open(struct transport *t, const struct plan *p, const struct target *to, SSL_CTX *context, uint16_t port,
+                    uint32_t ordinal)
 {
     static const int on = 1;
-    int              fd = socket(p->target.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int              fd = socket(to->address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 
-    if (fd < 0)
+    if (fd < 0) {
+        (void)failed(strerror(errno));
         return false;
+    }
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-    if (!bind_source(fd, p, ordinal) || !start_connect(fd, p, port)) {
-        int saved = errno;
-
+    if (!bind_source(fd, p, ordinal) || !start_connect(fd, to, port)) {
+        (void)failed(strerror(errno));
         (void)close(fd);
-        errno = saved;
         return false;
     }
     *t = (struct transport){ .fd = fd };
@@ -94,13 +123,26 @@ bool transport_open(struct transport *t, const struct plan *p, SSL_CTX *context,
         t->ssl = SSL_new(context);
         (void)SSL_set_fd(t->ssl, fd);
         SSL_set_connect_state(t->ssl);
+        if (!is_address(to->host))
+            (void)SSL_set_tlsext_host_name(t->ssl, to->host);
     }
     if (p->o->ws) {
         t->ws = mem_zalloc(sizeof(*t->ws));
         ws_make_key(t->ws->key);
-        ws_request(&t->ws->wire, p->o->host, port, p->o->ws_path, t->ws->key);
+        ws_request(&t->ws->wire, to->host, port, p->o->ws_path, t->ws->key);
     }
     return true;
+}
+
+bool transport_use_certificate(struct transport *t, const char *certfile, const char *keyfile)
+{
+    const char *path = certfile;
+
+    if (SSL_use_certificate_chain_file(t->ssl, path) == 1 &&
+        SSL_use_PrivateKey_file(t->ssl, path = keyfile, SSL_FILETYPE_PEM) == 1)
+        return true;
+    (void)snprintf(failure, sizeof(failure), "%s: %s", path, tls_reason());
+    return false;
 }
 
 void transport_close(struct transport *t)
@@ -124,6 +166,13 @@ static enum transport_status ssl_status(struct transport *t, int rc)
 
     if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE)
         return TRANSPORT_WAIT;
+    if (error == SSL_ERROR_SYSCALL && errno && !ERR_peek_error())
+        return failed(strerror(errno));
+    if (SSL_get_verify_mode(t->ssl) != SSL_VERIFY_NONE && SSL_get_verify_result(t->ssl) != X509_V_OK)
+        (void)snprintf(failure, sizeof(failure), "the broker's certificate: %s",
+                       X509_verify_cert_error_string(SSL_get_verify_result(t->ssl)));
+    else
+        (void)snprintf(failure, sizeof(failure), "TLS: %s", tls_reason());
     ERR_clear_error();
     return TRANSPORT_FAILED;
 }
@@ -142,9 +191,9 @@ static enum transport_status raw_read(struct transport *t, char *p, size_t n, si
     }
     rc = recv(t->fd, p, n, 0);
     if (rc < 0)
-        return errno == EAGAIN || errno == EINTR ? TRANSPORT_WAIT : TRANSPORT_FAILED;
+        return errno == EAGAIN || errno == EINTR ? TRANSPORT_WAIT : failed(strerror(errno));
     if (rc == 0)
-        return TRANSPORT_FAILED;
+        return failed("the broker closed the connection");
     *got = (size_t)rc;
     *more = *got == n;    /* a short read emptied the socket */
     return TRANSPORT_OK;
@@ -163,7 +212,7 @@ static enum transport_status raw_write(struct transport *t, struct buffer *b, ui
             ssize_t rc = send(t->fd, v.p, v.len, MSG_NOSIGNAL);
 
             if (rc < 0)
-                return errno == EAGAIN || errno == EINTR ? TRANSPORT_WAIT : TRANSPORT_FAILED;
+                return errno == EAGAIN || errno == EINTR ? TRANSPORT_WAIT : failed(strerror(errno));
             n = (size_t)rc;
         }
         buffer_consume(b, n);
@@ -201,7 +250,7 @@ static enum transport_status upgrade(struct transport *t)
     if (end == 0)
         return TRANSPORT_WAIT;
     if (end < 0 || (size_t)end != buffer_len(wire))
-        return TRANSPORT_FAILED;
+        return failed("the broker refused the WebSocket upgrade; check --ws-path and -S");
     buffer_fini(wire);
     t->ws->upgraded = true;
     return TRANSPORT_OK;
@@ -214,7 +263,7 @@ enum transport_status transport_handshake(struct transport *t)
         socklen_t len = sizeof(error);
 
         if (getsockopt(t->fd, SOL_SOCKET, SO_ERROR, &error, &len) < 0 || error != 0)
-            return TRANSPORT_FAILED;
+            return failed(strerror(error ? error : errno));
         t->connected = true;
     }
     if (t->ssl && !SSL_is_init_finished(t->ssl)) {
@@ -234,7 +283,9 @@ enum transport_status transport_read(struct transport *t, char *p, size_t n, siz
 
     if (st != TRANSPORT_OK || !t->ws)
         return st;
-    return ws_strip(&t->ws->stream, p, *got, got, &t->ws->wire) == WS_OK ? TRANSPORT_OK : TRANSPORT_FAILED;
+    if (ws_strip(&t->ws->stream, p, *got, got, &t->ws->wire) != WS_OK)
+        return failed("the broker closed the WebSocket, or sent a malformed frame");
+    return TRANSPORT_OK;
 }
 
 enum transport_status transport_flush(struct transport *t, uint64_t *written)

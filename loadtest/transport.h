@@ -37,9 +37,13 @@ struct transport {
 SSL_CTX *transport_context(const struct options *o);
 
 /* Starts to connect to that port. `ordinal` is the client's number over all roles and chooses the source address.
- * False: errno says why and *t owns nothing. */
-MUST_USE bool transport_open(struct transport *t, const struct plan *p, SSL_CTX *context, uint16_t port,
-                             uint32_t ordinal);
+ * False: *t owns nothing. */
+MUST_USE bool transport_open(struct transport *t, const struct plan *p, const struct target *to, SSL_CTX *context,
+                             uint16_t port, uint32_t ordinal);
+/* After transport_open(), for a client with a certificate of its own. */
+MUST_USE bool transport_use_certificate(struct transport *t, const char *certfile, const char *keyfile);
+/* Why the last call of this process failed. */
+const char *transport_failure(void);
 /* To be called whenever the socket is ready until it returns OK: then MQTT may begin. */
 enum transport_status transport_handshake(struct transport *t);
 /* At most n MQTT bytes to p; *got may be 0. *more: there may be further bytes, read again. */

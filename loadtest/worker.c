@@ -14,6 +14,7 @@
 #define INPUT_BYTES      (256 * KIB)
 #define OPENING_MAX      500u           /* connections being made at a time */
 #define OPENING_MAX_TLS  64u
+#define STORM_BATCH      16u
 #define BURST            4096u          /* messages of one turn, so that reading is not forgotten */
 #define CONNECTING_LIMIT_NS (60 * 1000000000ull)
 
@@ -73,7 +74,7 @@ static void free_clients(struct worker *w)
             free(c->pub->frame);
             free(c->pub->sent_ns);
             free(c->pub);
-        } else if (c->role == ROLE_SUB && c->sub) {
+        } else if (client_is_subscriber(c) && c->sub) {
             counter_add(&w->stats->counters.gaps, sequence_gaps(&c->sub->own));
             sequence_fini(&c->sub->own);
             free(c->sub);
@@ -94,6 +95,7 @@ static bool init(struct worker *w, const struct plan *p, struct shared *s, uint3
     *w = (struct worker){ .plan = p, .shared = s, .stats = &s->workers[id], .id = id, .keepalive_s = p->keepalive_s };
     list_init(&w->dirty);
     list_init(&w->again);
+    list_init(&w->paused);
     list_init(&w->refill);
     list_init(&w->pings);
     w->input_size = INPUT_BYTES;
@@ -109,6 +111,7 @@ static bool init(struct worker *w, const struct plan *p, struct shared *s, uint3
     if (w->epoll < 0)
         return false;
     make_clients(w);
+    w->storm_next = w->count;
     return true;
 }
 
@@ -138,11 +141,38 @@ static void give_up_on_silent(struct worker *w)
         struct client *c = &w->clients[i];
 
         if ((c->state == CLIENT_OPENING || c->state == CLIENT_CONNECTING) &&
-            w->now_ns > c->began_ns + CONNECTING_LIMIT_NS) {
-            counter_add(&w->stats->counters.connect_failed, 1);
-            client_end(c);
+            w->now_ns > c->began_ns + CONNECTING_LIMIT_NS)
+            client_give_up(c);
+    }
+}
+
+/* A storm that is due while the last one still reconnects waits for it. */
+static void begin_storm_if_due(struct worker *w)
+{
+    uint64_t due_ns = max_u64(w->storm_ns, w->start_ns) + (uint64_t)(w->plan->o->storm_s * 1e9);
+
+    if (w->plan->o->storm_s <= 0 || w->now_ns < due_ns || due_ns >= w->stop_ns || w->opening > 0 ||
+        w->storm_next < w->count)
+        return;
+    w->storm_ns = w->now_ns;
+    w->storm_next = 0;
+    for (uint32_t i = 0; i < w->count; i++) {
+        w->clients[i].is_in_storm = false;
+        if (w->clients[i].role == ROLE_IDLE && w->clients[i].state == CLIENT_UP)
+            client_drop(&w->clients[i]);
+    }
+}
+
+/* Without the rate of -R, but a few each turn, so that the traffic of the others goes on. */
+static void reconnect_some(struct worker *w)
+{
+    for (unsigned batch = STORM_BATCH; batch > 0 && w->storm_next < w->count; w->storm_next++) {
+        if (w->clients[w->storm_next].is_in_storm) {
+            client_open(&w->clients[w->storm_next]);
+            batch--;
         }
     }
+    give_up_on_silent(w);
 }
 
 static void subscribe_some(struct worker *w)
@@ -152,7 +182,7 @@ static void subscribe_some(struct worker *w)
     for (; batch > 0 && w->subscribe_next < w->count; w->subscribe_next++) {
         struct client *c = &w->clients[w->subscribe_next];
 
-        if (c->role == ROLE_SUB && c->state == CLIENT_UP) {
+        if (client_is_subscriber(c) && c->state == CLIENT_UP) {
             client_subscribe(c);
             batch--;
         }
@@ -210,6 +240,7 @@ static void read_again(struct worker *w)
 
     list_init(&again);
     list_splice_back(&again, &w->again);
+    list_splice_back(&again, &w->paused);
     while ((n = list_pop_front(&again)))
         client_ready(NODE_OWNER(n, struct client, again));
 }
@@ -249,6 +280,7 @@ static void work(struct worker *w)
     case PHASE_RUN:
         if (w->now_ns < w->start_ns)
             break;
+        begin_storm_if_due(w);
         if (w->plan->window)
             publish_closed_loop(w);
         else
@@ -259,6 +291,8 @@ static void work(struct worker *w)
     case PHASE_END:
         break;
     }
+    if (w->storm_ns)
+        reconnect_some(w);
     refill(w);
     send_pings(w);
 }
@@ -269,7 +303,8 @@ static uint64_t sleep_ns(const struct worker *w)
     uint64_t most = 10 * 1000000ull;
     uint64_t due = UINT64_MAX;
 
-    if (!list_empty(&w->again) || (w->phase == PHASE_SUBSCRIBE && w->subscribe_next < w->count))
+    if (!list_empty(&w->again) || w->storm_next < w->count ||
+        (w->phase == PHASE_SUBSCRIBE && w->subscribe_next < w->count))
         return 0;
     if (w->phase == PHASE_CONNECT && w->opened < w->count)
         most = 1000000;

@@ -25,6 +25,8 @@ struct worker {
     uint32_t             subscribe_next;
     uint64_t             connect_start_ns;
     uint64_t             silent_check_ns;
+    uint64_t             storm_ns;        /* when the last storm began; 0: none has */
+    uint32_t             storm_next;      /* clients[storm_next..count) may still have to reconnect */
     uint32_t             keepalive_s;     /* the plan's, or what the broker asked for */
     uint64_t             turn_message;    /* open loop: publisher turn_message % publisher_count is next */
     uint64_t             now_ns;
@@ -36,6 +38,7 @@ struct worker {
     struct sequence      group;           /* what a shared group has received */
     struct list          dirty;
     struct list          again;
+    struct list          paused;          /* slow consumers, linked by their `again` */
     struct list          refill;
     struct list          pings;
     char                *input;

@@ -67,10 +67,11 @@ static bool sign(const struct authority *ca, const struct subject *s, X509 *x, E
     X509       *issuer = ca->certificate ? ca->certificate : x;
     const char *common_name = issuer == x ? "Plant simulator test CA" : s->name;
 
-    return X509_set_version(x, X509_VERSION_3) && ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), random_u64() >> 1) &&
+    return X509_set_version(x, X509_VERSION_3) &&
+           ASN1_INTEGER_set_uint64(X509_get_serialNumber(x), random_u64() >> 1) &&
            X509_gmtime_adj(X509_getm_notBefore(x), -DAY_S) && X509_gmtime_adj(X509_getm_notAfter(x), s->days * DAY_S) &&
-           X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC, (const unsigned char *)common_name, -1,
-                                      -1, 0) &&
+           X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC, (const unsigned char *)common_name,
+                                      -1, -1, 0) &&
            X509_set_issuer_name(x, X509_get_subject_name(issuer)) && X509_set_pubkey(x, key) &&
            add_extension(x, issuer, NID_basic_constraints, issuer == x ? "critical,CA:TRUE" : "CA:FALSE") &&
            add_extension(x, issuer, NID_key_usage, issuer == x ? "critical,keyCertSign,cRLSign" : "digitalSignature") &&
@@ -87,8 +88,9 @@ static bool issue(struct authority *ca, struct subject s)
     EVP_PKEY *key = s.is_rsa ? EVP_RSA_gen(2048) : EVP_EC_gen("P-256");
     X509     *x = X509_new();
     FILE     *file;
-    bool      is_issued = (key && x && sign(ca, &s, x, key)) ||
-                     plantsim_error("cannot issue the certificate of %s: %s", s.name, ERR_error_string(ERR_get_error(), NULL));
+    bool      is_issued =
+        (key && x && sign(ca, &s, x, key)) ||
+        plantsim_error("cannot issue the certificate of %s: %s", s.name, ERR_error_string(ERR_get_error(), NULL));
 
     is_issued = is_issued && (file = create_file(ca, s.name, "pem")) && close_file(file, PEM_write_X509(file, x));
     is_issued = is_issued && (file = create_file(ca, s.name, "key")) &&
@@ -111,7 +113,8 @@ static bool issue_server(struct authority *ca, const char *other_name)
     if (other_name) {
         bool is_ip = inet_pton(AF_INET, other_name, &address) == 1 || inet_pton(AF_INET6, other_name, &address) == 1;
 
-        (void)snprintf(names + strlen(names), sizeof(names) - strlen(names), ",%s:%s", is_ip ? "IP" : "DNS", other_name);
+        (void)snprintf(names + strlen(names), sizeof(names) - strlen(names), ",%s:%s", is_ip ? "IP" : "DNS",
+                       other_name);
     }
     return issue(ca, (struct subject){ "server", "serverAuth", names, false, 825 });
 }

@@ -60,7 +60,8 @@ static void on_subscribe_failed(void *context, MQTTAsync_failureData5 *failure)
 
     if (failure->reasonCode < MQTTREASONCODE_UNSPECIFIED_ERROR)
         return; /* the connection was lost, and the next one subscribes again */
-    (void)plantsim_error(CONSUMER_NAME ": the broker refused the subscription: %s", MQTTReasonCode_toString(failure->reasonCode));
+    (void)plantsim_error(CONSUMER_NAME ": the broker refused the subscription: %s",
+                         MQTTReasonCode_toString(failure->reasonCode));
     c->run->has_failed = true;
 }
 
@@ -93,8 +94,8 @@ static void on_connected(void *context, MQTTAsync_successData5 *success)
 static void on_connect_failed(void *context, MQTTAsync_failureData5 *failure)
 {
     struct consumer *c = context;
-    const char      *reason = failure->code >= MQTTREASONCODE_UNSPECIFIED_ERROR ? MQTTReasonCode_toString(failure->code)
-                                                                                : failure->message;
+    const char      *reason =
+        failure->code >= MQTTREASONCODE_UNSPECIFIED_ERROR ? MQTTReasonCode_toString(failure->code) : failure->message;
 
     if (!atomic_exchange(&c->has_reported, true))
         (void)plantsim_error(CONSUMER_NAME ": %s: %s", c->uris[c->uri_index], reason ? reason : "cannot connect");
@@ -148,8 +149,8 @@ static void connect_consumer(struct consumer *c)
 
 static void note_outcome(const struct command *command, bool is_acked)
 {
-    ledger_note(&command->consumer->run->ledger, is_acked ? LEDGER_ACKED : LEDGER_REFUSED, command->stream, command->seq,
-                clock_unix_us(), NULL, 0);
+    ledger_note(&command->consumer->run->ledger, is_acked ? LEDGER_ACKED : LEDGER_REFUSED, command->stream,
+                command->seq, clock_unix_us(), NULL, 0);
 }
 
 static void on_command_acked(void *context, MQTTAsync_successData5 *success UNUSED) { note_outcome(context, true); }
@@ -175,7 +176,8 @@ static void send_command(struct consumer *c, struct stream *s)
     how.onSuccess5 = on_command_acked;
     how.onFailure5 = on_command_failed;
     add_integer(&how.properties, MQTTPROPERTY_CODE_MESSAGE_EXPIRY_INTERVAL, COMMAND_EXPIRY_S);
-    (void)MQTTAsync_send(c->client, s->topic, (int)payload.len, payload.p, s->qos, 0, &how); /* else never acknowledged */
+    (void)MQTTAsync_send(c->client, s->topic, (int)payload.len, payload.p, s->qos, 0,
+                         &how); /* else never acknowledged */
     MQTTProperties_free(&how.properties);
 }
 
@@ -239,7 +241,8 @@ void consumer_free(struct consumer *c)
     how.onSuccess5 = on_disconnected;
     how.timeout = 1000;
     if (c->state == CONSUMER_ONLINE && MQTTAsync_disconnect(c->client, &how) == MQTTASYNC_SUCCESS)
-        for (uint64_t until_ms = clock_monotonic_ms() + 2000; c->state == CONSUMER_ONLINE && clock_monotonic_ms() < until_ms;)
+        for (uint64_t until_ms = clock_monotonic_ms() + 2000;
+             c->state == CONSUMER_ONLINE && clock_monotonic_ms() < until_ms;)
             (void)usleep(1000);
     MQTTAsync_destroy(&c->client);
     while (c->commands) {

@@ -48,8 +48,8 @@ bool ledger_close(struct ledger *l)
 void ledger_note(struct ledger *l, enum ledger_event event, const struct stream *s, uint64_t seq, uint64_t unix_us,
                  const void *payload, size_t len)
 {
-    (void)fprintf(l->file, LINE, ledger_event_names[event], message_class_name(s->class), s->topic, l->boot, seq, s->qos,
-                  unix_us, len ? plant_checksum(payload, len) : 0, len);
+    (void)fprintf(l->file, LINE, ledger_event_names[event], message_class_name(s->class), s->topic, l->boot, seq,
+                  s->qos, unix_us, len ? plant_checksum(payload, len) : 0, len);
 }
 
 bool ledger_note_received(struct ledger *l, const char *topic, int qos, const void *payload, size_t len, uint64_t *seq)

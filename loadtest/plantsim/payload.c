@@ -142,7 +142,8 @@ static void put_feature(const struct sample *at)
 
 static void put_tags(const struct sample *at)
 {
-    buffer_printf(at->out, "\"srv\":\"modbus_tcp_master\",\"grp\":\"utilities\",\"ts\":%" PRIu64 ",\"tags\":[", at->unix_us);
+    buffer_printf(at->out, "\"srv\":\"modbus_tcp_master\",\"grp\":\"utilities\",\"ts\":%" PRIu64 ",\"tags\":[",
+                  at->unix_us);
     for (unsigned i = 0; i < MAX_SIGNALS; i++)
         buffer_printf(at->out, "%s{\"n\":\"iologik_%02u/analog_input_%02u\",\"v\":%.2f,\"q\":0,\"t\":%" PRIu64 "}",
                       i ? "," : "", i / 8 + 1, i % 8, measure(at, i, 0) * 100, at->unix_us);

@@ -20,7 +20,7 @@ static const struct layout cell = { 2, 1, 1, 6, 250000, 2 * SECOND_US, 2 * SECON
 static const struct layout factory = { 20, 4, 5, 16, 100000, SECOND_US, 5 * SECOND_US };
 
 static const char *const class_names[CLASS_COUNT] = { "process", "loop", "hart",  "alarm",   "debug", "waveform",
-                                                      "feature", "tags", "state", "command", "answer" };
+                                                        "feature", "tags", "state", "command", "answer" };
 
 const char *message_class_name(enum message_class class) { return class_names[class]; }
 
@@ -108,7 +108,8 @@ static struct stream *add_stream(struct device *d, const struct plantsim_options
     return &d->streams[d->stream_count++];
 }
 
-static struct device *add_device(struct plant *p, const struct plantsim_options *o, enum device_type type, unsigned number)
+static struct device *add_device(struct plant *p, const struct plantsim_options *o, enum device_type type,
+                                 unsigned number)
 {
     static const char *const stems[] = { "plc", "daq", "gw" };
     struct device           *d = &p->devices[p->device_count++];

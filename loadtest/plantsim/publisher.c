@@ -194,7 +194,8 @@ static void connect_client(struct publisher *p)
         create_client(p);
     if (p->device->type == DEVICE_QUANTUMX && !is_clean(p))
         (void)mosquitto_property_add_int32(&properties, MQTT_PROP_SESSION_EXPIRY_INTERVAL, 3600);
-    error = mosquitto_connect_bind_v5(p->client, a->host, a->port, p->device->type == DEVICE_S7 ? 30 : 60, NULL, properties);
+    error = mosquitto_connect_bind_v5(p->client, a->host, a->port, p->device->type == DEVICE_S7 ? 30 : 60, NULL,
+                                      properties);
     if (error == MOSQ_ERR_SUCCESS)
         p->has_socket = true;
     else

@@ -67,7 +67,8 @@ static void publish(struct run *r, struct consumer *c)
     const struct plantsim_options *o = r->options;
 
     r->start_us = clock_monotonic_ns() / 1000;
-    r->context.start_unix_us = clock_unix_us() - (o->is_fill && o->seconds > 0 ? r->end_us : 0); /* a backlog is the past */
+    r->context.start_unix_us =
+        clock_unix_us() - (o->is_fill && o->seconds > 0 ? r->end_us : 0); /* a backlog is the past */
     r->phase = RUN_PUBLISHING;
     (void)printf("plant %c at %s: %zu devices, seed %llu, noise %g %% of range, boot %u\n", o->size, o->site,
                  r->plant->device_count, (unsigned long long)o->seed, o->noise_percent, r->ledger.boot);

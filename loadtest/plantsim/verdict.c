@@ -16,8 +16,9 @@
 /* Message Expiry counts whole seconds, at each of two brokers. */
 #define EXPIRY_TOLERANCE_US (2 * SECOND_US)
 
-static const char *const tally_names[TALLY_COUNT] = { "offered", "acked", "refused", "missed",    "delivered", "repeated",
-                                                      "expired", "lost",  "doubled", "reordered", "changed",   "late" };
+static const char *const tally_names[TALLY_COUNT] = { "offered",   "acked",     "refused", "missed",
+                                                      "delivered", "repeated",  "expired", "lost",
+                                                      "doubled",   "reordered", "changed", "late" };
 static const char *const latency_names[] = { "p50_ms", "p99_ms", "p999_ms", "max_ms" };
 
 struct line {
@@ -152,7 +153,7 @@ static bool replay_line(struct replay *r, const struct line *l)
     bool            is_offered = h && l->seq < h->count;
 
     r->last_us = max_u64(r->last_us, l->unix_us);
-    if (l->event == LEDGER_RECEIVED && !is_offered) {
+    if (!h || (l->event == LEDGER_RECEIVED && !is_offered)) {
         r->verdict->unknown++;
     } else if (l->event == LEDGER_RECEIVED) {
         replay_receipt(r, h, l);
@@ -190,7 +191,8 @@ static void count_missing(struct replay *r, const struct history *h)
 
     for (size_t seq = h->count; seq-- > 0;) {
         const struct entry *e = &h->entries[seq];
-        bool may_have_expired = h->class == CLASS_COMMAND && next_arrival_us + EXPIRY_TOLERANCE_US > e->offered_us + EXPIRY_US;
+        bool                may_have_expired =
+            h->class == CLASS_COMMAND && next_arrival_us + EXPIRY_TOLERANCE_US > e->offered_us + EXPIRY_US;
 
         if (e->received_us)
             next_arrival_us = e->received_us;
@@ -297,7 +299,9 @@ bool verdict_report(const struct verdict *v, bool is_consumed, const char *json_
     if (v->unknown)
         (void)printf("%" PRIu64 " received messages are in no ledger of this folder\n", v->unknown);
     (void)printf("verdict: %s%s%s\n", word, failure || !is_consumed ? "; " : "",
-                 failure ? failure : is_consumed ? "" : "no consumer ran");
+                 failure       ? failure
+                 : is_consumed ? ""
+                               : "no consumer ran");
     is_written = !json_path || json_dump_file(all, json_path, JSON_INDENT(2) | JSON_REAL_PRECISION(7)) == 0 ||
                  plantsim_error("cannot write %s: %s", json_path, strerror(errno));
     json_decref(all);

@@ -32,7 +32,7 @@ static void assert_comes_from(const struct plan *p, uint32_t ordinal, const char
     int                listener = listen_here(&port);
     int                fd;
 
-    assert_true(transport_open(&t, p, NULL, port, ordinal));
+    assert_true(transport_open(&t, p, &p->targets[0], NULL, port, ordinal));
     fd = accept(listener, (struct sockaddr *)&from, &len);
     assert_true(fd >= 0);
     assert_string_equal(inet_ntoa(from.sin_addr), want);

@@ -99,6 +99,19 @@ backup:
   size: 10Gi
   storageClassName: ""
 
+loadTest:
+  # A Job that runs mainspring-bench against the Service; see docs/load-testing.md.
+  enabled: false
+  scenario: |
+    scenario = p2p
+    duration = 60
+    ssl = true
+    cafile = /server/ca.crt
+  existingSecret: ""
+  existingClaim: ""
+  resources:
+    requests: { cpu: "1", memory: 512Mi }
+
 autoscaling:
   # A target of 0 is not used. Connections and message rate need a custom-metrics adapter; see docs/kubernetes.md.
   enabled: false
