@@ -6,7 +6,8 @@ from support.nodes.copies import check_pending_work, leave_pending_work
 from support.nodes.ctl import ok, refused, run
 from support.waiting import eventually
 
-CONF = "durable.replicas = 3\ndurable.shards = 8"
+# Placement depends on random node ids, but gives no node more than 9/8 of its share. Of four nodes, none has all of 16 shards.
+CONF = "durable.replicas = 3\ndurable.shards = 16"
 
 
 def test_the_backup_of_three_nodes_is_restored(tmp_path):
