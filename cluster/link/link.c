@@ -324,13 +324,15 @@ static void read_all(struct link *l)
 
 static const char *tls_failure(const struct link *l)
 {
-    long verify = SSL_get_verify_result(l->ssl);
+    long        verify = SSL_get_verify_result(l->ssl);
+    const char *reason = ERR_reason_error_string(ERR_peek_last_error());    /* static text; it names the peer's alert */
 
     if (verify != X509_V_OK)
         return X509_verify_cert_error_string(verify);
-    return SSL_get_certificate(l->ssl) ? "the TLS handshake failed"
-                                       : "the TLS handshake failed: node.cookie and cluster.name must be the same on "
-                                         "all nodes, and either all or none of them must have link certificates";
+    if (!SSL_get_certificate(l->ssl))
+        return "the TLS handshake failed: node.cookie and cluster.name must be the same on all nodes, and either all "
+               "or none of them must have link certificates";
+    return reason ? reason : "the TLS handshake failed";
 }
 
 static bool connected(struct link *l)

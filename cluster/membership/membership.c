@@ -311,25 +311,9 @@ static void see_to_sites(struct membership *m, uint64_t now_ms)
 
 /* ---- the thread ---- */
 
-static void tell_waiting(struct membership *m, uint64_t now_ms)
-{
-    if (m->told_ms && now_ms - m->told_ms < TELL_MS)
-        return;
-    m->told_ms = now_ms;
-    log_warn(NULL,
-             "cluster_waiting_for_nodes have=%u want=%u replicants_among_them=%u silent=%u strategy=%s address=%s "
-             "hint=\"%s\"",
-             links_each_up(m->links, NULL, NULL) + 1, founding_expects(m), m->bystander_count, links_silent(m->links),
-             conf_discovery_word(m->config.conf->cluster.discovery_strategy), links_address(m->links),
-             m->suspects ? "a discovered node that does not answer may hold a cluster, so none is bootstrapped; see "
-                           "cluster.bootstrap_wait"
-                         : "cluster.bootstrap_expect says how many nodes the first start has, without replicants");
-}
-
-static void append_silent(struct membership *m, struct buffer *text)
+static void append_silent(struct membership *m, const char *before, struct buffer *text)
 {
     struct buffer addresses;
-    const char   *before = "; no answer from ";
 
     buffer_init(&addresses);
     links_silent_addresses(m->links, &addresses);
@@ -338,6 +322,31 @@ static void append_silent(struct membership *m, struct buffer *text)
         before = ", ";
     }
     buffer_fini(&addresses);
+}
+
+static void tell_waiting(struct membership *m, uint64_t now_ms)
+{
+    struct buffer silent;
+
+    buffer_init(&silent);
+    append_silent(m, "", &silent);
+    buffer_append(&silent, "", 1);
+    if (m->told_ms && now_ms - m->told_ms < TELL_MS && buffer_len(&silent) == m->told_silent_len) {
+        buffer_fini(&silent);
+        return;
+    }
+    m->told_ms = now_ms;
+    m->told_silent_len = buffer_len(&silent);
+    log_warn(NULL,
+             "cluster_waiting_for_nodes have=%u want=%u replicants_among_them=%u silent=%u strategy=%s address=%s "
+             "no_answer_from=\"%s\" hint=\"%s\"",
+             links_each_up(m->links, NULL, NULL) + 1, founding_expects(m), m->bystander_count, links_silent(m->links),
+             conf_discovery_word(m->config.conf->cluster.discovery_strategy), links_address(m->links),
+             buffer_view(&silent).p,
+             m->suspects ? "a discovered node that does not answer may hold a cluster, so none is bootstrapped; see "
+                           "cluster.bootstrap_wait"
+                         : "cluster.bootstrap_expect says how many nodes the first start has, without replicants");
+    buffer_fini(&silent);
 }
 
 /* For probes and `ctl`. */
@@ -358,7 +367,7 @@ static void describe_wait(struct membership *m)
     else
         buffer_printf(&text, "waiting for nodes to join or bootstrap a cluster with: %u connected, %u expected",
                       connected, founding_expects(m));
-    append_silent(m, &text);
+    append_silent(m, "; no answer from ", &text);
     if (m->refusal[0])
         buffer_printf(&text, "; last refusal: %s", m->refusal);
     buffer_append(&text, "", 1);

@@ -59,6 +59,7 @@ struct membership {
     uint64_t                 found_ms;           /* looked for addresses last */
     uint64_t                 asked_ms;
     uint64_t                 told_ms;
+    size_t                   told_silent_len; /* of the list of silent addresses in that line */
     bool                     told_left;
     bool                     told_to_restart;
     atomic_uint              level;              /* any thread, as the next three */

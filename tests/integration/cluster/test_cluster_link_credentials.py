@@ -1,4 +1,6 @@
 """How nodes prove to each other that they belong together: a cookie, or certificates with a configured name."""
+import re
+
 import pytest
 
 from support.nodes.broker import BrokerFailed
@@ -11,13 +13,13 @@ from support.waiting import eventually
 TLS = "cluster.link.ssl_options.enable = true\n"
 
 
-def assert_third_is_kept_out(settings, complaint):
+def assert_third_is_kept_out(settings, *complaints):
     """settings(number) is the configuration of each of three nodes."""
     cluster = Cluster(3, TLS, later=1, make=lambda number, conf: pod(number, conf + settings(number)))
     with cluster as (one, two, three):
         wait_until_ready(one, two)
         starting = cluster.threads.submit(three.start)
-        eventually(lambda: complaint in one.log_text() + three.log_text())
+        eventually(lambda: all(re.search(c, one.log_text() + three.log_text()) for c in complaints))
         assert "tls=yes" in one.log_text() and sorted(members(one)) == [1, 2]
         eventually(lambda: "1 connected" in three.probe("/readyz")[1])
         three.process.terminate()
@@ -42,7 +44,9 @@ def test_certificates_are_verified_by_the_configured_name_and_not_by_address(tmp
             certfile = "{authority.folder}/{name}.pem", keyfile = "{authority.folder}/{name}.key"
         }}"""
 
-    assert_third_is_kept_out(settings, 'expected=nodes.example presented="stranger.example"')
+    assert_third_is_kept_out(settings, 'expected=nodes.example presented="stranger.example"',
+                             r'cluster_connection_failed peer=127.0.0.1 reason=".*alert bad certificate"',
+                             'cluster_own_certificate_invalid certfile=.*stranger.pem reason="hostname mismatch"')
 
 
 @pytest.mark.parametrize("conf, reason", [
