@@ -95,14 +95,18 @@ def test_a_client_cannot_change_what_the_login_server_is_asked():
 
 class Directory(Ldap):
     definitions = ("attributetype ( 1.3.6.1.4.1.11.2.53.2.2.3.1.2.3.1.3 NAME 'isEnabled' SYNTAX 1.3.6.1.4.1.1466.115.121.1.7 )\n"
-                   "TLSVerifyClient demand\n")
+                   "TLSVerifyClient demand\nmodulepath /usr/lib/ldap\nmoduleload retcode\n")
+    overlays = "overlay retcode\nretcode-parent ou=codes,dc=test\nretcode-indir\n"    # an entry can say how operations on it fail
+
+
+BUSY_AT_BIND = "objectClass: errAuxObject\nerrOp: bind\nerrCode: 51"
 
 
 @pytest.fixture(scope="module")
 def directory(tmp_path_factory):
     people = [f"dn: uid={u},{Ldap.base}\nobjectClass: inetOrgPerson\nobjectClass: extensibleObject\nuid: {u}\ncn: {u}\nsn: {u}\n"
               f"userPassword: pw\n{more}" for u, more in (("on", "isEnabled: TRUE\nemployeeType: TRUE"), ("off", "isEnabled: FALSE"),
-                                                          ("plain", "employeeType: contractor"))]
+                                                          ("plain", "employeeType: contractor"), ("busy", BUSY_AT_BIND))]
     folder, certs = tmp_path_factory.mktemp("directory"), certificates()
     openssl("pkey", "-in", certs.client_key, "-aes256", "-passout", "pass:secret", "-out", "client.key", cwd=folder)
     with ExitStack() as stack:
@@ -123,7 +127,8 @@ def directory(tmp_path_factory):
 @pytest.mark.parametrize(("listener", "user", "password", "expected"), [
     ("hash", "on", "pw", 0), ("hash", "plain", "pw", 0), ("hash", "off", "pw", BAD_PASSWORD),
     ("hash", "on", "pw\0junk", BAD_PASSWORD), ("bind", "on", "pw", 0), ("bind", "on", "pw\0junk", BAD_PASSWORD),
-    ("bind", "on", "\0", BAD_PASSWORD), ("bind", "on", "ends the connection", UNAVAILABLE)], ids=repr)
+    ("bind", "on", "\0", BAD_PASSWORD), ("bind", "on", "ends the connection", UNAVAILABLE),
+    ("bind", "busy", "pw", UNAVAILABLE)], ids=repr)
 def test_a_directory_decides(directory, listener, user, password, expected):
     assert code(directory[1], user, password, listener=f"tcp:{listener}") == expected
 

@@ -5,6 +5,8 @@ import subprocess
 
 import pytest
 
+from support.faults.crash import PowerCutBroker
+from support.faults.power_cut import SYNC, records
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api, basic, quoted
 from support.nodes.broker import Broker
@@ -169,3 +171,16 @@ def test_a_pre_shared_key_keeps_its_spaces(node):
         subprocess.run(["mosquitto_pub", "-p", str(node.port("ssl:default")), "-t", "t", "-m", "x", "--tls-version", "tlsv1.3",
                         "--psk-identity", identity, "--psk", secret.hex()], timeout=60, check=True)
     assert "line=2 reason=\"expected an identity" in logged(node, "psks")
+
+
+def test_imported_users_share_commits():
+    def syncs():
+        return sum(kind == SYNC for _, kind, *_ in records(b.journal))
+
+    with PowerCutBroker(1, "authentication = [{ mechanism = password_based, backend = built_in_database }]") as b:
+        api = Api(b).login()
+        before = syncs()
+        users = [{"user_id": f"u{n}", "password": "pw"} for n in range(500)]
+        answer = api.post(f"/authentication/{quoted('password_based:built_in_database')}/import_users", users, type="plain")
+        assert answer.json["success"] == 500
+        assert 0 < syncs() - before < 25

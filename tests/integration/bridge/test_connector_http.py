@@ -2,10 +2,12 @@
 import base64
 import email.utils
 import json
+import ssl
 import time
 
 import pytest
 
+from support.nodes.broker import certificates
 from support.nodes.data_path import DataPath, action, rule
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
@@ -104,6 +106,31 @@ def test_a_token_server_that_takes_basic_authentication_only(server):
     with DataPath(http(server, "basic", more=f'oauth2 {{ endpoint_uri = "{server.url}/token", client_id = plant, client_secret = "a&b" }}')) as b:
         b.publish("d", ("basic", "x"))
         assert b.drained("http:basic") == []
+
+
+def test_a_token_server_has_tls_settings_of_its_own(server):
+    certs, context = certificates(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certs.server_cert, certs.server_key)
+    with HttpServer(context) as tokens:
+        tokens.answer = lambda request: (200, b'{"access_token": "t"}')
+
+        def oauth2(ca):
+            return (f'oauth2 {{ endpoint_uri = "{tokens.url}/token", client_id = plant, client_secret = s, '
+                    f'ssl {{ enable = true, verify = verify_peer, cacertfile = "{ca}" }} }}')
+
+        with DataPath(http(server, "trusting", more=oauth2(certs.ca)) + http(server, "wary", more=oauth2(certs.client_cert))) as b:
+            b.publish("d", ("trusting", "sent"), ("wary", "held"))
+            assert b.drained("http:trusting") == []
+            eventually(lambda: "certificate" in b.status("http:wary")[1])
+    assert [headers["authorization"] for _, _, headers, _, _ in server.requests] == ["Bearer t"]
+
+
+def test_local_topic_feeds_an_action_without_a_rule(server):
+    with DataPath(f"""connectors.http.c.url = "{server.url}"
+                      actions.http.a {{ connector = c, local_topic = "plant/#", parameters.body = "${{topic}}" }}""") as b:
+        b.publish("d", ("office/1", ""), ("plant/1", ""))
+        assert b.drained("http:a") == []
+    assert server.taken() == [b"plant/1"]
 
 
 def test_elasticsearch_gets_the_users_bytes_and_influxdb_3_its_own_path(server):

@@ -47,6 +47,15 @@ def test_rabbitmq_there_and_back_with_slashes_in_names(targets, label):
         assert ":rabbitmq:out:" in got["message_id"]
 
 
+def test_a_message_that_rabbitmq_cannot_route_is_a_dead_letter(targets):
+    rabbit = targets["rabbitmq"]
+    with DataPath(rabbit.action("unbound")) as b:
+        b.publish("d", ("unbound/nowhere/1", "lost"), ("unbound/ok/2", "routed"))
+        assert [letter["reason"] for letter in b.drained("rabbitmq:unbound")] == ['no queue is bound for the routing key "unbound.nowhere"']
+        assert b.metric("rabbitmq:unbound", "success") == 1
+    assert rabbit.read("unbound") == [b"routed"]
+
+
 def test_amqp_1_0_refuses_a_routing_key_that_it_would_cut_at_nul(targets):
     with DataPath(action("rabbitmq", "nul", rabbit_server(targets["amqp10"]), 'exchange = amq.direct, routing_key = "${payload}"')) as b:
         b.publish("d", ("nul", b"a\0b"))
@@ -102,6 +111,18 @@ def test_kafka_takes_a_record_above_max_batch_bytes(targets):
         b.publish("d", ("above/ok/1", "x" * 20_000), ("above/ok/2", "x" * 100_000))
         assert [letter["record"]["n"] for letter in b.drained("kafka_producer:above")] == [2]    # above the server's limit
     assert kafka.read("above") == [b"x" * 20_000]
+
+
+def test_a_client_id_that_makes_an_illegal_kafka_topic_stalls_nobody(targets):
+    kafka = targets["kafka"]
+    kafka.cluster.tell("topic dev-ok 1")
+    with DataPath(action("kafka_producer", "names", kafka.connector("", kafka.server.port, False),
+                         'topic = "dev-${clientid}", message.value = "${payload}"')) as b:
+        b.publish("aa:bb:cc", ("names", "refused"))
+        b.publish("ok", ("names", "taken"))
+        assert [letter["reason"] for letter in b.drained("kafka_producer:names")] == [
+            'a Kafka topic name has only letters, digits and ._-, not "dev-aa:bb:cc"']
+    assert kafka.read("dev") == [b"taken"]
 
 
 def test_a_kafka_source_commits_its_first_positions_under_emqxs_group_name():

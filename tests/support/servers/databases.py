@@ -288,6 +288,7 @@ class Ldap(Database):
     """setup: entries as LDIF, below dc=test."""
     user, base = "cn=admin,dc=test", "dc=test"
     definitions = ""    # further lines of slapd.conf: attributetype, objectclass
+    overlays = ""       # and those that follow the database
 
     def prepare(self):
         self.tls_port = free_port()
@@ -304,7 +305,7 @@ suffix "{self.base}"
 rootdn "{self.user}"
 rootpw {self.password}
 directory {self.data}
-""")
+{self.overlays}""")
         (self.folder / "setup.ldif").write_text("\n\n".join(
             [f"dn: {self.base}\nobjectClass: organization\nobjectClass: dcObject\no: test\ndc: test", *self.setup]) + "\n")
         self._own()

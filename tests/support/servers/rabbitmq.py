@@ -5,6 +5,7 @@
 """
 import glob
 import json
+import os
 import subprocess
 
 from support.nodes.broker import _die_with_parent
@@ -14,7 +15,8 @@ from support.nodes.ports import free_port
 
 class RabbitMQ(Database):
     patience = 300.0    # Erlang takes six seconds of a core to start, which is a minute on a very busy machine
-    program = next(iter(sorted(glob.glob("/usr/lib/rabbitmq/lib/*/sbin/rabbitmq-server"))), "")
+    # RABBITMQ_SERVER names another version than Debian's.
+    program = os.environ.get("RABBITMQ_SERVER") or next(iter(sorted(glob.glob("/usr/lib/rabbitmq/lib/*/sbin/rabbitmq-server"))), "")
 
     def __init__(self, queues=(), settings=""):
         super().__init__()
