@@ -83,11 +83,16 @@ static bool catch_up(struct broker *b)
     return tables_delete_wait(b->state->tables, TABLES_BANNED, VIEW("test barrier")) == ST_OK && barrier(b);
 }
 
+static void move_clocks(uint64_t ms)
+{
+    atomic_fetch_add_explicit(&clock_test_offset_ns, ms * 1000000u, memory_order_relaxed);
+}
+
 static bool advance_clock(struct broker *b, uint64_t ms)
 {
     if (!barrier(b))    /* what clients sent before counts from the old time */
         return false;
-    atomic_fetch_add_explicit(&clock_test_offset_ns, ms * 1000000u, memory_order_relaxed);
+    move_clocks(ms);
     for (unsigned i = 0; i < TICK_ROUNDS; i++) {
         (void)run_round(b, ASK_ALL, worker_tick);
         if (!barrier(b))
@@ -99,7 +104,7 @@ static bool advance_clock(struct broker *b, uint64_t ms)
 
 bool test_controls_answer(struct broker *b, struct view words, struct buffer *text, int *exit_code)
 {
-    static const char advance[] = "test\0advance-clock";
+    static const char advance[] = "test\0advance-clock", jump[] = "test\0jump-clock";
     bool              done;
 
     if (view_eq(words, VIEW("test\0barrier\0"))) {
@@ -108,6 +113,9 @@ bool test_controls_answer(struct broker *b, struct view words, struct buffer *te
         done = catch_up(b);
     } else if (words.len > sizeof(advance) && memcmp(words.p, advance, sizeof(advance)) == 0) {
         done = advance_clock(b, strtoull(words.p + sizeof(advance), NULL, 10));
+    } else if (words.len > sizeof(jump) && memcmp(words.p, jump, sizeof(jump)) == 0) {
+        move_clocks(strtoull(words.p + sizeof(jump), NULL, 10));
+        done = true;
     } else if (view_eq(words, VIEW("test\0timeout-scale\0"))) {
         buffer_printf(text, "%u\n", clock_test_timeout_scale);
         done = true;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 
 void state_db_fatal(const char *doing, enum status st)
@@ -17,12 +18,14 @@ void state_db_fatal(const char *doing, enum status st)
 
 bool state_db_wait(enum status st, unsigned *tries)
 {
-    struct timespec pause = { .tv_sec = (100 << *tries) / 1000, .tv_nsec = (100 << *tries) % 1000 * 1000000L };
+    const struct timespec step = { .tv_nsec = 100 * 1000000L };
+    uint64_t              until_ms;
 
     if (st != ST_IO || *tries == READ_TRIES)
         return false;
-    (*tries)++;
-    nanosleep(&pause, NULL);
+    until_ms = clock_monotonic_ms() + (100u << (*tries)++);
+    while (clock_monotonic_ms() < until_ms)
+        nanosleep(&step, NULL);
     return true;
 }
 

@@ -273,6 +273,7 @@ def test_out_of_memory_the_worst_goes_and_nobody_new_comes():
             assert idle.is_open()
 
 
+@pytest.mark.bulk
 def test_five_hundred_devices_return_at_once_and_the_others_go_on(tmp_path):
     """With TLS, without any jitter; whoever was there keeps sending and receiving meanwhile."""
     conf = "mqtt.idle_timeout = 10m\nlisteners.ssl.default.ssl_options.handshake_timeout = 10m"

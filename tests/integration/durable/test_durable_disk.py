@@ -9,6 +9,7 @@ import pytest
 from support.waiting import eventually
 from support.faults.crash import DurableBroker, ShimBroker
 from support.nodes.broker import BrokerFailed
+from support.mqtt.durable_steps import all_messages, come, payloads
 from support.mqtt.mqtt_raw import CONNACK, PUBACK, Client, Closed, Silence, ack, connect, publish
 
 AWAY = dict(clean=False, properties=[("session_expiry_interval", 3600)])
@@ -36,9 +37,8 @@ def publish_until_refused(b, count, size=0):
 
 
 def received(b, name="reader", awaited=0):
-    with Client(b.port()) as c:
-        assert c.connect(name, **AWAY).session_present
-        return taken(c, awaited)
+    with come(b, name, present=True) as c:
+        return payloads(all_messages(c, awaited))
 
 
 def taken(c, awaited=0):
@@ -179,9 +179,12 @@ def test_a_session_that_cannot_be_read_ends_the_process_and_keeps_its_word():
         sent = publish_until_refused(b, MANY, LARGE)
         b.restart()
         b.begin_to_fail()
-        with pytest.raises((Closed, OSError)), Client(b.port(), timeout=60) as c:
-            c.connect("reader", **AWAY)
-        b.process.wait(60)
+        with Client(b.port(), timeout=60) as c:
+            c.send_bytes(connect("reader", c.version, **AWAY))
+            eventually(lambda: "db_failed database=state" in b.log_text())
+            b.hurry_until(lambda: not b.running)    # it retries the read for 13 s
+            with pytest.raises((Closed, OSError)):
+                c.recv_packet()
         log = b.log_text()
         assert b.process.returncode == -signal.SIGABRT
         assert "db_failed database=state" in log and "state_failed" in log, log

@@ -50,6 +50,7 @@ def crowd(b, size):
 
 
 @pytest.mark.skipif(not shutil.which("chromium"), reason="no Chromium")
+@pytest.mark.bulk
 def test_a_walk_through_the_dashboard():
     with Broker("""sysmon.os.sysmem_high_watermark = 0.01%
                    log.audit.enable = true

@@ -222,6 +222,7 @@ def test_rows_are_undone_when_the_settings_cannot_be_stored(tmp_path):
         assert [(b["who"], b["by"]) for b in Api(one).login().get("/banned").json["data"]] == [("kept", "first")]
 
 
+@pytest.mark.bulk
 def test_100000_users_are_imported(tmp_path):
     rows = [((GLOBAL, b"u%d" % n), hashlib.sha256(b"s%dpw" % n).hexdigest().encode(), b"s%d" % n, False) for n in range(100000)]
     with Broker() as b:

@@ -214,12 +214,12 @@ def test_figures_are_pushed_as_soon_as_they_are_wanted():
         api = Api(b).login()
         push = {"enable": True, "url": gateway.url + "/", "interval": "1s", "headers": {"x-token": "secret"}}
         assert api.put("/prometheus", {"push_gateway": push}).status == 200
-        assert eventually(lambda: len(gateway.requests) >= 2)
+        assert b.hurry_until(lambda: len(gateway.requests) >= 2)
         method, path, headers, text, _ = gateway.requests[0]
         assert (method, path, headers["x-token"]) == ("PUT", "/metrics/job/emqx/instance/emqx~127.0.0.1", "secret")
         assert b"emqx_live_connections_count 0" in text.splitlines()
         assert api.put("/prometheus", {"push_gateway": {**push, "method": "post", "job_name": "x"}}).status == 200
-        assert eventually(lambda: gateway.requests[-1][:2] == ("POST", "/metrics/job/x"))
+        assert b.hurry_until(lambda: gateway.requests[-1][:2] == ("POST", "/metrics/job/x"))
         gateway.answer = lambda request: 503
         assert eventually(lambda: api.get("/metrics").json[0]["prometheus.pushes.failed"] > 0)
 

@@ -92,6 +92,7 @@ def test_help_has_every_verb():
     assert helped >= {"run", "test", "build", "bench", "fmt", "lint", "fuzz", "tsan", "asan", "clean"}
 
 
+@pytest.mark.bulk
 def test_bench_compares_us_with_mosquitto():
     """One round of one row."""
     folder = Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)

@@ -63,11 +63,13 @@ def test_a_will_may_be_delayed():
     with started('listeners.tcp.m { bind = "127.0.0.1:0", mountpoint = "m/" }') as b, client(b, "sub") as sub:
         sub.subscribe("#", qos=1)
         for listener, topic in (("tcp:default", "a"), ("tcp:m", "m/a")):
-            with client(b, "dying", listener=listener, will=dict(topic="$delayed/1/a", payload=b"gone", qos=1)):
-                began = time.monotonic()
+            with client(b, "dying", listener=listener, will=dict(topic="$delayed/1000/a", payload=b"gone", qos=1)):
+                pass
+            b.advance_clock(500)
+            assert sub.drain() == []
+            b.advance_clock(501)
             m = sub.message(timeout=30)
             assert (m.topic, m.payload, m.qos) == (topic, b"gone", 1)
-            assert time.monotonic() - began >= 1.0
         assert sys_value(b, "metrics/messages/delayed") == 2
 
 

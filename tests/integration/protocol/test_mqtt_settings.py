@@ -24,6 +24,7 @@ def test_what_is_not_answered_is_sent_again_and_what_is_not_released_is_forgotte
             first, received = one.message(acknowledge=False), two.message(acknowledge=False)
             two.send_bytes(ack(PUBREC, received.packet_id))    # if that is late, PUBLISH comes once more
             assert two.wait_for(PUBREL).packet_id == received.packet_id
+            b.advance_clock(6)
             again = one.message(acknowledge=False, timeout=30)
             assert (again.packet_id, again.payload, first.dup, again.dup) == (first.packet_id, b"x", False, True)
             assert two.wait_for(PUBREL).packet_id == received.packet_id

@@ -416,6 +416,7 @@ def many_subscriptions(b, count, prefix=b""):
     return pings
 
 
+@pytest.mark.bulk
 def test_a_million_subscriptions_in_one_session_keep_nobody_else_waiting():
     """On the same worker, that is. Were each SUBSCRIBE done in one go, a ping or two would be answered during each."""
     b = Broker('node.workers = 1\nmqtt.max_subscriptions = infinity\nmqtt.max_packet_size = "8MB"\n')

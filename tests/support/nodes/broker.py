@@ -10,6 +10,7 @@ status, does not stop in time or prints a sanitizer report raises
 BrokerFailed, with the end of its log.
 """
 import atexit
+import contextlib
 import ctypes
 import json
 import os
@@ -23,6 +24,8 @@ from functools import lru_cache
 from pathlib import Path
 from types import SimpleNamespace
 
+from support.waiting import eventually
+
 ROOT = Path(__file__).resolve().parents[3]
 START_TIMEOUT = 120.0    # sanitizer builds on a busy machine are slow
 STOP_TIMEOUT = 60.0
@@ -30,7 +33,8 @@ PROGRESS_SECONDS = 2.5    # two ticks of the broker, which commits session progr
 CLOCK_OFFSET = "MAINSPRING_TEST_CLOCK_OFFSET_MS"
 REPORTS = ("AddressSanitizer", "LeakSanitizer", "ThreadSanitizer", "runtime error:", "Assertion `")
 SANITIZERS = {
-    "ASAN_OPTIONS": "detect_leaks=1:abort_on_error=0",
+    # Recording where each block was allocated costs a sixth of a start. For whole stacks, set ASAN_OPTIONS=malloc_context_size=30.
+    "ASAN_OPTIONS": "detect_leaks=1:abort_on_error=0:malloc_context_size=4",
     "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
     "TSAN_OPTIONS": "halt_on_error=0",
 }
@@ -208,6 +212,18 @@ class Broker:
             time.sleep(seconds + PROGRESS_SECONDS)
         elif self.running:
             self.control("advance-clock", ms)
+
+    def hurry_until(self, check, step=1):
+        """As eventually(check), while the clocks jump by `step` seconds after each look. It skips back-offs and periods,
+        and works when the broker is stuck or about to end. Timeouts come early too, so it suits only tests that await none."""
+        def look():
+            if not (result := check()) and has_test_controls():
+                self.env[CLOCK_OFFSET] = str(int(self.env.get(CLOCK_OFFSET, 0)) + step * 1000)
+                with contextlib.suppress(OSError, BrokerFailed):
+                    self.control("jump-clock", step * 1000)
+            return result
+
+        return eventually(look, pause=0.1)
 
     def log_text(self):
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""

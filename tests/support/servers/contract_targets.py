@@ -175,7 +175,8 @@ class RedisList(Target):
 
     def failing_port(self, name):
         """A proxy leads to a replica, and later new connections to the primary."""
-        replica = self.keep(Redis([("REPLICAOF", "127.0.0.1", self.server.port)]))
+        replica = self.keep(Redis([("CONFIG", "SET", "masterauth", self.server.password),    # or it retries in a busy loop
+                                   ("REPLICAOF", "127.0.0.1", self.server.port)]))
         self.gate = self.keep(Gate(replica.port))
         return self.gate.port
 
