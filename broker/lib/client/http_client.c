@@ -10,7 +10,9 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/priority.h"
+#include "broker/lib/base/text_file.h"
 #include "broker/lib/client/offline.h"
+#include "broker/lib/client/tcp.h"
 #include "broker/lib/client/tls_name.h"
 
 enum {
@@ -48,6 +50,47 @@ static size_t on_body(char *bytes, size_t one, size_t n, void *arg)
         return 0;    /* ends the transfer */
     buffer_append(&r->answer, bytes, n);
     return n;
+}
+
+static size_t on_header(char *bytes, size_t one, size_t n, void *arg)
+{
+    struct http_request *r = arg;
+
+    (void)one;
+    if (view_starts_with((struct view){ bytes, n }, VIEW("HTTP/")))    /* what came before was not the final answer */
+        buffer_clear(&r->_answer_headers);
+    if (buffer_len(&r->_answer_headers) + n > 256 * KIB)
+        return 0;
+    buffer_append(&r->_answer_headers, bytes, n);
+    return n;
+}
+
+static int on_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
+{
+    (void)arg;
+    (void)purpose;
+    tcp_keep_alive(fd);
+    return CURL_SOCKOPT_OK;
+}
+
+/* False: this libcurl has no proxy support, and the request must not go around the proxy. */
+static bool set_proxy(CURL *easy, const struct proxy *p)
+{
+    char url[sizeof(p->host) + 24];
+
+    if (!proxy_is_set(p)) {
+        (void)curl_easy_setopt(easy, CURLOPT_PROXY, "");    /* not what happens to stand in our environment */
+        return true;
+    }
+    (void)snprintf(url, sizeof(url), strchr(p->host, ':') ? "%s://[%s]:%u" : "%s://%s:%u",
+                   p->kind == PROXY_HTTP ? "http" : "socks5h", p->host, p->port);
+    (void)curl_easy_setopt(easy, CURLOPT_NOPROXY, "");
+    (void)curl_easy_setopt(easy, CURLOPT_HTTPPROXYTUNNEL, (long)(p->kind == PROXY_HTTP));
+    if (p->username[0]) {
+        (void)curl_easy_setopt(easy, CURLOPT_PROXYUSERNAME, p->username);
+        (void)curl_easy_setopt(easy, CURLOPT_PROXYPASSWORD, p->password);
+    }
+    return curl_easy_setopt(easy, CURLOPT_PROXY, url) == CURLE_OK;
 }
 
 static CURLcode on_tls_context(CURL *easy, void *ctx, void *tls)
@@ -110,16 +153,21 @@ static bool prepare(struct http_request *r, uint64_t left_ms)
     CURL *easy = curl_easy_init();
 
     r->_easy = easy;
-    if (!easy || !set_headers(r) || curl_easy_setopt(easy, CURLOPT_URL, r->url) != CURLE_OK ||
+    if (!easy || !set_headers(r) || !set_proxy(easy, r->proxy) ||
+        curl_easy_setopt(easy, CURLOPT_URL, r->url) != CURLE_OK ||
         curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") != CURLE_OK)
         return false;
     (void)curl_easy_setopt(easy, CURLOPT_PRIVATE, r);
     (void)curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
-    (void)curl_easy_setopt(easy, CURLOPT_PROXY, "");    /* not what happens to stand in our environment */
+    (void)curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, on_socket);
     (void)curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)left_ms);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)r->connect_timeout_ms);
     (void)curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
     (void)curl_easy_setopt(easy, CURLOPT_WRITEDATA, r);
+    if (r->keeps_headers) {
+        (void)curl_easy_setopt(easy, CURLOPT_HEADERFUNCTION, on_header);
+        (void)curl_easy_setopt(easy, CURLOPT_HEADERDATA, r);
+    }
     if (strcmp(r->method, "HEAD") == 0)
         (void)curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
     else
@@ -134,16 +182,21 @@ static bool prepare(struct http_request *r, uint64_t left_ms)
     return true;
 }
 
-/* Hands it back. */
-static void answer(struct http_client *c, struct http_request *r, enum status st, const char *error)
+static void end_transfer(struct http_request *r, enum status st, const char *error)
 {
-    struct mailbox *home = r->home;
-
     r->st = st;
     (void)snprintf(r->error, sizeof(r->error), "%s", error);
     curl_easy_cleanup(r->_easy);
     curl_slist_free_all(r->_headers);
     r->_easy = r->_headers = NULL;
+}
+
+/* Hands it back. */
+static void answer(struct http_client *c, struct http_request *r, enum status st, const char *error)
+{
+    struct mailbox *home = r->home;
+
+    end_transfer(r, st, error);
     (void)atomic_fetch_sub(&c->unanswered, 1);
     if (home)
         mailbox_post(home, &r->letter);
@@ -172,14 +225,38 @@ static void note_location(struct http_request *r, CURL *easy)
     free(shown);
 }
 
-static void finished(struct http_client *c, CURL *easy, CURLcode result)
+static void describe_failure(const struct http_request *r, CURLcode result, char *error, size_t size)
 {
-    struct http_request *r = NULL;
-    const char          *type = NULL;
-    long                 code = 0;
-    curl_off_t           after_s = 0;
+    const struct proxy *p = r->proxy;
+    const char         *cause = curl_easy_strerror(result);
+    long                tunnel_status = 0, socks_error = 0;
 
-    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&r);
+    if (!proxy_is_set(p)) {
+        (void)snprintf(error, size, "%s", cause);
+        return;
+    }
+    (void)curl_easy_getinfo(r->_easy, CURLINFO_HTTP_CONNECTCODE, &tunnel_status);
+    (void)curl_easy_getinfo(r->_easy, CURLINFO_PROXY_ERROR, &socks_error);
+    if (tunnel_status == 407 || tunnel_status == 401 || socks_error == CURLPX_USER_REJECTED ||
+        socks_error == CURLPX_NO_AUTH)
+        (void)snprintf(error, size, "proxy %.64s:%u: the user name or password is missing or wrong", p->host, p->port);
+    else if (tunnel_status >= 300)
+        (void)snprintf(error, size, "proxy %.64s:%u: HTTP %ld: no tunnel to the server", p->host, p->port,
+                       tunnel_status);
+    else if (result == CURLE_COULDNT_CONNECT || result == CURLE_COULDNT_RESOLVE_PROXY || result == CURLE_PROXY)
+        (void)snprintf(error, size, "proxy %.64s:%u: %s", p->host, p->port, cause);
+    else
+        (void)snprintf(error, size, "%s (through proxy %.64s:%u)", cause, p->host, p->port);
+}
+
+/* Fills in the answer from a transfer that has ended. */
+static enum status read_result(struct http_request *r, CURLcode result, char *error, size_t size)
+{
+    CURL       *easy = r->_easy;
+    const char *type = NULL;
+    long        code = 0;
+    curl_off_t  after_s = 0;
+
     (void)curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &code);
     (void)curl_easy_getinfo(easy, CURLINFO_CONTENT_TYPE, &type);
     (void)curl_easy_getinfo(easy, CURLINFO_RETRY_AFTER, &after_s);
@@ -189,13 +266,23 @@ static void finished(struct http_client *c, CURL *easy, CURLcode result)
     r->retry_after_ms = after_s > 0 ? min_u64((uint64_t)after_s, UINT32_MAX) * 1000 : 0;    /* a past date is negative */
     note_location(r, easy);
     (void)snprintf(r->content_type, sizeof(r->content_type), "%s", type ? type : "");
+    if (result == CURLE_OK)
+        return ST_OK;
+    describe_failure(r, result, error, size);
+    return result == CURLE_OPERATION_TIMEDOUT ? ST_AGAIN : ST_IO;
+}
+
+static void finished(struct http_client *c, CURL *easy, CURLcode result)
+{
+    struct http_request *r = NULL;
+    char                 error[sizeof(r->error)] = "";
+    enum status          st;
+
+    (void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, (char **)&r);
+    st = read_result(r, result, error, sizeof(error));
     (void)curl_multi_remove_handle(c->multi, easy);
     unlink_running(c, r);
-    answer(c, r,
-           result == CURLE_OK                   ? ST_OK
-           : result == CURLE_OPERATION_TIMEDOUT ? ST_AGAIN
-                                                : ST_IO,
-           result == CURLE_OK ? "" : curl_easy_strerror(result));
+    answer(c, r, st, error);
 }
 
 /* ---- the thread ---- */
@@ -338,6 +425,8 @@ static void *work(void *arg)
 
 /* ---- for callers ---- */
 
+static pthread_once_t curl_once = PTHREAD_ONCE_INIT;
+
 static void init_curl(void)
 {
     (void)curl_global_init(CURL_GLOBAL_DEFAULT);
@@ -345,10 +434,9 @@ static void init_curl(void)
 
 struct http_client *http_client_new(const char *name, unsigned connections, unsigned waiting, bool gives_way)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    struct http_client   *c = mem_zalloc(sizeof(*c));
+    struct http_client *c = mem_zalloc(sizeof(*c));
 
-    (void)pthread_once(&once, init_curl);
+    (void)pthread_once(&curl_once, init_curl);
     (void)snprintf(c->name, sizeof(c->name), "%s", name);
     c->connections = connections;
     c->waiting_max = waiting;
@@ -417,6 +505,7 @@ bool http_client_send(struct http_client *c, struct http_request *r)
     if (offline_is_active())
         return refuse(c, r, ST_CLOSED, "this process is offline");
     buffer_init(&r->answer);
+    buffer_init(&r->_answer_headers);
     r->_easy = r->_headers = NULL;
     r->_next = NULL;
     r->_deadline_ms = clock_monotonic_ms() + r->timeout_ms;
@@ -426,9 +515,56 @@ bool http_client_send(struct http_client *c, struct http_request *r)
     return true;
 }
 
+static int on_progress(void *request, curl_off_t to_get, curl_off_t got, curl_off_t to_send, curl_off_t sent)
+{
+    (void)to_get;
+    (void)got;
+    (void)to_send;
+    (void)sent;
+    return is_given_up(request);
+}
+
+void http_request_perform(struct http_request *r)
+{
+    char error[sizeof(r->error)] = "";
+
+    (void)pthread_once(&curl_once, init_curl);
+    buffer_init(&r->answer);
+    buffer_init(&r->_answer_headers);
+    r->_easy = r->_headers = NULL;
+    if (offline_is_active()) {
+        end_transfer(r, ST_CLOSED, "this process is offline");
+    } else if (!headers_are_lines(r)) {
+        end_transfer(r, ST_INVALID, "a header has a line break in it");
+    } else if (!prepare(r, r->timeout_ms)) {
+        end_transfer(r, ST_IO, "the request cannot be made");
+    } else {
+        (void)curl_easy_setopt(r->_easy, CURLOPT_XFERINFOFUNCTION, on_progress);
+        (void)curl_easy_setopt(r->_easy, CURLOPT_XFERINFODATA, r);
+        (void)curl_easy_setopt(r->_easy, CURLOPT_NOPROGRESS, 0L);
+        end_transfer(r, read_result(r, curl_easy_perform(r->_easy), error, sizeof(error)), error);
+    }
+}
+
+struct view http_answer_header(const struct http_request *r, const char *name)
+{
+    struct view rest = buffer_view(&r->_answer_headers);
+
+    while (rest.len > 0) {
+        struct view line = { rest.p, view_find(rest, '\n') };
+        size_t      colon = view_find(line, ':');
+
+        if (colon < line.len && text_is_word((struct view){ line.p, colon }, name))
+            return text_trim(view_skip(line, colon + 1));
+        rest = view_skip(rest, min_size(line.len + 1, rest.len));
+    }
+    return VIEW_NONE;
+}
+
 void http_request_fini(struct http_request *r)
 {
     buffer_fini(&r->answer);
+    buffer_fini(&r->_answer_headers);
 }
 
 void http_headers_add(struct http_headers *h, const char *name, const char *value)

@@ -15,6 +15,7 @@
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/status.h"
+#include "broker/lib/client/proxy.h"
 
 struct http_tls {
     const char *ca_file;        /* NULL or "": the system's authorities */
@@ -39,6 +40,8 @@ struct http_request {
     bool                   status_suffices; /* ... but then, and when its end does not come, the status counts */
     bool                   follows_redirects; /* up to five, and never from https to http */
     const struct http_tls *tls;             /* NULL: the system's authorities, and they are asked */
+    const struct proxy    *proxy;           /* NULL or PROXY_NONE: a direct connection */
+    bool                   keeps_headers;   /* for http_answer_header() */
     const atomic_bool     *given_up;        /* NULL, or set by anybody: it ends within a second, with ST_CLOSED */
     /* the answer */
     enum status            st;              /* ST_OK: there is one; ST_AGAIN: not in time; ST_CLOSED: the client ended; else ST_IO */
@@ -49,12 +52,17 @@ struct http_request {
     uint64_t               retry_after_ms;  /* the server asks to be left alone for so long; 0: it does not */
     struct buffer          answer;
     /* the client's */
+    struct buffer          _answer_headers;
     uint64_t               _deadline_ms;
     void                  *_easy;
     void                  *_headers;
     struct http_request   *_next;
 };
 void http_request_fini(struct http_request *r);
+/* Makes the request on the calling thread, over a connection of its own, and waits for the answer. For rare requests. */
+void http_request_perform(struct http_request *r);
+/* The value of a header of the answer, valid until http_request_fini(); p is NULL if it is absent. Needs keeps_headers. */
+struct view http_answer_header(const struct http_request *r, const char *name);
 
 /* Lines for http_request.headers. Zeroed: none; more than there is room for are left out. */
 struct http_headers {

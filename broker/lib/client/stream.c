@@ -5,8 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/sockios.h>
-#include <netdb.h>
-#include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
@@ -39,47 +37,6 @@ void stream_close(struct stream *s)
 int stream_fd(const struct stream *s)
 {
     return s->fd;
-}
-
-/* ---- TCP ---- */
-
-static int connect_to(const struct addrinfo *a, uint64_t deadline_ms)
-{
-    int       fd = socket(a->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), problem = 0;
-    socklen_t len = sizeof(problem);
-
-    if (fd < 0)
-        return -1;
-    if (connect(fd, a->ai_addr, a->ai_addrlen) == 0 ||
-        (errno == EINPROGRESS && server_wait(fd, POLLOUT, deadline_ms) &&
-         getsockopt(fd, SOL_SOCKET, SO_ERROR, &problem, &len) == 0 && problem == 0)) {
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
-        return fd;
-    }
-    (void)close(fd);
-    errno = problem ? problem : errno == EINPROGRESS ? ETIMEDOUT : errno;
-    return -1;
-}
-
-static int connect_any(const char *host, uint16_t port, uint64_t deadline_ms, char *error, size_t error_size)
-{
-    const struct addrinfo hints = { .ai_socktype = SOCK_STREAM };
-    struct addrinfo      *all = NULL;
-    char                  service[8];
-    int                   fd = -1, problem;
-
-    (void)snprintf(service, sizeof(service), "%u", port);
-    problem = getaddrinfo(host, service, &hints, &all);
-    if (problem != 0) {
-        (void)snprintf(error, error_size, "%s", gai_strerror(problem));
-        return -1;
-    }
-    for (const struct addrinfo *a = all; a && fd < 0; a = a->ai_next)
-        fd = connect_to(a, deadline_ms);
-    if (fd < 0)
-        (void)snprintf(error, error_size, "%s", strerror(errno));
-    freeaddrinfo(all);
-    return fd;
 }
 
 /* ---- TLS ---- */
@@ -151,9 +108,15 @@ static bool start_tls(struct stream *s, const char *host, const struct http_tls 
 struct stream *stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
                               char *error, size_t error_size)
 {
+    return stream_connect_via(NULL, host, port, tls, deadline_ms, error, error_size);
+}
+
+struct stream *stream_connect_via(const struct proxy *proxy, const char *host, uint16_t port,
+                                  const struct http_tls *tls, uint64_t deadline_ms, char *error, size_t error_size)
+{
     struct stream *s = mem_zalloc(sizeof(*s));
 
-    s->fd = connect_any(host, port, deadline_ms, error, error_size);
+    s->fd = proxy_dial(proxy, host, port, deadline_ms, error, error_size);
     if (s->fd >= 0 && (!tls || start_tls(s, host, tls, deadline_ms, error, error_size)))
         return s;
     ERR_clear_error();

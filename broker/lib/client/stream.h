@@ -13,6 +13,9 @@ enum { STREAMS_MAX = 64 };    /* that are waited for at once */
 /* NULL: `error` says why. tls NULL: none. */
 struct stream *stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
                               char *error, size_t error_size);
+/* The same through a proxy; NULL or PROXY_NONE connects directly. TLS is with `host`, inside the tunnel. */
+struct stream *stream_connect_via(const struct proxy *proxy, const char *host, uint16_t port,
+                                  const struct http_tls *tls, uint64_t deadline_ms, char *error, size_t error_size);
 void           stream_close(struct stream *s);
 /* The socket, for poll() and shutdown(). */
 int stream_fd(const struct stream *s);

@@ -1,0 +1,46 @@
+#pragma once
+/*
+ * proxy.h - outgoing connections through an HTTP CONNECT or SOCKS5 proxy.
+ *
+ * The setting is one URL: "http://[USER:PASSWORD@]HOST[:PORT]" or "socks5://[USER:PASSWORD@]HOST[:PORT]", with user and
+ * password percent-encoded. "" and "none" mean a direct connection. The proxy resolves the target's name. The process
+ * environment is never consulted.
+ *
+ *      libcurl       http_request.proxy (http_client.h)
+ *      a stream      stream_connect_via() (stream.h)
+ *      any socket    proxy_dial(), or proxy_open_tunnel() on a socket that a library has created
+ *
+ * Ownership  struct proxy is a plain value; all zero is a direct connection.
+ * Threads    any. proxy_dial() and proxy_open_tunnel() wait, with server_wait().
+ * Failure    `error` never contains the password. It begins with "proxy" whenever the proxy is involved.
+ */
+#include "broker/lib/base/base.h"
+
+/* The row of a CONF_SECTION (conf/section.h). As a secret, it may be read from a file or from Key Vault. */
+#define PROXY_ROW(F)           \
+    F(SECRET, proxy, "", NULL, \
+      "Outgoing proxy: http://[USER:PASSWORD@]HOST:PORT or socks5://[USER:PASSWORD@]HOST:PORT. Empty: none.")
+
+enum proxy_kind { PROXY_NONE, PROXY_HTTP, PROXY_SOCKS5 };
+
+struct proxy {
+    enum proxy_kind kind;
+    uint16_t        port;
+    char            host[256];        /* IPv6 without brackets */
+    char            username[256];    /* "": the proxy needs no login */
+    char            password[256];
+};
+
+/* False: `url` is not a proxy setting, and *out is unchanged. */
+MUST_USE bool proxy_parse(const char *url, struct proxy *out, char *error, size_t error_size);
+
+static inline bool proxy_is_set(const struct proxy *p) { return p && p->kind != PROXY_NONE; }
+
+/* Returns a connected, non-blocking socket to host:port with TCP keep-alive, or -1. A NULL `p` connects directly. */
+MUST_USE int proxy_dial(const struct proxy *p, const char *host, uint16_t port, uint64_t deadline_ms, char *error,
+                        size_t error_size);
+
+/* Asks for a tunnel to host:port on `fd`, a non-blocking socket that is connected to the proxy. It reads nothing beyond
+ * the proxy's answer, and does not close `fd`. */
+MUST_USE bool proxy_open_tunnel(const struct proxy *p, int fd, const char *host, uint16_t port, uint64_t deadline_ms,
+                                char *error, size_t error_size);
