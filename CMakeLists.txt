@@ -115,7 +115,7 @@ ms_optional(REDIS "Redis: authentication, authorization, connector" PACKAGE hire
 ms_optional(LDAP "LDAP: authentication, authorization" PACKAGE ldap
     SOURCES auth/backend/backend_ldap.c)
 ms_optional(KAFKA "Kafka connectors" PACKAGE rdkafka
-    SOURCES bridge/connectors/*kafka*.c)
+    SOURCES bridge/connectors/*kafka*.c bridge/azure/*event_hub*.c)
 ms_optional(AMQP "RabbitMQ connector" LIBRARY qpid-proton    # Debian's .pc file names a folder that does not exist
     SOURCES bridge/connectors/amqp*.c bridge/connectors/*rabbitmq*.c)
 if(MAINSPRING_WITH_AMQP)    # Proton has AMQP 1.0, librabbitmq has AMQP 0-9-1
@@ -218,7 +218,8 @@ ms_library(bridge/queue       LOG BRIDGE  USES bridge/sql broker/core)
 ms_library(bridge/rules       LOG BRIDGE  USES bridge/queue)
 ms_library(bridge/delivery    LOG BRIDGE  USES bridge/rules)
 ms_library(bridge/connectors  LOG BRIDGE  USES bridge/delivery broker/lib/db LINK ${KAFKA_LIBS} ${AMQP_LIBS})
-ms_library(bridge             LOG BRIDGE  USES bridge/connectors)
+ms_library(bridge/azure       LOG BRIDGE  USES bridge/connectors LINK ZLIB::ZLIB)
+ms_library(bridge             LOG BRIDGE  USES bridge/azure)
 ms_library(bridge/plant       LOG BRIDGE  USES broker/lib/client LINK ${MODBUS_LIBS})
 
 ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
@@ -228,14 +229,17 @@ ms_library(broker/edge        LOG ADMIN   USES broker/admin broker/ctl)
 ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
 ms_library(loadtest/plantsim  LOG BASE    USES broker/lib/base LINK ${PLANTSIM_LIBS})
 
-# Each bridge/connectors/connector_TYPE.c is a connector type. connector.c gets the list of them from here, and therefore
-# links the library above it.
+# Each connector_TYPE.c below bridge/connectors and bridge/azure is a connector type. connector.c gets the list of them from
+# here, and therefore links the libraries above it.
 get_target_property(connectors ms_bridge_connectors SOURCES)
+get_target_property(azure_sources ms_bridge_azure SOURCES)
+list(APPEND connectors ${azure_sources})
 list(FILTER connectors INCLUDE REGEX "/connector_[^/]*\\.c$")
 list(TRANSFORM connectors REPLACE "^.*/connector_([^/]*)\\.c$" "CONNECTOR(\\1)")
+list(SORT connectors)
 list(JOIN connectors " " connectors)
 set_source_files_properties(bridge/delivery/connector.c PROPERTIES COMPILE_DEFINITIONS "CONNECTOR_TYPES=${connectors}")
-target_link_libraries(ms_bridge_delivery INTERFACE ms_bridge_connectors)
+target_link_libraries(ms_bridge_delivery INTERFACE ms_bridge_connectors ms_bridge_azure)
 
 # The dashboard is inside the program: assets.c takes its files in.
 set(DASHBOARD ${CMAKE_SOURCE_DIR}/broker/admin/dashboard)

@@ -1,10 +1,12 @@
 /* bridge_check.c - what is wrong with connectors, actions, sources and rules, found without any server. */
 #include <stdio.h>
 
+#include "bridge/azure/key_vault_client.h"
 #include "bridge/bridge.h"
 #include "bridge/delivery/conduit.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/client/tls_check.h"
+#include "conf/secret_reference.h"
 
 enum { KEY_MAX = 600 };
 
@@ -114,6 +116,7 @@ void bridge_log_ignored_keys(struct conf *conf)
 
     conf_report_init(&report);
     each_enabled_entry(conf, inspect_keys, &report);
+    key_vault_check_settings(conf, &report);
     for (size_t i = 0; i < report.count; i++)
         log_warn(NULL, "setting_ignored key=%s file=%s line=%u reason=\"%s\"", report.items[i].key,
                  report.items[i].file, report.items[i].line, report.items[i].message);
@@ -133,11 +136,25 @@ static void check_tls_files(const struct conduit *c, const struct entry *e, stru
     }
 }
 
+/* Whether the entry or its connector has a secret from a vault, which a dry run does not contact. */
+static bool lacks_secrets(const struct conf *conf, const struct entry *e)
+{
+    const struct conf_value *name = conf_value_get(e->value, VIEW("connector"));
+    const struct conf_value *of_type = conf_value_get(conf->connectors, view_of(e->type));
+
+    return conf_has_unresolved_secret(e->value) ||
+           (conf_value_is_scalar(name) && conf_has_unresolved_secret(conf_value_get(of_type, view_of(name->text))));
+}
+
 static struct conduit *read_entry(struct conf *conf, const struct entry *e, struct conf_report *report)
 {
     struct buffer   why;
     struct conduit *c;
 
+    if (lacks_secrets(conf, e)) {
+        conf_report_at(report, conf, CONF_NOTICE, e->key, "only its keys are checked, because it needs Key Vault");
+        return NULL;
+    }
     buffer_init(&why);
     c = conduit_new(e->role, e->type, e->name, e->value, conf, conf->node.name, &why);
     if (!c)
@@ -244,6 +261,7 @@ void bridge_dry_run(struct conf *conf, bool is_offline, struct conf_report *repo
 {
     char key[KEY_MAX], error[400];
 
+    key_vault_check_settings(conf, report);
     each_enabled_entry(conf, inspect_keys, report);
     each_enabled_entry(conf, is_offline ? check_by_opening : check_settings, report);
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {

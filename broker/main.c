@@ -7,6 +7,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "bridge/azure/key_vault.h"
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
@@ -329,6 +330,8 @@ static void wait_for_the_end(struct broker *b, const sigset_t *signals)
 
         if (clock_monotonic_ms() - polled_ms >= TLS_WATCH_POLL_MS) {
             polled_ms = clock_monotonic_ms();
+            if (key_vault_poll(b->conf))
+                key_vault_reloaded(reload(b) == ST_OK);
             broker_poll_certificates(b);
             admin_poll_certificate(admin);
         }
@@ -373,6 +376,8 @@ static int run(const struct options *o)
     sigset_t           signals;
     enum status        st;
 
+    (void)signal(SIGPIPE, SIG_IGN);
+    key_vault_start();
     conf_report_init(&report);
     st = conf_load(&source, &conf, &report);
     conf_report_print(&report, stderr);
@@ -392,7 +397,6 @@ static int run(const struct options *o)
     (void)sigaddset(&signals, SIGHUP);
     (void)sigaddset(&signals, SIGUSR1);
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    (void)signal(SIGPIPE, SIG_IGN);
 
     started_with = conf_ref(conf);
     b = broker_new(conf, &source);
@@ -425,6 +429,7 @@ static int run(const struct options *o)
     bridge_stop(b);
     features_stop(b);
     broker_free(b);
+    key_vault_stop();
     conf_unref(started_with);
     log_close();
     if (broker_is_to_restart()) {

@@ -14,6 +14,7 @@
 #include "conf/old_forms.h"
 #include "conf/renamed_keys.h"
 #include "conf/secret_file.h"
+#include "conf/secret_reference.h"
 
 /* ---- folders ---- */
 
@@ -322,8 +323,10 @@ char *conf_expand_path(const struct conf *c, const char *path)
 {
     struct buffer b;
     struct view   left = view_of(path);
-    char         *s;
+    char         *s = conf_secret_reference_path(path);
 
+    if (s)
+        return s;
     buffer_init(&b);
     while (left.len > 0) {
         size_t      end = view_starts_with(left, VIEW("${")) ? view_find(left, '}') : left.len;

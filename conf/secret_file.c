@@ -5,20 +5,19 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/text_file.h"
+#include "conf/secret_reference.h"
 #include "conf/walk.h"
 
 #define PREFIX "file://"
 
 enum { SECRET_MAX_KIB = 64 };
 
-bool conf_secret_file_read(const struct conf *c, struct conf_arena *a, char **secret, struct buffer *why)
+static bool read_file(const struct conf *c, struct conf_arena *a, char **secret, struct buffer *why)
 {
     struct text_file f;
     char            *path;
     enum status      st;
 
-    if (!view_starts_with(view_of(*secret), VIEW(PREFIX)))
-        return true;
     path = conf_expand_path(c, *secret + strlen(PREFIX));
     st = text_file_open(&f, path);
     if (st == ST_OK && f.rest.len > (size_t)SECRET_MAX_KIB * KIB)
@@ -34,6 +33,14 @@ bool conf_secret_file_read(const struct conf *c, struct conf_arena *a, char **se
     return st == ST_OK;
 }
 
+bool conf_secret_read(const struct conf *c, struct conf_arena *a, const struct conf_row *row, char **field,
+                      struct buffer *why)
+{
+    if (row->kind == CONF_KIND_SECRET && view_starts_with(view_of(*field), VIEW(PREFIX)))
+        return read_file(c, a, field, why);
+    return conf_secret_reference_read(c, a, row, field, why);
+}
+
 struct secret_walk {
     struct conf        *conf;
     struct conf_arena  *arena;
@@ -45,10 +52,10 @@ static bool read_row(void *arg, const char *key, const struct conf_row *row, con
     const struct secret_walk *w = arg;
     struct buffer             why;
 
-    if (!field || row->kind != CONF_KIND_SECRET)
+    if (!field)
         return true;
     buffer_init(&why);
-    if (!conf_secret_file_read(w->conf, w->arena, (char **)(uintptr_t)field, &why))
+    if (!conf_secret_read(w->conf, w->arena, row, (char **)(uintptr_t)field, &why))
         conf_report_at(w->report, w->conf, CONF_ERROR, key, "cannot read the secret from %.*s",
                        VIEW_ARG(buffer_view(&why)));
     buffer_fini(&why);

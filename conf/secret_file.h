@@ -6,8 +6,12 @@
 #include "conf/conf.h"
 #include "conf/tree.h"
 
-/* Replaces *secret if it names a file. False: `why` has the path and the cause. */
-MUST_USE bool conf_secret_file_read(const struct conf *c, struct conf_arena *a, char **secret, struct buffer *why);
+struct conf_row;
 
-/* The same for every SECRET row of a snapshot that is being built. A file that cannot be read is an error. */
+/* Replaces the field of a SECRET row if it names a file, and resolves a reference to a vault (secret_reference.h). Other
+ * rows stay as they are. False: `why` has the path or the reference, and the cause. */
+MUST_USE bool conf_secret_read(const struct conf *c, struct conf_arena *a, const struct conf_row *row, char **field,
+                               struct buffer *why);
+
+/* The same for every row of a snapshot that is being built. A file that cannot be read is an error. */
 void conf_secret_files_read(struct conf *c, struct conf_arena *a, struct conf_report *r);

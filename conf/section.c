@@ -33,7 +33,7 @@ static bool complete_rows(const struct conf_schema *s, const struct conf *snapsh
         buffer_clear(&cause);
         if (s->rows[i].kind == CONF_KIND_CHILD)
             ok &= complete_rows(s->rows[i].sub(), snapshot, arena, field, why);
-        if (s->rows[i].kind != CONF_KIND_SECRET || conf_secret_file_read(snapshot, arena, field, &cause))
+        if (conf_secret_read(snapshot, arena, &s->rows[i], field, &cause))
             continue;
         buffer_printf(why, "%s%s: %.*s", buffer_len(why) ? "; " : "", s->rows[i].name, VIEW_ARG(buffer_view(&cause)));
         ok = false;

@@ -9,7 +9,7 @@
  *
  *      st = conf_section_read(&pgsql_schema, snapshot, value, &section, &why);      ((struct pgsql *)section.settings)->server
  *
- * A SECRET may be "file://PATH": what the file has, without trailing white space.
+ * A SECRET may be "file://PATH": what the file has, without trailing white space; or "azurekv://..." (secret_reference.h).
  *
  * Ownership  conf_section_free(). RAW fields point into the snapshot.
  * Threads    any.

@@ -68,7 +68,7 @@ def unlisted_pages(root):
 
 def offences(root):
     """(number of READMEs read, messages)"""
-    files = sorted(p for top in TOP for p in (root / top).rglob("*") if p.suffix in SOURCES)
+    files = sorted(p for top in TOP for p in (root / top).rglob("*") if p.suffix in SOURCES and "node_modules" not in p.parts)
     documents = sorted(root.glob("*.md")) + sorted(
         p for top in (*TOP, "docs") for p in (root / top).rglob("*.md") if "node_modules" not in p.parts)
     readmes = [p for p in documents if p.name == "README.md"]

@@ -123,6 +123,8 @@ NESTED_SECTIONS = {
     "oauth2_settings": (("http",), "oauth2"),
     "redis_parameters": (("redis",), "parameters"),
 }
+# Sections that several connector types use, and their keys.
+SHARED_SECTIONS = {"entra_settings": "entra", "key_vault_settings": "azure_key_vault"}
 # Sections of keys that EMQX writes, and where they are accepted.
 EMQX_SECTIONS = {"emqx_entry": "every connector, action and source", "emqx_options": "resource_opts", "emqx_parameters": "parameters"}
 CONNECTORS_HEAD = """# Connector reference
@@ -147,7 +149,7 @@ described in the [settings reference](../../conf/reference.md), under the `ssl` 
 
 def parameter_sections(sources, problems):
     """Maps each settings section of bridge/ to its rows (type, key, default, description)."""
-    bridge = {path: code for path, code in sources.items() if path.startswith("bridge/")}
+    bridge = {path: code for path, code in sources.items() if path.startswith(("bridge/", "broker/lib/client/"))}
     macros = {path: dict(re.findall(r"^#define (\w+)\(F\)(.*)$", code, re.MULTILINE)) for path, code in bridge.items()}
     shared = {name: rows for path in macros if path.endswith(".h") for name, rows in macros[path].items()}
     sections = {}
@@ -193,6 +195,9 @@ def connectors_page(sources, problems):
 
     page = CONNECTORS_HEAD + table("## Keys of every connector, action and source", "conduit_common")
     page += table("## resource_opts", "conduit_options")
+    for tag, key in SHARED_SECTIONS.items():
+        if tag in sections:
+            page += table(f"## {key}", tag)
     for fields in connector_types(sources):
         name = fields["name"]
         page += f"\n## {name}\n\n{fields['title']}."

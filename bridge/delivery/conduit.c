@@ -13,6 +13,7 @@
 #include "broker/lib/base/random.h"
 #include "broker/lib/base/text/unicode.h"
 #include "broker/lib/client/server.h"
+#include "conf/secret_reference.h"
 
 enum {
     REST_MIN_MS = 500,
@@ -47,6 +48,7 @@ static char *text_of(const struct conf_value *own, const struct conf_value *serv
     conf_value_print(own, &text, false);
     if (server)
         conf_value_print(server, &text, false);
+    buffer_printf(&text, " %llu", (unsigned long long)(conf_secret_changes(own) + conf_secret_changes(server)));
     s = mem_strndup(buffer_view(&text));
     buffer_fini(&text);
     return s;

@@ -27,6 +27,7 @@
 #include "broker/lib/client/tls_check.h"
 #include "cluster/membership/link_check.h"
 #include "conf/report.h"
+#include "conf/secret_reference.h"
 #include "conf/walk.h"
 
 enum { KEY_MAX = 400, ERROR_MAX = 768 };
@@ -161,6 +162,11 @@ static void check_server_tls(const char *key, const char *id, const struct conf_
 {
     struct tls_context *tls = NULL;
 
+    if (conf_is_unresolved_secret(o->certfile) || conf_is_unresolved_secret(o->keyfile) ||
+        conf_is_unresolved_secret(o->cacertfile) || conf_is_unresolved_secret(o->password)) {
+        conf_report_at(step.report, step.conf, CONF_NOTICE, key, "TLS is not checked, because it needs Key Vault");
+        return;
+    }
     begin_step(is_named ? key : NULL, CONF_ERROR);
     if (tls_context_new(step.conf, o, id, &tls) != ST_OK && !is_named)
         conf_report_at(

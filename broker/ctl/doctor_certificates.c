@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "broker/ctl/doctor.h"
+#include "conf/secret_reference.h"
 
 enum { SOON_DAYS = 30, VERY_SOON_DAYS = 7 };
 
@@ -93,7 +94,9 @@ static void check_dates(json_t *findings, const char *who, const X509 *cert)
 static void check_pair(json_t *findings, const struct conf *conf, const char *who, const char *certfile,
                        const char *keyfile, char *password)
 {
-    X509 *cert = read_certificate(findings, conf, who, certfile);
+    bool  needs_vault = conf_is_unresolved_secret(certfile) || conf_is_unresolved_secret(keyfile) ||
+                       conf_is_unresolved_secret(password);
+    X509 *cert = needs_vault ? NULL : read_certificate(findings, conf, who, certfile);
 
     if (!cert)
         return;

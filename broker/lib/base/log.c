@@ -27,8 +27,10 @@ static struct {
     size_t            count GUARDED_BY(lock);
     enum log_level    least GUARDED_BY(lock);    /* of the one that takes most */
     bool              configured GUARDED_BY(lock);
-    log_copy_fn      *copy GUARDED_BY(lock);
-    enum log_level    copy_least GUARDED_BY(lock);
+    struct {
+        log_copy_fn   *fn;
+        enum log_level least;
+    } copies[2] GUARDED_BY(lock);
 } sinks = { .lock = PTHREAD_RWLOCK_INITIALIZER, .least = LOG_WARN };
 
 const char *const log_component_names[LOG_COMPONENTS] = LOG_COMPONENT_NAMES;
@@ -76,8 +78,10 @@ static void find_threshold(void)
         if (own != LOG_UNSET && (enum log_level)own < least)
             least = (enum log_level)own;
     }
-    if (sinks.copy && sinks.copy_least < least)
-        least = sinks.copy_least;
+    for (size_t i = 0; i < ARRAY_LEN(sinks.copies); i++) {
+        if (sinks.copies[i].fn && sinks.copies[i].least < least)
+            least = sinks.copies[i].least;
+    }
     log_threshold = atomic_load(&tap) ? LOG_DEBUG : least;
 }
 
@@ -102,13 +106,23 @@ void log_set_tap(log_tap_fn *fn)
     (void)pthread_rwlock_unlock(&sinks.lock);
 }
 
-void log_set_copy(enum log_level least, log_copy_fn *fn)
+static void set_copy(size_t which, enum log_level least, log_copy_fn *fn)
 {
     (void)pthread_rwlock_wrlock(&sinks.lock);
-    sinks.copy = fn;
-    sinks.copy_least = least;
+    sinks.copies[which].fn = fn;
+    sinks.copies[which].least = least;
     find_threshold();
     (void)pthread_rwlock_unlock(&sinks.lock);
+}
+
+void log_set_copy(enum log_level least, log_copy_fn *fn)
+{
+    set_copy(0, least, fn);
+}
+
+void log_set_action_copy(enum log_level least, log_copy_fn *fn)
+{
+    set_copy(1, least, fn);
 }
 
 static enum log_level least_of(struct log_sink *const *items, size_t count)
@@ -408,8 +422,10 @@ void log_write_of(enum log_component of, enum log_level level, const struct log_
         line_make(&l, o, &e);
         log_sink_write(sinks.items[i], level, (struct view){ l.text, l.len });
     }
-    if (sinks.copy && takes(sinks.copy_least, &e))
-        sinks.copy(&(struct log_line){ of, level, e.time_us, ctx, e.message });
+    for (size_t i = 0; i < ARRAY_LEN(sinks.copies); i++) {
+        if (sinks.copies[i].fn && takes(sinks.copies[i].least, &e))
+            sinks.copies[i].fn(&(struct log_line){ of, level, e.time_us, ctx, e.message });
+    }
     (void)pthread_rwlock_unlock(&sinks.lock);
     if (listener)
         listener(ctx, e.message);

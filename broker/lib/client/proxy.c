@@ -314,9 +314,10 @@ static bool open_socks_tunnel(const struct handshake *h)
 bool proxy_open_tunnel(const struct proxy *p, int fd, const char *host, uint16_t port, uint64_t deadline_ms,
                        char *error, size_t error_size)
 {
-    const struct handshake h = { p, fd, host, port, deadline_ms, error, error_size };
+    struct handshake h = { p, fd, host, port, deadline_ms, NULL, error_size };
 
     assert(proxy_is_set(p));
+    h.error = error;
     if (!is_host(host))
         return fail_handshake(&h, "the target is not a host name or address");
     return p->kind == PROXY_HTTP ? open_http_tunnel(&h) : open_socks_tunnel(&h);

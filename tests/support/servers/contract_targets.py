@@ -9,10 +9,12 @@ import subprocess
 import tempfile
 from collections import defaultdict
 from contextlib import ExitStack
+from functools import cached_property
 from pathlib import Path
 
 import pika
 
+from support.azure.cloud import Cloud
 from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import certificates
 from support.nodes.data_path import action
@@ -419,6 +421,11 @@ class Targets:
         if label not in self._started:
             self._started[label] = TARGETS[label](self)
         return self._started[label]
+
+    @cached_property
+    def cloud(self):
+        """Azure's simulators. They share the loopback of the other targets, because one broker reaches them all."""
+        return self.stack.enter_context(Cloud(isolated=False))
 
     def encrypted_key(self):
         """An `ssl` block whose client key needs a password."""

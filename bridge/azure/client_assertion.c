@@ -1,0 +1,124 @@
+/* client_assertion.c - see client_assertion.h. Entra takes RSA keys only, with PS256. */
+#include "bridge/azure/client_assertion.h"
+
+#include <jansson.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+#include <stdlib.h>
+
+#include "broker/lib/base/base64.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/random.h"
+
+enum { LIFETIME_S = 600, SIGNATURE_MAX = 2048 };
+
+static void append_base64url(struct view bytes, struct buffer *out)
+{
+    struct buffer plain;
+
+    buffer_init(&plain);
+    base64_write(bytes, &plain);
+    for (size_t i = 0; i < buffer_len(&plain); i++) {
+        char c = buffer_view(&plain).p[i];
+
+        if (c != '=')
+            buffer_append(out, c == '+' ? "-" : c == '/' ? "_" : &c, 1);
+    }
+    buffer_fini(&plain);
+}
+
+/* Takes over `object`. */
+static void append_part(json_t *object, struct buffer *out)
+{
+    char *text = json_dumps(object, JSON_COMPACT);
+
+    append_base64url(view_of(text), out);
+    free(text);
+    json_decref(object);
+}
+
+static void append_header(const X509 *certificate, struct buffer *out)
+{
+    unsigned char digest[EVP_MAX_MD_SIZE];
+    unsigned      len = 0;
+    struct buffer thumbprint;
+
+    (void)X509_digest(certificate, EVP_sha256(), digest, &len);
+    buffer_init(&thumbprint);
+    append_base64url((struct view){ (const char *)digest, len }, &thumbprint);
+    append_part(json_pack("{s:s, s:s, s:s%}", "alg", "PS256", "typ", "JWT", "x5t#S256", buffer_view(&thumbprint).p,
+                          buffer_len(&thumbprint)),
+                out);
+    buffer_fini(&thumbprint);
+}
+
+static void append_claims(const char *client_id, const char *token_endpoint, struct buffer *out)
+{
+    json_int_t now_s = (json_int_t)(clock_unix_ms() / 1000);
+    char       id[40];
+
+    (void)snprintf(id, sizeof(id), "%016llx%016llx", (unsigned long long)random_u64(),
+                   (unsigned long long)random_u64());
+    append_part(json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I}", "aud", token_endpoint, "iss", client_id, "sub",
+                          client_id, "jti", id, "nbf", now_s, "iat", now_s, "exp", now_s + LIFETIME_S),
+                out);
+}
+
+/* Signs all of `jwt`. */
+static bool append_signature(EVP_PKEY *key, struct buffer *jwt)
+{
+    EVP_MD_CTX   *context = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *options = NULL;
+    unsigned char signature[SIGNATURE_MAX];
+    size_t        len = sizeof(signature);
+    bool          ok = context && EVP_DigestSignInit(context, &options, EVP_sha256(), NULL, key) == 1 &&
+              EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) > 0 &&
+              EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST) > 0 &&
+              EVP_DigestSign(context, signature, &len, (const unsigned char *)buffer_view(jwt).p, buffer_len(jwt)) == 1;
+
+    EVP_MD_CTX_free(context);
+    if (ok) {
+        buffer_append_view(jwt, VIEW("."));
+        append_base64url((struct view){ (const char *)signature, len }, jwt);
+    }
+    return ok;
+}
+
+const char *client_assertion_write(const struct http_tls *files, const char *client_id, const char *token_endpoint,
+                                   struct buffer *out)
+{
+    BIO  *certificate_file = BIO_new_file(files->cert_file, "re");
+    BIO  *key_file = BIO_new_file(*files->key_file ? files->key_file : files->cert_file, "re");
+    X509 *certificate = certificate_file ? PEM_read_bio_X509(certificate_file, NULL, NULL, NULL) : NULL;
+    /* The password is never NULL: without one, OpenSSL prompts on the terminal. */
+    EVP_PKEY *key =
+        key_file ? PEM_read_bio_PrivateKey(key_file, NULL, NULL, (void *)(uintptr_t)files->key_password) : NULL;
+    const char   *problem = NULL;
+    struct buffer jwt;
+
+    buffer_init(&jwt);
+    if (!certificate) {
+        problem = "certfile cannot be read, or has no PEM certificate";
+    } else if (!key) {
+        problem = "keyfile cannot be read, has no PEM key, or its password is wrong";
+    } else if (!EVP_PKEY_is_a(key, "RSA")) {
+        problem = "the key is not an RSA key";
+    } else if (X509_check_private_key(certificate, key) != 1) {
+        problem = "keyfile is not the key of certfile";
+    } else {
+        append_header(certificate, &jwt);
+        buffer_append_view(&jwt, VIEW("."));
+        append_claims(client_id, token_endpoint, &jwt);
+        problem = append_signature(key, &jwt) ? NULL : "the key cannot sign with PS256";
+    }
+    if (!problem)
+        buffer_append_view(out, buffer_view(&jwt));
+    buffer_fini(&jwt);
+    EVP_PKEY_free(key);
+    X509_free(certificate);
+    (void)BIO_free(key_file);
+    (void)BIO_free(certificate_file);
+    ERR_clear_error();
+    return problem;
+}

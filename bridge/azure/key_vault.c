@@ -1,0 +1,341 @@
+/* key_vault.c - the cache of secrets, and their refresh. key_vault_client.c makes the requests. */
+#include "bridge/azure/key_vault.h"
+
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "bridge/azure/key_vault_client.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/client/server.h"
+#include "conf/secret_reference.h"
+
+#define RELOAD_ALARM "key_vault_rotation"
+
+enum {
+    RETRY_MS = 10000,               /* after a failed request */
+    RETRY_AFTER_MAX_MS = 600000,
+    RELOAD_AGAIN_MS = 60000,
+    UNUSED_MS = 60000,              /* settings that are being loaded may use a secret that those in force do not */
+};
+
+struct secret {
+    struct secret *next;
+    char          *reference;
+    char          *value;           /* NULL: never read */
+    bool           is_pkcs12;
+    bool           is_text;         /* a SECRET row uses it */
+    bool           has_alarm;       /* main's */
+    int            fd;              /* of its PEM file; -1: no setting wants one */
+    uint64_t       changes;
+    uint64_t       asked_ms, fetched_ms;
+    uint64_t       retry_ms;        /* 0: the last request succeeded */
+    char           error[240];
+};
+
+static struct {
+    pthread_mutex_t lock;
+    struct secret  *secrets;        /* under lock */
+    bool            has_changed;    /* under lock */
+    /* main's */
+    pthread_t       thread;
+    struct conf    *conf;           /* of the running refresh; NULL: there is none */
+    uint64_t        interval_ms;
+    uint64_t        reload_ms;      /* 0: no reload has failed */
+    atomic_bool     is_done, stopping;
+} vault = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* ---- the cache; with the lock held ---- */
+
+static struct secret *find_secret(const char *reference)
+{
+    struct secret *s = vault.secrets;
+
+    while (s && strcmp(s->reference, reference) != 0)
+        s = s->next;
+    return s;
+}
+
+/* Readers that have opened the old file keep it; the path leads to the new one. Returns NULL, or what is wrong. */
+static const char *replace_file(struct secret *s, const char *value, bool is_pkcs12)
+{
+    struct buffer pem;
+    const char   *problem = NULL;
+    int           fd = -1;
+
+    buffer_init(&pem);
+    if (key_vault_write_pem(value, is_pkcs12, &pem))
+        fd = memfd_create("key-vault", MFD_CLOEXEC);
+    else
+        problem = "the secret is neither PEM nor a readable PKCS#12 archive without a password";
+    if (!problem && (fd < 0 || write(fd, buffer_view(&pem).p, buffer_len(&pem)) != (ssize_t)buffer_len(&pem) ||
+                     (s->fd >= 0 && dup3(fd, s->fd, O_CLOEXEC) < 0)))
+        problem = "no memory file can be created for the certificate";
+    if (!problem && s->fd < 0)
+        s->fd = fd;
+    else if (fd >= 0)
+        (void)close(fd);
+    buffer_fini(&pem);
+    return problem;
+}
+
+/* Takes over got->value. A secret that arrives after a failure counts as changed: its users have been refused. */
+static void store_answer(struct secret *s, struct vault_secret *got)
+{
+    bool        is_new = got->value && (!s->value || strcmp(s->value, got->value) != 0);
+    const char *problem = !got->value            ? got->error
+                          : is_new && s->fd >= 0 ? replace_file(s, got->value, got->is_pkcs12)
+                                                 : NULL;
+
+    if (!problem && is_new && (s->value || s->retry_ms)) {
+        s->changes++;
+        vault.has_changed |= s->is_text || !s->value;    /* listeners notice a replaced file by themselves */
+        log_info(NULL, "key_vault_secret_changed reference=%s", s->reference);
+    }
+    s->fetched_ms = clock_monotonic_ms();
+    s->retry_ms = problem ? s->fetched_ms + max_u64(RETRY_MS, min_u64(got->retry_after_ms, RETRY_AFTER_MAX_MS)) : 0;
+    (void)snprintf(s->error, sizeof(s->error), "%s", problem ? problem : "");
+    if (problem) {
+        free(got->value);
+        return;
+    }
+    free(s->value);
+    s->value = got->value;
+    s->is_pkcs12 = got->is_pkcs12;
+}
+
+/* Releases the lock during the request. */
+static struct secret *fetch_secret(const struct conf *conf, const char *reference)
+{
+    struct vault_secret got;
+    struct secret      *s;
+
+    (void)pthread_mutex_unlock(&vault.lock);
+    key_vault_fetch(conf, reference, &got);
+    (void)pthread_mutex_lock(&vault.lock);
+    s = find_secret(reference);
+    if (!s) {
+        s = mem_alloc(sizeof(*s));
+        *s = (struct secret){ .next = vault.secrets, .reference = mem_strdup(reference), .fd = -1 };
+        vault.secrets = s;
+    }
+    store_answer(s, &got);
+    return s;
+}
+
+static struct secret *obtain_secret(const struct conf *conf, const char *reference)
+{
+    struct secret *s = find_secret(reference);
+
+    if (!s || (!s->value && clock_monotonic_ms() >= s->retry_ms))
+        s = fetch_secret(conf, reference);
+    s->asked_ms = clock_monotonic_ms();
+    return s;
+}
+
+/* ---- the provider ---- */
+
+static bool read_text(const struct conf *conf, const char *reference, struct buffer *value, struct buffer *why)
+{
+    struct secret *s;
+    bool           ok;
+
+    (void)pthread_mutex_lock(&vault.lock);
+    s = obtain_secret(conf, reference);
+    s->is_text = true;
+    ok = s->value != NULL;
+    buffer_printf(ok ? value : why, "%s", ok ? s->value : s->error);
+    (void)pthread_mutex_unlock(&vault.lock);
+    return ok;
+}
+
+static bool prepare_file(const struct conf *conf, const char *reference, struct buffer *why)
+{
+    struct secret *s;
+    const char    *problem;
+
+    (void)pthread_mutex_lock(&vault.lock);
+    s = obtain_secret(conf, reference);
+    problem = !s->value ? s->error : s->fd < 0 ? replace_file(s, s->value, s->is_pkcs12) : NULL;
+    if (problem)
+        buffer_printf(why, "%s", problem);
+    s->is_text |= problem != NULL;    /* its next version needs a reload, as a text does */
+    (void)pthread_mutex_unlock(&vault.lock);
+    return !problem;
+}
+
+static char *file_path(const char *reference)
+{
+    const struct secret *s;
+    char                *path = NULL;
+
+    (void)pthread_mutex_lock(&vault.lock);
+    s = find_secret(reference);
+    if (s && s->fd >= 0 && asprintf(&path, "/proc/self/fd/%d", s->fd) < 0)
+        abort();
+    (void)pthread_mutex_unlock(&vault.lock);
+    return path;
+}
+
+static uint64_t count_changes(const char *reference)
+{
+    const struct secret *s;
+    uint64_t             changes;
+
+    (void)pthread_mutex_lock(&vault.lock);
+    s = find_secret(reference);
+    changes = s ? s->changes : 0;
+    (void)pthread_mutex_unlock(&vault.lock);
+    return changes;
+}
+
+void key_vault_start(void)
+{
+    static const struct secret_provider provider = { read_text, prepare_file, file_path, count_changes };
+
+    conf_set_secret_provider(&provider);
+}
+
+/* ---- the refresh ---- */
+
+/* A version never changes, so a reference that names one is read once. */
+static bool is_due(const struct secret *s, const struct conf *conf)
+{
+    struct secret_reference parsed;
+    uint64_t                now_ms = clock_monotonic_ms();
+
+    if (s->retry_ms ? now_ms < s->retry_ms : now_ms - s->fetched_ms < vault.interval_ms)
+        return false;
+    return conf_secret_reference_parse(s->reference, &parsed) && (!s->value || !parsed.version[0]) &&
+           conf_uses_secret_reference(conf, s->reference);
+}
+
+/* Main removes no secret meanwhile, and new ones are added in front, so `s` stays valid without the lock. */
+static void *refresh_secrets(void *unused)
+{
+    (void)pthread_setname_np(pthread_self(), "key-vault");
+    server_wait_unless(&vault.stopping);
+    (void)pthread_mutex_lock(&vault.lock);
+    for (struct secret *s = vault.secrets; s && !atomic_load(&vault.stopping); s = s->next) {
+        if (is_due(s, vault.conf))
+            (void)fetch_secret(vault.conf, s->reference);
+    }
+    (void)pthread_mutex_unlock(&vault.lock);
+    atomic_store(&vault.is_done, true);
+    return unused;
+}
+
+static void end_refresh(void)
+{
+    if (!vault.conf)
+        return;
+    (void)pthread_join(vault.thread, NULL);
+    conf_unref(vault.conf);
+    vault.conf = NULL;
+}
+
+static void begin_refresh(struct conf *conf)
+{
+    atomic_store(&vault.is_done, false);
+    vault.conf = conf_ref(conf);
+    if (pthread_create(&vault.thread, NULL, refresh_secrets, NULL) == 0)
+        return;
+    conf_unref(vault.conf);    /* the next poll tries again */
+    vault.conf = NULL;
+}
+
+static void set_alarm(struct secret *s, bool is_failing)
+{
+    char name[sizeof(struct secret_reference) + 32];
+
+    (void)snprintf(name, sizeof(name), "key_vault/%s", strstr(s->reference, "//") + 2);
+    if (is_failing)
+        (void)alarm_activate(name, json_pack("{s:s}", "reference", s->reference), "%s cannot be read, %s: %s",
+                             s->reference, s->value ? "so the last value stays in use" : "and has no value yet",
+                             s->error);
+    else if (s->has_alarm)
+        (void)alarm_deactivate(name);
+    s->has_alarm = is_failing;
+}
+
+static void free_secret(struct secret *s)
+{
+    if (s->fd >= 0)
+        (void)close(s->fd);
+    free(s->reference);
+    free(s->value);
+    free(s);
+}
+
+/* Sets the alarms, and drops the secrets that the settings no longer name. True: some secret is due. */
+static bool review_secrets(const struct conf *conf)
+{
+    struct secret *s;
+    bool           any_due = false;
+
+    for (struct secret **at = &vault.secrets; (s = *at) != NULL;) {
+        bool is_idle = clock_monotonic_ms() - s->asked_ms > UNUSED_MS;
+        bool is_used = (!s->retry_ms && !is_idle) || conf_uses_secret_reference(conf, s->reference);
+
+        set_alarm(s, is_used && s->retry_ms);
+        if (!is_used && is_idle) {
+            *at = s->next;
+            free_secret(s);
+            continue;
+        }
+        if (is_used && is_idle)    /* so that the settings are searched once a minute, not at each poll */
+            s->asked_ms = clock_monotonic_ms();
+        any_due |= is_due(s, conf);
+        at = &s->next;
+    }
+    return any_due;
+}
+
+bool key_vault_poll(struct conf *conf)
+{
+    bool any_due, has_changed;
+
+    if (vault.conf && !atomic_load(&vault.is_done))
+        return false;
+    end_refresh();
+    if (conf->azure_key_vault)
+        vault.interval_ms = key_vault_refresh_interval_ms(conf);
+    (void)pthread_mutex_lock(&vault.lock);
+    any_due = review_secrets(conf);
+    has_changed = vault.has_changed;
+    vault.has_changed = false;
+    (void)pthread_mutex_unlock(&vault.lock);
+    if (any_due)
+        begin_refresh(conf);
+    return has_changed || (vault.reload_ms && clock_monotonic_ms() >= vault.reload_ms);
+}
+
+void key_vault_reloaded(bool succeeded)
+{
+    vault.reload_ms = succeeded ? 0 : clock_monotonic_ms() + RELOAD_AGAIN_MS;
+    if (succeeded)
+        (void)alarm_deactivate(RELOAD_ALARM);
+    else
+        (void)alarm_activate(RELOAD_ALARM, NULL,
+                             "a secret has changed in Key Vault, but the settings cannot be loaded, so the old value "
+                             "stays in use; the log event configuration names the error");
+}
+
+void key_vault_stop(void)
+{
+    atomic_store(&vault.stopping, true);
+    end_refresh();
+    conf_set_secret_provider(NULL);
+    while (vault.secrets) {
+        struct secret *s = vault.secrets;
+
+        vault.secrets = s->next;
+        free_secret(s);
+    }
+}

@@ -1,0 +1,148 @@
+"""azurekv:// references: secrets and listener certificates, their rotation, and a vault that fails."""
+import base64
+import socket
+import ssl
+import subprocess
+
+import pytest
+
+from support.azure.cloud import secret_of
+from support.azure.services import key_vault_conf
+from support.mqtt.mqtt_raw import Client
+from support.nodes import ctl
+from support.nodes.broker import Broker, BrokerFailed
+from support.nodes.data_path import DataPath, action
+from support.servers.authority import Authority
+from support.servers.targets import HttpServer
+from support.waiting import eventually
+
+pytestmark = pytest.mark.xdist_group("key_vault")
+
+REFRESH_S = 300
+PKCS12, PEM = "application/x-pkcs12", "application/x-pem-file"
+SERVER = "subjectAltName=DNS:localhost\n"
+
+
+def certificate_secret(ca, name, kind):
+    """A certificate with its key, as Key Vault returns it."""
+    ca.issue(name, extensions=SERVER)
+    pem, key = ca.folder / f"{name}.pem", ca.folder / f"{name}.key"
+    if kind == PEM:
+        return key.read_text() + pem.read_text() + ca.chain
+    archive = subprocess.run(["openssl", "pkcs12", "-export", "-in", pem, "-inkey", key, "-certfile", ca.pem, "-passout", "pass:"],
+                             check=True, capture_output=True, timeout=60).stdout
+    return base64.b64encode(archive).decode()
+
+
+def served_name(b, root):
+    with socket.create_connection(("127.0.0.1", b.port("ssl:default")), timeout=60) as plain:
+        with ssl.create_default_context(cafile=root.pem).wrap_socket(plain, server_hostname="localhost") as s:
+            return s.getpeercert()["subject"][0][0][1]
+
+
+def search_action(name, server, reference):
+    """Elasticsearch reads its password when it connects, and sends it with every request."""
+    return action("elasticsearch", name, f'server = "127.0.0.1:{server.port}", authentication {{ username = {name}, password = "{reference}" }}',
+                  "index = plant")
+
+
+def passwords_of(server, user):
+    logins = [base64.b64decode({k.lower(): v for k, v in request[2].items()}["authorization"][6:]).decode() for request in server.requests]
+    return {login.partition(":")[2] for login in logins if login.startswith(user + ":")}
+
+
+@pytest.fixture(scope="module")
+def node(cloud, vault, proxies, tmp_path_factory):
+    """Reaches the vault and Entra through a proxy. Its certificate has an intermediate CA."""
+    root = Authority(tmp_path_factory.mktemp("vault"), "root")
+    ca = Authority(root.folder, "issuing", issuer=root)
+    vault.setSecret("listener", certificate_secret(ca, "first", PKCS12), PKCS12)
+    vault.setSecret("dashboard", "vaulted-admin-1")
+    pinned = vault.setSecret("search", "vaulted-search-1")
+    conf = key_vault_conf(vault, cloud.identity("vault-node"), f'proxy = "{proxies["http"].url}"')
+    conf += 'listeners.ssl.default.ssl_options { certfile = "azurekv://plant/listener", keyfile = "azurekv://plant/listener" }\n'
+    conf += 'edge.rest.password = "azurekv://plant/dashboard"\n'
+    with cloud.inside(), HttpServer() as server:
+        conf += search_action("newest", server, "azurekv://plant/search") + search_action("pinned", server, f"azurekv://plant/search/{pinned}")
+        conf += search_action("late", server, "azurekv://plant/late")
+        with DataPath(conf, listeners=("tcp", "ssl")) as b:
+            for name in ("newest", "pinned"):
+                for kind in ("connectors", "actions"):
+                    b.await_connected(f"elasticsearch:{name}", kind)
+            b.root, b.ca, b.server = root, ca, server
+            yield b
+
+
+def test_secrets_and_certificates_rotate_without_a_restart(node, vault, proxies):
+    assert served_name(node, node.root) == "first" and proxies["http"].tunnels(vault.port) > 0
+    assert passwords_of(node.server, "newest") == {"vaulted-search-1"}
+    reads_of_pinned = len(vault.requests("/plant/secrets/search/0"))
+    with Client(node.port()) as stays:
+        assert stays.connect("stays", keepalive=0).code == 0
+        vault.setSecret("listener", certificate_secret(node.ca, "second", PEM), PEM)
+        vault.setSecret("search", "vaulted-search-2")
+        node.advance_clock(REFRESH_S)
+        eventually(lambda: served_name(node, node.root) == "second")
+        eventually(lambda: "vaulted-search-2" in passwords_of(node.server, "newest"))
+        assert stays.publish("still/here", qos=1).code < 0x80
+    assert passwords_of(node.server, "pinned") == {"vaulted-search-1"}
+    assert len(vault.requests("/plant/secrets/search/0")) == reads_of_pinned
+
+
+def test_a_connector_starts_when_its_missing_secret_appears(node, vault):
+    assert "SecretNotFound" in eventually(lambda: node.status("elasticsearch:late")[1])
+    assert "has no value yet" in eventually(lambda: node.alarms().get("key_vault/plant/late"))
+    vault.setSecret("late", "vaulted-late")
+    node.advance_clock(REFRESH_S)
+    node.await_connected("elasticsearch:late")
+    assert passwords_of(node.server, "late") == {"vaulted-late"}
+    eventually(lambda: "key_vault/plant/late" not in node.alarms())
+
+
+def test_the_last_value_stays_while_the_vault_fails(cloud, node, vault):
+    name = served_name(node, node.root)
+    faults = {"listener": {"status": 503, "headers": {"retry-after": "30"}}, "search": {"status": 429}, "dashboard": {"cut": "after"}}
+    vault.inject(*({"path": f"/secrets/{secret}\\?", "times": -1, **fault} for secret, fault in faults.items()))
+    node.advance_clock(REFRESH_S)
+    eventually(lambda: all(f"key_vault/plant/{secret}" in node.alarms() for secret in faults))
+    alarms = node.alarms()
+    assert "last value stays in use: HTTP 503" in alarms["key_vault/plant/listener"] and "HTTP 429" in alarms["key_vault/plant/search"]
+    ctl.ok(node, "conf", "reload")
+    assert served_name(node, node.root) == name
+    node.await_connected("elasticsearch:newest")
+    vault.clearFaults()
+    cloud.entra.expireTokens("vault-node")
+    node.advance_clock(REFRESH_S)
+    eventually(lambda: not any(f"key_vault/plant/{secret}" in node.alarms() for secret in faults))
+
+
+def test_no_secret_is_shown_or_stored(node):
+    shown = node.log_text() + ctl.ok(node, "conf", "show") + "".join(node.api.get(path).text for path in ("/connectors", "/listeners", "/alarms"))
+    stored = b"".join(path.read_bytes() for path in node.data_dir.glob("*") if path.is_file()) + b"".join(
+        path.read_bytes() for folder in ("configs", "certs") for path in node.data_dir.glob(f"{folder}/*"))
+    assert "azurekv://plant/listener" in shown
+    for secret in ("vaulted-", "PRIVATE KEY", secret_of("vault-node"), "egress-pw"):
+        assert secret not in shown and secret.encode() not in stored
+
+
+def test_check_contacts_no_vault(node, vault):
+    before = len(vault.requests("/check/"))
+    conf = node.folder / "check.conf"
+    conf.write_text(node.conf_file.read_text().replace("azurekv://plant/", "azurekv://check/"))
+    done = ctl.run("check", "-c", conf, "--data", node.folder / "check-data")
+    assert "0 errors" in done.stdout and "needs Key Vault" in done.stdout, done.stdout
+    assert len(vault.requests("/check/")) == before
+
+
+@pytest.mark.parametrize("reference, client, cause", [
+    ("azurekv://plant/sdk", "denied", "azurekv://plant/sdk: HTTP 403 Forbidden"),
+    ("azurekv://plant/sdk", "unknown", "AADSTS700016"),
+    ("azurekv://plant/sdk", None, "azure_key_vault: entra is missing"),
+    ("azurekv://plant.example/sdk", "denied", "expected azurekv://VAULT/NAME"),
+])
+def test_a_node_does_not_start_without_its_secret(cloud, vault, reference, client, cause):
+    vault.deny("denied")
+    identity = cloud.identity("denied").replace('client_id = "denied"', f"client_id = {client}") if client else ""
+    with pytest.raises(BrokerFailed, match=cause):
+        with Broker(key_vault_conf(vault, identity) + f'node.cookie = "{reference}"'):
+            pass
