@@ -195,7 +195,7 @@ ms_library(storage/db         LOG STORAGE USES broker/lib/mqtt LINK ${ROCKSDB})
 ms_library(storage/log        LOG STORAGE USES storage/db)
 ms_library(storage/state      LOG STORAGE USES storage/db)
 ms_library(storage/queue      LOG STORAGE USES storage/log storage/state)
-ms_library(storage/shard      LOG STORAGE USES storage/log storage/state)
+ms_library(storage/shard      LOG STORAGE USES storage/log storage/state storage/queue)
 
 ms_library(cluster/link       LOG CLUSTER USES broker/lib/base)
 ms_library(cluster/raft       LOG CLUSTER USES storage/log storage/state LINK PkgConfig::RAFT)

@@ -25,6 +25,25 @@ static bool has_name(const struct table_item *item, const void *name)
     return view_eq_str(*(const struct view *)name, CONTAINER_OF(item, struct queue, _item)->name);
 }
 
+void queue_init_address(struct queue *q, const char *name, uint16_t shards)
+{
+    uint64_t id = id_of(view_of(name));
+
+    *q = (struct queue){ .name = name, .id = id, .group = (uint16_t)((id ^ id >> 32) % shards), .replicated = true };
+}
+
+/* The state of a queue that has no row. */
+static void reset_queue(void *unused, struct queue *q)
+{
+    (void)unused;
+    q->_head = q->_next = q->_first = 1;
+    q->_next_failed = q->replicated ? QUEUE_FIRST_REPLICATED_FAILURE : 1;
+    queue_count(&q->waiting, 0);
+    queue_count(&q->bytes, 0);
+    queue_count(&q->oldest_ms, 0);
+    queue_count(&q->failed, 0);
+}
+
 struct queue *queues_get(struct queues *all, struct view name)
 {
     uint64_t           id = id_of(name);
@@ -39,7 +58,10 @@ struct queue *queues_get(struct queues *all, struct view name)
         q = mem_zalloc(sizeof(*q));
         q->name = mem_strndup(name);
         q->id = id;
-        q->_head = q->_next = q->_first = q->_next_failed = 1;
+        q->owner = all;
+        q->group = all->machine.group;
+        q->replicated = !all->store;
+        reset_queue(NULL, q);
         table_add(&all->by_id, &q->_item, id);
     }
     (void)pthread_mutex_unlock(&all->lock);
@@ -53,6 +75,19 @@ void queues_each(struct queues *all, void (*fn)(void *arg, struct queue *q), voi
         for (struct table_item *item = all->by_id.buckets[i]; item; item = item->next)
             fn(arg, CONTAINER_OF(item, struct queue, _item));
     (void)pthread_mutex_unlock(&all->lock);
+}
+
+static void add_to_count(void *count, struct queue *q)
+{
+    *(uint64_t *)count += queue_counted(&q->waiting) + queue_counted(&q->failed);
+}
+
+uint64_t queues_count(struct queues *all)
+{
+    uint64_t count = 0;
+
+    queues_each(all, add_to_count, &count);
+    return count;
 }
 
 /* ---- on disk ---- */
@@ -109,15 +144,17 @@ static void find_oldest(void *arg, struct queue *q)
     if (queue_next_run(it, &run))
         queue_count(&q->oldest_ms, run.time_ms);
     rows_iter_close(it);
+    queue_wake(q);
 }
 
-static bool load(struct queues *all)
+bool queues_load(struct queues *all)
 {
     struct state_key  prefix = key_table(TABLE_Q, all->machine.group);
     struct rows_iter *it = rows_iter_open(all->rows, state_key_view(&prefix));
     struct view       key, value;
     bool              good = true;
 
+    queues_each(all, reset_queue, NULL);
     while (good && rows_iter_next(it, &key, &value))
         good = load_queue(all, value);
     rows_iter_close(it);
@@ -129,6 +166,11 @@ static bool load(struct queues *all)
 }
 
 /* ---- the machine ---- */
+
+static void apply(struct state_machine *sm, const struct apply_context *at, struct view command, struct answer *out)
+{
+    queues_apply(queues_of(sm), at, command, out);
+}
 
 static uint64_t image_index(const struct state_machine *sm)
 {
@@ -145,7 +187,7 @@ static void checkpoint(struct state_machine *sm, uint64_t index, void (*done)(vo
 
 /* No hash, save and restore: no other node ever has this group. */
 static const struct state_machine_ops queues_ops = {
-    .apply = queues_apply,
+    .apply = apply,
     .image_index = image_index,
     .checkpoint = checkpoint,
 };
@@ -162,12 +204,22 @@ struct queues *queues_open(struct state_store *store, uint16_t group, struct mai
     all->reply = state_thread;
     all->rows = rows_new(state_store_db(store), group);
     (void)pthread_mutex_init(&all->lock, NULL);
-    if (state_store_image(store, group, &image) != ST_OK || !load(all)) {
+    if (state_store_image(store, group, &image) != ST_OK || !queues_load(all)) {
         queues_close(all);
         return NULL;
     }
     all->checkpoint.index = image.index;
     all->time_ms = image.time_ms;
+    return all;
+}
+
+struct queues *queues_in_shard(struct rows *rows)
+{
+    struct queues *all = mem_zalloc(sizeof(*all));
+
+    all->machine.group = rows_shard(rows);
+    all->rows = rows;
+    (void)pthread_mutex_init(&all->lock, NULL);
     return all;
 }
 
@@ -186,7 +238,8 @@ void queues_close(struct queues *all)
     assert(!all->checkpoint.running);
     table_drain(&all->by_id, free_queue);
     (void)pthread_mutex_destroy(&all->lock);
-    rows_free(all->rows);
+    if (all->store)
+        rows_free(all->rows);
     free(all);
 }
 

@@ -10,12 +10,11 @@
  * with, or that it failed: then it lies aside, with the reason, until it is
  * taken up again or dropped.
  *
- * The queues are a group of this node alone, with one voter: rows in the store,
- * changes through the log, so an append is on disk with whatever else that
- * write has.
+ * A set of queues is rows in the store that change through the log. Local queues are a Raft group of this node alone
+ * (queues_open). Replicated queues are part of a shard, and share its log, checkpoints and snapshots (queues_in_shard).
  *
  * Ownership  queues_open() returns it, queues_close() frees it after the group has stopped. A struct queue lives as long.
- * Threads    queues_get, queues_each, counters: any. Commands are written by any. The rest: the state thread.
+ * Threads    queues_get, queues_each, queues_count, counters: any. Commands are written by any. The rest: the state thread.
  */
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/cursor.h"
@@ -25,11 +24,20 @@
 
 struct queue_read;
 struct queues;
+struct rows;
 struct state_store;
+
+enum { QUEUE_IN_SHARD = 62 };    /* the first byte of every command for a replicated queue */
+
+/* Dead letters of a replicated queue are numbered from here, so that an ID tells them from those of a local queue. */
+#define QUEUE_FIRST_REPLICATED_FAILURE UINT64_C(1000000000001)
 
 struct queue {
     const char       *name;
     uint64_t          id;           /* made of the name: the same for good */
+    struct queues    *owner;        /* NULL: it only addresses commands, see queue_init_address() */
+    uint16_t          group;        /* to propose its commands to */
+    bool              replicated;
     atomic_ullong     waiting;      /* records */
     atomic_ullong     bytes;        /* of the runs they are in */
     atomic_ullong     oldest_ms;    /* when the oldest came, UTC; 0: none waits */
@@ -49,18 +57,38 @@ void                    queues_close(struct queues *all);    /* NULL does nothin
 struct state_machine   *queues_machine(struct queues *all);
 uint16_t                queues_group(const struct queues *all);
 
+/* The queues in a shard's rows, which outlive them. They are empty until queues_load(). */
+MUST_USE struct queues *queues_in_shard(struct rows *rows);
+/* Reads all queues from the rows, also after a snapshot has replaced those. False: damaged; logged. */
+MUST_USE bool queues_load(struct queues *all);
+/* A command that does not decode changes nothing. */
+void queues_apply(struct queues *all, const struct apply_context *at, struct view command, struct answer *out);
+/* Makes `q` the address of a replicated queue, for commands from a node that may have no replica. `name` is borrowed. */
+void queue_init_address(struct queue *q, const char *name, uint16_t shards);
+
 /* Made when there is none of that name, which costs nothing until something is appended. */
 struct queue *queues_get(struct queues *all, struct view name);
 /* A lock is held meanwhile: fn waits for nothing. */
 void queues_each(struct queues *all, void (*fn)(void *arg, struct queue *q), void *arg);
+/* Records and dead letters of all of them. */
+uint64_t queues_count(struct queues *all);
 
 /* ---- commands; each appends itself to `out`, behind whatever length the proposal wants before it ---- */
 
+/*
+ * Makes the command that follows idempotent. `numbers` are 8 bytes each, little-endian, and ascend with everything that the
+ * producer proposes. An append has one for each record; any command may have a single one. The queue ignores what has a
+ * number at or below the highest that it took from this producer in the last 30 days.
+ * The answer's `more` is the queue's size afterwards: records8 bytes8.
+ */
+void queue_put_numbers(struct buffer *out, const struct queue *q, uint64_t producer, struct view numbers);
 /* `records` are count times { len4 bytes }, little-endian. */
 void queue_put_append(struct buffer *out, const struct queue *q, unsigned count, struct view records);
 /* One that is larger than an entry of the log: its parts, in order, then the record. `upload` is QUEUE_UPLOAD of a time and
  * comes once; parts that no record followed for an hour are dropped. The record's answer is ST_NOT_FOUND if a part is missing. */
 #define QUEUE_UPLOAD(unix_ms, who) (((uint64_t)(unix_ms) << 6 | ((who) & 63u)) & ((1ull << 47) - 1))
+/* The same for a replicated queue, where several nodes upload. The parts expire with the producer. */
+#define QUEUE_UPLOAD_OF(producer, serial) ((uint64_t)(producer) >> 34 << 16 | (uint16_t)(serial))
 void queue_put_part(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t part, struct view bytes);
 void queue_put_parted(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t parts);
 
@@ -81,7 +109,7 @@ void queue_put_retry(struct buffer *out, const struct queue *q, uint64_t n);
 void queue_put_purge(struct buffer *out, const struct queue *q, uint64_t n);
 /* One that failed in a queue of the same name on another node: it lies aside here. */
 void queue_put_aside(struct buffer *out, const struct queue *q, const struct queue_failure *f);
-/* Nothing is left of it. */
+/* Deletes its records and dead letters. */
 void queue_put_forget(struct buffer *out, const struct queue *q);
 
 /* ---- reading; thread: state ---- */

@@ -58,15 +58,24 @@ static void drop_below(struct queues *all, struct queue *q, uint64_t upto)
     queue_count(&q->waiting, q->_next - q->_head);
 }
 
-static void apply_append(struct queues *all, struct queue *q, struct cursor *c)
+/* The first `repeated` records are there already. */
+static enum status apply_append(struct queues *all, struct queue *q, struct cursor *c, const struct queue_numbers *n)
 {
     uint32_t    records = (uint32_t)read_le(c, 4);
-    struct view body = { (const char *)c->p, cursor_left(c) };
+    struct view fresh = VIEW_NONE;
 
-    if (records == 0)
-        return;
-    append(all, q, records, body);
-    queue_wake(q);
+    for (uint32_t i = 0; i < records && !cursor_failed(c); i++) {
+        if (i == n->repeated)
+            fresh = (struct view){ (const char *)c->p, cursor_left(c) };
+        (void)read_le_view(c, 4);
+    }
+    if (cursor_failed(c) || cursor_left(c) > 0 || (n->count > 1 && n->count != records))
+        return ST_INVALID;
+    if (records > 0) {
+        append(all, q, records - n->repeated, fresh);
+        queue_wake(q);
+    }
+    return ST_OK;
 }
 
 static void put_failure(struct queues *all, struct queue *q, const struct queue_failure *f)
@@ -83,11 +92,6 @@ static void put_failure(struct queues *all, struct queue *q, const struct queue_
 
 /* ---- parts of a record ---- */
 
-static uint64_t part_number(uint64_t upload, uint64_t part)
-{
-    return QUEUE_PARTS | upload << 16 | part;
-}
-
 /* What was begun and not ended. */
 static void drop_old_parts(struct queues *all, const struct queue *q)
 {
@@ -95,7 +99,7 @@ static void drop_old_parts(struct queues *all, const struct queue *q)
     struct rows_iter *it = queue_runs(all, q, QUEUE_PARTS);
     struct view       key, value;
 
-    while (rows_iter_next(it, &key, &value) && key_queued_n(key) < part_number(began, 0)) {
+    while (rows_iter_next(it, &key, &value) && key_queued_n(key) < queue_part_number(began, 0)) {
         struct state_key part = queue_row_key(all, TABLE_O, q, key_queued_n(key));
 
         rows_delete(all->rows, state_key_view(&part));
@@ -107,11 +111,23 @@ static void apply_part(struct queues *all, struct queue *q, struct cursor *c)
 {
     uint64_t         upload = read_le(c, 8);
     uint64_t         part = read_le(c, 2);
-    struct state_key key = queue_row_key(all, TABLE_O, q, part_number(upload, part));
+    struct state_key key = queue_row_key(all, TABLE_O, q, queue_part_number(upload, part));
 
-    if (part == 0)
+    if (part == 0 && !q->replicated)
         drop_old_parts(all, q);
     rows_put(all->rows, state_key_view(&key), (struct view){ (const char *)c->p, cursor_left(c) });
+}
+
+/* The record is a repeat, but its parts may be new: another node has received the same message. */
+static void discard_parts(struct queues *all, const struct queue *q, struct cursor *c)
+{
+    uint64_t upload = read_le(c, 8), parts = read_le(c, 2);
+
+    for (uint64_t i = 0; i < parts; i++) {
+        struct state_key key = queue_row_key(all, TABLE_O, q, queue_part_number(upload, i));
+
+        rows_delete(all->rows, state_key_view(&key));
+    }
 }
 
 static enum status apply_parted(struct queues *all, struct queue *q, struct cursor *c)
@@ -124,7 +140,7 @@ static enum status apply_parted(struct queues *all, struct queue *q, struct curs
     buffer_init(&room);
     put_le(&record, 0, 4);
     for (uint64_t i = 0; i < parts && st == ST_OK; i++) {
-        struct state_key key = queue_row_key(all, TABLE_O, q, part_number(upload, i));
+        struct state_key key = queue_row_key(all, TABLE_O, q, queue_part_number(upload, i));
         struct view      bytes;
 
         st = rows_get(all->rows, state_key_view(&key), &room, &bytes) ? ST_OK : ST_NOT_FOUND;
@@ -184,10 +200,11 @@ static void apply_failure(struct queues *all, struct queue *q, struct finder *fi
     to_count = read_u8(c);
     found = f.n >= q->_head && find_record(finder, f.n);    /* else it was said before */
     f.record = found ? view_skip(buffer_view(&finder->record), 4) : VIEW_NONE;
-    if (found && to_count == 0)
+    if (found && (to_count == 0 || q->replicated))
         put_failure(all, q, &f);
     for (unsigned i = 0; i < to_count && !cursor_failed(c); i++) {
-        struct queue *to = queues_get(all, read_le_view(c, 2));
+        struct view   name = read_le_view(c, 2);
+        struct queue *to = q->replicated ? q : queues_get(all, name);    /* other shards have the fallbacks */
 
         if (!found || to == q)
             continue;
@@ -206,7 +223,7 @@ static void apply_done(struct queues *all, struct queue *q, struct cursor *c)
         buffer_init(&f.record);
         f.it = queue_runs(all, q, q->_first);
         f.has_run = queue_next_run(f.it, &f.run);
-        while (cursor_left(c) > 0) {
+        while (cursor_left(c) > 0 && !cursor_failed(c)) {
             apply_failure(all, q, &f, c);
             rows_iter_close(f.it);    /* rows have changed: its views are no good any more */
             f.it = queue_runs(all, q, f.run.n);
@@ -300,32 +317,81 @@ static void apply_forget(struct queues *all, struct queue *q)
     queue_count(&q->bytes, 0);
     queue_count(&q->oldest_ms, 0);
     queue_count(&q->failed, 0);
+    if (q->replicated)    /* a replica that restarts must go on with the same numbers */
+        queue_save(all, q);
 }
 
-void queues_apply(struct state_machine *sm, const struct apply_context *at, struct view command, struct answer *out)
+static void apply_command(struct queues *all, struct queue *q, uint8_t kind, struct cursor *c,
+                          const struct queue_numbers *n, struct answer *out)
 {
-    struct queues *all = queues_of(sm);
-    struct cursor  c = cursor_of(command);
-    uint8_t        kind = read_u8(&c);
-    struct view    name = read_le_view(&c, 2);
-    struct queue  *q;
+    switch (kind) {
+    case QUEUE_APPEND: out->status = apply_append(all, q, c, n); break;
+    case QUEUE_DONE: apply_done(all, q, c); break;
+    case QUEUE_RETRY: out->value = apply_retry(all, q, read_le(c, 8)); break;
+    case QUEUE_PURGE: out->value = apply_purge(all, q, read_le(c, 8)); break;
+    case QUEUE_PART: apply_part(all, q, c); return;
+    case QUEUE_PARTED: out->status = apply_parted(all, q, c); break;
+    case QUEUE_ASIDE: apply_aside(all, q, c); break;
+    default: apply_forget(all, q); return;
+    }
+    if (out->status == ST_OK)
+        queue_save(all, q);
+}
+
+static void apply_numbered(struct queues *all, struct queue *q, uint8_t kind, struct cursor *c, struct queue_numbers *n,
+                           struct answer *out)
+{
+    queue_find_repeats(all, q, n);
+    if (n->repeated < n->count)
+        apply_command(all, q, kind, c, n, out);
+    else if (kind == QUEUE_PARTED)
+        discard_parts(all, q, c);
+    if (out->status == ST_OK)
+        queue_save_numbers(all, q, n);
+    if (out->more) {
+        put_le(out->more, queue_counted(&q->waiting), 8);
+        put_le(out->more, queue_counted(&q->bytes), 8);
+    }
+}
+
+static uint8_t read_kind(struct cursor *c)
+{
+    uint8_t kind = read_u8(c);
+
+    return kind == QUEUE_IN_SHARD ? read_u8(c) : kind;
+}
+
+/* Whether the rest of a command has the least length of its kind. */
+static bool is_complete(uint8_t kind, const struct cursor *c)
+{
+    switch (kind) {
+    case QUEUE_APPEND: return cursor_left(c) >= 4;
+    case QUEUE_DONE:
+    case QUEUE_RETRY:
+    case QUEUE_PURGE: return cursor_left(c) >= 8;
+    case QUEUE_PART: return cursor_left(c) > 10;
+    case QUEUE_PARTED: return cursor_left(c) == 10;
+    case QUEUE_ASIDE: return cursor_left(c) >= 19;
+    default: return kind == QUEUE_FORGET;
+    }
+}
+
+void queues_apply(struct queues *all, const struct apply_context *at, struct view command, struct answer *out)
+{
+    struct cursor        c = cursor_of(command);
+    struct queue_numbers numbers = { .count = 0 };
+    uint8_t              kind = read_kind(&c);
+    struct view          name;
 
     all->time_ms = at->time_ms;
     *out = (struct answer){ .status = ST_OK, .more = out->more };
-    if (cursor_failed(&c) || kind < QUEUE_APPEND || kind > QUEUE_ASIDE) {
+    if (kind == QUEUE_NUMBERED)
+        kind = queue_read_numbers(&c, &numbers) ? read_kind(&c) : 0;
+    name = read_le_view(&c, 2);
+    if (cursor_failed(&c) || view_find(name, '\0') < name.len || !is_complete(kind, &c))
         out->status = ST_UNSUPPORTED;
-        return;
-    }
-    q = queues_get(all, name);
-    switch (kind) {
-    case QUEUE_APPEND: apply_append(all, q, &c); break;
-    case QUEUE_DONE: apply_done(all, q, &c); break;
-    case QUEUE_RETRY: out->value = apply_retry(all, q, read_le(&c, 8)); break;
-    case QUEUE_PURGE: out->value = apply_purge(all, q, read_le(&c, 8)); break;
-    case QUEUE_PART: apply_part(all, q, &c); return;
-    case QUEUE_PARTED: out->status = apply_parted(all, q, &c); break;
-    case QUEUE_ASIDE: apply_aside(all, q, &c); break;
-    default: apply_forget(all, q); return;
-    }
-    queue_save(all, q);
+    else if (numbers.count > 0)
+        apply_numbered(all, queues_get(all, name), kind, &c, &numbers, out);
+    else
+        apply_command(all, queues_get(all, name), kind, &c, &numbers, out);
 }

@@ -11,22 +11,33 @@ void queue_put_failure_row(struct buffer *row, const struct queue_failure *f)
     buffer_append_view(row, f->record);
 }
 
-static void begin(struct buffer *out, unsigned kind, const struct queue *q)
+void queue_begin_command(struct buffer *out, unsigned kind, const struct queue *q)
 {
+    if (q->replicated)
+        put_le(out, QUEUE_IN_SHARD, 1);
     put_le(out, kind, 1);
     put_le_view(out, view_of(q->name), 2);
 }
 
+void queue_put_numbers(struct buffer *out, const struct queue *q, uint64_t producer, struct view numbers)
+{
+    if (q->replicated)
+        put_le(out, QUEUE_IN_SHARD, 1);
+    put_le(out, QUEUE_NUMBERED, 1);
+    put_le(out, producer, 8);
+    put_le_view(out, numbers, 4);
+}
+
 void queue_put_append(struct buffer *out, const struct queue *q, unsigned records, struct view bodies)
 {
-    begin(out, QUEUE_APPEND, q);
+    queue_begin_command(out, QUEUE_APPEND, q);
     put_le(out, records, 4);
     buffer_append_view(out, bodies);
 }
 
 void queue_put_done(struct buffer *out, const struct queue *q, uint64_t upto)
 {
-    begin(out, QUEUE_DONE, q);
+    queue_begin_command(out, QUEUE_DONE, q);
     put_le(out, upto, 8);
 }
 
@@ -44,7 +55,7 @@ void queue_add_failure(struct buffer *out, const struct queue_failure *f, struct
 
 void queue_put_part(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t part, struct view bytes)
 {
-    begin(out, QUEUE_PART, q);
+    queue_begin_command(out, QUEUE_PART, q);
     put_le(out, upload, 8);
     put_le(out, part, 2);
     buffer_append_view(out, bytes);
@@ -52,30 +63,30 @@ void queue_put_part(struct buffer *out, const struct queue *q, uint64_t upload, 
 
 void queue_put_parted(struct buffer *out, const struct queue *q, uint64_t upload, uint16_t parts)
 {
-    begin(out, QUEUE_PARTED, q);
+    queue_begin_command(out, QUEUE_PARTED, q);
     put_le(out, upload, 8);
     put_le(out, parts, 2);
 }
 
 void queue_put_retry(struct buffer *out, const struct queue *q, uint64_t n)
 {
-    begin(out, QUEUE_RETRY, q);
+    queue_begin_command(out, QUEUE_RETRY, q);
     put_le(out, n, 8);
 }
 
 void queue_put_purge(struct buffer *out, const struct queue *q, uint64_t n)
 {
-    begin(out, QUEUE_PURGE, q);
+    queue_begin_command(out, QUEUE_PURGE, q);
     put_le(out, n, 8);
 }
 
 void queue_put_aside(struct buffer *out, const struct queue *q, const struct queue_failure *f)
 {
-    begin(out, QUEUE_ASIDE, q);
+    queue_begin_command(out, QUEUE_ASIDE, q);
     queue_put_failure_row(out, f);
 }
 
 void queue_put_forget(struct buffer *out, const struct queue *q)
 {
-    begin(out, QUEUE_FORGET, q);
+    queue_begin_command(out, QUEUE_FORGET, q);
 }

@@ -5,6 +5,7 @@
  *   TABLE_Q  name: head, next, ...     queues.c writes it and has it back after a start
  *   TABLE_O  n: a run of records       n is the first one's number; and parts of a record that is not whole yet
  *   TABLE_J  n: a record that failed   with the reason
+ *   TABLE_H  producer: highest number  queues_producers.c
  */
 #include <pthread.h>
 
@@ -16,13 +17,19 @@
 
 /* The first byte of a command. */
 enum { QUEUE_APPEND = 1, QUEUE_DONE, QUEUE_RETRY, QUEUE_PURGE, QUEUE_FORGET, QUEUE_PART, QUEUE_PARTED, QUEUE_ASIDE };
+enum { QUEUE_NUMBERED = 9 };    /* producer8 len4 numbers, then another command */
 
 /* Parts lie in the same table, behind all runs: 1 bit, upload 47, part 16. */
 #define QUEUE_PARTS 0x8000000000000000u
 
+static inline uint64_t queue_part_number(uint64_t upload, uint64_t part)
+{
+    return QUEUE_PARTS | upload << 16 | part;
+}
+
 struct queues {
-    struct state_machine   machine;
-    struct state_store    *store;
+    struct state_machine   machine;     /* in a shard, only its group is used */
+    struct state_store    *store;       /* NULL in a shard, which owns the rows */
     struct mailbox        *reply;
     struct rows           *rows;
     struct rows_checkpoint checkpoint;
@@ -76,5 +83,27 @@ void                 queue_put_failure_row(struct buffer *row, const struct queu
 
 /* Its row of TABLE_Q. */
 void queue_save(struct queues *all, const struct queue *q);
-/* state_machine_ops.apply */
-void queues_apply(struct state_machine *sm, const struct apply_context *at, struct view command, struct answer *out);
+/* Writes what every command begins with. */
+void queue_begin_command(struct buffer *out, unsigned kind, const struct queue *q);
+
+/* ---- queues_producers.c ---- */
+
+/* What queue_put_numbers() wrote. */
+struct queue_numbers {
+    uint64_t    producer;
+    struct view numbers;
+    uint32_t    count;       /* 0: the command is not numbered */
+    uint32_t    repeated;    /* so many at the front were applied before */
+    bool        is_known;    /* the producer has a row */
+};
+
+static inline uint64_t queue_number(const struct queue_numbers *n, uint32_t i)
+{
+    return le_get((const uint8_t *)n->numbers.p + (size_t)8 * i, 8);
+}
+
+/* False: malformed, or not ascending. */
+MUST_USE bool queue_read_numbers(struct cursor *c, struct queue_numbers *out);
+/* Sets `repeated` and `is_known`. */
+void queue_find_repeats(struct queues *all, const struct queue *q, struct queue_numbers *n);
+void queue_save_numbers(struct queues *all, const struct queue *q, const struct queue_numbers *n);

@@ -30,6 +30,7 @@ enum command_kind {
     CMD_CLOCK,        /* nothing but the time */
     CMD_DDROP,        /* a delayed message is not wanted any more */
     CMD_TEND,         /* retained messages whose life may be over */
+    CMD_QUEUE = 62,   /* a command of storage/queue/queues.h, which writes this byte itself */
     /* client shard */
     CMD_CLAIM = 64,   /* a connection takes or makes a session */
     CMD_DETACH,

@@ -5,6 +5,7 @@
 
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "storage/queue/queues.h"
 #include "storage/shard/assignments.h"
 #include "storage/shard/blobs.h"
 #include "storage/shard/client/client_shard.h"
@@ -74,7 +75,14 @@ struct client_shard *shard_client(struct shard *s)
     return s->client;
 }
 
+struct queues *shard_queues(const struct shard *s)
+{
+    return s->queues;
+}
+
 /* ---- apply ---- */
+
+_Static_assert((int)CMD_QUEUE == (int)QUEUE_IN_SHARD, "queues write the kind of their commands");
 
 typedef void apply_fn(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 
@@ -125,6 +133,8 @@ static void apply(struct state_machine *sm, const struct apply_context *at, stru
     time_moves(s, at->time_ms);
     if (kind >= CMD_CLAIM)
         client_apply(s->client, at, (enum command_kind)kind, &body, out);
+    else if (kind == CMD_QUEUE)
+        queues_apply(s->queues, at, command, out);
     else if (rules[kind])
         rules[kind](s, at, &body, out);
     else
@@ -211,7 +221,7 @@ bool shard_load(struct shard *s)
 {
     s->client = client_shard_open(s->rows, s->t);
     client_listen(s->client, s->client_events, s->owner);
-    if (!filters_load(s) || !runs_load(s) || !blobs_load(s) || !retained_tell_all(s))
+    if (!filters_load(s) || !runs_load(s) || !blobs_load(s) || !retained_tell_all(s) || !queues_load(s->queues))
         return false;
     delayed_load(s);
     return true;
@@ -237,6 +247,7 @@ struct shard *shard_open(struct state_store *store, const struct shard_options *
     s->machine = (struct state_machine){ &shard_ops, options->group };
     s->store = store;
     s->rows = rows_new(state_store_db(store), options->group);
+    s->queues = queues_in_shard(s->rows);
     s->placement = options->placement;
     s->events = options->events ? *options->events : (struct shard_events){ 0 };
     s->client_events = options->client_events;
@@ -280,6 +291,7 @@ void shard_close(struct shard *s)
         return;
     shard_checkpoint_forget(s);
     shard_unload(s);
+    queues_close(s->queues);
     rows_free(s->rows);
     buffer_fini(&s->room);
     buffer_fini(&s->value);

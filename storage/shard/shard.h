@@ -26,6 +26,7 @@ struct client_events;
 struct client_shard;
 struct mailbox;
 struct message;
+struct queues;
 struct shard;
 struct state_store;
 
@@ -82,6 +83,8 @@ struct state_machine *shard_machine(struct shard *s);
 uint16_t shard_group(const struct shard *s);
 /* The same group in its other role. */
 struct client_shard *shard_client(struct shard *s);
+/* Its replicated action queues, which live as long as the shard, also across a restore. Thread: any. */
+struct queues *shard_queues(const struct shard *s);
 
 /* Says filter_removed for all filters: before shard_close(), where a listener has something for each. */
 void shard_forget_filters(struct shard *s);

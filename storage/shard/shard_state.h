@@ -18,6 +18,7 @@
 #include "storage/state/rows.h"
 
 struct client_shard;
+struct queues;
 struct shard_checkpoint;
 
 struct shard {
@@ -42,6 +43,7 @@ struct shard {
     size_t               limits_at;      /* limits.c: the slot of filters.by_fid that is looked at next */
     long long            delayed;        /* rows of table D */
     struct client_shard *client;
+    struct queues       *queues;         /* replicated action queues; NULL in an image that is only read */
     struct mailbox      *reply;
     struct shard_checkpoint *checkpoint; /* under way, or NULL */
     struct buffer        room;           /* a value read */

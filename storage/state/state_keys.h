@@ -33,11 +33,12 @@
  *   Y sweep   small     27 c2 sid8                           (sid 0: numbers of the whole table S)
  *   metadata group m
  *   M row     small     30 m2 table1 key                     value                 cluster/tables/tables.h
- *   queues' group q, this node's own                                               storage/queue/queues.h
+ *   queues: q is this node's own group, or a shard                                 storage/queue/queues.h
  *   Q queue   small     31 q2 qid8                           head8 next8 first8 bytes8 dead8 next_dead8 nlen2 name
  *   O owed    delayed   32 q2 qid8 n8                        time6 count4, count x { len4 record }
  *                            n with its top bit set    a part of a record
  *   J failed  delayed   33 q2 qid8 n8                        first6 last6 attempts4 rlen2 reason record
+ *   H highest small     34 q2 qid8 producer8                 number8 time6
  *
  *   bodies    body      gen4 t2 fid8 n8                      seq8 qos1 message     or a reference to fid 0, n = seq: storage/shard/bodies.h
  *   blobs     body      FFFFFFFF t2 blob8 part4              <= 1 MiB of payload, no version byte
@@ -86,7 +87,8 @@ enum state_table {
     TABLE_Q = 0x31,
     TABLE_O = 0x32,
     TABLE_J = 0x33,
-    TABLES_END = 0x34,
+    TABLE_H = 0x34,
+    TABLES_END = 0x35,
 };
 
 enum { META_FORMAT = 0x00, META_APPLIED = 0x01, META_GENERATION = 0x02 };
@@ -260,12 +262,12 @@ static inline struct state_key key_z(uint16_t c, uint64_t due_ms, uint64_t sid, 
     return k;
 }
 
-/* O and J: record n of a queue. */
+/* O and J: record n of a queue. H: its producer n. */
 static inline struct state_key key_queued(enum state_table table, uint16_t q, uint64_t qid, uint64_t n)
 {
     struct state_key k = key_table_u64(table, q, qid);
 
-    assert(table == TABLE_O || table == TABLE_J);
+    assert(table == TABLE_O || table == TABLE_J || table == TABLE_H);
     state_key_add(&k, n, 8);
     return k;
 }

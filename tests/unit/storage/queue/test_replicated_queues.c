@@ -1,0 +1,285 @@
+/* test_replicated_queues.c - queues in a shard: numbered commands, snapshots and restarts. */
+#include <stdio.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "storage/queue/queues.h"
+#include "storage/shard/shard.h"
+#include "storage/state/removal.h"
+#include "tests/unit/storage/state_fixture.h"
+
+#define DAY_MS (UINT64_C(24) * 3600 * 1000)
+#define FIRST  (UINT64_C(1) << 40)
+#define SECOND (UINT64_C(2) << 40)
+
+struct replica {
+    struct state_store *store;
+    struct shard       *shard;
+    struct queue       *queue;
+    uint64_t            index, time_ms;
+    struct buffer       command;
+};
+
+static void open_shard(struct replica *r)
+{
+    r->shard = shard_open(r->store, &(struct shard_options){ .group = 1, .placement = { .shards = 4, .levels = 2 } });
+    assert_non_null(r->shard);
+    r->queue = queues_get(shard_queues(r->shard), VIEW("http:a"));
+}
+
+static struct replica replica_open(void)
+{
+    struct replica r = { .store = state_store_open_memory(), .time_ms = 1000 };
+
+    buffer_init(&r.command);
+    open_shard(&r);
+    return r;
+}
+
+static void replica_close(struct replica *r)
+{
+    shard_close(r->shard);
+    state_store_close(r->store);
+    buffer_fini(&r->command);
+}
+
+static void ignore(void *arg)
+{
+    (void)arg;
+}
+
+static void checkpoint(struct replica *r)
+{
+    shard_machine(r->shard)->ops->checkpoint(shard_machine(r->shard), r->index, ignore, NULL);
+    while (state_store_step(r->store)) {}
+}
+
+static void restart(struct replica *r)
+{
+    checkpoint(r);
+    shard_close(r->shard);
+    open_shard(r);
+}
+
+static uint64_t hash_of(const struct replica *r)
+{
+    return shard_machine(r->shard)->ops->hash(shard_machine(r->shard));
+}
+
+static enum status apply(struct replica *r)
+{
+    struct answer        answer = { .status = ST_IO };
+    struct apply_context at = { .index = ++r->index, .time_ms = r->time_ms };
+
+    shard_machine(r->shard)->ops->apply(shard_machine(r->shard), &at, buffer_view(&r->command), &answer);
+    buffer_clear(&r->command);
+    return answer.status;
+}
+
+static void put_numbers(struct replica *r, uint64_t producer, uint64_t first, size_t count)
+{
+    uint8_t numbers[8 * 8];
+
+    for (size_t i = 0; i < count; i++)
+        (void)le_put(numbers + 8 * i, first + i, 8);
+    queue_put_numbers(&r->command, r->queue, producer, (struct view){ (const char *)numbers, 8 * count });
+}
+
+/* Each letter is a record; they are numbered from `first` on. */
+static void append(struct replica *r, uint64_t producer, uint64_t first, const char *letters)
+{
+    struct buffer records;
+
+    buffer_init(&records);
+    for (const char *p = letters; *p; p++)
+        put_le_view(&records, (struct view){ p, 1 }, 4);
+    put_numbers(r, producer, first, strlen(letters));
+    queue_put_append(&r->command, r->queue, (unsigned)strlen(letters), buffer_view(&records));
+    buffer_fini(&records);
+    assert_int_equal(apply(r), ST_OK);
+}
+
+static void ignore_read(struct queue_read *read)
+{
+    (void)read;
+}
+
+/* "1a 2b": number and text of the waiting records. */
+static const char *contents(struct replica *r)
+{
+    static char         text[200];
+    struct queue_read   read = { .queues = r->queue->owner, .queue = r->queue, .max_bytes = 1000, .done = ignore_read };
+    struct queue_cursor c;
+    size_t              len = 0;
+
+    text[0] = '\0';
+    buffer_init(&read.runs);
+    queue_read_init(&read);
+    read.letter.open(&read.letter, NULL);
+    c = (struct queue_cursor){ .runs = cursor_of(buffer_view(&read.runs)) };
+    while (queue_next(&c) && len < sizeof(text))
+        if (c.n >= read.head)
+            len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%u%.*s", len ? " " : "", (unsigned)c.n,
+                                    VIEW_ARG(c.record));
+    buffer_fini(&read.runs);
+    return text;
+}
+
+static void test_a_record_is_taken_once_however_its_batches_are_cut(void **state)
+{
+    struct replica r = replica_open();
+    (void)state;
+
+    append(&r, FIRST, 1, "ab");
+    append(&r, FIRST, 1, "ab");
+    append(&r, SECOND, 1, "x");
+    restart(&r);
+    append(&r, FIRST, 2, "bcd");
+    append(&r, FIRST, 1, "a");
+    append(&r, FIRST, 9, "i");
+    assert_string_equal(contents(&r), "1a 2b 3x 4c 5d 6i");
+    replica_close(&r);
+}
+
+static void put_part(struct replica *r, uint64_t producer, uint64_t number, uint16_t serial, const char *text)
+{
+    put_numbers(r, producer, number, 1);
+    queue_put_part(&r->command, r->queue, QUEUE_UPLOAD_OF(producer, serial), 0, view_of(text));
+    assert_int_equal(apply(r), ST_OK);
+}
+
+static enum status put_parted(struct replica *r, uint64_t producer, uint64_t number, uint16_t serial)
+{
+    put_numbers(r, producer, number, 1);
+    queue_put_parted(&r->command, r->queue, QUEUE_UPLOAD_OF(producer, serial), 1);
+    return apply(r);
+}
+
+static void test_large_records_of_several_nodes_are_repeated_without_harm(void **state)
+{
+    struct replica r = replica_open();
+    (void)state;
+
+    for (unsigned leader = 0; leader < 2; leader++) {
+        put_part(&r, FIRST, 1, 1, "one");
+        put_part(&r, SECOND, 1, 1, "other");
+        assert_int_equal(put_parted(&r, FIRST, 2, 1), ST_OK);
+        put_part(&r, FIRST, 3, 2, "two");
+    }
+    assert_int_equal(put_parted(&r, FIRST, 4, 2), ST_OK);
+    assert_int_equal(put_parted(&r, SECOND, 2, 1), ST_OK);
+    assert_string_equal(contents(&r), "1one 2two 3other");
+    replica_close(&r);
+}
+
+static void test_a_silent_producer_expires_with_its_parts(void **state)
+{
+    struct replica r = replica_open();
+    (void)state;
+
+    put_part(&r, FIRST, 5, 1, "half");
+    r.time_ms += 29 * DAY_MS;
+    append(&r, SECOND, 1, "x");
+    append(&r, FIRST, 1, "a");
+    r.time_ms += 2 * DAY_MS;
+    append(&r, 3, 1, "y");
+    assert_int_equal(put_parted(&r, FIRST, 6, 1), ST_NOT_FOUND);
+    append(&r, FIRST, 1, "b");
+    append(&r, SECOND, 1, "x");
+    assert_string_equal(contents(&r), "1x 2y 3b");
+    replica_close(&r);
+}
+
+static void test_a_snapshot_carries_records_dead_letters_and_producers(void **state)
+{
+    struct replica     leader = replica_open(), follower = replica_open();
+    struct queue      *stale = queues_get(shard_queues(follower.shard), VIEW("http:gone"));
+    struct buffer      rows;
+    struct rows_source *source;
+    (void)state;
+
+    queue_put_append(&follower.command, stale, 1, VIEW("\1\0\0\0z"));
+    assert_int_equal(apply(&follower), ST_OK);
+    append(&leader, FIRST, 1, "abc");
+    queue_put_done(&leader.command, leader.queue, 2);
+    queue_add_failure(&leader.command, &(struct queue_failure){ .n = 1, .reason = VIEW("why") }, NULL, 0);
+    assert_int_equal(apply(&leader), ST_OK);
+
+    buffer_init(&rows);
+    shard_machine(leader.shard)->ops->save(shard_machine(leader.shard), &rows, NULL);
+    source = ROWS_IN_MEMORY(buffer_view(&rows));
+    assert_int_equal(shard_machine(follower.shard)->ops->restore(shard_machine(follower.shard), leader.index, source),
+                     ST_OK);
+    follower.index = leader.index;
+    assert_true(hash_of(&follower) == hash_of(&leader));
+    assert_int_equal(stale->waiting, 0);
+    assert_int_equal(follower.queue->failed, 1);
+    append(&follower, FIRST, 3, "cd");
+    queue_put_retry(&follower.command, follower.queue, QUEUE_FIRST_REPLICATED_FAILURE);
+    assert_int_equal(apply(&follower), ST_OK);
+    assert_string_equal(contents(&follower), "2b 3c 4d 5a");
+    buffer_fini(&rows);
+    replica_close(&leader);
+    replica_close(&follower);
+}
+
+static void test_numbers_go_on_after_a_queue_is_deleted_and_a_replica_restarts(void **state)
+{
+    struct replica r = replica_open();
+    (void)state;
+
+    append(&r, FIRST, 1, "ab");
+    queue_put_forget(&r.command, r.queue);
+    assert_int_equal(apply(&r), ST_OK);
+    restart(&r);
+    append(&r, FIRST, 2, "bc");
+    assert_string_equal(contents(&r), "3c");
+    replica_close(&r);
+}
+
+static void test_a_removed_shard_leaves_no_queue_behind(void **state)
+{
+    struct replica r = replica_open();
+    (void)state;
+
+    append(&r, FIRST, 1, "ab");
+    checkpoint(&r);
+    shard_close(r.shard);
+    removal_run(&(struct removal){ .group = 1 }, state_store_db(r.store));
+    open_shard(&r);
+    append(&r, FIRST, 1, "c");
+    assert_string_equal(contents(&r), "1c");
+    replica_close(&r);
+}
+
+static void test_a_truncated_append_changes_nothing(void **state)
+{
+    struct replica r = replica_open();
+    uint64_t       before;
+    (void)state;
+
+    append(&r, FIRST, 1, "a");
+    before = hash_of(&r);
+    for (size_t cut = 1; cut < 45; cut++) {
+        put_numbers(&r, FIRST, 2, 2);
+        queue_put_append(&r.command, r.queue, 2, VIEW("\1\0\0\0b\1\0\0\0c"));
+        r.command.end -= cut;
+        assert_int_not_equal(apply(&r), ST_OK);
+        assert_true(hash_of(&r) == before);
+    }
+    replica_close(&r);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_record_is_taken_once_however_its_batches_are_cut),
+        cmocka_unit_test(test_large_records_of_several_nodes_are_repeated_without_harm),
+        cmocka_unit_test(test_a_silent_producer_expires_with_its_parts),
+        cmocka_unit_test(test_a_snapshot_carries_records_dead_letters_and_producers),
+        cmocka_unit_test(test_numbers_go_on_after_a_queue_is_deleted_and_a_replica_restarts),
+        cmocka_unit_test(test_a_removed_shard_leaves_no_queue_behind),
+        cmocka_unit_test(test_a_truncated_append_changes_nothing),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
