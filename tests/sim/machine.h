@@ -38,7 +38,9 @@ extern const struct machine machine_ledger;
 extern const struct machine machine_shard;
 /* The same under the commands of clients.h. */
 extern const struct machine machine_sessions;
+/* The same under the commands of action_queues.h. */
+extern const struct machine machine_queues;
 
 struct shard;
-/* Of the two above. */
+/* Of the three above. */
 struct shard *machine_inner_shard(const struct state_machine *sm);

@@ -220,7 +220,7 @@ static const char usage[] =
     "    --nodes 1|3|5, --groups 1..4   instead of what the seed says\n"
     "    --profile 1|2|3|4              mostly some faults, no leader that lasts, leaders nobody hears, voter "
     "replacement\n"
-    "    --machine ledger|shard|sessions  what the groups apply to; default ledger\n"
+    "    --machine ledger|shard|sessions|queues  what the groups apply to; default ledger\n"
     "    --all-met                      fail when a situation of situations.def never came up (sessions)\n"
     "    --jobs N                       processes; default one per core\n"
     "    --keep-going                   all seeds that fail, a line for each\n"
@@ -229,7 +229,8 @@ static const char usage[] =
     "    --guard-off ROW                a row of the consensus guard (cluster/raft/guard.h)\n"
     "    --ack-before-sync --vote-not-synced --trim-before-image --half-requests\n"
     "    --rule-off RULE                of sessions: rrel_before_pubcomp, epoch_in_receipts, wput_before_publish,\n"
-    "                                   wrel_before_pubrel, done_with_wrel, gassign_before_publish\n";
+    "                                   wrel_before_pubrel, done_with_wrel, gassign_before_publish\n"
+    "                                   of queues: numbered_appends\n";
 
 enum {
     OPT_SEEDS = 1,
@@ -292,7 +293,8 @@ static uint64_t number(const char *text, uint64_t max)
 
 static const struct machine *machine_named(const char *name)
 {
-    static const struct machine *const machines[] = { &machine_ledger, &machine_shard, &machine_sessions };
+    static const struct machine *const machines[] = { &machine_ledger, &machine_shard, &machine_sessions,
+                                                      &machine_queues };
 
     for (size_t i = 0; i < ARRAY_LEN(machines); i++)
         if (strcmp(name, machines[i]->name) == 0)
@@ -307,6 +309,7 @@ static enum client_rule rule_named(const char *name)
         [RULE_RREL_BEFORE_PUBCOMP] = "rrel_before_pubcomp", [RULE_EPOCH_IN_RECEIPTS] = "epoch_in_receipts",
         [RULE_WPUT_BEFORE_PUBLISH] = "wput_before_publish", [RULE_WREL_BEFORE_PUBREL] = "wrel_before_pubrel",
         [RULE_DONE_WITH_WREL] = "done_with_wrel",           [RULE_GASSIGN_BEFORE_PUBLISH] = "gassign_before_publish",
+        [RULE_NUMBERED_APPENDS] = "numbered_appends",
     };
 
     for (unsigned i = 0; i < CLIENT_RULES; i++)

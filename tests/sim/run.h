@@ -16,6 +16,7 @@ enum client_rule {
     RULE_WREL_BEFORE_PUBREL,
     RULE_DONE_WITH_WREL,
     RULE_GASSIGN_BEFORE_PUBLISH,
+    RULE_NUMBERED_APPENDS,    /* of action_queues.h */
     CLIENT_RULES
 };
 

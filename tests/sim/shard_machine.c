@@ -322,10 +322,11 @@ struct shard *machine_inner_shard(const struct state_machine *sm)
     return machine_of(sm)->shard;
 }
 
-#define SHARD_MACHINE(name_, command_)                                                                                  \
+#define SHARD_MACHINE(name_, command_, every_)                                                                          \
     {                                                                                                                   \
-        .name = name_, .hash_every = 4, .disk_new = machine_disk_new, .disk_free = machine_disk_free,                   \
+        .name = name_, .hash_every = every_, .disk_new = machine_disk_new, .disk_free = machine_disk_free,              \
         .open = machine_open, .close = machine_close, .command = command_, .identify = machine_identify,                \
     }
-const struct machine machine_shard = SHARD_MACHINE("shard", machine_command);
-const struct machine machine_sessions = SHARD_MACHINE("sessions", machine_clock);
+const struct machine machine_shard = SHARD_MACHINE("shard", machine_command, 4);
+const struct machine machine_sessions = SHARD_MACHINE("sessions", machine_clock, 4);
+const struct machine machine_queues = SHARD_MACHINE("queues", machine_clock, 32);

@@ -7,6 +7,7 @@
 
 #include "broker/lib/base/mem.h"
 #include "cluster/raft/guard.h"
+#include "tests/sim/action_queues.h"
 #include "tests/sim/clients.h"
 #include "tests/sim/faults.h"
 
@@ -33,6 +34,7 @@ struct world {
     uint64_t           probes_wanted;      /* commands acknowledged when each group has taken a probe */
     struct event       client_event;
     struct clients    *clients;            /* NULL: commands are chance alone */
+    struct action_queues *queues;          /* NULL unless the machine is machine_queues */
     struct event       phase_event;
 };
 
@@ -152,7 +154,7 @@ static void fail_liveness(struct world *w)
                     g, i, group_term(w->nodes[i]->replicas[g].group), group_leader(w->nodes[i]->replicas[g].group),
                     group_last_index(w->nodes[i]->replicas[g].group),
                     group_committed_index(w->nodes[i]->replicas[g].group), w->nodes[i]->replicas[g].applied_index);
-    if (w->phase == WORLD_SERVING && !w->run.trace.quiet)
+    if (w->phase == WORLD_SERVING && w->clients && !w->run.trace.quiet)
         clients_explain(w->clients);
     trace_fail(&w->run.trace, "progress_in_peace", "waiting for %s since %u s", waits[w->phase], PEACE_MAX_S);
 }
@@ -165,12 +167,14 @@ static void phase_fires(struct event *e)
     case WORLD_AT_WAR:
         faults_end(&w->faults);
         w->peace_us = w->run.timeline.now_us;
-        w->phase = w->clients ? WORLD_SERVING : WORLD_CONVERGING;
+        w->phase = w->clients || w->queues ? WORLD_SERVING : WORLD_CONVERGING;
         if (w->clients)
             clients_end(w->clients);
+        if (w->queues)
+            action_queues_end(w->queues);
         break;
     case WORLD_SERVING:
-        if (clients_done(w->clients))
+        if (w->clients ? clients_done(w->clients) : action_queues_done(w->queues))
             w->phase = WORLD_CONVERGING;
         break;
     case WORLD_CONVERGING:
@@ -225,6 +229,8 @@ static void build_cluster(struct world *w, const struct world_options *o, struct
     c->machine = o->machine ? o->machine : &machine_ledger;
     c->voters = any_voters(&w->dice);
     c->groups = (unsigned)dice_skewed(&w->dice, 1, GROUPS_MAX);
+    if (c->machine == &machine_queues)    /* others would be idle */
+        c->groups = 1;
     if (o->nodes)
         c->voters = o->nodes;
     if (o->groups)
@@ -270,6 +276,8 @@ static struct world *world_new(const struct world_options *o, struct world_tally
     w->wrong_node = (unsigned)dice_skewed(&w->dice, 0, 500);
     if (w->cluster.machine == &machine_sessions)
         w->clients = clients_new(&w->cluster, w->nodes, w->node_count, dice_new(o->seed, 4));
+    if (w->cluster.machine == &machine_queues)
+        w->queues = action_queues_new(&w->cluster, w->nodes, w->node_count, dice_new(o->seed, 4));
     w->client_event = (struct event){ .fire = client_fires };
     w->phase_event = (struct event){ .fire = phase_fires };
     return w;
@@ -284,6 +292,7 @@ static void world_free(struct world *w)
     }
     timeline_fini(&w->run.timeline);
     clients_free(w->clients);
+    action_queues_free(w->queues);
     history_fini(&w->cluster.history);
     free(w);
 }
@@ -311,7 +320,8 @@ uint64_t world_run(const struct world_options *o, struct world_tally *tally)
 
     for (unsigned i = 1; i <= w->node_count; i++)
         site_boot(w->nodes[i]);
-    timeline_add(&w->run.timeline, &w->client_event, 100 * MS);
+    if (!w->queues)
+        timeline_add(&w->run.timeline, &w->client_event, 100 * MS);
     timeline_add(&w->run.timeline, &w->phase_event, dice_between(&w->dice, 2 * S, 15 * S));
     faults_start(&w->faults);
     while (w->phase != WORLD_AT_REST && timeline_step(&w->run.timeline))
