@@ -12,6 +12,11 @@ pytest.register_assert_rewrite("kube", "support")
 def pytest_addoption(parser):
     parser.addoption("--context", help="the kubectl context; this machine must reach the addresses of its Services")
     parser.addoption("--image", default="localhost/mainspring:dev")
+    parser.addoption("--emqx-chart", help="a copy of EMQX's chart, deploy/charts/emqx-enterprise; adds test_emqx_chart.py")
+
+
+def pytest_ignore_collect(collection_path, config):
+    return True if collection_path.name == "test_emqx_chart.py" and not config.getoption("--emqx-chart") else None
 
 
 @pytest.fixture

@@ -85,6 +85,7 @@ class RuleTarget:
         def missing():
             return wanted - {json.loads(body)["payload"].rstrip(". ") for body in self.server.taken()}
         eventually(lambda: not missing(), PATIENCE, pause=1)
+        assert {request[2]["idempotency-key"].split(":")[0] for request in self.server.requests} == {"cluster"}
 
     def close(self):
         self.gate.__exit__(None, None, None)
