@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "bridge/integration.h"
-#include "bridge/queue/sink.h"
+#include "bridge/queue/replication.h"
 #include "bridge/rules/rule.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
@@ -136,7 +136,7 @@ static void set_alarm(struct sink *s, enum queue_alarm which, bool active)
     s->watch.alarms ^= 1u << which;
     (void)snprintf(name, sizeof(name), "%s/%s", alarms[which].name, s->id);
     if (active)
-        (void)alarm_activate(name, json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)atomic_load(&s->queue->waiting)),
+        (void)alarm_activate(name, json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)sink_backlog(s).waiting),
                              "action %s %s", s->id, alarms[which].text);
     else
         (void)alarm_deactivate(name);
@@ -146,9 +146,10 @@ static void sample_queue(void *arg, struct sink *s)
 {
     struct sink_watch *w = &s->watch;
     uint64_t           now_ms = clock_monotonic_ms(), unix_ms = clock_unix_ms();
-    uint64_t           oldest_ms = atomic_load(&s->queue->oldest_ms), dropped = atomic_load(&s->dropped);
+    struct sink_backlog backlog = sink_backlog(s);
+    uint64_t           oldest_ms = backlog.oldest_ms, dropped = atomic_load(&s->dropped);
     uint64_t           left = atomic_load(&s->success) + atomic_load(&s->failed) + atomic_load(&s->handed_over);
-    bool               waits = atomic_load(&s->queue->waiting) > 0;
+    bool               waits = backlog.waiting > 0;
 
     (void)arg;
     if (!waits || left != w->left || w->moved_ms == 0)
@@ -161,7 +162,7 @@ static void sample_queue(void *arg, struct sink *s)
     set_alarm(s, QUEUE_OLD,
               waits && oldest_ms > 0 && unix_ms - min_u64(unix_ms, oldest_ms) > atomic_load(&s->age_alarm_ms));
     set_alarm(s, QUEUE_FULL, atomic_load(&s->full));
-    set_alarm(s, QUEUE_DEAD_LETTERS, atomic_load(&s->queue->failed) > 0);
+    set_alarm(s, QUEUE_DEAD_LETTERS, backlog.failed > 0);
     set_alarm(s, QUEUE_DROPPING, dropped > 0 && now_ms < w->dropping_until_ms);
 }
 

@@ -64,6 +64,15 @@ static void make_link(struct broker *b, struct conf *conf, struct integration_en
     buffer_fini(&why);
 }
 
+/* For an action whose settings cannot be read as a whole. */
+static bool wants_replication(const struct integration_entry *e)
+{
+    const struct connector_type *type = connector_type_find(view_of(e->type));
+    const struct conf_value *v = conf_value_get(conf_value_get(e->value, VIEW("resource_opts")), VIEW("replicated"));
+
+    return type && !type->is_local && (!conf_value_is_scalar(v) || strcmp(v->text, "false") != 0);
+}
+
 static void set_up_sink(const struct integration_entry *e)
 {
     struct sink *s = sink_of_entry(e);
@@ -74,12 +83,15 @@ static void set_up_sink(const struct integration_entry *e)
         /* Waiting for a batch to fill is no delay; `infinity` stays as it is when the sum wraps around. */
         atomic_store(&s->stall_alarm_ms, max_u64(o->stall_alarm_after, o->stall_alarm_after + o->batch_time));
         atomic_store(&s->age_alarm_ms, max_u64(o->age_alarm_after, o->age_alarm_after + o->batch_time));
+        atomic_store(&s->may_replicate, o->replicated && !e->link->type->is_local);
         atomic_store(&s->max_bytes, o->max_buffer_bytes);
         atomic_store(&s->max_records, o->max_buffer_records == CONF_INFINITY_U32 ? UINT64_MAX : o->max_buffer_records);
         atomic_store(&s->overflow, strcmp(o->overflow, "drop_oldest") == 0 ? SINK_DROP_OLDEST
                                    : strcmp(o->overflow, "drop_new") == 0  ? SINK_DROP_NEW
                                                                            : SINK_BACKPRESSURE);
     }
+    if (e->wrong)    /* records still come, and wait for the settings to be corrected */
+        atomic_store(&s->may_replicate, wants_replication(e));
     atomic_store(&s->is_known, true);
     atomic_store(&s->in_service, e->enable);
 }

@@ -6,7 +6,7 @@
 #include "bridge/bridge.h"
 #include "bridge/integration.h"
 #include "bridge/queue/errand.h"
-#include "bridge/queue/sink.h"
+#include "bridge/queue/replication.h"
 #include "bridge/rules/trial.h"
 #include "bridge/sql/record.h"
 #include "broker/core/broker.h"
@@ -94,9 +94,12 @@ static bool add_failure(void *arg, uint64_t n, const struct queue_failure *f)
 static void open_listing(struct letter *letter, void *owner)
 {
     struct listing *l = CONTAINER_OF(letter, struct listing, letter);
+    struct queue   *led = sink_led_queue(l->sink);
 
     (void)owner;
     queue_each_failure(sinks_queues(), l->sink->queue, l->from, add_failure, l);
+    if (led && json_array_size(l->rows) < l->limit)
+        queue_each_failure(led->owner, led, l->from, add_failure, l);
     (void)sem_post(&l->done);
 }
 
@@ -117,30 +120,49 @@ json_t *bridge_failed_records(struct view action, uint64_t from, unsigned limit)
     return l.rows;
 }
 
-static uint64_t command(const struct broker *b, errand_fn *put, const struct sink *s, uint64_t n)
+/* Returns the sum of the answers. With `repeats`, the command is run until it finds nothing more. */
+static uint64_t run_command(const struct broker *b, errand_fn *put, const struct queue *q, uint64_t n, bool repeats)
 {
-    uint64_t value;
+    uint64_t all = 0, some = 0;
 
-    return errand_run(b, put, s->queue, n, &value) == ST_OK ? value : 0;
+    while (q && errand_run(b, put, q, n, &some) == ST_OK) {
+        all += some;
+        if (!repeats || some == 0)
+            break;
+    }
+    return all;
+}
+
+/* An empty one gets no commands: during a rolling upgrade, other replicas would not understand them. */
+static const struct queue *used_replica(struct sink *s)
+{
+    const struct queue *q = sink_led_queue(s);
+
+    return q && atomic_load(&q->waiting) + atomic_load(&q->failed) > 0 ? q : NULL;
+}
+
+/* n: a dead letter of this node or of the replicated queue. 0: all that this node lists. */
+static uint64_t run_on_queues(const struct broker *b, errand_fn *put, struct view action, uint64_t n, bool repeats)
+{
+    struct sink *s = sink_find(action);
+
+    if (!s || !s->queue)
+        return 0;
+    if (n >= QUEUE_FIRST_REPLICATED_FAILURE)
+        return run_command(b, put, atomic_load(&s->replicates) ? &s->address : used_replica(s), n, false);
+    if (n > 0)
+        return run_command(b, put, s->queue, n, false);
+    return run_command(b, put, s->queue, 0, repeats) + run_command(b, put, used_replica(s), 0, repeats);
 }
 
 uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n)
 {
-    const struct sink *s = sink_find(action);
-    uint64_t           all = 0, some;
-
-    do {    /* a hundred at a time */
-        some = s && s->queue ? command(b, queue_put_retry, s, n) : 0;
-        all += some;
-    } while (n == 0 && some > 0);
-    return all;
+    return run_on_queues(b, queue_put_retry, action, n, true);    /* a hundred at a time */
 }
 
 uint64_t bridge_purge_failed(const struct broker *b, struct view action, uint64_t n)
 {
-    const struct sink *s = sink_find(action);
-
-    return s && s->queue ? command(b, queue_put_purge, s, n) : 0;
+    return run_on_queues(b, queue_put_purge, action, n, false);
 }
 
 static void put_forget(struct buffer *out, const struct queue *q, uint64_t n)
@@ -151,10 +173,7 @@ static void put_forget(struct buffer *out, const struct queue *q, uint64_t n)
 
 void bridge_forget_action(const struct broker *b, struct view action)
 {
-    const struct sink *s = sink_find(action);
-
-    if (s && s->queue)
-        (void)command(b, put_forget, s, 0);
+    (void)run_on_queues(b, put_forget, action, 0, false);
 }
 
 bool bridge_reset_action(struct view action)

@@ -4,7 +4,7 @@
 
 #include "bridge/bridge.h"
 #include "bridge/integration.h"
-#include "bridge/queue/sink.h"
+#include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 
@@ -179,28 +179,31 @@ static void put_counter(json_t *o, const char *name, uint64_t value)
 
 uint64_t bridge_action_backlog_ms(struct view id)
 {
-    const struct sink *s = sink_find(id);
-    uint64_t           now_ms = clock_unix_ms();
-    uint64_t           oldest_ms = s && s->queue && atomic_load(&s->queue->waiting) > 0 ? atomic_load(&s->queue->oldest_ms) : 0;
+    struct sink *s = sink_find(id);
+    uint64_t     now_ms = clock_unix_ms();
+    uint64_t     oldest_ms = s && s->queue ? sink_backlog(s).oldest_ms : 0;
 
     return oldest_ms > 0 ? now_ms - min_u64(now_ms, oldest_ms) : 0;
 }
 
 json_t *bridge_action_metrics(struct view id)
 {
-    struct sink *s = sink_find(id);
-    json_t      *o;
+    struct sink        *s = sink_find(id);
+    struct sink_backlog backlog;
+    json_t             *o;
 
     if (!s || !s->queue)
         return NULL;
+    backlog = sink_backlog(s);
     o = json_object();
 #define COUNTER(name) put_counter(o, #name, atomic_load_explicit(&s->name, memory_order_relaxed));
     SINK_COUNTERS(COUNTER)
 #undef COUNTER
     put_counter(o, "inflight", atomic_load(&s->inflight));
-    put_counter(o, "queuing", atomic_load(&s->queue->waiting));
-    put_counter(o, "queuing_bytes", atomic_load(&s->queue->bytes));
-    put_counter(o, "failed_records", atomic_load(&s->queue->failed));
+    put_counter(o, "queuing", backlog.waiting);
+    put_counter(o, "queuing_unreplicated", backlog.unreplicated);
+    put_counter(o, "queuing_bytes", backlog.bytes);
+    put_counter(o, "failed_records", backlog.failed);
     (void)json_object_set_new(o, "rate", json_real(atomic_load(&s->pace.now)));
     (void)json_object_set_new(o, "rate_max", json_real(atomic_load(&s->pace.most)));
     (void)json_object_set_new(o, "rate_last5m", json_real(atomic_load(&s->pace.last5m)));

@@ -197,6 +197,7 @@ const struct connector_type connector_disk_log = {
     .server = disk_log_server_schema,
     .action = disk_log_action_schema,
     .inflight = 1000,
+    .is_local = true,
     .open = open_link,
     .close = close_link,
     .check = check,

@@ -104,8 +104,8 @@ bool delivery_parameter(struct batch *d, struct delivery_item *item, const struc
 
 void delivery_identity(const struct connector_place *p, const struct delivery_item *item, char *out, size_t size)
 {
-    (void)snprintf(out, size, "%s:%s:%llu:%llu", p->node, p->id, (unsigned long long)item->time_ms,
-                   (unsigned long long)item->n);
+    (void)snprintf(out, size, "%s:%s:%llu:%llu", item->node ? item->node : p->node, p->id,
+                   (unsigned long long)item->time_ms, (unsigned long long)item->n);
 }
 
 void delivery_judge(struct batch *d, struct delivery_item *item, enum delivery_outcome outcome, const char *fmt, ...)

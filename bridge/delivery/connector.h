@@ -46,6 +46,7 @@ enum delivery_outcome {
 struct delivery_item {
     uint64_t              n;           /* in its queue: greater than that of all before */
     uint64_t              time_ms;     /* when it was queued, UTC */
+    const char           *node;        /* whose queue it is in; NULL: this node's */
     struct view           key;         /* records of equal keys arrive in order */
     struct value          selected;
     enum delivery_outcome outcome;
@@ -77,7 +78,7 @@ MUST_USE bool delivery_json(struct batch *d, const struct delivery_item *item, c
 /* A statement's parameter as text in the arena, with a NUL behind it; p is NULL for undefined and null. False: the value is
  * too large, and the item was refused. */
 MUST_USE bool delivery_parameter(struct batch *d, struct delivery_item *item, const struct value *v, struct view *out);
-/* "NODE:ACTION:TIME:N", the same whenever it is sent. */
+/* "NODE:ACTION:TIME:N", the same whenever and from whichever node it is sent. */
 void delivery_identity(const struct connector_place *p, const struct delivery_item *item, char *out, size_t size);
 void delivery_judge(struct batch *d, struct delivery_item *item, enum delivery_outcome outcome, const char *fmt, ...)
     PRINTF_LIKE(4, 5);
@@ -97,6 +98,7 @@ struct connector_type {
     conf_schema_fn *action;      /* of actions.TYPE.NAME.parameters; NULL: it takes nothing */
     conf_schema_fn *source;      /* of sources.TYPE.NAME.parameters; NULL: it gives nothing */
     uint32_t        inflight;    /* resource_opts.inflight_window where nobody says anything */
+    bool            is_local;    /* its target is on each node itself, so its queue is never replicated */
 
     /* False: the settings cannot work, and `why` says why. It connects to nothing. NULL: the schemas check everything. */
     bool (*validate)(const struct connector_place *p, struct buffer *why);

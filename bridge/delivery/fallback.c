@@ -130,3 +130,76 @@ bool fallback_publish(struct fallback *f, struct view record)
         conduit_wait(f->link, clock_monotonic_ms() + 1000);
     return f->published && f->stored;
 }
+
+/* ---- to other actions ---- */
+
+/* Shared by the link's thread and a worker, because a link that stops cannot wait for a majority. */
+struct forwarding {
+    struct letter   letter;
+    struct mailbox *waiter;    /* the link's; mailboxes outlive their links */
+    atomic_uint     refs;
+    atomic_bool     ended, stored;
+    struct sink    *to[ACTIONS_MAX];
+    size_t          count;
+    size_t          len;
+    char            record[];
+};
+
+static void forwarding_unref(struct forwarding *f)
+{
+    if (atomic_fetch_sub(&f->refs, 1) == 1)
+        free(f);
+}
+
+static void on_forwarded(void *arg, bool stored)
+{
+    struct forwarding *f = arg;
+
+    atomic_store(&f->stored, stored);
+    atomic_store(&f->ended, true);
+    mailbox_wake(f->waiter);
+    forwarding_unref(f);
+}
+
+static void open_forwarding(struct letter *l, void *owner)
+{
+    struct forwarding *f = CONTAINER_OF(l, struct forwarding, letter);
+    struct hold       *h;
+
+    hold_open(owner);
+    for (size_t i = 0; i < f->count; i++) {
+        sink_count(&f->to[i]->matched, 1);
+        sink_count(&f->to[i]->received, 1);
+        sink_take(owner, f->to[i], (struct view){ f->record, f->len });
+    }
+    h = hold_close(owner);
+    if (h)
+        hold_then(h, on_forwarded, f);
+    else
+        on_forwarded(f, false);
+}
+
+bool fallback_forward(struct conduit *l, struct queue *const *to, size_t count, struct view record)
+{
+    const struct broker *b = sinks_broker();
+    struct forwarding   *f;
+    bool                 stored;
+
+    if (count == 0)
+        return false;
+    f = mem_zalloc(sizeof(*f) + record.len);
+    f->letter.open = open_forwarding;
+    f->waiter = l->mailbox;
+    f->len = record.len;
+    memcpy(f->record, record.p, record.len);
+    atomic_init(&f->refs, 2);
+    for (size_t i = 0; i < count && f->count < ACTIONS_MAX; i++)
+        if (strcmp(to[i]->name, l->id) != 0)
+            f->to[f->count++] = sink_of(view_of(to[i]->name));
+    mailbox_post(&b->workers[hash_view(view_of(l->id)) % b->worker_count]->mailbox, &f->letter);
+    while (!atomic_load(&f->ended) && !atomic_load(&l->stopping))
+        conduit_wait(l, clock_monotonic_ms() + 100);
+    stored = atomic_load(&f->stored);
+    forwarding_unref(f);
+    return stored;
+}

@@ -6,7 +6,6 @@
 
 #include "bridge/delivery/fallback.h"
 #include "bridge/delivery/sender_parts.h"
-#include "bridge/queue/handover.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -15,6 +14,7 @@
 
 enum {
     REJECTED_REST_MS = 100,    /* after a batch that settled nothing */
+    IDLE_MS = 200,             /* without a queue */
     EVAL_MAX = 256 * 1024 * 1024,
 };
 
@@ -32,6 +32,8 @@ void sender_refuse(struct sender *s, struct pending *p, const char *why)
                 (unsigned long long)p->n, p->attempts, why);
     if (fallback_publish(s->fallback, p->record) && s->fallback_count == 0)
         p->outcome = DELIVERY_DONE;    /* somebody has it */
+    if (s->queue->replicated && fallback_forward(s->link, s->fallbacks, s->fallback_count, p->record))
+        p->outcome = DELIVERY_DONE;
 }
 
 static void end_stall(struct sender *s)
@@ -194,11 +196,15 @@ static void deliver(struct sender *s)
 
 static void send_next(struct sender *s)
 {
+    if (sender_is_deposed(s))    /* while it waited for these records */
+        return;
     if (sender_choose_batch(s))
         deliver(s);
     else
         (void)sender_read_ahead(s, s->due_ms);
     sender_commit(s);
+    if (s->queue->replicated)    /* so that a takeover repeats one batch at most */
+        sender_await_commit(s);
 }
 
 /* ---- life ---- */
@@ -230,39 +236,40 @@ static void find_fallbacks(struct sender *s)
     }
 }
 
-static void open_wake(struct letter *l, void *owner)
+static void open_woken(struct letter *l, void *owner)
 {
     (void)owner;
-    queue_wake(CONTAINER_OF(l, struct sender, wake)->sink->queue);
+    CONTAINER_OF(l, struct sender, wake)->waking = false;
 }
 
-/* Nothing of ours is left with others. What was not settled is read again. */
-static void finish(struct sender *s)
+static void open_wake(struct letter *l, void *owner)
+{
+    struct sender *s = CONTAINER_OF(l, struct sender, wake);
+
+    (void)owner;
+    queue_wake(s->queue);
+    l->open = open_woken;
+    mailbox_post(s->link->mailbox, l);
+}
+
+void sender_leave_queue(struct sender *s)
 {
     sender_commit(s);
     sender_await_commit(s);
     if (s->reading) {
+        s->waking = true;
         s->wake.open = open_wake;
         cluster_post_state(sinks_cluster(), &s->wake);
     }
-    while (s->reading)
+    while (s->reading || s->waking)
         conduit_wait(s->link, clock_monotonic_ms() + 1000);
     sender_forget_reasons(s, 0, s->count);
-    s->has_read = s->lingered = false;
+    s->has_read = s->lingered = s->abandoned = false;
     s->count = s->at = 0;
-    s->next = 0;
+    s->next = s->done = 0;
+    s->policy = (struct error_policy){ 0 };    /* it compares record numbers */
     sender_release_runs(s, UINT64_MAX);
     end_stall(s);
-}
-
-/* Another node gets what waits. */
-static void stand_aside(struct sender *s)
-{
-    finish(s);
-    atomic_store(&s->sink->sending, false);
-    while (handover_is_on() && !is_stopping(s))
-        conduit_wait(s->link, clock_monotonic_ms() + 1000);
-    atomic_store(&s->sink->sending, true);    /* before the next look whether it is on */
 }
 
 void sender_run(struct conduit *l)
@@ -283,10 +290,9 @@ void sender_run(struct conduit *l)
     s->most = l->place.inflight;
     find_fallbacks(s);
     s->fallback = fallback_new(l);
-    atomic_store(&s->sink->sending, true);
     while (!is_stopping(s)) {
-        if (handover_is_on()) {
-            stand_aside(s);
+        if (!sender_choose_queue(s)) {
+            conduit_wait(l, clock_monotonic_ms() + IDLE_MS);
             continue;
         }
         sender_commit_again(s);
@@ -301,7 +307,8 @@ void sender_run(struct conduit *l)
             conduit_check(l);
         }
     }
-    finish(s);
+    if (s->queue)
+        sender_leave_queue(s);
     atomic_store(&s->sink->sending, false);
     fallback_free(s->fallback);
     free(s->held);

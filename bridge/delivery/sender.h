@@ -5,7 +5,7 @@
  *   queue ── read ──► [ window: done . done . again . again . new ... ] ── send ──► server
  *                       └── the done ones at its front leave the queue ──► on disk
  *
- * A crash repeats the last two batches, and what was delivered behind a record that is being retried.
+ * A crash repeats the last two batches (one of a replicated queue), and what was delivered behind a record that is being retried.
  * Records of equal keys keep their order. A rejected record holds back its own key only: error_policy.h.
  *
  * Nothing is dropped but by a limit that somebody wrote down; what the server refuses

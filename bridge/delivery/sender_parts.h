@@ -1,7 +1,7 @@
 #pragma once
 /*
- * sender_parts.h - shared by sender.c (sends a batch), sender_batch.c (chooses it) and sender_window.c (reads and commits).
- * Nobody else includes it.
+ * sender_parts.h - shared by sender.c (sends a batch), sender_batch.c (chooses it), sender_window.c (reads and commits) and
+ * sender_queue.c (chooses the queue). Nobody else includes it.
  */
 #include "bridge/delivery/conduit.h"
 #include "bridge/delivery/error_policy.h"
@@ -52,7 +52,11 @@ struct probe {
 struct sender {
     struct conduit     *link;
     struct sink        *sink;
-    struct queue       *fallbacks[FALLBACKS_MAX];
+    struct queue       *queue;         /* the sink's local or replicated one; NULL: neither is to be sent from here now */
+    const char         *queue_node;    /* for the identity of its records */
+    uint64_t            term;          /* in which this node last took over the replicated queue */
+    uint64_t            turn_began_ms; /* monotonic: since when it reads this queue */
+    struct queue       *fallbacks[FALLBACKS_MAX];    /* their local queues */
     size_t              fallback_count;
     struct fallback    *fallback;      /* what publishes instead; may be NULL */
     /* the window: what was read last */
@@ -71,9 +75,12 @@ struct sender {
     struct buffer       commands;
     bool                committing;
     bool                refused;       /* ... but found no leader */
+    unsigned            retries;       /* of this commit */
+    bool                abandoned;     /* it was given up: nothing more is committed until the queue is read again */
     uint64_t            done;          /* records below are done with */
     struct look         look;
     struct letter       wake;
+    bool                waking;        /* the state thread has that letter */
     /* rejected records */
     struct error_policy policy;
     struct probe        probe;
@@ -106,7 +113,17 @@ static inline bool is_stopping(const struct sender *s)
 MUST_USE bool sender_choose_batch(struct sender *s);
 void          sender_end_probe(struct sender *s);
 
+/* ---- sender_queue.c ---- */
+
+/* Sets s->queue. False: there is nothing that this node may send. */
+MUST_USE bool sender_choose_queue(struct sender *s);
+/* s->queue is replicated, and another node has led its shard since the window was read. */
+bool sender_is_deposed(const struct sender *s);
+
 /* ---- sender.c ---- */
+
+/* Commits what is settled and drops the window. What was not settled is read again, here or on another node. */
+void sender_leave_queue(struct sender *s);
 
 /* Makes a dead letter of the record, or gives it to the fallbacks. */
 void sender_refuse(struct sender *s, struct pending *p, const char *why);
@@ -122,6 +139,8 @@ void sender_release_runs(struct sender *s, uint64_t n);
 MUST_USE bool sender_fill(struct sender *s);
 /* What is settled at the window's front leaves the queue. */
 void sender_commit(struct sender *s);
+/* Proposes s->commands, which holds one command with its length. The previous commit must have ended. */
+void sender_propose(struct sender *s);
 void sender_commit_again(struct sender *s);    /* if it found no leader */
 void sender_await_commit(struct sender *s);
 /* Of items [from, to). */

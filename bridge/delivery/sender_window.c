@@ -16,6 +16,7 @@ enum {
     AHEAD_RECORDS = 50000,
     LINGER_STEP_MS = 20,
     FAILURES_MAX = 200,    /* in one command */
+    DEPOSED_RETRIES = 10,  /* of a commit after another node has taken over */
 };
 
 /* ---- the window ---- */
@@ -43,8 +44,8 @@ static void start_reading(struct sender *s)
     if (s->read.runs.capacity > 8 * READ_BYTES)    /* of a very large record */
         buffer_fini(&s->read.runs);
     s->reading = true;
-    s->read.queues = sinks_queues();
-    s->read.queue = s->sink->queue;
+    s->read.queues = s->queue->owner;
+    s->read.queue = s->queue;
     s->read.from = s->next;
     s->read.max_bytes = (size_t)max_u64(READ_BYTES, conduit_options(s->link)->batch_bytes);
     s->read.wait = true;
@@ -128,14 +129,35 @@ void sender_commit_again(struct sender *s)
     if (!s->refused)
         return;
     s->refused = false;
+    if (s->queue->replicated && (sender_is_deposed(s) || is_stopping(s)) && ++s->retries > DEPOSED_RETRIES) {
+        s->committing = false;    /* the next leader sends these records again */
+        s->abandoned = true;
+        return;
+    }
+    propose(s);
+}
+
+void sender_propose(struct sender *s)
+{
+    assert(!s->committing);
+    s->proposal = (struct proposal){ .group = s->queue->group,
+                                     .count = 1,
+                                     .commands = buffer_view(&s->commands),
+                                     .reply_to = s->link->mailbox,
+                                     .answered = open_answered };
+    s->committing = true;
+    s->retries = 0;
     propose(s);
 }
 
 void sender_await_commit(struct sender *s)
 {
     while (s->committing) {
-        conduit_wait(s->link, clock_monotonic_ms() + (s->refused ? 50 : 1000));
-        sender_commit_again(s);
+        bool pauses = s->refused;
+
+        conduit_wait(s->link, clock_monotonic_ms() + (pauses ? 50 : 1000));
+        if (pauses)
+            sender_commit_again(s);
     }
 }
 
@@ -144,7 +166,6 @@ static size_t begin_command(struct sender *s)
     size_t at = buffer_len(&s->commands);
 
     put_le(&s->commands, 0, COMMAND_HEAD);
-    s->proposal.count++;
     return at;
 }
 
@@ -158,6 +179,8 @@ static void end_command(struct sender *s, size_t at)
 /* Of [from, to): those that the server refused lie aside, or go to the fallbacks. */
 static void add_failures(struct sender *s, size_t from, size_t to)
 {
+    size_t fallback_count = s->queue->replicated ? 0 : s->fallback_count;    /* sender_refuse() has tried them */
+
     for (size_t i = from; i < to; i++) {
         struct pending      *p = &s->items[i];
         struct queue_failure f = { .n = p->n,
@@ -168,8 +191,8 @@ static void add_failures(struct sender *s, size_t from, size_t to)
 
         if (p->outcome != DELIVERY_REFUSED)
             continue;
-        queue_add_failure(&s->commands, &f, s->fallbacks, s->fallback_count);
-        for (size_t k = 0; k < s->fallback_count; k++) {
+        queue_add_failure(&s->commands, &f, s->fallbacks, fallback_count);
+        for (size_t k = 0; k < fallback_count; k++) {
             struct sink *sink = sink_of(view_of(s->fallbacks[k]->name));
 
             sink_count(&sink->matched, 1);
@@ -208,20 +231,17 @@ void sender_commit(struct sender *s)
             return;
         upto = max_u64(upto, s->items[to - 1].n + 1);
         sender_await_commit(s);    /* of the batch before: while this one was sent, that was on its way */
+        if (s->abandoned)          /* a later commit would also delete the dead letters of that one */
+            return;
         buffer_clear(&s->commands);
-        s->proposal = (struct proposal){ .group = queues_group(sinks_queues()),
-                                         .reply_to = s->link->mailbox,
-                                         .answered = open_answered };
         at = begin_command(s);
-        queue_put_done(&s->commands, s->sink->queue, upto);
+        queue_put_done(&s->commands, s->queue, upto);
         add_failures(s, s->at, to);
         end_command(s, at);
         sender_forget_reasons(s, s->at, to);
         s->done = upto;
         s->at = to;
-        s->proposal.commands = buffer_view(&s->commands);
-        s->committing = true;
-        propose(s);
+        sender_propose(s);
     }
 }
 
@@ -236,7 +256,8 @@ static bool lingers(struct sender *s)
     if (s->lingered || s->count == 0 || s->count >= o->batch_size || o->batch_time == 0)
         return false;
     sender_await_commit(s);    /* so that none is counted that has gone */
-    while (now_ms < until_ms && !is_stopping(s) && atomic_load(&s->sink->queue->waiting) < o->batch_size) {
+    while (now_ms < until_ms && !is_stopping(s) && !sender_is_deposed(s) &&
+           atomic_load(&s->queue->waiting) < o->batch_size) {
         conduit_wait(s->link, min_u64(until_ms, now_ms + LINGER_STEP_MS));
         now_ms = clock_monotonic_ms();
     }
@@ -292,13 +313,13 @@ static void open_looked(struct letter *l, void *owner)
 static void open_look(struct letter *l, void *owner)
 {
     struct sender *s = CONTAINER_OF(l, struct sender, look.letter);
-    struct queue  *q = s->sink->queue;
+    struct queue  *q = s->queue;
 
     (void)owner;
     s->look.head = q->_head;
-    s->look.expired = queue_excess(sinks_queues(), q, &(struct queue_limits){ .since_ms = s->look.since_ms });
+    s->look.expired = queue_excess(q->owner, q, &(struct queue_limits){ .since_ms = s->look.since_ms });
     s->look.excess =
-        queue_excess(sinks_queues(), q, &(struct queue_limits){ .records = s->look.records, .bytes = s->look.bytes });
+        queue_excess(q->owner, q, &(struct queue_limits){ .records = s->look.records, .bytes = s->look.bytes });
     l->open = open_looked;
     mailbox_post(s->link->mailbox, l);
 }
@@ -318,6 +339,7 @@ static uint64_t give_up(struct sender *s, uint64_t upto)
     if (upto <= known)
         return count;
     sender_commit(s);    /* the window is done with */
+    sender_forget_reasons(s, s->at, s->count);
     s->count = s->at = 0;
     add_item(s, upto - 1, 0, VIEW_NONE);
     s->items[0].outcome = DELIVERY_DONE;

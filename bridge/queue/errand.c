@@ -40,7 +40,7 @@ enum status errand_run(const struct broker *b, errand_fn *put, const struct queu
     put(&e.command, q, n);
     len = buffer_len(&e.command) - COMMAND_HEAD;
     (void)le_put((uint8_t *)e.command.data + e.command.start, len, COMMAND_HEAD);
-    e.proposal = (struct proposal){ .group = queues_group(sinks_queues()),
+    e.proposal = (struct proposal){ .group = q->group,
                                     .count = 1,
                                     .commands = buffer_view(&e.command),
                                     .answers = &e.answer,

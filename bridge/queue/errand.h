@@ -1,6 +1,6 @@
 #pragma once
 /*
- * errand.h - a command to the queues' group, for a thread that may wait.
+ * errand.h - a command to a queue, for a thread that may wait.
  *
  * Threads    any but workers and main.
  */

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * handover.h - a node that is evacuated, or leaves the cluster, gives its queues to another one.
+ * handover.h - a node that is evacuated, or leaves the cluster, gives its local queues to another one.
  *
  *   queue ── read ──► handover.c ═══ LINK_RECORDS ═══► intake.c ──► the queue of that name there
  *     ▲── done with ◄─────────────── LINK_RECORDED ◄────────────────────┘ on disk

@@ -53,9 +53,9 @@ static void take_aside(struct worker *w, struct sink *s, struct cursor *c)
 }
 
 /* Who drops what is oldest has always room for more. */
-static bool is_full(const struct sink *s)
+static bool is_full(struct sink *s)
 {
-    return sinks_disk_is_full() || (atomic_load(&s->full) && atomic_load(&s->overflow) != SINK_DROP_OLDEST);
+    return sink_is_blocked(s) || (atomic_load(&s->full) && atomic_load(&s->overflow) != SINK_DROP_OLDEST);
 }
 
 static void open_on_worker(struct letter *l, void *owner)

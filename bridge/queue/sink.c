@@ -4,9 +4,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 
 static struct {
@@ -41,10 +43,18 @@ struct sink *sink_find(struct view id)
 
 void sinks_sample(void)
 {
+    replication_find_queues();
     for (struct sink *s = first(); s; s = s->next) {
+        replication_sample(s);
         pace_sample(&s->pace, atomic_load_explicit(&s->matched, memory_order_relaxed));
         sink_weigh(s);    /* also one that nobody empties any more */
     }
+}
+
+static void attach_queues(struct sink *s)
+{
+    s->queue = queues_get(all.queues, view_of(s->id));
+    queue_init_address(&s->address, s->id, all.disk->node.shards);
 }
 
 struct sink *sink_of(struct view id)
@@ -56,7 +66,8 @@ struct sink *sink_of(struct view id)
     if (!s) {
         s = mem_zalloc(sizeof(*s));
         s->id = mem_strndup(id);
-        s->queue = all.queues ? queues_get(all.queues, id) : NULL;
+        if (all.queues)
+            attach_queues(s);
         atomic_init(&s->stall_alarm_ms, SINK_STALL_ALARM_MS);
         atomic_init(&s->age_alarm_ms, SINK_AGE_ALARM_MS);
         s->next = all.first;
@@ -73,7 +84,7 @@ void sinks_attach(struct broker *b)
     all.cluster = b->state->cluster;
     all.disk = b->state->disk;
     for (struct sink *s = all.first; s; s = s->next)
-        s->queue = queues_get(all.queues, view_of(s->id));
+        attach_queues(s);
 }
 
 struct broker *sinks_broker(void)
@@ -119,11 +130,13 @@ static bool is_near(uint64_t n, uint64_t limit, unsigned percent)
     return limit != UINT64_MAX && n >= limit - limit / 100 * (100 - percent);
 }
 
-static bool is_above(const struct sink *s, unsigned percent)
+static bool is_above(struct sink *s, unsigned percent)
 {
-    return is_near(atomic_load_explicit(&s->queue->waiting, memory_order_relaxed),
+    const struct queue *q = sink_filling_queue(s);
+
+    return is_near(atomic_load_explicit(&q->waiting, memory_order_relaxed),
                    atomic_load_explicit(&s->max_records, memory_order_relaxed), percent) ||
-           is_near(atomic_load_explicit(&s->queue->bytes, memory_order_relaxed),
+           is_near(atomic_load_explicit(&q->bytes, memory_order_relaxed),
                    atomic_load_explicit(&s->max_bytes, memory_order_relaxed), percent);
 }
 
@@ -132,11 +145,27 @@ bool sinks_disk_is_full(void)
     return all.disk && durable_store_is_full(all.disk);
 }
 
+bool sink_is_blocked(struct sink *s)
+{
+    return sinks_disk_is_full() || sink_replicas_are_blocked(s);
+}
+
+bool sink_drops_events(struct sink *s)
+{
+    if (LIKELY(!atomic_load_explicit(&s->full, memory_order_relaxed)) ||
+        !(disk_reserve_is_half_used(&all.disk->reserve) || sink_replicas_are_blocked(s)))
+        return false;
+    sink_count(&s->matched, 1);
+    sink_count(&s->dropped, 1);
+    sink_count(&s->dropped_queue_full, 1);
+    log_limited(LOG_WARN, NULL, "action_records_dropped action=%s count=1 reason=no_room_for_events", s->id);
+    return true;
+}
+
 void sink_weigh(struct sink *s)
 {
     bool was = atomic_load(&s->full);
-    bool is =
-        atomic_load(&s->in_service) && (sinks_disk_is_full() || is_above(s, was ? 90 : 100)); /* it does not flap */
+    bool is = atomic_load(&s->in_service) && (sink_is_blocked(s) || is_above(s, was ? 90 : 100)); /* it does not flap */
 
     if (was == is || !atomic_compare_exchange_strong(&s->full, &was, is))
         return;

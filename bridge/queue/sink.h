@@ -2,7 +2,7 @@
 /*
  * sink.h - an action of the configuration, as rules and workers see it: somewhere to put records.
  *
- *   worker                                   the queues' group               sender.c
+ *   worker                                   replication.h: which queue      sender.c
  *   sink_put ─► outbox ── end of the turn ─► on disk ── queue of the sink ─► server
  *                  └── holds (broker/core/hold.h) ◄──┘  then the publisher is told
  *
@@ -43,7 +43,15 @@ struct sink_watch {
 struct sink {
     struct sink   *next;
     const char    *id;            /* "http:plant" */
-    struct queue  *queue;         /* NULL until the store is open */
+    struct queue  *queue;         /* the local one; NULL until the store is open */
+    /* replication.h */
+    struct queue   address;       /* of the replicated queue */
+    struct queue *_Atomic replica;
+    atomic_bool    may_replicate; /* the settings allow it */
+    atomic_bool    replicates;    /* new records go to the replicated queue */
+    atomic_ullong  local_in_flight, unconfirmed_bytes;    /* proposed to the local and to the replicated queue */
+    atomic_ullong  paused_until_ms;                       /* monotonic */
+    bool           warned_unreplicated;                   /* worker 0's */
     atomic_bool    in_service;    /* it has settings, and they are not disabled */
     atomic_bool    is_known;      /* it has settings */
     atomic_uint    overflow;      /* enum sink_overflow */
@@ -52,7 +60,7 @@ struct sink {
     struct sink_watch watch;
     atomic_bool    full;
     atomic_uint    inflight;      /* records being sent */
-    atomic_bool    sending;       /* a sender reads the queue: handover.h */
+    atomic_bool    sending;       /* a sender reads the local queue: handover.h */
 #define COUNTER(name) atomic_ullong name;
     SINK_COUNTERS(COUNTER)
 #undef COUNTER
@@ -69,13 +77,17 @@ struct sink *sink_of(struct view id);
 struct sink *sink_find(struct view id);    /* NULL: there is none */
 /* The volume of the store has no room for more than it must keep. */
 bool sinks_disk_is_full(void);
+/* No record can be stored, whatever the limits of the sink are. */
+bool sink_is_blocked(struct sink *s);
+/* Counts and logs a drop if so little can be stored that records which nobody can be asked to repeat must go. */
+bool sink_drops_events(struct sink *s);
 /* Once a second, by one thread: rates, and who is full. */
 void sinks_sample(void);
 /* The store is open. Thread: main, before the workers run. */
 void sinks_attach(struct broker *b);
 struct broker  *sinks_broker(void);
 struct cluster *sinks_cluster(void);
-struct queues  *sinks_queues(void);
+struct queues  *sinks_queues(void);    /* the local ones */
 /* Thread: any. */
 void sinks_each(void (*fn)(void *arg, struct sink *s), void *arg);
 /* Nobody names any. Thread: main, at the end. */
@@ -95,6 +107,12 @@ bool sinks_hold_back(void);
 unsigned sinks_relieved(void);
 bool sink_holds_back(struct sink *s);    /* counts it */
 
+/*
+ * The records that this worker puts from now on are made of message `sequence` (below 2^44) of `producer`, whose messages come
+ * in ascending order. If the message comes again, also on another node, the queues ignore the records that they have already.
+ * Producer 0 ends this.
+ */
+void outbox_set_origin(uint64_t producer, uint64_t sequence);
 /* Proposes what the turn has put. */
 void outbox_flush(struct worker *w);
 /* Once a second: what found no leader goes again. */

@@ -3,6 +3,7 @@
 
 #include "bridge/queue/sink.h"
 #include "bridge/rules/action_parts.h"
+#include "bridge/rules/rule_event.h"
 #include "conf/conf.h"
 
 /* Never NULL: the configuration may yet name it. */
@@ -15,17 +16,33 @@ static void *create(const struct conf_value *args, char *error, size_t error_siz
     return s;
 }
 
+/* Publishers and sources are held back when there is no room. Events about clients and deliveries cannot be. Alarms are few, and
+ * may be what tells an operator about the full disk. */
+static bool is_unstoppable(const struct rule_event *e)
+{
+    return e && e->type != EVENT_MESSAGE_PUBLISH && e->type != EVENT_SOURCE && e->type != EVENT_WINDOW_CLOSED &&
+           e->type != EVENT_ALARM_ACTIVATED && e->type != EVENT_ALARM_DEACTIVATED;
+}
+
 static enum action_outcome run(const void *state, const struct action_call *call)
 {
     struct sink *s = (struct sink *)(uintptr_t)state;
 
     if (action_relay_came_from(s->id))
         return ACTION_DONE;
-    switch (sink_put(call->worker, s, call->key, call->selected)) {
-    case SINK_TAKEN: return ACTION_DONE;
-    case SINK_OUT_OF_SERVICE: (void)eval_fail(call->eval, "the action %s is disabled, or there is none", s->id); return ACTION_DISCARDED;
-    case SINK_FULL: (void)eval_fail(call->eval, "the queue of %s is full", s->id); return ACTION_FAILED;
-    case SINK_TOO_LARGE: break;
+    switch (is_unstoppable(call->event) && sink_drops_events(s)
+                ? SINK_FULL
+                : sink_put(call->worker, s, call->key, call->selected)) {
+    case SINK_TAKEN:
+        return ACTION_DONE;
+    case SINK_OUT_OF_SERVICE:
+        (void)eval_fail(call->eval, "the action %s is disabled, or there is none", s->id);
+        return ACTION_DISCARDED;
+    case SINK_FULL:
+        (void)eval_fail(call->eval, "the queue of %s is full", s->id);
+        return ACTION_FAILED;
+    case SINK_TOO_LARGE:
+        break;
     }
     (void)eval_fail(call->eval, "larger than the queue of %s takes", s->id);
     return ACTION_FAILED;

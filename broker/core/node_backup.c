@@ -264,7 +264,7 @@ void node_backup_lacks(struct broker *b, struct buffer *lines)
 
     queues_each(b->state->queues, note_queue, &has_queues);
     if (has_queues && b->state->membership)
-        buffer_printf(lines, "Not included: records in the action queues of the other nodes\n");
+        buffer_printf(lines, "Not included: records in the local action queues of the other nodes\n");
     if (!b->durable)
         buffer_printf(lines,
                       "Not included: sessions, retained and delayed messages (durable_sessions.enable = false)\n");

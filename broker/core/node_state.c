@@ -232,17 +232,9 @@ enum status node_state_start(struct node_state *n)
     return ST_OK;
 }
 
-static void add_queued(void *arg, struct queue *q)
-{
-    *(uint64_t *)arg += atomic_load(&q->waiting) + atomic_load(&q->failed);
-}
-
 uint64_t node_state_queued(const struct node_state *n)
 {
-    uint64_t count = 0;
-
-    queues_each(n->queues, add_queued, &count);
-    return count;
+    return queues_count(n->queues);
 }
 
 bool node_state_all_know(const struct node_state *n, uint16_t feature)

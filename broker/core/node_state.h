@@ -5,7 +5,7 @@
  *      node_state_open ──► durable_open adds the shards, where sessions are durable ──► node_state_start
  *
  * Groups: one for each shard, and behind them two that always run: the metadata
- * group, which has the tables (cluster/tables/tables.h), and the queues' (storage/queue/queues.h).
+ * group, which has the tables (cluster/tables/tables.h), and the local queues' (storage/queue/queues.h).
  *
  * Ownership  the broker's. What machines and context point to outlives node_state_stop().
  * Threads    main. What it points to says for itself.
@@ -54,7 +54,7 @@ struct node_state *node_state_open(const char *data_dir, const struct conf *conf
 MUST_USE enum status node_state_start(struct node_state *n);
 /* This node runs the shard. After the open; of a node that is new in its cluster, from formed() on. Thread: main. */
 bool node_state_has_shard(const struct node_state *n, uint16_t shard);
-/* Records that wait in queues for servers, or lie aside. Thread: any. */
+/* Records and dead letters in the local action queues. Thread: any. */
 uint64_t node_state_queued(const struct node_state *n);
 /* Every node of the cluster can do what this feature level says (cluster/link/links.h); a lone node can. Thread: any. */
 bool node_state_all_know(const struct node_state *n, uint16_t feature);

@@ -141,6 +141,7 @@ enum {
     LINK_FEATURE_LONG_INTEGERS = 11,
     LINK_FEATURE_HANDOVER = 11,
     LINK_FEATURE_COPIES = 11,
+    LINK_FEATURE_SHARD_QUEUES = 11,
 };
 
 /* NULL: no event loop to be had. */

@@ -37,6 +37,7 @@ void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options
 {
     *r = (struct disk_reserve){ ._options = *o };
     atomic_init(&r->_low, false);
+    atomic_init(&r->_half_used, false);
     if (!r->_options.ask)
         r->_options.ask = ask_statvfs;
     disk_reserve_set(r, o->reserve_bytes ? o->reserve_bytes : RESERVE_DEFAULT_BYTES,
@@ -84,6 +85,7 @@ void disk_reserve_check(struct disk_reserve *r)
     }
     reserve = reserve_of(r, space);
     low = space.free_bytes < (was_low ? reserve + reserve / 100 * o->margin_percent : reserve);
+    atomic_store_explicit(&r->_half_used, space.free_bytes < reserve / 2, memory_order_relaxed);
     if (!low)
         r->_interval_ms = max_u64(EVERY_MIN_MS, min_u64(EVERY_MS, (space.free_bytes - reserve) / FASTEST_BYTES_PER_MS));
     if (low == was_low)

@@ -37,6 +37,7 @@ struct disk_reserve {
     atomic_ullong               _bytes;
     atomic_uint                 _percent;
     atomic_bool                 _low;
+    atomic_bool                 _half_used;
     bool                        _asked;
     uint64_t                    _next_ms;
     uint64_t                    _interval_ms;
@@ -58,4 +59,10 @@ uint64_t disk_reserve_poll(struct disk_reserve *r, uint64_t now_ms);
 static inline bool disk_reserve_is_low(const struct disk_reserve *r)
 {
     return atomic_load_explicit(&r->_low, memory_order_relaxed);
+}
+
+/* Less than half of the reserve is left: writes that nobody can be asked to repeat must be dropped. */
+static inline bool disk_reserve_is_half_used(const struct disk_reserve *r)
+{
+    return atomic_load_explicit(&r->_half_used, memory_order_relaxed);
 }

@@ -565,7 +565,7 @@ static void write_end(struct writer *w)
 }
 
 static const char *const omission_texts[ARCHIVE_OMISSIONS] = {
-    [OMITTED_ACTION_RECORDS] = "records in the action queues of the exporting node (other nodes have their own)",
+    [OMITTED_ACTION_RECORDS] = "records in the action queues on the exporting node (other nodes may have more)",
     [OMITTED_LIVE_WILLS] = "wills of connected clients (a client sends its will again when it connects)",
     [OMITTED_UNRELEASED] = "receipts of QoS 2 publishes that wait for PUBREL (a repeated PUBLISH is delivered again)",
     [OMITTED_PACKET_IDS] = "packet identifiers of large QoS 2 messages in flight (they are sent again as new messages)",
@@ -629,7 +629,8 @@ static enum status write_all(struct writer *w)
     write_wills(w);
     json_decref(w->group_names);
     json_decref(w->wills);
-    w->counts->omitted[OMITTED_ACTION_RECORDS] = node_state_queued(w->broker->state);
+    w->counts->omitted[OMITTED_ACTION_RECORDS] =
+        node_state_queued(w->broker->state) + durable_queued(w->broker->durable);
     write_end(w);
     if (fflush(w->file) != 0 || fsync(fileno(w->file)) != 0)
         w->failed = true;

@@ -10,7 +10,9 @@
 
 static bool is_gauge(const char *name)
 {
-    static const char *const gauges[] = { "enable", "status", "inflight", "queuing", "queuing_bytes", "failed_records" };
+    static const char *const gauges[] = {
+        "enable", "status", "inflight", "queuing", "queuing_bytes", "failed_records", "queuing_unreplicated"
+    };
 
     for (size_t i = 0; i < ARRAY_LEN(gauges); i++)
         if (strcmp(name, gauges[i]) == 0)

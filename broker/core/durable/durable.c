@@ -27,6 +27,7 @@
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
 #include "cluster/membership/membership.h"
+#include "storage/queue/queues.h"
 #include "storage/shard/shard.h"
 
 enum {
@@ -42,6 +43,20 @@ void durable_post_state(struct durable *d, struct letter *l)
 bool durable_hands_over(const struct durable *d)
 {
     return d && d->membership && node_state_all_know(d->broker->state, LINK_FEATURE_HANDOVER);
+}
+
+struct queues *durable_queues(const struct durable *d, uint16_t shard)
+{
+    return durable_has(d, shard) ? shard_queues(d->shards[shard]) : NULL;
+}
+
+uint64_t durable_queued(const struct durable *d)
+{
+    uint64_t count = 0;
+
+    for (uint16_t shard = 0; d && shard < d->placement.shards; shard++)
+        count += durable_has(d, shard) ? queues_count(durable_queues(d, shard)) : 0;
+    return count;
 }
 
 /* ---- workers ---- */

@@ -32,6 +32,7 @@ struct interest_far;
 struct log_channel;
 struct log_feed;
 struct membership;
+struct queues;
 struct session;
 struct shard;
 struct shard_moves;
@@ -90,6 +91,11 @@ static inline bool durable_has(const struct durable *d, uint16_t shard)
 {
     return __atomic_load_n(&d->shards[shard], __ATOMIC_ACQUIRE) != NULL;
 }
+
+/* The action queues in this node's replica of the shard; NULL: it has none. Thread: any. */
+struct queues *durable_queues(const struct durable *d, uint16_t shard);
+/* Records and dead letters in all of those. NULL has none. Thread: any. */
+uint64_t durable_queued(const struct durable *d);
 
 /* Opens the shards in the store of b->state, which runs them from its start on. NULL with the reason logged: damaged. */
 struct durable *durable_open(struct broker *b);

@@ -2,25 +2,15 @@
 import json
 
 from support.waiting import eventually
+from support.nodes.action_queues import MACHINES, send
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
 from support.servers.gate import Gate
-from support.mqtt.mqtt_raw import PUBACK, Client, publish
+from support.mqtt.mqtt_raw import Client
 from support.servers.targets import HttpServer
 from support.nodes.cluster_steps import PATIENCE, ctl, order
 
-MACHINES, RECORDS = ("press", "oven", "saw"), 100
-
-
-def send(node, seqs):
-    """Of each machine, in order, a hundred at a time."""
-    for machine in MACHINES:
-        with Client(node.port(), timeout=PATIENCE) as c:
-            assert c.connect(machine).code == 0
-            for seq in seqs:
-                c.send_bytes(publish("plant", json.dumps({"machine": machine, "seq": seq}), 1, seq + 1, 5))
-            for _ in seqs:
-                assert not c.wait_for(PUBACK, timeout=PATIENCE).code & 0x80
+RECORDS = 100
 
 
 def test_a_node_that_goes_gives_its_queues_to_another():
@@ -32,7 +22,7 @@ def test_a_node_that_goes_gives_its_queues_to_another():
 
         conf = f"""
 connectors.http.a.url = "http://127.0.0.1:{gate.port}"
-actions.http.a {{ connector = a, resource_opts.health_check_interval = 1s }}
+actions.http.a {{ connector = a, resource_opts {{ health_check_interval = 1s, replicated = false }} }}
 rule_engine.rules.seen {{ sql = "SELECT from_clientid AS who FROM \\"$events/message_delivered\\" WHERE topic = 'seen'"
     actions = [{{ function = republish, args {{ topic = who, payload = "${{who}}", qos = 1 }} }}] }}
 rule_engine.rules.all {{ sql = "SELECT payload.machine AS machine, payload.seq AS seq FROM \\"plant\\"", actions = ["http:a"] }}

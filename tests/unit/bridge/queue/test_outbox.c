@@ -8,8 +8,10 @@
 #include "bridge/queue/sink.h"
 #include "broker/core/hold.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
+#include "storage/state/state_store.h"
 
 enum { PARTS = 3 };
 
@@ -23,13 +25,6 @@ void __wrap_cluster_propose(struct cluster *c, struct proposal *p)
     (void)c;
     assert_true(proposed_count < ARRAY_LEN(proposed));
     proposed[proposed_count++] = p;
-}
-
-uint16_t __wrap_queues_group(const struct queues *all);
-uint16_t __wrap_queues_group(const struct queues *all)
-{
-    (void)all;
-    return 0;
 }
 
 static void answer(struct worker *w, struct proposal *p, enum status st, enum status of_command)
@@ -79,10 +74,68 @@ static void test_a_large_record_goes_again_when_a_part_came_too_late(void **stat
     free((char *)(uintptr_t)v.string.p);
 }
 
+/* Applies what was proposed, and answers it. */
+static void commit_all(struct worker *w, struct queues *all)
+{
+    for (unsigned i = 0; i < proposed_count; i++) {
+        struct cursor c = cursor_of(proposed[i]->commands);
+        struct answer out = { .status = ST_OK };
+
+        while (cursor_left(&c) > 0) {
+            queues_apply(all, &(struct apply_context){ .time_ms = 1 }, read_le_view(&c, COMMAND_HEAD), &out);
+            assert_int_equal(out.status, ST_OK);
+        }
+        answer(w, proposed[i], ST_OK, ST_OK);
+    }
+    proposed_count = 0;
+}
+
+static void put_message(struct worker *w, struct sink *s, uint64_t sequence, unsigned records, size_t len)
+{
+    struct value v = { .type = VALUE_STRING, .string = { mem_zalloc(len), len } };
+
+    outbox_set_origin(7, sequence);
+    for (unsigned i = 0; i < records; i++)
+        assert_int_equal(sink_put(w, s, VIEW("k"), &v), SINK_TAKEN);
+    outbox_set_origin(0, 0);
+    free((char *)(uintptr_t)v.string.p);
+}
+
+static void test_records_of_a_message_that_comes_again_are_queued_once(void **state)
+{
+    struct state_store *store = state_store_open_memory();
+    struct queues      *all = queues_open(store, 0, NULL);
+    struct queue       *q = queues_get(all, VIEW("http:x"));
+    struct worker       w = { 0 };
+    struct sink         s = { .queue = q, .in_service = true, .max_records = UINT64_MAX, .max_bytes = UINT64_MAX };
+    (void)state;
+
+    proposed_count = 0;
+    for (unsigned replay = 0; replay < 2; replay++) {
+        put_message(&w, &s, 1, 2, 1);
+        put_message(&w, &s, 1, 2, 1);                /* within one iteration */
+        put_message(&w, &s, 2, 3, 200 * KIB);        /* spans two proposals */
+        put_message(&w, &s, 5, 1, PROPOSAL_MAX);     /* in parts */
+        outbox_flush(&w);
+        commit_all(&w, all);
+        assert_int_equal(q->waiting, 6);
+    }
+    put_message(&w, &s, 6, 1, 1);
+    assert_int_equal(sink_put(&w, &s, VIEW("k"), &(struct value){ .type = VALUE_UNDEFINED }), SINK_TAKEN);
+    outbox_flush(&w);
+    commit_all(&w, all);
+    assert_int_equal(q->waiting, 8);
+    assert_int_equal(w.parked_bytes, 0);
+    outbox_stop(&w);
+    queues_close(all);
+    state_store_close(store);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_large_record_goes_again_when_a_part_came_too_late),
+        cmocka_unit_test(test_records_of_a_message_that_comes_again_are_queued_once),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -116,6 +116,19 @@ static void test_it_asks_more_often_near_the_reserve(void **state)
     assert_int_equal(disk_reserve_poll(&r, 5000), 5100);
 }
 
+static void test_the_second_half_of_the_reserve_is_told_apart(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    assert_true(low_with(&r, GIB_MIB / 2));
+    assert_false(disk_reserve_is_half_used(&r));
+    assert_true(low_with(&r, GIB_MIB / 2 - 1));
+    assert_true(disk_reserve_is_half_used(&r));
+    assert_true(low_with(&r, GIB_MIB / 2));
+    assert_false(disk_reserve_is_half_used(&r));
+}
+
 static void test_it_asks_once_a_second(void **state)
 {
     struct disk_reserve r = watched(10);
@@ -157,10 +170,15 @@ static void test_a_real_volume_answers(void **state)
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
-        CASE(test_the_larger_of_both_limits_counts),           CASE(test_it_recovers_by_itself_with_a_margin),
-        CASE(test_the_reserve_may_change_and_may_be_none),     CASE(test_it_asks_once_a_second),
-        CASE(test_the_default_is_a_quarter_of_a_small_volume), CASE(test_it_asks_more_often_near_the_reserve),
-        CASE(test_a_volume_that_cannot_be_asked_is_as_before), CASE(test_a_real_volume_answers),
+        CASE(test_the_larger_of_both_limits_counts),
+        CASE(test_it_recovers_by_itself_with_a_margin),
+        CASE(test_the_reserve_may_change_and_may_be_none),
+        CASE(test_it_asks_once_a_second),
+        CASE(test_the_default_is_a_quarter_of_a_small_volume),
+        CASE(test_it_asks_more_often_near_the_reserve),
+        CASE(test_a_volume_that_cannot_be_asked_is_as_before),
+        CASE(test_a_real_volume_answers),
+        CASE(test_the_second_half_of_the_reserve_is_told_apart),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

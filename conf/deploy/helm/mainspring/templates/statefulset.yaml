@@ -73,7 +73,7 @@ spec:
             - { name: probes, containerPort: 18085 }
             - { name: link, containerPort: 4370 }
           lifecycle:
-            preStop:    # action queues are not replicated, and a pod that is scaled away must not keep their records
+            preStop:    # disconnects clients gradually, and hands over the queues of actions with replicated = false
               exec: { command: [mainspring, ctl, drain, --timeout, "{{ sub .Values.terminationGracePeriodSeconds 30 }}", --conn-evict-rate, "10000"] }
           startupProbe:
             httpGet: { path: /livez, port: probes }

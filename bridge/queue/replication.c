@@ -1,0 +1,194 @@
+/* replication.c - see replication.h. */
+#include "bridge/queue/replication.h"
+
+#include <pthread.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/node_state.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+
+enum {
+    CAUGHT_UP_MS = 1000,           /* a local queue without an older record will soon be empty */
+    PAUSE_MS = 2000,               /* how long new records wait for that, at most */
+    PAUSE_EVERY_MS = 30000,
+    UNCONFIRMED_MAX =
+        2 * MIB, /* without a leader; well below the amount at which a worker stops reading all its clients */
+    FOUND_MAX = 64,
+};
+
+/* Makes "the local queue is empty" and "nothing is on its way there" one decision. It is not taken once a sink replicates. */
+static pthread_mutex_t switch_lock = PTHREAD_MUTEX_INITIALIZER;
+
+static struct durable *shards(void)
+{
+    return sinks_broker() ? sinks_broker()->durable : NULL;
+}
+
+static bool is_in_cluster(void)
+{
+    return sinks_broker() && sinks_broker()->record_asks;
+}
+
+/* ---- the route of new records ---- */
+
+static bool should_replicate(const struct sink *s)
+{
+    return atomic_load(&s->may_replicate) && shards() &&
+           node_state_all_know(sinks_broker()->state, LINK_FEATURE_SHARD_QUEUES);
+}
+
+/* With switch_lock held. */
+static enum sink_route update_route(struct sink *s)
+{
+    bool replicates = should_replicate(s) && (atomic_load(&s->replicates) || (atomic_load(&s->local_in_flight) == 0 &&
+                                                                              atomic_load(&s->queue->waiting) == 0));
+
+    if (atomic_exchange(&s->replicates, replicates) != replicates)
+        log_info(NULL, "action_queue_changed action=%s replicated=%s shard=%u", s->id, replicates ? "true" : "false",
+                 s->address.group);
+    if (replicates)
+        return ROUTE_REPLICATED;
+    return clock_monotonic_ms() < atomic_load(&s->paused_until_ms) ? ROUTE_WAIT : ROUTE_LOCAL;
+}
+
+enum sink_route sink_choose_route(struct sink *s, size_t bytes)
+{
+    enum sink_route route = ROUTE_REPLICATED;
+
+    if (!is_in_cluster())
+        return ROUTE_LOCAL;
+    if (!atomic_load(&s->replicates) || !atomic_load(&s->may_replicate)) {
+        (void)pthread_mutex_lock(&switch_lock);
+        route = update_route(s);
+        if (route == ROUTE_LOCAL)
+            sink_count(&s->local_in_flight, 1);
+        (void)pthread_mutex_unlock(&switch_lock);
+    }
+    if (route == ROUTE_REPLICATED)
+        sink_count(&s->unconfirmed_bytes, bytes);
+    return route;
+}
+
+void sink_route_done(struct sink *s, enum sink_route route, size_t bytes)
+{
+    if (route == ROUTE_REPLICATED)
+        (void)atomic_fetch_sub(&s->unconfirmed_bytes, bytes);
+    else if (is_in_cluster())
+        (void)atomic_fetch_sub(&s->local_in_flight, 1);
+}
+
+/* Under steady load the local queue is never empty, although its sender keeps up. New records then pause for a moment. */
+static void pause_if_caught_up(struct sink *s)
+{
+    uint64_t now_ms = clock_monotonic_ms(), paused_ms = atomic_load(&s->paused_until_ms);
+    uint64_t oldest_ms = atomic_load(&s->queue->oldest_ms);
+
+    if ((paused_ms == 0 || now_ms > paused_ms + PAUSE_EVERY_MS) &&
+        (oldest_ms == 0 || oldest_ms + CAUGHT_UP_MS > clock_unix_ms()))
+        atomic_store(&s->paused_until_ms, now_ms + PAUSE_MS);
+}
+
+void replication_sample(struct sink *s)
+{
+    if (!is_in_cluster())
+        return;
+    if (!shards() && atomic_load(&s->may_replicate) && !s->warned_unreplicated) {
+        s->warned_unreplicated = true;
+        log_warn(NULL, "action_queue_not_replicated action=%s reason=\"durable_sessions.enable is false\"", s->id);
+    }
+    (void)pthread_mutex_lock(&switch_lock);
+    if (update_route(s) == ROUTE_LOCAL && should_replicate(s))
+        pause_if_caught_up(s);
+    (void)pthread_mutex_unlock(&switch_lock);
+}
+
+/* ---- the replicated queue ---- */
+
+struct queue *sink_replica(struct sink *s)
+{
+    struct queue  *replica = atomic_load_explicit(&s->replica, memory_order_acquire);
+    struct queues *all = replica || !shards() ? NULL : durable_queues(shards(), s->address.group);
+
+    if (all) {    /* a replica stays until the node stops */
+        replica = queues_get(all, view_of(s->id));
+        atomic_store_explicit(&s->replica, replica, memory_order_release);
+    }
+    return replica;
+}
+
+struct queue *sink_led_queue(struct sink *s)
+{
+    return shards() && cluster_leads(sinks_cluster(), s->address.group) ? sink_replica(s) : NULL;
+}
+
+const struct queue *sink_filling_queue(struct sink *s)
+{
+    const struct queue *replica;
+
+    if (!atomic_load_explicit(&s->replicates, memory_order_relaxed))
+        return s->queue;
+    replica = sink_replica(s);
+    return replica ? replica : &s->address;
+}
+
+bool sink_replicas_are_blocked(struct sink *s)
+{
+    if (!atomic_load_explicit(&s->replicates, memory_order_relaxed))
+        return false;
+    return atomic_load_explicit(&shards()->counts[s->address.group].volume_full, memory_order_relaxed) ||
+           (atomic_load(&s->unconfirmed_bytes) > UNCONFIRMED_MAX &&
+            cluster_leader(sinks_cluster(), s->address.group) == 0);
+}
+
+static void add_to_backlog(struct sink_backlog *b, const struct queue *q)
+{
+    uint64_t waiting = atomic_load(&q->waiting), oldest_ms = atomic_load(&q->oldest_ms);
+
+    b->waiting += waiting;
+    b->bytes += atomic_load(&q->bytes);
+    b->failed += atomic_load(&q->failed);
+    if (waiting > 0 && oldest_ms > 0 && (b->oldest_ms == 0 || oldest_ms < b->oldest_ms))
+        b->oldest_ms = oldest_ms;
+}
+
+struct sink_backlog sink_backlog(struct sink *s)
+{
+    const struct queue *led = sink_led_queue(s);
+    struct sink_backlog b = { .waiting = 0 };
+
+    add_to_backlog(&b, s->queue);
+    b.unreplicated = b.waiting;
+    if (led)
+        add_to_backlog(&b, led);
+    return b;
+}
+
+struct found_queues {
+    const char *names[FOUND_MAX];
+    size_t      count;
+};
+
+static void note_if_filled(void *arg, struct queue *q)
+{
+    struct found_queues *found = arg;
+
+    if (found->count < FOUND_MAX && atomic_load(&q->waiting) + atomic_load(&q->failed) > 0)
+        found->names[found->count++] = q->name;
+}
+
+void replication_find_queues(void)
+{
+    for (uint16_t shard = 0; shards() && shard < shards()->placement.shards; shard++) {
+        struct queues      *all = cluster_leads(sinks_cluster(), shard) ? durable_queues(shards(), shard) : NULL;
+        struct found_queues found = { .count = 0 };
+
+        if (all)
+            queues_each(all, note_if_filled, &found);
+        for (size_t i = 0; i < found.count; i++)    /* not under the lock of the queues, which sink_of() takes */
+            (void)sink_of(view_of(found.names[i]));
+    }
+}

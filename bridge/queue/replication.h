@@ -1,0 +1,50 @@
+#pragma once
+/*
+ * replication.h - which of its two queues an action uses.
+ *
+ *   worker on any node ──► replicated queue, in the shard chosen by the action's ID ──► sender on the shard's leader
+ *                     └──► local queue, on this node's disk only ─────────────────────► sender on this node
+ *
+ * New records go to the local queue on a single node, with resource_opts.replicated = false, without shards, and until every
+ * node has LINK_FEATURE_SHARD_QUEUES. A node changes to the replicated queue only when its local one is empty, so that no record
+ * overtakes an earlier one. Both queues are always drained.
+ *
+ * Threads    any, unless a function says otherwise.
+ */
+#include "bridge/queue/sink.h"
+
+/* Stands for the node in the identity of a replicated record. */
+#define REPLICATED_QUEUE_NODE "cluster"
+
+enum sink_route {
+    ROUTE_LOCAL,
+    ROUTE_REPLICATED,
+    ROUTE_WAIT,    /* the local queue is about to be empty: ask again */
+};
+
+/* Where the next records go. Unless the route is ROUTE_WAIT, sink_route_done() must follow when they are stored or lost. */
+enum sink_route sink_choose_route(struct sink *s, size_t bytes);
+void            sink_route_done(struct sink *s, enum sink_route route, size_t bytes);
+
+/* This node's replica of the replicated queue; NULL: it has none. */
+struct queue *sink_replica(struct sink *s);
+/* The same, but only on the node that is to send it. */
+struct queue *sink_led_queue(struct sink *s);
+/* The queue whose size counts against the limits: the one that takes new records. Without a replica here, it is the address,
+ * with the size that the leader reported last. */
+const struct queue *sink_filling_queue(struct sink *s);
+/* The replicated queue takes the new records, and cannot store more: it has no leader, or a replica has no disk space. */
+bool sink_replicas_are_blocked(struct sink *s);
+
+/* What this node has to send. Each record counts on one node. */
+struct sink_backlog {
+    uint64_t waiting, bytes, failed;
+    uint64_t oldest_ms;       /* UTC; 0: none waits */
+    uint64_t unreplicated;    /* of `waiting` */
+};
+struct sink_backlog sink_backlog(struct sink *s);
+
+/* Once a second, for each sink. Thread: worker 0. */
+void replication_sample(struct sink *s);
+/* Makes a sink for each replicated queue that has records and is led here, so that one without an action raises alarms. */
+void replication_find_queues(void);
