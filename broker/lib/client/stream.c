@@ -18,6 +18,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/server.h"
 #include "broker/lib/client/tls_name.h"
+#include "broker/lib/client/tls_trust.h"
 
 struct stream {
     int      fd;
@@ -62,8 +63,7 @@ static bool set_up_tls(struct stream *s, const char *host, const struct http_tls
         return false;
     if (tls->verify) {
         SSL_CTX_set_verify(s->context, SSL_VERIFY_PEER, NULL);
-        if ((tls->ca_file[0] ? SSL_CTX_load_verify_file(s->context, tls->ca_file)
-                             : SSL_CTX_set_default_verify_paths(s->context)) != 1)
+        if (!tls_trust_apply(s->context, tls->ca_file))
             return false;
     }
     /* Also an empty one: without it, OpenSSL prompts on the terminal. */
