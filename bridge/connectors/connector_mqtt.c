@@ -17,13 +17,6 @@
 
 enum { LANES_MAX = STREAMS_MAX };
 
-#define ACTION(F)                                                                              \
-    F(STRING, topic, "${topic}",           NULL, "Topic on the remote server.")                \
-    F(STRING, qos, "1",                    NULL, "0, 1, 2, or a placeholder.")                 \
-    F(STRING, retain, "false",             NULL, "true, false, or a placeholder.")             \
-    F(STRING, payload, "${.}",             NULL, "Payload template; ${.} is the whole result as JSON.")
-CONF_SECTION(mqtt_action, ACTION)
-
 static void close_pool(void *link)
 {
     struct pool *p = link;
@@ -56,7 +49,8 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
                                                                   .client_id = id,
                                                                   .former_id = clean ? NULL : full_id,
                                                                   .clean = clean,
-                                                                  .timeout_ms = p->place->timeout_ms },
+                                                                  .timeout_ms = p->place->timeout_ms,
+                                                                  .provider = p->provider },
                                                        .share_key = key,
                                                        .self = p->names.self,
                                                        .receivers = p->names.receivers,
@@ -99,6 +93,8 @@ static bool read_settings(struct pool *p, char *error, size_t error_size)
             (void)snprintf(error, error_size, "topic should be a filter, qos 0 to 2");
             return false;
         }
+        for (size_t i = 0; p->provider && p->provider->lacks_qos2 && i < p->filters.count; i++)
+            p->filters.items[i].qos = p->filters.items[i].qos > 0;
     } else if (a) {
         p->topic = template_new(view_of(a->topic));
         p->qos = template_new(view_of(a->qos));
@@ -151,13 +147,15 @@ static bool open_lanes(struct pool *p, char *error, size_t error_size)
     return true;
 }
 
-static enum status open_pool(const struct connector_place *at, void **out, char *error, size_t error_size)
+enum status mqtt_pool_open(const struct connector_place *at, struct mqtt_provider *provider, void **out, char *error,
+                           size_t error_size)
 {
     struct pool *p = mem_zalloc(sizeof(*p));
     enum status  st = ST_INVALID;
 
     p->place = at;
     p->server = at->server;
+    p->provider = provider;
     tls_files_init(&p->tls, &p->server->ssl, (struct conf *)(uintptr_t)at->conf);
     if (read_settings(p, error, error_size))
         st = open_lanes(p, error, error_size) ? ST_OK : ST_IO;
@@ -166,6 +164,11 @@ static enum status open_pool(const struct connector_place *at, void **out, char 
     else
         close_pool(p);
     return st;
+}
+
+static enum status open_pool(const struct connector_place *at, void **out, char *error, size_t error_size)
+{
+    return mqtt_pool_open(at, NULL, out, error, error_size);
 }
 
 /* For a probe of a source. Messages that come first are not acknowledged, so the server sends them again. */

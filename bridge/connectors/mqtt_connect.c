@@ -37,8 +37,8 @@ static const char *address_at(const struct mqtt_server *s, size_t i)
     return i == 0 ? s->server : s->failover_servers.items[i - 1];
 }
 
-static struct stream *reach(const struct mqtt_server *s, const char *address, const struct tls_files *tls, char *error,
-                            size_t error_size)
+static struct stream *reach(const struct mqtt_server *s, const char *address, const struct tls_files *tls,
+                            const struct mqtt_provider *provider, char *error, size_t error_size)
 {
     bool           secure = s->ssl.enable;
     struct stream *stream;
@@ -53,8 +53,8 @@ static struct stream *reach(const struct mqtt_server *s, const char *address, co
         (void)snprintf(error, error_size, "server should be HOST[:PORT]");
         return NULL;
     }
-    stream = stream_connect(host, port, secure ? &tls->tls : NULL, clock_monotonic_ms() + s->connect_timeout, error,
-                            error_size);
+    stream = stream_connect_via(provider ? provider->proxy : NULL, host, port, secure ? &tls->tls : NULL,
+                                clock_monotonic_ms() + s->connect_timeout, error, error_size);
     free(host);
     return stream;
 }
@@ -62,7 +62,7 @@ static struct stream *reach(const struct mqtt_server *s, const char *address, co
 bool mqtt_server_listens(const struct mqtt_server *s, const struct tls_files *tls, char *error, size_t error_size)
 {
     for (size_t i = 0; i <= s->failover_servers.count; i++) {
-        struct stream *stream = reach(s, address_at(s, i), tls, error, error_size);
+        struct stream *stream = reach(s, address_at(s, i), tls, NULL, error, error_size);
 
         if (stream) {
             stream_close(stream);
@@ -117,6 +117,10 @@ static void encode_login(const struct attempt *a, const char *client_id, bool cl
     buffer_init(&will_props);
     if (expiry_s)
         props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
+    if (a->login->provider && a->login->provider->auth_method.len > 0) {
+        props_put_view(&props, PROP_AUTH_METHOD, a->login->provider->auth_method);
+        props_put_view(&props, PROP_AUTH_DATA, a->login->provider->auth_data);
+    }
     mqtt_properties_of_setting(s->connect_properties, PACKET_CONNECT, &props);
     mqtt_properties_of_setting(conf_value_get(s->will, VIEW("properties")), PROPS_IN_WILL, &will_props);
     encode_connect(out, &c, buffer_view(&props), buffer_view(&will_props));
@@ -149,6 +153,15 @@ static void take_limits(const struct mqtt_server *s, const struct connack *answe
         out->keep_alive_ms = (uint64_t)p->server_keep_alive_s * 1000;
 }
 
+static void apply_provider(struct mqtt_provider *p, unsigned code, struct mqtt_limits *limits)
+{
+    p->refusal = code;
+    if (p->lacks_qos2 && limits->max_qos == 2)
+        limits->max_qos = 1;
+    if (p->max_packet_bytes)
+        limits->max_packet_bytes = min_u32(limits->max_packet_bytes, p->max_packet_bytes);
+}
+
 static enum status read_connack(struct attempt *a, struct stream *s, uint64_t until_ms)
 {
     struct connack    answer;
@@ -171,6 +184,8 @@ static enum status read_connack(struct attempt *a, struct stream *s, uint64_t un
     if (f.remaining == 2)
         answer.props.seen = 0;
     take_limits(a->login->server, &answer, a->limits);
+    if (a->login->provider)
+        apply_provider(a->login->provider, a->code, a->limits);
     buffer_consume(a->in, f.header_len + f.remaining);
     return ST_OK;
 }
@@ -189,7 +204,7 @@ static const char *refusal_name(unsigned code)
 
 static struct stream *connect_once(struct attempt *a, const char *client_id, bool clean)
 {
-    struct stream *s = reach(a->login->server, a->address, a->login->tls, a->error, a->error_size);
+    struct stream *s = reach(a->login->server, a->address, a->login->tls, a->login->provider, a->error, a->error_size);
     uint64_t       until_ms = clock_monotonic_ms() + a->login->timeout_ms;
     struct buffer  out;
     enum status    st;

@@ -8,6 +8,16 @@
 #include "broker/lib/client/stream.h"
 #include "broker/lib/client/tls_files.h"
 
+/* What a managed MQTT service needs beyond the settings of the MQTT connector. */
+struct mqtt_provider {
+    const struct proxy *proxy;
+    struct view         auth_method, auth_data;    /* enhanced authentication in one step; empty: none */
+    /* limits that a CONNACK may not state; 0: none */
+    bool                lacks_qos2;
+    uint32_t            max_packet_bytes, max_topic_bytes;
+    unsigned            refusal;                   /* set by a login: the code of its CONNACK, or 0 */
+};
+
 struct mqtt_login {
     const struct mqtt_server *server;
     const struct tls_files   *tls;
@@ -15,6 +25,7 @@ struct mqtt_login {
     const char               *former_id;    /* used in place of client_id while the server has its session; or NULL */
     bool                      clean;
     uint64_t                  timeout_ms;
+    struct mqtt_provider     *provider;     /* or NULL */
 };
 
 /* What the server's CONNACK allows. */

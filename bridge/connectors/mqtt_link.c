@@ -334,6 +334,11 @@ const struct mqtt_limits *mqtt_link_limits(const struct mqtt_link *l)
     return &l->connection->limits;
 }
 
+int mqtt_link_fd(const struct mqtt_link *l)
+{
+    return stream_fd(l->connection->stream);
+}
+
 void mqtt_link_explain(struct mqtt_link *l, enum status st, char *error, size_t error_size)
 {
     struct mqtt_connection *c = lock(l);

@@ -39,6 +39,8 @@ void mqtt_link_close(struct mqtt_link *l, bool for_good);
 MUST_USE bool mqtt_link_is_up(const char *key_prefix);
 
 const struct mqtt_limits *mqtt_link_limits(const struct mqtt_link *l);
+/* The socket, for a caller that waits for more links than mqtt_links_wait() takes. */
+int mqtt_link_fd(const struct mqtt_link *l);
 /* Writes why an operation gave this status. */
 void mqtt_link_explain(struct mqtt_link *l, enum status st, char *error, size_t error_size);
 

@@ -22,21 +22,26 @@ static const struct conf_value *ids_of_node(const struct conf_value *all, const 
     return NULL;
 }
 
-static const char *own_name(const struct connector_place *p)
+static struct view own_type(const struct connector_place *p)
 {
-    return p->id + strlen("mqtt:");
+    return (struct view){ p->id, strcspn(p->id, ":") };
 }
 
-static const struct conf_value *entries_of(const struct conf *conf, bool sources)
+static const char *own_name(const struct connector_place *p)
 {
-    const struct conf_value *all = conf_value_get(sources ? conf->sources : conf->actions, VIEW("mqtt"));
+    return p->id + own_type(p).len + 1;
+}
+
+static const struct conf_value *entries_of(const struct conf *conf, struct view type, bool sources)
+{
+    const struct conf_value *all = conf_value_get(sources ? conf->sources : conf->actions, type);
 
     return all && all->type == CONF_V_OBJECT ? all : NULL;
 }
 
 static const struct conf_value *own_entry(const struct conf *conf, const struct connector_place *p)
 {
-    return conf_value_get(entries_of(conf, p->is_source), view_of(own_name(p)));
+    return conf_value_get(entries_of(conf, own_type(p), p->is_source), view_of(own_name(p)));
 }
 
 /* An action keeps its snapshot while other actions and sources come and go, so these are read from the one in force. */
@@ -64,7 +69,7 @@ static void take_turns(struct mqtt_names *n, const char *connector, bool second_
     size_t                   turn = 0;
 
     for (int sources = 0; sources < 2; sources++) {
-        const struct conf_value *all = entries_of(n->_conf, sources);
+        const struct conf_value *all = entries_of(n->_conf, own_type(n->_place), sources);
 
         for (size_t i = 0; all && i < all->count; i++) {
             const struct conf_value *v = all->items[i];
@@ -91,10 +96,9 @@ static bool are_texts(const struct conf_value *ids)
 }
 
 /* A connection is shared only under the same settings. */
-static char *key_prefix_of(const struct conf *conf, const char *connector)
+static char *key_prefix_of(const struct conf *conf, struct view type, const char *connector)
 {
-    const struct conf_value *settings =
-        conf_value_get(conf_value_get(conf->connectors, VIEW("mqtt")), view_of(connector));
+    const struct conf_value *settings = conf_value_get(conf_value_get(conf->connectors, type), view_of(connector));
     struct buffer            text;
     char                    *key;
 
@@ -126,7 +130,7 @@ bool mqtt_names_read(struct mqtt_names *n, const struct connector_place *place, 
         (void)snprintf(error, error_size, "ids of static_clientids should be a list of one or more strings");
         return false;
     }
-    n->key_prefix = key_prefix_of(place->conf, connector);
+    n->key_prefix = key_prefix_of(place->conf, own_type(place), connector);
     if (!place->parameters)
         return true;
     n->_conf = current_conf(place, &n->is_probe);

@@ -1,7 +1,7 @@
 #pragma once
 /*
- * mqtt_pool.h - the links that an action or a source has to another broker. Private to connector_mqtt.c, mqtt_send.c and
- * mqtt_receive.c.
+ * mqtt_pool.h - the links that an action or a source has to another broker. Private to connector_mqtt.c, mqtt_send.c,
+ * mqtt_receive.c and the connector types that build on them.
  */
 #include "bridge/connectors/mqtt_filters.h"
 #include "bridge/connectors/mqtt_names.h"
@@ -19,6 +19,7 @@ struct lane {
 struct pool {
     const struct connector_place *place;
     const struct mqtt_server     *server;
+    struct mqtt_provider         *provider;    /* or NULL */
     struct tls_files              tls;
     struct mqtt_names             names;
     struct lane                  *lanes;
@@ -36,6 +37,10 @@ struct pool {
 
 /* ---- connector_mqtt.c ---- */
 
+extern const struct connector_type connector_mqtt;
+/* struct connector_type.open, for a managed service. `provider` outlives the pool. */
+MUST_USE enum status mqtt_pool_open(const struct connector_place *at, struct mqtt_provider *provider, void **out,
+                                    char *error, size_t error_size);
 MUST_USE bool mqtt_pool_open_lane(const struct pool *p, size_t i, char *error, size_t error_size);
 /* Until one of the lanes that wait for something may have it. */
 MUST_USE bool mqtt_pool_wait(const struct pool *p, uint64_t until_ms);

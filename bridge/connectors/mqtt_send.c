@@ -97,6 +97,11 @@ static bool make_publish(struct sending *s, const struct flight *f, struct publi
                        (int)min_size(m->topic.len, 80), m->topic.p);
         return false;
     }
+    if (p->provider && p->provider->max_topic_bytes && m->topic.len > p->provider->max_topic_bytes) {
+        delivery_judge(s->batch, f->item, DELIVERY_REFUSED, "the topic has %zu bytes, and the service accepts %u",
+                       m->topic.len, p->provider->max_topic_bytes);
+        return false;
+    }
     buffer_clear(&s->props);
     if (limits->version == MQTT_5_0 && !make_properties(s, f->item))
         return false;

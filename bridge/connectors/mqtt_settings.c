@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 CONF_SECTION_SCHEMA(mqtt_server, MQTT_SERVER)
+CONF_SECTION_SCHEMA(mqtt_action, MQTT_ACTION)
 CONF_SECTION_SCHEMA(mqtt_source, MQTT_SOURCE)
 
 const char *mqtt_setting_text(const struct conf_value *object, const char *name, const char *otherwise)

@@ -22,6 +22,12 @@
     F(RAW,        will, NULL,               NULL, "{ topic, payload, qos, retain, properties }: the will of each connection.") \
     F(TLS,        ssl, NULL,                NULL, "TLS settings.")
 
+#define MQTT_ACTION(F)                                                                         \
+    F(STRING, topic, "${topic}",           NULL, "Topic on the remote server.")                \
+    F(STRING, qos, "1",                    NULL, "0, 1, 2, or a placeholder.")                 \
+    F(STRING, retain, "false",             NULL, "true, false, or a placeholder.")             \
+    F(STRING, payload, "${.}",             NULL, "Payload template; ${.} is the whole result as JSON.")
+
 #define MQTT_SOURCE(F)                                                                                                 \
     F(STRING, topic, "",                   NULL, "Topic filter on the server.")                                        \
     F(UINT,   qos, "1",                    NULL, "QoS of the subscription.")                                           \
@@ -36,6 +42,11 @@ struct mqtt_server {
     MQTT_SERVER(CONF_SECTION_FIELD)
 };
 conf_schema_fn mqtt_server_schema;
+
+struct mqtt_action {
+    MQTT_ACTION(CONF_SECTION_FIELD)
+};
+conf_schema_fn mqtt_action_schema;
 
 struct mqtt_source {
     MQTT_SOURCE(CONF_SECTION_FIELD)
