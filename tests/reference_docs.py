@@ -119,6 +119,8 @@ TYPE_NAMES = {"UINT": "integer", "BOOL": "boolean", "BYTES": "size", "DURATION_S
 NESTED_SECTIONS = {
     "elasticsearch_authentication": (("elasticsearch",), "authentication"),
     "influxdb_parameters": (("influxdb",), "parameters"),
+    "iot_hub_dps": (("azure_iot_hub",), "dps"),
+    "iot_hub_identity": (("azure_iot_hub",), "identities[]"),
     "kafka_authentication": (("kafka_consumer", "kafka_producer"), "authentication"),
     "oauth2_settings": (("http",), "oauth2"),
     "redis_parameters": (("redis",), "parameters"),

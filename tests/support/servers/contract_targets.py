@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pika
 
+from support.azure import iot_targets
 from support.azure.cloud import Cloud
 from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import certificates
@@ -409,6 +410,17 @@ class DiskLog(Target):
 TARGETS = {"rabbitmq": Rabbit, "amqp10": RabbitAmqp10, "pgsql": PostgreSql, "timescale": Timescale, "mysql": MySql, "redis": RedisList,
            "influxdb": InfluxDb, "http": Http, "elasticsearch": Elasticsearch, "kafka": Kafka, "mqtt": Mosquitto, "syslog": Syslog,
            "disk_log": DiskLog}
+
+
+class IotHub(iot_targets.IotHub, Target):
+    pass
+
+
+class EventGrid(iot_targets.EventGrid, Target):
+    pass
+
+
+TARGETS.update(iothub=IotHub, eventgrid=EventGrid)
 
 
 class Targets:

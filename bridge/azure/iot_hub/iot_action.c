@@ -1,0 +1,409 @@
+/* iot_action.c - see iot_action.h. */
+#include "bridge/azure/iot_hub/iot_action.h"
+
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "bridge/rules/pub_props.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/lib/mqtt/utf8.h"
+
+enum { BAG_MAX = 60 * 1024, CALL_DIGITS = 16 };    /* the bag is part of a topic name */
+
+CONF_SECTION_SCHEMA(iot_hub_action, IOT_HUB_ACTION)
+
+/* ---- settings ---- */
+
+/* IOT_LOGIN: no such operation. */
+static enum iot_operation operation_of(const struct iot_hub_action *a)
+{
+    return strcmp(a->operation, "telemetry") == 0             ? IOT_TELEMETRY
+           : strcmp(a->operation, "reported_properties") == 0 ? IOT_REPORTED_PROPERTIES
+           : strcmp(a->operation, "method_response") == 0     ? IOT_METHOD_RESPONSE
+                                                              : IOT_LOGIN;
+}
+
+static bool has_placeholders(const struct iot_hub_action *a)
+{
+    return strstr(a->device_id, "${") || strstr(a->module_id, "${");
+}
+
+bool iot_action_validate(const struct iot_hub_action *a, const struct iot_settings *s, bool has_own, struct buffer *why)
+{
+    enum iot_operation operation = operation_of(a);
+    char               name[IOT_NAME_SIZE];
+
+    if (operation == IOT_LOGIN)
+        buffer_printf(why, "operation: expected telemetry, reported_properties or method_response");
+    else if (operation != IOT_TELEMETRY && s->server->tier[0] == 'B')
+        buffer_printf(why, "the basic tiers of IoT Hub have no twins and no direct methods");
+    else if (!*a->device_id && (*a->module_id || (!has_own && operation != IOT_METHOD_RESPONSE)))
+        buffer_printf(why, "device_id is needed, because %s",
+                      *a->module_id ? "module_id is set" : "the connector has no identity of its own");
+    else if (*a->device_id && !has_placeholders(a) &&
+             !iot_name_join(view_of(a->device_id), view_of(a->module_id), name))
+        buffer_printf(why, "device_id and module_id: expected " IOT_ID_RULE);
+    else if (a->properties && a->properties->type != CONF_V_OBJECT && a->properties->type != CONF_V_ARRAY)
+        buffer_printf(why, "properties: expected { name = template }");
+    else
+        return true;
+    return false;
+}
+
+static enum status log_in(struct iot_action *a, char *error, size_t error_size)
+{
+    struct iot_message m = { .operation = IOT_LOGIN, .identity = a->fixed };
+
+    iot_pool_send(a->pool, &(struct iot_batch){
+                               .messages = &m, .count = 1, .timeout_ms = a->place->timeout_ms, .insists = true });
+    if (m.outcome != DELIVERY_DONE)
+        (void)snprintf(error, error_size, "%s", m.why ? m.why : "the login at IoT Hub did not finish in time");
+    free(m.why);
+    return m.outcome == DELIVERY_DONE ? ST_OK : ST_IO;
+}
+
+enum status iot_action_open(struct iot_action *a, const struct connector_place *p, struct iot_pool *pool, char *error,
+                            size_t error_size)
+{
+    const struct iot_hub_action *v = p->parameters;
+
+    *a = (struct iot_action){ .place = p,
+                              .pool = pool,
+                              .operation = operation_of(v),
+                              .device_id = template_new(view_of(v->device_id)),
+                              .module_id = template_new(view_of(v->module_id)),
+                              .payload = template_new(view_of(*v->payload ? v->payload : "${payload}")),
+                              .topic = template_new(VIEW("${topic}")),
+                              .content_type = template_new(view_of(v->content_type)),
+                              .content_encoding = template_new(view_of(v->content_encoding)),
+                              .message_id = template_new(view_of(v->message_id)),
+                              .correlation_id = template_new(view_of(v->correlation_id)) };
+    fields_read(v->properties, &a->properties);
+    if (a->operation == IOT_METHOD_RESPONSE || has_placeholders(v))
+        return iot_pool_check(pool, false, error, error_size) ? ST_OK : ST_IO;
+    if (!*v->device_id && iot_pool_own_identity(pool)) {
+        (void)snprintf(a->fixed, sizeof(a->fixed), "%s", iot_pool_own_identity(pool));
+    } else if (!iot_name_join(view_of(v->device_id), view_of(v->module_id), a->fixed)) {
+        (void)snprintf(error, error_size, "the connector has no identity for the node %s", p->node);
+        return ST_INVALID;
+    }
+    return log_in(a, error, error_size);
+}
+
+void iot_action_fini(struct iot_action *a)
+{
+    struct text_template *const templates[] = {
+        a->device_id,    a->module_id,        a->payload,    a->topic,
+        a->content_type, a->content_encoding, a->message_id, a->correlation_id
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(templates); i++)
+        template_free(templates[i]);
+    fields_fini(&a->properties);
+    buffer_fini(&a->text);
+    buffer_fini(&a->bag);
+}
+
+/* ---- one record ---- */
+
+struct record {
+    struct iot_action    *action;
+    struct batch         *batch;
+    struct delivery_item *item;
+};
+
+static bool refuse(const struct record *r, const char *why)
+{
+    delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "%s", why);
+    return false;
+}
+
+/* In the batch's arena, with a NUL behind it. */
+static struct view keep(const struct record *r, struct view text)
+{
+    char *copy = arena_alloc(&r->batch->eval->arena, text.len + 1);
+
+    memcpy(copy, text.p, text.len);
+    copy[text.len] = '\0';
+    return (struct view){ copy, text.len };
+}
+
+/* Valid until the next call. p is NULL if the record lacks a field that the template names. */
+static struct view render(const struct record *r, const struct text_template *t)
+{
+    struct value v;
+
+    for (size_t i = 0; i < template_name_count(t); i++) {
+        if (!delivery_value(r->batch, r->item, t, i, &v))
+            return VIEW_NONE;
+    }
+    buffer_clear(&r->action->text);
+    delivery_text(r->batch, r->item, t, &r->action->text);
+    return buffer_view(&r->action->text);
+}
+
+static bool choose_identity(const struct record *r, struct iot_message *m)
+{
+    char        name[IOT_NAME_SIZE];
+    struct view device, module;
+
+    m->identity = r->action->fixed;
+    if (*m->identity)
+        return true;
+    device = render(r, r->action->device_id);
+    device = device.p ? keep(r, device) : device;
+    module = render(r, r->action->module_id);
+    if (!device.p || !module.p)
+        return refuse(r, "the record lacks a field that device_id or module_id names");
+    if (!iot_name_join(device, module, name)) {
+        delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "device \"%.*s\": an ID has " IOT_ID_RULE,
+                       (int)min_size(device.len, 80), device.p);
+        return false;
+    }
+    m->identity = keep(r, view_of(name)).p;
+    return true;
+}
+
+static bool make_payload(const struct record *r, struct iot_message *m)
+{
+    const struct iot_hub_action *v = r->action->place->parameters;
+    struct eval                 *e = r->batch->eval;
+    struct buffer               *text = &r->action->text;
+    struct value                 field;
+
+    if (*v->payload || delivery_value(r->batch, r->item, r->action->payload, 0, &field)) {
+        buffer_clear(text);
+        delivery_text(r->batch, r->item, r->action->payload, text);
+    } else {
+        text = &e->text;
+        text_begin(e);
+        if (!text_add_json(e, &r->item->selected))
+            return refuse(r, "the record is too large");
+    }
+    m->payload = keep(r, buffer_view(text));
+    return true;
+}
+
+static bool check_size(const struct record *r, const char *what, size_t bytes, size_t limit)
+{
+    if (bytes > limit)
+        delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "%s has %zu bytes, and IoT Hub accepts %zu", what, bytes,
+                       limit);
+    return bytes <= limit;
+}
+
+static bool is_json(struct view text, bool only_object)
+{
+    json_t *value = json_text_read(text, JSON_DECODE_ANY, NULL);
+    bool    ok = value && (!only_object || json_is_object(value));
+
+    json_decref(value);
+    return ok;
+}
+
+/* ---- device-to-cloud messages ---- */
+
+static bool put_property(const struct record *r, struct view name, struct view value)
+{
+    if (!utf8_valid(name, false) || !utf8_valid(value, false)) {
+        delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "the property %.*s is not UTF-8 text",
+                       (int)min_size(name.len, 80), name.p);
+        return false;
+    }
+    iot_put_property(&r->action->bag, name, value);
+    return true;
+}
+
+static bool put_system_property(const struct record *r, const char *name, const struct text_template *t)
+{
+    struct view value = render(r, t);
+
+    return value.len == 0 || put_property(r, view_of(name), value);
+}
+
+static bool put_message_id(const struct record *r)
+{
+    struct view   id = render(r, r->action->message_id);
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+    char          own[600];
+
+    if (id.len > 0 && !iot_id_is_valid(id)) {
+        delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "message_id: expected " IOT_ID_RULE);
+        return false;
+    }
+    if (id.len > 0)
+        return put_property(r, VIEW("$.mid"), id);
+    delivery_identity(r->action->place, r->item, own, sizeof(own));
+    if (!iot_id_is_valid(view_of(own))) {
+        (void)SHA256((const unsigned char *)own, strlen(own), digest);
+        for (size_t i = 0; i < sizeof(digest); i++)
+            (void)snprintf(own + 2 * i, 3, "%02x", digest[i]);
+    }
+    return put_property(r, VIEW("$.mid"), view_of(own));
+}
+
+/* After an outage, the hub's own timestamp is much later than the record. */
+static bool put_creation_time(const struct record *r)
+{
+    time_t    seconds = (time_t)(r->item->time_ms / 1000);
+    struct tm utc;
+    char      text[48];
+    size_t    len = strftime(text, 32, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
+
+    (void)snprintf(text + len, sizeof(text) - len, ".%03uZ", (unsigned)(r->item->time_ms % 1000));
+    return put_property(r, VIEW("$.ctime"), view_of(text));
+}
+
+static bool put_configured_properties(const struct record *r)
+{
+    const struct iot_hub_action *v = r->action->place->parameters;
+    const struct fields         *f = &r->action->properties;
+
+    for (size_t i = 0; i < f->count; i++) {
+        struct view value = render(r, f->items[i].value);
+
+        if (value.p && !put_property(r, view_of(f->items[i].name), value))
+            return false;
+    }
+    return v->properties || put_system_property(r, "topic", r->action->topic);
+}
+
+/* A publisher must not set system properties, or replace one that the action sets. */
+static bool is_reserved(const struct record *r, struct view name)
+{
+    const struct iot_hub_action *v = r->action->place->parameters;
+
+    return name.len == 0 || name.p[0] == '$' || (name.len >= 7 && strncasecmp(name.p, "iothub-", 7) == 0) ||
+           fields_find(&r->action->properties, keep(r, name).p) || (!v->properties && view_eq(name, VIEW("topic")));
+}
+
+static bool put_user_properties(const struct record *r)
+{
+    struct buffer   encoded = { 0 };
+    int64_t         expiry_s;
+    bool            ok = pub_props_encode(&r->item->selected, &encoded, &expiry_s) ||
+              refuse(r, "pub_props has a value that MQTT does not allow");
+    struct view     rest = buffer_view(&encoded);
+    struct property p;
+
+    while (ok && props_next(&rest, &p)) {
+        if (p.id != PROP_USER_PROPERTY)
+            continue;
+        ok = !is_reserved(r, p.value) && put_property(r, p.value, p.second);
+        if (!ok)
+            delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "the user property \"%.*s\" has a reserved name",
+                           (int)min_size(p.value.len, 80), p.value.p);
+    }
+    buffer_fini(&encoded);
+    return ok;
+}
+
+static bool make_telemetry(const struct record *r, struct iot_message *m)
+{
+    struct iot_action           *a = r->action;
+    const struct iot_hub_action *v = a->place->parameters;
+
+    buffer_clear(&a->bag);
+    if (!choose_identity(r, m) || !put_message_id(r) || !put_creation_time(r) ||
+        !put_system_property(r, "$.ct", a->content_type) || !put_system_property(r, "$.ce", a->content_encoding) ||
+        !put_system_property(r, "$.cid", a->correlation_id) || !put_configured_properties(r) ||
+        (v->user_properties && !put_user_properties(r)) ||
+        !check_size(r, "the list of properties", buffer_len(&a->bag), BAG_MAX))
+        return false;
+    m->properties = keep(r, buffer_view(&a->bag));
+    return check_size(r, "the message with its properties", m->payload.len + m->properties.len, IOT_TELEMETRY_MAX);
+}
+
+/* ---- reported properties and method responses ---- */
+
+static bool make_patch(const struct record *r, struct iot_message *m)
+{
+    return choose_identity(r, m) && check_size(r, "the twin update", m->payload.len, IOT_TWIN_PATCH_MAX) &&
+           (is_json(m->payload, true) || refuse(r, "reported properties must be a JSON object"));
+}
+
+static struct view take_last_level(struct view *topic)
+{
+    const char *slash = topic->len ? memrchr(topic->p, '/', topic->len) : NULL;
+    struct view level = slash ? view_skip(*topic, (size_t)(slash - topic->p) + 1) : *topic;
+
+    topic->len -= level.len + (slash != NULL);
+    return level;
+}
+
+/* .../IDENTITY/responses/CALL[/STATUS] */
+static bool read_response_topic(const struct record *r, struct view topic, struct iot_message *m)
+{
+    struct view call = take_last_level(&topic);
+
+    m->status = iot_status_of(call);
+    if (m->status)
+        call = take_last_level(&topic);
+    else
+        m->status = 200;
+    if (call.len != CALL_DIGITS || !view_eq(take_last_level(&topic), VIEW("responses")))
+        return false;
+    call = keep(r, call);
+    m->call = strtoull(call.p, NULL, 16);
+    m->identity = keep(r, take_last_level(&topic)).p;
+    return strspn(call.p, "0123456789abcdef") == CALL_DIGITS;
+}
+
+static bool make_response(const struct record *r, struct iot_message *m)
+{
+    struct view topic = render(r, r->action->topic);
+
+    if (!topic.p || !read_response_topic(r, topic, m))
+        return refuse(r, "a method response needs the field topic, as PREFIX/DEVICE/responses/CALL[/STATUS]");
+    return check_size(r, "the method response", m->payload.len, IOT_METHOD_RESPONSE_MAX) &&
+           (m->payload.len == 0 || is_json(m->payload, false) || refuse(r, "a method response must be JSON or empty"));
+}
+
+/* ---- a batch ---- */
+
+static bool make_message(const struct record *r, struct iot_message *m)
+{
+    *m = (struct iot_message){ .operation = r->action->operation };
+    if (!make_payload(r, m))
+        return false;
+    return m->operation == IOT_TELEMETRY             ? make_telemetry(r, m)
+           : m->operation == IOT_REPORTED_PROPERTIES ? make_patch(r, m)
+                                                     : make_response(r, m);
+}
+
+/* If all records have one identity, its refusal is never the fault of a record. */
+static void judge(const struct record *r, const struct iot_message *m)
+{
+    bool is_login_fault = m->outcome == DELIVERY_DOUBTED && *r->action->fixed && m->_id == 0;
+
+    r->item->outcome = is_login_fault ? DELIVERY_AGAIN : m->outcome;
+    if (m->why)
+        delivery_judge(r->batch, r->item, r->item->outcome, "%s", m->why);
+    r->batch->wait_ms = max_u64(r->batch->wait_ms, m->wait_ms);
+}
+
+void iot_action_send(struct iot_action *a, struct batch *d)
+{
+    struct iot_batch batch = { .messages = mem_alloc(d->count * sizeof(*batch.messages)),
+                               .timeout_ms = a->place->timeout_ms,
+                               .insists = *a->fixed != '\0' };
+    size_t          *item_of = mem_alloc(d->count * sizeof(*item_of));
+
+    for (size_t i = 0; i < d->count; i++) {
+        if (make_message(&(struct record){ a, d, &d->items[i] }, &batch.messages[batch.count]))
+            item_of[batch.count++] = i;
+    }
+    iot_pool_send(a->pool, &batch);
+    for (size_t k = 0; k < batch.count; k++) {
+        judge(&(struct record){ a, d, &d->items[item_of[k]] }, &batch.messages[k]);
+        free(batch.messages[k].why);
+    }
+    (void)snprintf(d->error, sizeof(d->error),
+                   "no record had its turn: logins are slow, a rate limit is used up, or max_identities is too low");
+    free(item_of);
+    free(batch.messages);
+}
