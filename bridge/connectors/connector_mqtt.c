@@ -244,4 +244,5 @@ const struct connector_type connector_mqtt = {
     .send = mqtt_pool_send,
     .receive = mqtt_pool_receive,
     .is_shared = is_shared,
+    .stand_by = mqtt_pool_stand_by,
 };

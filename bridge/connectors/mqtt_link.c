@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "bridge/connectors/mqtt_filters.h"
+#include "bridge/connectors/mqtt_traffic.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/server.h"
 
@@ -32,6 +34,8 @@ struct mqtt_link {
     struct buffer           inbox;        /* { sequence8 packet } */
     struct buffer           current;      /* the packet that mqtt_link_read() returned last */
     uint64_t                unsettled;    /* sequence of its oldest message that is not on disk; 0: none */
+    uint64_t                skipped;      /* sequence of the first message that a pause left to the server; 0: none */
+    bool                    paused;
     bool                    wants_id;
 };
 
@@ -53,6 +57,7 @@ struct mqtt_connection {
     struct mqtt_connection *next;       /* GUARDED_BY(shared.lock), as is refs */
     unsigned                refs;
     char                   *share_key;
+    struct mqtt_traffic    *traffic;    /* NULL without share_key */
     atomic_bool             opened;     /* from now on stream and limits do not change */
     struct stream          *stream;
     struct mqtt_limits      limits;
@@ -103,7 +108,7 @@ static enum status fail(struct mqtt_connection *c, enum status st, const char *r
 static bool is_throttled(const struct mqtt_connection *c)
 {
     for (const struct mqtt_link *l = c->links; l; l = l->next) {
-        if (buffer_len(&l->inbox) > INBOX_MAX)
+        if (buffer_len(&l->inbox) > INBOX_MAX && !l->paused)
             return true;
     }
     return false;
@@ -141,18 +146,29 @@ static void release_acks(struct mqtt_connection *c)
     }
 }
 
+static void deliver_or_skip(struct mqtt_link *l, uint8_t qos, struct view packet)
+{
+    if (!l->skipped && !(l->paused && buffer_len(&l->inbox) > INBOX_MAX)) {
+        deliver(l, packet);
+        return;
+    }
+    log_limited(LOG_WARN, NULL, "mqtt_source_overflow source=%s qos=%u", l->source, qos);
+    if (qos > 0 && !l->skipped)
+        l->skipped = l->connection->sequence;
+}
+
 /* A message that no filter matches comes from an earlier subscription of the session. It goes to the first source. */
-static void deliver_message(struct mqtt_connection *c, struct view topic, struct view packet)
+static void deliver_message(struct mqtt_connection *c, const struct publish *m, struct view packet)
 {
     bool matched = false;
 
     for (int pass = 0; pass < 2 && !matched; pass++) {
         for (struct mqtt_link *l = c->links; l && !(pass == 1 && matched); l = l->next) {
-            if (!l->source || (pass == 0 && !mqtt_filters_match(&l->filters, topic)))
+            if (!l->source || (pass == 0 && !mqtt_filters_match(&l->filters, m->topic)))
                 continue;
             matched = true;
             l->unsettled = l->unsettled ? l->unsettled : c->sequence;
-            deliver(l, packet);
+            deliver_or_skip(l, m->qos, packet);
         }
     }
 }
@@ -174,7 +190,7 @@ static bool on_publish(struct mqtt_connection *c, const struct frame *f, struct 
             return true;
         c->received[m.packet_id / 8] |= bit;
     }
-    deliver_message(c, m.topic, packet);
+    deliver_message(c, &m, packet);
     return true;
 }
 
@@ -276,6 +292,8 @@ static bool read_socket(struct mqtt_connection *c)
         return false;
     }
     buffer_commit(&c->in, n);
+    if (c->traffic)
+        (void)atomic_fetch_add(&c->traffic->received_bytes, (long long)n);
     c->heard_ms = clock_monotonic_ms();
     sort_packets(c);
     return true;
@@ -289,6 +307,8 @@ static enum status write_socket(const struct mqtt_link *l, struct buffer *packet
     if (c->failure == ST_OK && buffer_len(packets) > 0) {
         st = stream_write(c->stream, buffer_view(packets), clock_monotonic_ms() + l->timeout_ms);
         c->spoken_ms = clock_monotonic_ms();
+        if (c->traffic && st == ST_OK)
+            (void)atomic_fetch_add(&c->traffic->sent_bytes, (long long)buffer_len(packets));
     }
     buffer_clear(packets);
     if (st == ST_CLOSED)
@@ -387,6 +407,7 @@ enum status mqtt_link_read(struct mqtt_link *l, struct frame *f, struct view *bo
     bool                    was_full = buffer_len(&l->inbox) > INBOX_MAX;
     struct view             packet;
 
+    l->paused = false;
     if (buffer_len(&l->inbox) == 0)
         return unlock(c, st == ST_OK ? ST_AGAIN : st);
     packet = view_skip(buffer_view(&l->inbox), sizeof(uint64_t));
@@ -408,8 +429,14 @@ enum status mqtt_link_settle(struct mqtt_link *l)
     l->unsettled = 0;
     if (buffer_len(&l->inbox) > 0)
         memcpy(&l->unsettled, buffer_view(&l->inbox).p, sizeof(uint64_t));
+    if (l->skipped && (!l->unsettled || l->skipped < l->unsettled))
+        l->unsettled = l->skipped;
     release_acks(c);
-    return unlock(c, write_socket(l, &c->out));
+    if (write_socket(l, &c->out) == ST_OK && l->skipped && l->unsettled == l->skipped) {
+        mqtt_say_goodbye(c->stream, c->limits.version);
+        (void)fail(c, ST_CLOSED, "reconnecting for the messages that were left to the other broker during a pause");
+    }
+    return unlock(c, c->failure);
 }
 
 static bool wait_for_links(struct mqtt_link *const *links, size_t count, bool for_inbox, uint64_t until_ms)
@@ -454,6 +481,21 @@ enum status mqtt_link_keep_alive(struct mqtt_link *l)
     else if (now_ms > c->spoken_ms + half_ms || (!c->pinged_ms && now_ms > c->heard_ms + half_ms))
         st = send_ping(l);
     return unlock(c, st);
+}
+
+enum status mqtt_link_stand_by(struct mqtt_link *l, uint64_t until_ms)
+{
+    enum status st = mqtt_link_keep_alive(l);
+    bool        go_on = true;
+
+    while (st == ST_OK && go_on) {
+        struct mqtt_connection *c = lock(l);
+
+        l->paused = true;
+        st = unlock(c, pump(l));
+        go_on = st == ST_OK && clock_monotonic_ms() < until_ms && wait_for_links(&l, 1, false, until_ms);
+    }
+    return st;
 }
 
 enum status mqtt_link_ping(struct mqtt_link *l)
@@ -532,7 +574,10 @@ static struct mqtt_connection *connection_new(const struct mqtt_link_options *o)
     struct mqtt_connection *c = mem_zalloc(sizeof(*c));
 
     (void)pthread_mutex_init(&c->lock, NULL);
-    c->share_key = o->share_key ? mem_strdup(o->share_key) : NULL;
+    if (o->share_key) {
+        c->share_key = mem_strdup(o->share_key);
+        c->traffic = mqtt_traffic_of((struct view){ o->share_key, strcspn(o->share_key, " ") });
+    }
     for (size_t i = 0; i < o->receiver_count; i++) {
         struct mqtt_link *l = add_link(c, &o->receivers[i]);
 
@@ -613,6 +658,8 @@ static void establish(struct mqtt_connection *c, const struct mqtt_login *login)
         c->id_count = c->limits.window + CONTROL_IDS;
         c->ids = mem_zalloc(c->id_count * sizeof(*c->ids));
         c->spoken_ms = c->heard_ms = clock_monotonic_ms();
+        if (c->traffic)
+            (void)atomic_fetch_add(&c->traffic->connections, 1);
         sort_packets(c);
     } else {
         (void)fail(c, ST_IO, error);

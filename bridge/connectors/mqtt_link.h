@@ -25,7 +25,7 @@ struct mqtt_receiver {
 
 struct mqtt_link_options {
     struct mqtt_login           login;
-    const char                 *share_key;    /* links with equal keys share a connection; NULL: never shared */
+    const char                 *share_key;    /* "CONNECTOR ...": links with equal keys share a connection; NULL: never shared */
     struct mqtt_receiver        self;         /* name NULL: the link only sends */
     const struct mqtt_receiver *receivers;    /* all sources of the connection */
     size_t                      receiver_count;
@@ -54,6 +54,10 @@ MUST_USE enum status mqtt_link_write(struct mqtt_link *l, struct buffer *packets
 MUST_USE enum status mqtt_link_read(struct mqtt_link *l, struct frame *f, struct view *body);
 /* Every message that the link has read is on disk, and may be acknowledged. */
 MUST_USE enum status mqtt_link_settle(struct mqtt_link *l);
+/* Serves the connection until the deadline, while the link's messages wait unacknowledged, until its next read. Beyond
+ * 4 MiB of them, those of QoS 0 are dropped, and the others are left to the server: the connection then ends after the
+ * pause, so that a server that keeps the session sends them again. */
+MUST_USE enum status mqtt_link_stand_by(struct mqtt_link *l, uint64_t until_ms);
 /* Until one of the links may have something to read, or a free packet ID. False: the deadline came first. */
 MUST_USE bool mqtt_links_wait(struct mqtt_link *const *links, size_t count, uint64_t until_ms);
 

@@ -59,3 +59,5 @@ MUST_USE enum status mqtt_pool_subscribed(const struct pool *p, struct lane *x, 
 bool mqtt_pool_is_ready(const void *link);
 /* struct connector_type.receive; returns as soon as the source has become ready. */
 bool mqtt_pool_receive(void *link, struct inflow *to, char *error, size_t error_size);
+/* struct connector_type.stand_by */
+bool mqtt_pool_stand_by(void *link, uint64_t until_ms, char *error, size_t error_size);

@@ -221,3 +221,13 @@ bool mqtt_pool_receive(void *link, struct inflow *to, char *error, size_t error_
         lost = lane_failed(&p->lanes[i], mqtt_link_settle(p->lanes[i].link), error, error_size);
     return !lost;
 }
+
+bool mqtt_pool_stand_by(void *link, uint64_t until_ms, char *error, size_t error_size)
+{
+    struct pool *p = link;
+
+    for (size_t i = 0; i < p->count; i++)
+        if (lane_failed(&p->lanes[i], mqtt_link_stand_by(p->lanes[i].link, until_ms), error, error_size))
+            return false;
+    return true;
+}

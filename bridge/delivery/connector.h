@@ -115,6 +115,8 @@ struct connector_type {
     bool (*receive)(void *link, struct inflow *to, char *error, size_t error_size);
     /* May be NULL. True: actions use this source's connection too, and would get no answers if the source did not read. */
     bool (*is_shared)(const void *link);
+    /* With is_shared, in place of receive() while the disk is full: serves the connection, and takes no message. */
+    bool (*stand_by)(void *link, uint64_t until_ms, char *error, size_t error_size);
 };
 
 /* NULL: there is none of that name. */

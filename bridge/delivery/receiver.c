@@ -115,12 +115,29 @@ bool inflow_settle(struct inflow *to)
     return to->stored;
 }
 
-/* A source cannot refuse a message, so it stops reading instead. All that it has read is stored and acknowledged by now. */
-static void await_room(struct conduit *l, struct inflow *f)
+static bool is_shared(const struct conduit *l)
 {
-    if (!f->no_room || !l->handle || (l->type->is_shared && l->type->is_shared(l->handle)))
+    return l->type->is_shared && l->type->is_shared(l->handle);
+}
+
+/* The actions on a shared connection must go on, because they free the disk. */
+static bool stand_by(struct conduit *l, struct inflow *f, char *error, size_t error_size)
+{
+    bool ok = l->type->stand_by(l->handle, clock_monotonic_ms() + ROOM_CHECK_MS, error, error_size);
+
+    if (!atomic_load(&l->stopping))
+        pass_to_worker(f);
+    return ok;
+}
+
+/* A source cannot refuse a message, so it stops reading instead. All that it has read is stored and acknowledged by now. */
+static void await_room(struct conduit *l, struct inflow *f, bool was_paused)
+{
+    if (!f->no_room || !l->handle || was_paused)
         return;
     log_limited(LOG_WARN, NULL, "source_paused source=%s reason=disk_reserve", l->id);
+    if (is_shared(l))
+        return;    /* it stands by */
     while (f->no_room && !atomic_load(&l->stopping)) {
         conduit_wait(l, clock_monotonic_ms() + ROOM_CHECK_MS);
         if (!atomic_load(&l->stopping))
@@ -136,18 +153,21 @@ void receiver_run(struct conduit *l)
 
     buffer_init(&f.records);
     while (!atomic_load(&l->stopping)) {
+        bool paused;
+
         if (!conduit_up(l)) {
             conduit_rest(l);
             continue;
         }
         error[0] = '\0';
-        if (l->type->receive(l->handle, &f, error, sizeof(error)))
+        paused = f.no_room && is_shared(l);
+        if (paused ? stand_by(l, &f, error, sizeof(error)) : l->type->receive(l->handle, &f, error, sizeof(error)))
             conduit_worked(l);
         else if (!atomic_load(&l->stopping))
             conduit_failed(l, true, 0, error);
         conduit_wait(l, 0);
         buffer_clear(&f.records);    /* what was not settled comes again */
-        await_room(l, &f);
+        await_room(l, &f, paused);
     }
     buffer_fini(&f.records);
 }

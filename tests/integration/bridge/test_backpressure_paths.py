@@ -1,8 +1,10 @@
 """REST publishes, republished messages and sources obey a full queue and the disk reserve."""
 from support.mqtt.durable_steps import all_messages, come, numbered, payloads, send, subscribed
 from support.nodes.broker import Broker
-from support.nodes.data_path import DataPath, action
+from support.nodes.data_path import DataPath, action, rule
+from support.nodes.edge import mqtt
 from support.nodes.ports import free_port
+from support.servers.mqtt_peers import Upstream
 from support.waiting import eventually
 
 QUOTA_EXCEEDED = 0x97
@@ -58,3 +60,27 @@ sources.mqtt.r {{ connector = r, parameters {{ topic = far, qos = 1 }} }}
                     set_reserve(b, False)
                     assert payloads(all_messages(reader, 5)) == numbered(5, start=1)
                 assert w.publish("in", b"again", 1).code == 0x10
+
+
+def test_a_source_on_a_shared_connection_pauses_while_the_action_goes_on():
+    with Upstream("max_inflight_messages 0") as remote, mqtt(remote.port, "there", "up") as there:
+        conf = action("mqtt", "r", f'server = "127.0.0.1:{remote.port}", static_clientids = [{{ ids = [one] }}], clean_start = false',
+                      'topic = up, payload = "${payload}"') + """
+sources.mqtt.r { connector = r, parameters { topic = far, qos = 1 }, resource_opts.max_reconnect_interval = 1s }
+""" + republish("far", "$bridges/mqtt:r", "kept")
+        conf += rule("marker", "SELECT clientid AS payload FROM \"$events/client_connected\" WHERE clientid = 'marker'", "mqtt:r")
+        with DataPath(conf) as b:
+            subscribed(b, "reader", "kept", 1)
+            b.await_connected("mqtt:r", "sources")
+            set_reserve(b, True)
+            sent = [b"first"] + [b"%03d" % i * 100000 for i in range(20)]    # more than a paused source keeps in memory
+            there.publish("far", sent[0], qos=1)
+            eventually(lambda: "source_paused source=mqtt:r" in b.log_text())
+            for payload in sent[1:]:
+                there.publish("far", payload, qos=1)
+            eventually(lambda: "mqtt_source_overflow" in b.log_text())
+            with come(b, "marker", clean=True, properties=()), come(b, "reader") as reader:
+                assert there.message().payload == b"marker" and b.drained("mqtt:r") == []
+                assert payloads(all_messages(reader, 1)) == sent[:1]
+                set_reserve(b, False)
+                assert payloads(all_messages(reader, 20)) == sent[1:]
