@@ -63,6 +63,8 @@ static enum acl_answer judge_by_status(const struct http_service *service, bool 
 {
     enum conf_by_status how = http_service_by_status(service);
 
+    if (how == CONF_BY_STATUS_SKIP_NEXT)
+        return allowed ? ACL_SKIP_NEXT : ACL_IGNORE;
     if (how == CONF_BY_STATUS_OFF || how == (allowed ? CONF_BY_STATUS_DENY_ONLY : CONF_BY_STATUS_ALLOW_ONLY))
         return ACL_IGNORE;
     return allowed ? ACL_ALLOW : ACL_DENY;

@@ -9,8 +9,9 @@
  */
 #include "auth/authz/acl_rules.h"
 
-/* ACL_IGNORE: the source has nothing to say, as when it does not answer; the next one is asked. */
-enum acl_answer { ACL_IGNORE, ACL_ALLOW, ACL_DENY, ACL_LATER };
+/* ACL_IGNORE: the source has nothing to say, as when it does not answer; the next one is asked.
+ * ACL_SKIP_NEXT, for acl_source_answer() only: the same, but a next source of the same type is not asked. */
+enum acl_answer { ACL_IGNORE, ACL_ALLOW, ACL_DENY, ACL_LATER, ACL_SKIP_NEXT };
 
 struct acl_source_ops {
     const char *type;    /* authorization.sources[].type */

@@ -329,13 +329,18 @@ void acl_source_answer(struct auth_question *x, enum acl_answer answer)
 {
     struct acl_question q;
     const char         *by = type_of(&x->policy->steps[x->step]);
+    unsigned            next = x->step + 1;
     bool                allowed;
 
     assert(answer != ACL_LATER);
+    if (answer == ACL_SKIP_NEXT) {
+        next += next < x->policy->step_count && x->policy->steps[next].ops == x->policy->steps[x->step].ops;
+        answer = ACL_IGNORE;
+    }
     count_answer(&x->policy->steps[x->step], answer);
     if (x->done && answer == ACL_IGNORE) {
         acl_question_init(&q, x->client, &x->access, &x->policy->settings);
-        answer = ask_steps(x->policy, x->step + 1, &q, x->client, &x, &by);
+        answer = ask_steps(x->policy, next, &q, x->client, &x, &by);
         if (answer == ACL_LATER)
             return;
     }

@@ -261,8 +261,7 @@ static void translate_access(struct reader *r, struct conf_value *auth, struct c
     bool               has_rules = acl && take_bool(r, acl, "enable", true);
 
     if (super && request && has_rules)
-        remark(r, super, CONF_WARNING,
-               "is not asked together with acl_req and auth.acl: acl_req must allow superusers, too");
+        put_http_source(r, http, super, sources, "skip_next");
     else if (super)
         put_http_source(r, http, super, sources, request ? "allow_only" : has_rules ? "deny_only" : "decide");
     if (request)
