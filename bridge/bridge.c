@@ -92,6 +92,7 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
                                     .node = w->broker->node_name,
                                     .client = r ? r->client : NULL,
                                     .dup = r && r->dup,
+                                    .packet_id = r ? r->packet_id : 0,
                                     .message = m };
 
         if (waits)

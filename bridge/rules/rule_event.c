@@ -28,7 +28,8 @@ enum {
     OF_SUBSCRIPTION = BIT(SESSION_SUBSCRIBED) | BIT(SESSION_UNSUBSCRIBED),
     OF_ACCESS = BIT(CLIENT_AUTHENTICATED) | BIT(CLIENT_AUTHORIZED),
     OF_ALL = (1u << EVENT_TYPES) - 1,
-    OF_SOMEBODY = OF_ALL & ~(BIT(SOURCE) | BIT(ALARM_ACTIVATED) | BIT(ALARM_DEACTIVATED) | BIT(WINDOW_CLOSED)),
+    OF_SOMEBODY = OF_ALL & ~(BIT(SOURCE) | BIT(ALARM_ACTIVATED) | BIT(ALARM_DEACTIVATED) | BIT(WINDOW_CLOSED) |
+                             BIT(SESSION_TERMINATED)),
 };
 
 const struct event_info rule_event_table[EVENT_TYPES] = {
@@ -533,6 +534,8 @@ bool rule_event_column(struct eval *e, void *source, struct view name, struct va
             return true;
         }
     }
+    if (event->type == EVENT_MESSAGE_PUBLISH && view_eq_str(name, "packet_id"))    /* not in "*", as EMQX has none */
+        return give_int(event->packet_id, out);
     return give_undefined(out);
 }
 

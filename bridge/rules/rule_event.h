@@ -38,6 +38,7 @@ struct rule_event {
     struct view               topic;         /* SESSION_..., CLIENT_AUTHORIZED: as the client wrote it */
     uint8_t                   qos;           /* SESSION_SUBSCRIBED, MESSAGE_DELIVERED: as sent */
     bool                      dup;
+    uint16_t                  packet_id;     /* MESSAGE_PUBLISH: of the client's PUBLISH; 0 at QoS 0 */
     bool                      retain_cleared;     /* MESSAGE_DELIVERED, _ACKED: it was sent without RETAIN */
     uint32_t                  subscription_id;    /* ... and with this Subscription Identifier, or 0 */
     struct view               name;          /* ..._FAILED: of the validation or transformation */

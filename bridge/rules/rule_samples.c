@@ -142,7 +142,7 @@ json_t *bridge_rule_events(void)
     json_t *all = json_array();
 
     for (int type = 0; type < EVENT_TYPES; type++)
-        if (type != EVENT_SOURCE && type != EVENT_WINDOW_CLOSED)
+        if (type != EVENT_SOURCE && type != EVENT_WINDOW_CLOSED && type != EVENT_SESSION_TERMINATED)
             (void)json_array_append_new(all, describe((enum event_type)type));
     return all;
 }

@@ -205,6 +205,16 @@ static void on_packet(struct connection *c, const struct frame *f, struct view b
         tell_client(c, &(struct rule_event){ .type = EVENT_CLIENT_PING });
 }
 
+static void on_session_terminated(struct worker *w, struct view client_id, const char *reason)
+{
+    if (rules_want(EVENT_SESSION_TERMINATED)) {
+        struct member members[] = { { VIEW("clientid"), value_string(client_id) }, { VIEW("reason"), value_string(view_of(reason)) } };
+
+        tell(w, &(struct rule_event){ .type = EVENT_SESSION_TERMINATED,
+                                      .columns = { .type = VALUE_MAP, .members = members, .count = ARRAY_LEN(members) } });
+    }
+}
+
 /* ---- alarms ---- */
 
 /* The document says activate_at where rules know activated_at. */
@@ -284,6 +294,7 @@ void rule_watch_start(void)
     hook_add_client_authenticated(on_authenticated);
     hook_add_client_authorized(on_authorized);
     hook_add_packet_received(on_packet);
+    hook_add_session_terminated(on_session_terminated);
     hook_add_alarm_changed(on_alarm);
     rule_watch_follow();
 }

@@ -103,6 +103,47 @@ FN(json_decode)
     return json_read(e, s, out) == ST_OK || (e->status == ST_OK && eval_wrong(e, "JSON"));
 }
 
+/* The bytes as one big-endian number in base 62, after a 0 for each leading zero byte. The cost is quadratic. */
+FN(base62_encode)
+{
+    enum { BYTES_MAX = 16 * KIB, GROUP_DIGITS = 5, GROUP = 62 * 62 * 62 * 62 * 62 };
+    static const char alphabet[] = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+    struct view       s;
+    uint32_t         *groups;    /* the least significant first */
+    char             *end, *digit;
+    size_t            count = 0, room;
+
+    if (!string_argument(e, c, 0, &s))
+        return false;
+    if (s.len > BYTES_MAX)
+        return eval_fail(e, "base62_encode takes at most 16 KiB");
+    room = s.len / 3 + 2;
+    groups = eval_alloc(e, room * (sizeof(*groups) + GROUP_DIGITS));
+    if (!groups)
+        return false;
+    for (size_t i = 0; i < s.len;) {
+        uint64_t carry = 0;
+        unsigned bits = 0;
+
+        for (; i < s.len && bits < 32; i++, bits += 8)
+            carry = carry << 8 | (uint8_t)s.p[i];
+        for (size_t k = 0; k < count || carry > 0; k++) {
+            carry += k < count ? (uint64_t)groups[k] << bits : 0;
+            groups[k] = (uint32_t)(carry % GROUP);
+            carry /= GROUP;
+            count = max_size(count, k + 1);
+        }
+    }
+    digit = end = (char *)(groups + room) + room * GROUP_DIGITS;
+    for (size_t k = 0; k < count; k++) {
+        for (unsigned i = 0; i < GROUP_DIGITS && (k + 1 < count || groups[k] > 0); i++, groups[k] /= 62)
+            *--digit = alphabet[groups[k] % 62];
+    }
+    for (size_t i = 0; i < s.len && s.p[i] == '\0'; i++)
+        *--digit = '0';
+    return give_string((struct view){ digit, (size_t)(end - digit) }, out);
+}
+
 /* The decoded value where the text is JSON, and else the text. */
 FN(json_or_text)
 {
@@ -136,6 +177,7 @@ FN(uuid_v4_no_hyphen) { return uuid(e, false, out); }
 
 /* clang-format off: one row a line */
 const struct function sql_codec_functions[] = {
+    { "base62_encode",     1, 1, false, 0, fn_base62_encode },
     { "gunzip",            1, 1, false, 0, fn_gunzip },
     { "gzip",              1, 1, false, 0, fn_gzip },
     { "json_decode",       1, 1, false, 0, fn_json_decode },

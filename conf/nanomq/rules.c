@@ -63,6 +63,7 @@ static const struct webhook_event {
     { "client_unsubscribe", "topic, " WHO, "$events/session_unsubscribed", false },
     { "session_subscribed", "topic, qos, " WHO, "$events/session_subscribed", false },
     { "session_unsubscribed", "topic, " WHO, "$events/session_unsubscribed", false },
+    { "session_terminated", "clientid, reason", "$events/session_terminated", false },
 };
 /* clang-format on */
 
@@ -115,14 +116,20 @@ void translate_webhook(struct reader *r)
 {
     struct conf_value *from = take_object(r, r->in, "webhook"), *events = take_array(r, from, "events"), *connector,
                       *action;
-    const char        *encoding = take_text(r, from, "body.encoding", "plain");
+    const char        *encoding = take_text(r, from, "body.encoding", "plain"), *payload = ", payload";
 
     if (!take_bool(r, from, "enable", true) || !take_scalar(r, from, "url") || !events) {
         remark(r, from, CONF_NOTICE, "is disabled, or has no url or no events");
         return;
     }
-    if (strcmp(encoding, "plain") != 0 && strcmp(encoding, "base64") != 0)
-        remark(r, peek(from, "body.encoding"), CONF_WARNING, "is not supported: payloads are sent as base64");
+    if (strcasecmp(encoding, "base64") == 0) {
+        payload = ", base64_encode(payload) AS payload";
+    } else if (strcasecmp(encoding, "base62") == 0) {
+        payload = ", base62_encode(payload) AS payload";
+        remark(r, peek(from, "body.encoding"), CONF_NOTICE, "a payload above 16 KiB is logged as a failure, and not posted");
+    } else if (strcasecmp(encoding, "plain") != 0) {
+        remark(r, peek(from, "body.encoding"), CONF_WARNING, "is ignored: it must be plain, base64 or base62");
+    }
     connector = put_object(r, r->out, "connectors.http", "webhook", from);
     copy_scalar(r, from, "url", connector, "url");
     copy_pairs(r, from, "headers", connector, "headers");
@@ -144,8 +151,7 @@ void translate_webhook(struct reader *r)
             remark(r, event, CONF_WARNING, "is not a supported event; NanoMQ does not post it either");
     }
     for (size_t k = 0; k < ARRAY_LEN(webhook_events); k++)
-        put_webhook_rule(r, &webhook_events[k], events,
-                         strcmp(encoding, "plain") == 0 ? ", payload" : ", base64_encode(payload) AS payload");
+        put_webhook_rule(r, &webhook_events[k], events, payload);
 }
 
 /* ---- repub ---- */
@@ -177,26 +183,51 @@ static const char *trimmed_text(struct reader *r, const char *begin, const char 
     return conf_arena_text(r->arena, (struct view){ begin, (size_t)(end - begin) });
 }
 
-/* False: the field is not available. The packet ID and the client's password are not. */
+/* NanoMQ's field as an expression of Mainspring's SQL. */
+static const char *expression_of(const char *field)
+{
+    static const char *const renamed[][2] = { { "id", "packet_id" }, { "timestamp", "(publish_received_at div 1000)" } };
+
+    for (size_t i = 0; i < ARRAY_LEN(renamed); i++) {
+        if (strcmp(field, renamed[i][0]) == 0)
+            return renamed[i][1];
+    }
+    return field;
+}
+
+/* False: the field is the client's password, which is not kept after the login. */
 static bool write_column(struct reader *r, const char *field, struct buffer *out)
 {
     const char *as = find_keyword(field, "as"), *end = field + strlen(field);
     const char *name = trimmed_text(r, field, as ? as : end), *dot = strrchr(name, '.');
     const char *alias = as ? trimmed_text(r, as + 2, end) : dot ? dot + 1 : name;
 
-    if (strcmp(name, "id") == 0 || strcmp(name, "password") == 0)
+    if (strcmp(name, "password") == 0)
         return false;
     buffer_printf(out, "%s", buffer_len(out) ? ", " : "");
     if (strcmp(name, "*") == 0)
-        buffer_printf(
-            out, "qos, topic, clientid, username, timestamp div 1000 AS timestamp, json_or_text(payload) AS payload");
+        buffer_printf(out, "qos, %s AS id, topic, clientid, username, %s AS timestamp, json_or_text(payload) AS payload",
+                      expression_of("id"), expression_of("timestamp"));
     else
-        buffer_printf(out, "%s AS %s",
-                      strcmp(name, "payload") == 0     ? "json_or_text(payload)"
-                      : strcmp(name, "timestamp") == 0 ? "timestamp div 1000"
-                                                       : name,
-                      alias);
+        buffer_printf(out, "%s AS %s", strcmp(name, "payload") == 0 ? "json_or_text(payload)" : expression_of(name), alias);
     return true;
+}
+
+/* Each condition of NanoMQ begins with a field, and only `and` joins them. */
+static const char *translate_conditions(struct reader *r, struct conf_value *v, const char *text)
+{
+    const char *sql = "";
+
+    while (text) {
+        const char *next = find_keyword(text, "and"), *condition = trimmed_text(r, text, next ? next : text + strlen(text));
+        const char *rest = condition + strcspn(condition, " \t\r\n=!<>"), *field = trimmed_text(r, condition, rest);
+
+        if (strcmp(field, "password") == 0)
+            remark(r, v, CONF_ERROR, "cannot test the password: it is not kept after the login");
+        sql = reader_printf(r, "%s%s%s%s", sql, expression_of(field), rest, next ? " AND " : "");
+        text = next ? next + 3 : NULL;
+    }
+    return sql;
 }
 
 /* NULL after an error. A rule never sees what its own client publishes to this broker. */
@@ -215,12 +246,12 @@ static const char *translate_sql(struct reader *r, struct conf_value *v, const c
         const char *comma = memchr(field, ',', (size_t)(from - field)), *end = comma ? comma : from;
 
         if (!write_column(r, trimmed_text(r, field, end), &columns))
-            remark(r, v, CONF_WARNING, "the fields id and password are not supported, and are left out");
+            remark(r, v, CONF_WARNING, "the field password is left out: it is not kept after the login");
         field = end + 1;
     }
     sql = reader_printf(r, "SELECT %.*s %s WHERE clientid <> %s%s%s%s", VIEW_ARG(buffer_view(&columns)),
                         trimmed_text(r, from, where ? where : from + strlen(from)), sql_text(r, client_id),
-                        where ? " AND (" : "", where ? where + 5 : "", where ? ")" : "");
+                        where ? " AND (" : "", where ? translate_conditions(r, v, where + 5) : "", where ? ")" : "");
     buffer_fini(&columns);
     return sql;
 }

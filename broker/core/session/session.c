@@ -215,6 +215,12 @@ void session_end(struct session *s, enum session_end_reason why)
     if (why != SESSION_STOPPED)
         will_publish(s);    /* if its delay was still running: the session ends first [MQTT-3.1.2-8] */
     hook_session_ended(s);
+    if (why != SESSION_STOPPED && why != SESSION_MOVED)
+        hook_session_terminated(s->worker, session_client_id(s),
+                                why == SESSION_EXPIRED     ? "expired"
+                                : why == SESSION_DISCARDED ? "discarded"
+                                : why == SESSION_KICKED    ? "kicked"
+                                                           : "normal");
     if (why != SESSION_STOPPED)
         group_member_ended(s);
     durable_ended(s, why != SESSION_STOPPED && why != SESSION_MOVED);

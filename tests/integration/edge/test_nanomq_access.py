@@ -1,5 +1,6 @@
 """auth, webhook, repub rules and preset sessions of a nanomq.conf."""
 import json
+import string
 from urllib.parse import parse_qsl
 
 from support.mqtt.mqtt_raw import Client
@@ -54,6 +55,39 @@ def test_the_http_service_decides_by_its_status():
             assert c.publish("out", qos=1).code == 0x87
 
 
+def test_a_superuser_skips_acl_req_but_not_the_rules():
+    answers = {"/super": lambda r: (200 if r[1].endswith("u=root") else 403, None),
+               "/may": lambda r: (200 if r[1].endswith(("t=open", "t=secret")) else 403, None)}
+    with HttpAuth(answers) as server, Edge(LOOPBACK + f"""auth {{ acl.rules = [{{ permit = deny, topics = [secret] }}]
+            http_auth.super_req {{ url = "{server.url}/super", method = GET, params.u = "%u" }}
+            http_auth.acl_req {{ url = "{server.url}/may", method = GET, params.t = "%t" }} }}""") as b:
+        for user, codes in (("root", [0, 0, 0x87]), ("plain", [0, 0x87, 0x87])):
+            with mqtt(b.port(), user, username=user) as c:
+                assert [c.subscribe(topic).codes[0] for topic in ("open", "other", "secret")] == codes
+
+
+def test_base62_payloads_and_the_end_of_sessions_are_posted():
+    with HttpAuth({"/hook": (200, None)}) as server, Edge(LOOPBACK + f"""webhook {{ url = "{server.url}/hook", body.encoding = base62
+            events = [{{ event = on_message_publish }}, {{ event = on_session_terminated }}] }}""") as b:
+        def posted(action):
+            return [body for r in server.asked if r[0] == "POST" and (body := json.loads(r[3]))["action"] == action]
+        payload = bytes(range(256)) * 3
+        with mqtt(b.port(), "clean") as c:
+            c.publish("t", payload, qos=1)
+        text, number = eventually(lambda: posted("message_publish"))[0]["payload"], 0
+        for digit in text:
+            number = number * 62 + (string.digits + string.ascii_uppercase + string.ascii_lowercase).index(digit)
+        assert text[0] == "0" != text[1] and number == int.from_bytes(payload, "big")
+        for name, seconds in (("expires", 1), ("replaced", 3600)):
+            with mqtt(b.port(), name, "kept", clean=False, properties=[("session_expiry_interval", seconds)]) as c:
+                c.disconnect()
+        with mqtt(b.port(), "replaced"):
+            b.advance_clock(2)
+            eventually(lambda: len(posted("session_terminated")) >= 3)
+            assert sorted((body["clientid"], body["reason"]) for body in posted("session_terminated")) == [
+                ("clean", "normal"), ("expires", "expired"), ("replaced", "discarded")]
+
+
 def test_webhook_repub_and_preset_session():
     with HttpAuth({"/hook": (200, None)}) as server, Upstream() as up, mqtt(up.port, "there", "re/#") as there:
         text = LOOPBACK + f"""
@@ -62,7 +96,7 @@ webhook {{ url = "{server.url}/hook", body.encoding = base64, events = [
     {{ event = on_message_publish, topic = "t/#" }} {{ event = on_message_publish, topic = "t/1" }} ] }}
 rules.repub.rules = [
     {{ server = "mqtt-tcp://127.0.0.1:{up.port}", topic = "re/1", sql = "select payload.x.y as y, payload.z from \\"t/1\\" where y > 10 and payload.z != 'no'" }}
-    {{ server = "mqtt-tcp://127.0.0.1:{up.port}", topic = "re/2", sql = "SELECT * FROM \\"text\\"" }} ]
+    {{ server = "mqtt-tcp://127.0.0.1:{up.port}", topic = "re/2", sql = "SELECT * FROM \\"text\\" WHERE id=77 and timestamp < 9999999999" }} ]
 preset.session.a {{ clientid = "late/one", topic = [{{ remote_topic = "text", qos = 1 }}] }}"""
         with Edge(text) as b:
             def posted(action):
@@ -72,8 +106,8 @@ preset.session.a {{ clientid = "late/one", topic = [{{ remote_topic = "text", qo
                 for y in (5, 11):
                     plc.publish("t/1", json.dumps({"x": {"y": y}, "z": "ok"}), qos=1)
                 assert json.loads(there.message().payload) == {"y": 11, "z": "ok"}
-                plc.publish("text", "not json", qos=1)
-                assert json.loads(there.message().payload).items() >= {"payload": "not json", "clientid": "plc", "topic": "text", "qos": 1}.items()
+                plc.publish("text", "not json", qos=1, packet_id=77)
+                assert json.loads(there.message().payload).items() >= {"payload": "not json", "clientid": "plc", "topic": "text", "qos": 1, "id": 77}.items()
             assert eventually(lambda: posted("client_disconnected")) == [
                 {"action": "client_disconnected", "reason": "abnormal", "username": "undefined", "clientid": "plc"}]
             assert eventually(lambda: posted("client_connack")) == [

@@ -15,6 +15,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/session/session_far.h"
+#include "broker/core/hook.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
@@ -110,11 +111,23 @@ static void take_due(void *arg, enum client_due what, struct view client_id, con
     round->found = f;
 }
 
+struct expiry {
+    struct durable_request request;
+    char                  *client_id;
+};
+
 static void expired(struct durable_request *r, struct worker *w)
 {
-    if (r->proposal.status == ST_OK && r->answer.status == ST_OK && r->answer.value)
+    struct expiry *x = CONTAINER_OF(r, struct expiry, request);
+
+    if (r->proposal.status == ST_OK && r->answer.status == ST_OK && r->answer.value) {
         metric_inc(METRIC_SESSION_TERMINATED);
+        hook_session_terminated(w, view_of(x->client_id), "expired");
+    }
     durable_ended_done(r, w);
+    durable_request_fini(r);
+    free(x->client_id);
+    free(x);
 }
 
 static void open_due(struct letter *l, void *owner)
@@ -130,10 +143,12 @@ static void open_due(struct letter *l, void *owner)
         if (f->will) {
             row_will_publish(w, f->will, NULL, NULL);
         } else {
-            struct durable_request *r = durable_request_new(f->shard, expired);
+            struct expiry *x = mem_zalloc(sizeof(*x));
 
-            expire_put(durable_command(r), &ref, false);
-            durable_propose(w, r);
+            x->client_id = mem_strndup(ref.client_id);
+            durable_request_init(&x->request, f->shard, expired);
+            expire_put(durable_command(&x->request), &ref, false);
+            durable_propose(w, &x->request);
         }
         found_free(f);
     }

@@ -18,6 +18,7 @@
 #include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/window_messages.h"
+#include "broker/core/hook.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
@@ -97,6 +98,8 @@ static void end_done(struct durable_request *request, struct worker *w)
     struct claim         *claim = r->claim;
 
     claim->durable_failed = request->proposal.status != ST_OK;
+    if (durable_applied(request) && request->answer.value)
+        hook_session_terminated(w, registry_client_id(claim->entry), claim->clean_start ? "discarded" : "kicked");
     durable_ended_done(request, w);
     durable_request_fini(request);
     free(r);
