@@ -3,9 +3,11 @@
  *
  * A static program that loads a shared library also loads a second C library, and usually crashes.
  */
+#include <libwebsockets.h>
 #include <malloc.h>
 #include <nss.h>
 #include <openssl/crypto.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -16,6 +18,44 @@ void *__wrap_dlopen(const char *file, int flags);    /* NOLINT(bugprone-reserved
 void *__wrap_dlopen(UNUSED const char *file, UNUSED int flags)    /* NOLINT(bugprone-reserved-identifier,cert-dcl*) */
 {
     return NULL;
+}
+
+/* libwebsockets asks for its libuv loop as a plugin. Here the loop is linked in (conf/deploy/edge/libraries.sh). */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl*) */
+extern const lws_plugin_header_t      evlib_uv;
+extern __typeof__(lws_plugins_init)    __wrap_lws_plugins_init;
+extern __typeof__(lws_plugins_destroy) __wrap_lws_plugins_destroy;
+
+int __wrap_lws_plugins_init(struct lws_plugin **list, UNUSED const char *const *folders, UNUSED const char *kind,
+                            UNUSED const char *name, UNUSED each_plugin_cb_t each, UNUSED void *user)
+{
+    static struct lws_plugin loop = { .hdr = &evlib_uv };
+
+    *list = &loop;
+    return 0;
+}
+
+int __wrap_lws_plugins_destroy(struct lws_plugin **list, UNUSED each_plugin_cb_t each, UNUSED void *user)
+{
+    *list = NULL;
+    return 0;
+}
+
+/* PCRE2's JIT compiler is half of that library. Without it, patterns are interpreted. */
+int __wrap_pcre2_jit_compile_8(void *code, uint32_t options);
+int __wrap_pcre2_jit_compile_8(UNUSED void *code, UNUSED uint32_t options)
+{
+    return -1;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl*) */
+
+/* Stands in for each library function that the link leaves out (conf/deploy/edge/static.ld, rocksdb-unused.txt). */
+_Noreturn void left_out(void);
+_Noreturn void left_out(void)
+{
+    (void)fprintf(stderr, "mainspring-edge: the code at %p called a library function that this build leaves out\n",
+                  __builtin_return_address(0));
+    abort();
 }
 
 /* Debian's OpenSSL looks in /usr/lib/ssl, which other distributions and an image from scratch do not have. */

@@ -2,9 +2,11 @@
 #
 # libraries.sh ARCH FOLDER - prepares the static libraries that Debian does not ship in a usable form.
 #
-# FOLDER/usr gets libwebsockets with its libuv loop built in (Debian's archive loads that loop with dlopen) and libcurl
-# for HTTP only (Debian's archive needs libraries that have no archive). Both come from Debian's source packages. For
-# another architecture than the machine's, FOLDER also gets Debian's -dev packages of that architecture, unpacked.
+# FOLDER/usr/lib gets
+#   libwebsockets-uv.a   the libuv loop for Debian's libwebsockets.a, which Debian ships as a shared plugin only
+#   libcurl.a            for HTTP only, because Debian's archive needs libraries that have no archive
+#   librocksdb.a         Debian's archive without the parts in rocksdb-unused.txt
+# For another architecture than the machine's, FOLDER also gets Debian's -dev packages of that architecture, unpacked.
 # apt runs with a private state folder, so the script needs no root and changes nothing on the system.
 
 set -euo pipefail
@@ -12,9 +14,11 @@ set -euo pipefail
 arch=$1
 root=$(realpath -m "$2")
 work=$root/work
+here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 
 DEV_PACKAGES=(libevent-dev libssl-dev libuv1-dev libjansson-dev libpcre2-dev librocksdb-dev libraft-dev zlib1g-dev
-    libcrypt-dev libargon2-dev libzstd-dev liblz4-dev libsnappy-dev libbz2-dev)
+    libcrypt-dev libargon2-dev libzstd-dev liblz4-dev libsnappy-dev libwebsockets-dev
+    libwebsockets-evlib-uv libcap-dev)
 
 APT_OPTIONS=(-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList="$work/sources/main.list"
     -o Dir::State::Lists="$work/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$work/cache"
@@ -42,11 +46,12 @@ read_package_lists() {
 unpack_foreign_packages() {
     local deb
 
+    rm -f ./*.deb
     private_apt download "${DEV_PACKAGES[@]}"
     for deb in ./*.deb; do
         dpkg-deb -x "$deb" "$root"
     done
-    find "$root/usr/lib" -name '*.so*' -delete
+    find "$root/usr/lib" -name '*.so*' ! -name '*evlib_uv.so' -delete
 }
 
 write_toolchain() {
@@ -64,6 +69,8 @@ write_toolchain() {
             echo "set(ENV{PKG_CONFIG_SYSROOT_DIR} \"$root\")"
         fi
         echo "set(CMAKE_C_COMPILER $triplet-gcc)"
+        echo "set(ROCKSDB \"$root/usr/lib/librocksdb.a\" CACHE FILEPATH \"\" FORCE)"
+        echo "set(LEFT_OUT_SCRIPT \"$root/left-out.ld\")"
         echo "set(CMAKE_PREFIX_PATH \"$root/usr\")"
         echo "set(CMAKE_C_STANDARD_INCLUDE_DIRECTORIES \"$root/usr/include\" \"$root/usr/include/$triplet\")"
         echo "set(CMAKE_EXE_LINKER_FLAGS_INIT \"-L$root/usr/lib -L$root/usr/lib/$triplet\")"
@@ -71,33 +78,87 @@ write_toolchain() {
     } >"$root/toolchain.cmake"
 }
 
-# The newest version that the mirror has. Some mirrors list the sources of security updates without carrying them.
-download_source() {
-    local version
+# The versions of a source package, the newest first.
+source_versions() {
+    apt-cache "${APT_OPTIONS[@]}" showsrc "$1" | sed -n 's/^Version: //p' | sort -uVr
+}
 
-    rm -f "$1"_*
-    for version in $(apt-cache "${APT_OPTIONS[@]}" showsrc "$1" |
-        sed -n 's/^Version: //p' | sort -uVr); do
-        private_apt source --download-only "$1=$version" >/dev/null && echo "$1 $version" | tee -a "$root/versions" && return 0
-        echo "warning: the mirror lacks the source of $1 $version; trying an older one, which lacks its fixes" >&2
+# unpack_source NAME VERSION...: the first version that the mirror has. Some list security updates without their sources.
+unpack_source() {
+    local name=$1 version
+    shift
+
+    rm -rf "${work:?}/$name" "$name"_*
+    for version in "$@"; do
+        if private_apt source --download-only "$name=$version" >"$name.log" 2>&1; then
+            dpkg-source --no-check -q -x "$name"_*.dsc "$name" >/dev/null
+            return 0
+        fi
     done
+    cat "$name.log" >&2
+    echo "the mirror lacks the source of $name $*" >&2
     exit 1
 }
 
-# build_source_package NAME CMAKE-OPTION...
-build_source_package() {
-    local name=$1
-    shift
+machine_code() {
+    "$triplet-objcopy" -O binary --only-section=.text "$1" "$2"
+}
 
-    [ ! -e "$root/$name.done" ] || return 0
-    rm -rf "${work:?}/$name" "$work/$name-build"
-    download_source "$name"
-    dpkg-source --no-check -q -x "$name"_*.dsc "$name" >/dev/null
-    cmake -S "$name" -B "$name-build" -G Ninja --toolchain "$root/toolchain.cmake" -DCMAKE_BUILD_TYPE=MinSizeRel \
-        -DCMAKE_INSTALL_PREFIX="$root/usr" -DCMAKE_INSTALL_LIBDIR=lib -Wno-dev "$@" >"$name.log" 2>&1 &&
-        cmake --build "$name-build" --target install >>"$name.log" 2>&1 && touch "$root/$name.done" && return 0
-    tail -40 "$name.log" >&2
-    exit 1
+# The loop uses libwebsockets' private structs. It is accepted only if its machine code equals that of the plugin in
+# Debian's current package, so an older source package will do when a security update has not changed it.
+build_websockets_loop() {
+    local versions folders flags
+
+    mapfile -t versions < <(source_versions libwebsockets)
+    unpack_source libwebsockets "${versions[@]}"
+    printf '#define %s\n' _DEBUG LWS_HAVE_NETINET_IN_H LWS_HAVE_SYS_TYPES_H LWS_HAVE_SYS_STAT_H LWS_HAVE_INTTYPES_H \
+        >libwebsockets/lib/core/lws_config_private.h
+    mapfile -t folders < <(find libwebsockets/lib -name 'private-lib-*.h' -printf '-I%h\n' | sort -u)
+    flags=(-O2 -fPIC -fvisibility=hidden -fstack-protector-strong -fno-strict-aliasing -D_FORTIFY_SOURCE=2 -D_GNU_SOURCE
+        -D_FILE_OFFSET_BITS=64 -ffile-prefix-map=libwebsockets=. -isystem "$root/usr/include" -isystem "$root/usr/include/$triplet")
+    "$triplet-gcc" "${flags[@]}" "${folders[@]}" -c libwebsockets/lib/event-libs/libuv/libuv.c -o loop.o
+    "$triplet-gcc" -shared -Wl,-z,relro,-z,now loop.o -o loop.so
+    machine_code loop.so ours.text
+    machine_code "$libraries/libwebsockets-evlib_uv.so" debians.text
+    cmp -s ours.text debians.text || { echo "libwebsockets: the loop built from source differs from Debian's plugin" >&2; exit 1; }
+    "$triplet-ar" rcs "$root/usr/lib/libwebsockets-uv.a" loop.o
+}
+
+# Without a bundle of its own, curl trusts what OpenSSL trusts (broker/edge/static_start.c).
+build_curl() {
+    local version
+
+    version=$(source_versions curl | sed -n 1p)
+    [ "$(cat "$root/curl.version" 2>/dev/null)" != "$version" ] || return 0
+    unpack_source curl "$version"
+    rm -rf curl-build
+    { cmake -S curl -B curl-build -G Ninja --toolchain "$root/toolchain.cmake" -DCMAKE_BUILD_TYPE=MinSizeRel \
+        -DCMAKE_INSTALL_PREFIX="$root/usr" -DCMAKE_INSTALL_LIBDIR=lib -Wno-dev -DHTTP_ONLY=ON -DBUILD_SHARED_LIBS=OFF \
+        -DBUILD_CURL_EXE=OFF -DBUILD_TESTING=OFF -DCURL_USE_LIBSSH2=OFF -DUSE_LIBIDN2=OFF -DCURL_USE_LIBPSL=OFF \
+        -DCURL_ZLIB=OFF -DCURL_DISABLE_LDAP=ON -DENABLE_MANUAL=OFF -DCURL_CA_BUNDLE=none -DCURL_CA_PATH=none \
+        -DCURL_CA_FALLBACK=ON -DPICKY_COMPILER=OFF &&
+        cmake --build curl-build --target install; } >curl.log 2>&1 || { tail -40 curl.log >&2; exit 1; }
+    # curl lists the shared libraries of the compiler and of OpenSSL there.
+    sed -i 's/ -lcurl .*/ -lcurl/; /^Libs.private/d' "$root/usr/lib/pkgconfig/libcurl.pc"
+    echo "$version" >"$root/curl.version"
+}
+
+# RocksDB's C API names every feature, and Debian's objects cannot be split, so the linker alone keeps them all.
+# left-out.ld points the functions of the removed objects at left_out() in broker/edge/static_start.c. Their data gets no
+# such stand-in, so a use of it fails the link.
+trim_rocksdb() {
+    local members
+
+    mapfile -t members < <(sed 's/#.*//' "$here/rocksdb-unused.txt" | xargs -n 1 | sed 's/$/.cc.o/')
+    # Of the compression libraries, storage/db uses LZ4, and RocksDB's default is Snappy.
+    "$triplet-nm" --undefined-only "$libraries/librocksdb.a" 2>/dev/null |
+        awk '$2 ~ /^(ZSTD|ZDICT|BZ2)_/ && $2 != "ZSTD_versionNumber" { print $2, "unused_" $2 }' | sort -u >renamed.txt
+    "$triplet-objcopy" --redefine-syms=renamed.txt "$libraries/librocksdb.a" "$root/usr/lib/librocksdb.a"
+    rm -rf unused && mkdir unused
+    (cd unused && "$triplet-ar" x "$libraries/librocksdb.a" "${members[@]}")
+    "$triplet-ar" ds "$root/usr/lib/librocksdb.a" "${members[@]}"
+    { "$triplet-nm" --defined-only --extern-only unused/*.o | awk '$2 == "T" { print $3 }'; cut -d ' ' -f 2 renamed.txt; } |
+        sed 's/.*/PROVIDE(& = left_out);/' >"$root/left-out.ld"
 }
 
 case $arch in
@@ -106,26 +167,24 @@ case $arch in
     *) echo "unknown architecture $arch: use amd64 or arm64" >&2; exit 2 ;;
 esac
 
-[ ! -e "$root/done" ] || exit 0
+# Everything is prepared again when this recipe or one of the machine's packages has changed.
+state=$({ cat "$here/libraries.sh" "$here/rocksdb-unused.txt"; dpkg-query -W "${DEV_PACKAGES[@]}" libcurl4-openssl-dev; } | sha256sum)
+[ "$(cat "$root/done" 2>/dev/null)" != "$state" ] || exit 0
 mkdir -p "$work"
 cd "$work"
 read_package_lists
 if [ "$arch" != "$(dpkg --print-architecture)" ]; then
     unpack_foreign_packages
     libraries=$root$libraries
+    for deb in ./*.deb; do dpkg-deb -W "$deb"; done >"$root/versions"
+else
+    dpkg-query -W "${DEV_PACKAGES[@]}" >"$root/versions"
 fi
 mkdir -p "$root/usr/lib"
 ln -sf "$libraries/libuv_a.a" "$root/usr/lib/libuv.a"
 write_toolchain "$triplet"
-
-build_source_package libwebsockets -DLWS_WITH_SHARED=OFF -DLWS_WITH_EVLIB_PLUGINS=OFF -DLWS_WITH_LIBUV=ON \
-    -DLWS_LIBUV_LIBRARIES="$libraries/libuv_a.a" -DLWS_LIBUV_INCLUDE_DIRS="$root/usr/include" -DLWS_WITHOUT_CLIENT=ON \
-    -DLWS_WITHOUT_EXTENSIONS=ON -DLWS_WITH_HTTP2=ON -DLWS_IPV6=ON -DLWS_WITHOUT_TESTAPPS=ON -DLWS_WITH_LIBCAP=OFF \
-    -DLWS_HAVE_LIBCAP=0 -DLWS_HAVE_SYS_CAPABILITY_H=0 -DDISABLE_WERROR=ON
-# Without a bundle of its own, curl trusts what OpenSSL trusts (broker/edge/static_start.c).
-build_source_package curl -DHTTP_ONLY=ON -DBUILD_SHARED_LIBS=OFF -DBUILD_CURL_EXE=OFF -DBUILD_TESTING=OFF \
-    -DCURL_USE_LIBSSH2=OFF -DUSE_LIBIDN2=OFF -DCURL_USE_LIBPSL=OFF -DCURL_ZLIB=OFF -DCURL_DISABLE_LDAP=ON \
-    -DENABLE_MANUAL=OFF -DCURL_CA_BUNDLE=none -DCURL_CA_PATH=none -DCURL_CA_FALLBACK=ON
-# curl lists the shared libraries of the compiler and of OpenSSL there.
-sed -i 's/ -lcurl .*/ -lcurl/; /^Libs.private/d' "$root/usr/lib/pkgconfig/libcurl.pc"
-touch "$root/done"
+build_websockets_loop
+trim_rocksdb
+build_curl
+printf 'curl\t%s\n' "$(cat "$root/curl.version")" >>"$root/versions"
+echo "$state" >"$root/done"

@@ -18,7 +18,7 @@ install_licences() {
     install -D -m 644 "$source/LICENSE" "$to/copyright"
     for package in libc6-dev libssl-dev libevent-dev libwebsockets-dev libuv1-dev libjansson-dev libpcre2-dev \
         libcurl4-openssl-dev librocksdb-dev libraft-dev zlib1g-dev libcrypt-dev libargon2-dev libzstd-dev liblz4-dev \
-        libsnappy-dev libbz2-dev libjs-codemirror; do
+        libsnappy-dev libcap-dev libjs-codemirror; do
         if [ -e "/usr/share/doc/$package/copyright" ]; then
             install -m 644 "/usr/share/doc/$package/copyright" "$to/copyright.$package"
         fi
@@ -72,7 +72,8 @@ make_image_root() {
     rm -rf "$root"
     install -D -m 755 "$folder/mainspring-edge" "$root/usr/bin/mainspring-edge"
     install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
-    install -d "$root/var/lib/mainspring-edge" "$root/tmp"
+    install -d "$root/var/lib/mainspring-edge"
+    install -d -m 1777 "$root/tmp"
     ln -s mainspring-edge "$root/usr/bin/nanomq"
     install_licences "$root"
 }
