@@ -7,6 +7,7 @@ import argparse
 import os
 import select
 import shlex
+import signal
 import socket
 import struct
 import subprocess
@@ -17,7 +18,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 MIB = 1 << 20
-CLIENTS, RATE, WINDOW = 1000, 5000, 100
+CLIENTS, RATE, WINDOW, LOAD_ROUNDS = 1000, 5000, 100, 3
 
 
 def free_port() -> int:
@@ -100,20 +101,26 @@ def site() -> Iterator[tuple[Path, int, int]]:
         yield Path(name), port, upstream
 
 
-def measure_idle(command: str, seconds: float) -> None:
-    with site() as (folder, port, _), running(command, folder) as pid:
-        connect(port, "probe").close()
+def measure_idle(commands: dict[str, str], seconds: float) -> None:
+    """All brokers idle at the same time."""
+    with ExitStack() as stack:
+        brokers = []
+        for name, command in commands.items():
+            folder, port, _ = stack.enter_context(site())
+            brokers.append((name, folder, stack.enter_context(running(command, folder))))
+            connect(port, "probe").close()
         time.sleep(75)    # the alarm about the absent server is written once
-        before = proc_field(pid, "io", "write_bytes")
+        before = {pid: proc_field(pid, "io", "write_bytes") for _, _, pid in brokers}
         time.sleep(seconds)
-        written = proc_field(pid, "io", "write_bytes") - before
-        print(f"  idle with a bridge: {memory(pid)}, {proc_field(pid, 'status', 'Threads')} threads")
-        print(f"  written while idle: {written * 60 / seconds / 1000:.1f} kB a minute over {seconds:g} s")
-        print(f"  empty data folder: {sum(p.stat().st_blocks for p in (folder / 'data').rglob('*')) * 512 / 1e6:.1f} MB")
+        for name, folder, pid in brokers:
+            written = proc_field(pid, "io", "write_bytes") - before[pid]
+            print(f"{name}: idle with a bridge: {memory(pid)}, {proc_field(pid, 'status', 'Threads')} threads")
+            print(f"{name}: written while idle: {written * 60 / seconds / 1000:.1f} kB a minute over {seconds:g} s")
+            print(f"{name}: empty data folder: {sum(p.stat().st_blocks for p in (folder / 'data').rglob('*')) * 512 / 1e6:.1f} MB")
 
 
-def measure_load(command: str, seconds: float) -> None:
-    """Each client subscribes to the topic that it publishes to."""
+def measure_load(name: str, command: str, seconds: float) -> None:
+    """Each client subscribes at QoS 0 to the topic that it publishes to at QoS 1."""
     with site() as (folder, port, _), running(command, folder) as pid, ExitStack() as stack, select.epoll() as ready:
         clients = [stack.enter_context(connect(port, f"c{i}")) for i in range(CLIENTS)]
         for i, s in enumerate(clients):
@@ -131,7 +138,8 @@ def measure_load(command: str, seconds: float) -> None:
             if time.monotonic() > began + seconds + 120:
                 raise ConnectionError("messages were lost")
         took = time.monotonic() - began
-        print(f"  {CLIENTS} clients at {total / took:.0f} QoS 1 messages a second: {(cpu_seconds(pid) - cpu) * 100 / took:.1f} % of a core, {memory(pid)}")
+        print(f"{name}: {CLIENTS} clients at {total / took:.0f} QoS 1 messages a second: "
+              f"{(cpu_seconds(pid) - cpu) * 100 / took:.1f} % of a core, {memory(pid)}")
 
 
 def fill_queue(port: int, count: int, size: int) -> None:
@@ -145,35 +153,28 @@ def measure_backlog(command: str, megabytes: int) -> None:
     with site() as (folder, port, _):
         with running(command, folder) as pid:
             fill_queue(port, megabytes * 250, 4000)
-            print(f"  with a backlog of {megabytes} MB: {memory(pid)}")
+            print(f"mainspring-edge: with a backlog of {megabytes} MB: {memory(pid)}")
         began = time.monotonic()
         with running(command, folder) as pid, connect(port, "first"):
-            print(f"  kill -9 with that backlog, until CONNACK: {time.monotonic() - began:.2f} s, {memory(pid)}")
+            print(f"mainspring-edge: kill -9 with that backlog, until CONNACK: {time.monotonic() - began:.2f} s, {memory(pid)}")
 
 
 def measure_drain(command: str, count: int) -> None:
-    """The bridge's server is a socket that acknowledges every PUBLISH."""
-    size = len(publish("up", 1, 100))
-    with site() as (folder, port, upstream), running(command, folder):
+    """The bridge's server is a second broker. The time runs from the first message at its subscriber to the last."""
+    with site() as (folder, port, upstream), running(command, folder) as pid:
         fill_queue(port, count, 100)
-        with socket.create_server(("127.0.0.1", upstream)) as server:
-            server.settimeout(120)
-            while not (s := server.accept()[0]).recv(1000):
-                s.close()
-            with s:
-                s.settimeout(120)
-                s.sendall(b"\x20\x02\x00\x00")
-                began, data, left = time.monotonic(), b"", count // WINDOW * WINDOW
-                while left > 0:
-                    data += s.recv(MIB)
-                    at, acks = 0, []
-                    while len(data) - at >= 2 and (data[at] == 0xC0 or len(data) - at >= size):
-                        is_ping = data[at] == 0xC0
-                        acks.append(b"\xd0\x00" if is_ping else b"\x40\x02" + data[at + 6:at + 8])
-                        at, left = at + (2 if is_ping else size), left - (not is_ping)
-                    s.sendall(b"".join(acks))
-                    data = data[at:]
-                print(f"  backlog drain: {count / (time.monotonic() - began):.0f} messages a second")
+        (folder / "up").mkdir()
+        (folder / "up/nanomq.conf").write_text(f'listeners.tcp.bind = "127.0.0.1:{upstream}"\nmqtt.max_mqueue_len = {count}\n')
+        os.kill(pid, signal.SIGSTOP)    # until the subscriber is there
+        with running(command, folder / "up"), connect(upstream, "reader") as reader:
+            reader.sendall(packet(0x82, b"\x00\x01" + string("up") + b"\x00"))
+            receive(reader, 5)
+            os.kill(pid, signal.SIGCONT)
+            receive(reader, 1)
+            began, cpu = time.monotonic(), cpu_seconds(pid)
+            receive(reader, count // WINDOW * WINDOW * (len(publish("up", 1, 100)) - 2) - 1)
+            print(f"mainspring-edge: backlog drain: {count / (time.monotonic() - began):.0f} messages a second, "
+                  f"{(cpu_seconds(pid) - cpu) * 1e6 / count:.1f} µs of CPU each")
 
 
 def main() -> None:
@@ -181,18 +182,19 @@ def main() -> None:
     parser.add_argument("--file", default="build/edge/mainspring-edge")
     parser.add_argument("--peer", help="the command that starts another broker in the foreground")
     parser.add_argument("--rows", default="idle,load,backlog,drain")
-    parser.add_argument("--seconds", type=float, default=300, help="of the idle row; the load row takes a tenth")
+    parser.add_argument("--seconds", type=float, default=300, help="of the idle row; each load round takes a tenth")
     parser.add_argument("--backlog-mb", type=int, default=5000)
     parser.add_argument("--drain", type=int, default=200000, metavar="MESSAGES")
     args = parser.parse_args()
     file, rows = Path(args.file).resolve(), args.rows.split(",")
     ours = f"{shlex.quote(str(file))} start --conf {{conf}} --data {{data}} --set dashboard.listeners.http.bind=127.0.0.1:0"
-    for command in filter(None, (args.peer, ours)):
-        print(f"mainspring-edge, {file.stat().st_size / 1e6:.1f} MB" if command == ours else command)
-        if "idle" in rows:
-            measure_idle(command, args.seconds)
-        if "load" in rows:
-            measure_load(command, args.seconds / 10)
+    commands = {"mainspring-edge": ours} | ({"peer": args.peer} if args.peer else {})
+    print(f"mainspring-edge: file: {file.stat().st_size / 1e6:.1f} MB; load average of the machine: {os.getloadavg()[0]:.1f}")
+    if "idle" in rows:
+        measure_idle(commands, args.seconds)
+    for _ in range(LOAD_ROUNDS if "load" in rows else 0):
+        for name, command in commands.items():
+            measure_load(name, command, args.seconds / 10)
     if "backlog" in rows:
         measure_backlog(ours, args.backlog_mb)
     if "drain" in rows:

@@ -1,13 +1,16 @@
 """With the upstream broker away, kills and power cuts lose no message that the edge broker acknowledged.
 
-EDGE_DEATHS sets their number. Power cuts come from a preloaded library, so they need the dynamically linked program.
+EDGE_DEATHS sets their number. Power cuts come from a preloaded library, or for the static file from strace.
 """
 import os
 import random
+import subprocess
 import threading
 
 from support.faults.crash import PowerCutBroker
+from support.faults.traced_disk import Traced
 from support.mqtt.mqtt_raw import PUBACK, Closed, publish
+from support.nodes.broker import binary
 from support.nodes.edge import LOOPBACK, Edge, NanomqFile, mqtt
 from support.servers.mqtt_peers import Upstream
 
@@ -17,6 +20,15 @@ WINDOW = 20
 
 class EdgeOnFlash(NanomqFile, PowerCutBroker):
     pass
+
+
+class StaticEdgeOnFlash(Traced, Edge):
+    pass
+
+
+def on_flash(text, honest=True):
+    is_static = "INTERP" not in subprocess.check_output(["objdump", "-p", binary()], text=True)
+    return StaticEdgeOnFlash(text, seed=1, honest=honest) if is_static else EdgeOnFlash(text, 1, honest=honest)
 
 
 def publish_until_death(b, rng, ledger, first):
@@ -60,4 +72,13 @@ def test_kills():
 
 
 def test_power_cuts():
-    survives(lambda text: EdgeOnFlash(text, 1), EdgeOnFlash.died)
+    survives(on_flash, lambda b: b.died())
+
+
+def test_a_disk_that_ignores_syncs_loses_an_acknowledged_session():
+    """The control: the simulated power cut does remove data."""
+    with on_flash(LOOPBACK, honest=False) as b:
+        mqtt(b.port(), "reader", "t", version=4, clean=False).disconnect()
+        b.kill9()
+        b.died()
+        assert not [path for path in (b.data_dir / "store").rglob("*") if path.is_file() and b"reader" in path.read_bytes()]
