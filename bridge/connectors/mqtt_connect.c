@@ -7,6 +7,7 @@
 #include "bridge/connectors/mqtt_properties.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/client/server.h"
+#include "broker/lib/client/tcp.h"
 #include "broker/lib/mqtt/packet.h"
 
 enum { CONNACK_MAX = 256 * 1024, WINDOW_MAX = 30000, V3_BAD_VERSION = 1, V3_UNAVAILABLE = 3, NO_CONNACK = 0x100 };
@@ -37,6 +38,20 @@ static const char *address_at(const struct mqtt_server *s, size_t i)
     return i == 0 ? s->server : s->failover_servers.items[i - 1];
 }
 
+static struct stream *connect_with_options(const struct mqtt_server *s, const char *host, uint16_t port,
+                                           const struct http_tls *tls, char *error, size_t error_size)
+{
+    const struct tcp_options o = { .interface = mqtt_setting_text(s->tcp, "bind_interface", NULL),
+                                   .interface_optional = mqtt_setting_flag(s->tcp, "bind_optional", false),
+                                   .probe_after_s = mqtt_setting_number(s->tcp, "keepidle", 0),
+                                   .probe_every_s = mqtt_setting_number(s->tcp, "keepintvl", 0),
+                                   .probes = mqtt_setting_number(s->tcp, "keepcnt", 0) };
+    uint64_t until_ms = clock_monotonic_ms() + s->connect_timeout;
+
+    return stream_over(tcp_connect_with(host, port, &o, until_ms, error, error_size), host, tls, until_ms, error,
+                       error_size);
+}
+
 static struct stream *reach(const struct mqtt_server *s, const char *address, const struct tls_files *tls,
                             const struct mqtt_provider *provider, char *error, size_t error_size)
 {
@@ -53,8 +68,11 @@ static struct stream *reach(const struct mqtt_server *s, const char *address, co
         (void)snprintf(error, error_size, "server should be HOST[:PORT]");
         return NULL;
     }
-    stream = stream_connect_via(provider ? provider->proxy : NULL, host, port, secure ? &tls->tls : NULL,
-                                clock_monotonic_ms() + s->connect_timeout, error, error_size);
+    if (s->tcp && !provider)
+        stream = connect_with_options(s, host, port, secure ? &tls->tls : NULL, error, error_size);
+    else
+        stream = stream_connect_via(provider ? provider->proxy : NULL, host, port, secure ? &tls->tls : NULL,
+                                    clock_monotonic_ms() + s->connect_timeout, error, error_size);
     free(host);
     return stream;
 }

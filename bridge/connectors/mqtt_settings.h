@@ -20,6 +20,7 @@
     F(UINT,       pool_size, "8",           NULL, "Connections of an action, and of a source whose topic begins with $share/; at most 64, opened on demand. Records with the same key use the same connection.") \
     F(RAW,        connect_properties, NULL, NULL, "v5: { session_expiry_interval, receive_maximum, maximum_packet_size, request_problem_information, request_response_information, user_properties }.") \
     F(RAW,        will, NULL,               NULL, "{ topic, payload, qos, retain, properties }: the will of each connection.") \
+    F(RAW,        tcp, NULL,                NULL, "{ bind_interface, bind_optional, keepidle, keepintvl, keepcnt }: the network interface to use, whether another may be used while it does not exist, and the TCP keep-alive probes, with times in seconds.") \
     F(TLS,        ssl, NULL,                NULL, "TLS settings.")
 
 #define MQTT_ACTION(F)                                                                         \

@@ -210,8 +210,9 @@ static void on_session_terminated(struct worker *w, struct view client_id, const
     if (rules_want(EVENT_SESSION_TERMINATED)) {
         struct member members[] = { { VIEW("clientid"), value_string(client_id) }, { VIEW("reason"), value_string(view_of(reason)) } };
 
-        tell(w, &(struct rule_event){ .type = EVENT_SESSION_TERMINATED,
-                                      .columns = { .type = VALUE_MAP, .members = members, .count = ARRAY_LEN(members) } });
+        tell(w,
+             &(struct rule_event){ .type = EVENT_SESSION_TERMINATED,
+                                   .columns = { .type = VALUE_MAP, .members = members, .count = ARRAY_LEN(members) } });
     }
 }
 

@@ -1,6 +1,17 @@
 /* assets.c - the assembler takes the files in as they are; DASHBOARD is the folder's path (CMakeLists.txt). */
 #include "broker/admin/assets.h"
 
+#include <stdlib.h>
+#include <zlib.h>
+
+#ifdef GZIPPED_COPIES    /* a folder with all of them below their absolute paths (conf/deploy/edge/static.cmake) */
+#define STORED(source) GZIPPED_COPIES source ".gz"
+enum { IS_GZIPPED = true };
+#else
+#define STORED(source) source
+enum { IS_GZIPPED = false };
+#endif
+
 #define HTML "text/html; charset=utf-8"
 #define CSS  "text/css; charset=utf-8"
 #define JS   "text/javascript; charset=utf-8"
@@ -15,7 +26,7 @@
             ".global asset_" #symbol "\n"                           \
             ".global asset_" #symbol "_end\n"                       \
             "asset_" #symbol ":\n"                                  \
-            ".incbin \"" source "\"\n"                              \
+            ".incbin \"" STORED(source) "\"\n"                      \
             "asset_" #symbol "_end:\n"                              \
             ".previous\n");                                         \
     extern const char asset_##symbol[], asset_##symbol##_end[];
@@ -55,4 +66,24 @@ bool asset_find(struct view path, struct asset *out)
         return true;
     }
     return false;
+}
+
+void asset_append(const struct asset *a, struct buffer *out)
+{
+    enum { GZIP_WINDOW = 31, CHUNK = 64 * KIB };
+    z_stream z = { .next_in = (Bytef *)a->content.p, .avail_in = (uInt)a->content.len };
+    int      result;
+
+    if (!IS_GZIPPED) {
+        buffer_append_view(out, a->content);
+        return;
+    }
+    for (result = inflateInit2(&z, GZIP_WINDOW); result == Z_OK; buffer_commit(out, CHUNK - z.avail_out)) {
+        z.next_out = (Bytef *)buffer_reserve(out, CHUNK);
+        z.avail_out = CHUNK;
+        result = inflate(&z, Z_NO_FLUSH);
+    }
+    if (result != Z_STREAM_END)    /* out of memory, as in mem_alloc() */
+        abort();
+    (void)inflateEnd(&z);
 }

@@ -5,12 +5,14 @@
  *
  * Threads    any; constant.
  */
-#include "broker/lib/base/view.h"
+#include "broker/lib/base/buffer.h"
 
 struct asset {
     const char *type;
-    struct view content;
+    struct view content;    /* in the static file, compressed by gzip */
 };
 
 /* "/", "/pages/clients.js". False: there is none at that path. */
 MUST_USE bool asset_find(struct view path, struct asset *out);
+/* Appends the file, decompressed. */
+void asset_append(const struct asset *a, struct buffer *out);

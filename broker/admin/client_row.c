@@ -15,6 +15,7 @@
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/session/mqueue.h"
+#include "broker/core/session/will.h"
 #include "broker/core/transport/listener.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -82,6 +83,10 @@ struct client_row *client_row_copy(const struct session *s)
     put_text(r, 2, session_mountpoint(s));
     put_text(r, 3, ci && ci->listener ? view_of(ci->listener) : VIEW(""));
     put_text(r, 4, ci && ci->tls ? ci->tls->sni : VIEW(""));
+    if (s->will && s->will->topic.len > 0 && s->conf->edge.rest.enable) {    /* NanoMQ's API shows it, EMQX's does not */
+        put_text(r, 5, s->will->topic);
+        put_text(r, 6, s->will->payload);
+    }
     r->clean_start = s->clean_start;
     r->bridge = s->bridge;
     r->durable = s->durable != NULL;
@@ -284,5 +289,9 @@ json_t *client_row_json(const struct call *c, const struct client_row *r)
     set(o, "is_persistent", json_boolean(r->expiry_s > 0));
     set(o, "durable", json_boolean(r->durable));
     set(o, "is_expired", json_false());
+    if (r->ends[5] > 0) {
+        set(o, "will_topic", json_text(text_at(r, 5)));
+        set(o, "will_msg", json_text(text_at(r, 6)));
+    }
     return o;
 }

@@ -45,8 +45,8 @@ struct client_row {
     uint64_t           auth_expires_ms;    /* 0: never */
     struct traffic    *traffic;            /* owned; NULL: nothing was published */
     char               host[64];
-    struct buffer      text;               /* client id, user name, mountpoint, listener, server name */
-    size_t             ends[5];
+    struct buffer      text;               /* client id, user name, mountpoint, listener, server name; the will */
+    size_t             ends[7];
     json_t            *attrs;
 };
 

@@ -578,7 +578,7 @@ static bool answer_asset(struct call *c)
     if (c->request->head.method != HTTP_GET || !asset_find(c->request->head.path, &a))
         return false;
     c->response->content_type = a.type;
-    buffer_append_view(&c->response->body, a.content);
+    asset_append(&a, &c->response->body);
     http_response_header(c->response, "Cache-Control", "no-cache");
     http_response_header(c->response, "X-Content-Type-Options", "nosniff");
     http_response_header(c->response, "Content-Security-Policy",

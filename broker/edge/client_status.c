@@ -15,17 +15,19 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 
-#define STATUS_TOPIC "$SYS/brokers/client_status"
+#define STATUS_PREFIX "$SYS/brokers/client_status/"
+
+enum { TOPIC_ID_MAX = 60000 };
 
 struct status_message {
-    char       *payload;
+    char       *topic, *payload;
     const char *old_topic;    /* of older NanoMQ versions; NULL: it is about a bridge, and is retained */
 };
 
 static void publish_status(struct worker *w, void *arg)
 {
     struct status_message *m = arg;
-    struct message_parts   parts = { .topic = VIEW(STATUS_TOPIC),
+    struct message_parts   parts = { .topic = view_of(m->topic),
                                      .payload = view_of(m->payload),
                                      .flags = (uint8_t)(MESSAGE_SYS | (m->old_topic ? 0 : MESSAGE_RETAIN)),
                                      .now_ms = w->now_ms };
@@ -36,8 +38,21 @@ static void publish_status(struct worker *w, void *arg)
         if (m->old_topic)
             (void)publish_parts(w, &parts);
     }
+    free(m->topic);
     free(m->payload);
     free(m);
+}
+
+/* A topic name cannot have the wildcards that a client ID may have, so they become _. */
+static char *status_topic(struct view client_id)
+{
+    char *topic;
+
+    if (asprintf(&topic, STATUS_PREFIX "%.*s", VIEW_ARG(client_id.len <= TOPIC_ID_MAX ? client_id : VIEW("_"))) < 0)
+        abort();
+    for (char *p = topic; (p = strpbrk(p, "+#"));)
+        *p = '_';
+    return topic;
 }
 
 /* Takes over the document. */
@@ -45,6 +60,7 @@ static void tell(struct worker *w, json_t *document, const char *old_topic)
 {
     struct status_message *m = mem_zalloc(sizeof(*m));
 
+    m->topic = status_topic(view_of(json_string_value(json_object_get(document, "client_id"))));
     m->payload = json_dumps(document, JSON_COMPACT);
     m->old_topic = old_topic;
     json_decref(document);
@@ -58,14 +74,22 @@ static bool is_subscribed(struct worker *w, struct view topic)
     return topic_match(w->broker->index, w->uncached, topic, hash_view(topic))->count > 0;
 }
 
+static bool is_wanted(const struct connection *c, const char *old_topic)
+{
+    char *topic = status_topic(c->client->client_id);
+    bool  wanted = is_subscribed(c->worker, view_of(topic)) || is_subscribed(c->worker, view_of(old_topic));
+
+    free(topic);
+    return wanted;
+}
+
 /* NULL: nobody wants it. */
 static json_t *about_client(struct connection *c, const char *status, const char *old_topic)
 {
     struct view username;
     char        host[64];
 
-    if (!c->worker->conf->edge.client_status || !c->client ||
-        !(is_subscribed(c->worker, VIEW(STATUS_TOPIC)) || is_subscribed(c->worker, view_of(old_topic))))
+    if (!c->worker->conf->edge.client_status || !c->client || !is_wanted(c, old_topic))
         return NULL;
     username = c->client->has_username ? client_info_shown_name(c->client) : VIEW("");
     (void)client_info_peer_host(c->client, host, sizeof(host));
@@ -125,7 +149,7 @@ static bool is_connected(const json_t *part)
     return view_eq(view_of(json_string_value(json_object_get(part, "status"))), VIEW("connected"));
 }
 
-/* An idle action notices a loss late; the source of the same name notices it at once. */
+/* A bridge is an action and a source of one name. An idle action notices a loss late, and the source at once. */
 static void add_bridge(const struct survey *s, const json_t *action)
 {
     const char *name = json_string_value(json_object_get(action, "name"));
@@ -138,7 +162,8 @@ static void add_bridge(const struct survey *s, const json_t *action)
     source = json_array_get(sources, 0);
     (void)snprintf(id, sizeof(id), "mqtt:%s", connector ? connector : "");
     connectors = bridge_parts(s->broker, BRIDGE_CONNECTORS, view_of(id));
-    (void)json_array_append_new(s->rows, json_pack("{s:s, s:b, s:O?}", "name", name, "connected",
+    if (source)
+        (void)json_array_append_new(s->rows, json_pack("{s:s, s:b, s:O?}", "name", name, "connected",
                                                    is_connected(json_is_true(json_object_get(source, "enable")) ? source : action),
                                                    "connector", json_array_get(connectors, 0)));
     json_decref(sources);

@@ -3,9 +3,11 @@
 
 #include <errno.h>
 #include <getopt.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -23,11 +25,13 @@ static const char usage[] =
     "  -k, --keepalive SECONDS; -c, --clean_session true|false; -q, --qos 0|1|2; -r, --retain; -v, --verbose\n"
     "  -l, --stdin-line          publish each line of standard input\n"
     "  -L, --limit N             pub: publish N times; sub: end after N messages\n"
-    "  -I, --interval MS         pause between repeats (10)\n"
+    "  -C, --count N             run N clients, at most 1000; -2, -3 ... is appended to their IDs\n"
+    "  -I, --interval MS         pause between repeats, and between the starts of clients (10)\n"
     "  -s, --secure; --cafile FILE; -E, --cert FILE; --key FILE; --keypass TEXT\n"
     "  --will-topic TOPIC; --will-msg TEXT; --will-qos N; --will-retain\n"
     "  --user_property KEY=VALUE, and the other MQTT 5.0 properties by name, such as --content_type TYPE\n";
 
+enum { CLIENTS_MAX = 1000 };
 enum { OPT_URL = 256, OPT_CAFILE, OPT_KEY, OPT_KEYPASS, OPT_WILL_TOPIC, OPT_WILL_MSG, OPT_WILL_QOS, OPT_WILL_RETAIN, OPT_QUIC, OPT_HELP, OPT_PROPERTY };
 
 /* clang-format off */
@@ -52,6 +56,7 @@ static const struct option options[] = {
     { "will_delay_interval", 1, NULL, OPT_PROPERTY + PROP_WILL_DELAY },
     { "request_response_information", 1, NULL, OPT_PROPERTY + PROP_REQUEST_RESPONSE_INFO },
     { "receive_maximum", 1, NULL, OPT_PROPERTY + PROP_RECEIVE_MAXIMUM },
+    { "topic_alias_maximum", 1, NULL, 'n' },    /* like --parallel, it changes no result */
     { "topic_alias", 1, NULL, OPT_PROPERTY + PROP_TOPIC_ALIAS },
     { "user_property", 1, NULL, OPT_PROPERTY + PROP_USER_PROPERTY },
     { "maximum_packet_size", 1, NULL, OPT_PROPERTY + PROP_MAXIMUM_PACKET_SIZE },
@@ -68,9 +73,13 @@ struct tool {
     struct subscription_request *topics;
     size_t                       topic_count;
     const char                  *message, *file;
-    uint64_t                     qos, limit, interval_ms;
-    struct buffer                connect_props, will_props, packet_props;
-    struct mqtt_client           client;
+    uint64_t                     qos, limit, interval_ms, count;
+    struct buffer                connect_props, will_props, packet_props, content;
+    /* Each client has a copy of the struct, and shares all but these. */
+    struct mqtt_client client;
+    pthread_t          thread;
+    char              *numbered_id;
+    bool               succeeded;
 };
 
 /* ---- options ---- */
@@ -122,7 +131,7 @@ static bool read_option(struct tool *t, int letter, const char *text)
     case 'V': ok = read_number(text, MQTT_5_0, &n) && n >= MQTT_3_1; c->version = (uint8_t)n; break;
     case 'k': ok = read_number(text, UINT16_MAX, &n); c->keep_alive_s = (uint16_t)n; break;
     case 'n': return read_number(text, UINT32_MAX, &n);
-    case 'C': return read_number(text, 1, &n);    /* mainspring-bench makes many clients */
+    case 'C': return read_number(text, CLIENTS_MAX, &t->count) && t->count > 0;
     case 'q': return read_number(text, 2, &t->qos);
     case 'L': return read_number(text, UINT32_MAX, &t->limit);
     case 'I': return read_number(text, UINT32_MAX, &t->interval_ms);
@@ -171,6 +180,10 @@ static bool read_options(struct tool *t, int argc, char **argv)
         (void)fputs(usage, stderr);
         return false;
     }
+    if (t->by_line && t->count > 1) {
+        (void)fputs("mainspring: --stdin-line needs --count 1\n", stderr);
+        return false;
+    }
     return true;
 }
 
@@ -208,8 +221,8 @@ static bool read_file(struct tool *t, struct buffer *out)
         buffer_commit(out, fread(buffer_reserve(out, 64 * KIB), 1, 64 * KIB, f));
     ok = f && feof(f);
     if (!ok)
-        (void)snprintf(t->client.error, sizeof(t->client.error), "%.100s: %s", t->file,
-                       f && !ferror(f) ? "it is larger than 128 MiB" : strerror(errno));
+        (void)fprintf(stderr, "mainspring: %s: %s\n", t->file,
+                      f && !ferror(f) ? "it is larger than 128 MiB" : strerror(errno));
     if (f && f != stdin)
         (void)fclose(f);
     return ok;
@@ -217,16 +230,24 @@ static bool read_file(struct tool *t, struct buffer *out)
 
 static bool publish_repeatedly(struct tool *t)
 {
-    struct buffer  content;
     struct publish ignored;
-    bool           ok;
+    bool           ok = true;
 
-    buffer_init(&content);
-    ok = !t->file || read_file(t, &content);
     for (uint64_t i = 0; ok && i < max_u64(t->limit, 1); i++)
         ok = (i == 0 || mqtt_client_receive(&t->client, clock_monotonic_ms() + t->interval_ms, &ignored)) &&
-             publish_to_all(t, t->file ? buffer_view(&content) : view_of(t->message));
-    buffer_fini(&content);
+             publish_to_all(t, t->file ? buffer_view(&t->content) : view_of(t->message));
+    return ok;
+}
+
+static bool print_message(const struct publish *m)
+{
+    bool ok;
+
+    flockfile(stdout);
+    (void)printf("%.*s: ", VIEW_ARG(m->topic));
+    (void)fwrite(m->payload.p, 1, m->payload.len, stdout);
+    ok = putchar('\n') != EOF && fflush(stdout) == 0;
+    funlockfile(stdout);
     return ok;
 }
 
@@ -234,40 +255,82 @@ static bool print_messages(struct tool *t)
 {
     struct publish m;
 
-    for (size_t i = 0; i < t->topic_count; i++)
-        t->topics[i].qos = (uint8_t)t->qos;
     if (!mqtt_client_subscribe(&t->client, t->topics, t->topic_count, buffer_view(&t->packet_props)))
         return false;
     for (uint64_t count = 0; t->limit == 0 || count < t->limit; count++) {
         if (!mqtt_client_receive(&t->client, UINT64_MAX, &m))
             return false;
-        (void)printf("%.*s: ", VIEW_ARG(m.topic));
-        (void)fwrite(m.payload.p, 1, m.payload.len, stdout);
-        if (putchar('\n') == EOF || fflush(stdout) != 0)
+        if (!print_message(&m))
             break;
     }
     return true;
 }
 
-static bool connect_and_run(struct tool *t)
+static void *run_client(void *tool)
 {
-    bool ok;
+    struct tool *t = tool;
+    bool         ok = mqtt_client_connect(&t->client, &t->login);
 
-    (void)signal(SIGPIPE, SIG_IGN);
+    if (ok && t->verbose)
+        (void)fprintf(stderr, "connected to %s:%u\n", t->login.host, t->login.port);
+    t->succeeded = ok && (!t->is_pub ? print_messages(t) : t->by_line ? publish_lines(t) : publish_repeatedly(t));
+    if (!t->succeeded)
+        (void)fprintf(stderr, "mainspring: %s:%u: %s\n", t->login.host, t->login.port, t->client.error);
+    mqtt_client_close(&t->client, true);
+    return NULL;
+}
+
+static void complete_options(struct tool *t)
+{
     t->login.port = t->login.port ? t->login.port : t->secure ? 8883 : 1883;
     t->login.tls = t->secure ? &t->tls : NULL;
     t->login.props = buffer_view(&t->connect_props);
     t->login.will_props = buffer_view(&t->will_props);
     if (t->by_line)    /* it may wait for input for any time */
         t->login.connect.keep_alive_s = 0;
-    ok = mqtt_client_connect(&t->client, &t->login);
-    if (ok && t->verbose)
-        (void)fprintf(stderr, "connected to %s:%u\n", t->login.host, t->login.port);
-    ok = ok && (!t->is_pub ? print_messages(t) : t->by_line ? publish_lines(t) : publish_repeatedly(t));
-    if (!ok)
-        (void)fprintf(stderr, "mainspring: %s:%u: %s\n", t->login.host, t->login.port, t->client.error);
-    mqtt_client_close(&t->client, true);
-    return ok;
+    for (size_t i = 0; i < t->topic_count; i++)
+        t->topics[i].qos = (uint8_t)t->qos;
+}
+
+/* Clients with one ID would disconnect each other, so all but the first get a number. */
+static bool start_client(struct tool *copy, const struct tool *t, size_t index)
+{
+    int error;
+
+    *copy = *t;
+    if (index > 0) {
+        if (asprintf(&copy->numbered_id, "%.*s-%zu", VIEW_ARG(t->login.connect.client_id), index + 1) < 0)
+            abort();
+        copy->login.connect.client_id = view_of(copy->numbered_id);
+        (void)usleep((useconds_t)min_u64(t->interval_ms, 60000) * 1000);
+    }
+    error = pthread_create(&copy->thread, NULL, run_client, copy);
+    if (error) {
+        (void)fprintf(stderr, "mainspring: cannot start client %zu: %s\n", index + 1, strerror(error));
+        free(copy->numbered_id);
+    }
+    return !error;
+}
+
+static bool run_clients(struct tool *t)
+{
+    struct tool *clients;
+    size_t       started = 0, succeeded = 0;
+
+    (void)signal(SIGPIPE, SIG_IGN);
+    if (t->is_pub && t->file && !t->by_line && !read_file(t, &t->content))
+        return false;
+    complete_options(t);
+    clients = mem_zalloc(t->count * sizeof(*clients));
+    while (started < t->count && start_client(&clients[started], t, started))
+        started++;
+    for (size_t i = 0; i < started; i++) {
+        (void)pthread_join(clients[i].thread, NULL);
+        succeeded += clients[i].succeeded;
+        free(clients[i].numbered_id);
+    }
+    free(clients);
+    return succeeded == t->count;
 }
 
 static int run_tool(bool is_pub, int argc, char **argv)
@@ -277,13 +340,15 @@ static int run_tool(bool is_pub, int argc, char **argv)
                       .tls = { .ca_file = "", .cert_file = "", .key_file = "", .key_password = "", .verify = true },
                       .topics = mem_zalloc((size_t)argc * sizeof(*t.topics)),
                       .qos = is_pub ? 0 : 2,
-                      .interval_ms = 10 };
+                      .interval_ms = 10,
+                      .count = 1 };
     int         code = 2;
 
     (void)snprintf(t.random_id, sizeof(t.random_id), "nanomq-%012llx", (unsigned long long)(random_u64() >> 16));
     t.login.connect.client_id = view_of(t.random_id);
     if (read_options(&t, argc, argv))
-        code = t.help ? fputs(usage, stdout) == EOF : !connect_and_run(&t);
+        code = t.help ? fputs(usage, stdout) == EOF : !run_clients(&t);
+    buffer_fini(&t.content);
     buffer_fini(&t.connect_props);
     buffer_fini(&t.will_props);
     buffer_fini(&t.packet_props);

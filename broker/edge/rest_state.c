@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "bridge/bridge.h"
+#include "bridge/connectors/mqtt_traffic.h"
 #include "broker/admin/admin.h"
 #include "broker/core/broker.h"
 #include "broker/core/stats.h"
@@ -80,26 +81,43 @@ static json_int_t number_in(const json_t *object, const char *key)
     return json_integer_value(json_object_get(object, key));
 }
 
+static void put_number(json_t *object, const char *key, json_int_t n)
+{
+    (void)json_object_set_new(object, key, json_integer(n));
+}
+
+/* The keys with blanks are NanoMQ's. */
+static json_t *bridge_row(const json_t *state, const json_t *rules)
+{
+    const char          *name = json_string_value(json_object_get(state, "name"));
+    const char          *connector = json_string_value(json_object_get(json_object_get(state, "connector"), "name"));
+    struct mqtt_traffic *traffic = mqtt_traffic_of(view_of(connector ? connector : name));
+    json_t              *row = json_pack("{s:s, s:O}", "bridge name", name, "connected", json_object_get(state, "connected")), *action;
+    char                 id[300];
+
+    (void)snprintf(id, sizeof(id), "mqtt:%s", name);
+    action = bridge_action_metrics(view_of(id));
+    (void)snprintf(id, sizeof(id), "%s_receive", name);
+    put_number(row, "sent messages", number_in(action, "success"));
+    put_number(row, "received messages", number_in(json_object_get(rules, id), "matched"));
+    put_number(row, "sent bytes", atomic_load(&traffic->sent_bytes));
+    put_number(row, "received bytes", atomic_load(&traffic->received_bytes));
+    put_number(row, "MQTT reconnect times", atomic_load(&traffic->connections));    /* with the first, as in NanoMQ */
+    put_number(row, "uplink msg dropped", number_in(action, "dropped") + number_in(action, "failed"));
+    put_number(row, "downlink msg dropped", number_in(json_object_get(rules, id), "actions.failed"));
+    put_number(row, "queued_msgs", number_in(action, "queuing"));
+    put_number(row, "queued_bytes", number_in(action, "queuing_bytes"));
+    json_decref(action);
+    return row;
+}
+
 static json_t *bridge_metrics(struct rest_call *c)
 {
     json_t *states = bridge_states(c->admin), *rules = bridge_rule_metrics(), *list = json_array(), *state;
     size_t  i;
 
     json_array_foreach(states, i, state) {
-        const char *name = json_string_value(json_object_get(state, "name"));
-        char        id[300];
-        json_t     *action;
-
-        (void)snprintf(id, sizeof(id), "mqtt:%s", name);
-        action = bridge_action_metrics(view_of(id));
-        (void)snprintf(id, sizeof(id), "%s_receive", name);
-        (void)json_array_append_new(
-            list, json_pack("{s:s, s:I, s:I, s:I, s:I, s:O, s:I, s:I}", "bridge name", name, "tx_msgs", number_in(action, "success"), "rx_msgs",
-                            number_in(json_object_get(rules, id), "matched"), "mqtt_msg_send_drop",
-                            number_in(action, "dropped") + number_in(action, "failed"), "mqtt_msg_recv_drop",
-                            number_in(json_object_get(rules, id), "actions.failed"), "connected", json_object_get(state, "connected"),
-                            "queued_msgs", number_in(action, "queuing"), "queued_bytes", number_in(action, "queuing_bytes")));
-        json_decref(action);
+        (void)json_array_append_new(list, bridge_row(state, rules));
     }
     json_decref(states);
     json_decref(rules);
@@ -238,11 +256,12 @@ static json_t *client_row(const json_t *client)
 {
     const char *username = json_string_value(json_object_get(client, "username"));
 
-    return json_pack("{s:O, s:s, s:I, s:s, s:b, s:O?, s:I}", "client_id", json_object_get(client, "clientid"), "username",
+    return json_pack("{s:O, s:s, s:I, s:s, s:b, s:O?, s:I, s:O*, s:O*}", "client_id", json_object_get(client, "clientid"), "username",
                      username ? username : "", "keepalive", number_in(client, "keepalive"), "conn_state",
                      json_is_true(json_object_get(client, "connected")) ? "connected" : "disconnected", "clean_start",
                      json_is_true(json_object_get(client, "clean_start")), "proto_name",
-                     json_object_get(client, "proto_name"), "proto_ver", number_in(client, "proto_ver"));
+                     json_object_get(client, "proto_name"), "proto_ver", number_in(client, "proto_ver"), "will_topic",
+                     json_object_get(client, "will_topic"), "will_msg", json_object_get(client, "will_msg"));
 }
 
 static void list_clients(struct rest_call *c, const char *named_field)

@@ -263,6 +263,30 @@ static void translate_session(struct reader *r, struct conf_value *from, struct 
     copy_properties(r, take_object(r, will, "properties"), to, "will.properties", of_will);
 }
 
+/* NanoMQ reads keepcnt as a duration, too. Its nodelay also means that the interface is required. */
+static void translate_tcp(struct reader *r, struct conf_value *from, struct conf_value *to)
+{
+    static const char *const numbers[] = { "keepidle", "keepintvl", "keepcnt" };
+    const struct conf_value *count = peek(from, "keepcnt");
+
+    if (!from || !take_bool(r, from, "enable", true)) {
+        remark(r, from, CONF_NOTICE, "is disabled");
+        return;
+    }
+    copy_scalar(r, from, "bind_interface", to, "tcp.bind_interface");
+    put_bool(r, to, "tcp.bind_optional", !take_bool(r, from, "nodelay", false));
+    (void)take_bool(r, from, "keepalive", true);    /* the probes are always on */
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
+        uint64_t n = count && count == peek(from, numbers[i]) && count->type == CONF_V_NUMBER
+                         ? take_number(r, from, numbers[i], 0)
+                         : take_duration_ms(r, from, numbers[i], 0) / 1000;
+
+        put_word(r, to, reader_printf(r, "tcp.%s", numbers[i]), "%llu", (unsigned long long)n);
+    }
+    remark_no_effect(r, from, "quickack sendtimeo recvtimeo",
+                     "the bridge's keepalive detects a server that does not answer");
+}
+
 /* The servers that can be reached over TCP, in order. */
 static struct conf_value *usable_servers(struct reader *r, struct conf_value *from)
 {
@@ -339,8 +363,7 @@ static void translate_bridge(struct reader *r, const char *name, struct conf_val
         "quic_initial_rtt_ms quic_max_ack_delay_ms quic_multi_stream quic_qos_priority quic_0rtt "
         "quic_congestion_control",
         "it is for QUIC");
-    remark(r, take_any(from, "tcp"), CONF_WARNING,
-           "is not supported: socket options and bind_interface are not applied");
+    translate_tcp(r, take_object(r, from, "tcp"), connector);
 }
 
 void translate_bridges(struct reader *r)

@@ -126,7 +126,8 @@ void translate_webhook(struct reader *r)
         payload = ", base64_encode(payload) AS payload";
     } else if (strcasecmp(encoding, "base62") == 0) {
         payload = ", base62_encode(payload) AS payload";
-        remark(r, peek(from, "body.encoding"), CONF_NOTICE, "a payload above 16 KiB is logged as a failure, and not posted");
+        remark(r, peek(from, "body.encoding"), CONF_NOTICE,
+               "a payload above 16 KiB is logged as a failure, and not posted");
     } else if (strcasecmp(encoding, "plain") != 0) {
         remark(r, peek(from, "body.encoding"), CONF_WARNING, "is ignored: it must be plain, base64 or base62");
     }
@@ -206,10 +207,12 @@ static bool write_column(struct reader *r, const char *field, struct buffer *out
         return false;
     buffer_printf(out, "%s", buffer_len(out) ? ", " : "");
     if (strcmp(name, "*") == 0)
-        buffer_printf(out, "qos, %s AS id, topic, clientid, username, %s AS timestamp, json_or_text(payload) AS payload",
+        buffer_printf(out,
+                      "qos, %s AS id, topic, clientid, username, %s AS timestamp, json_or_text(payload) AS payload",
                       expression_of("id"), expression_of("timestamp"));
     else
-        buffer_printf(out, "%s AS %s", strcmp(name, "payload") == 0 ? "json_or_text(payload)" : expression_of(name), alias);
+        buffer_printf(out, "%s AS %s", strcmp(name, "payload") == 0 ? "json_or_text(payload)" : expression_of(name),
+                      alias);
     return true;
 }
 
@@ -219,7 +222,8 @@ static const char *translate_conditions(struct reader *r, struct conf_value *v, 
     const char *sql = "";
 
     while (text) {
-        const char *next = find_keyword(text, "and"), *condition = trimmed_text(r, text, next ? next : text + strlen(text));
+        const char *next = find_keyword(text, "and"),
+                   *condition = trimmed_text(r, text, next ? next : text + strlen(text));
         const char *rest = condition + strcspn(condition, " \t\r\n=!<>"), *field = trimmed_text(r, condition, rest);
 
         if (strcmp(field, "password") == 0)

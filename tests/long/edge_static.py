@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 from support.mqtt.mqtt_raw import Client
-from support.nodes.broker import binary, certificates
+from support.nodes.broker import ROOT, binary, certificates
 from support.nodes.edge import LOOPBACK, Edge, mqtt
 from support.servers.http_auth import HttpAuth
 from support.servers.mqtt_peers import Upstream
@@ -60,8 +60,10 @@ webhook {{ url = "{hook.url.replace("127.0.0.1", "localhost")}/", events = [{{ e
                               b"Sec-WebSocket-Protocol: mqtt\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
                 assert ws.sock.recv(1000).startswith(b"HTTP/1.1 101")
             assert b.rest("GET", "/nodes")[1]["code"] == 0
-            with urlopen(f"http://127.0.0.1:{b.api_port()}/", timeout=60) as page:
-                assert b"<script" in page.read()
+            for path, original in (("", ROOT / "broker/admin/dashboard/index.html"),
+                                   ("lib/codemirror.js", Path("/usr/share/javascript/codemirror/lib/codemirror.js"))):
+                with urlopen(f"http://127.0.0.1:{b.api_port()}/{path}", timeout=60) as page:
+                    assert page.read() == original.read_bytes()
             clients = subprocess.run(["chroot", b.folder, "/mainspring-edge", "ctl", "clients", "list"], env={**os.environ, **b.env},
                                      capture_output=True, text=True, timeout=60, check=True)
             assert "secure" in clients.stdout

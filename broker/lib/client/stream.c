@@ -114,9 +114,16 @@ struct stream *stream_connect(const char *host, uint16_t port, const struct http
 struct stream *stream_connect_via(const struct proxy *proxy, const char *host, uint16_t port,
                                   const struct http_tls *tls, uint64_t deadline_ms, char *error, size_t error_size)
 {
+    return stream_over(proxy_dial(proxy, host, port, deadline_ms, error, error_size), host, tls, deadline_ms, error,
+                       error_size);
+}
+
+struct stream *stream_over(int fd, const char *host, const struct http_tls *tls, uint64_t deadline_ms, char *error,
+                           size_t error_size)
+{
     struct stream *s = mem_zalloc(sizeof(*s));
 
-    s->fd = proxy_dial(proxy, host, port, deadline_ms, error, error_size);
+    s->fd = fd;
     if (s->fd >= 0 && (!tls || start_tls(s, host, tls, deadline_ms, error, error_size)))
         return s;
     ERR_clear_error();

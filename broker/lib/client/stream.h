@@ -16,6 +16,9 @@ struct stream *stream_connect(const char *host, uint16_t port, const struct http
 /* The same through a proxy; NULL or PROXY_NONE connects directly. TLS is with `host`, inside the tunnel. */
 struct stream *stream_connect_via(const struct proxy *proxy, const char *host, uint16_t port,
                                   const struct http_tls *tls, uint64_t deadline_ms, char *error, size_t error_size);
+/* The same on a connected socket, which it takes over. -1 gives NULL, and leaves `error` as it is. */
+struct stream *stream_over(int fd, const char *host, const struct http_tls *tls, uint64_t deadline_ms, char *error,
+                           size_t error_size);
 void           stream_close(struct stream *s);
 /* The socket, for poll() and shutdown(). */
 int stream_fd(const struct stream *s);

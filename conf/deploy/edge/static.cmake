@@ -9,6 +9,19 @@ set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -O2)
 # gcc sees less at -Os, and warns of code that the other builds have proved.
 target_compile_options(ms_flags INTERFACE -Wno-maybe-uninitialized -Wno-format-truncation)
 
+# The dashboard's files are stored compressed.
+set(copies ${CMAKE_BINARY_DIR}/assets)
+set(originals ${DASHBOARD})
+if(CODEMIRROR_DIR AND CODEMIRROR_LICENSE)
+    list(APPEND originals ${CODEMIRROR_DIR}/lib ${CODEMIRROR_DIR}/mode/sql ${CODEMIRROR_DIR}/addon/hint ${CODEMIRROR_LICENSE})
+endif()
+add_custom_command(OUTPUT ${copies}.done DEPENDS ${assets} VERBATIM
+    COMMAND rm -rf ${copies} COMMAND mkdir ${copies} COMMAND cp -rL --parents ${originals} ${copies}
+    COMMAND gzip -9nr ${copies} COMMAND touch ${copies}.done)
+target_sources(ms_broker_admin PRIVATE ${copies}.done)
+set_property(SOURCE broker/admin/assets.c APPEND PROPERTY COMPILE_DEFINITIONS GZIPPED_COPIES="${copies}")
+set_property(SOURCE broker/admin/assets.c APPEND PROPERTY OBJECT_DEPENDS ${copies}.done)
+
 add_executable(mainspring-edge broker/main.c broker/edge/static_start.c)
 target_link_libraries(mainspring-edge PRIVATE ms_broker_edge ms_broker_admin ms_broker_ctl ${LEFT_OUT_SCRIPT})
 target_link_options(mainspring-edge PRIVATE -static LINKER:--gc-sections LINKER:-T,${CMAKE_CURRENT_LIST_DIR}/static.ld)

@@ -68,7 +68,8 @@ def test_a_source_on_a_shared_connection_pauses_while_the_action_goes_on():
                       'topic = up, payload = "${payload}"') + """
 sources.mqtt.r { connector = r, parameters { topic = far, qos = 1 }, resource_opts.max_reconnect_interval = 1s }
 """ + republish("far", "$bridges/mqtt:r", "kept")
-        conf += rule("marker", "SELECT clientid AS payload FROM \"$events/client_connected\" WHERE clientid = 'marker'", "mqtt:r")
+        conf += rule("marker", "SELECT name AS payload FROM \"$events/alarm_activated\" WHERE name = 'high_system_memory_usage'", "mqtt:r")
+        conf += "sysmon.os { sysmem_high_watermark = 100%, mem_check_interval = 1s }"
         with DataPath(conf) as b:
             subscribed(b, "reader", "kept", 1)
             b.await_connected("mqtt:r", "sources")
@@ -79,8 +80,10 @@ sources.mqtt.r { connector = r, parameters { topic = far, qos = 1 }, resource_op
             for payload in sent[1:]:
                 there.publish("far", payload, qos=1)
             eventually(lambda: "mqtt_source_overflow" in b.log_text())
-            with come(b, "marker", clean=True, properties=()), come(b, "reader") as reader:
-                assert there.message().payload == b"marker" and b.drained("mqtt:r") == []
+            # Only the records of alarms are still queued on a full disk.
+            b.change("watermark = 100%", "watermark = 0.01%")
+            assert there.message().payload == b"high_system_memory_usage" and b.drained("mqtt:r") == []
+            with come(b, "reader") as reader:
                 assert payloads(all_messages(reader, 1)) == sent[:1]
                 set_reserve(b, False)
                 assert payloads(all_messages(reader, 20)) == sent[1:]

@@ -1,5 +1,6 @@
 """bridges.mqtt of a nanomq.conf, against mosquitto and against Mainspring."""
 import json
+import subprocess
 
 import pytest
 
@@ -90,10 +91,35 @@ def test_a_transparent_bridge_follows_local_subscriptions_and_tells_its_state():
             assert here.message().topic == "cmd/a"
             here.unsubscribe("cmd/+")
             eventually(lambda: there.publish("cmd/a", "x", qos=1).code == 0x10)
-        with mqtt(b.port(), "watcher", "$SYS/brokers/client_status") as watcher:
+        with mqtt(b.port(), "watcher", "$SYS/brokers/client_status/gateway") as watcher:
             def next_state():
-                status = json.loads(watcher.message().payload)
-                return status["status"] if status["client_id"] == "gateway" else None
+                return json.loads(watcher.message().payload)["status"]
             eventually(lambda: next_state() == "online")
             up.stop()
             assert eventually(next_state) == "offline"
+
+
+def test_tcp_options_apply_and_metrics_count_bytes_and_reconnects():
+    def named(name, tcp):
+        return f'bridges.mqtt.{name} {{ server = "mqtt-tcp://127.0.0.1:{up.port}", clientid = {name}, backoff_max = 1s, tcp {{ {tcp} }}\n' + (
+            f'forwards = [{{ local_topic = {name}, remote_topic = "" }}], subscription = [{{ remote_topic = down, local_topic = "" }}] }}\n')
+
+    def metrics():
+        return {row["bridge name"]: row for row in b.rest("GET", "/metrics")[1]["metrics"]}
+    with Upstream() as up, Edge(LOOPBACK + REST + named("bound", "bind_interface = lo, keepalive = true, keepidle = 50m, keepcnt = 3") +
+                                named("optional", "bind_interface = absent0") + named("required", "bind_interface = absent0, nodelay = true")) as b:
+        eventually(lambda: metrics()["bound"]["connected"] and metrics()["optional"]["connected"])
+        eventually(lambda: "No such device on interface absent0" in b.log_text())
+        assert "required" not in up.logins()
+        eventually(lambda: [line for line in subprocess.check_output(["ss", "-tnoH", f"dport = :{up.port}"], text=True).splitlines()
+                            if "%lo:" in line and ("keepalive,49min" in line or "keepalive,50min" in line)])
+        with mqtt(b.port(), "here", "down") as here, mqtt(up.port, "there") as there:
+            here.publish("bound", bytes(1000), qos=1)
+            there.publish("down", bytes(3000))
+            here.message()
+        eventually(lambda: metrics()["bound"].items() >= {"sent messages": 1, "received messages": 1}.items())
+        row = metrics()["bound"]
+        assert (row["sent bytes"] // 1000, row["received bytes"] // 1000, row["uplink msg dropped"], row["downlink msg dropped"]) == (1, 3, 0, 0)
+        up.stop()
+        up.start()
+        eventually(lambda: metrics()["bound"]["MQTT reconnect times"] > row["MQTT reconnect times"])

@@ -34,14 +34,15 @@ def test_requests_are_authenticated_and_refused_with_nanomqs_codes(b):
 
 
 def test_clients_subscriptions_metrics_and_publishing(b):
-    with mqtt(b.port(), 'w"1', "$SYS/brokers/client_status") as watcher:
-        with mqtt(b.port(), "a/b", "t/+", username="u", keepalive=77) as c:
+    with mqtt(b.port(), 'w"1', "$SYS/brokers/client_status/a/b") as watcher:
+        with mqtt(b.port(), "a/b", "t/+", username="u", keepalive=77, will={"topic": "gone", "payload": b"bye"}) as c:
             online = json.loads(watcher.message().payload)
             assert online.pop("ts") > 1e12 and online == {
                 "status": "online", "username": "u", "client_id": "a/b", "IPv4": "127.0.0.1", "proto_name": "MQTT", "keepalive": 77,
                 "return_code": "0", "proto_ver": 5, "clean_start": 1}
             row = {"client_id": "a/b", "username": "u", "keepalive": 77, "conn_state": "connected", "clean_start": True,
-                   "proto_name": "MQTT", "proto_ver": 5}
+                   "proto_name": "MQTT", "proto_ver": 5, "will_topic": "gone", "will_msg": "bye"}
+            assert "will_topic" not in b.rest("GET", "/clients/w%221")[1]["data"][0]
             for path in ("/clients/a%2Fb", "/clients/username/u", "/clients?username=u&proto_ver=5"):
                 assert b.rest("GET", path) == (200, {"code": 0, "data": [row]})
             assert b.rest("GET", "/subscriptions/a%2Fb")[1]["data"] == [{"clientid": "a/b", "topic": "t/+", "qos": 2}]
@@ -58,6 +59,12 @@ def test_clients_subscriptions_metrics_and_publishing(b):
         assert json.loads(watcher.message().payload).items() >= {"status": "offline", "client_id": "a/b", "reason_code": "0"}.items()
 
 
+def test_a_client_id_with_wildcards_gets_a_valid_status_topic(b):
+    with mqtt(b.port(), "watcher", "$SYS/brokers/client_status/wild/#") as watcher, mqtt(b.port(), "wild/+#"):
+        status = watcher.message()
+        assert (status.topic, json.loads(status.payload)["client_id"]) == ("$SYS/brokers/client_status/wild/__", "wild/+#")
+
+
 def test_pub_and_sub(b):
     where = ("-h", "127.0.0.1", "-p", b.port(), "-V", 5)
     with mqtt(b.port(), "c", "cli") as c:
@@ -66,7 +73,9 @@ def test_pub_and_sub(b):
         assert (m.payload, m.qos, m.retain, m.get("user_property")) == (b"hello", 2, True, ("k", "v"))
         assert edge_command("pub", *where, "-t", "cli", "-l", input="1\n2\n").returncode == 0
         assert [c.message().payload, c.message().payload] == [b"1", b"2"]
-    assert edge_command("sub", *where, "-t", "cli", "-L", 1).stdout == "cli: hello\n"
+        assert edge_command("pub", *where, "-t", "cli", "-f", "-", "-q", 1, "-i", "same", "--count", 3, "-L", 2, input="many").returncode == 0
+        assert [c.message().payload for _ in range(6)] == [b"many"] * 6
+    assert edge_command("sub", *where, "-t", "cli", "-L", 1, "-C", 2, "--topic_alias_maximum", 5).stdout == "cli: hello\n" * 2
     assert edge_command("pub", *where, "-t", "cli", "-m", "x", "-q", 3).returncode == 2
 
 
@@ -89,6 +98,7 @@ def test_bridges_rules_and_settings_change_at_run_time():
             assert b.rest("POST", "/rules", rule)[1]["data"] == {"name": "repub", "rawsql": rule["rawsql"], "id": 1, "enabled": True}
             here.publish("r", qos=1)
             assert there.message().payload == b'{"qos":1}'
+            assert "repub_1" not in [row["bridge name"] for row in b.rest("GET", "/metrics")[1]["metrics"]]
             assert b.rest("POST", "/rules", {**rule, "actions": [{"name": "sqlite"}]})[1]["code"] == 111
             assert b.rest("DELETE", "/rules/rule:1")[0] == 200 and b.rest("GET", "/rules")[1]["data"] == []
             assert b.rest("POST", "/reload", {"data": {"max_packet_size": 2}})[0] == 200
