@@ -68,6 +68,12 @@ void bridge_forget_action(const struct broker *b, struct view action);
 /* Its counters begin at 0 again; false: there is no such action. */
 bool bridge_reset_action(struct view action);
 
+/* Backups at azblob://CONNECTOR/CONTAINER/PATH. After a failure `why` has the cause, or is empty if the status is that of
+ * broker_backup() or broker_restore(). Thread: as bridge_probe(); restoring: main, of a node that does not run. */
+bool                 bridge_is_blob_url(const char *path);
+MUST_USE enum status bridge_backup_to_blob(struct broker *b, const char *url, struct buffer *why);
+MUST_USE enum status bridge_restore_from_blob(struct conf *conf, const char *url, struct buffer *why);
+
 /* The types there are, with their settings. */
 MUST_USE json_t *bridge_part_types(enum bridge_part part);
 /* { type: JSON Schema of its settings }, with the defaults of the snapshot's profile. */

@@ -79,10 +79,11 @@ static void set_up_sink(const struct integration_entry *e)
 
     if (e->link) {
         const struct conduit_options *o = conduit_options(e->link);
+        uint64_t fill_ms = e->link->writes_segments ? e->link->segment_limits.interval_ms : o->batch_time;
 
         /* Waiting for a batch to fill is no delay; `infinity` stays as it is when the sum wraps around. */
-        atomic_store(&s->stall_alarm_ms, max_u64(o->stall_alarm_after, o->stall_alarm_after + o->batch_time));
-        atomic_store(&s->age_alarm_ms, max_u64(o->age_alarm_after, o->age_alarm_after + o->batch_time));
+        atomic_store(&s->stall_alarm_ms, max_u64(o->stall_alarm_after, o->stall_alarm_after + fill_ms));
+        atomic_store(&s->age_alarm_ms, max_u64(o->age_alarm_after, o->age_alarm_after + fill_ms));
         atomic_store(&s->may_replicate, o->replicated && !e->link->type->is_local);
         atomic_store(&s->max_bytes, o->max_buffer_bytes);
         atomic_store(&s->max_records, o->max_buffer_records == CONF_INFINITY_U32 ? UINT64_MAX : o->max_buffer_records);

@@ -172,6 +172,8 @@ static void put_counter(json_t *o, const char *name, uint64_t value)
 
     (void)snprintf(dotted, sizeof(dotted), "%s", name);
     mark = strncmp(dotted, "dropped_", 8) == 0 || strncmp(dotted, "retried_", 8) == 0 ? dotted + 7 : NULL;
+    if (strncmp(dotted, "aggregated_upload_", 18) == 0)
+        mark = dotted + 17;
     if (mark)
         *mark = '.';
     (void)json_object_set_new(o, dotted, json_integer((json_int_t)value));

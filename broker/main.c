@@ -293,6 +293,7 @@ static void make_admin(struct broker *b)
         .ban = banned_say,
         .unban = banned_unsay,
         .backup = broker_backup,
+        .backup_to_blob = bridge_backup_to_blob,
         .backup_lacks = node_backup_lacks,
         .rotate_key = broker_rotate_key,
         .export_data = export_data,
@@ -562,6 +563,32 @@ static const char *restore_failure(enum status st)
                                   : status_text(st);
 }
 
+static int restore_from_blob(const struct options *o)
+{
+    struct conf_source source = source_of(o);
+    struct conf_report report;
+    struct conf       *conf = NULL;
+    struct buffer      why = { 0 };
+    enum status        st;
+
+    (void)signal(SIGPIPE, SIG_IGN);
+    key_vault_start();
+    conf_report_init(&report);
+    st = conf_load(&source, &conf, &report);
+    if (st == ST_OK)
+        st = bridge_restore_from_blob(conf, o->words[0], &why);
+    else
+        buffer_printf(&why, "the configuration, which has the connector, cannot be used; `mainspring check` says why");
+    if (st != ST_OK && buffer_len(&why) == 0)
+        buffer_printf(&why, "%s", restore_failure(st));
+    (void)printf(st == ST_OK ? "ok%.*s\n" : "Error: %.*s\n", VIEW_ARG(buffer_view(&why)));
+    buffer_fini(&why);
+    conf_report_fini(&report);
+    key_vault_stop();
+    conf_unref(conf);
+    return status_exit_code(st);
+}
+
 static int restore(const struct options *o)
 {
     enum status st;
@@ -571,6 +598,8 @@ static int restore(const struct options *o)
         (void)fprintf(stderr, "mainspring: restore needs the path of a backup\n");
         return 2;
     }
+    if (bridge_is_blob_url(o->words[0]))
+        return restore_from_blob(o);
     dir = data_dir_of(o);
     st = dir ? broker_restore(dir, o->words[0]) : ST_INVALID;
     if (dir && st != ST_OK)

@@ -127,6 +127,11 @@ NESTED_SECTIONS = {
 }
 # Sections that several connector types use, and their keys.
 SHARED_SECTIONS = {"entra_settings": "entra", "key_vault_settings": "azure_key_vault"}
+# Sections below an action's parameters: the connector types and the key.
+NESTED_PARAMETERS = {
+    "blob_aggregation": (("azure_blob_storage", "azure_data_lake"), "aggregation"),
+    "blob_format": (("azure_blob_storage", "azure_data_lake"), "aggregation.container"),
+}
 # Sections of keys that EMQX writes, and where they are accepted.
 EMQX_SECTIONS = {"emqx_entry": "every connector, action and source", "emqx_options": "resource_opts", "emqx_parameters": "parameters"}
 CONNECTORS_HEAD = """# Connector reference
@@ -211,6 +216,9 @@ def connectors_page(sources, problems):
         for role in ("action", "source"):
             if role in fields:
                 page += table(f"### {role}s.{name}.NAME.parameters", fields[role])
+        for tag, (types, key) in NESTED_PARAMETERS.items():
+            if name in types and tag in sections:
+                page += table(f"### actions.{name}.NAME.parameters.{key}", tag)
     for tag, place in EMQX_SECTIONS.items():
         if tag in sections:
             page += table(f"## EMQX keys accepted in {place}", tag)

@@ -120,6 +120,7 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
         conduit_free(l);
         return NULL;
     }
+    l->writes_segments = role == CONDUIT_ACTION && t->segments && t->segments->limits(&l->place, &l->segment_limits);
     return l;
 }
 

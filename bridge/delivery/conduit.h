@@ -65,6 +65,8 @@ struct conduit {
     struct conf                 *conf;          /* one reference */
     struct conf_section          common, options, server, parameters;
     struct connector_place       place;
+    bool                         writes_segments;
+    struct segment_limits        segment_limits;    /* all zero otherwise */
     struct mailbox              *mailbox;       /* of its thread */
     atomic_bool                  stopping;
     atomic_ullong                received;      /* messages of a source */

@@ -13,6 +13,7 @@
  *
  * Ownership  a link is its type's from open() to close(). What `place` points to outlives it.
  */
+#include "bridge/delivery/segment.h"
 #include "bridge/sql/sql.h"
 #include "broker/lib/expr/template.h"
 #include "conf/section.h"
@@ -117,6 +118,8 @@ struct connector_type {
     bool (*is_shared)(const void *link);
     /* With is_shared, in place of receive() while the disk is full: serves the connection, and takes no message. */
     bool (*stand_by)(void *link, uint64_t until_ms, char *error, size_t error_size);
+    /* May be NULL. For actions that store many records as one object, in place of send(). */
+    const struct segment_ops *segments;
 };
 
 /* NULL: there is none of that name. */

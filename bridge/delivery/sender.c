@@ -301,6 +301,8 @@ void sender_run(struct conduit *l)
             end_stall(s);
         if (!conduit_up(l)) {
             conduit_rest(l);
+        } else if (sender_send_segment(s)) {
+            continue;
         } else if (s->at < s->count || sender_fill(s)) {
             send_next(s);
         } else {

@@ -113,6 +113,11 @@ static inline bool is_stopping(const struct sender *s)
 MUST_USE bool sender_choose_batch(struct sender *s);
 void          sender_end_probe(struct sender *s);
 
+/* ---- sender_segment.c ---- */
+
+/* Waits a little, plans a segment or writes it. False: the action sends single records. The link is up. */
+MUST_USE bool sender_send_segment(struct sender *s);
+
 /* ---- sender_queue.c ---- */
 
 /* Sets s->queue. False: there is nothing that this node may send. */

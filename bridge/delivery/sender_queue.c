@@ -20,6 +20,12 @@ static bool has_records(const struct queue *q)
     return atomic_load(&q->waiting) > 0;
 }
 
+/* A planned segment is finished here first: the other node would write its records again. */
+static bool hands_over_local_queue(const struct sender *s)
+{
+    return handover_is_on() && !atomic_load(&s->sink->queue->has_open_plan);
+}
+
 static bool turn_is_over(const struct sender *s)
 {
     return clock_monotonic_ms() - s->turn_began_ms > (s->at == s->count ? TURN_MS : STUCK_TURN_MS);
@@ -66,7 +72,7 @@ static void change_queue(struct sender *s, struct queue *q)
     if (s->queue)
         sender_leave_queue(s);
     atomic_store(&s->sink->sending, q == s->sink->queue);
-    if (q == s->sink->queue && handover_is_on()) {    /* it began before it could see `sending` */
+    if (q == s->sink->queue && hands_over_local_queue(s)) {    /* it began before it could see `sending` */
         atomic_store(&s->sink->sending, false);
         q = NULL;
     }
@@ -79,7 +85,7 @@ static void change_queue(struct sender *s, struct queue *q)
 
 bool sender_choose_queue(struct sender *s)
 {
-    struct queue *q = better_queue(s, handover_is_on() ? NULL : s->sink->queue, sink_led_queue(s->sink));
+    struct queue *q = better_queue(s, hands_over_local_queue(s) ? NULL : s->sink->queue, sink_led_queue(s->sink));
 
     if (q != s->queue || (q && (s->abandoned || sender_is_deposed(s))))
         change_queue(s, q);

@@ -304,6 +304,16 @@ bool sender_read_ahead(struct sender *s, uint64_t until_ms)
 
 /* ---- limits ---- */
 
+/* Waiting for the end of a segment's interval is no delay. As in EMQX, request_ttl does not apply to aggregated records. */
+static uint64_t age_limit_ms(const struct conduit *l)
+{
+    const struct conduit_options *o = conduit_options(l);
+
+    if (!l->writes_segments)
+        return min_u64(o->max_buffer_age, o->request_ttl);
+    return max_u64(o->max_buffer_age, o->max_buffer_age + l->segment_limits.interval_ms);
+}
+
 static void open_looked(struct letter *l, void *owner)
 {
     (void)owner;
@@ -359,7 +369,7 @@ static void drop(struct sender *s, uint64_t upto, atomic_ullong *counter, const 
 void sender_obey_limits(struct sender *s)
 {
     const struct conduit_options *o = conduit_options(s->link);
-    uint64_t                   age_ms = min_u64(o->max_buffer_age, o->request_ttl), now_ms = clock_monotonic_ms();
+    uint64_t                   age_ms = age_limit_ms(s->link), now_ms = clock_monotonic_ms();
     bool                       drops = atomic_load(&s->sink->overflow) == SINK_DROP_OLDEST;
 
     sink_weigh(s->sink);

@@ -296,6 +296,8 @@ static bool give_some(void)
 
         if (atomic_load(&s->sending))    /* not for long */
             continue;
+        if (atomic_load(&s->in_service) && atomic_load(&s->queue->has_open_plan))    /* its sender is about to start */
+            continue;
         some |= atomic_load(&s->queue->waiting) > 0 ? give_records(s) : give_aside(s);
     }
     if (f.count == 0 && handover.given > 0) {

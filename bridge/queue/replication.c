@@ -41,6 +41,11 @@ static bool should_replicate(const struct sink *s)
            node_state_all_know(sinks_broker()->state, LINK_FEATURE_SHARD_QUEUES);
 }
 
+bool sink_wants_replication(const struct sink *s)
+{
+    return is_in_cluster() && should_replicate(s);
+}
+
 /* With switch_lock held. */
 static enum sink_route update_route(struct sink *s)
 {

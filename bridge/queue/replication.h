@@ -26,6 +26,9 @@ enum sink_route {
 enum sink_route sink_choose_route(struct sink *s, size_t bytes);
 void            sink_route_done(struct sink *s, enum sink_route route, size_t bytes);
 
+/* New records go to the replicated queue, or will as soon as the local one is empty. */
+bool sink_wants_replication(const struct sink *s);
+
 /* This node's replica of the replicated queue; NULL: it has none. */
 struct queue *sink_replica(struct sink *s);
 /* The same, but only on the node that is to send it. */

@@ -27,7 +27,8 @@ enum sink_overflow { SINK_BACKPRESSURE, SINK_DROP_OLDEST, SINK_DROP_NEW };
 #define SINK_COUNTERS(C)                                                                                            \
     C(matched) C(received) C(success) C(failed) C(dropped) C(dropped_queue_full) C(dropped_expired)                 \
     C(dropped_other) C(dropped_resource_not_found) C(dropped_resource_stopped) C(retried) C(retried_success)        \
-    C(retried_failed) C(late_reply) C(held_back) C(handed_over)
+    C(retried_failed) C(late_reply) C(held_back) C(handed_over) C(aggregated_upload_success)                        \
+    C(aggregated_upload_failure)
 /* clang-format on */
 
 /* Defaults of resource_opts.stall_alarm_after and age_alarm_after, also for a queue without an action. */

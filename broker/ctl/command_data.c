@@ -38,23 +38,29 @@ static bool is_accessible(struct ctl_reply *reply, const char *path, bool to_cre
 /* The node makes the files, and its working folder is not the operator's. */
 void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    const char *path = r->args[0];
-    enum status st;
+    const char   *path = r->args[0];
+    bool          to_blob = r->node->backup_to_blob && view_starts_with(view_of(path), VIEW("azblob://"));
+    struct buffer why = { 0 };
+    enum status   st;
 
-    if (path[0] != '/') {
+    if (!to_blob && path[0] != '/') {
         ctl_fail(reply, "Error: the path must be absolute.");
         return;
     }
-    if (!is_accessible(reply, path, true))
+    if (!to_blob && !is_accessible(reply, path, true))
         return;
-    st = r->node->backup(r->node->broker, path);
+    st = to_blob ? r->node->backup_to_blob(r->node->broker, path, &why) : r->node->backup(r->node->broker, path);
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
         if (r->node->backup_lacks)
             r->node->backup_lacks(r->node->broker, &reply->text);
         return;
     }
-    buffer_printf(&reply->text, "Error: %s; the log says more.\n", backup_failure(st));
+    if (buffer_len(&why) > 0)
+        buffer_printf(&reply->text, "Error: %.*s.\n", VIEW_ARG(buffer_view(&why)));
+    else
+        buffer_printf(&reply->text, "Error: %s; the log says more.\n", backup_failure(st));
+    buffer_fini(&why);
     reply->exit_code = 1;
 }
 

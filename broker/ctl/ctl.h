@@ -65,6 +65,8 @@ struct ctl_node {
     enum status (*ban)(struct broker *b, const char *as, const char *who, uint64_t for_s);    /* 0: for ever */
     enum status (*unban)(struct broker *b, const char *as, const char *who);
     enum status (*backup)(struct broker *b, const char *path);
+    /* `why` stays empty if the status is one of backup(). May be NULL. */
+    enum status (*backup_to_blob)(struct broker *b, const char *url, struct buffer *why);
     void (*backup_lacks)(struct broker *b, struct buffer *lines);    /* may be NULL */
     enum status (*rotate_key)(struct broker *b, unsigned *newest);
     /* Sessions, retained messages and tables; appends how many there were. */

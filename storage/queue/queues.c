@@ -37,6 +37,8 @@ static void reset_queue(void *unused, struct queue *q)
 {
     (void)unused;
     q->_head = q->_next = q->_first = 1;
+    q->_plan_end = 0;
+    atomic_store(&q->has_open_plan, false);
     q->_next_failed = q->replicated ? QUEUE_FIRST_REPLICATED_FAILURE : 1;
     queue_count(&q->waiting, 0);
     queue_count(&q->bytes, 0);
@@ -129,6 +131,7 @@ static bool load_queue(struct queues *all, struct view value)
     queue_count(&q->bytes, numbers[3]);
     queue_count(&q->failed, numbers[4]);
     queue_count(&q->waiting, q->_next - q->_head);
+    queue_load_plan(all, q);
     return true;
 }
 

@@ -42,11 +42,13 @@ struct queue {
     atomic_ullong     bytes;        /* of the runs they are in */
     atomic_ullong     oldest_ms;    /* when the oldest came, UTC; 0: none waits */
     atomic_ullong     failed;       /* records that lie aside */
+    atomic_bool       has_open_plan;    /* records of the planned segment are still queued */
     /* the state thread's */
     uint64_t          _head;
     uint64_t          _next;
     uint64_t          _first;       /* of the run with head in it */
     uint64_t          _next_failed;
+    uint64_t          _plan_end;
     struct queue_read *_reader;     /* waits for an append */
     struct table_item _item;
 };
@@ -112,6 +114,15 @@ void queue_put_aside(struct buffer *out, const struct queue *q, const struct que
 /* Deletes its records and dead letters. */
 void queue_put_forget(struct buffer *out, const struct queue *q);
 
+/* What a sender is going to make of the records below `end`. The text is opaque. A queue keeps its latest plan. */
+struct queue_plan {
+    uint64_t      serial;    /* counts the queue's plans from 1; 0: there is none */
+    uint64_t      end;
+    struct buffer text;
+};
+/* Answers ST_EXISTS and changes nothing unless `serial` follows the stored one, so two senders cannot both plan. */
+void queue_put_plan(struct buffer *out, const struct queue *q, const struct queue_plan *plan);
+
 /* ---- reading; thread: state ---- */
 
 /*
@@ -131,6 +142,7 @@ struct queue_read {
     struct buffer  runs;         /* the caller's; what was in it is gone */
     uint64_t       head;         /* records below are done with */
     uint64_t       next;         /* to go on with */
+    struct queue_plan *plan;     /* the caller's, or NULL: gets the latest plan */
 };
 void queue_read_init(struct queue_read *r);
 

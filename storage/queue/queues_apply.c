@@ -36,6 +36,7 @@ static void drop_below(struct queues *all, struct queue *q, uint64_t upto)
     struct queue_run  run;
 
     q->_head = min_u64(max_u64(q->_head, upto), q->_next);
+    atomic_store(&q->has_open_plan, q->_head < q->_plan_end);
     it = queue_runs(all, q, q->_first);
     while (queue_next_run(it, &run)) {
         struct state_key key = queue_row_key(all, TABLE_O, q, run.n);
@@ -313,6 +314,7 @@ static void apply_forget(struct queues *all, struct queue *q)
         rows_delete_prefix(all->rows, state_key_view(&prefix));
     }
     q->_head = q->_first = q->_next;    /* numbers go on: who reads it is not led astray */
+    atomic_store(&q->has_open_plan, false);
     queue_count(&q->waiting, 0);
     queue_count(&q->bytes, 0);
     queue_count(&q->oldest_ms, 0);
@@ -332,6 +334,7 @@ static void apply_command(struct queues *all, struct queue *q, uint8_t kind, str
     case QUEUE_PART: apply_part(all, q, c); return;
     case QUEUE_PARTED: out->status = apply_parted(all, q, c); break;
     case QUEUE_ASIDE: apply_aside(all, q, c); break;
+    case QUEUE_PLAN: out->status = queue_apply_plan(all, q, c); return;
     default: apply_forget(all, q); return;
     }
     if (out->status == ST_OK)
@@ -372,6 +375,7 @@ static bool is_complete(uint8_t kind, const struct cursor *c)
     case QUEUE_PART: return cursor_left(c) > 10;
     case QUEUE_PARTED: return cursor_left(c) == 10;
     case QUEUE_ASIDE: return cursor_left(c) >= 19;
+    case QUEUE_PLAN: return cursor_left(c) >= 16;
     default: return kind == QUEUE_FORGET;
     }
 }

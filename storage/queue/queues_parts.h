@@ -18,6 +18,7 @@
 /* The first byte of a command. */
 enum { QUEUE_APPEND = 1, QUEUE_DONE, QUEUE_RETRY, QUEUE_PURGE, QUEUE_FORGET, QUEUE_PART, QUEUE_PARTED, QUEUE_ASIDE };
 enum { QUEUE_NUMBERED = 9 };    /* producer8 len4 numbers, then another command */
+enum { QUEUE_PLAN = 32 };
 
 /* Parts lie in the same table, behind all runs: 1 bit, upload 47, part 16. */
 #define QUEUE_PARTS 0x8000000000000000u
@@ -85,6 +86,13 @@ void                 queue_put_failure_row(struct buffer *row, const struct queu
 void queue_save(struct queues *all, const struct queue *q);
 /* Writes what every command begins with. */
 void queue_begin_command(struct buffer *out, unsigned kind, const struct queue *q);
+
+/* ---- queues_plan.c ---- */
+
+void        queue_read_plan(struct queues *all, const struct queue *q, struct queue_plan *out);
+/* Sets has_open_plan from the row. */
+void        queue_load_plan(struct queues *all, struct queue *q);
+enum status queue_apply_plan(struct queues *all, struct queue *q, struct cursor *c);
 
 /* ---- queues_producers.c ---- */
 

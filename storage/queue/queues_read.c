@@ -42,6 +42,8 @@ static void answer(struct queue_read *r)
     struct queue_run  run;
 
     r->head = r->queue->_head;
+    if (r->plan)
+        queue_read_plan(r->queues, r->queue, r->plan);
     r->next = max_u64(r->from, r->queue->_first);
     if (r->next < r->queue->_next) {
         it = queue_runs(r->queues, r->queue, r->next);

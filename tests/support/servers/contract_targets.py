@@ -16,6 +16,7 @@ import pika
 
 from support.azure import iot_targets
 from support.azure.cloud import Cloud
+from support.azure.lake import Lake, parquet
 from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import certificates
 from support.nodes.data_path import action
@@ -363,6 +364,41 @@ class RabbitAmqp10(Rabbit):
         return self.targets["rabbitmq"].server
 
 
+class BlobStorage(Target):
+    """Direct mode, on Azurite. Blobs have no order but their names."""
+    type, poison = "azure_blob_storage", ("dot.", b"x")
+
+    def start(self):
+        lake = Lake.of(self.targets.cloud)
+        lake.azurite.createContainer("contract")
+        return lake
+
+    def connector(self, name, port, secure):
+        return self.server.connector(port=port)
+
+    def tls_port(self):
+        return self.server.port
+
+    def prepare(self, name):
+        return f'mode = direct, container = contract, blob = "{name}/${{place}}/${{n}}", content = "${{v}}"'
+
+    def read(self, name):
+        names = sorted((blob["name"] for blob in self.server.blobs("contract", f"{name}/")), key=lambda one: int(one.rpartition("/")[2]))
+        return [self.server.read("contract", one) for one in names]
+
+
+class DataLake(BlobStorage):
+    """Aggregated mode, as Parquet that hyparquet reads."""
+    type = "azure_data_lake"
+
+    def prepare(self, name):
+        fields = {"place": {"type": "enum", "name": "place", "symbols": ["ok"]}, "v": "bytes"}
+        return f'container = contract, blob = "{name}/${{epoch}}-${{first_seq}}", ' + parquet(fields, "time_interval = 1s")
+
+    def read(self, name):
+        return [bytes.fromhex(row["v"]) for file in self.server.download("contract", f"{name}/") for row in self.server.readers.hyparquet(file)]
+
+
 class Syslog(Target):
     type, poison = "syslog", None
 
@@ -409,7 +445,7 @@ class DiskLog(Target):
 
 TARGETS = {"rabbitmq": Rabbit, "amqp10": RabbitAmqp10, "pgsql": PostgreSql, "timescale": Timescale, "mysql": MySql, "redis": RedisList,
            "influxdb": InfluxDb, "http": Http, "elasticsearch": Elasticsearch, "kafka": Kafka, "mqtt": Mosquitto, "syslog": Syslog,
-           "disk_log": DiskLog}
+           "blob": BlobStorage, "lake": DataLake, "disk_log": DiskLog}
 
 
 class IotHub(iot_targets.IotHub, Target):

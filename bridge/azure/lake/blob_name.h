@@ -1,0 +1,28 @@
+#pragma once
+/*
+ * blob_name.h - which names the Blob service stores unchanged, and the names of aggregated objects.
+ *
+ * Threads    any.
+ */
+#include "broker/lib/expr/template.h"
+
+/* Return NULL, or what is wrong. */
+MUST_USE const char *blob_container_problem(struct view container);
+MUST_USE const char *blob_name_problem(struct view name);
+
+/* The values of the placeholders in an aggregated action's `blob`. */
+struct blob_name_values {
+    const char *action, *node, *epoch, *extension;
+    uint64_t    start_ms, end_ms;    /* of the time interval, UTC */
+    uint64_t    first, last;         /* record numbers */
+    uint64_t    sequence;
+};
+
+/* The built-in template of a layout; NULL: there is none of that name. */
+const char *blob_layout_template(const char *layout);
+/* Appends to `text` what EMQX appends to keep names apart. NULL: `why` says what is wrong. */
+MUST_USE struct text_template *blob_name_template_new(const char *text, struct buffer *why);
+/* To be freed. */
+MUST_USE char *blob_name_render(const struct text_template *t, const struct blob_name_values *values);
+/* `name` with "-ID" before its extension. To be freed. */
+MUST_USE char *blob_name_with_id(const char *name, const char *extension, const char *id);

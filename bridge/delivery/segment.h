@@ -1,0 +1,58 @@
+#pragma once
+/*
+ * segment.h - for connectors that store many records as one object, each record exactly once.
+ *
+ *      records wait in the queue ──► cut ──► plan committed ──► object written ──► records leave the queue
+ *                                                 ▲                   │ failure, crash or failover
+ *                                                 └───────────────────┘
+ *
+ * A segment is a range of a queue, cut by time, count or size. Its plan is stored with the queue, and replicated with it,
+ * before the first byte is sent. Whoever sends the queue next finds the plan and writes the same range to the same place,
+ * so the connector only has to recognize an object that exists already.
+ *
+ * Threads    the sender's; segment_ops.limits: any.
+ */
+#include "broker/lib/expr/expression.h"
+
+enum { SEGMENT_PLAN_MAX = 512 * KIB };
+
+struct connector_place;
+
+struct segment_limits {
+    uint64_t interval_ms;    /* intervals start at its multiples since 1970; shorter ones also end with the hour */
+    uint64_t records, bytes;
+};
+
+struct segment {
+    uint64_t    first, end;          /* record numbers; `end` is not included */
+    uint64_t    start_ms, end_ms;    /* the interval in which the first record was queued, UTC */
+    const char *node;                /* the queue's, which is the same after a failover */
+};
+
+/* One attempt to write a planned segment. */
+struct segment_job {
+    struct view  plan;
+    uint64_t     first, end;       /* the records of the segment that are still queued */
+    struct eval *eval;             /* holds the current record */
+    bool         interrupted;      /* segment_next() has ended early: nothing may be committed */
+    /* after a failure */
+    char         error[200];
+    uint64_t     wait_ms;          /* the server asks not to be tried before; 0: it does not */
+    bool         plan_is_obsolete; /* the settings have changed, and the plan can never succeed */
+};
+
+/* Starts a pass over the records. There may be several. */
+void segment_rewind(struct segment_job *job);
+/* False at the end. A damaged record is undefined. The previous record becomes invalid. */
+MUST_USE bool segment_next(struct segment_job *job, struct value *record);
+/* Makes a dead letter of the current record. Only in a last pass, when the object is stored. */
+void segment_reject(struct segment_job *job, const char *why);
+
+struct segment_ops {
+    /* False: this action sends its records one by one. */
+    bool (*limits)(const struct connector_place *p, struct segment_limits *out);
+    /* Appends a plan: all that write() needs besides the records. `previous` is empty for a new queue. */
+    void (*plan)(void *link, const struct segment *g, struct view previous, struct buffer *out);
+    /* True: each record is in the object, which may be from an earlier attempt, or was rejected. */
+    bool (*write)(void *link, struct segment_job *job);
+};

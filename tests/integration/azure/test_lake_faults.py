@@ -1,0 +1,226 @@
+"""Each record is in exactly one blob, whatever fails between the broker and Azurite; and the status names the cause."""
+import base64
+import hashlib
+
+import pytest
+
+from support.azure.cloud import secret_of
+from support.azure.egress import KINDS, PASSWORD, EgressProxy
+from support.azure.lake import Lake, aggregated
+from support.nodes import ctl
+from support.nodes.data_path import DataPath
+from support.waiting import eventually
+
+RECORDS = list(range(6))
+SELECT = "payload.seq AS seq, payload.noise AS noise"
+MODES = {    # the parameters, and the request that makes a blob visible
+    "small": (aggregated("", "max_records = 3"), {"method": "PUT"}),
+    "blocks": (aggregated("", "max_records = 3") + ", min_block_size = 1KB", {"method": "PUT", "path": "comp=blocklist"}),
+    "direct": ('mode = direct, blob = "${seq}", content = "${seq}"', {"method": "PUT"}),
+}
+FAULTS = {
+    "429": {"status": 429, "headers": {"retry-after": "1", "x-ms-error-code": "TooManyRequests"}},
+    "503": {"status": 503, "headers": {"retry-after": "1", "x-ms-error-code": "ServerBusy"}},
+    "before": {"cut": "before", "times": 2},    # libcurl itself repeats a request once if a reused connection closes
+    "after": {"cut": "after", "times": 2},
+}
+WRONG_KEY = base64.b64encode(b"not the key of this account").decode()
+QUICK = "max_reconnect_interval = 500ms"
+
+
+def action_id(name):
+    return f"azure_data_lake:{name}"
+
+
+def publish(broker, name, numbers=RECORDS):
+    broker.publish("device", *((f"{name}/x", {"seq": n, "noise": hashlib.shake_128(bytes([n])).hexdigest(1000)}) for n in numbers))
+
+
+def assert_exactly_once(broker, lake, name, numbers=RECORDS):
+    assert broker.drained(action_id(name)) == []
+    if name.startswith("direct"):
+        assert [int(lake.read(name, blob["name"])) for blob in lake.blobs(name)] == numbers
+    else:
+        assert lake.sequence(name) == numbers
+
+
+def await_cause(broker, name, cause):
+    eventually(lambda: (status := broker.status(action_id(name)))[0] == "disconnected" and cause in status[1])
+
+
+@pytest.fixture(scope="module")
+def lake(cloud):
+    return Lake.of(cloud)
+
+
+@pytest.fixture(scope="module")
+def faulty(cloud, lake):
+    """Every mode meets every fault, all at once."""
+    proxies, conf = {}, ""
+    for mode, (parameters, commit) in MODES.items():
+        for label, fault in FAULTS.items():
+            name = f"{mode}-{label}"
+            proxies[name] = lake.fault_proxy()
+            proxies[name].inject({**commit, **fault})
+            conf += lake.action(name, parameters, connector=lake.connector(port=proxies[name].port), options=QUICK, select=SELECT)
+    with cloud.inside(), DataPath(conf) as b:
+        for name in proxies:
+            publish(b, name)
+        b.proxies = proxies
+        yield b
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("fault", FAULTS)
+def test_throttling_and_cut_connections(faulty, lake, mode, fault):
+    name = f"{mode}-{fault}"
+    assert_exactly_once(faulty, lake, name)
+    assert faulty.proxies[name].pendingFaults() == 0
+    if "status" in FAULTS[fault]:
+        assert f'action={action_id(name)} reason="HTTP {fault} {FAULTS[fault]["headers"]["x-ms-error-code"]}' in faulty.log_text()
+        puts = [request for request in faulty.proxies[name].requests() if request["method"] == "PUT"]
+        at = next(i for i, request in enumerate(puts) if request["fault"])
+        assert puts[at + 1]["time_ms"] - puts[at]["time_ms"] >= 990
+
+
+class TestCredentials:
+    @pytest.fixture(scope="class")
+    def broker(self, cloud, lake):
+        second_key, sas = lake.azurite.rotateSecondKey(), lake.azurite.sas
+        credentials = {
+            "rotated": f'account_key = "{second_key}"', "wrong": f'account_key = "{WRONG_KEY}"',
+            "sas": f'sas_token = "https://anywhere/sas?{sas("sas", "rcw", 3600)}"', "expired": f'sas_token = "{sas("expired", "rcw", -60)}"',
+            "readonly": f'sas_token = "{sas("readonly", "r", 3600)}"',
+            "entra": cloud.identity("lake-blocks"), "direct-entra": cloud.identity("lake-direct", "workload_identity"),
+            "unknown": cloud.identity("lake-unknown", extra='client_secret = "wrong-secret"'),
+        }
+        proxies = {kind: cloud.keep(lambda: EgressProxy(kind)) for kind in KINDS}
+        credentials |= {f"via-{kind}": f'account_key = "{lake.key}", proxy = "{proxy.url}"' for kind, proxy in proxies.items()}
+        conf = "".join(lake.action(name, MODES["direct" if name.startswith("direct") else "blocks"][0], connector=lake.connector(credential),
+                                   options=QUICK, select=SELECT) for name, credential in credentials.items())
+        conf += lake.action("missing", MODES["small"][0] + ", container = created-later", options=QUICK)
+        with cloud.inside(), DataPath(conf) as b:
+            b.egress, b.second_key, b.credentials = proxies, second_key, credentials
+            yield b
+
+    def test_a_container_sas(self, broker, lake):
+        publish(broker, "sas")
+        assert_exactly_once(broker, lake, "sas")
+        broker.await_connected(action_id("sas"), "connectors")
+
+    @pytest.mark.parametrize("name, client_id", [("entra", "lake-blocks"), ("direct-entra", "lake-direct")])
+    def test_a_token_that_expires_mid_stream(self, cloud, broker, lake, name, client_id):
+        publish(broker, name, RECORDS[:3])
+        assert_exactly_once(broker, lake, name, RECORDS[:3])
+        cloud.entra.expireTokens(client_id)
+        publish(broker, name, RECORDS[3:])
+        assert_exactly_once(broker, lake, name)
+        assert len(cloud.entra.granted(client_id)) > 1
+
+    def test_a_rotated_key(self, broker, lake):
+        publish(broker, "rotated", RECORDS[:3])
+        assert_exactly_once(broker, lake, "rotated", RECORDS[:3])
+        new_key = lake.azurite.rotateSecondKey()
+        publish(broker, "rotated", RECORDS[3:])
+        await_cause(broker, "rotated", "check account_key")
+        broker.change(broker.second_key, new_key)
+        assert_exactly_once(broker, lake, "rotated")
+
+    @pytest.mark.parametrize("name, cause", [("wrong", "check account_key"), ("expired", "expiry and scope of sas_token"),
+                                             ("readonly", "read, create and write"), ("unknown", "AADSTS7000215")])
+    def test_a_wrong_credential(self, broker, lake, name, cause):
+        publish(broker, name)
+        await_cause(broker, name, cause)
+        assert broker.metric(action_id(name), "queuing") == len(RECORDS)
+        broker.change(broker.credentials[name], f'account_key = "{lake.key}"')
+        assert_exactly_once(broker, lake, name)
+
+    def test_a_missing_container(self, broker, lake):
+        publish(broker, "missing")
+        await_cause(broker, "missing", "ContainerNotFound for container created-later")
+        lake.azurite.createContainer("created-later")
+        assert broker.drained(action_id("missing")) == [] and lake.sequence("created-later") == RECORDS
+
+    @pytest.mark.parametrize("kind", KINDS)
+    def test_a_proxy_that_is_down(self, broker, lake, kind):
+        name, proxy = f"via-{kind}", broker.egress[kind]
+        proxy.stop()
+        publish(broker, name)
+        await_cause(broker, name, "proxy")
+        assert lake.blobs(name) == []
+        proxy.start()
+        assert_exactly_once(broker, lake, name)
+
+    def test_no_secret_is_shown(self, cloud, broker, lake):
+        shown = broker.log_text() + "".join(broker.api.get(path).text for path in ("/connectors", "/actions", "/alarms"))
+        tokens = [grant["token"] for grant in cloud.entra.granted("lake-blocks")]
+        for secret in (lake.key, broker.second_key, WRONG_KEY, "sig=", PASSWORD, secret_of("lake-blocks"), "wrong-secret", *tokens):
+            assert secret not in shown
+
+
+def test_kill_9_at_each_step_and_a_restart_with_other_settings(lake):
+    steps = {"staged": {"path": "comp=block&", "skip": 1, "hang": "after"}, "uncommitted": {"path": "comp=blocklist", "hang": "before"},
+             "committed": {"path": "comp=blocklist", "hang": "after"}}
+    proxies, conf = {name: lake.fault_proxy() for name in steps}, ""
+    for name, fault in steps.items():
+        proxies[name].inject(fault)
+        conf += lake.action(name, MODES["blocks"][0], connector=lake.connector(port=proxies[name].port), options="request_timeout = 1h",
+                            select=SELECT)
+    with DataPath(conf) as b:
+        for name in steps:
+            publish(b, name, RECORDS[:5])
+        eventually(lambda: all(request_hangs(proxy) for proxy in proxies.values()))
+        b.kill9()
+        assert {name: lake.sequence(name) for name in steps} == {"staged": [], "uncommitted": [], "committed": RECORDS[:3]}
+        b.conf_file.write_text(b.conf_file.read_text().replace("max_records = 3 }", "max_records = 2 }, layout = date_time"))
+        b.start()
+        for name in steps:
+            assert b.drained(action_id(name)) == []
+            objects = [(blob["name"].startswith("raw/"), [record["seq"] for record in records])
+                       for blob, records in zip(lake.blobs(name), lake.json_lines(name))]
+            assert sorted(objects) == [(False, [3, 4]), (True, [0, 1, 2])]
+
+
+def test_a_planned_object_survives_a_change_of_mode_but_not_the_loss_of_its_container(lake):
+    proxies, conf = {name: lake.fault_proxy() for name in ("remoded", "moved")}, ""
+    for name, proxy in proxies.items():
+        proxy.inject({"method": "PUT", "status": 503, "times": -1})
+        conf += lake.action(name, MODES["small"][0], connector=lake.connector(port=proxy.port), options=QUICK)
+    with DataPath(conf) as b:
+        for name in proxies:
+            publish(b, name, RECORDS[:3])
+            await_cause(b, name, "HTTP 503")
+        lake.azurite.createContainer("moved-to")
+        proxies["moved"].inject({"path": "/moved/", "status": 404, "headers": {"x-ms-error-code": "ContainerNotFound"}, "times": -1})
+        b.change("container = remoded, mode = aggregated", 'container = remoded, mode = direct, blob = "${seq}"')
+        eventually(lambda: b.api.get(f"/actions/{action_id('remoded')}").json["parameters"]["mode"] == "direct")
+        proxies["remoded"].clearFaults()
+        assert b.drained(action_id("remoded")) == [] and lake.sequence("remoded") == RECORDS[:3]
+        b.change("container = moved,", "container = moved-to,")
+        eventually(lambda: "action_segment_cancelled" in b.log_text())
+        proxies["moved"].clearFaults()
+        assert b.drained(action_id("moved")) == [] and lake.sequence("moved-to") == RECORDS[:3]
+
+
+def request_hangs(proxy):
+    return any(request["fault"] for request in proxy.requests())
+
+
+def test_a_backup_goes_to_blob_storage_and_is_restored_from_there(lake):
+    proxy, url = lake.fault_proxy(), "azblob://backups/backups/n1/monday"
+    proxy.inject({"method": "PUT", "status": 503}, {"method": "PUT", "path": "/manifest", "cut": "after"})
+    with DataPath(lake.action("backups", MODES["small"][0], connector=lake.connector(port=proxy.port))) as b:
+        publish(b, "backups", RECORDS[:2])
+        assert ctl.ok(b, "data", "backup", url).startswith("ok\n")
+        assert "there is a backup at that path already" in ctl.refused(b, "data", "backup", url)
+        assert "connector named other" in ctl.refused(b, "data", "backup", "azblob://other/backups/x")
+        assert "CONNECTOR/CONTAINER/PATH" in ctl.refused(b, "data", "backup", "azblob://backups")
+        assert "ContainerNotFound" in ctl.refused(b, "data", "backup", "azblob://backups/absent/x")
+        assert not (b.data_dir / "backup.azblob").exists()
+        b.stop()
+        b.data_dir.rename(b.folder / "lost")
+        missing = ctl.run("restore", url + "x", "-c", b.conf_file, "--data", b.data_dir)
+        assert missing.returncode != 0 and "no whole backup" in missing.stdout
+        assert ctl.run("restore", url, "-c", b.conf_file, "--data", b.data_dir).stdout.endswith("ok\n")
+        b.start()
+        assert b.metric(action_id("backups"), "queuing") == 2

@@ -1,0 +1,95 @@
+// Azurite's Blob service, in memory and over HTTPS, and Azure's SDK as its reader.
+// It is started as a library, so its telemetry client is never initialized.
+'use strict';
+const crypto = require('crypto');
+const fs = require('fs');
+const path = require('path');
+const sdk = require('@azure/storage-blob');
+const BlobConfiguration = require('azurite/dist/src/blob/BlobConfiguration').default;
+const BlobServer = require('azurite/dist/src/blob/BlobServer').default;
+const { AzuriteTelemetryClient } = require('azurite/dist/src/common/Telemetry');
+const tokens = require('./tokens');
+
+const ACCOUNT = 'plantlake';
+const AUDIENCE = 'https://storage.azure.com';
+const newKey = () => crypto.randomBytes(64).toString('base64');
+
+// Azurite reads a token's claims but cannot know that the Entra simulator has revoked it.
+function checkTokens(httpServer) {
+    const [azurite] = httpServer.listeners('request');
+
+    httpServer.removeAllListeners('request').on('request', (request, response) => {
+        const { authorization = '' } = request.headers;
+
+        if (!authorization.startsWith('Bearer ') || !tokens.check(authorization, AUDIENCE).problem)
+            return azurite(request, response);
+        request.resume().on('end', () => response.writeHead(401, { 'x-ms-error-code': 'InvalidAuthenticationInfo' }).end());
+    });
+}
+
+async function startServer(folder) {
+    const configuration = Object.assign(new BlobConfiguration('127.0.0.1', 0), {
+        metadataDBPath: path.join(folder, 'blobs.json'), extentDBPath: path.join(folder, 'extents.json'),
+        isMemoryPersistence: true, enableAccessLog: false, skipApiVersionCheck: true, keepAliveTimeout: 600, oauth: 'basic',
+        cert: process.env.SIMULATOR_CERT, key: process.env.SIMULATOR_KEY,
+    });
+
+    AzuriteTelemetryClient.enableTelemetry = false;
+    const server = new BlobServer(configuration);
+
+    await server.start();
+    checkTokens(server.httpServer);
+    return server;
+}
+
+exports.start = async ({ folder }) => {
+    const server = await startServer(folder);
+    const { port } = server.httpServer.address();
+    const key = newKey();
+    const credential = new sdk.StorageSharedKeyCredential(ACCOUNT, key);
+    const service = new sdk.BlobServiceClient(`https://127.0.0.1:${port}/${ACCOUNT}`, credential);
+    const blob = (container, name) => service.getContainerClient(container).getBlockBlobClient(name);
+
+    // The first key never changes. The second replaces the one before it.
+    function rotateSecondKey() {
+        const second = newKey();
+
+        process.env.AZURITE_ACCOUNTS = `${ACCOUNT}:${key}:${second}`;
+        server.accountDataStore.refresh();
+        return second;
+    }
+
+    async function list(container, prefix) {
+        const blobs = [];
+
+        for await (const { name, metadata, properties } of service.getContainerClient(container).listBlobsFlat({ prefix, includeMetadata: true }))
+            blobs.push({ name, metadata, size: properties.contentLength, tier: properties.accessTier, type: properties.contentType });
+        return blobs;
+    }
+
+    async function download(container, prefix, target) {
+        const files = [];
+
+        for (const { name } of await list(container, prefix)) {
+            files.push(path.join(target, name));
+            fs.mkdirSync(path.dirname(files.at(-1)), { recursive: true });
+            await blob(container, name).downloadToFile(files.at(-1));
+        }
+        return files;
+    }
+
+    async function read(container, name) {
+        return Buffer.concat(await (await blob(container, name).download()).readableStreamBody.toArray()).toString('hex');
+    }
+
+    rotateSecondKey();
+    return {
+        port, key, account: ACCOUNT, rotateSecondKey, list, download, read,
+        createContainer: async name => void await service.getContainerClient(name).createIfNotExists(),
+        write: async (container, name, text) => void await blob(container, name).upload(text, Buffer.byteLength(text)),
+        remove: async (container, name) => void await blob(container, name).delete(),
+        sas: (containerName, permissions, seconds) => sdk.generateBlobSASQueryParameters({
+            containerName, permissions: sdk.ContainerSASPermissions.parse(permissions), expiresOn: new Date(Date.now() + seconds * 1000),
+        }, credential).toString(),
+    };
+};
