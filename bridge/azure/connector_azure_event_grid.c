@@ -266,6 +266,13 @@ static bool is_shared(const void *link)
     return connector_mqtt.is_shared(l->pool);
 }
 
+static bool stand_by(void *link, uint64_t until_ms, char *error, size_t error_size)
+{
+    struct grid_link *l = link;
+
+    return keep_token_fresh(l, error, error_size) && mqtt_pool_stand_by(l->pool, until_ms, error, error_size);
+}
+
 const struct connector_type connector_azure_event_grid = {
     .name = "azure_event_grid",
     .title = "Azure Event Grid (MQTT)",
@@ -281,4 +288,5 @@ const struct connector_type connector_azure_event_grid = {
     .send = send_batch,
     .receive = receive,
     .is_shared = is_shared,
+    .stand_by = stand_by,
 };
