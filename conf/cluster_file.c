@@ -118,7 +118,7 @@ static const struct conf_value *value_at(const struct conf_value *v, const struc
 /* Elements of a list are the same when these are: their order may have changed. */
 static bool is_same_element(const struct conf_value *a, const struct conf_value *b)
 {
-    static const char *const names[] = { "mechanism", "backend", "type", "name" };
+    static const char *const names[] = { "mechanism", "backend", "type", "name", "device_id", "module_id", "node" };
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         const struct conf_value *x = conf_value_get(a, view_of(names[i])), *y = conf_value_get(b, view_of(names[i]));
@@ -129,15 +129,21 @@ static bool is_same_element(const struct conf_value *a, const struct conf_value 
     return true;
 }
 
+/* Elements that look alike are told apart by their position, but only while the list keeps its length. */
 static struct conf_value *counterpart(const struct conf_value *in, uint32_t i, const struct conf_value *before)
 {
+    struct conf_value *found = NULL;
+
     if (in->type == CONF_V_OBJECT)
         return conf_value_get(before, view_of(in->keys[i]));
     for (uint32_t k = 0; before && before->type == CONF_V_ARRAY && k < before->count; k++) {
-        if (is_same_element(in->items[i], before->items[k]))
-            return before->items[k];
+        if (!is_same_element(in->items[i], before->items[k]))
+            continue;
+        if (found)
+            return in->count == before->count && is_same_element(in->items[i], before->items[i]) ? before->items[i] : NULL;
+        found = before->items[k];
     }
-    return NULL;
+    return found;
 }
 
 /* ****** instead of whatever it was, or in a text that is what was shown of it. */
