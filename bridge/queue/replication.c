@@ -130,6 +130,11 @@ struct queue *sink_led_queue(struct sink *s)
     return shards() && cluster_leads(sinks_cluster(), s->address.group) ? sink_replica(s) : NULL;
 }
 
+bool replication_is_led_elsewhere(const char *id)
+{
+    return is_in_cluster() && shards() && !cluster_leads(sinks_cluster(), sinks_shard_of(id));
+}
+
 const struct queue *sink_filling_queue(struct sink *s)
 {
     const struct queue *replica;

@@ -33,6 +33,8 @@ bool sink_wants_replication(const struct sink *s);
 struct queue *sink_replica(struct sink *s);
 /* The same, but only on the node that is to send it. */
 struct queue *sink_led_queue(struct sink *s);
+/* Whether a replicated queue of this ID, if there were one, would be sent by another node, or by none at the moment. */
+bool replication_is_led_elsewhere(const char *id);
 /* The queue whose size counts against the limits: the one that takes new records. Without a replica here, it is the address,
  * with the size that the leader reported last. */
 const struct queue *sink_filling_queue(struct sink *s);

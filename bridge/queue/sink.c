@@ -51,10 +51,21 @@ void sinks_sample(void)
     }
 }
 
+/* IoT Hub allows one connection per identity, and actions share identities, so one node has to send for all of them. */
+uint16_t sinks_shard_of(const char *id)
+{
+    struct queue address;
+
+    queue_init_address(&address, view_starts_with(view_of(id), VIEW("azure_iot_hub:")) ? "azure_iot_hub" : id,
+                       all.disk->node.shards);
+    return address.group;
+}
+
 static void attach_queues(struct sink *s)
 {
     s->queue = queues_get(all.queues, view_of(s->id));
     queue_init_address(&s->address, s->id, all.disk->node.shards);
+    s->address.group = sinks_shard_of(s->id);
 }
 
 struct sink *sink_of(struct view id)

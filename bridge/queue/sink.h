@@ -89,6 +89,8 @@ void sinks_attach(struct broker *b);
 struct broker  *sinks_broker(void);
 struct cluster *sinks_cluster(void);
 struct queues  *sinks_queues(void);    /* the local ones */
+/* The shard that has the replicated queue of an action of this ID. Only while the store is open. */
+uint16_t sinks_shard_of(const char *id);
 /* Thread: any. */
 void sinks_each(void (*fn)(void *arg, struct sink *s), void *arg);
 /* Nobody names any. Thread: main, at the end. */

@@ -24,7 +24,7 @@ static void note_own(void *has_own, const char *name, const struct conf_value *e
 static bool names_nodes(const struct conf_value *identities)
 {
     for (size_t i = 0; identities && i < identities->count; i++) {
-        if (conf_value_get(identities->items[i], VIEW("node")))
+        if (*iot_settings_node_of(identities->items[i]))
             return true;
     }
     return false;
@@ -58,7 +58,7 @@ static void close_link(void *link)
 static enum status open_role(struct hub_link *l, const struct connector_place *p, char *error, size_t error_size)
 {
     if (p->is_source) {
-        l->source = (struct iot_source){ .settings = p->parameters, .pool = l->pool };
+        l->source = (struct iot_source){ .id = p->id, .settings = p->parameters, .pool = l->pool };
         return ST_OK;
     }
     if (p->parameters)
@@ -73,8 +73,10 @@ static enum status open_link(const struct connector_place *p, void **out, char *
     struct buffer                why = { 0 };
     enum status                  st = ST_INVALID;
 
-    if (p->is_dry_run)
+    if (p->is_dry_run) {
+        iot_settings_show_sections(server, p->conf);
         return mqtt_service_check_tls_files(p, &server->ssl, error, error_size) ? ST_IO : ST_INVALID;
+    }
     l = mem_zalloc(sizeof(*l));
     l->pool = iot_pool_acquire(p, &why);
     if (l->pool)

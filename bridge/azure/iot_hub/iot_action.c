@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "bridge/queue/replication.h"
 #include "bridge/rules/pub_props.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
@@ -66,6 +67,14 @@ static enum status log_in(struct iot_action *a, char *error, size_t error_size)
     return m.outcome == DELIVERY_DONE ? ST_OK : ST_IO;
 }
 
+/* A login from here would end the connection of the node that sends. */
+static bool is_sent_elsewhere(const struct connector_place *p)
+{
+    const struct sink *sink = sink_find(view_of(p->id));
+
+    return sink && atomic_load(&sink->may_replicate) && replication_is_led_elsewhere(p->id);
+}
+
 enum status iot_action_open(struct iot_action *a, const struct connector_place *p, struct iot_pool *pool, char *error,
                             size_t error_size)
 {
@@ -91,6 +100,8 @@ enum status iot_action_open(struct iot_action *a, const struct connector_place *
         (void)snprintf(error, error_size, "the connector has no identity for the node %s", p->node);
         return ST_INVALID;
     }
+    if (is_sent_elsewhere(p))
+        return iot_pool_check(pool, false, error, error_size) ? ST_OK : ST_IO;
     return log_in(a, error, error_size);
 }
 

@@ -44,7 +44,7 @@ struct iot_action {
 /* `has_own`: the connector has an identity of its own. False: `why` says what is wrong. */
 MUST_USE bool iot_action_validate(const struct iot_hub_action *a, const struct iot_settings *s, bool has_own,
                                   struct buffer *why);
-/* Logs in if all records have one identity. */
+/* Logs in if all records have one identity, and this node sends them. */
 MUST_USE enum status iot_action_open(struct iot_action *a, const struct connector_place *p, struct iot_pool *pool,
                                      char *error, size_t error_size);
 void                 iot_action_fini(struct iot_action *a);

@@ -175,7 +175,8 @@ static void start_login(struct iot_identity *i)
 
 static bool wants_login(const struct iot_identity *i, uint64_t now_ms)
 {
-    return now_ms >= i->not_before_ms && (iot_outbound_is_waiting(i) || (i->pool->has_source && now_ms >= i->retry_ms));
+    return now_ms >= i->not_before_ms &&
+           (iot_outbound_is_waiting(i) || (iot_inbound_keeps(i) && now_ms >= i->retry_ms));
 }
 
 /* ---- renewal ---- */

@@ -102,6 +102,7 @@ struct iot_pool {
     struct iot_bucket         buckets[IOT_RATES];
     bool                      has_source;
     struct iot_source_options source;     /* all zero without one */
+    uint64_t                  standby_ms; /* since when; 0: it is not on standby */
     struct list               events;
     size_t                    event_bytes;
     bool                      has_alarm;
@@ -153,6 +154,8 @@ void iot_outbound_fail(struct iot_identity *i);
 /* ---- iot_inbound.c ---- */
 
 void iot_inbound_on_publish(struct iot_identity *i, const struct publish *m, uint64_t now_ms);
+/* Whether the source wants the identity to be connected. */
+bool iot_inbound_keeps(const struct iot_identity *i);
 /* False: the hub refused a subscription. */
 MUST_USE bool iot_inbound_on_suback(struct iot_identity *i, struct view body);
 /* Appends subscriptions, twin reads and answers to expired method calls to pool->out. */

@@ -59,6 +59,13 @@ static struct iot_event *add_event(struct iot_identity *i, enum iot_event_kind k
 
 /* ---- subscriptions ---- */
 
+bool iot_inbound_keeps(const struct iot_identity *i)
+{
+    if (!i->pool->has_source || !i->pool->standby_ms)
+        return i->pool->has_source;
+    return i->is_listed ? *iot_settings_node_of(i->entry) != '\0' : i->used_ms > i->pool->standby_ms;
+}
+
 static unsigned wanted_filters(const struct iot_identity *i)
 {
     const struct iot_source_options *o = &i->pool->source;
@@ -374,6 +381,20 @@ void iot_pool_detach(struct iot_pool *pool)
     (void)pthread_mutex_unlock(&pool->lock);
 }
 
+void iot_pool_set_standby(struct iot_pool *pool, bool is_standby)
+{
+    (void)pthread_mutex_lock(&pool->lock);
+    if (is_standby && !pool->standby_ms) {
+        pool->standby_ms = clock_monotonic_ms();
+    } else if (!is_standby && pool->standby_ms) {
+        pool->standby_ms = 0;
+        restart_for_source(&pool->listed);
+        restart_for_source(&pool->recent);
+        iot_wake(pool);
+    }
+    (void)pthread_mutex_unlock(&pool->lock);
+}
+
 enum status iot_pool_source_status(struct iot_pool *pool, char *error, size_t error_size)
 {
     size_t      listed = 0, failed = 0, subscribed = 0;
@@ -383,6 +404,8 @@ enum status iot_pool_source_status(struct iot_pool *pool, char *error, size_t er
     LIST_FOREACH(n, &pool->listed) {
         const struct iot_identity *i = NODE_OWNER(n, struct iot_identity, in_pool);
 
+        if (!iot_inbound_keeps(i))
+            continue;
         listed++;
         subscribed += iot_is_connected(i) && !(wanted_filters(i) & ~i->connection.subscribed);
         if (i->refused_ms && failed++ == 0)

@@ -84,6 +84,9 @@ struct iot_source_options {
 /* Keeps the listed identities connected and subscribed. False: the pool has a source already. */
 MUST_USE bool iot_pool_attach(struct iot_pool *pool, const struct iot_source_options *o);
 void          iot_pool_detach(struct iot_pool *pool);
+/* On standby, another node of the cluster holds the connector's identities. The source then keeps only those that the
+ * settings bind to this node, and those that a local queue has used since. */
+void iot_pool_set_standby(struct iot_pool *pool, bool is_standby);
 /* ST_OK: each listed identity has subscribed or failed, and not all have failed. ST_AGAIN: not yet. ST_IO: all have. */
 MUST_USE enum status iot_pool_source_status(struct iot_pool *pool, char *error, size_t error_size);
 /* Moves events to `out`, after waiting for the first until the deadline at most. */

@@ -156,7 +156,7 @@ static bool check_server(struct iot_settings *s, struct buffer *why)
         return reject(why, "shared_access_key_name needs shared_access_key");
     if (*s->account.key && !*s->account.policy && !*s->account.device_id)
         return reject(why, "shared_access_key needs device_id, or shared_access_key_name if it is a policy's key");
-    if (*v->group_key && !is_key(v->group_key))
+    if (*s->group_key && !is_key(s->group_key))
         return reject(why, "group_key is not Base64");
     if (!proxy_parse(v->proxy, &s->proxy, error, sizeof(error)))
         return reject(why, "%s", error);
@@ -180,6 +180,7 @@ bool iot_settings_read(struct iot_settings *s, const struct iot_origin *origin, 
                                                                          .module_id = v->module_id,
                                                                          .key = v->shared_access_key,
                                                                          .policy = v->shared_access_key_name });
+    s->group_key = mem_strndup(text_trim(view_of(v->group_key)));
     ssl = mqtt_service_tls(&v->ssl, origin->entry);
     tls_files_init(&s->tls, &ssl, origin->conf);
     return check_server(s, why);
@@ -188,9 +189,27 @@ bool iot_settings_read(struct iot_settings *s, const struct iot_origin *origin, 
 void iot_settings_fini(struct iot_settings *s)
 {
     account_fini(&s->account);
+    free(s->group_key);
     tls_files_fini(&s->tls);
     conf_section_free(&s->_dps);
     conf_section_free(&s->_server);
+}
+
+static void show_section(const struct conf_schema *schema, const struct conf *conf, const struct conf_value *value)
+{
+    struct conf_section section;
+    struct buffer       why = { 0 };
+
+    if (conf_section_read(schema, conf, value, &section, &why) == ST_OK)
+        conf_section_free(&section);
+    buffer_fini(&why);
+}
+
+void iot_settings_show_sections(const struct iot_hub_server *server, const struct conf *conf)
+{
+    show_section(iot_hub_dps_schema(), conf, server->dps);
+    for (size_t i = 0; server->identities && i < server->identities->count; i++)
+        show_section(iot_hub_identity_schema(), conf, server->identities->items[i]);
 }
 
 const char *iot_settings_address(const struct iot_settings *s, const char *hub)
@@ -200,7 +219,7 @@ const char *iot_settings_address(const struct iot_settings *s, const char *hub)
 
 bool iot_settings_cover_any_identity(const struct iot_settings *s)
 {
-    return *s->account.policy || *s->server->group_key || *s->server->certificate_dir;
+    return *s->account.policy || *s->group_key || *s->server->certificate_dir;
 }
 
 /* ---- listed identities ---- */
@@ -241,12 +260,17 @@ static void listed_fini(struct listed *l)
     conf_section_free(&l->section);
 }
 
+const char *iot_settings_node_of(const struct conf_value *entry)
+{
+    const struct conf_value *node = conf_value_get(entry, VIEW("node"));
+
+    return conf_value_is_scalar(node) ? node->text : "";
+}
+
 /* Entries of other nodes are not read, because their key files need not exist here. */
 static bool is_for_node(const struct conf_value *entry, const char *node)
 {
-    const struct conf_value *wanted = conf_value_get(entry, VIEW("node"));
-
-    return !conf_value_is_scalar(wanted) || !*wanted->text || strcmp(wanted->text, node) == 0;
+    return !*iot_settings_node_of(entry) || strcmp(iot_settings_node_of(entry), node) == 0;
 }
 
 bool iot_settings_list(const struct iot_settings *s, iot_listed_fn *fn, void *arg, struct buffer *why)
@@ -310,7 +334,7 @@ static bool use_key(struct iot_credential *c, const struct iot_settings *s, stru
 static bool use_group_key(struct iot_credential *c, const struct iot_settings *s, const char *name, struct buffer *why)
 {
     struct buffer key = { 0 };
-    bool          ok = iot_sign(s->server->group_key, iot_name_device(name), &key) && use_key(c, s, buffer_view(&key), why);
+    bool          ok = iot_sign(s->group_key, iot_name_device(name), &key) && use_key(c, s, buffer_view(&key), why);
 
     buffer_fini(&key);
     return ok;
@@ -341,7 +365,7 @@ static bool use_connector_credential(struct iot_credential *c, const struct iot_
         c->policy = s->account.policy;
         return use_key(c, s, view_of(s->account.key), why);
     }
-    if (*s->server->group_key)
+    if (*s->group_key)
         return use_group_key(c, s, name, why);
     if (is_own && *s->server->ssl.certfile)
         return use_certificate(c, s, s->server->ssl.certfile, s->server->ssl.keyfile, why);

@@ -75,6 +75,7 @@ struct iot_settings {
     const struct iot_hub_server *server;
     const struct iot_hub_dps    *dps;    /* NULL: not used */
     struct iot_account           account;
+    char                        *group_key;    /* without white space */
     uint32_t                     rates[IOT_RATES];
     struct proxy                 proxy;
     struct tls_files             tls;
@@ -84,6 +85,8 @@ struct iot_settings {
 /* False: `why` says what is wrong. Does not look into `identities`. */
 MUST_USE bool iot_settings_read(struct iot_settings *s, const struct iot_origin *origin, struct buffer *why);
 void          iot_settings_fini(struct iot_settings *s);
+/* Reads the sections below `dps` and `identities` once more, so that conf_section_watch() sees their keys. */
+void iot_settings_show_sections(const struct iot_hub_server *server, const struct conf *conf);
 /* HOST[:PORT] at which a hub is reached. */
 const char *iot_settings_address(const struct iot_settings *s, const char *hub);
 
@@ -91,6 +94,8 @@ const char *iot_settings_address(const struct iot_settings *s, const char *hub);
 typedef void iot_listed_fn(void *arg, const char *name, const struct conf_value *entry, bool is_own);
 /* Checks the identities that the settings name for this node, and calls fn for each. False: `why` says what is wrong. */
 MUST_USE bool iot_settings_list(const struct iot_settings *s, iot_listed_fn *fn, void *arg, struct buffer *why);
+/* The node that an item of `identities` is bound to; "" if there is none, or `entry` is NULL. */
+const char *iot_settings_node_of(const struct conf_value *entry);
 /* Whether there is a credential for identities that the settings do not name. */
 bool iot_settings_cover_any_identity(const struct iot_settings *s);
 

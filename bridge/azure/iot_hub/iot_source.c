@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "bridge/connectors/mqtt_settings.h"
+#include "bridge/queue/replication.h"
 #include "bridge/rules/rule_event.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/mqtt/property.h"
@@ -155,6 +156,7 @@ bool iot_source_receive(struct iot_source *s, struct inflow *to, char *error, si
     enum status st;
     bool        stored;
 
+    iot_pool_set_standby(s->pool, replication_is_led_elsewhere(s->id));
     if (!attach(s)) {
         (void)snprintf(error, error_size, "another source uses the connector");
         return false;

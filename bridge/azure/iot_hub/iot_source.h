@@ -28,6 +28,7 @@ struct iot_hub_source {
 conf_schema_fn iot_hub_source_schema;
 
 struct iot_source {
+    const char                  *id;
     const struct iot_hub_source *settings;
     struct iot_pool             *pool;
     bool                         is_attached;    /* from the first iot_source_receive(), which a probe never calls */

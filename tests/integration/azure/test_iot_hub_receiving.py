@@ -1,13 +1,11 @@
 """An azure_iot_hub source: cloud-to-device messages, direct methods and twins on local topics, wired as the manual shows."""
 import json
-import re
 
 import pytest
 
 from support.azure import iot
 from support.azure.iot import await_failure
 from support.mqtt.mqtt_raw import Client
-from support.nodes.broker import ROOT
 from support.nodes.data_path import DataPath, action
 from support.waiting import eventually
 
@@ -15,18 +13,6 @@ pytestmark = pytest.mark.xdist_group("iot")    # one process starts the simulato
 
 SOURCE = "azure_iot_hub:commands"
 LISTED = ("valve", "pump", "mute", "twin", "reporter", "busy", "fickle", "gate/filter")
-
-
-def manual():
-    """The source, actions and rules of the manual's section on the way back."""
-    blocks = re.findall(r"```hocon\n(.*?)```", (ROOT / "docs/azure-iot-hub.md").read_text(), re.S)
-    return "".join(block for block in blocks if "sources.azure_iot_hub" in block or "operation =" in block)
-
-
-def connector(hub, names):
-    hub.setIdentities(names, {})
-    listed = [dict(zip(("device_id", "module_id"), name.split("/"))) for name in names]
-    return f"connectors.azure_iot_hub.plant {{ {iot.by_policy(hub)}, identities = {json.dumps(listed)} }}\n"
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +23,7 @@ def hub(cloud):
 
 @pytest.fixture(scope="module")
 def plant(cloud, hub):
-    conf = connector(hub, LISTED) + manual() + action("azure_iot_hub", "up", iot.by_policy(hub), 'device_id = "${clientid}"') + f'''
+    conf = iot.listing(hub, LISTED) + iot.manual() + action("azure_iot_hub", "up", iot.by_policy(hub), 'device_id = "${clientid}"') + f'''
         actions.azure_iot_hub.reported.resource_opts.max_reconnect_interval = 500ms
         sources.azure_iot_hub.commands.parameters.method_timeout = 5m
         sources.azure_iot_hub.pooled {{ connector = up, parameters {{ topic_prefix = "cloud/in", method_timeout = 1s }} }}
@@ -162,7 +148,7 @@ def test_a_message_is_acknowledged_only_when_it_is_on_disk(hub):
     """The session keeps its subscription, so the hub also sends while the source is disabled."""
     switch = "sources.azure_iot_hub.commands.enable = %s\n"
     holder = "actions.azure_iot_hub.holder { connector = plant, parameters.device_id = keeper }\n"
-    with DataPath(connector(hub, ["keeper"]) + manual() + holder + switch % "true") as b:
+    with DataPath(iot.listing(hub, ["keeper"]) + iot.manual() + holder + switch % "true") as b:
         durable = {"clean": False, "properties": [("session_expiry_interval", 3600)]}
         subscriber(b, "iothub/keeper/messages", **durable).disconnect()
         b.await_connected(SOURCE, "sources")

@@ -7,11 +7,13 @@
 """
 import base64
 import hashlib
+import json
+import re
 from functools import lru_cache
 from urllib.parse import quote
 
 from support.azure.cloud import TENANT, secret_of
-from support.nodes.broker import certificates
+from support.nodes.broker import ROOT, certificates
 from support.servers.authority import Authority
 from support.waiting import eventually
 
@@ -52,6 +54,19 @@ def by_policy(hub, port=None):
 
 def by_dps(hub, more=""):
     return f'dps {{ id_scope = "{hub.idScope}", endpoint = "localhost:{hub.dpsPort}"\n{more} }}, {endpoint(hub)}'
+
+
+def manual():
+    """The source, actions and rules of the manual's section on the way back."""
+    blocks = re.findall(r"```hocon\n(.*?)```", (ROOT / "docs/azure-iot-hub.md").read_text(), re.S)
+    return "".join(block for block in blocks if "sources.azure_iot_hub" in block or "operation =" in block)
+
+
+def listing(hub, names):
+    """Registers the identities, and returns the connector `plant` that lists them."""
+    hub.setIdentities(names, {})
+    listed = [dict(zip(("device_id", "module_id"), name.split("/"))) for name in names]
+    return f"connectors.azure_iot_hub.plant {{ {by_policy(hub)}, identities = {json.dumps(listed)} }}\n"
 
 
 def _sdk_certificate():

@@ -82,7 +82,8 @@ exports.start = async ({ hostname, policy, policyKey, cas }) => {
         const expiry = authenticate(connection, packet, identity);
         const code = packet.protocolVersion !== 4 || packet.bridgeMode ? 1 : faults.take(packet.clientId, 'unavailable') ? 3 : expiry ? 0 : 5;
 
-        connection.login = { code, expiry, at: Date.now(), hub: packet.username?.split('/')[0], clean: packet.clean, keepalive: packet.keepalive };
+        connection.login = { code, expiry, at: Date.now(), hub: packet.username?.split('/')[0], clean: packet.clean,
+                             keepalive: packet.keepalive, pings: 0 };
         record(logins, packet.clientId, connection.login);
         connection.send({ cmd: 'connack', returnCode: code, sessionPresent: code === 0 && !packet.clean && identity.filters.size > 0 });
         if (code !== 0)
@@ -193,7 +194,7 @@ exports.start = async ({ hostname, policy, policyKey, cas }) => {
         messages: name => messages.get(name) ?? [],
         messageCount: prefix => Object.values(ofPrefix(messages, prefix)).reduce((sum, list) => sum + list.length, 0),
         allMessages: prefix => ofPrefix(messages, prefix),
-        // [{code, expiry, at, hub, clean, keepalive, ending}]
+        // [{code, expiry, at, hub, clean, keepalive, pings, ending}]
         logins: name => logins.get(name) ?? [],
         allLogins: prefix => ofPrefix(logins, prefix),
         connected: prefix => Object.values(ofPrefix(identities, prefix)).filter(one => one.connection).map(one => one.name),
@@ -209,10 +210,10 @@ exports.start = async ({ hostname, policy, policyKey, cas }) => {
         },
         subscriptions: name => [...identities.get(name).filters],
         unacknowledged: name => identities.get(name).queue.length,
-        // Request IDs start at 1 on each connection, as the hub's do.
+        // Request IDs start at 1 on each connection, as the hub's do. A device that is not connected gets no call.
         callMethod(name, method, payload) {
             const identity = identities.get(name);
-            const rid = (++identity.connection.lastRid).toString(16);
+            const rid = identity.connection && (++identity.connection.lastRid).toString(16);
 
             send(identity, `$iothub/methods/POST/${method}/?$rid=${rid}`, JSON.stringify(payload), FILTERS[0]);
             return rid;

@@ -28,6 +28,8 @@ async function listen({ handle, closed = () => {}, cas = [] }) {
             connection.version ??= packet.protocolVersion;
             if (connection.ending)
                 return;
+            if (packet.cmd === 'pingreq' && connection.login?.pings !== undefined)
+                connection.login.pings++;
             if (packet.cmd === 'pingreq')
                 connection.send({ cmd: 'pingresp' });
             else if (packet.cmd === 'disconnect')
