@@ -5,6 +5,8 @@
 #include <unistd.h>
 
 #include "auth/client_info.h"
+#include "bridge/azure/alarm_feed.h"
+#include "bridge/azure/log_feed.h"
 #include "bridge/data_path_alarms.h"
 #include "bridge/integration.h"
 #include "bridge/queue/handover.h"
@@ -72,6 +74,7 @@ static void on_tick(struct worker *w)
     if (w->index == 0) {
         sinks_sample();
         data_path_alarms_sample();
+        log_feed_flush(w);
         rules_sample();
         gates_sample();
         rules_close_windows(w);
@@ -168,6 +171,7 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
     gates_load(after);
     bridge_log_ignored_keys((struct conf *)(uintptr_t)after);
     integration_load(b, (struct conf *)(uintptr_t)after);
+    log_feed_load(after);
     rules_load(after);
     data_path_alarms_load(after);
     rule_watch_follow();
@@ -264,6 +268,8 @@ void bridge_start(struct broker *b)
     gates_load(b->conf);
     bridge_log_ignored_keys(b->conf);
     integration_load(b, b->conf);
+    log_feed_load(b->conf);
+    alarm_feed_start(b);
     rules_load(b->conf);
     rule_watch_start();
     hook_add_message_judged(gates_pass);
@@ -345,6 +351,8 @@ void bridge_stop(struct broker *b)
     }
     (void)!integration_stop();    /* of a node that did not start */
     data_path_alarms_load(NULL);
+    log_feed_load(NULL);
+    alarm_feed_stop();
     rules_unload();
     gates_unload();
     schemas_unload();

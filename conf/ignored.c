@@ -312,7 +312,8 @@ void conf_warn_of_ignored_server_name(struct conf_report *r, const struct conf *
 {
     char key[KEY_MAX + 100];
 
-    if (!tls->enable || !tls->server_name_indication[0] || !has_word("mysql ldap kafka_producer kafka_consumer", type))
+    if (!tls->enable || !tls->server_name_indication[0] ||
+        !has_word("mysql ldap kafka_producer kafka_consumer azure_event_hub_producer azure_event_hub_consumer", type))
         return;
     (void)snprintf(key, sizeof(key), "%.400s.ssl.server_name_indication", path);
     conf_report_at(r, c, CONF_WARNING, key, "has no effect for %s: the server's host name is verified", type);

@@ -13,7 +13,7 @@ Rows that begin with "durable" measure what is on disk, in a table of their own
 (durable.py); "--only durable" is all of them, in a quarter of an hour. So do
 those that begin with "auth" what logins cost (login.py), in seven, and with
 "bridge" how fast records leave for other servers (bridge.py), in one, with "rules" what rules do (rules.py), in four, and with
-"cluster" what three nodes do together (cluster.py), in seven.
+"cluster" what three nodes do together (cluster.py), in seven. Those with "azure" measure the Azure connectors (bench_azure.py).
 
 Needs build/release/mainspring and build/release/mainspring-bench ("./dev build"),
 or their paths in $MAINSPRING_BIN and $MAINSPRING_BENCH.
@@ -31,6 +31,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import admin
+import bench_azure
 import bridge
 import cluster
 import durable
@@ -232,7 +233,8 @@ ROWS = [
 
 # Rows in tables of their own: how their names begin -> what the table is about, and they.
 TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RUNS), "bridge": ("bridges", bridge.RUNS),
-          "rules": ("rules", rules.RUNS), "admin": ("operator's work", admin.RUNS), "cluster": ("three nodes", cluster.RUNS)}
+          "rules": ("rules", rules.RUNS), "admin": ("operator's work", admin.RUNS), "cluster": ("three nodes", cluster.RUNS),
+          "azure": ("Azure's simulators", bench_azure.RUNS)}
 
 
 def rows_of_tables():

@@ -118,6 +118,7 @@ TYPE_NAMES = {"UINT": "integer", "BOOL": "boolean", "BYTES": "size", "DURATION_S
 # Sections that a connector reads from one of its own keys: the connector types and that key.
 NESTED_SECTIONS = {
     "elasticsearch_authentication": (("elasticsearch",), "authentication"),
+    "event_hub_authentication": (("azure_event_hub_consumer", "azure_event_hub_producer"), "authentication"),
     "influxdb_parameters": (("influxdb",), "parameters"),
     "iot_hub_dps": (("azure_iot_hub",), "dps"),
     "iot_hub_identity": (("azure_iot_hub",), "identities[]"),

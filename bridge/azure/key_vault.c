@@ -98,8 +98,8 @@ static void store_answer(struct secret *s, struct vault_secret *got)
         vault.has_changed |= s->is_text || !s->value;    /* listeners notice a replaced file by themselves */
         log_info(NULL, "key_vault_secret_changed reference=%s", s->reference);
     }
-    s->fetched_ms = clock_monotonic_ms();
-    s->retry_ms = problem ? s->fetched_ms + max_u64(RETRY_MS, min_u64(got->retry_after_ms, RETRY_AFTER_MAX_MS)) : 0;
+    s->retry_ms =
+        problem ? clock_monotonic_ms() + max_u64(RETRY_MS, min_u64(got->retry_after_ms, RETRY_AFTER_MAX_MS)) : 0;
     (void)snprintf(s->error, sizeof(s->error), "%s", problem ? problem : "");
     if (problem) {
         free(got->value);
@@ -115,6 +115,7 @@ static struct secret *fetch_secret(const struct conf *conf, const char *referenc
 {
     struct vault_secret got;
     struct secret      *s;
+    uint64_t            began_ms = clock_monotonic_ms();
 
     (void)pthread_mutex_unlock(&vault.lock);
     key_vault_fetch(conf, reference, &got);
@@ -125,6 +126,7 @@ static struct secret *fetch_secret(const struct conf *conf, const char *referenc
         *s = (struct secret){ .next = vault.secrets, .reference = mem_strdup(reference), .fd = -1 };
         vault.secrets = s;
     }
+    s->fetched_ms = began_ms;
     store_answer(s, &got);
     return s;
 }

@@ -13,26 +13,29 @@
 
 #define SOURCE(F)                                                                                     \
     F(STRING,   topic, "",                     NULL, "Topic on the remote server.")                   \
-    F(STRING,   group_id, "",                  NULL, "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX.") \
+    F(STRING,   group_id, "",                  NULL, "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX, or mainspring-NAME for Event Hubs.") \
     F(STRING,   offset_reset_policy, "latest", NULL, "Start of a new group: latest or earliest.")     \
     F(BYTES,    max_batch_bytes, "896KB",      NULL, "Maximum size of a fetch response.")             \
     F(DURATION, max_wait_time, "1s",           NULL, "Maximum time that a fetch waits for data.")     \
     F(STRING,   key_encoding_mode, "none",     NULL, "none or base64.")                               \
     F(STRING,   value_encoding_mode, "none",   NULL, "Like key_encoding_mode, for the value.")        \
     F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: committed once stored.")
-CONF_SECTION(kafka_source, SOURCE)
+struct kafka_source {
+    SOURCE(CONF_SECTION_FIELD)
+};
+CONF_SECTION_SCHEMA(kafka_source, SOURCE)
 
 enum { GATHERED_MAX = 500, OFFSETS_TIMEOUT_MS = 5000 };
 
 struct link_kafka {
     const struct connector_place *place;
     rd_kafka_t                   *consumer;
-    struct tls_files              tls;
+    struct kafka_service         *service;
     bool                          assigned, closing;
     rd_kafka_resp_err_t           assign_error;
 };
 
-static void close_link(void *link)
+void kafka_consumer_close(void *link)
 {
     struct link_kafka *l = link;
 
@@ -41,7 +44,7 @@ static void close_link(void *link)
         (void)rd_kafka_consumer_close(l->consumer);    /* others of the group take over at once */
         rd_kafka_destroy(l->consumer);
     }
-    tls_files_fini(&l->tls);
+    l->service->destroy(l->service);
     free(l);
 }
 
@@ -98,13 +101,15 @@ static void take(const struct kafka_source *source, struct inflow *to, const rd_
     buffer_fini(&payload);
 }
 
-static bool receive(void *link, struct inflow *to, char *error, size_t error_size)
+bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t error_size)
 {
     struct link_kafka  *l = link;
     rd_kafka_resp_err_t e = RD_KAFKA_RESP_ERR_NO_ERROR;
     uint64_t            until_ms = clock_monotonic_ms() + 1000;
     unsigned            count = 0;
 
+    if (!kafka_attend(l->service, l->consumer, error, error_size))
+        return false;
     while (e == RD_KAFKA_RESP_ERR_NO_ERROR && count < GATHERED_MAX && !inflow_is_full(to) &&
            !atomic_load(l->place->stopping)) {
         /* What is there already comes along; else it is looked every now and then whether the node stops. */
@@ -129,7 +134,7 @@ static bool receive(void *link, struct inflow *to, char *error, size_t error_siz
     }
     if (count > 0 && e == RD_KAFKA_RESP_ERR_NO_ERROR)
         e = rd_kafka_commit(l->consumer, NULL, 0);
-    (void)snprintf(error, error_size, "%s", rd_kafka_err2str(e));
+    (void)kafka_describe(l->service, e, error, error_size);
     return e == RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 
@@ -176,7 +181,7 @@ static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka
 
     if (e != RD_KAFKA_RESP_ERR_NO_ERROR || !lacks_offset(partitions))
         return e;
-    if (!*source->group_id)
+    if (!*source->group_id && !l->service->default_group)
         e = adopt_legacy_offsets(l, partitions);
     for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
         rd_kafka_topic_partition_t *p = &partitions->elems[i];
@@ -194,7 +199,7 @@ static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka
 static void on_rebalance(rd_kafka_t *k, rd_kafka_resp_err_t event, rd_kafka_topic_partition_list_t *partitions,
                          void *opaque)
 {
-    struct link_kafka *l = opaque;
+    struct link_kafka *l = ((struct kafka_service *)opaque)->link;
     bool               assigns = event == RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS && !l->closing;
 
     if (assigns && partitions->cnt > 0)
@@ -211,7 +216,7 @@ static bool is_encoding_mode(const char *mode)
     return strcmp(mode, "none") == 0 || strcmp(mode, "base64") == 0;
 }
 
-static bool validate(const struct connector_place *p, struct buffer *why)
+bool kafka_consumer_validate(const struct connector_place *p, struct buffer *why)
 {
     const struct kafka_source *source = p->parameters;
 
@@ -220,8 +225,13 @@ static bool validate(const struct connector_place *p, struct buffer *why)
     else if (source && (!is_encoding_mode(source->key_encoding_mode) || !is_encoding_mode(source->value_encoding_mode)))
         buffer_printf(why, "key_encoding_mode and value_encoding_mode should be none or base64");
     else
-        return kafka_validate(p, why);
+        return true;
     return false;
+}
+
+static bool validate(const struct connector_place *p, struct buffer *why)
+{
+    return kafka_consumer_validate(p, why) && kafka_validate(p, why);
 }
 
 static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *error, size_t error_size)
@@ -229,7 +239,6 @@ static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *
     const struct kafka_source *source = l->place->parameters;
     struct kafka_settings      s = { .conf = rd_kafka_conf_new() };
 
-    kafka_set_server(&s, l->place, l->place->server, &l->tls);
     kafka_set(&s, "group.id", group);
     kafka_set(&s, "enable.auto.commit", "false");
     kafka_set(&s, "auto.offset.reset", "earliest");    /* applies only when retention has passed the committed offset */
@@ -239,9 +248,8 @@ static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *
         kafka_set_number(&s, "fetch.wait.max.ms", source->max_wait_time);
         kafka_set_number(&s, "fetch.message.max.bytes", max_u64(source->max_batch_bytes, 1000));
     }
-    rd_kafka_conf_set_opaque(s.conf, l);
     rd_kafka_conf_set_rebalance_cb(s.conf, on_rebalance);
-    return kafka_open(&s, RD_KAFKA_CONSUMER, l->place, error, error_size);
+    return kafka_open(&s, RD_KAFKA_CONSUMER, l->service, error, error_size);
 }
 
 static bool subscribe(struct link_kafka *l, char *error, size_t error_size)
@@ -258,37 +266,43 @@ static bool subscribe(struct link_kafka *l, char *error, size_t error_size)
     return e == RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 
-static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
+enum status kafka_consumer_open(struct kafka_service *k, void **link, char *error, size_t error_size)
 {
-    const struct kafka_server *server = p->server;
-    const struct kafka_source *source = p->parameters;
+    const struct kafka_source *source = k->place->parameters;
     struct link_kafka         *l = mem_zalloc(sizeof(*l));
     char                       group[300];
 
-    l->place = p;
-    tls_files_init(&l->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
-    (void)snprintf(group, sizeof(group), "emqx-kafka-consumer-%s", strchr(p->id, ':') + 1);
+    l->place = k->place;
+    l->service = k;
+    k->link = l;
+    (void)snprintf(group, sizeof(group), "%s-%s", k->default_group ? k->default_group : "emqx-kafka-consumer",
+                   strchr(k->place->id, ':') + 1);
     l->consumer = open_consumer(l, source && *source->group_id ? source->group_id : group, error, error_size);
     if (l->consumer && (!source || subscribe(l, error, error_size))) {
-        *out = l;
+        *link = l;
         return ST_OK;
     }
-    close_link(l);
+    kafka_consumer_close(l);
     return ST_IO;
 }
 
-static bool is_ready(const void *link)
+static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
+{
+    return kafka_consumer_open(kafka_service_new(p), out, error, error_size);
+}
+
+bool kafka_consumer_is_ready(const void *link)
 {
     const struct link_kafka *l = link;
 
     return l->assigned || !l->place->is_source;
 }
 
-static bool check(void *link, char *error, size_t error_size)
+bool kafka_consumer_check(void *link, char *error, size_t error_size)
 {
     struct link_kafka *l = link;
 
-    return kafka_answers(l->consumer, l->place, error, error_size);
+    return kafka_answers(l->consumer, l->service, error, error_size);
 }
 
 const struct connector_type connector_kafka_consumer = {
@@ -298,9 +312,9 @@ const struct connector_type connector_kafka_consumer = {
     .source = kafka_source_schema,
     .inflight = 1,
     .validate = validate,
-    .is_ready = is_ready,
+    .is_ready = kafka_consumer_is_ready,
     .open = open_link,
-    .close = close_link,
-    .check = check,
-    .receive = receive,
+    .close = kafka_consumer_close,
+    .check = kafka_consumer_check,
+    .receive = kafka_consumer_receive,
 };

@@ -34,7 +34,10 @@
     F(RAW,      buffer, NULL,                       NULL, "No effect: records wait in the action's queue on disk.") \
     F(STRING,   query_mode, "async",                NULL, "No effect.")                               \
     F(DURATION, sync_query_timeout, "5s",           NULL, "No effect.")
-CONF_SECTION(kafka_action, ACTION)
+struct kafka_action {
+    ACTION(CONF_SECTION_FIELD)
+};
+CONF_SECTION_SCHEMA(kafka_action, ACTION)
 
 enum {
     HEADERS_MAX = 32,
@@ -48,7 +51,7 @@ enum {
 struct link_kafka {
     const struct connector_place *place;
     rd_kafka_t                   *producer;
-    struct tls_files              tls;
+    struct kafka_service         *service;
     struct text_template         *topic, *key, *value, *timestamp, *headers;
     struct {
         struct text_template *name, *value;
@@ -60,7 +63,7 @@ struct link_kafka {
     enum request_result           result;
 };
 
-static void close_link(void *link)
+void kafka_producer_close(void *link)
 {
     struct link_kafka *l = link;
 
@@ -79,7 +82,7 @@ static void close_link(void *link)
         template_free(l->more[i].name);
         template_free(l->more[i].value);
     }
-    tls_files_fini(&l->tls);
+    l->service->destroy(l->service);
     free(l);
 }
 
@@ -106,15 +109,18 @@ static enum request_result classify(rd_kafka_resp_err_t e)
 /* Of several errors, the one that blames the record least counts. */
 static void note_error(struct link_kafka *l, rd_kafka_resp_err_t e)
 {
-    if (classify(e) <= l->result)
+    char                text[sizeof(l->delivery->error)];
+    enum request_result result = kafka_describe(l->service, e, text, sizeof(text)) ? REQUEST_UNAVAILABLE : classify(e);
+
+    if (result <= l->result)
         return;
-    l->result = classify(e);
-    (void)snprintf(l->delivery->error, sizeof(l->delivery->error), "%s", rd_kafka_err2str(e));
+    l->result = result;
+    memcpy(l->delivery->error, text, sizeof(text));
 }
 
 static void on_delivered(rd_kafka_t *k, const rd_kafka_message_t *m, void *opaque)
 {
-    struct link_kafka *l = opaque;
+    struct link_kafka *l = ((struct kafka_service *)opaque)->link;
 
     (void)k;
     if (!l->delivery)
@@ -189,10 +195,18 @@ static size_t headers_size(const rd_kafka_headers_t *all)
     return bytes;
 }
 
+static bool attend_service(struct link_kafka *l)
+{
+    if (l->result != REQUEST_RECONNECT &&
+        !kafka_attend(l->service, l->producer, l->delivery->error, sizeof(l->delivery->error)))
+        l->result = REQUEST_RECONNECT;
+    return l->result != REQUEST_RECONNECT;
+}
+
 /* Each message ends in time: message.timeout.ms. */
 static void flush(struct link_kafka *l)
 {
-    while (l->under_way > 0 && !atomic_load(l->place->stopping))
+    while (l->under_way > 0 && !atomic_load(l->place->stopping) && attend_service(l))
         (void)rd_kafka_flush(l->producer, 100);
     l->bytes_under_way = 0;
 }
@@ -254,6 +268,7 @@ static enum request_result produce_all(void *link, struct batch *d, struct deliv
     buffer_init(&topic);
     l->delivery = d;
     l->result = REQUEST_ACCEPTED;
+    (void)attend_service(l);
     for (size_t i = 0; i < count && l->result == REQUEST_ACCEPTED; i++) {
         buffer_clear(&topic);
         delivery_text(d, items[i], l->topic, &topic);
@@ -269,6 +284,8 @@ static enum request_result produce_all(void *link, struct batch *d, struct deliv
     flush(l);
     l->delivery = NULL;
     buffer_fini(&topic);
+    if (l->result == REQUEST_RECONNECT)
+        return REQUEST_RECONNECT;
     if (l->under_way > 0) {
         (void)snprintf(d->error, sizeof(d->error), "the node stops");
         return REQUEST_RECONNECT;
@@ -278,7 +295,7 @@ static enum request_result produce_all(void *link, struct batch *d, struct deliv
     return l->result;
 }
 
-static bool send_batch(void *link, struct batch *d)
+bool kafka_producer_send(void *link, struct batch *d)
 {
     return bisect_send(link, d, produce_all);
 }
@@ -301,7 +318,17 @@ static void read_more_headers(struct link_kafka *l, const struct conf_value *lis
     }
 }
 
-static bool validate(const struct connector_place *p, struct buffer *why)
+const char *kafka_action_compression(const void *parameters)
+{
+    return ((const struct kafka_action *)parameters)->compression;
+}
+
+const char *kafka_action_required_acks(const void *parameters)
+{
+    return ((const struct kafka_action *)parameters)->required_acks;
+}
+
+bool kafka_producer_validate(const struct connector_place *p, struct buffer *why)
 {
     const struct kafka_action *a = p->parameters;
 
@@ -311,8 +338,13 @@ static bool validate(const struct connector_place *p, struct buffer *why)
              a->kafka_ext_headers->count > HEADERS_MAX)
         buffer_printf(why, "kafka_ext_headers has more than %d entries", HEADERS_MAX);
     else
-        return kafka_validate(p, why);
+        return true;
     return false;
+}
+
+static bool validate(const struct connector_place *p, struct buffer *why)
+{
+    return kafka_producer_validate(p, why) && kafka_validate(p, why);
 }
 
 static void read_action(struct link_kafka *l, struct kafka_settings *s)
@@ -342,34 +374,35 @@ static void read_action(struct link_kafka *l, struct kafka_settings *s)
     read_more_headers(l, a->kafka_ext_headers);
 }
 
-static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
+enum status kafka_producer_open(struct kafka_service *k, void **link, char *error, size_t error_size)
 {
-    const struct kafka_server *server = p->server;
-    struct kafka_settings      s = { .conf = rd_kafka_conf_new() };
-    struct link_kafka         *l = mem_zalloc(sizeof(*l));
-    enum status                st;
+    struct kafka_settings s = { .conf = rd_kafka_conf_new() };
+    struct link_kafka    *l = mem_zalloc(sizeof(*l));
 
-    l->place = p;
-    tls_files_init(&l->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
-    kafka_set_server(&s, p, server, &l->tls);
-    rd_kafka_conf_set_opaque(s.conf, l);
+    l->place = k->place;
+    l->service = k;
+    k->link = l;
     rd_kafka_conf_set_dr_msg_cb(s.conf, on_delivered);
     read_action(l, &s);
-    st = s.error[0] ? ST_INVALID : ST_IO;
-    l->producer = kafka_open(&s, RD_KAFKA_PRODUCER, p, error, error_size);
+    l->producer = kafka_open(&s, RD_KAFKA_PRODUCER, k, error, error_size);
     if (l->producer) {
-        *out = l;
+        *link = l;
         return ST_OK;
     }
-    close_link(l);
-    return st;
+    kafka_producer_close(l);
+    return s.error[0] ? ST_INVALID : ST_IO;
 }
 
-static bool check(void *link, char *error, size_t error_size)
+static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
+{
+    return kafka_producer_open(kafka_service_new(p), out, error, error_size);
+}
+
+bool kafka_producer_check(void *link, char *error, size_t error_size)
 {
     struct link_kafka *l = link;
 
-    return kafka_answers(l->producer, l->place, error, error_size);
+    return kafka_answers(l->producer, l->service, error, error_size);
 }
 
 const struct connector_type connector_kafka_producer = {
@@ -380,7 +413,7 @@ const struct connector_type connector_kafka_producer = {
     .inflight = 1000,
     .validate = validate,
     .open = open_link,
-    .close = close_link,
-    .check = check,
-    .send = send_batch,
+    .close = kafka_producer_close,
+    .check = kafka_producer_check,
+    .send = kafka_producer_send,
 };

@@ -2,10 +2,12 @@
 #include "bridge/connectors/kafka.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <strings.h>
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 CONF_SECTION_SCHEMA(kafka_server, KAFKA_SERVER)
 
@@ -85,7 +87,7 @@ static void set_authentication(struct kafka_settings *s, const struct connector_
     buffer_fini(&why);
 }
 
-static void set_tls(struct kafka_settings *s, const struct http_tls *tls)
+void kafka_set_tls(struct kafka_settings *s, const struct http_tls *tls)
 {
     kafka_set(s, "enable.ssl.certificate.verification", tls->verify ? "true" : "false");
     if (!tls->verify)
@@ -100,9 +102,14 @@ static void set_tls(struct kafka_settings *s, const struct http_tls *tls)
         kafka_set(s, "ssl.key.password", tls->key_password);
 }
 
-void kafka_set_server(struct kafka_settings *s, const struct connector_place *p, const struct kafka_server *server,
-                      const struct tls_files *tls)
+struct plain_kafka {
+    struct kafka_service service;
+    struct tls_files     tls;
+};
+
+static void configure_kafka(struct kafka_service *k, struct kafka_settings *s)
 {
+    const struct kafka_server *server = k->place->server;
     bool          asks = server->authentication && server->authentication->type == CONF_V_OBJECT, secure = server->ssl.enable;
     struct buffer hosts;
 
@@ -117,49 +124,90 @@ void kafka_set_server(struct kafka_settings *s, const struct connector_place *p,
     kafka_set_number(s, "socket.connection.setup.timeout.ms", max_u64(server->connect_timeout, 1000));
     kafka_set_number(s, "reconnect.backoff.max.ms", 1000);
     if (asks)
-        set_authentication(s, p, server);
+        set_authentication(s, k->place, server);
     if (secure)
-        set_tls(s, &tls->tls);
+        kafka_set_tls(s, &CONTAINER_OF(k, struct plain_kafka, service)->tls.tls);
 }
 
-static void on_log(const rd_kafka_t *k, int level, const char *facility, const char *text)
+static void destroy_kafka(struct kafka_service *k)
 {
-    (void)k;
+    struct plain_kafka *plain = CONTAINER_OF(k, struct plain_kafka, service);
+
+    tls_files_fini(&plain->tls);
+    free(plain);
+}
+
+struct kafka_service *kafka_service_new(const struct connector_place *p)
+{
+    const struct kafka_server *server = p->server;
+    struct plain_kafka        *plain = mem_zalloc(sizeof(*plain));
+
+    plain->service = (struct kafka_service){ .place = p,
+                                             .answer_timeout_ms = server->connect_timeout + server->metadata_request_timeout,
+                                             .configure = configure_kafka,
+                                             .destroy = destroy_kafka };
+    tls_files_init(&plain->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
+    return &plain->service;
+}
+
+bool kafka_attend(struct kafka_service *k, rd_kafka_t *client, char *error, size_t error_size)
+{
+    return !k->attend || k->attend(k, client, error, error_size);
+}
+
+bool kafka_describe(struct kafka_service *k, rd_kafka_resp_err_t e, char *error, size_t error_size)
+{
+    (void)snprintf(error, error_size, "%s", rd_kafka_err2str(e));
+    return k->explain && k->explain(k, e, error, error_size);
+}
+
+static void on_log(const rd_kafka_t *client, int level, const char *facility, const char *text)
+{
+    struct kafka_service *k = client ? rd_kafka_opaque(client) : NULL;
+
+    if (k && k->note_failure && level <= 3 && strcmp(facility, "FAIL") == 0)
+        k->note_failure(k, text);
     log_limited(level <= 3 ? LOG_WARN : LOG_DEBUG, NULL, "kafka_client facility=%s text=\"%s\"", facility, text);
 }
 
-rd_kafka_t *kafka_open(struct kafka_settings *s, rd_kafka_type_t type, const struct connector_place *p, char *error,
+rd_kafka_t *kafka_open(struct kafka_settings *s, rd_kafka_type_t type, struct kafka_service *k, char *error,
                        size_t error_size)
 {
-    rd_kafka_t *k = NULL;
+    rd_kafka_t *client = NULL;
 
+    k->configure(k, s);
+    rd_kafka_conf_set_opaque(s->conf, k);
     rd_kafka_conf_set_log_cb(s->conf, on_log);
     if (s->error[0])
         (void)snprintf(error, error_size, "%s", s->error);
     else
-        k = rd_kafka_new(type, s->conf, error, error_size);
-    if (!k)
+        client = rd_kafka_new(type, s->conf, error, error_size);
+    if (!client)
         rd_kafka_conf_destroy(s->conf);
     s->conf = NULL;
-    if (!k || kafka_answers(k, p, error, error_size))
-        return k;
-    rd_kafka_destroy_flags(k, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+    if (!client || kafka_answers(client, k, error, error_size))
+        return client;
+    rd_kafka_destroy_flags(client, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
     return NULL;
 }
 
-bool kafka_answers(rd_kafka_t *k, const struct connector_place *p, char *error, size_t error_size)
+/* Waits in steps, because the node may stop. They grow, because an answer has to arrive within one. */
+bool kafka_answers(rd_kafka_t *client, struct kafka_service *k, char *error, size_t error_size)
 {
-    const struct kafka_server       *s = p->server;
     const struct rd_kafka_metadata *m = NULL;
-    uint64_t                        until_ms = clock_monotonic_ms() + s->connect_timeout + s->metadata_request_timeout;
+    uint64_t                        until_ms = clock_monotonic_ms() + k->answer_timeout_ms;
+    unsigned                        step_ms = 500;
     rd_kafka_resp_err_t             e;
 
-    do {    /* in short steps: the node may stop */
-        e = rd_kafka_metadata(k, 0, NULL, &m, 500);
-    } while (e != RD_KAFKA_RESP_ERR_NO_ERROR && clock_monotonic_ms() < until_ms && !atomic_load(p->stopping));
+    do {
+        if (!kafka_attend(k, client, error, error_size))
+            return false;
+        e = rd_kafka_metadata(client, 0, NULL, &m, (int)step_ms);
+        step_ms = min_u32(step_ms + 500, 2000);
+    } while (e != RD_KAFKA_RESP_ERR_NO_ERROR && clock_monotonic_ms() < until_ms && !atomic_load(k->place->stopping));
     if (e == RD_KAFKA_RESP_ERR_NO_ERROR)
         rd_kafka_metadata_destroy(m);
     else
-        (void)snprintf(error, error_size, "%s", rd_kafka_err2str(e));
+        (void)kafka_describe(k, e, error, error_size);
     return e == RD_KAFKA_RESP_ERR_NO_ERROR;
 }

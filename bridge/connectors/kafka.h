@@ -33,11 +33,56 @@ struct kafka_settings {
 void kafka_set(struct kafka_settings *s, const char *name, const char *value);
 void kafka_set_number(struct kafka_settings *s, const char *name, uint64_t value);
 
-/* Servers, names and passwords, TLS. The files of `tls` outlive the client. */
-void kafka_set_server(struct kafka_settings *s, const struct connector_place *p, const struct kafka_server *server,
-                      const struct tls_files *tls);
+/* Verification and files of TLS; the files outlive the client. */
+void kafka_set_tls(struct kafka_settings *s, const struct http_tls *tls);
+
+/* The server behind a producer or consumer: Kafka itself, or a service with its own login and limits, such as Event Hubs. It is
+ * librdkafka's opaque. Functions that are NULL do nothing. */
+struct kafka_service {
+    const struct connector_place *place;
+    uint64_t                      answer_timeout_ms;    /* of kafka_answers() */
+    const char                   *default_group;        /* prefix of a source's default group; NULL: EMQX's */
+    void                         *link;                 /* the producer or consumer */
+
+    /* Sets servers, login and TLS, after all other settings. */
+    void (*configure)(struct kafka_service *k, struct kafka_settings *s);
+    /* Called before each wait for the server. False: waiting is useless, and `error` says why. */
+    bool (*attend)(struct kafka_service *k, rd_kafka_t *client, char *error, size_t error_size);
+    /* A connection has failed. Thread: one of librdkafka's. */
+    void (*note_failure)(struct kafka_service *k, const char *text);
+    /* May add to librdkafka's text for `e`. True: the service is at fault, whatever `e` means for Kafka. */
+    bool (*explain)(struct kafka_service *k, rd_kafka_resp_err_t e, char *error, size_t error_size);
+    void (*destroy)(struct kafka_service *k);    /* after its clients */
+};
+
+/* Kafka itself; p->server is a struct kafka_server. */
+MUST_USE struct kafka_service *kafka_service_new(const struct connector_place *p);
+MUST_USE bool kafka_attend(struct kafka_service *k, rd_kafka_t *client, char *error, size_t error_size);
+/* Writes the text for `e`, and returns as kafka_service.explain. */
+bool kafka_describe(struct kafka_service *k, rd_kafka_resp_err_t e, char *error, size_t error_size);
+
 /* Takes over the settings. NULL: `error` says why. */
-rd_kafka_t *kafka_open(struct kafka_settings *s, rd_kafka_type_t type, const struct connector_place *p, char *error,
+rd_kafka_t *kafka_open(struct kafka_settings *s, rd_kafka_type_t type, struct kafka_service *k, char *error,
                        size_t error_size);
 /* Does the server answer? */
-MUST_USE bool kafka_answers(rd_kafka_t *k, const struct connector_place *p, char *error, size_t error_size);
+MUST_USE bool kafka_answers(rd_kafka_t *client, struct kafka_service *k, char *error, size_t error_size);
+
+/* ---- the producer and the consumer, as parts of a connector_type. Each open takes over the service. ---- */
+
+conf_schema_fn kafka_action_schema, kafka_source_schema;
+
+MUST_USE bool        kafka_producer_validate(const struct connector_place *p, struct buffer *why);
+MUST_USE enum status kafka_producer_open(struct kafka_service *k, void **link, char *error, size_t error_size);
+void                 kafka_producer_close(void *link);
+MUST_USE bool        kafka_producer_check(void *link, char *error, size_t error_size);
+MUST_USE bool        kafka_producer_send(void *link, struct batch *d);
+/* The action's `compression` and `required_acks`. */
+const char *kafka_action_compression(const void *parameters);
+const char *kafka_action_required_acks(const void *parameters);
+
+MUST_USE bool        kafka_consumer_validate(const struct connector_place *p, struct buffer *why);
+MUST_USE enum status kafka_consumer_open(struct kafka_service *k, void **link, char *error, size_t error_size);
+void                 kafka_consumer_close(void *link);
+MUST_USE bool        kafka_consumer_is_ready(const void *link);
+MUST_USE bool        kafka_consumer_check(void *link, char *error, size_t error_size);
+MUST_USE bool        kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t error_size);

@@ -6,7 +6,8 @@ import pytest
 
 from support.azure.cloud import Cloud
 from support.azure.egress import KINDS, EgressProxy
-from support.azure.services import start_key_vault
+from support.azure.event_hubs import EventHubs
+from support.azure.services import start_key_vault, start_monitor, start_pagerduty
 
 
 @pytest.fixture(scope="session")
@@ -30,3 +31,19 @@ def vault(cloud):
 def proxies(cloud):
     """By kind. A test that stops a proxy starts its own."""
     return {kind: cloud.keep(lambda kind=kind: EgressProxy(kind)) for kind in KINDS}
+
+
+@pytest.fixture(scope="session")
+def hubs(cloud):
+    with cloud.inside():
+        return EventHubs(cloud)
+
+
+@pytest.fixture(scope="session")
+def monitor(cloud):
+    return start_monitor(cloud)
+
+
+@pytest.fixture(scope="session")
+def pagerduty(cloud):
+    return start_pagerduty(cloud)

@@ -68,7 +68,7 @@ def test_a_value_arrives_unchanged_or_is_refused_with_a_reason(targets, steady, 
     refused = {letter["record"]["n"]: letter["reason"] for letter in steady.drained(action_id(label, scenario))}
     assert all(n > len(TEXTS) and reason for n, reason in refused.items()), refused
     assert_stored(targets[label], f"{scenario}_{label}", [v for n, v in enumerate(steady.values, 1) if n not in refused])
-    assert bool(refused) == (label in ("influxdb", "elasticsearch"))    # the others can store any bytes
+    assert bool(refused) == (label in ("influxdb", "elasticsearch") or TARGETS[label].stores_only_text)    # the others can store any bytes
 
 
 @every_target

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pika
 
-from support.azure import iot_targets
+from support.azure import contract_services, iot_targets
 from support.azure.cloud import Cloud
 from support.azure.lake import Lake, parquet
 from support.mqtt.mqtt_raw import Client
@@ -36,6 +36,7 @@ class Target:
     type = None                    # of the connector
     poison = ("b:ad", b"x")        # place and value of a record that the server does not take; None: it takes everything
     has_tls = True
+    stores_only_text = False       # a value that is not UTF-8 is refused
     repeats = False                # a record that ends the connection makes its neighbours arrive twice
 
     def __init__(self, targets):
@@ -399,6 +400,18 @@ class DataLake(BlobStorage):
         return [bytes.fromhex(row["v"]) for file in self.server.download("contract", f"{name}/") for row in self.server.readers.hyparquet(file)]
 
 
+class EventHub(contract_services.EventHub, Target):
+    pass
+
+
+class MonitorLogs(contract_services.MonitorLogs, Target):
+    pass
+
+
+class PagerDuty(contract_services.PagerDuty, Target):
+    pass
+
+
 class Syslog(Target):
     type, poison = "syslog", None
 
@@ -443,7 +456,8 @@ class DiskLog(Target):
         (self.folder / name).mkdir()
 
 
-TARGETS = {"rabbitmq": Rabbit, "amqp10": RabbitAmqp10, "pgsql": PostgreSql, "timescale": Timescale, "mysql": MySql, "redis": RedisList,
+TARGETS = {"eventhub": EventHub, "monitor": MonitorLogs, "pagerduty": PagerDuty,
+           "rabbitmq": Rabbit, "amqp10": RabbitAmqp10, "pgsql": PostgreSql, "timescale": Timescale, "mysql": MySql, "redis": RedisList,
            "influxdb": InfluxDb, "http": Http, "elasticsearch": Elasticsearch, "kafka": Kafka, "mqtt": Mosquitto, "syslog": Syslog,
            "blob": BlobStorage, "lake": DataLake, "disk_log": DiskLog}
 

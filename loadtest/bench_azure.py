@@ -1,0 +1,65 @@
+"""The rows "azure-..." of bench.py. They run against the simulators of tests/support/azure, which share the machine's cores."""
+import json
+import subprocess
+import time
+from typing import Any
+
+import bench_iot_hub
+import bench_lake
+from bridge import EACH, per_second, publish
+from brokers import DurableMainspring, RunFailed
+from table import Line, Options
+
+from support.azure.cloud import Cloud
+from support.azure.event_hubs import EventHubs
+
+EVENT_BYTES = 256
+PARTITIONS = 4
+PADDING = "x" * (EVENT_BYTES - len("press0 20.0 "))
+
+
+def stored_per_second(hubs: Any, hub: str, count: int) -> float:
+    """Waits for `count` events. The time runs from the arrival of the first request to that of the last."""
+    deadline = time.monotonic() + 300
+    while (stored := hubs.front.stored(hub)) < count:
+        if time.monotonic() > deadline:
+            raise RunFailed(f"{stored} of {count} events arrived")
+        time.sleep(0.25)
+    requests = hubs.front.produced(hub)
+    return float(1000 * (stored - requests[0]["records"]) / (requests[-1]["time_ms"] - requests[0]["time_ms"]))
+
+
+def drain_a_backlog(hubs: Any, count: int) -> float:
+    """The key becomes valid when all records are queued, so that the figure is the sender's."""
+    key = hubs.connection_string("bench", allowed=False)
+    hubs.create("broker", PARTITIONS)
+    with DurableMainspring(None, "tcp", f"""
+connectors.azure_event_hub_producer.hub {{ {hubs.connector(f"authentication.password = {json.dumps(key)}")} }}
+actions.azure_event_hub_producer.hub {{ connector = hub, resource_opts.max_reconnect_interval = 1s
+    parameters {{ topic = broker, message {{ key = "${{machine}}", value = "${{machine}} ${{t}} {PADDING}" }} }} }}
+rule_engine.rules.plant {{ actions = ["azure_event_hub_producer:hub"]
+    sql = "FOREACH payload.rows AS r DO r.machine AS machine, r.t AS t FROM \\"plant\\"" }}
+""") as broker:
+        publish(broker.port, count // EACH)
+        hubs.connection_string("bench")
+        return stored_per_second(hubs, "broker", count)
+
+
+def send_with_kcat(cloud: Any, hubs: Any, count: int) -> float:
+    events = cloud.folder / "events"
+    events.write_text("".join(f"press{n % 7}:press{n % 7} 20.0 {PADDING}\n" for n in range(count)))
+    hubs.create("kcat", PARTITIONS)
+    subprocess.run(hubs.kcat("-P", "-t", "kcat", "-K:", "-Xenable.idempotence=true", "-l", events), check=True, timeout=300)
+    return stored_per_second(hubs, "kcat", count)
+
+
+def event_hubs(o: Options) -> list[Line]:
+    count = o.of(1_000_000, 100_000)
+    with Cloud() as cloud, cloud.inside():
+        hubs = EventHubs(cloud)
+        ours, kcat = drain_a_backlog(hubs, count), send_with_kcat(cloud, hubs, count)
+    return [per_second(f"{count:,} events of {EVENT_BYTES} B from a queue to Event Hubs, TLS, idempotent", ours, 50000),
+            Line("the same, compared with kcat", f"{ours / kcat:.2f} × {kcat:,.0f} records/s", "≥ 0.5 ×", ours >= kcat / 2)]
+
+
+RUNS = {"azure-event-hubs": event_hubs, **bench_lake.RUNS, **bench_iot_hub.RUNS}

@@ -1,0 +1,125 @@
+"""What is particular to Event Hubs: its logins, partition keys, limits and throttling, and the consumer."""
+import json
+
+import pytest
+
+from support.mqtt.mqtt_raw import Client
+from support.nodes.data_path import DataPath, action, one_batch, rule
+from support.waiting import eventually
+
+pytestmark = pytest.mark.xdist_group("azure_services")
+
+PRODUCER, CONSUMER = "azure_event_hub_producer", "azure_event_hub_consumer"
+LARGE = [b"%d" % n * 300_000 for n in range(6)]
+
+
+@pytest.fixture(scope="module")
+def node(cloud, hubs, proxies):
+    def producer(name, parameters="", options="", partitions=1, connector=None):
+        hubs.create(name, partitions)
+        connector = connector or hubs.connector(f'authentication.password = "{hubs.connection_string(name)}"')
+        return action(PRODUCER, name, connector, f'topic = {name}, message.value = "${{payload}}"\n{parameters}', options)
+
+    with cloud.inside():
+        hubs.create("orders")
+        hubs.write("orders", "first")
+        conf = producer("keyed", 'partition_strategy = key_dispatch, message.key = "${topic}", '
+                        'kafka_ext_headers = [{ kafka_ext_header_key = site, kafka_ext_header_value = north }]', partitions=4)
+        conf += producer("large", "max_batch_bytes = 10MB", one_batch(len(LARGE)) + ", batch_bytes = 10MB")
+        conf += producer("packed", "compression = gzip") + producer("slowed")
+        conf += producer("revoked") + producer("renewed", connector=hubs.connector(cloud.identity("renewed", "workload_identity")))
+        conf += f"""
+connectors.{CONSUMER}.orders {{ {hubs.connector(cloud.identity("orders"))}, proxy = "{proxies["socks5"].url}" }}
+sources.{CONSUMER}.orders {{ connector = orders, parameters {{ topic = orders, offset_reset_policy = earliest }} }}
+""" + rule("orders", f'SELECT value FROM "$bridges/{CONSUMER}:orders"', {"function": "republish", "args": {"topic": "order/${value}", "retain": True, "qos": 1}})
+        with DataPath(conf) as b:
+            yield b
+
+
+def deliver(node, name, *payloads):
+    node.publish("device", *((f"{name}/x", payload) for payload in payloads))
+    assert node.drained(f"{PRODUCER}:{name}") == []
+
+
+def test_a_key_keeps_its_partition_and_each_event_has_an_identity(node, hubs):
+    node.publish("device", *((f"keyed/{n % 8}", str(n)) for n in range(24)))
+    assert node.drained(f"{PRODUCER}:keyed") == []
+    events = hubs.read("keyed")
+    for key in range(8):
+        own = [event for event in events if event["key"] == f"keyed/{key}"]
+        assert [int(event["payload"]) for event in own] == [key, key + 8, key + 16] and len({event["partition"] for event in own}) == 1
+    assert len({event["partition"] for event in events}) > 1 and len({event["headers"]["record-id"] for event in events}) == 24
+    assert {event["headers"]["site"] for event in events} == {"north"}
+    assert all(request["isIdempotent"] for request in hubs.front.produced("keyed"))
+
+
+def test_no_request_exceeds_the_services_limit(node, hubs):
+    deliver(node, "large", *LARGE)
+    assert hubs.front.stored("large") == len(LARGE)
+    assert 600_000 < max(request["bytes"] for request in hubs.front.produced("large")) <= 1_000_000
+
+
+def test_gzip_waits_for_a_tier_that_takes_it(node, hubs):
+    node.publish("device", ("packed/x", "a" * 2000))
+    eventually(lambda: "gzip needs the Premium or Dedicated tier" in node.status(f"{PRODUCER}:packed")[1])
+    hubs.front.makePremium("packed")
+    assert node.drained(f"{PRODUCER}:packed") == []
+    assert [event["payload"] for event in hubs.read("packed")] == ["a" * 2000] and hubs.front.produced("packed")[-1]["codec"] == 1
+
+
+def test_the_producer_pauses_for_the_throttle_time(node, hubs):
+    hubs.front.inject({"topic": "slowed", "throttle_ms": 400})
+    deliver(node, "slowed", "1")
+    deliver(node, "slowed", "2")
+    first, second = hubs.front.produced("slowed")
+    assert second["time_ms"] - first["time_ms"] >= 390 and "event_hub_throttled" in node.log_text()
+
+
+def test_a_revoked_connection_string_is_named(node, hubs):
+    deliver(node, "revoked", "1")
+    hubs.front.revoke(hubs.connection_string("revoked"))
+    node.publish("device", ("revoked/x", "2"))
+    eventually(lambda: "the connection string is invalid" in node.status(f"{PRODUCER}:revoked")[1])
+    hubs.connection_string("revoked")
+    assert node.drained(f"{PRODUCER}:revoked") == []
+    assert [event["payload"] for event in hubs.read("revoked")] == ["1", "2"]
+    assert "hub-key-" not in node.log_text() + node.api.get("/connectors").text + node.api.get("/alarms").text
+
+
+def test_the_consumer_commits_what_the_rules_have_taken(node, hubs, proxies):
+    with Client(node.port(), timeout=60) as c:
+        assert c.connect("orders").code == 0
+        c.subscribe("order/#", qos=1)
+        assert c.message().topic == "order/first"
+        hubs.write("orders", "second")
+        assert c.message().topic == "order/second"
+    eventually(lambda: hubs.cluster.tell("committed mainspring-orders orders") == [2])
+    assert proxies["socks5"].tunnels(hubs.port) > 0
+
+
+def test_a_token_is_renewed_before_it_expires(cloud, node, hubs):
+    deliver(node, "renewed", "1")
+    node.advance_clock(3000)
+    deliver(node, "renewed", "2")
+    audiences = [token["audience"] for token in cloud.entra.granted("renewed")]
+    assert len(audiences) > 1 and set(audiences) == {hubs.front.audience}
+    assert hubs.front.stored("renewed") == 2
+
+
+@pytest.mark.parametrize("connector, parameters, cause", [
+    ({}, None, "set either authentication.password or entra"),
+    ({"authentication": {"password": "hub-key-alone"}}, None, "must be a connection string"),
+    ({"entra": {"tenant_id": "t"}}, None, "entra: method must be"),
+    ({"entra": {"method": "client_secret", "client_id": "c", "client_secret": "s", "tenant_id": "t", "authority_host": "http://127.0.0.1:1"}},
+     None, "authority_host must be an https URL"),
+    ({"entra": {"method": "certificate", "client_id": "c"}}, None, "certfile is missing"),
+    ({"authentication": {"password": "Endpoint=sb://127.0.0.1:1/"}, "proxy": "127.0.0.1:1"}, None, "proxy: the URL must begin"),
+    (None, {"topic": "t", "compression": "snappy"}, "Event Hubs takes no_compression"),
+    (None, {"topic": "t", "required_acks": "none"}, "required_acks must be"),
+])
+def test_wrong_settings_are_refused_with_their_cause(node, connector, parameters, cause):
+    if parameters:
+        answer = node.api.post("/actions", {"type": PRODUCER, "name": "bad", "connector": "keyed", "parameters": parameters})
+    else:
+        answer = node.api.post("/connectors", {"type": PRODUCER, "name": "bad", "bootstrap_hosts": "127.0.0.1:1", **connector})
+    assert answer.status == 400 and cause in json.dumps(answer.json) and "hub-key" not in answer.text

@@ -1,0 +1,55 @@
+"""The node's own log goes to Azure Monitor, and its alarms trigger and resolve PagerDuty incidents."""
+import pytest
+
+from support.azure.cloud import trust
+from support.azure.services import events_of, rows_of
+from support.nodes.data_path import DataPath, rule
+from support.nodes.ports import free_port
+from support.waiting import eventually
+
+pytestmark = pytest.mark.xdist_group("azure_services")
+
+ALARM = "connector:http:plant"
+
+
+def pagerduty_action(pagerduty, name, parameters):
+    pagerduty.setKey(name)
+    return (f'connectors.pagerduty.{name} {{ endpoint = "{pagerduty.url}/v2/enqueue", integration_key = {name}, {trust()} }}\n'
+            f"actions.pagerduty.{name} {{ connector = {name}, parameters {{ {parameters} }} }}\n")
+
+
+def monitor_action(cloud, monitor, name, parameters):
+    return (f'connectors.azure_monitor_logs.{name} {{ endpoint = "{monitor.url}", {trust()}, {cloud.identity(name)} }}\n'
+            f"actions.azure_monitor_logs.{name} {{ connector = {name}, parameters {{ dcr_immutable_id = dcr-1, {parameters} }} }}\n")
+
+
+def test_alarms_become_incidents_and_the_log_becomes_rows(cloud, monitor, pagerduty):
+    up, down = "# no connector", f'connectors.http.plant.url = "http://127.0.0.1:{free_port()}"'
+    conf = pagerduty_action(pagerduty, "oncall", 'alarms = ["connector:http:*"], severity = critical')
+    conf += pagerduty_action(pagerduty, "others", 'alarms = "connector:mqtt:*, source:*"') + pagerduty_action(pagerduty, "ruled", "")
+    conf += rule("alarms", f"""SELECT * FROM "$events/sys/alarm_activated", "$events/sys/alarm_deactivated" WHERE name = '{ALARM}'""",
+                 "pagerduty:ruled")
+    conf += monitor_action(cloud, monitor, "log", "stream = Custom-log, broker_log = warning")
+    with DataPath(conf + up) as b:
+        b.change(up, down)
+        incident = eventually(lambda: pagerduty.incidents("oncall"))
+        assert eventually(lambda: pagerduty.incidents("ruled")) == incident and incident[0].endswith(f"/{ALARM}")
+        payload = events_of(pagerduty, "oncall")[0]["payload"]
+        assert "resource down" in payload["summary"] and payload["severity"] == "critical"
+        assert payload["custom_details"]["details"]["reason"] == "resource_down"
+
+        rows = eventually(lambda: [row for row in rows_of(monitor, "log") if "integration_down connector=http:plant" in row["Message"]])
+        assert [rows[0][column] for column in ("Level", "Component", "Event", "Node")] == ["warning", "bridge", "integration_down", payload["source"]]
+        assert {row["Level"] for row in rows_of(monitor, "log")} <= {"warning", "error"}
+
+        b.change(down, up)
+        eventually(lambda: pagerduty.incidents("oncall") == pagerduty.incidents("ruled") == [])
+
+        b.change(up, down)
+        eventually(lambda: pagerduty.incidents("oncall"))
+        b.kill9()
+        b.conf_file.write_text(b.conf_file.read_text().replace(down, up))
+        b.start()
+        b.advance_clock(120)
+        eventually(lambda: pagerduty.incidents("oncall") == [])
+        assert events_of(pagerduty, "others") == []
