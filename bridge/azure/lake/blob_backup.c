@@ -54,7 +54,7 @@ static bool find_connector(struct transfer *t, struct conf *conf, const char *na
 
 static bool open_transfer(struct transfer *t, struct conf *conf, const char *url, const atomic_bool *stopping)
 {
-    struct view rest = view_skip(view_of(url), strlen(BLOB_BACKUP_SCHEME));
+    struct view rest = view_of(url + strlen(BLOB_BACKUP_SCHEME));
     char       *connector = mem_strndup((struct view){ rest.p, view_find(rest, '/') }), *slash, error[300];
     const char *problem = "expected " BLOB_BACKUP_SCHEME "CONNECTOR/CONTAINER/PATH";
     bool        ok;
