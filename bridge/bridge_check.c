@@ -108,6 +108,8 @@ static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_r
     (void)snprintf(key, sizeof(key), "%s.parameters", e->key);
     conf_section_inspect(own, e->role == CONDUIT_SOURCE ? 2 : 1, conf, conf_value_get(e->value, VIEW("parameters")),
                          key, report);
+    if (e->role == CONDUIT_ACTION && t->inspect_action)
+        t->inspect_action(conf, conf_value_get(e->value, VIEW("parameters")), key, report);
 }
 
 void bridge_log_ignored_keys(struct conf *conf)

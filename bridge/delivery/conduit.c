@@ -82,6 +82,17 @@ static bool read_sections(struct conduit *l, const struct conf_value *value, con
     return conf_section_read(l->type->server(), l->conf, server, &l->server, why) == ST_OK;
 }
 
+static void read_segment_settings(struct conduit *l)
+{
+    struct buffer text = { 0 };
+
+    buffer_append_view(&text, view_of(l->text));
+    l->writes_segments = l->type->segments->limits(&l->place, &l->segment_limits, &text);
+    free(l->text);
+    l->text = mem_strndup(buffer_view(&text));
+    buffer_fini(&text);
+}
+
 struct conduit *conduit_new(enum conduit_role role, const char *type, const char *name, const struct conf_value *value,
                             struct conf *conf, const char *node, struct buffer *why)
 {
@@ -120,7 +131,8 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
         conduit_free(l);
         return NULL;
     }
-    l->writes_segments = role == CONDUIT_ACTION && t->segments && t->segments->limits(&l->place, &l->segment_limits);
+    if (role == CONDUIT_ACTION && t->segments)
+        read_segment_settings(l);
     return l;
 }
 

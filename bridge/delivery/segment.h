@@ -49,8 +49,9 @@ MUST_USE bool segment_next(struct segment_job *job, struct value *record);
 void segment_reject(struct segment_job *job, const char *why);
 
 struct segment_ops {
-    /* False: this action sends its records one by one. */
-    bool (*limits)(const struct connector_place *p, struct segment_limits *out);
+    /* False: this action sends its records one by one. `format` gets a text that changes whenever the format of the objects
+     * does, which may depend on other settings than the action's. */
+    bool (*limits)(const struct connector_place *p, struct segment_limits *out, struct buffer *format);
     /* Appends a plan: all that write() needs besides the records. `previous` is empty for a new queue. */
     void (*plan)(void *link, const struct segment *g, struct view previous, struct buffer *out);
     /* True: each record is in the object, which may be from an earlier attempt, or was rejected. */

@@ -25,14 +25,24 @@ enum { ID_SIZE = 17, NUMBER_SIZE = 21 };
 
 /* ---- planning ---- */
 
-static bool read_limits(const struct connector_place *p, struct segment_limits *out)
+static void put_json(struct buffer *out, const json_t *value)
+{
+    char *text = json_dumps(value, JSON_COMPACT);
+
+    buffer_append_view(out, view_of(text));
+    free(text);
+}
+
+static bool read_limits(const struct connector_place *p, struct segment_limits *out, struct buffer *format)
 {
     struct blob_action action;
     struct buffer      why = { 0 };
     bool               is_aggregated = blob_action_init(&action, p, &why) && !action.is_direct;
 
-    if (is_aggregated)
+    if (is_aggregated) {
         *out = action.limits;
+        put_json(format, action.format);
+    }
     blob_action_fini(&action);
     buffer_fini(&why);
     return is_aggregated;
@@ -47,7 +57,7 @@ static void put_plan(void *link, const struct segment *g, struct view previous_t
 {
     const struct blob_link *l = link;
     json_t                 *previous = json_loadb(previous_text.p, previous_text.len, 0, NULL), *plan;
-    char                    id[ID_SIZE], extension[16], *series, *name, *text;
+    char                    id[ID_SIZE], extension[16], *series, *name;
     struct blob_name_values values = { .action = strchr(l->place->id, ':') + 1,
                                        .node = g->node,
                                        .epoch = previous ? file_spec_text(previous, "epoch") : id,
@@ -67,9 +77,7 @@ static void put_plan(void *link, const struct segment *g, struct view previous_t
     plan = json_pack("{s:s, s:s, s:s, s:s, s:O, s:s, s:s, s:I}", "id", id, "container", l->action.parameters->container,
                      "name", name, "extension", extension, "format", l->action.format, "epoch", values.epoch, "series",
                      series, "sequence", (json_int_t)values.sequence);
-    text = json_dumps(plan, JSON_COMPACT);
-    buffer_append_view(out, view_of(text));
-    free(text);
+    put_json(out, plan);
     free(name);
     free(series);
     json_decref(plan);

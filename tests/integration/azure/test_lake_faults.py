@@ -6,7 +6,7 @@ import pytest
 
 from support.azure.cloud import secret_of
 from support.azure.egress import KINDS, PASSWORD, EgressProxy
-from support.azure.lake import Lake, aggregated
+from support.azure.lake import Lake, aggregated, parquet
 from support.nodes import ctl
 from support.nodes.data_path import DataPath
 from support.waiting import eventually
@@ -63,6 +63,10 @@ def faulty(cloud, lake):
             proxies[name] = lake.fault_proxy()
             proxies[name].inject({**commit, **fault})
             conf += lake.action(name, parameters, connector=lake.connector(port=proxies[name].port), options=QUICK, select=SELECT)
+    proxies["misfit"] = lake.fault_proxy()
+    proxies["misfit"].inject({"method": "PUT", **FAULTS["after"]})
+    conf += lake.action("misfit", parquet({"seq": {"type": "enum", "name": "even", "symbols": ["0", "2", "4"]}}, "max_records = 6"),
+                        connector=lake.connector(port=proxies["misfit"].port), options=QUICK)
     with cloud.inside(), DataPath(conf) as b:
         for name in proxies:
             publish(b, name)
@@ -81,6 +85,11 @@ def test_throttling_and_cut_connections(faulty, lake, mode, fault):
         puts = [request for request in faulty.proxies[name].requests() if request["method"] == "PUT"]
         at = next(i for i, request in enumerate(puts) if request["fault"])
         assert puts[at + 1]["time_ms"] - puts[at]["time_ms"] >= 990
+
+
+def test_dead_letters_are_found_again_when_the_object_exists_already(faulty, lake):
+    assert [letter["record"]["seq"] for letter in faulty.drained(action_id("misfit"))] == [1, 3, 5]
+    assert [lake.readers.hyparquet(file) for file in lake.download("misfit")] == [[{"seq": "0"}, {"seq": "2"}, {"seq": "4"}]]
 
 
 class TestCredentials:

@@ -52,6 +52,9 @@ def configuration(lake):
     conf += lake.action("nested", parquet(NESTED, "max_records = 3"), select=fields_of(NESTED))
     conf += lake.action("strict", aggregated("type = parquet, schema { type = avro_ref, name = strict }", f"max_records = {len(MISFITS) + 2}"),
                         select=fields_of(["seq", "t", "state"]))
+    conf += f'schema_registry.schemas.revised {{ type = avro, source = """{json.dumps(avro_record({"seq": "long"}, "revised"))}""" }}\n'
+    conf += lake.action("revised", aggregated("type = parquet, schema { type = avro_ref, name = revised }, compresion = zstd",
+                                              "max_records = 1, max_record = 2"))
     conf += lake.action("nofit", parquet({"other": "long"}, "max_records = 300"))
     conf += rule("nofit_rows", 'FOREACH payload.rows AS r DO r AS seq FROM "nofit_rows"', f"{LAKE}:nofit")
     conf += lake.action("cells", aggregated("column_order = [v, absent]", f"max_records = {len(FORMULAS + PLAIN_CELLS) + 1}"), kind=BLOB,
@@ -62,6 +65,7 @@ def configuration(lake):
                         "aggregation { container.type = json_lines, time_interval = 3650d, max_records = 2 }", kind=BLOB,
                         options="request_ttl = 1ms, batch_size = 100, batch_time = 10ms")
     conf += lake.action("hourly", "layout = date_time, aggregation.time_interval = 1s")
+    conf += lake.action("patient", aggregated("", "max_records = 2")) + lake.action("stuck", "container = absent, aggregation.time_interval = 1s")
     conf += lake.action("limited", aggregated("", "max_records = 1000"), options="max_buffer_records = 4")
     conf += lake.action("taken", aggregated("", "max_records = 1") + ', blob = "${action}/${node}/${datetime.YYYY}-${sequence}${extension}"')
     conf += lake.action("direct", 'mode = direct, container = "${c}", blob = "${name}", content = "${v}", content_type = "text/plain", tier = cool',
@@ -78,7 +82,7 @@ def lake(cloud):
 
 @pytest.fixture(scope="module")
 def broker(cloud, lake):
-    with cloud.inside(), DataPath('node.name = "n1@127.0.0.1"\n' + configuration(lake)) as b:
+    with cloud.inside(), DataPath('node.name = "n1@127.0.0.1", log.console.level = info\n' + configuration(lake)) as b:
         b.publish("device", *(("many", {"rows": [flat_row(n) for n in range(at, at + 250)]}) for at in range(0, MANY, 250)))
         yield b
 
@@ -123,6 +127,16 @@ def test_a_value_that_does_not_fit_the_schema_is_a_dead_letter_with_its_reason(b
     assert lake.readers.hyparquet(file) == [{"seq": 1, "t": 20, "state": "on", "unit": "C"}, {"seq": 2, "t": None, "state": None, "unit": "C"}]
     counters = ("success", "failed", "aggregated_upload.success")
     assert [broker.metric(f"{LAKE}:strict", name) for name in counters] == [2, len(MISFITS), 1]
+
+
+def test_dead_letters_are_stored_after_the_registered_schema_is_corrected(broker, lake):
+    [reason] = store(broker, "revised", [{"seq": "one"}])
+    assert "field seq is a string" in reason
+    broker.change(*(json.dumps(avro_record({"seq": kind}, "revised")) for kind in ("long", "string")))
+    eventually(lambda: broker.log_text().count(f"integration_up action={LAKE}:revised") == 2)
+    assert broker.api.post(f"/actions/{LAKE}:revised/failed/retry").status < 300
+    assert broker.drained(f"{LAKE}:revised") == []
+    assert [lake.readers.hyparquet(file) for file in lake.download("revised")] == [[{"seq": "one"}]]
 
 
 def test_no_object_is_written_when_no_record_fits(broker, lake):
@@ -182,6 +196,7 @@ def test_a_blob_of_the_same_name_is_not_replaced(broker, lake):
     [own] = [blob["name"] for blob in lake.blobs("taken") if re.search(r"-1-\w{16}\.jsonl\.gz$", blob["name"])]
     assert lake.read("taken", foreign) == b"not ours" and gzip.decompress(lake.read("taken", own)) == b'{"seq":2}\n'
     assert foreign in broker.alarms()[f"blob_name_conflict/{LAKE}:taken"]
+    assert store(broker, "taken", [{"seq": 3}]) == [] and f"blob_name_conflict/{LAKE}:taken" not in broker.alarms()
 
 
 def test_direct_mode_keeps_names_as_text(broker, lake):
@@ -216,10 +231,29 @@ def test_wrong_parameters_are_refused_with_their_cause(broker, parameters, cause
     assert answer.status == 400 and cause in answer.json["message"], answer.text
 
 
+def test_a_misspelled_key_is_reported(broker):
+    assert re.findall(r"setting_ignored key=actions\S+\.parameters\.(\S+)", broker.log_text())[:2] == [
+        "aggregation.max_record", "aggregation.container.compresion"]
+
+
+def test_an_action_as_emqx_exports_it(broker):
+    parameters = {"mode": "aggregated", "container": "lines", "blob": "${action}/${node}/${datetime.rfc3339}/${sequence}",
+                  "min_block_size": "10mb", "max_block_size": "4000mb",
+                  "aggregation": {"container": {"type": "csv", "column_order": []}, "time_interval": "3600s", "max_records": 1000000}}
+    options = {"batch_time": "10ms", "batch_size": 100, "query_mode": "sync", "request_ttl": "45s", "worker_pool_size": 16}
+    answer = broker.api.post("/actions", {"type": BLOB, "name": "exported", "connector": "emqx", "parameters": parameters, "resource_opts": options})
+    assert answer.status == 201, answer.text
+    broker.await_connected(f"{BLOB}:exported")
+
+
 def test_waiting_for_the_interval_raises_no_alarm(broker):
-    broker.publish("device", ("nested/x", NESTED_ROWS[0]), ("lines/x", b"\xff"))
+    """An action without a container shows that the alarms have been evaluated."""
+    broker.publish("device", ("patient/x", {"seq": 1}), ("stuck/x", {"seq": 1}))
     broker.advance_clock(700)
-    assert store(broker, "taken", [{"seq": 3}]) == []
-    eventually(lambda: f"blob_name_conflict/{LAKE}:taken" not in broker.alarms())
-    broker.advance_clock(2)
-    assert [name for name in broker.alarms() if name.endswith(":nested")] == []
+    eventually(lambda: f"action_queue_old/{LAKE}:stuck" in broker.alarms())
+    broker.barrier()
+    assert [name for name in broker.alarms() if name.endswith(":patient")] == []
+
+
+def test_the_api_shows_the_default_mode_which_the_health_page_needs(broker):
+    assert broker.api.get(f"/actions/{LAKE}:hourly").json["parameters"]["mode"] == "aggregated"

@@ -45,11 +45,14 @@ async function connectors(actions) {
         [`The ${part.kind.slice(0, -1)} ${idOf(part)} is ${part.status}${part.status_reason ? `: ${part.status_reason}` : "."}`, `connectors${at(part.kind, idOf(part))}`]));
 }
 
+// Its records wait for the end of their interval on purpose. The action's alarms allow for that.
+const aggregates = (action) => action.parameters?.mode === "aggregated";
+
 async function backlog(actions) {
     const all = await actions;
     const page = (action) => `connectors${at("actions", idOf(action))}`;
     const waiting = all.filter((action) => action.metrics.queuing > 0).sort((a, b) => b.backlogMs - a.backlogMs);
-    const stuck = waiting.filter((action) => action.status !== "connected" || action.backlogMs > BACKLOG_WARNING_MS);
+    const stuck = waiting.filter((action) => action.status !== "connected" || (action.backlogMs > BACKLOG_WARNING_MS && !aggregates(action)));
 
     return verdict(waiting.length ? duration(waiting[0].backlogMs) : "none", [
         ...stuck.map((a) => [`Backlog of ${idOf(a)}: ${number(a.metrics.queuing)} queued, the oldest for ${duration(a.backlogMs)}.`, page(a)]),
