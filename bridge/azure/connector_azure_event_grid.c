@@ -80,6 +80,8 @@ static const char *find_mistake(const struct mqtt_server *s, bool has_entra)
         return "keepalive: Event Grid accepts 1s to 1160s";
     if (mqtt_setting_number(s->will, "qos", 0) > 1)
         return "will.qos: Event Grid has no QoS 2";
+    if (has_entra && s->ssl.verify != CONF_VERIFY_PEER)
+        return "ssl.verify: an Entra token is sent only to a verified server";
     if (!has_entra && !*s->ssl.certfile && !*s->password)
         return "there is no credential: set entra, or ssl.certfile and ssl.keyfile";
     return NULL;

@@ -59,7 +59,7 @@ static char *part_of(const char *connection_string, const char *name, const char
         if (text_is_word(text_trim(key), name))
             return mem_strndup(text_trim(value));
     }
-    return mem_strndup(text_trim(view_of(otherwise)));
+    return mem_strndup(text_trim(view_of(otherwise ? otherwise : "")));
 }
 
 /* A connection string overrules the single settings. */

@@ -142,7 +142,8 @@ def test_entra_and_the_namespace_are_reached_through_a_proxy_that_goes_down(clou
 
 @pytest.mark.parametrize("settings, message", [
     ({}, "there is no credential"), ({"password": "p", "keepalive": "1h"}, "1160s"), ({"password": "p", "proto_ver": "v3"}, "expected v5"),
-    ({"password": "p", "server": "mqtt://localhost:1"}, "HOST[:PORT]")])
+    ({"password": "p", "server": "mqtt://localhost:1"}, "HOST[:PORT]"),
+    ({"entra": {"method": "client_secret", "authority_host": "https://localhost:1"}, "ssl": {"verify": "verify_none"}}, "verified server")])
 def test_wrong_settings_are_refused_with_their_cause(plant, settings, message):
     answer = plant.api.post("/connectors", {"type": "azure_event_grid", "name": "bad", "server": "localhost:1", **settings})
     assert answer.status == 400 and message in answer.text, answer.text
