@@ -77,6 +77,7 @@ struct client_info {
     bool                superuser : 1;
     bool                anonymous_ok : 1;  /* profile legacy, or a loopback listener */
     bool                bridge : 1;
+    bool                is_site : 1;       /* a federation link: its certificate is its login, and it can do nothing else */
     uint64_t            connected_unix_ms;
 };
 

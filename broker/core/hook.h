@@ -49,6 +49,7 @@ struct publish_request {
     bool                      imported;    /* a retained message of an archive: no rule runs, and no rate limits it */
     bool                      queue_full;  /* message_arriving: no room in a queue that it has to go to; nobody has it */
     bool                      refusable;   /* no session, but its sender can be told that the disk is full: the REST API */
+    bool                      more_receipts;    /* message_published: other shards than the topic's have its QoS 2 receipt, too */
     struct will_receipt      *will;        /* a will: the log tells when it has it, and takes one that is in a row once */
 };
 

@@ -128,6 +128,11 @@ struct worker {
     struct hold          *hold;          /* hold.h: what happens now is waited for; NULL: nothing did yet */
     bool                  holding;
     struct {
+        uint64_t stream;                 /* 0: none */
+        uint64_t position;               /* ascends with each message that is routed */
+        bool     is_uploading;           /* a payload goes in parts, and later messages would overtake it */
+    } replay;                            /* a federation link publishes, and may do so again: shards deduplicate by it */
+    struct {
         uint32_t subscription_id;
         bool     retain;
         uint8_t  qos;

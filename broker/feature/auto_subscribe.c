@@ -44,7 +44,7 @@ static void on_connected(struct connection *c)
 {
     const struct conf_auto_subscribe *conf = &c->conf->auto_subscribe;
 
-    for (size_t i = 0; i < conf->topics_count; i++)
+    for (size_t i = 0; i < conf->topics_count && !c->client->is_site; i++)
         subscribe(c, &conf->topics[i]);
 }
 

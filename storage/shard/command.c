@@ -4,8 +4,6 @@
 #include "storage/shard/command_bytes.h"
 
 enum {
-    PUB_FLAGS_ALL =
-        PUB_RECEIPT | PUB_RECEIPT_ONLY | PUB_DUE | PUB_GROUPS | PUB_ASKS_GROUPS | PUB_REPLACES | PUB_ONLY_GROUPS,
     WANTS_ALL = WANTS_QOS12 | WANTS_QOS0,
     FILTER_KINDS = 3,
 };
@@ -104,7 +102,9 @@ void pub_begin(struct buffer *b, struct producer p, uint64_t number)
 
 void pub_add(struct buffer *b, const struct pub_item *item)
 {
-    put_le(b, item->flags, 1);
+    bool is_federated = item->stream || item->lanes.len;
+
+    put_le(b, item->flags | (is_federated ? PUB_FEDERATED : 0), 1);
     if (item->flags & PUB_RECEIPT) {
         put_le(b, item->sid, 8);
         put_le(b, item->epoch, 4);
@@ -114,7 +114,15 @@ void pub_add(struct buffer *b, const struct pub_item *item)
         put_le(b, item->due_ms, 6);
     if (item->flags & PUB_GROUPS)
         put_le_view(b, item->groups, 2);
-    stored_message_put(b, &item->message);
+    if (is_federated) {
+        put_le(b, item->stream, 8);
+        put_le(b, item->position, 8);
+        put_le_view(b, item->lanes.len ? item->lanes : VIEW(""), 2);
+    }
+    if (item->lanes.len)
+        put_le_view(b, item->lane_record, 4);
+    else
+        stored_message_put(b, &item->message);
 }
 
 bool pub_get(struct cursor *c, struct producer *p, uint64_t *number)
@@ -131,7 +139,7 @@ bool pub_next(struct cursor *c, struct pub_item *item)
     if (!command_more_items(c))
         return false;
     *item = (struct pub_item){ .flags = read_u8(c) };
-    if (item->flags > PUB_FLAGS_ALL || ((item->flags & PUB_RECEIPT_ONLY) && !(item->flags & PUB_RECEIPT)))
+    if ((item->flags & PUB_RECEIPT_ONLY) && !(item->flags & PUB_RECEIPT))
         return command_refuse(c);
     if (item->flags & PUB_RECEIPT) {
         item->sid = read_le(c, 8);
@@ -144,7 +152,18 @@ bool pub_next(struct cursor *c, struct pub_item *item)
         item->groups = read_le_view(c, 2);
     if (item->groups.len % 8)
         return command_refuse(c);
-    return stored_message_get(c, &item->message);
+    if (item->flags & PUB_FEDERATED) {
+        item->flags &= (uint8_t)~PUB_FEDERATED;
+        item->stream = read_le(c, 8);
+        item->position = read_le(c, 8);
+        item->lanes = read_le_view(c, 2);
+        if (!item->stream && !item->lanes.len)
+            return command_refuse(c);
+    }
+    if (item->lanes.len == 0)
+        return stored_message_get(c, &item->message);
+    item->lane_record = read_le_view(c, 4);
+    return item->flags & ~(PUB_RECEIPT | PUB_RECEIPT_ONLY) ? command_refuse(c) : read_ok(c);
 }
 
 bool pub_groups_have(struct view groups, uint64_t group)

@@ -30,6 +30,7 @@ enum command_kind {
     CMD_CLOCK,        /* nothing but the time */
     CMD_DDROP,        /* a delayed message is not wanted any more */
     CMD_TEND,         /* retained messages whose life may be over */
+    CMD_LANES = 40,   /* the queues and marks of a federation peer (lane/lanes.h); from cluster level 11 on */
     CMD_QUEUE = 62,   /* a command of storage/queue/queues.h, which writes this byte itself */
     /* client shard */
     CMD_CLAIM = 64,   /* a connection takes or makes a session */
@@ -125,6 +126,7 @@ enum pub_flags {
     PUB_REPLACES = 1 << 5,       /* the retained store is full: it may only take the place of its topic's */
     PUB_ONLY_GROUPS =
         1 << 6, /* with PUB_GROUPS: it is for those groups and for nobody else; from cluster level 11 on */
+    PUB_FEDERATED = 1 << 7,      /* only in the encoding: `stream` or `lanes` is set; from cluster level 11 on */
 };
 
 struct pub_item {
@@ -134,6 +136,10 @@ struct pub_item {
     uint16_t              packet_id;
     uint64_t              due_ms;      /* UTC */
     struct view           groups;      /* those its origin served from memory: stable_hash() of their texts, 8 bytes each */
+    uint64_t              stream;      /* not 0: a federation link may replay it, and it is applied only if */
+    uint64_t              position;    /*   this is above the stream's high-water mark */
+    struct view           lanes;       /* not empty: in place of `message`, lane_record is appended to these (lane/lanes.h); */
+    struct view           lane_record; /*   with PUB_RECEIPT_ONLY the receipt is checked, and left for the next item to take */
     struct stored_message message;
 };
 
@@ -148,7 +154,8 @@ enum pub_result {
     PUB_UNRETAINED = 1 << 4,    /* a bit beside them: it was PUB_REPLACES, and there was none */
 };
 
-/* kind1 site8 inc4 lane4 number8 | items: flags1 [sid8 epoch4 pid2] [due6] [len2 groups] message ... */
+/* kind1 site8 inc4 lane4 number8 | items: flags1 [sid8 epoch4 pid2] [due6] [len2 groups]
+ *                                          [stream8 position8 len2 lanes] (message | len4 record) ... */
 void pub_begin(struct buffer *b, struct producer p, uint64_t number);
 void pub_add(struct buffer *b, const struct pub_item *item);
 MUST_USE bool pub_get(struct cursor *c, struct producer *p, uint64_t *number);

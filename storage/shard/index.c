@@ -7,6 +7,7 @@
 #include "broker/lib/base/mem.h"
 #include "storage/shard/bodies.h"
 #include "storage/shard/delayed.h"
+#include "storage/shard/lane/lanes.h"
 #include "storage/shard/producers.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/receipts.h"
@@ -242,6 +243,8 @@ static enum pub_result take_item(struct shard *s, const struct apply_context *at
 {
     enum pub_result receipt = PUB_NOBODY;
 
+    if (UNLIKELY(item->stream) && producers_is_replay(s, item->stream, item->position))
+        return PUB_DUPLICATE;
     if (item->flags & PUB_RECEIPT)
         receipt = receipts_take(s, at, item);
     if (receipt != PUB_NOBODY || (item->flags & PUB_RECEIPT_ONLY))
@@ -276,6 +279,17 @@ static uint8_t apply_replacing(struct shard *s, const struct apply_context *at, 
     return (uint8_t)(apply_item(s, at, item) | (refused ? PUB_UNRETAINED : 0));
 }
 
+/* One from a former owner of the session is appended, too: the next owner may send no more than the receipt. */
+static uint8_t apply_to_lanes(struct shard *s, const struct apply_context *at, const struct pub_item *item,
+                              struct lane_appends *appends)
+{
+    if (item->flags & PUB_RECEIPT_ONLY ? receipts_has_item(s, item)
+                                       : item->flags & PUB_RECEIPT && receipts_take(s, at, item) == PUB_DUPLICATE)
+        return PUB_DUPLICATE;
+    lanes_append(s, appends, item);
+    return PUB_STORED;
+}
+
 /* Which shared groups have it: its origin may not know them yet, and leaves them to the log. */
 static void tell_groups(struct shard *s, const struct pub_item *item, unsigned number, struct buffer *out)
 {
@@ -307,6 +321,7 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
     struct buffer   groups;
     uint64_t        number;
     unsigned        count = 0;
+    struct lane_appends appends;
 
     if (!pub_get(body, &who, &number) || !all_items_good(*body)) {
         out->status = ST_INVALID;
@@ -316,15 +331,19 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
     if (out->value == PUB_GAP || (out->value == PUB_ALREADY && !out->more))
         return;
     buffer_init(&groups);
+    appends.count = 0;
     for (; pub_next(body, &item); count++) {
-        uint8_t result = out->value == PUB_APPLIED ? apply_replacing(s, at, &item) : (uint8_t)PUB_STORED;
+        uint8_t result = PUB_STORED;
 
+        if (out->value == PUB_APPLIED)
+            result = item.lanes.len ? apply_to_lanes(s, at, &item, &appends) : apply_replacing(s, at, &item);
         if (!out->more)
             continue;
         put_le(out->more, result, 1);
         if (item.flags & PUB_ASKS_GROUPS && (result & ~PUB_UNRETAINED) == PUB_STORED)
             tell_groups(s, &item, count, &groups);
     }
+    lanes_appends_finish(s, &appends);
     if (out->more)
         buffer_append_view(out->more, buffer_view(&groups));
     buffer_fini(&groups);

@@ -44,6 +44,21 @@ unsigned producers_take(struct shard *s, const struct apply_context *at, const s
     return PUB_APPLIED;
 }
 
+bool producers_is_replay(struct shard *s, uint64_t stream, uint64_t position)
+{
+    struct state_key key = key_p(s->t, stream, 0, PRODUCER_LINK);
+    struct cursor    value;
+    struct buffer   *v;
+
+    if (shard_get(s, state_key_view(&key), &value) && position <= parse(&value).last)
+        return true;
+    v = shard_value(s);
+    put_le(v, position, 8);
+    put_le(v, s->time_ms, 6);
+    shard_put(s, state_key_view(&key));
+    return false;
+}
+
 void producers_forget_unused(struct shard *s, uint64_t time_ms)
 {
     struct state_key  prefix = key_table(TABLE_P, s->t);

@@ -13,3 +13,5 @@ struct shard;
 unsigned producers_take(struct shard *s, const struct apply_context *at, const struct producer *p, uint64_t number);
 /* Rows of nodes unused for an hour at `time_ms` go; those of links stay as long as the link. */
 void producers_forget_unused(struct shard *s, uint64_t time_ms);
+/* Whether a federation link's stream has reached this position before. If not, its high-water mark moves there. */
+MUST_USE bool producers_is_replay(struct shard *s, uint64_t stream, uint64_t position);

@@ -115,6 +115,13 @@ static void forget_will(struct receipts_row *row, uint32_t epoch)
     row->count--;
 }
 
+bool receipts_has_item(struct shard *s, const struct pub_item *item)
+{
+    struct receipts_row row;
+
+    return load(s, item->sid, &row) && has_id(&row, place_of(&row, item->packet_id), item->packet_id);
+}
+
 enum pub_result receipts_take(struct shard *s, const struct apply_context *at, const struct pub_item *item)
 {
     struct receipts_row row = { .epoch = item->epoch, .ids = (const uint8_t *)"" };

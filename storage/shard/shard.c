@@ -11,6 +11,7 @@
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/groups.h"
+#include "storage/shard/lane/lanes.h"
 #include "storage/shard/logical.h"
 #include "storage/shard/producers.h"
 #include "storage/shard/qos0.h"
@@ -97,7 +98,7 @@ static apply_fn *const rules[CMD_CLAIM] = {
     [CMD_FLOORS] = filters_floors, [CMD_TRIM] = filters_trim, [CMD_RREL] = receipts_rrel,
     [CMD_RDROP] = receipts_rdrop,  [CMD_FIRE] = delayed_fire, [CMD_DDROP] = delayed_drop,
     [CMD_BLOB] = blobs_part,       [CMD_GDONE] = groups_gdone, [CMD_GASSIGN] = assignments_gassign,
-    [CMD_TEND] = retained_end,     [CMD_CLOCK] = clock_tick,
+    [CMD_TEND] = retained_end,     [CMD_CLOCK] = clock_tick,   [CMD_LANES] = lanes_apply,
 };
 
 /* What goes by itself with time: looked at when a minute of entry time begins, for each minute of the last hour. */

@@ -53,6 +53,8 @@ struct shard_events {
     void (*delayed_fired)(void *owner, struct shard *s, struct message *m, uint64_t deadline_ms);
     /* So many more wait, or fewer; also at open, and at close. */
     void (*delayed_counted)(void *owner, struct shard *s, long long by);
+    /* A lane of this federation peer has new records. */
+    void (*lane_appended)(void *owner, struct shard *s, uint64_t peer);
     /* Messages dropped on purpose. */
     void (*dropped)(void *owner, struct shard *s, enum trim_reason why, uint64_t count);
     /* Another replica's state has taken the place of ours: what happened in between was told to nobody. shard_watch() was

@@ -5,9 +5,10 @@
 #include "storage/state/state_image.h"
 
 /* Those of a shard in both of its roles, and of its queues. */
-static const enum state_table tables[] = { TABLE_F, TABLE_N, TABLE_I, TABLE_G, TABLE_A, TABLE_P, TABLE_R, TABLE_T,
-                                           TABLE_D, TABLE_B, TABLE_L, TABLE_E, TABLE_S, TABLE_U, TABLE_V, TABLE_W,
-                                           TABLE_X, TABLE_Z, TABLE_K, TABLE_Y, TABLE_Q, TABLE_O, TABLE_J, TABLE_H };
+static const enum state_table tables[] = { TABLE_F, TABLE_N, TABLE_I, TABLE_G,    TABLE_A,   TABLE_P, TABLE_R,
+                                           TABLE_T, TABLE_D, TABLE_B, TABLE_L,    TABLE_E,   TABLE_S, TABLE_U,
+                                           TABLE_V, TABLE_W, TABLE_X, TABLE_Z,    TABLE_K,   TABLE_Y, TABLE_Q,
+                                           TABLE_O, TABLE_J, TABLE_H, TABLE_PEER, TABLE_LANE };
 
 static bool has_image(struct state_db *db, uint16_t group)
 {

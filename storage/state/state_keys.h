@@ -22,6 +22,9 @@
  *   B blob    small     0A t2 blob8                          parts4 bytes8 time6 refs4
  *   L names   small     0B t2 fid8 n8                        blob8               a filter's message n; fid 0, n = blob: blob8 topic
  *   E ended   small     0C t2 blob8                          whose parts may be deleted; like I, this replica's own
+ *   PEER      small     18 t2 peer8                          struct lanes_state                storage/shard/lane/lanes.h
+ *   LANE      delayed   19 t2 peer8 lane1 00 last8           first6 last6 messages4 oldest6 records
+ *                       19 t2 peer8 lane1 01 topic_hash8     seq6 of the topic's newest message
  *   client shard c
  *   S session small     20 c2 client_id                      as drawn in storage/shard/
  *   U filter  small     21 c2 sid8 h8 k1                     opts1 subid4 version4 since6 cnt2 flen2 filter, cnt x { t2 fid8 } [owed6 at8]
@@ -75,6 +78,8 @@ enum state_table {
     TABLE_B = 0x0A,
     TABLE_L = 0x0B,
     TABLE_E = 0x0C,
+    TABLE_PEER = 0x18,
+    TABLE_LANE = 0x19,
     TABLE_S = 0x20,
     TABLE_U = 0x21,
     TABLE_V = 0x22,

@@ -128,8 +128,11 @@ struct view durable_take_served(struct worker *w)
 
 struct log_channel *durable_channel(struct worker *w, struct view topic)
 {
-    uint16_t shard = placement_topic(&w->broker->durable->placement, topic);
+    return durable_shard_channel(w, placement_topic(&w->broker->durable->placement, topic));
+}
 
+struct log_channel *durable_shard_channel(struct worker *w, uint16_t shard)
+{
     if (!w->durable->channels[shard])
         w->durable->channels[shard] = log_channel_new(w, &w->durable->all_channels, shard);
     return w->durable->channels[shard];

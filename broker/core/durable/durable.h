@@ -136,6 +136,7 @@ enum certainty { CERTAIN, UNSURE, UNSURE_ACCEPTED };
 enum certainty durable_certainty(const struct worker *w, uint16_t shard);
 /* The channel of the shard that owns a topic. */
 struct log_channel *durable_channel(struct worker *w, struct view topic);
+struct log_channel *durable_shard_channel(struct worker *w, uint16_t shard);
 
 /* There are other nodes, and all of them hand a session over in order when its client moves (sessions.md §7.3). Thread: any. */
 bool durable_hands_over(const struct durable *d);

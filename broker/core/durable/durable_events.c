@@ -268,6 +268,12 @@ static void on_delayed_counted(void *owner, struct shard *s, long long by)
     durable_counted_delayed(owner, shard_group(s), by);
 }
 
+static void on_lane_appended(void *owner, struct shard *s, uint64_t peer)
+{
+    (void)owner, (void)s;
+    hook_lane_appended(peer);
+}
+
 static void on_dropped(void *owner, struct shard *s, enum trim_reason why, uint64_t count)
 {
     (void)s;
@@ -317,6 +323,7 @@ const struct shard_events durable_shard_events = {
     .delayed_waits = on_delayed_waits,
     .delayed_fired = on_delayed_fired,
     .delayed_counted = on_delayed_counted,
+    .lane_appended = on_lane_appended,
     .dropped = on_dropped,
     .replaced = on_replaced,
 };

@@ -18,6 +18,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "cluster/consensus/cluster.h"
+#include "storage/shard/lane/lanes.h"
 
 /*
  * LINK_FAR_QUESTION: number8 kind1 shard2 seen8 | bytes
@@ -53,8 +54,15 @@ static void echo(struct far_asked *a)
 }
 
 /* Who answers what. */
+static void serve_lanes(struct far_asked *a)
+{
+    lanes_answer(a->durable->shards[a->shard], a->question, &a->answer);
+    far_answer(a);
+}
+
 static far_serve_fn *const serve[FAR_KINDS] = {
     [FAR_ECHO] = echo,
+    [FAR_LANES] = serve_lanes,
     [FAR_FEED_READ] = feed_served_read,
     [FAR_BIG_PART] = feed_served_part,
     [FAR_RETAINED] = retained_read_serve,

@@ -257,7 +257,7 @@ static void authenticate(struct connection *c)
                                       .password = p->password,
                                       .has_password = p->has_password,
                                       .certificate = buffer_view(&c->extra->connect->certificate),
-                                      .listener_authn = l->enable_authn,
+                                      .listener_authn = c->client->is_site ? CONF_AUTHN_OFF : l->enable_authn,
                                       .home = &c->worker->mailbox };
     struct auth_login          *login = auth_authenticate(&r, authenticated, c);
 

@@ -342,6 +342,10 @@ enum mqtt_reason handle_publish(struct connection *c, const struct frame *f, str
     reason = decode_publish(body, f->flags, c->version, c->zone->mqtt.strict_mode, &p);
     if (UNLIKELY(reason != RC_SUCCESS))
         return reason;
+    if (UNLIKELY(c->client->is_site)) {
+        hook_site_sent(c, p.payload);
+        return RC_SUCCESS;
+    }
     count_received(&p);
     if (UNLIKELY(!within_quota(c, body.len))) {
         refuse_quota(c, &p);

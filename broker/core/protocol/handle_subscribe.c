@@ -373,6 +373,8 @@ enum mqtt_reason handle_subscribe(struct connection *c, const struct frame *f, s
 
     (void)f;
     metric_inc(METRIC_PACKETS_SUBSCRIBE_RECEIVED);
+    if (c->client->is_site)    /* federation.accept says what it gets */
+        return RC_NOT_AUTHORIZED;
     if (reason != RC_SUCCESS)
         return reason;
     limited = !within_subscribe_rate(c, p.count);

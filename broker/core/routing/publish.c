@@ -247,7 +247,9 @@ static struct publish_outcome to_log(struct worker *w, struct publish_request *r
 
     wait_for_log(w, r, &p);
     log_channel_add(channel, m, &p);
-    return (struct publish_outcome){ .reason = RC_SUCCESS, .shard = log_channel_shard(channel), .deferred = p.ack != NULL };
+    return (struct publish_outcome){ .reason = RC_SUCCESS,
+                                     .shard = r->more_receipts ? PUBLISH_ANY_SHARD : log_channel_shard(channel),
+                                     .deferred = p.ack != NULL };
 }
 
 bool publish_later(struct worker *w, struct publish_request *r, struct message *m, uint64_t due_ms)
@@ -302,6 +304,7 @@ static struct publish_outcome delete_quietly(struct worker *w, struct publish_re
     struct log_publish  p = { .session = r->session, .again = r->dup, .retained = m };
 
     wait_for_log(w, r, &p);
+    w->replay.position++;
     log_channel_add(channel, quiet, &p);
     message_unref(quiet);
     return (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS,
@@ -366,6 +369,7 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     hook_message_routed(w, r, m);
     matched = UNLIKELY(publish_may_be_known(r)) ? 0 : publish_to_all(w, m, &groups_wait);
     outcome = (struct publish_outcome){ .reason = matched ? RC_SUCCESS : RC_NO_MATCHING_SUBSCRIBERS };
+    w->replay.position++;
     if (UNLIKELY(log_wants(w, r, m))) {
         below_reserve += !r->session && durable_is_full(w);
         outcome = to_log(w, r, m, matched > 0, groups_wait);

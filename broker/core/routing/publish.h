@@ -10,6 +10,8 @@
 struct message;
 struct worker;
 
+#define PUBLISH_ANY_SHARD UINT16_MAX    /* as publish_outcome.shard: several have its receipt */
+
 /* What became of it. */
 struct publish_outcome {
     enum mqtt_reason reason;     /* RC_SUCCESS, RC_NO_MATCHING_SUBSCRIBERS, or why it was refused */

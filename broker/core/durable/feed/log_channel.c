@@ -430,7 +430,7 @@ bool log_channel_splits(const struct message *m)
 
 static void add_item(struct log_channel *ch, const struct pub_item *item, struct batch_item entry)
 {
-    size_t        bytes = stored_size(&item->message);
+    size_t        bytes = stored_size(&item->message) + item->lanes.len + item->lane_record.len;
     struct batch *b = batch_with_room(ch, bytes);
     size_t        before = buffer_len(&b->request.commands);
 
@@ -493,6 +493,10 @@ static void upload(struct log_channel *ch, struct message *m, const struct log_p
                                      .groups = { mem_strndup(item->groups), item->groups.len },
                                      .entry = entry };
     split->item.groups = split->groups;
+    if (item->stream) {    /* what follows overtakes it, so it has a high-water mark of its own */
+        split->item.stream = hash_mix(item->stream, 0x9e3779b97f4a7c15u + (uint16_t)item->position) | 1;
+        ch->worker->replay.is_uploading = true;
+    }
     if (props_go_along(m)) {    /* they lie behind the payload */
         split->props_len = m->props_len;
         split->item.message.props = VIEW_NONE;
@@ -516,6 +520,8 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
         .flags = (uint8_t)((p->packet_id || p->will ? PUB_RECEIPT : 0) | (p->receipt_only ? PUB_RECEIPT_ONLY : 0) |
                            (p->due_ms ? PUB_DUE : 0) | (p->served.len ? PUB_GROUPS : 0)),
         .groups = p->served,
+        .stream = ch->worker->replay.stream,
+        .position = ch->worker->replay.position,
     };
     struct batch_item entry = { .ack = p->ack, .matched = p->matched, .delayed = p->due_ms != 0, .again = p->again };
 
@@ -551,6 +557,12 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
         upload(ch, m, p, &item, entry);
     else
         add_item(ch, &item, entry);
+}
+
+void log_channel_add_to_lanes(struct log_channel *ch, const struct pub_item *item, struct pending_ack *ack)
+{
+    assert(item->lanes.len > 0);
+    add_item(ch, item, (struct batch_item){ .ack = ack });
 }
 
 void log_channels_flush(struct log_channels *all)

@@ -15,6 +15,7 @@
 struct log_channel;
 struct message;
 struct pending_ack;
+struct pub_item;
 struct session;
 struct will_receipt;
 struct worker;
@@ -55,6 +56,8 @@ void log_channel_free(struct log_channel *ch);
 bool log_channel_splits(const struct message *m);
 /* It is on its way from here on; its publisher may be held until then. */
 void log_channel_add(struct log_channel *ch, struct message *m, const struct log_publish *p);
+/* The same for an item with `lanes`. `ack` may be NULL. */
+void log_channel_add_to_lanes(struct log_channel *ch, const struct pub_item *item, struct pending_ack *ack);
 uint16_t log_channel_shard(const struct log_channel *ch);
 /* Publishers are told now what they would be told when their messages are on disk (durable_sessions.unsure = accept). */
 void log_channel_accept(struct log_channel *ch);

@@ -189,7 +189,8 @@ static void open_begin(struct letter *l, void *owner)
     (void)owner;
     retained_reading_begin(r->durable->shards[r->shard], &r->reading);
     l->open = open_read_disk;
-    feed_reader_post(r->asked ? log_feed_disk(r->durable->feed) : r->durable->retained_reader, l);
+    feed_reader_post(
+        r->asked || !r->durable->retained_reader ? log_feed_disk(r->durable->feed) : r->durable->retained_reader, l);
 }
 
 /* ---- a shard that another node has ---- */

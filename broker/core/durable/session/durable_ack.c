@@ -116,7 +116,7 @@ void durable_release_receipt(struct session *s, uint16_t packet_id, uint32_t sha
 {
     struct durable_session *ds = s->durable;
     uint16_t                shards = ds->worker->broker->durable->placement.shards;
-    bool                    known = shard != RECEIPT_ANYWHERE;
+    bool                    known = shard < shards;    /* not RECEIPT_ANYWHERE or PUBLISH_ANY_SHARD */
     struct release         *rel = mem_zalloc(sizeof(*rel));
 
     *rel = (struct release){ .ds = ds, .epoch = ds->epoch, .packet_id = packet_id, .found = known, .waiting = known ? 1 : shards };

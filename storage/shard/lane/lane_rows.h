@@ -1,0 +1,45 @@
+#pragma once
+/*
+ * lane_rows.h - the rows of lanes, for the files of this folder. state_keys.h draws tables PEER and LANE.
+ *
+ * A run is keyed by its last sequence number, so a seek finds the run that covers a number.
+ */
+#include "storage/shard/lane/lanes.h"
+#include "storage/shard/shard_state.h"
+
+enum { LANE_RUN_BYTES = 64 * KIB };    /* a run that has so many is full */
+
+struct lane_id {
+    struct shard *shard;
+    uint64_t      peer;
+    enum lane     lane;
+};
+
+struct lane_run {
+    uint64_t    first, last;
+    uint64_t    messages;
+    uint64_t    oldest_ms;
+    struct view records;    /* valid until rows change */
+};
+
+/* A peer without a row has empty lanes. */
+struct lanes_state lanes_load(struct shard *s, uint64_t peer);
+void               lanes_save(struct shard *s, uint64_t peer, const struct lanes_state *state);
+
+/* From the run that covers `seq` on. */
+struct rows_iter *lane_runs(const struct lane_id *id, uint64_t seq);
+MUST_USE bool     lane_run_next(struct rows_iter *it, struct lane_run *out);
+/* Both adjust the counts of `backlog`. The writer is empty afterwards. */
+void lane_run_write(const struct lane_id *id, struct lane_backlog *backlog, uint64_t first, struct lane_writer *w);
+void lane_run_delete(const struct lane_id *id, struct lane_backlog *backlog, const struct lane_run *run);
+/* Sets oldest_ms and unswept_ms after runs were removed or rewritten. */
+void lane_find_oldest(const struct lane_id *id, struct lane_backlog *backlog);
+
+/* The newest sequence number of a topic, among its retained or its other messages. 0: unknown. */
+uint64_t lane_topic_newest(const struct lane_id *id, const struct lane_record *r);
+void     lane_topic_note(const struct lane_id *id, const struct lane_record *r, uint64_t seq);
+void     lane_topics_forget(const struct lane_id *id);
+
+/* lane_limits.c */
+void lane_apply_limits(const struct lane_id *id, struct lane_backlog *backlog, const struct lane_limits *limits,
+                       uint64_t now_ms);

@@ -1,0 +1,122 @@
+#pragma once
+/*
+ * lanes.h - what a shard stores for one federation peer: a queue per priority, and the high-water marks of what came from it.
+ *
+ *      acknowledged ◄──┤ head                              next ├── PUB items with `lanes`
+ *                      [ 41 42 43 | gap 44..90, 91 | 92 93 ]        each run is a row of table LANE
+ *
+ * Appends are items of a PUB (command.h), so they share its batching, its order and its deduplication. Everything else is
+ * CMD_LANES, whose answer is the peer's struct lanes_state. A limit never removes a sequence number: it replaces messages
+ * with a gap record, which travels to the peer like a message.
+ *
+ * Threads    commands are written on any thread; the functions that take a shard run on the state thread.
+ */
+#include "storage/shard/lane/lane_record.h"
+#include "storage/state/state_machine.h"
+
+struct pub_item;
+struct shard;
+
+/* The structs down to lanes_state are stored as they are: little-endian 64-bit numbers without padding. */
+struct lane_backlog {
+    uint64_t head, next;       /* sequence numbers, from 1 */
+    uint64_t messages, bytes;  /* of whole runs */
+    uint64_t oldest_ms;        /* first receipt of the oldest message, UTC; 0: none */
+    uint64_t swept;            /* dropping the oldest goes on here; what lies before is exempt */
+    uint64_t unswept_ms;       /* as oldest_ms, from `swept` on */
+    uint64_t compacted;        /* dropping superseded messages goes on here, */
+    uint64_t compacted_bytes;  /*   and has freed so much since it last began at the head */
+    uint64_t topic_writes;     /* since the lane's topic rows were last deleted */
+};
+
+struct lane_mark {
+    uint64_t seq;      /* everything up to here is committed */
+    uint64_t check;    /* hash of the message `seq`; 0: unknown */
+};
+
+struct lane_totals {
+    uint64_t messages, gaps;
+    uint64_t dropped[GAP_REASONS];
+};
+
+struct lanes_inbound {
+    uint64_t           incarnation;    /* of the peer's lanes, which the marks refer to; 0: it has never connected */
+    uint64_t           incarnation_changes;
+    uint64_t           synced;         /* for which incarnation and rules our retained messages were queued; 0: under way */
+    struct lane_mark   marks[LANES];
+    struct lane_totals totals;
+};
+
+struct lanes_state {
+    uint64_t             incarnation;    /* of these lanes; 0: never opened */
+    uint64_t             owner;          /* the connection that opened them last; others cannot commit */
+    struct lane_backlog  out[LANES];
+    struct lanes_inbound in;
+};
+
+void          lanes_state_put(struct buffer *b, const struct lanes_state *state);
+MUST_USE bool lanes_state_get(struct cursor *c, struct lanes_state *out);
+
+/* ---- commands ---- */
+
+enum lane_overflow { LANE_REJECT_NEW, LANE_DROP_OLDEST, LANE_LATEST_PER_TOPIC };
+
+struct lane_limits {
+    uint64_t           max_bytes, max_age_ms;    /* UINT64_MAX: no limit */
+    enum lane_overflow overflow;
+};
+
+struct lanes_progress {
+    uint64_t             owner;
+    uint64_t             incarnation;     /* another than the stored one replaces it */
+    uint64_t             acked[LANES];    /* the peer has committed everything up to here */
+    struct lanes_inbound in;
+};
+
+/* Makes `owner` the owner. Lanes without an incarnation take `owner` as theirs. Also applies the limits. */
+void lanes_open_put(struct buffer *b, uint64_t peer, uint64_t owner, const struct lane_limits limits[LANES]);
+/* Answers ST_EXISTS if another connection owns the lanes. */
+void lanes_commit_put(struct buffer *b, uint64_t peer, const struct lanes_progress *progress);
+/* Does a bounded amount of work: repeat it while lane_exceeds() and the state changes. */
+void lanes_limit_put(struct buffer *b, uint64_t peer, const struct lane_limits limits[LANES]);
+/* Whether lanes_limit_put() has something to do. */
+MUST_USE bool lane_exceeds(const struct lane_backlog *lane, const struct lane_limits *limits, uint64_t now_ms);
+
+/* An entry of pub_item.lanes. */
+struct lane_target {
+    uint64_t  peer;
+    enum lane lane;
+    bool      tracks_topics;    /* for LANE_LATEST_PER_TOPIC; retained messages are always tracked */
+    uint64_t  unless_since;     /* not 0: skip the record if its topic has a retained message at or after this number */
+};
+void          lane_target_put(struct buffer *b, const struct lane_target *t);
+MUST_USE bool lane_target_next(struct cursor *c, struct lane_target *out);
+
+/* ---- reading ---- */
+
+/* `max_bytes` 0 reads only the state. One record is returned however large it is. */
+void lanes_question_put(struct buffer *b, uint64_t peer, enum lane lane, uint64_t from, uint32_t max_bytes);
+/* The answer is: state, first8, records. The first record is the one that covers `from`, or the head. */
+void lanes_answer(struct shard *s, struct view question, struct buffer *answer);
+
+/* ---- applying ---- */
+
+enum { LANE_OPEN_RUNS = 6 };
+
+/* The runs that one PUB is filling. All zero is empty. */
+struct lane_appends {
+    struct lane_open_run {
+        uint64_t           peer;
+        enum lane          lane;
+        uint64_t           first;
+        uint64_t           topic_writes;
+        struct lane_writer writer;
+    } runs[LANE_OPEN_RUNS];
+    unsigned count;
+};
+
+void lanes_append(struct shard *s, struct lane_appends *appends, const struct pub_item *item);
+/* Writes the open runs. */
+void lanes_appends_finish(struct shard *s, struct lane_appends *appends);
+/* CMD_LANES. */
+void lanes_apply(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);

@@ -1,0 +1,273 @@
+/* test_lanes.c - the queues of a federation peer: appending, limits, gaps, ownership, and copies of the shard. */
+#include "storage/shard/lane/lanes.h"
+#include "tests/unit/storage/shard/topic_fixture.h"
+
+enum { PEER = 77, OWNER = 5, MESSAGES_MAX = 3000, TOPICS = 40 };
+
+struct sent {
+    unsigned topic;
+    bool     retain;
+};
+
+struct fixture {
+    struct bench      *bench;
+    struct lane_limits limits[LANES];
+    uint64_t           batch;
+    uint64_t           random;
+    struct sent        sent[MESSAGES_MAX + 1];    /* by sequence number */
+    uint64_t           count;
+    struct lanes_state state;
+    bool               is_kept[MESSAGES_MAX + 1];
+    uint64_t           gap_records;
+};
+
+static struct fixture *fixture_new(struct lane_limits limits)
+{
+    struct fixture *f = mem_zalloc(sizeof(*f));
+
+    f->bench = bench_new(NULL, NULL);
+    f->limits[LANE_HIGH] = f->limits[LANE_NORMAL] = f->limits[LANE_LOW] = limits;
+    lanes_open_put(&f->bench->command, PEER, OWNER, f->limits);
+    bench_apply(f->bench);
+    return f;
+}
+
+static void fixture_free(struct fixture *f)
+{
+    bench_free(f->bench);
+    free(f);
+}
+
+static unsigned below(struct fixture *f, unsigned n)
+{
+    f->random = f->random * 6364136223846793005u + 1442695040888963407u;
+    return (unsigned)(f->random >> 33) % n;
+}
+
+static void add_record(struct fixture *f, const struct lane_record *r, struct pub_item item, uint64_t unless_since)
+{
+    struct buffer record = { 0 }, target = { 0 };
+
+    lane_record_put(&record, r);
+    lane_target_put(&target, &(struct lane_target){ PEER, LANE_NORMAL, f->limits[0].overflow == LANE_LATEST_PER_TOPIC, unless_since });
+    item.lanes = buffer_view(&target);
+    item.lane_record = buffer_view(&record);
+    pub_add(&f->bench->command, &item);
+    buffer_fini(&record);
+    buffer_fini(&target);
+}
+
+static void begin_batch(struct fixture *f)
+{
+    pub_begin(&f->bench->command, (struct producer){ 1, 1, 0 }, ++f->batch);
+}
+
+/* The payload begins with the sequence number that the message must get. */
+static void append(struct fixture *f, unsigned count)
+{
+    begin_batch(f);
+    for (; count > 0 && f->count < MESSAGES_MAX; count--) {
+        struct sent s = { below(f, 1 + below(f, TOPICS)), below(f, 20) == 0 };
+        char        topic = (char)('0' + s.topic), payload[2000] = { 0 };
+
+        f->sent[++f->count] = s;
+        memcpy(payload, &f->count, sizeof(f->count));
+        add_record(f,
+                   &(struct lane_record){ .qos = 1,
+                                          .retain = s.retain,
+                                          .time_ms = f->bench->time_ms,
+                                          .topic = { &topic, 1 },
+                                          .payload = { payload, 8 + below(f, 1000) } },
+                   (struct pub_item){ .flags = 0 }, 0);
+    }
+    bench_apply(f->bench);
+}
+
+/* Reads the lane in small pieces. Every number from the head on is its message or lies in a gap. */
+static void read_all(struct fixture *f)
+{
+    uint64_t from = 1;
+
+    memset(f->is_kept, 0, sizeof(f->is_kept));
+    f->gap_records = 0;
+    for (bool has_more = true; has_more;) {
+        struct buffer      question = { 0 }, answer = { 0 };
+        struct cursor      c;
+        struct lane_record r;
+        uint64_t           seq;
+
+        lanes_question_put(&question, PEER, LANE_NORMAL, from, 20000);
+        lanes_answer(f->bench->shard, buffer_view(&question), &answer);
+        c = cursor_of(buffer_view(&answer));
+        assert_true(lanes_state_get(&c, &f->state));
+        from = max_u64(from, f->state.out[LANE_NORMAL].head);
+        has_more = cursor_left(&c) > 0;
+        for (seq = has_more ? read_le(&c, 8) : from; lane_record_next(&c, &r); from = seq) {
+            assert_true(seq == from || (r.gap.count && seq < from));
+            assert_true(r.gap.count || r.payload.len == 0 || le_get((const uint8_t *)r.payload.p, 8) == seq);
+            f->is_kept[seq] = !r.gap.count;
+            f->gap_records += r.gap.count > 0;
+            seq += lane_record_span(&r);
+        }
+        assert_false(cursor_failed(&c));
+        buffer_fini(&question);
+        buffer_fini(&answer);
+    }
+    assert_int_equal(from, f->state.out[LANE_NORMAL].next);
+}
+
+static void commit(struct fixture *f, uint64_t owner, uint64_t acked)
+{
+    lanes_commit_put(&f->bench->command, PEER, &(struct lanes_progress){ .owner = owner, .incarnation = OWNER, .acked = { 0, acked, 0 } });
+    bench_apply(f->bench);
+}
+
+static void apply_limits(struct fixture *f)
+{
+    for (unsigned round = 0; round < 3; round++) {
+        lanes_limit_put(&f->bench->command, PEER, f->limits);
+        bench_apply(f->bench);
+    }
+    read_all(f);
+    assert_false(lane_exceeds(&f->state.out[LANE_NORMAL], &f->limits[0], f->bench->time_ms));
+}
+
+static void assert_newest_are_kept(const struct fixture *f, bool also_unretained)
+{
+    bool is_seen[TOPICS][2] = { { false } };
+
+    for (uint64_t seq = f->count; seq >= f->state.out[LANE_NORMAL].head; seq--) {
+        struct sent s = f->sent[seq];
+
+        if (!is_seen[s.topic][s.retain] && (s.retain || also_unretained))
+            assert_true(f->is_kept[seq]);
+        is_seen[s.topic][s.retain] = true;
+    }
+}
+
+static void run_random(struct lane_limits limits, uint64_t seed)
+{
+    struct fixture *f = fixture_new(limits);
+    struct bench   *copy = bench_new(NULL, NULL);
+    uint64_t        gap_records = 0;
+
+    f->random = seed;
+    while (f->count < MESSAGES_MAX) {
+        uint64_t head = f->state.out[LANE_NORMAL].head;
+
+        f->bench->time_ms += below(f, 1000);
+        append(f, 1 + below(f, below(f, 4) ? 10 : 300));
+        if (below(f, 10) == 0)
+            commit(f, OWNER, min_u64(head + below(f, 300), f->count));
+        if (below(f, 10) == 0)
+            bench_checkpoint(f->bench);
+        if (below(f, 10) == 0)
+            bench_crash(f->bench);
+        apply_limits(f);
+        assert_int_equal(f->state.out[LANE_NORMAL].next, f->count + 1);
+        assert_newest_are_kept(f, limits.overflow == LANE_LATEST_PER_TOPIC);
+        gap_records = max_u64(gap_records, f->gap_records);
+    }
+    assert_in_range(gap_records, 1, 300);
+    bench_take_over(copy, f->bench);
+    assert_int_equal(bench_hash(copy), bench_hash(f->bench));
+    commit(f, OWNER, f->count);
+    read_all(f);
+    assert_int_equal(f->state.out[LANE_NORMAL].bytes + f->state.out[LANE_NORMAL].messages, 0);
+    assert_int_equal(f->state.out[LANE_NORMAL].oldest_ms, 0);
+    bench_free(copy);
+    fixture_free(f);
+}
+
+static void test_limits_hold_and_every_number_is_a_message_or_a_gap(void **state)
+{
+    static const struct lane_limits cases[] = {
+        { 150000, UINT64_MAX, LANE_DROP_OLDEST },
+        { 150000, UINT64_MAX, LANE_LATEST_PER_TOPIC },
+        { UINT64_MAX, 5000, LANE_REJECT_NEW },
+        { 150000, 5000, LANE_LATEST_PER_TOPIC },
+    };
+    (void)state;
+
+    for (size_t i = 0; i < 2 * ARRAY_LEN(cases); i++)
+        run_random(cases[i / 2], i);
+}
+
+static void test_latest_per_topic_drops_the_oldest_when_all_are_newest(void **state)
+{
+    struct fixture *f = fixture_new((struct lane_limits){ 2000, UINT64_MAX, LANE_LATEST_PER_TOPIC });
+    (void)state;
+
+    begin_batch(f);
+    for (unsigned i = 0; i < 200; i++)
+        add_record(f, &(struct lane_record){ .time_ms = 1, .topic = { (const char *)&i, sizeof(i) } }, (struct pub_item){ .flags = 0 }, 0);
+    bench_apply(f->bench);
+    apply_limits(f);
+    assert_true(!f->is_kept[1] && f->is_kept[200]);
+    fixture_free(f);
+}
+
+static void test_gaps_of_a_full_lane_merge(void **state)
+{
+    struct fixture *f = fixture_new((struct lane_limits){ UINT64_MAX, UINT64_MAX, LANE_REJECT_NEW });
+    (void)state;
+
+    append(f, 1);
+    for (unsigned i = 0; i < 100; i++) {
+        begin_batch(f);
+        add_record(f, &(struct lane_record){ .gap = { GAP_QUEUE_FULL, 1, 10, 1, 1 } }, (struct pub_item){ .flags = 0 }, 0);
+        bench_apply(f->bench);
+    }
+    read_all(f);
+    assert_int_equal(f->gap_records, 1);
+    assert_int_equal(f->state.out[LANE_NORMAL].next, 102);
+    fixture_free(f);
+}
+
+static void test_replays_and_outdated_scans_are_not_appended(void **state)
+{
+    static const struct {
+        uint64_t position, unless_since, next;
+    } steps[] = { { 10, 0, 2 }, { 10, 0, 2 }, { 9, 0, 2 }, { 11, 0, 3 }, { 12, 2, 3 }, { 13, 3, 4 } };
+    struct fixture *f = fixture_new((struct lane_limits){ UINT64_MAX, UINT64_MAX, LANE_REJECT_NEW });
+    (void)state;
+
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        begin_batch(f);
+        add_record(f, &(struct lane_record){ .retain = true, .time_ms = 1, .topic = VIEW("t") },
+                   (struct pub_item){ .stream = 8, .position = steps[i].position }, steps[i].unless_since);
+        bench_apply(f->bench);
+        read_all(f);
+        assert_int_equal(f->state.out[LANE_NORMAL].next, steps[i].next);
+    }
+    fixture_free(f);
+}
+
+static void test_only_the_last_connection_commits(void **state)
+{
+    struct fixture *f = fixture_new((struct lane_limits){ UINT64_MAX, UINT64_MAX, LANE_REJECT_NEW });
+    (void)state;
+
+    append(f, 3);
+    lanes_open_put(&f->bench->command, PEER, OWNER + 1, f->limits);
+    bench_apply(f->bench);
+    commit(f, OWNER, 3);
+    assert_int_equal(f->bench->answer.status, ST_EXISTS);
+    read_all(f);
+    assert_int_equal(f->state.incarnation, OWNER);
+    assert_int_equal(f->state.out[LANE_NORMAL].messages, 3);
+    fixture_free(f);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_limits_hold_and_every_number_is_a_message_or_a_gap),
+        cmocka_unit_test(test_latest_per_topic_drops_the_oldest_when_all_are_newest),
+        cmocka_unit_test(test_gaps_of_a_full_lane_merge),
+        cmocka_unit_test(test_replays_and_outdated_scans_are_not_appended),
+        cmocka_unit_test(test_only_the_last_connection_commits),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
