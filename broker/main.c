@@ -9,6 +9,7 @@
 
 #include "bridge/azure/key_vault.h"
 #include "bridge/bridge.h"
+#include "bridge/federation/federation.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/dry_run.h"
@@ -403,6 +404,7 @@ static int run(const struct options *o)
     b = broker_new(conf, &source);
     features_start(b);
     bridge_start(b);
+    federation_start(b);
     hook_add_store_ready(shared_settings_after_restore);
     edge_start(b);
     st = start_broker(b);
@@ -411,6 +413,7 @@ static int run(const struct options *o)
                  b->data_dir);
         (void)fprintf(stderr, "mainspring %s is started\n", broker_version);
         bridge_open(b);
+        federation_open();
         if (!admin)
             make_admin(b);
         admin_start(admin);
@@ -419,6 +422,7 @@ static int run(const struct options *o)
         edge_close(admin);
         bridge_end_trials();
         stop_admin(b);
+        federation_close();
         bridge_close(b);
     } else if (shutdown_is_asked()) {
         (void)fprintf(stderr, "mainspring: stopped before it had started\n");
@@ -427,6 +431,7 @@ static int run(const struct options *o)
         (void)fprintf(stderr, "mainspring: cannot start: %s\n", status_text(st));
     }
     broker_stop(b, DRAIN_MS);
+    federation_stop();
     bridge_stop(b);
     features_stop(b);
     broker_free(b);

@@ -332,6 +332,7 @@ void conf_check(struct conf *c, struct conf_report *r)
     check_chain(c, "", c->authentication, c->authentication_count, r);
     check_features(c, r);
     check_log(c, r);
+    conf_check_federation(c, r);
     check_cluster(c, r);
     check_replicas(c, r);
 }

@@ -247,6 +247,8 @@ static inline uint64_t conf_idle_timeout_ms(const struct conf_zone *zone)
 
 /* durable_sessions.enable, node-wide or of some zone. */
 MUST_USE bool conf_keeps_sessions(const struct conf *c);
+/* Whether it has federation links, or accepts sites. */
+MUST_USE bool conf_federates(const struct conf *c);
 
 const struct conf_listener *conf_listener_find(const struct conf *c, enum conf_listener_type type, const char *name);
 

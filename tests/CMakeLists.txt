@@ -169,6 +169,19 @@ if(SINGLE_THREADED_TESTS)
     sim_finds_row(15 --nodes 1)
 endif()
 
+# ---- sim/federation: the federation link over a seeded store and network; ./dev sim-federation ------------------------
+
+if(SINGLE_THREADED_TESTS)
+    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/sim/federation/*.c)
+    add_executable(mainspring-sim-federation ${sources} sim/dice.c)
+    target_link_libraries(mainspring-sim-federation PRIVATE ms_bridge_federation_protocol)
+    set_target_properties(mainspring-sim-federation PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+    foreach(rule none group_marks wait_for_store mark_check slow_delivery)
+        add_test(NAME sim_federation_broken_${rule} COMMAND mainspring-sim-federation --seeds 1000 --broken ${rule})
+        set_tests_properties(sim_federation_broken_${rule} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT "${SANITIZER_ENV}")
+    endforeach()
+endif()
+
 # ---- models: what was designed, searched through before it was built; without any of its rules each must fail ---------
 
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/sim/models/*.c)

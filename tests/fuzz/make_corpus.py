@@ -205,8 +205,34 @@ COMMANDS |= {
 }
 
 
+def link_frame(kind, body):
+    return le((len(body) + 1, 4), (kind, 1)) + body
+
+
+def link_batch(first, data, raw_length=0):
+    return link_frame(3, le((1, 1), (raw_length > 0, 1), (first, 6), (900, 6), (8000, 6), (raw_length or len(data), 4)) + data)
+
+
+LINK_RULES = le((6, 4), (0x81, 1), (3, 2)) + b"a/#"
+LINK_HELLO = link_frame(1, le((1, 1), (2, 8), (3, 8), (7, 8), (1000, 4), (800, 6), (2, 6), (9, 8)) + bytes(28) + b"\1v" + LINK_RULES * 2)
+LINK_RECORDS = (le((0x01, 1), (7000, 6)) + b"\3a/b\2c\0\0\2hi" + le((0x81, 1), (3, 1), (90, 1), (1, 6), (2, 6)) +
+                le((0x36, 1), (7000, 6), (7500, 6), (5, 8), (8, 1), (4, 8), (0, 1)) + b"\1t\0\2\1\1\0")
+# A zstd frame with one raw block.
+LINK_ZSTD = bytes.fromhex("28b52ffd20") + le((len(LINK_RECORDS), 1), (len(LINK_RECORDS) << 3 | 1, 3)) + LINK_RECORDS
+FEDERATION = {
+    "batches": LINK_HELLO + link_batch(1, LINK_RECORDS) + link_batch(6, LINK_RECORDS),
+    "compressed": LINK_HELLO + link_batch(1, LINK_ZSTD, len(LINK_RECORDS)),
+    "control": LINK_HELLO + link_frame(4, le((1, 6), (0, 6), (0, 6))) + link_frame(5, bytes(216)) + link_frame(6, LINK_RULES[4:]),
+    "refuse": link_frame(2, b"no"),
+}
+COMMANDS |= {
+    "pub_lanes": PUB + le((0x80, 1), (9, 8), (1, 8), (9, 2), (5, 8), (5, 1), (len(LINK_RECORDS), 4)) + LINK_RECORDS,
+    "lanes_open": le((40, 1), (1, 1), (5, 8), (3, 8)) + le((1, 8), (1, 8), (2, 1)) * 3,
+}
+
+
 def main():
-    for folder, files in (("packet", PACKETS), ("topic_filter", TOPICS), ("command", COMMANDS)):
+    for folder, files in (("packet", PACKETS), ("topic_filter", TOPICS), ("command", COMMANDS), ("federation", FEDERATION)):
         (CORPUS / folder).mkdir(parents=True, exist_ok=True)
         for name, content in files.items():
             data = content if isinstance(content, bytes) else "\n".join(content).encode()

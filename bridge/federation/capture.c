@@ -1,0 +1,348 @@
+/* capture.c - the hooks on the publish path: refusing what has no room, and appending the rest. */
+#include "bridge/federation/capture.h"
+
+#include "auth/client_info.h"
+#include "bridge/federation/retained_sync.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hold.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/random.h"
+#include "storage/shard/command.h"
+
+enum {
+    RECORD_OVERHEAD = 1024,        /* more than a record has besides topic, properties and payload, as a rule */
+    TARGETS_MAX_BYTES = 16 * KIB,  /* of one item */
+};
+
+static _Thread_local struct {
+    const struct fed_arrival *arrival;
+    struct buffer             record, targets, visited, covered;
+    uint64_t                  last_id;
+    bool                      has_waiting_publishers;
+} local;
+
+void fed_capture_set_arrival(const struct fed_arrival *arrival)
+{
+    local.arrival = arrival;
+}
+
+bool fed_ids_contain(struct view ids, uint64_t id)
+{
+    for (struct cursor c = cursor_of(ids); cursor_left(&c) > 0;) {
+        if (read_le(&c, 8) == id)
+            return true;
+    }
+    return false;
+}
+
+static bool is_full(const struct fed_route *route, unsigned times)
+{
+    const struct lane_limits *limits = &route->peer->limits[route->lane];
+
+    return limits->overflow == LANE_REJECT_NEW &&
+           atomic_load_explicit(&route->peer->bytes[route->lane], memory_order_relaxed) / times >= limits->max_bytes;
+}
+
+/* ---- refusing ---- */
+
+static bool refuse_for_room(struct publish_request *r, bool is_disk)
+{
+    local.has_waiting_publishers = true;
+    r->disk_full = is_disk;
+    r->queue_full = !is_disk;
+    r->refused = RC_QUOTA_EXCEEDED;
+    return false;
+}
+
+/* A message from another peer is not refused for one full lane: that would stop its whole link. */
+static bool has_room(struct fed_route_list list)
+{
+    for (size_t i = 0; i < list.count && !local.arrival; i++) {
+        struct fed_peer *p = list.routes[i].peer;
+
+        if (!is_full(&list.routes[i], 1))
+            continue;
+        (void)atomic_fetch_add(&p->rejected, 1);
+        log_limited(LOG_WARN, NULL, "federation_queue_full peer=%s priority=%s", p->name,
+                    lane_name(list.routes[i].lane));
+        return false;
+    }
+    return true;
+}
+
+/* Only a publisher that can be told is refused. What cannot be refused exceeds the limit, or becomes a gap. */
+static bool on_arriving(struct worker *w, struct publish_request *r)
+{
+    size_t                bytes = r->parts.topic.len + r->parts.props.len + r->parts.payload.len;
+    bool                  is_too_large = bytes > LANE_RECORD_MAX - RECORD_OVERHEAD;
+    bool                  is_blocked;
+    struct view           topic = r->parts.topic;
+    struct fed_route_list list;
+
+    if (r->parts.qos == 0 || (!r->session && !r->refusable))
+        return true;
+    is_blocked = publish_disk_is_full(w) || !fed_cluster_is_capable();
+    if (LIKELY(!is_blocked && !is_too_large && !atomic_load_explicit(&fed.may_be_full, memory_order_relaxed)))
+        return true;
+    if (r->mountpoint.len)
+        topic = arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(r->mountpoint), VIEW_ARG(topic));
+    list = fed_routes_find(topic);
+    if (list.count == 0)
+        return true;
+    if (is_too_large && r->client && r->client->version == MQTT_5_0) {
+        log_limited(LOG_WARN, client_info_log(r->client), "federation_message_too_large topic=\"%.*s\" bytes=%zu",
+                    VIEW_ARG(topic), bytes);
+        r->refused = RC_IMPLEMENTATION_SPECIFIC_ERROR;
+        return false;
+    }
+    return is_blocked ? refuse_for_room(r, publish_disk_is_full(w)) : has_room(list) || refuse_for_room(r, false);
+}
+
+void fed_capture_tick(struct worker *w)
+{
+    if (!local.has_waiting_publishers)
+        return;
+    local.has_waiting_publishers = false;
+    LIST_FOREACH(n, &w->connections) {
+        connection_disk_has_room(NODE_OWNER(n, struct connection, link));
+    }
+}
+
+/* ---- appending ---- */
+
+static void add_target(struct buffer *targets, const struct fed_route *route, size_t bytes, uint64_t since)
+{
+    const struct lane_limits *limits = &route->peer->limits[route->lane];
+
+    lane_target_put(targets, &(struct lane_target){ .peer = route->peer->id,
+                                                    .lane = route->lane,
+                                                    .tracks_topics = limits->overflow == LANE_LATEST_PER_TOPIC,
+                                                    .unless_since = since });
+    if (atomic_fetch_add_explicit(&route->peer->bytes[route->lane], bytes, memory_order_relaxed) + bytes >=
+        limits->max_bytes)
+        atomic_store_explicit(&fed.may_be_full, true, memory_order_relaxed);
+}
+
+/* A QoS 2 PUBLISH that a durable session sends again is recognised by its receipt. In the topic's own shard the message takes
+ * the receipt, right after this item. */
+static void add_receipt(struct pub_item *item, struct publish_request *r, const struct message *m, uint16_t shard)
+{
+    if (!r || !r->packet_id || r->client_qos != 2 || !r->session->durable)
+        return;
+    item->flags = PUB_RECEIPT;
+    item->sid = durable_sid(r->session);
+    item->epoch = durable_epoch(r->session);
+    item->packet_id = r->packet_id;
+    if (shard == placement_topic(&fed.broker->durable->placement, message_topic(m)))
+        item->flags |= PUB_RECEIPT_ONLY;
+    else
+        r->more_receipts = true;
+}
+
+/* In a replay the shard deduplicates each peer by itself, whichever other peers the message goes to this time. */
+static void submit(struct worker *w, uint16_t shard, struct pub_item *item)
+{
+    item->stream = w->replay.stream;
+    item->position = w->replay.position;
+    log_channel_add_to_lanes(durable_shard_channel(w, shard), item, hold_join_as_ack(w));
+}
+
+static void append_gap(struct worker *w, const struct fed_route *route, const struct lane_record *record,
+                       enum gap_reason reason)
+{
+    struct buffer gap = { 0 }, target = { 0 };
+
+    lane_record_put(&gap, &(struct lane_record){
+                              .gap = { reason, 1, buffer_len(&local.record), record->time_ms, record->time_ms } });
+    add_target(&target, route, 0, 0);
+    submit(w, fed_peer_shard(route->peer),
+           &(struct pub_item){ .lanes = buffer_view(&target), .lane_record = buffer_view(&gap) });
+    log_limited(LOG_WARN, NULL, "federation_message_dropped peer=%s reason=%s topic=\"%.*s\"", route->peer->name,
+                gap_reason_name(reason), VIEW_ARG(record->topic));
+    buffer_fini(&gap);
+    buffer_fini(&target);
+}
+
+/* Encodes the record. Routes that cannot take it get a gap, and are removed. */
+static void encode_or_drop(struct worker *w, const struct lane_record *record, struct fed_route_list *list)
+{
+    bool   is_promised = record->qos > 0 || record->retain;
+    size_t kept = 0;
+
+    buffer_clear(&local.record);
+    lane_record_put(&local.record, record);
+    for (size_t i = 0; i < list->count; i++) {
+        const struct fed_route *route = &list->routes[i];
+
+        if (buffer_len(&local.record) > LANE_RECORD_MAX)
+            append_gap(w, route, record, GAP_TOO_LARGE);
+        else if (is_full(route, is_promised ? 2 : 1) || (!is_promised && publish_disk_is_full(w)))
+            append_gap(w, route, record, GAP_QUEUE_FULL);
+        else
+            list->routes[kept++] = *route;
+    }
+    list->count = kept;
+}
+
+/* One item for each shard. Empties the list. */
+static void append_record(struct worker *w, struct publish_request *r, const struct message *m,
+                          struct fed_route_list list, uint64_t since)
+{
+    while (list.count > 0) {
+        uint16_t        shard = fed_peer_shard(list.routes[0].peer);
+        struct pub_item item = { .lane_record = buffer_view(&local.record) };
+        size_t          left = 0;
+
+        buffer_clear(&local.targets);
+        for (size_t i = 0; i < list.count; i++) {
+            if (fed_peer_shard(list.routes[i].peer) == shard && buffer_len(&local.targets) < TARGETS_MAX_BYTES)
+                add_target(&local.targets, &list.routes[i], item.lane_record.len, since);
+            else
+                list.routes[left++] = list.routes[i];
+        }
+        list.count = left;
+        item.lanes = buffer_view(&local.targets);
+        if (item.lanes.len < TARGETS_MAX_BYTES)    /* only a shard's last item can take the receipt */
+            add_receipt(&item, r, m, shard);
+        submit(w, shard, &item);
+    }
+}
+
+static struct lane_record record_of(const struct worker *w, const struct message *m)
+{
+    uint64_t           age_ms = w->now_ms - min_u64(m->received_ms, w->now_ms);
+    struct lane_record record = { .qos = m->qos,
+                                  .retain = m->flags & MESSAGE_RETAIN,
+                                  .time_ms = max_u64(message_published_unix_ms(m), 1),
+                                  .topic = message_topic(m),
+                                  .sender = message_sender_bytes(m),
+                                  .props = message_props(m),
+                                  .payload = message_payload(m) };
+
+    if (m->flags & MESSAGE_EXPIRES)
+        record.deadline_ms = clock_unix_ms() + (uint64_t)m->expiry_s * 1000 - age_ms;
+    return record;
+}
+
+void fed_capture_retained(struct worker *w, const struct fed_route *route, const struct message *m, uint64_t since)
+{
+    struct fed_route      copy = *route;
+    struct fed_route_list list = { &copy, 1 };
+    struct lane_record    record = record_of(w, m);
+
+    record.retain = record.is_sync = true;
+    encode_or_drop(w, &record, &list);
+    append_record(w, NULL, m, list, since);
+}
+
+/* ---- loops ---- */
+
+/* Continues the path of a message from another broker, and removes the peers that have it or will get it. A retained message
+ * that a site also receives is echoed to it (retained_sync.h). */
+static void continue_path(struct worker *w, const struct fed_arrival *a, const struct message *m,
+                          struct lane_record *record, struct fed_route_list *list)
+{
+    size_t kept = 0;
+
+    buffer_append_view(&local.visited, a->record->visited.len ? a->record->visited : VIEW(""));
+    put_le(&local.visited, a->from_broker_id, 8);
+    record->visited = buffer_view(&local.visited);
+    record->covered = a->record->covered;
+    record->id = a->record->id;
+    record->is_sync = a->record->is_sync;
+    for (size_t i = 0; i < list->count && record->visited.len <= (size_t)LANE_HOPS_MAX * 8; i++) {
+        struct fed_route route = list->routes[i];
+
+        if (route.peer == a->from && route.peer->role == FED_SITE && record->retain) {
+            struct fed_route_list sender = { &route, 1 };
+            struct lane_record    echo = *record;
+
+            echo.is_sync = true;
+            encode_or_drop(w, &echo, &sender);
+            append_record(w, NULL, m, sender, 0);
+        } else if (route.peer != a->from && !fed_ids_contain(record->visited, route.broker_id) &&
+                   !fed_ids_contain(record->covered, route.broker_id)) {
+            list->routes[kept++] = route;
+        }
+    }
+    list->count = kept;
+}
+
+/* The peers learn of each other, so that none forwards the message to another. The ID catches copies that meet later. */
+static void note_fan_out(struct lane_record *record, struct fed_route_list list)
+{
+    buffer_append_view(&local.covered, record->covered.len ? record->covered : VIEW(""));
+    for (size_t i = 0; i < list.count && buffer_len(&local.covered) < (size_t)LANE_COVERED_MAX * 8; i++) {
+        if (list.routes[i].broker_id)
+            put_le(&local.covered, list.routes[i].broker_id, 8);
+    }
+    record->covered = buffer_view(&local.covered);
+    if (local.last_id == 0)
+        local.last_id = random_u64() >> 1;
+    if (record->id == 0)
+        record->id = ++local.last_id;
+}
+
+static void capture(struct worker *w, struct publish_request *r, const struct message *m, struct fed_route_list list)
+{
+    struct lane_record record = record_of(w, m);
+
+    buffer_clear(&local.visited);
+    buffer_clear(&local.covered);
+    if (record.sender.len == 0 && r && r->client)
+        record.sender = publish_sender(w, r->client->client_id, client_info_shown_name(r->client));
+    if (local.arrival && local.arrival->request == r)
+        continue_path(w, local.arrival, m, &record, &list);
+    if (list.count == 0)
+        return;
+    if (list.count > 1)
+        note_fan_out(&record, list);
+    encode_or_drop(w, &record, &list);
+    for (size_t i = 0; i < list.count && record.retain; i++)
+        fed_retained_sent(list.routes[i].peer, record.topic);
+    append_record(w, r, m, list, 0);
+}
+
+static bool on_published(struct worker *w, struct publish_request *r, struct message *m)
+{
+    struct fed_route_list list = fed_routes_find(message_topic(m));
+    bool                  waits;
+
+    if (LIKELY(list.count == 0))
+        return true;
+    if (!fed_cluster_is_capable()) {
+        log_limited(LOG_WARN, NULL, "federation_message_dropped peer=%s reason=older_node topic=\"%.*s\"",
+                    list.routes[0].peer->name, VIEW_ARG(message_topic(m)));
+        return true;
+    }
+    waits = r && (r->packet_id || r->will) && !w->holding;
+    if (waits)
+        hold_resume(w, r->hold);
+    capture(w, r, m, list);
+    if (waits)
+        r->hold = hold_close(w);
+    return true;
+}
+
+void fed_capture_start(void)
+{
+    hook_add_message_arriving(on_arriving);
+    hook_add_message_published(on_published);
+}
+
+void fed_capture_worker_stopped(void)
+{
+    buffer_fini(&local.record);
+    buffer_fini(&local.targets);
+    buffer_fini(&local.visited);
+    buffer_fini(&local.covered);
+    fed_routes_worker_stopped();
+}

@@ -1,0 +1,207 @@
+/* deliver.c - from a lane record to the publish path. */
+#include "bridge/federation/deliver.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdlib.h>
+
+#include "bridge/federation/capture.h"
+#include "bridge/federation/retained_sync.h"
+#include "bridge/queue/sink.h"
+#include "broker/core/broker.h"
+#include "broker/core/routing/publish.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/property.h"
+#include "broker/lib/mqtt/topic.h"
+#include "broker/lib/mqtt/utf8.h"
+#include "storage/shard/placement.h"
+
+enum {
+    POSITION_BITS = 20,    /* for what rules publish from one message */
+    SEEN_SLOTS = 32768,
+};
+
+/* Gap events are reported after later messages were delivered, so they are a stream of their own. */
+enum stream_kind { STREAM_MESSAGES, STREAM_GAPS };
+
+/* The latest messages that may also come by another route. Under fed.lock. */
+static struct seen {
+    uint64_t key;
+    uint64_t peer_id;
+} * seen;
+
+static void begin_replayable(struct fed_session *s, enum stream_kind kind, enum lane lane, uint64_t seq)
+{
+    struct worker *w = s->worker;
+    uint64_t       stream = hash_mix(s->peer->id ^ s->link.progress.in.incarnation, 0x9e3779b97f4a7c15u);
+
+    w->replay.stream = (stream & ~(uint64_t)15) | 8 | (unsigned)kind << 2 | lane;
+    w->replay.position = seq << POSITION_BITS;
+    w->replay.is_uploading = false;
+    outbox_set_origin(w->replay.stream, seq);
+}
+
+static void end_replayable(struct worker *w)
+{
+    w->replay.stream = 0;
+    outbox_set_origin(0, 0);
+    arena_reset(&w->arena);
+}
+
+/* ---- messages ---- */
+
+/* What a PUBLISH packet with these fields would have had to pass. */
+static bool is_well_formed(const struct lane_record *r)
+{
+    struct buffer encoded = { 0 };
+    struct view   rest;
+    struct props  props;
+    bool          is_valid = topic_name_valid(r->topic) && utf8_valid(r->topic, false);
+
+    if (!is_valid || r->props.len == 0)
+        return is_valid;
+    put_le_varint(&encoded, r->props.len);
+    buffer_append_view(&encoded, r->props);
+    rest = buffer_view(&encoded);
+    is_valid = props_decode(&rest, PACKET_PUBLISH, false, &props) == RC_SUCCESS && props_all_forwardable(&props);
+    buffer_fini(&encoded);
+    return is_valid;
+}
+
+/* A replay by the same peer is not a copy: the first attempt may not have been stored. */
+static bool came_by_another_route(const struct fed_peer *p, const struct lane_record *r)
+{
+    uint64_t     key = r->id + (stable_hash(r->topic) << 16);
+    struct seen *slot;
+    bool         is_copy;
+
+    fed_lock();
+    if (!seen)
+        seen = mem_zalloc(SEEN_SLOTS * sizeof(*seen));
+    slot = &seen[key % SEEN_SLOTS];
+    is_copy = slot->key == key && slot->peer_id != p->id;
+    if (!is_copy)
+        *slot = (struct seen){ key, p->id };
+    fed_unlock();
+    return is_copy;
+}
+
+static bool is_redundant(const struct fed_session *s, const struct lane_record *r)
+{
+    bool has_been_here = fed_ids_contain(r->visited, atomic_load(&fed.broker_id));
+
+    if (has_been_here && !(r->is_sync && fed_retained_wants_echo(s->peer, r->topic)))
+        return true;
+    if (!has_been_here && r->id && came_by_another_route(s->peer, r))
+        return true;
+    if (r->retain && !has_been_here)
+        fed_retained_received(s->peer, r->topic);
+    return r->is_sync && fed_retained_is_current(r);
+}
+
+static struct message_parts parts_of(const struct worker *w, const struct lane_record *r, uint64_t left_ms)
+{
+    struct message_parts parts = { .topic = r->topic,
+                                   .payload = r->payload,
+                                   .props = r->props,
+                                   .sender = r->sender,
+                                   .qos = r->qos,
+                                   .flags = r->retain ? MESSAGE_RETAIN : 0,
+                                   .now_ms = w->now_ms,
+                                   .published_unix_ms = r->time_ms };
+
+    if (left_ms != FED_NEVER) {    /* whole seconds, counted from a moment ago, so that the deadline stays exact */
+        parts.flags |= MESSAGE_EXPIRES;
+        parts.expiry_s = (uint32_t)min_u64((left_ms + 999) / 1000, UINT32_MAX);
+        parts.now_ms -= min_u64((1000 - left_ms % 1000) % 1000, parts.now_ms);
+    }
+    return parts;
+}
+
+enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t seq, const struct lane_record *r,
+                              uint64_t left_ms)
+{
+    struct worker         *w = s->worker;
+    struct publish_request request = { .parts = parts_of(w, r, left_ms), .refusable = true, .imported = r->is_sync };
+    struct fed_arrival     arrival = { &request, s->peer, s->broker_id, r };
+    struct publish_outcome outcome;
+
+    if (!is_well_formed(r))
+        return FED_REFUSED;
+    if (!fed_rules_match(buffer_view(&s->peer->may_send), r->topic))
+        return FED_NOT_AUTHORIZED;
+    if (is_redundant(s, r))
+        return FED_IGNORED;
+    begin_replayable(s, STREAM_MESSAGES, lane, seq);
+    fed_capture_set_arrival(&arrival);
+    outcome = r->is_sync ? publish_imported(w, &request) : publish_request(w, &request);
+    fed_capture_set_arrival(NULL);
+    end_replayable(w);
+    if (outcome.disk_full)
+        return FED_BUSY;
+    if (outcome.reason >= RC_UNSPECIFIED_ERROR)
+        return FED_REFUSED;
+    return w->replay.is_uploading ? FED_DELIVERED_SLOWLY : FED_DELIVERED;
+}
+
+void fed_deliver_stop(void)
+{
+    free(seen);
+    seen = NULL;
+}
+
+/* ---- events ---- */
+
+/* Takes over `event`. */
+static void publish_event(struct fed_session *s, const char *name, json_t *event)
+{
+    char  topic[FED_NAME_MAX + 40];
+    char *text;
+
+    (void)json_object_set_new(event, fed_peer_kind(s->peer), json_string(s->peer->name));
+    text = json_dumps(event, JSON_COMPACT);
+    (void)snprintf(topic, sizeof(topic), "$SYS/%ss/%s/%s", fed_peer_kind(s->peer), s->peer->name, name);
+    if (text)
+        (void)publish_parts(s->worker, &(struct message_parts){ .topic = view_of(topic),
+                                                                .payload = view_of(text),
+                                                                .qos = 1,
+                                                                .flags = MESSAGE_SYS,
+                                                                .now_ms = s->worker->now_ms });
+    free(text);
+    json_decref(event);
+}
+
+void fed_report_gap(struct fed_session *s, enum lane lane, uint64_t first, const struct lane_gap *gap)
+{
+    uint64_t last = first + gap->count - 1;
+
+    log_limited(LOG_WARN, NULL, "federation_gap peer=%s priority=%s first=%" PRIu64 " count=%" PRIu64 " reason=%s",
+                s->peer->name, lane_name(lane), first, gap->count, gap_reason_name(gap->reason));
+    begin_replayable(s, STREAM_GAPS, lane, last);
+    publish_event(s, "gap",
+                  json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s}", "priority", lane_name(lane), "first",
+                            (json_int_t)first, "last", (json_int_t)last, "count", (json_int_t)gap->count, "bytes",
+                            (json_int_t)(gap->bytes & INT64_MAX), "from_ms", (json_int_t)gap->from_ms, "to_ms",
+                            (json_int_t)gap->to_ms, "reason", gap_reason_name(gap->reason)));
+    end_replayable(s->worker);
+}
+
+void fed_report_new_incarnation(struct fed_session *s, const struct lanes_inbound *before)
+{
+    char    previous[17], current[17];
+    json_t *last_seq = json_object();
+
+    (void)snprintf(previous, sizeof(previous), "%016" PRIx64, before->incarnation);
+    (void)snprintf(current, sizeof(current), "%016" PRIx64, s->link.progress.in.incarnation);
+    for (unsigned lane = 0; lane < LANES; lane++)
+        (void)json_object_set_new(last_seq, lane_name((enum lane)lane),
+                                  json_integer((json_int_t)before->marks[lane].seq));
+    log_limited(LOG_WARN, NULL, "federation_new_incarnation peer=%s previous=%s incarnation=%s", s->peer->name,
+                previous, current);
+    publish_event(s, "incarnation",
+                  json_pack("{s:s, s:s, s:o}", "previous", previous, "incarnation", current, "last_seq", last_seq));
+}

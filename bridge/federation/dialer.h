@@ -1,0 +1,13 @@
+#pragma once
+/*
+ * dialer.h - the connecting side's transport: a thread for each link, which connects, reconnects and moves bytes between the
+ * socket and the link's session on a worker. In a cluster, only the node that leads the metadata group connects.
+ *
+ * Threads    main.
+ */
+
+void fed_dialers_start(void);
+/* Ends the threads, while the workers still run. */
+void fed_dialers_stop(void);
+/* When the workers have ended. */
+void fed_dialers_free(void);

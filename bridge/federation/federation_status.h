@@ -1,0 +1,55 @@
+#pragma once
+/*
+ * federation_status.h - the state of federation, for the REST API, ctl and Prometheus.
+ *
+ * A "site" is a broker that connects to this cluster (federation.accept). A "link" is a connection that this broker opens
+ * (federation.links). Both are described by the same object. "up" is always towards the accepting side, "down" towards the site.
+ *
+ *   {
+ *     "name": "basel",
+ *     "state": "connected",        or "disconnected"; "unknown": connected, but silent for three heartbeats
+ *     "reason": "",                why the last connection ended or was refused
+ *     "node": "emqx@10.0.0.1",     the node that has, or last had, the connection
+ *     "address": "10.1.2.3:49152", of the other side; a link shows its `server`
+ *     "since_ms": 0,               when `state` began, UTC
+ *     "last_seen_ms": 0,           when the other side was last heard, UTC; 0: never
+ *     "connects": 3,
+ *     "rtt_ms": 12,
+ *     "incarnation": "9f...",      of the site's queue
+ *     "incarnation_changes": 0,    how often the other side came back with another disk
+ *     "duplicates_refused": 0,     connections refused because the site name was in use
+ *     "version": "0.9.0",          of the other side
+ *     "disk_free_bytes": 0,        of the site's data volume
+ *     "disk_total_bytes": 0,
+ *     "cert_expires_ms": 0,        of the site's certificate, UTC; 0: unknown
+ *     "up":   DIRECTION,
+ *     "down": DIRECTION
+ *   }
+ *
+ *   DIRECTION = {
+ *     "backlog_messages": 0, "backlog_bytes": 0,
+ *     "oldest_ms": 0,              when the oldest waiting message was first received, UTC; 0: none waits
+ *     "rate": 0,                   messages committed by the receiver per second, over the last heartbeat interval
+ *     "messages": 0,               delivered by the receiver, in total
+ *     "gaps": 0,                   gap records that the receiver has seen, in total
+ *     "dropped": { "queue_full": 0, "max_age": 0, "superseded": 0, "expired": 0, "not_authorized": 0, "refused": 0,
+ *                  "too_large": 0, "lost": 0 },      the messages of those gap records, by reason
+ *     "rejected": 0,               publishes that the sender refused because the queue was full, since its start
+ *     "raw_bytes": 0, "wire_bytes": 0,               batches before and after compression, on this connection
+ *     "priorities": { "high": { "backlog_messages", "backlog_bytes", "oldest_ms", "max_bytes" }, "normal": ..., "low": ... }
+ *                                  max_bytes 0: no limit
+ *   }
+ *
+ * Every key is always present. What only the other side knows is as old as its last heartbeat.
+ *
+ * Ownership  the caller owns the result.
+ * Threads    any. Both functions read memory only, and answer for the whole cluster on every node.
+ */
+#include <jansson.h>
+
+#include "broker/lib/base/base.h"
+
+/* An array of the sites that have ever connected, ordered by name. Empty without federation. */
+MUST_USE json_t *federation_sites(void);
+/* An array of the configured links, ordered by name. */
+MUST_USE json_t *federation_links(void);

@@ -1,0 +1,110 @@
+/* heartbeat.c - heartbeats out and in, and the session's report. */
+#include "bridge/federation/heartbeat.h"
+
+#include "broker/core/broker.h"
+#include "storage/db/disk_reserve.h"
+
+struct fed_heartbeat fed_heartbeat_of(struct fed_peer *p)
+{
+    struct fed_heartbeat h = { .rejected = atomic_load(&p->rejected) };
+    struct disk_space    space;
+
+    if (disk_space_of(fed.broker->data_dir, &space)) {
+        h.disk_free_bytes = space.free_bytes;
+        h.disk_total_bytes = space.total_bytes;
+    }
+    fed_lock();
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        const struct lane_backlog *out = &p->stored.out[lane];
+
+        h.backlog[lane] = (struct fed_backlog){ out->messages, out->bytes, out->oldest_ms, p->limits[lane].max_bytes };
+    }
+    h.received = p->stored.in.totals;
+    fed_unlock();
+    return h;
+}
+
+static uint64_t sample_rate(struct fed_rate *last, uint64_t messages, uint64_t now_ms)
+{
+    struct fed_rate before = *last;
+
+    *last = (struct fed_rate){ messages, now_ms };
+    if (before.at_ms == 0 || now_ms <= before.at_ms || messages < before.messages)
+        return 0;
+    return (messages - before.messages) * 1000 / (now_ms - before.at_ms);
+}
+
+static void publish_report(struct fed_session *s)
+{
+    const struct fed_link *l = &s->link;
+
+    s->report.revision++;
+    s->report.last_seen_ms = l->now.unix_ms - (l->now.clock_ms - l->heard_ms);
+    s->report.rtt_ms = l->rtt_ms;
+    s->report.sent = l->sent;
+    s->report.received = l->received;
+    fed_peer_set_report(s->peer, &s->report);
+    fed_peer_publish(s->peer, s->worker);
+}
+
+void fed_heartbeat_start(struct fed_session *s)
+{
+    struct fed_report before = fed_peer_report(s->peer);
+
+    s->report.connects = before.connects + 1;
+    s->report.remote = before.remote;
+    s->report.is_connected = true;
+    s->report.since_ms = s->link.now.unix_ms;
+    s->report.heartbeat_ms = s->link.heartbeat_ms;
+    fed_copy_text(s->report.node, sizeof(s->report.node), view_of(fed.broker->node_name));
+    publish_report(s);
+}
+
+uint64_t fed_heartbeat_run(struct fed_session *s)
+{
+    struct fed_link *l = &s->link;
+    struct fed_frame f = { .type = FED_HEARTBEAT };
+
+    if (l->now.clock_ms < s->heartbeat_due_ms)
+        return s->heartbeat_due_ms;
+    s->heartbeat_due_ms = l->now.clock_ms + l->heartbeat_ms;
+    f.heartbeat = fed_heartbeat_of(s->peer);
+    f.heartbeat.received = l->stored.in.totals;
+    fed_link_send(l, &f);
+    s->report.receive_rate = sample_rate(&s->received, l->stored.in.totals.messages, l->now.clock_ms);
+    if (s->has_sent_heartbeat)    /* also while the peer's heartbeats wait behind a backlog */
+        publish_report(s);
+    s->has_sent_heartbeat = true;
+    return s->heartbeat_due_ms;
+}
+
+void fed_heartbeat_received(struct fed_session *s, const struct fed_heartbeat *h)
+{
+    bool is_first = s->sent.at_ms == 0;
+
+    s->report.remote = *h;
+    s->report.send_rate = sample_rate(&s->sent, h->received.messages, max_u64(h->clock_ms, 1));
+    if (is_first)
+        publish_report(s);
+}
+
+void fed_report_failure(struct fed_peer *p, const char *reason)
+{
+    fed_lock();
+    if (!p->report.is_connected)
+        fed_copy_text(p->report.reason, sizeof(p->report.reason), view_of(reason));
+    fed_unlock();
+}
+
+void fed_heartbeat_end(struct fed_session *s)
+{
+    if (!s->has_run) {
+        fed_report_failure(s->peer, s->link.reason);
+        return;
+    }
+    s->report.is_connected = false;
+    s->report.since_ms = s->link.now.unix_ms;
+    s->report.send_rate = s->report.receive_rate = 0;
+    fed_copy_text(s->report.reason, sizeof(s->report.reason), view_of(s->link.reason));
+    publish_report(s);
+}

@@ -1,0 +1,127 @@
+#pragma once
+/*
+ * peer.h - the brokers that this one federates with, whether they are connected or not.
+ *
+ * Every node of a cluster knows every peer, from the replicated table FEDERATION. Its keys are a kind, the role and the name:
+ *
+ *   'c'  contract   the peer's broker ID, the topics that it sends and wants, and its subscriptions for on_demand topics
+ *   'r'  report     struct fed_report, written by the node that has the connection
+ *   'd'  duplicates how many connections were refused because the name was in use
+ *   'i'  interest   followed by NUL and a node: that node's subscriptions for on_demand topics (interest.h)
+ *   'b'             alone: the broker ID of this cluster
+ *
+ * Ownership  a peer lives until federation_stop().
+ * Threads    any, unless a field or function says otherwise.
+ */
+#include <pthread.h>
+
+#include "bridge/federation/protocol/link.h"
+#include "conf/conf.h"
+
+struct broker;
+struct fed_session;
+struct worker;
+
+enum { FED_NAME_MAX = 64 };
+
+enum fed_role { FED_SITE = 's', FED_LINK = 'l' };
+
+/* Stored as it is; new fields go to the end. */
+struct fed_report {
+    uint64_t             connects, revision;    /* of two reports, the one with the higher pair is newer */
+    uint64_t             is_connected;
+    uint64_t             since_ms, last_seen_ms, cert_expires_ms;
+    uint64_t             heartbeat_ms, rtt_ms;
+    uint64_t             send_rate, receive_rate;
+    struct fed_traffic   sent, received;
+    struct fed_heartbeat remote;
+    char                 process[48];           /* the client ID of the site's process */
+    char                 node[128], address[128], software[32], reason[200];
+};
+
+/* Encoded rules (protocol/frame.h). */
+struct fed_contract {
+    uint64_t      broker_id;    /* 0: the peer has never connected */
+    struct buffer inbound;      /* what it sends */
+    struct buffer outbound;     /* what it wants */
+    struct buffer interest;
+};
+
+struct fed_peer {
+    struct fed_peer                   *next;
+    enum fed_role                      role;
+    char                               name[FED_NAME_MAX + 1];
+    uint64_t                           id;       /* of its lanes */
+    const struct conf_federation_link *conf;     /* NULL for a site */
+    struct lane_limits                 limits[LANES];
+    struct fed_link_settings           settings;
+    struct buffer                      may_send, may_receive;    /* encoded rules: what the peer is granted */
+
+    /* under fed.lock */
+    struct fed_contract contract;
+    struct fed_report   report;
+    struct lanes_state  stored;             /* at most a second old */
+    uint64_t            duplicates;
+    struct buffer       local_interest;     /* of this node */
+    bool                has_local_interest; /* the subscriptions have been scanned */
+
+    atomic_ullong            bytes[LANES];       /* in its lanes: as last read, plus what this node has appended since */
+    atomic_ullong            rejected;
+    _Atomic(struct worker *) worker;             /* of `session`; NULL: this node has none */
+    atomic_bool              is_waking;
+    struct fed_session      *session;            /* thread: `worker` */
+    bool                     is_polling;         /* thread: worker 0 */
+};
+
+extern struct federation {
+    struct broker             *broker;    /* NULL: federation is off */
+    struct conf               *conf;      /* as of the start */
+    pthread_mutex_t            lock;
+    _Atomic(struct fed_peer *) peers;     /* new ones come first */
+    atomic_ullong              broker_id; /* 0: not decided yet */
+    atomic_uint                interest_version;
+    atomic_bool                may_be_full;    /* some lane may refuse messages */
+} fed;
+
+#define FED_EACH_PEER(p) for (struct fed_peer * (p) = atomic_load(&fed.peers); (p); (p) = (p)->next)
+
+static inline void fed_lock(void) { (void)pthread_mutex_lock(&fed.lock); }
+static inline void fed_unlock(void) { (void)pthread_mutex_unlock(&fed.lock); }
+
+/* Thread: main. */
+void fed_peers_start(struct broker *b);
+void fed_peers_attach(struct broker *b);
+void fed_peers_stop(void);
+/* Once a second on worker 0. */
+void fed_peers_tick(struct worker *w);
+
+bool fed_accepts_sites(void);
+/* Every node of the cluster knows the commands of federation. */
+bool fed_cluster_is_capable(void);
+/* ... and the broker ID is known, so links may connect. */
+bool fed_is_ready(void);
+
+/* Whether the name is valid, and federation.accept.sites allows it. */
+bool fed_site_is_accepted(struct view name);
+/* The site is created if it is new. Its name is accepted. */
+struct fed_peer *fed_site(struct view name);
+uint16_t         fed_peer_shard(const struct fed_peer *p);
+/* "site" or "link". */
+const char *fed_peer_kind(const struct fed_peer *p);
+/* Appends the key of one of its rows. */
+void fed_peer_key(const struct fed_peer *p, char kind, struct buffer *key);
+/* Writes the row unless it has this value. A failed write is repeated by the next call. Thread: w. */
+void fed_row_put(struct worker *w, struct view key, struct view value);
+
+/* The changes apply on this node at once. fed_peer_publish() tells the others. */
+void fed_peer_greeted(struct fed_peer *p, const struct fed_hello *hello);
+void fed_peer_set_interest(struct fed_peer *p, struct view interest);
+void fed_peer_set_report(struct fed_peer *p, const struct fed_report *report);
+void fed_peer_publish(struct fed_peer *p, struct worker *w);
+void fed_peer_count_duplicate(struct fed_peer *p, struct worker *w);
+
+struct fed_report fed_peer_report(struct fed_peer *p);
+/* Whether the report says that the peer is connected, and is younger than three heartbeats. */
+bool fed_report_is_live(const struct fed_report *report);
+/* Copies text that a peer may have chosen: only printable ASCII, and no quotes. */
+void fed_copy_text(char *to, size_t size, struct view text);

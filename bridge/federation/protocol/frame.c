@@ -1,0 +1,299 @@
+/* frame.c - frames to bytes and back. Everything that a peer sends is checked here. */
+#include "bridge/federation/protocol/frame.h"
+
+#include <zstd.h>
+
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/mqtt/topic.h"
+
+enum {
+    LENGTH_BYTES = 4,
+    RULE_ON_DEMAND = 0x80,
+    HEARTBEAT_MIN_MS = 100,
+    HEARTBEAT_MAX_MS = 10 * 60 * 1000,
+    ZSTD_LEVEL = 3,
+};
+
+/* ---- rules ---- */
+
+void fed_rule_put(struct buffer *rules, const struct fed_rule *rule)
+{
+    put_le(rules, rule->lane | (rule->on_demand ? RULE_ON_DEMAND : 0), 1);
+    put_le_view(rules, rule->filter, 2);
+}
+
+bool fed_rule_next(struct cursor *rules, struct fed_rule *out)
+{
+    unsigned flags;
+
+    if (cursor_left(rules) == 0)
+        return false;
+    flags = read_u8(rules);
+    out->lane = (enum lane)(flags & ~(unsigned)RULE_ON_DEMAND);
+    out->on_demand = flags & RULE_ON_DEMAND;
+    out->filter = read_le_view(rules, 2);
+    return !cursor_failed(rules);
+}
+
+static bool rules_are_valid(struct view rules)
+{
+    struct cursor   c = cursor_of(rules);
+    struct fed_rule rule;
+
+    for (unsigned count = 1; fed_rule_next(&c, &rule); count++) {
+        if (count > FED_RULES_MAX || rule.lane >= LANES || rule.filter.len > FED_FILTER_MAX ||
+            !topic_filter_valid(rule.filter))
+            return false;
+    }
+    return !cursor_failed(&c);
+}
+
+bool fed_rules_match(struct view rules, struct view topic)
+{
+    struct cursor   c = cursor_of(rules);
+    struct fed_rule rule;
+
+    while (fed_rule_next(&c, &rule)) {
+        if (topic_matches(rule.filter, topic))
+            return true;
+    }
+    return false;
+}
+
+static bool filters_overlap(struct view a, struct view b)
+{
+    for (;;) {
+        struct view level_a = VIEW_NONE, level_b = VIEW_NONE;
+        bool        has_a = topic_next_level(&a, &level_a), has_b = topic_next_level(&b, &level_b);
+
+        if ((has_a && view_eq_str(level_a, "#")) || (has_b && view_eq_str(level_b, "#")))
+            return true;
+        if (!has_a || !has_b)
+            return has_a == has_b;
+        if (!view_eq(level_a, level_b) && !view_eq_str(level_a, "+") && !view_eq_str(level_b, "+"))
+            return false;
+    }
+}
+
+bool fed_rules_overlap(struct view rules, struct view filter)
+{
+    struct cursor   c = cursor_of(rules);
+    struct fed_rule rule;
+
+    while (fed_rule_next(&c, &rule)) {
+        if (filters_overlap(rule.filter, filter))
+            return true;
+    }
+    return false;
+}
+
+/* ---- encoding ---- */
+
+static void put_text(struct buffer *out, struct view text, unsigned width)
+{
+    put_le_view(out, text.len ? text : VIEW(""), width);
+}
+
+static void put_hello(struct buffer *out, const struct fed_hello *h)
+{
+    put_le(out, FED_VERSION, 1);
+    put_le(out, h->broker_id, 8);
+    put_le(out, h->incarnation, 8);
+    put_le(out, h->known_incarnation, 8);
+    put_le(out, h->heartbeat_ms, 4);
+    put_le(out, h->clock_ms, 6);
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        put_le(out, h->marks[lane].seq, 6);
+        put_le(out, h->marks[lane].check, 8);
+    }
+    put_text(out, h->software, 1);
+    put_text(out, h->sends, 4);
+    put_text(out, h->wants, 4);
+}
+
+static void put_batch(struct buffer *out, const struct fed_batch *b)
+{
+    put_le(out, b->lane, 1);
+    put_le(out, b->is_compressed, 1);
+    put_le(out, b->first, 6);
+    put_le(out, b->clock_ms, 6);
+    put_le(out, b->unix_ms, 6);
+    put_le(out, b->raw_len, 4);
+    buffer_append_view(out, b->data);
+}
+
+void fed_frame_put(struct buffer *out, const struct fed_frame *f)
+{
+    size_t start = buffer_len(out);
+
+    put_le(out, 0, LENGTH_BYTES);
+    put_le(out, f->type, 1);
+    switch (f->type) {
+    case FED_HELLO: put_hello(out, &f->hello); break;
+    case FED_BATCH: put_batch(out, &f->batch); break;
+    case FED_HEARTBEAT: buffer_append(out, &f->heartbeat, sizeof(f->heartbeat)); break;
+    case FED_REFUSE:
+    case FED_INTEREST: buffer_append_view(out, f->bytes.len ? f->bytes : VIEW("")); break;
+    case FED_ACK:
+        for (unsigned lane = 0; lane < LANES; lane++)
+            put_le(out, f->acked[lane], 6);
+        break;
+    }
+    (void)le_put((uint8_t *)out->data + out->start + start, buffer_len(out) - start - LENGTH_BYTES, LENGTH_BYTES);
+}
+
+/* ---- decoding; each returns NULL, or what is wrong ---- */
+
+static const char *get_hello(struct cursor *c, struct fed_hello *h)
+{
+    if (read_u8(c) != FED_VERSION)
+        return "unsupported protocol version";
+    h->broker_id = read_le(c, 8);
+    h->incarnation = read_le(c, 8);
+    h->known_incarnation = read_le(c, 8);
+    h->heartbeat_ms = (uint32_t)read_le(c, 4);
+    h->clock_ms = read_le(c, 6);
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        h->marks[lane].seq = read_le(c, 6);
+        h->marks[lane].check = read_le(c, 8);
+    }
+    h->software = read_le_view(c, 1);
+    h->sends = read_le_view(c, 4);
+    h->wants = read_le_view(c, 4);
+    if (!h->broker_id || !h->incarnation || h->heartbeat_ms < HEARTBEAT_MIN_MS || h->heartbeat_ms > HEARTBEAT_MAX_MS)
+        return "malformed HELLO";
+    return rules_are_valid(h->sends) && rules_are_valid(h->wants) ? NULL : "invalid topic filters";
+}
+
+static const char *get_batch(struct cursor *c, struct fed_batch *b)
+{
+    unsigned compressed;
+
+    b->lane = (enum lane)read_u8(c);
+    compressed = read_u8(c);
+    b->is_compressed = compressed != 0;
+    b->first = read_le(c, 6);
+    b->clock_ms = read_le(c, 6);
+    b->unix_ms = read_le(c, 6);
+    b->raw_len = (uint32_t)read_le(c, 4);
+    b->data = read_bytes(c, cursor_left(c));
+    if (b->raw_len > FED_FRAME_MAX)
+        return "batch decompresses past its limit";
+    if (b->lane >= LANES || compressed > 1 || b->first == 0 || b->raw_len == 0 ||
+        (!b->is_compressed && b->raw_len != b->data.len))
+        return "malformed batch";
+    return NULL;
+}
+
+static const char *get_body(struct cursor *c, struct fed_frame *f)
+{
+    switch (f->type) {
+    case FED_HELLO: return get_hello(c, &f->hello);
+    case FED_BATCH: return get_batch(c, &f->batch);
+    case FED_ACK:
+        for (unsigned lane = 0; lane < LANES; lane++)
+            f->acked[lane] = read_le(c, 6);
+        return NULL;
+    case FED_HEARTBEAT:
+        if (cursor_need(c, sizeof(f->heartbeat)))
+            memcpy(&f->heartbeat, read_bytes(c, cursor_left(c)).p, sizeof(f->heartbeat));
+        return NULL;
+    case FED_REFUSE:
+    case FED_INTEREST:
+        f->bytes = read_bytes(c, cursor_left(c));
+        return f->type == FED_REFUSE || rules_are_valid(f->bytes) ? NULL : "invalid topic filters";
+    }
+    return "unknown frame type";
+}
+
+size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error)
+{
+    struct cursor c = cursor_of(in);
+    size_t        len = (size_t)read_le(&c, LENGTH_BYTES);
+
+    *error = len > FED_FRAME_MAX ? "oversized frame" : NULL;
+    if (*error || cursor_failed(&c) || cursor_left(&c) < len)
+        return 0;
+    c = cursor_of(read_bytes(&c, len));
+    out->type = (enum fed_frame_type)read_u8(&c);
+    *error = get_body(&c, out);
+    if (!*error && (cursor_failed(&c) || cursor_left(&c) > 0))
+        *error = "frame has the wrong length";
+    return *error ? 0 : LENGTH_BYTES + len;
+}
+
+/* ---- compression ---- */
+
+void fed_codec_fini(struct fed_codec *codec)
+{
+    (void)ZSTD_freeCCtx(codec->compressor);
+    (void)ZSTD_freeDCtx(codec->decompressor);
+    *codec = (struct fed_codec){ NULL, NULL };
+}
+
+static void extend_history(struct buffer *history, struct view records)
+{
+    buffer_append_view(history, view_skip(records, records.len - min_size(records.len, FED_HISTORY_BYTES)));
+    buffer_consume(history, buffer_len(history) - min_size(buffer_len(history), FED_HISTORY_BYTES));
+}
+
+/* The size of the result; 0 if that would not be smaller. */
+static size_t compress_records(struct fed_codec *codec, struct view history, struct view records, char *to)
+{
+    size_t len;
+
+    if (!codec->compressor)
+        codec->compressor = ZSTD_createCCtx();
+    if (!codec->compressor)
+        return 0;
+    (void)ZSTD_CCtx_reset(codec->compressor, ZSTD_reset_session_only);
+    (void)ZSTD_CCtx_setParameter(codec->compressor, ZSTD_c_compressionLevel, ZSTD_LEVEL);
+    (void)ZSTD_CCtx_refPrefix(codec->compressor, history.p, history.len);
+    len = ZSTD_compress2(codec->compressor, to, records.len, records.p, records.len);
+    return ZSTD_isError(len) || len >= records.len ? 0 : len;
+}
+
+void fed_batch_pack(struct fed_codec *codec, struct buffer *history, bool compress, struct view records,
+                    struct buffer *room, struct fed_batch *batch)
+{
+    char  *to = compress ? buffer_reserve(room, records.len) : NULL;
+    size_t len = compress ? compress_records(codec, buffer_view(history), records, to) : 0;
+
+    batch->raw_len = (uint32_t)records.len;
+    batch->is_compressed = len > 0;
+    batch->data = len > 0 ? (struct view){ to, len } : records;
+    extend_history(history, records);
+}
+
+static bool decompress_records(struct fed_codec *codec, struct view history, const struct fed_batch *batch, char *to)
+{
+    if (!codec->decompressor)
+        codec->decompressor = ZSTD_createDCtx();
+    if (!codec->decompressor)
+        return false;
+    (void)ZSTD_DCtx_reset(codec->decompressor, ZSTD_reset_session_only);
+    (void)ZSTD_DCtx_refPrefix(codec->decompressor, history.p, history.len);
+    return ZSTD_decompressDCtx(codec->decompressor, to, batch->raw_len, batch->data.p, batch->data.len) ==
+           batch->raw_len;
+}
+
+const char *fed_batch_unpack(struct fed_codec *codec, struct buffer *history, const struct fed_batch *batch,
+                             struct buffer *records, uint64_t *span)
+{
+    char              *to = buffer_reserve(records, batch->raw_len);
+    struct view        raw = { to, batch->raw_len };
+    struct cursor      c = cursor_of(raw);
+    struct lane_record r;
+
+    if (!batch->is_compressed)
+        memcpy(to, batch->data.p, batch->raw_len);
+    else if (!decompress_records(codec, buffer_view(history), batch, to))
+        return "batch does not decompress to its stated size";
+    for (*span = 0; lane_record_next(&c, &r);)
+        *span += lane_record_span(&r);
+    if (cursor_failed(&c) || batch->first + *span >= LANE_SEQ_MAX)
+        return "malformed record";
+    buffer_commit(records, batch->raw_len);
+    extend_history(history, raw);
+    return NULL;
+}

@@ -1,0 +1,107 @@
+#pragma once
+/*
+ * frame.h - the frames of a federation link. They form a byte stream, which MQTT carries in the payloads of PUBLISH packets.
+ *
+ *   frame      length4 type1 body        little-endian; the length counts type and body
+ *   HELLO      version1 broker8 incarnation8 known8 heartbeat4 clock6 marks | software, sends, wants
+ *   REFUSE     text
+ *   BATCH      lane1 compressed1 first6 clock6 unix6 raw_length4 | records (storage/shard/lane/lane_record.h)
+ *   ACK        a sequence number for each lane, 6 bytes each
+ *   HEARTBEAT  struct fed_heartbeat; further bytes are ignored
+ *   INTEREST   topic rules
+ *
+ * Ownership  decoding yields views into the input.
+ * Threads    any. A codec belongs to one thread.
+ */
+#include "storage/shard/lane/lanes.h"
+
+enum {
+    FED_VERSION = 1,
+    FED_FRAME_MAX = 2 * MIB,    /* of a frame, and of a batch after decompression */
+    FED_RULES_MAX = 256,
+    FED_FILTER_MAX = 1024,
+    FED_HISTORY_BYTES = 16 * KIB,
+};
+
+enum fed_frame_type { FED_HELLO = 1, FED_REFUSE, FED_BATCH, FED_ACK, FED_HEARTBEAT, FED_INTEREST };
+
+struct fed_rule {
+    struct view filter;
+    enum lane   lane;
+    bool        on_demand;
+};
+
+void          fed_rule_put(struct buffer *rules, const struct fed_rule *rule);
+MUST_USE bool fed_rule_next(struct cursor *rules, struct fed_rule *out);
+/* Whether a filter of the encoded rules matches the topic. */
+MUST_USE bool fed_rules_match(struct view rules, struct view topic);
+/* Whether one of them and `filter` have a topic in common. */
+MUST_USE bool fed_rules_overlap(struct view rules, struct view filter);
+
+struct fed_hello {
+    uint64_t         broker_id;            /* of the broker or cluster, for loop detection */
+    uint64_t         incarnation;          /* of the sender's lanes */
+    uint64_t         known_incarnation;    /* of the receiver's lanes, which `marks` refer to */
+    uint32_t         heartbeat_ms;
+    uint64_t         clock_ms;             /* the sender's monotonic clock */
+    struct lane_mark marks[LANES];
+    struct view      software;
+    struct view      sends, wants;         /* encoded rules: a site's `up` and `down` */
+};
+
+struct fed_batch {
+    enum lane   lane;
+    bool        is_compressed;
+    uint64_t    first;
+    uint64_t    clock_ms, unix_ms;    /* the sender's clocks */
+    uint32_t    raw_len;
+    struct view data;
+};
+
+/* Sent as it is: little-endian 64-bit numbers without padding. */
+struct fed_heartbeat {
+    uint64_t clock_ms;
+    uint64_t echo_ms;    /* the last clock_ms that was received, plus the time since; 0: none */
+    uint64_t disk_free_bytes, disk_total_bytes;
+    uint64_t rejected;
+    struct fed_backlog {
+        uint64_t messages, bytes, oldest_ms, max_bytes;
+    } backlog[LANES];
+    struct lane_totals received;
+};
+
+struct fed_frame {
+    enum fed_frame_type type;
+    union {
+        struct fed_hello     hello;
+        struct fed_batch     batch;
+        uint64_t             acked[LANES];
+        struct fed_heartbeat heartbeat;
+        struct view          bytes;    /* REFUSE, INTEREST */
+    };
+};
+
+void fed_frame_put(struct buffer *out, const struct fed_frame *f);
+
+/* Decodes the frame at the front of `in`, and returns its size. 0: *error says what is wrong, or is NULL if more bytes are
+ * needed. An oversized frame is refused by its length alone. */
+MUST_USE size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error);
+
+/* ---- the records of a batch ---- */
+
+/* zstd's working memory, shared by the links of a thread. All zero is a new one. */
+struct fed_codec {
+    struct ZSTD_CCtx_s *compressor;
+    struct ZSTD_DCtx_s *decompressor;
+};
+void fed_codec_fini(struct fed_codec *codec);
+
+/* `history` holds the last records of this connection and direction. It is zstd's dictionary, so that small batches compress
+ * well. Both functions update it. */
+
+/* Sets data, raw_len and is_compressed. data points into `room` or `records`. */
+void fed_batch_pack(struct fed_codec *codec, struct buffer *history, bool compress, struct view records,
+                    struct buffer *room, struct fed_batch *batch);
+/* Appends the records, all checked, and sets *span to the sequence numbers they take. Returns NULL, or what is wrong. */
+MUST_USE const char *fed_batch_unpack(struct fed_codec *codec, struct buffer *history, const struct fed_batch *batch,
+                                      struct buffer *records, uint64_t *span);

@@ -1,0 +1,478 @@
+/* session.c - the life of a session, and the operations that its link needs. */
+#include "bridge/federation/session.h"
+
+#include <stdlib.h>
+
+#include "bridge/federation/deliver.h"
+#include "bridge/federation/heartbeat.h"
+#include "bridge/federation/interest.h"
+#include "bridge/federation/retained_sync.h"
+#include "bridge/federation/store.h"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/hold.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+
+enum {
+    LOOK_MS = 250,          /* the longest pause between two looks at a session */
+    POLL_MS = 50,           /* while it waits for a claim, or its lanes are on other nodes */
+    SLICE_RECORDS = 256,    /* delivered in one turn of the worker, so that its clients do not wait for a backlog */
+};
+
+static _Thread_local struct {
+    bool             is_set_up;
+    struct list      sessions;
+    struct list      deliverable;
+    bool             is_delivery_posted;
+    struct fed_codec codec;
+} local;
+
+/* Sessions of workers that have ended: answers may still come for them. Under fed.lock. */
+static struct list stopped = { { &stopped.head, &stopped.head } };
+
+static struct fed_session *session_of(struct fed_link *l)
+{
+    return CONTAINER_OF(l, struct fed_session, link);
+}
+
+static struct fed_time time_now(void)
+{
+    return (struct fed_time){ clock_monotonic_ms(), clock_unix_ms() };
+}
+
+void fed_session_touch(struct fed_session *s)
+{
+    s->link.now = time_now();
+    if (!s->is_stopped)
+        event_active(&s->timer, EV_TIMEOUT, 0);
+}
+
+static void close_with(struct fed_session *s, const char *prefix, struct view reason)
+{
+    size_t len = strlen(prefix);
+
+    if (s->link.phase == FED_LINK_CLOSED)
+        return;
+    memcpy(s->reason, prefix, len);
+    fed_copy_text(s->reason + len, sizeof(s->reason) - len, reason);
+    fed_link_close(&s->link, s->reason);
+}
+
+/* ---- admission of a site ---- */
+
+static void refuse_site(struct fed_session *s, const char *reason)
+{
+    log_limited(LOG_WARN, NULL, "federation_site_refused site=%s address=%s reason=\"%s\"", s->peer->name,
+                s->report.address, reason);
+    fed_link_send(&s->link, &(struct fed_frame){ .type = FED_REFUSE, .bytes = view_of(reason) });
+    fed_link_close(&s->link, reason);
+}
+
+/* A filter outside the grant is most likely a typing error. Its backlog would be dropped, so the site has to wait instead. */
+static bool check_grant(struct fed_session *s, const char *direction, struct view rules, const struct buffer *grant)
+{
+    struct cursor   c = cursor_of(rules);
+    struct fed_rule rule;
+    char            filter[100];
+
+    while (fed_rule_next(&c, &rule)) {
+        if (fed_rules_overlap(buffer_view(grant), rule.filter))
+            continue;
+        fed_copy_text(filter, sizeof(filter), rule.filter);
+        (void)snprintf(s->reason, sizeof(s->reason), "federation.accept.%s grants nothing of %s", direction, filter);
+        refuse_site(s, s->reason);
+        return false;
+    }
+    return true;
+}
+
+static bool is_duplicate(struct fed_session *s)
+{
+    struct fed_report other = fed_peer_report(s->peer);
+
+    if (!fed_report_is_live(&other) || strcmp(other.process, s->report.process) == 0)
+        return false;
+    (void)snprintf(s->reason, sizeof(s->reason), "the site name is in use by %.100s", other.address);
+    fed_peer_count_duplicate(s->peer, s->worker);
+    refuse_site(s, s->reason);
+    return true;
+}
+
+static void on_hello(struct fed_session *s, const struct fed_frame *f)
+{
+    const struct fed_hello *hello = &f->hello;
+
+    s->broker_id = hello->broker_id;
+    fed_copy_text(s->report.software, sizeof(s->report.software), hello->software);
+    if (s->peer->role == FED_LINK) {
+        fed_peer_greeted(s->peer, hello);
+    } else if (hello->broker_id == atomic_load(&fed.broker_id)) {
+        refuse_site(s, "the link leads back to its own broker");
+    } else if (check_grant(s, "up", hello->sends, &s->peer->may_send) &&
+               check_grant(s, "down", hello->wants, &s->peer->may_receive)) {
+        fed_frame_put(&s->hello, f);
+        s->stage = FED_CLAIMING;
+    }
+}
+
+/* ---- opening ---- */
+
+static void on_opened(void *arg, const struct lanes_state *state)
+{
+    struct fed_session *s = arg;
+    struct fed_peer    *p = s->peer;
+    struct fed_hello    hello = { .broker_id = atomic_load(&fed.broker_id), .software = view_of(broker_version) };
+
+    fed_session_touch(s);
+    s->pending--;
+    if (!state)
+        fed_link_close(&s->link, "the queue cannot be opened");
+    if (!state || s->link.phase == FED_LINK_CLOSED)
+        return;
+    if (p->role == FED_LINK) {
+        hello.heartbeat_ms = (uint32_t)p->conf->heartbeat;
+        hello.sends = buffer_view(&p->may_receive);
+        hello.wants = buffer_view(&p->may_send);
+    }
+    fed_lock();
+    p->stored = *state;
+    fed_unlock();
+    s->stage = FED_OPEN;
+    fed_link_open(&s->link, state, hello);
+}
+
+static void claim_peer(struct fed_session *s)
+{
+    struct worker   *nobody = NULL;
+    struct fed_frame f;
+    const char      *error;
+
+    if ((s->peer->role == FED_SITE && is_duplicate(s)) || !fed_is_ready() ||
+        !atomic_compare_exchange_strong(&s->peer->worker, &nobody, s->worker))
+        return;
+    s->peer->session = s;
+    if (fed_frame_get(buffer_view(&s->hello), &f, &error) > 0)
+        fed_peer_greeted(s->peer, &f.hello);
+    buffer_fini(&s->hello);
+    s->stage = FED_OPENING;
+    s->pending++;
+    fed_store_open(s->worker, s->peer, on_opened, s);
+}
+
+/* ---- the link's operations ---- */
+
+static void link_send(struct fed_link *l, struct view frame)
+{
+    struct fed_session *s = session_of(l);
+
+    if (s->transport.context)
+        s->transport.send(s->transport.context, frame);
+}
+
+static void link_received(struct fed_link *l, const struct fed_frame *f)
+{
+    struct fed_session *s = session_of(l);
+
+    if (f->type == FED_HELLO && s->peer->role == FED_LINK && s->stage != FED_OPEN) {
+        fed_link_fail(l, "frame out of order");
+    } else if (f->type == FED_HELLO) {
+        on_hello(s, f);
+    } else if (f->type == FED_REFUSE) {
+        close_with(s, "refused: ", f->bytes);
+    } else if (f->type == FED_HEARTBEAT) {
+        fed_heartbeat_received(s, &f->heartbeat);
+    } else {
+        fed_peer_set_interest(s->peer, f->bytes);
+        fed_peer_publish(s->peer, s->worker);
+    }
+}
+
+static void link_started(struct fed_link *l, const struct lanes_inbound *before)
+{
+    struct fed_session *s = session_of(l);
+
+    s->has_run = true;
+    log_info(NULL, "federation_connected %s=%s address=%s", fed_peer_kind(s->peer), s->peer->name, s->report.address);
+    if (before->incarnation && before->incarnation != l->progress.in.incarnation)
+        fed_report_new_incarnation(s, before);
+    fed_heartbeat_start(s);
+    fed_retained_scan_start(s);
+}
+
+static void on_read(void *arg, const struct lanes_state *state, uint64_t first, struct view records)
+{
+    struct fed_session *s = arg;
+
+    fed_session_touch(s);
+    fed_link_read_done(&s->link, state, first, records);
+}
+
+static void link_read(struct fed_link *l, enum lane lane, uint64_t from, uint32_t max_bytes)
+{
+    struct fed_session *s = session_of(l);
+
+    fed_store_read(s->worker, s->peer, lane, from, max_bytes, on_read, s);
+}
+
+static void on_committed(void *arg, const struct lanes_state *state)
+{
+    struct fed_session *s = arg;
+
+    fed_session_touch(s);
+    fed_link_committed(&s->link, state);
+}
+
+static void link_commit(struct fed_link *l, const struct lanes_progress *progress)
+{
+    struct fed_session *s = session_of(l);
+
+    fed_store_commit(s->worker, s->peer, progress, on_committed, s);
+}
+
+static enum fed_delivery link_deliver(struct fed_link *l, enum lane lane, uint64_t seq, const struct lane_record *r,
+                                      uint64_t left_ms)
+{
+    return fed_deliver(session_of(l), lane, seq, r, left_ms);
+}
+
+static void link_report_gap(struct fed_link *l, enum lane lane, uint64_t first, const struct lane_gap *gap)
+{
+    fed_report_gap(session_of(l), lane, first, gap);
+}
+
+struct slice_wait {
+    struct fed_session *session;
+    uint64_t            slice;
+};
+
+static void on_slice_stored(void *arg, bool is_stored)
+{
+    struct slice_wait *wait = arg;
+
+    fed_session_touch(wait->session);
+    fed_link_stored(&wait->session->link, wait->slice, is_stored);
+    free(wait);
+}
+
+static bool link_seal(struct fed_link *l, uint64_t slice)
+{
+    struct fed_session *s = session_of(l);
+    struct slice_wait  *wait = mem_alloc(sizeof(*wait));
+
+    *wait = (struct slice_wait){ s, slice };
+    s->sealed = hold_join(s->worker);
+    hold_then(hold_close(s->worker), on_slice_stored, wait);
+    return true;
+}
+
+static const struct fed_link_ops link_ops = {
+    .send = link_send,
+    .received = link_received,
+    .started = link_started,
+    .read = link_read,
+    .commit = link_commit,
+    .deliver = link_deliver,
+    .report_gap = link_report_gap,
+    .seal = link_seal,
+};
+
+/* ---- delivery: the sessions of a worker take turns ---- */
+
+static void deliver_slice(struct worker *w, void *arg);
+
+/* While the disk or another worker is behind, a stored slice or the timer resumes it. */
+static void post_delivery(struct worker *w)
+{
+    if (local.is_delivery_posted || list_empty(&local.deliverable) || durable_is_behind(w) || worker_held(w))
+        return;
+    local.is_delivery_posted = true;
+    worker_call(w, deliver_slice, NULL);
+}
+
+static void deliver_slice(struct worker *w, void *arg)
+{
+    struct fed_session *s;
+
+    (void)arg;
+    local.is_delivery_posted = false;
+    if (!local.is_set_up || list_empty(&local.deliverable))
+        return;
+    s = NODE_OWNER(list_pop_front(&local.deliverable), struct fed_session, turn);
+    fed_session_touch(s);
+    if (fed_link_can_deliver(&s->link) && !w->stopping) {
+        hold_open(w);
+        fed_link_deliver(&s->link, SLICE_RECORDS);
+        hold_leave(s->sealed, true);
+    }
+    post_delivery(w);
+}
+
+/* ---- life ---- */
+
+static void end_link(struct fed_session *s)
+{
+    struct fed_transport transport = s->transport;
+    struct fed_peer     *p = s->peer;
+
+    s->has_ended = true;
+    s->transport.context = NULL;
+    if (transport.context)
+        transport.close(transport.context);
+    fed_retained_scan_stop(s);
+    if (s->link.is_fault)
+        log_limited(LOG_WARN, NULL, "federation_protocol_error peer=%s address=%s reason=\"%s\"", p->name,
+                    s->report.address, s->link.reason);
+    else if ((s->has_run || p->role == FED_LINK) && !s->worker->stopping)
+        log_limited(LOG_WARN, NULL, "federation_disconnected peer=%s address=%s reason=\"%s\"", p->name,
+                    s->report.address, s->link.reason);
+    fed_heartbeat_end(s);
+}
+
+static void session_free(struct fed_session *s)
+{
+    list_remove(&s->member);
+    list_remove(&s->turn);
+    fed_link_fini(&s->link);
+    buffer_fini(&s->hello);
+    free(s);
+}
+
+static uint64_t run_link(struct fed_session *s)
+{
+    uint64_t now_ms = s->link.now.clock_ms, due_ms = now_ms + LOOK_MS;
+
+    if (s->worker->stopping)
+        fed_link_close(&s->link, "the node stops");
+    if (s->stage == FED_CLAIMING && s->link.phase != FED_LINK_CLOSED) {
+        claim_peer(s);
+        due_ms = now_ms + POLL_MS;
+    }
+    if (s->link.phase == FED_LINK_RUNNING) {
+        due_ms = min_u64(due_ms, fed_heartbeat_run(s));
+        fed_interest_send(s);
+    }
+    return min_u64(due_ms, fed_link_run(&s->link));
+}
+
+static void on_timer(evutil_socket_t fd, short events, void *arg)
+{
+    struct fed_session *s = arg;
+    uint64_t            wait_ms;
+
+    (void)fd, (void)events;
+    worker_awake(s->worker);
+    s->link.now = time_now();
+    if (s->stage == FED_OPEN && s->link.now.clock_ms >= s->poll_due_ms) {    /* wake-ups come from a local replica only */
+        s->poll_due_ms =
+            s->link.now.clock_ms + (durable_has(fed.broker->durable, fed_peer_shard(s->peer)) ? 1000 : POLL_MS);
+        fed_link_wake(&s->link);
+    }
+    wait_ms = run_link(s);
+    if (s->stage == FED_OPEN)
+        wait_ms = min_u64(wait_ms, s->poll_due_ms);
+    wait_ms -= min_u64(wait_ms, s->link.now.clock_ms);
+    if (s->link.phase == FED_LINK_CLOSED && !s->has_ended)
+        end_link(s);
+    if (fed_link_can_deliver(&s->link) && !node_linked(&s->turn))
+        list_push_back(&local.deliverable, &s->turn);
+    post_delivery(s->worker);
+    if (!fed_link_is_idle(&s->link) || s->pending > 0) {
+        (void)event_add(&s->timer, &(struct timeval){ .tv_usec = (suseconds_t)wait_ms * 1000 });
+        return;
+    }
+    (void)event_del(&s->timer);
+    if (s->stage >= FED_OPENING) {
+        s->peer->session = NULL;
+        atomic_store(&s->peer->worker, NULL);
+    }
+    session_free(s);
+}
+
+struct fed_session *fed_session_new(struct worker *w, struct fed_peer *p, struct fed_transport transport,
+                                    const struct fed_endpoint *endpoint)
+{
+    struct fed_session *s = mem_zalloc(sizeof(*s));
+
+    if (!local.is_set_up) {
+        list_init(&local.sessions);
+        list_init(&local.deliverable);
+        local.is_set_up = true;
+    }
+    s->worker = w;
+    s->peer = p;
+    s->transport = transport;
+    s->stage = p->role == FED_SITE ? FED_AWAITING_HELLO : FED_CLAIMING;
+    s->report.cert_expires_ms = endpoint->cert_expires_ms;
+    fed_copy_text(s->report.process, sizeof(s->report.process), endpoint->process);
+    fed_copy_text(s->report.address, sizeof(s->report.address), endpoint->address);
+    fed_link_init(&s->link, &link_ops, &local.codec, &p->settings, time_now());
+    node_init(&s->turn);
+    list_push_back(&local.sessions, &s->member);
+    (void)event_assign(&s->timer, w->base, -1, 0, on_timer, s);
+    fed_session_touch(s);
+    return s;
+}
+
+void fed_session_input(struct fed_session *s, struct view bytes)
+{
+    fed_session_touch(s);
+    fed_link_input(&s->link, bytes);
+}
+
+void fed_session_lost(struct fed_session *s, const char *reason)
+{
+    fed_session_touch(s);
+    s->transport.context = NULL;
+    close_with(s, "", view_of(reason));
+}
+
+static void wake_session(struct worker *w, void *arg)
+{
+    struct fed_peer *p = arg;
+
+    atomic_store(&p->is_waking, false);
+    if (atomic_load(&p->worker) != w)
+        return;
+    fed_session_touch(p->session);
+    fed_link_wake(&p->session->link);
+}
+
+void fed_sessions_wake(uint64_t peer_id)
+{
+    FED_EACH_PEER(p)
+    {
+        struct worker *w = p->id == peer_id ? atomic_load(&p->worker) : NULL;
+
+        if (w && !atomic_exchange(&p->is_waking, true))
+            worker_call(w, wake_session, p);
+    }
+}
+
+void fed_sessions_worker_stopped(void)
+{
+    if (!local.is_set_up)
+        return;
+    LIST_FOREACH(n, &local.sessions) {
+        struct fed_session *s = NODE_OWNER(n, struct fed_session, member);
+
+        s->is_stopped = true;
+        (void)event_del(&s->timer);
+        list_remove(&s->turn);
+        fed_link_close(&s->link, "the node stops");
+        fed_retained_scan_stop(s);
+    }
+    fed_lock();
+    list_splice_back(&stopped, &local.sessions);
+    fed_unlock();
+    fed_codec_fini(&local.codec);
+    local.is_set_up = false;
+}
+
+void fed_sessions_free(void)
+{
+    while (!list_empty(&stopped))
+        session_free(NODE_OWNER(list_pop_front(&stopped), struct fed_session, member));
+}

@@ -1,0 +1,88 @@
+#pragma once
+/*
+ * session.h - one connection to a peer, on a worker: the protocol (protocol/link.h) joined to the store, the broker's publish
+ * path and the status report. acceptor.c and dialer.c supply the bytes.
+ *
+ *   site:  HELLO ──► admitted ──► claim the peer ──► open its lanes ──► running ──► closed ──► drained ──► freed
+ *   link:                         claim the peer ──► open its lanes ──► HELLOs ──► running ...
+ *
+ * A node has one session of a peer at a time. The next one waits until the last has stored and committed what it delivered.
+ *
+ * Ownership  a session frees itself. The transport must forget it when it is told to close, or when it calls
+ *            fed_session_lost().
+ * Threads    its worker, unless a function says otherwise.
+ */
+#include <event2/event_struct.h>
+
+#include "bridge/federation/peer.h"
+#include "broker/lib/base/list.h"
+
+struct hold;
+struct retained_read;
+
+/* The MQTT client ID of a link begins with this. Its PUBLISH packets have the topic below. */
+#define FED_CLIENT_ID_PREFIX "$federation/"
+#define FED_TOPIC            "$federation"
+
+struct fed_transport {
+    void (*send)(void *context, struct view bytes);
+    void (*close)(void *context);
+    void *context;
+};
+
+/* What the transport knows of the connection. */
+struct fed_endpoint {
+    struct view process;    /* its client ID */
+    struct view address;
+    uint64_t    cert_expires_ms;
+};
+
+enum fed_session_stage { FED_AWAITING_HELLO, FED_CLAIMING, FED_OPENING, FED_OPEN };
+
+struct fed_session {
+    struct fed_link        link;
+    struct worker         *worker;
+    struct fed_peer       *peer;
+    struct fed_transport   transport;      /* context NULL: it has gone */
+    enum fed_session_stage stage;
+    bool                   has_run;
+    bool                   has_sent_heartbeat;
+    bool                   has_ended;      /* the end of the link was logged and reported */
+    bool                   is_stopped;     /* its worker has ended */
+    unsigned               pending;        /* answers that it waits for, besides the link's */
+    struct event           timer;
+    struct node            member;         /* of the worker's sessions */
+    struct node            turn;           /* of those that have something to deliver */
+    struct hold           *sealed;         /* joined until the link knows of its last slice */
+    struct fed_report      report;
+    char                   reason[200];
+    uint64_t               broker_id;      /* the peer's */
+    struct buffer          hello;          /* a site's HELLO frame, until the peer is claimed */
+    uint64_t               heartbeat_due_ms;
+    uint64_t               poll_due_ms;
+    struct fed_rate {
+        uint64_t messages, at_ms;
+    } sent, received;                      /* the totals at the last heartbeat */
+    unsigned               interest_version;
+    uint64_t               interest_hash;  /* of what was sent last; 0: nothing was */
+    struct fed_retained_scan {
+        struct retained_read *read;        /* NULL: no scan is under way */
+        struct buffer         rules;       /* those that are left */
+        uint64_t              since[LANES];
+        uint64_t              token;       /* for lanes_inbound.synced */
+    } scan;
+};
+
+struct fed_session *fed_session_new(struct worker *w, struct fed_peer *p, struct fed_transport transport,
+                                    const struct fed_endpoint *endpoint);
+void                fed_session_input(struct fed_session *s, struct view bytes);
+/* The connection has ended. `reason` is copied. */
+void fed_session_lost(struct fed_session *s, const char *reason);
+/* Sets the link's clock, and has the session look at its state soon. To be called before the link is told anything. */
+void fed_session_touch(struct fed_session *s);
+
+/* The lanes of a peer have new records. Thread: the state thread. */
+void fed_sessions_wake(uint64_t peer_id);
+void fed_sessions_worker_stopped(void);
+/* Thread: main, when the workers have ended. */
+void fed_sessions_free(void);

@@ -1,0 +1,183 @@
+/* store.c - requests to the shards, and the poll that keeps every node's view of the backlogs fresh. */
+#include "bridge/federation/store.h"
+
+#include <stdlib.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/shard_far.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/random.h"
+#include "cluster/consensus/cluster.h"
+
+/* ---- commands ---- */
+
+struct command {
+    struct durable_request request;
+    fed_state_fn          *done;
+    void                  *arg;
+};
+
+static void on_applied(struct durable_request *r, struct worker *w)
+{
+    struct command    *command = CONTAINER_OF(r, struct command, request);
+    struct cursor      c = cursor_of(buffer_view(&r->more));
+    struct lanes_state state;
+    bool               is_ok = r->proposal.status == ST_OK && r->answer.status == ST_OK && lanes_state_get(&c, &state);
+
+    (void)w;
+    command->done(command->arg, is_ok ? &state : NULL);
+    durable_request_fini(r);
+    free(command);
+}
+
+static struct durable_request *command_new(const struct fed_peer *p, fed_state_fn *done, void *arg)
+{
+    struct command *command = mem_alloc(sizeof(*command));
+
+    durable_request_init(&command->request, fed_peer_shard(p), on_applied);
+    command->done = done;
+    command->arg = arg;
+    return &command->request;
+}
+
+void fed_store_open(struct worker *w, struct fed_peer *p, fed_state_fn *done, void *arg)
+{
+    struct durable_request *r = command_new(p, done, arg);
+
+    lanes_open_put(durable_command(r), p->id, random_u64() | 1, p->limits);
+    durable_propose(w, r);
+}
+
+void fed_store_commit(struct worker *w, struct fed_peer *p, const struct lanes_progress *progress, fed_state_fn *done,
+                      void *arg)
+{
+    struct durable_request *r = command_new(p, done, arg);
+
+    lanes_commit_put(durable_command(r), p->id, progress);
+    durable_propose(w, r);
+}
+
+/* ---- questions ---- */
+
+struct question {
+    struct far_question far;
+    fed_records_fn     *done;
+    void               *arg;
+};
+
+static void on_answered(struct far_question *far, struct worker *w)
+{
+    struct question   *q = CONTAINER_OF(far, struct question, far);
+    struct cursor      c = cursor_of(buffer_view(&far->bytes));
+    struct lanes_state state;
+    bool               is_ok = far->status == ST_OK && lanes_state_get(&c, &state);
+    uint64_t           first = read_le(&c, 8);
+
+    (void)w;
+    q->done(q->arg, is_ok ? &state : NULL, first, read_bytes(&c, cursor_left(&c)));
+    buffer_fini(&far->bytes);
+    free(q);
+}
+
+void fed_store_read(struct worker *w, struct fed_peer *p, enum lane lane, uint64_t from, uint32_t max_bytes,
+                    fed_records_fn *done, void *arg)
+{
+    struct question *q = mem_alloc(sizeof(*q));
+
+    *q = (struct question){ .far = { .shard = fed_peer_shard(p), .kind = FAR_LANES, .done = on_answered },
+                            .done = done,
+                            .arg = arg };
+    lanes_question_put(&q->far.bytes, p->id, lane, from, max_bytes);
+    far_ask(w, &q->far);
+}
+
+/* ---- the poll ---- */
+
+struct poll {
+    struct worker      *worker;
+    struct fed_peer    *peer;
+    uint64_t            estimates[LANES];    /* peer->bytes, as far as the answer accounts for them */
+    struct lane_backlog before[LANES];       /* the last command; all zero before the first */
+};
+
+static bool needs_limits(const struct poll *poll, const struct lanes_state *state)
+{
+    bool exceeds = false;
+
+    for (unsigned lane = 0; lane < LANES; lane++)
+        exceeds |= lane_exceeds(&state->out[lane], &poll->peer->limits[lane], clock_unix_ms());
+    return exceeds && !poll->worker->stopping && poll->worker->durable &&
+           cluster_leads(fed.broker->durable->cluster, fed_peer_shard(poll->peer));
+}
+
+/* A lane that cannot shrink, such as one of retained messages only, is not tried again before the next poll. */
+static bool has_shrunk(const struct poll *poll, const struct lanes_state *state)
+{
+    bool has_shrunk = poll->before[0].next == 0;
+
+    for (unsigned lane = 0; lane < LANES; lane++)
+        has_shrunk |= state->out[lane].bytes < poll->before[lane].bytes;
+    return has_shrunk;
+}
+
+static void on_state(void *arg, const struct lanes_state *state)
+{
+    struct poll     *poll = arg;
+    struct fed_peer *p = poll->peer;
+
+    if (state && has_shrunk(poll, state) && needs_limits(poll, state)) {
+        struct durable_request *r = command_new(p, on_state, poll);
+
+        memcpy(poll->before, state->out, sizeof(poll->before));
+        lanes_limit_put(durable_command(r), p->id, p->limits);
+        durable_propose(poll->worker, r);
+        return;
+    }
+    if (state) {
+        fed_lock();
+        p->stored = *state;
+        fed_unlock();
+        for (unsigned lane = 0; lane < LANES; lane++) {
+            (void)atomic_fetch_add(&p->bytes[lane], state->out[lane].bytes - poll->estimates[lane]);
+            if (state->out[lane].bytes >= p->limits[lane].max_bytes)
+                atomic_store(&fed.may_be_full, true);
+        }
+    }
+    p->is_polling = false;
+    free(poll);
+}
+
+static void on_polled(void *arg, const struct lanes_state *state, uint64_t first, struct view records)
+{
+    (void)first, (void)records;
+    on_state(arg, state);
+}
+
+void fed_store_tick(struct worker *w)
+{
+    bool may_be_full = false;
+
+    if (!fed_cluster_is_capable())
+        return;
+    FED_EACH_PEER(p)
+    {
+        struct poll *poll;
+
+        for (unsigned lane = 0; lane < LANES; lane++)
+            may_be_full |= atomic_load(&p->bytes[lane]) >= p->limits[lane].max_bytes;
+        if (p->is_polling)
+            continue;
+        poll = mem_zalloc(sizeof(*poll));
+        poll->worker = w;
+        poll->peer = p;
+        for (unsigned lane = 0; lane < LANES; lane++)
+            poll->estimates[lane] = atomic_load(&p->bytes[lane]);
+        p->is_polling = true;
+        fed_store_read(w, p, LANE_HIGH, 0, 0, on_polled, poll);
+    }
+    atomic_store(&fed.may_be_full, may_be_full);
+}

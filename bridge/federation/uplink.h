@@ -1,0 +1,32 @@
+#pragma once
+/*
+ * uplink.h - the connecting side's MQTT 5 connection: [proxy,] TLS, [WebSocket,] CONNECT, then bytes in PUBLISH packets at
+ * QoS 0. The link has its own acknowledgements.
+ *
+ * Ownership  the caller's struct; fed_uplink_close() frees what it holds, also after a failure.
+ * Threads    one, which may wait.
+ * Failure    false, with the cause in `error`. The connection is unusable then.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/client/stream.h"
+#include "conf/conf.h"
+
+struct fed_uplink {
+    struct stream *stream;
+    bool           is_websocket;
+    struct buffer  frames;         /* WebSocket bytes that are not decoded yet */
+    struct buffer  packets;        /* MQTT bytes that are not decoded yet */
+    size_t         payload_max;
+    uint64_t       timeout_ms;     /* of a write */
+    uint64_t       keep_alive_ms;  /* that the server has imposed; 0: none */
+    uint64_t       written_ms;
+    char           error[200];
+};
+
+MUST_USE bool fed_uplink_open(struct fed_uplink *u, const struct conf_federation_link *conf, const struct http_tls *tls,
+                              const char *client_id);
+void          fed_uplink_close(struct fed_uplink *u);
+/* Sends the front of `bytes` as one packet, and consumes it. With no bytes it only keeps the connection alive. */
+MUST_USE bool fed_uplink_write(struct fed_uplink *u, struct buffer *bytes);
+/* Appends what has arrived, also when it fails afterwards. Does not wait. */
+MUST_USE bool fed_uplink_read(struct fed_uplink *u, struct buffer *bytes);

@@ -1,0 +1,106 @@
+/*
+ * fuzz_federation.c - the bytes that a federation peer sends. A frame that decodes encodes to the same bytes, and a link that
+ * is given them delivers each lane in order, or closes with a reason.
+ */
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/federation/protocol/link.h"
+#include "tests/fuzz/check.h"
+
+static uint64_t delivered[LANES];
+
+static void check_frames(struct view bytes)
+{
+    struct fed_frame f;
+    const char      *error;
+
+    for (size_t len; (len = fed_frame_get(bytes, &f, &error)) > 0; bytes = view_skip(bytes, len)) {
+        struct buffer again = { 0 };
+
+        fed_frame_put(&again, &f);
+        CHECK(f.type == FED_HEARTBEAT || view_eq(buffer_view(&again), (struct view){ bytes.p, len }));
+        buffer_fini(&again);
+    }
+}
+
+static void link_send(struct fed_link *l, struct view frame)
+{
+    struct fed_frame f;
+    const char      *error;
+
+    (void)l;
+    CHECK(fed_frame_get(frame, &f, &error) == frame.len);
+}
+
+static void link_received(struct fed_link *l, const struct fed_frame *f)
+{
+    (void)l;
+    CHECK(f->type != FED_BATCH && f->type != FED_ACK);
+}
+
+static void link_started(struct fed_link *l, const struct lanes_inbound *before)
+{
+    CHECK(before->incarnation == 0 && l->progress.in.incarnation != 0);
+}
+
+static void link_read(struct fed_link *l, enum lane lane, uint64_t from, uint32_t max_bytes)
+{
+    (void)l;
+    CHECK(lane < LANES && from > 0 && max_bytes > 0);
+}
+
+static void link_commit(struct fed_link *l, const struct lanes_progress *progress)
+{
+    (void)l;
+    for (unsigned lane = 0; lane < LANES; lane++)
+        CHECK(progress->in.marks[lane].seq < LANE_SEQ_MAX);
+}
+
+static enum fed_delivery link_deliver(struct fed_link *l, enum lane lane, uint64_t seq, const struct lane_record *r,
+                                      uint64_t left_ms)
+{
+    (void)l;
+    CHECK(seq > delivered[lane] && r->qos <= 2 && r->topic.len > 0 && left_ms > 0);
+    delivered[lane] = seq;
+    return FED_DELIVERED;
+}
+
+static void link_report_gap(struct fed_link *l, enum lane lane, uint64_t first, const struct lane_gap *gap)
+{
+    (void)l, (void)lane;
+    CHECK(gap->count > 0 && gap->reason < GAP_REASONS && first + gap->count <= LANE_SEQ_MAX);
+}
+
+static bool link_seal(struct fed_link *l, uint64_t slice)
+{
+    (void)l, (void)slice;
+    return false;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static const struct fed_link_ops ops = { link_send,   link_received, link_started,    link_read,
+                                             link_commit, link_deliver,  link_report_gap, link_seal };
+    struct view                      bytes = { (const char *)data, size };
+    struct fed_codec                 codec = { NULL, NULL };
+    struct lanes_state               state = { .incarnation = 7, .owner = 7 };
+    struct fed_link                  link;
+
+    check_frames(bytes);
+    memset(delivered, 0, sizeof(delivered));
+    for (unsigned lane = 0; lane < LANES; lane++)
+        state.out[lane] = (struct lane_backlog){ .head = 1, .next = 5 };
+    fed_link_init(&link, &ops, &codec, &(struct fed_link_settings){ FED_NEVER, 0, true, KIB }, (struct fed_time){ 5000, 9000 });
+    fed_link_open(&link, &state, (struct fed_hello){ .broker_id = 1, .heartbeat_ms = 1000 });
+    fed_link_input(&link, (struct view){ bytes.p, size / 2 });
+    fed_link_input(&link, view_skip(bytes, size / 2));
+    while (fed_link_can_deliver(&link))
+        fed_link_deliver(&link, 3);
+    (void)fed_link_run(&link);
+    CHECK((link.phase == FED_LINK_CLOSED) == (link.reason != NULL));
+    fed_link_fini(&link);
+    fed_codec_fini(&codec);
+    return 0;
+}
