@@ -36,42 +36,42 @@ def lake(cloud):
         yield Lake.of(cloud)
 
 
-@pytest.mark.parametrize("hang", ["before", "after"])
-def test_the_next_leader_finishes_the_planned_object(lake, hang):
+def leave_in_doubt(proxy, cut):
+    """The commit gets no answer, and later attempts cannot find out whether it arrived."""
+    proxy.inject({"method": "PUT", "cut": cut, "times": -1}, {"method": "HEAD", "path": "/raw/", "skip": 2, "status": 503, "times": -1})
+
+
+def configuration(lake, container, proxy, options=""):
+    lake.azurite.createContainer(container)
+    return lake.action("plant", aggregated("", "max_records = 5") + f", container = {container}", connector=lake.connector(port=proxy.port),
+                       options=f"max_reconnect_interval = 500ms, {options}")
+
+
+@pytest.mark.parametrize("cut", ["before", "after"])
+def test_the_next_leader_finishes_the_planned_object(lake, cut):
     proxy = lake.fault_proxy()
-    lake.azurite.createContainer(hang)
-    conf = lake.action("plant", aggregated("", "max_records = 5") + f", container = {hang}", connector=lake.connector(port=proxy.port),
-                       options="request_timeout = 1h")
-    with Cluster(3, conf, timeout_scale=1) as nodes:
+    leave_in_doubt(proxy, cut)
+    with Cluster(3, configuration(lake, cut, proxy), timeout_scale=1) as nodes:
         eventually(lambda: all("replicated=true" in node.log_text() for node in nodes))
-        proxy.inject({"method": "PUT", "hang": hang, "times": -1})
-        publish(nodes[0], range(8))
-        eventually(lambda: any(request["fault"] for request in proxy.requests()))
-        sender = eventually(lambda: next((node for node in nodes if own_metric(node, "inflight") > 0), None))
-        proxy.clearFaults()
+        publish(nodes[0], range(15))
+        sender = eventually(lambda: next((node for node in nodes if own_metric(node, "aggregated_upload.failure") > 0), None))
         sender.kill9()
-        survivor = next(node for node in nodes if node.running)
-        publish(survivor, range(8, 15))
-        eventually(lambda: len(lake.sequence(hang)) >= 15)
-        assert [[record["seq"] for record in records] for records in lake.json_lines(hang)] == [
-            list(range(at, at + 5)) for at in (0, 5, 10)]
-        assert len({blob["name"].rsplit("-", 2)[0] for blob in lake.blobs(hang)}) == 1
+        proxy.clearFaults()
+        eventually(lambda: 14 in lake.sequence(cut))
+        assert [[record["seq"] for record in records] for records in lake.json_lines(cut)] == [list(range(at, at + 5)) for at in (0, 5, 10)]
+        assert len({blob["metadata"]["epoch"] for blob in lake.blobs(cut)}) == 1
 
 
 def test_an_evacuated_node_finishes_the_planned_object_before_it_hands_over_its_own_queue(lake):
     proxy = lake.fault_proxy()
-    conf = lake.action("plant", aggregated("", "max_records = 5") + ", container = evacuated", connector=lake.connector(port=proxy.port),
-                       options="replicated = false, max_reconnect_interval = 500ms")
-    lake.azurite.createContainer("evacuated")
-    proxy.inject({"method": "PUT", "cut": "after", "times": -1}, {"method": "HEAD", "path": "/raw/", "skip": 2, "status": 503, "times": -1})
-    with Cluster(2, conf) as (one, two):
+    leave_in_doubt(proxy, "after")
+    with Cluster(2, configuration(lake, "evacuated", proxy, "replicated = false")) as (one, two):
         publish(one, range(8))
         eventually(lambda: lake.sequence("evacuated") == list(range(5)))
         ctl.ok(one, "rebalance", "start", "--evacuation", "--wait-health-check", "0")
         eventually(lambda: "queues_go_to_another_node" in one.log_text())
         proxy.clearFaults()
-        eventually(lambda: own_metric(one, "queuing") == 0)
-        assert own_metric(one, "handed_over") == 3
+        assert eventually(lambda: own_metric(one, "handed_over")) == 3
         publish(two, range(8, 10))
-        eventually(lambda: own_metric(two, "queuing") == 0)
+        eventually(lambda: 9 in lake.sequence("evacuated"))
         assert sorted(lake.sequence("evacuated")) == list(range(10))

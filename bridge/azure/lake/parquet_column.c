@@ -8,6 +8,12 @@
 
 enum { DATA_PAGE = 0, ZSTD_LEVEL = 1 };
 
+#ifdef PARQUET_WITHOUT_ZSTD
+const bool parquet_has_zstd = false;
+#else
+const bool parquet_has_zstd = true;
+#endif
+
 /* ---- levels ---- */
 
 static void end_run(struct parquet_levels *l)
@@ -159,11 +165,17 @@ static struct view compress_page(struct parquet_compressor *z)
 
     if (z->codec == PARQUET_UNCOMPRESSED)
         return plain;
-    len = z->codec == PARQUET_SNAPPY ? snappy_max_compressed_length(plain.len) : ZSTD_compressBound(plain.len);
-    packed = buffer_reserve(&z->packed, len);
-    if (z->codec == PARQUET_SNAPPY ? snappy_compress(plain.p, plain.len, packed, &len) != SNAPPY_OK
-                                   : ZSTD_isError(len = ZSTD_compress(packed, len, plain.p, plain.len, ZSTD_LEVEL)))
-        abort();
+    if (parquet_has_zstd && z->codec == PARQUET_ZSTD) {
+        len = ZSTD_compressBound(plain.len);
+        packed = buffer_reserve(&z->packed, len);
+        if (ZSTD_isError(len = ZSTD_compress(packed, len, plain.p, plain.len, ZSTD_LEVEL)))
+            abort();
+    } else {
+        len = snappy_max_compressed_length(plain.len);
+        packed = buffer_reserve(&z->packed, len);
+        if (snappy_compress(plain.p, plain.len, packed, &len) != SNAPPY_OK)
+            abort();
+    }
     return (struct view){ packed, len };
 }
 

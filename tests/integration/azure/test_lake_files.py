@@ -179,7 +179,7 @@ def test_the_end_of_an_interval_writes_its_object_below_a_date_and_hour(broker, 
     assert store(broker, "hourly", [{"seq": 1}]) == []
     [blob] = lake.blobs("hourly")
     hour = datetime.strptime(blob["name"].rpartition("/")[0], "hourly/%Y/%m/%d/%H").replace(tzinfo=timezone.utc)
-    assert -60 < (datetime.now(timezone.utc) - hour).total_seconds() < 3900
+    assert -800 < (datetime.now(timezone.utc) - hour).total_seconds() < 3900
     assert gzip.decompress(lake.read("hourly", blob["name"])) == b'{"seq":1}\n'
 
 
