@@ -11,6 +11,8 @@ from support.nodes import ctl
 from support.nodes.data_path import DataPath
 from support.waiting import eventually
 
+pytestmark = pytest.mark.xdist_group("lake")    # one Azurite and one set of brokers
+
 RECORDS = list(range(6))
 SELECT = "payload.seq AS seq, payload.noise AS noise"
 MODES = {    # the parameters, and the request that makes a blob visible

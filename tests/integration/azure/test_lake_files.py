@@ -12,6 +12,8 @@ from support.azure.lake import Lake, aggregated, avro_record, parquet
 from support.nodes.data_path import DataPath, rule
 from support.waiting import eventually
 
+pytestmark = pytest.mark.xdist_group("lake")    # one Azurite and one set of brokers
+
 LAKE, BLOB = "azure_data_lake", "azure_blob_storage"
 CODECS = {"snappy": "SNAPPY", "zstd": "ZSTD", "none": "UNCOMPRESSED"}
 MANY = 3000
