@@ -73,17 +73,21 @@ enum sink_route sink_choose_route(struct sink *s, size_t bytes)
             sink_count(&s->local_in_flight, 1);
         (void)pthread_mutex_unlock(&switch_lock);
     }
-    if (route == ROUTE_REPLICATED)
+    if (route == ROUTE_REPLICATED) {
         sink_count(&s->unconfirmed_bytes, bytes);
+        sink_count(&shards()->outstanding, 1);    /* a node that stops waits for it */
+    }
     return route;
 }
 
 void sink_route_done(struct sink *s, enum sink_route route, size_t bytes)
 {
-    if (route == ROUTE_REPLICATED)
+    if (route == ROUTE_REPLICATED) {
         (void)atomic_fetch_sub(&s->unconfirmed_bytes, bytes);
-    else if (is_in_cluster())
+        (void)atomic_fetch_sub(&shards()->outstanding, 1);
+    } else if (is_in_cluster()) {
         (void)atomic_fetch_sub(&s->local_in_flight, 1);
+    }
 }
 
 /* Under steady load the local queue is never empty, although its sender keeps up. New records then pause for a moment. */

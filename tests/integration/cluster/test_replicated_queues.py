@@ -100,3 +100,29 @@ def test_large_records_fallbacks_limits_and_deletion():
             assert api.delete("/rules/all").status == api.delete("/actions/http:a").status == 204
             assert api.post("/actions", action).status == 201
             assert eventually(lambda: node_figures(two, "queuing") == {"n1": 0, "n2": 0}, PATIENCE)
+
+
+def test_replication_is_switched_on_under_load_and_keeps_the_last_events_of_a_node_that_stops():
+    with HttpServer() as server:
+        conf = action_settings(server.port, "replicated = false") + """
+            rule_engine.rules.gone { sql = "SELECT 'gone' AS machine, clientid AS seq FROM \\"$events/client_disconnected\\"",
+                                     actions = ["http:a"] }
+        """
+        with Cluster(3, conf) as nodes:
+            got = Deliveries(server)
+            with Client(nodes[0].port(), timeout=PATIENCE) as c:
+                assert c.connect("press").code == 0
+                sent = []
+
+                def publish_one():
+                    assert c.publish("plant", json.dumps({"machine": "press", "seq": len(sent)}), qos=1).code < 0x80
+                    sent.append(len(sent))
+                    return got.nodes()
+
+                eventually(publish_one, PATIENCE)
+                for node in nodes:
+                    node.change("replicated = false", "replicated = true")
+                eventually(lambda: publish_one() == {"n1@127.0.0.1", "cluster"}, PATIENCE)
+                nodes[0].stop()
+            eventually(lambda: got.sequence("gone") == ["press"], PATIENCE)
+            assert got.sequence("press") == sent
