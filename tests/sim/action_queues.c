@@ -11,7 +11,7 @@
 
 #define ACTION "http:plant"
 
-enum { GROUP = 1, PRODUCERS = 3, WINDOW = 4, STEP_US = 100 * 1000, RECORD_BYTES = 5 };
+enum { GROUP = 1, PRODUCERS = 3, WINDOW = 4, STEP_US = 50 * 1000, RECORD_BYTES = 5 };
 
 /* A record is producer1 sequence4. Its identity is its number in the queue, which indexes these, and its time. */
 struct arrival {

@@ -322,7 +322,7 @@ uint64_t world_run(const struct world_options *o, struct world_tally *tally)
         site_boot(w->nodes[i]);
     if (!w->queues)
         timeline_add(&w->run.timeline, &w->client_event, 100 * MS);
-    timeline_add(&w->run.timeline, &w->phase_event, dice_between(&w->dice, 2 * S, 15 * S));
+    timeline_add(&w->run.timeline, &w->phase_event, dice_between(&w->dice, 2 * S, (w->queues ? 6 : 15) * S));
     faults_start(&w->faults);
     while (w->phase != WORLD_AT_REST && timeline_step(&w->run.timeline))
         look(w);
