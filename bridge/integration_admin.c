@@ -141,6 +141,12 @@ static const struct queue *used_replica(struct sink *s)
     return q && atomic_load(&q->waiting) + atomic_load(&q->failed) > 0 ? q : NULL;
 }
 
+/* For a command that any node may propose; NULL: this one must not. */
+static const struct queue *replicated_queue(struct sink *s)
+{
+    return atomic_load(&s->replicates) ? &s->address : used_replica(s);
+}
+
 /* n: a dead letter of this node or of the replicated queue. 0: all that this node lists. */
 static uint64_t run_on_queues(const struct broker *b, errand_fn *put, struct view action, uint64_t n, bool repeats)
 {
@@ -149,7 +155,7 @@ static uint64_t run_on_queues(const struct broker *b, errand_fn *put, struct vie
     if (!s || !s->queue)
         return 0;
     if (n >= QUEUE_FIRST_REPLICATED_FAILURE)
-        return run_command(b, put, atomic_load(&s->replicates) ? &s->address : used_replica(s), n, false);
+        return run_command(b, put, replicated_queue(s), n, false);
     if (n > 0)
         return run_command(b, put, s->queue, n, false);
     return run_command(b, put, s->queue, 0, repeats) + run_command(b, put, used_replica(s), 0, repeats);
@@ -173,7 +179,12 @@ static void put_forget(struct buffer *out, const struct queue *q, uint64_t n)
 
 void bridge_forget_action(const struct broker *b, struct view action)
 {
-    (void)run_on_queues(b, put_forget, action, 0, false);
+    struct sink *s = sink_find(action);
+
+    if (!s || !s->queue)
+        return;
+    (void)run_command(b, put_forget, s->queue, 0, false);
+    (void)run_command(b, put_forget, replicated_queue(s), 0, false);
 }
 
 bool bridge_reset_action(struct view action)

@@ -1,6 +1,7 @@
 /* errand.c - see errand.h. A worker proposes it: that has a mailbox for the answer. */
 #include "bridge/queue/errand.h"
 
+#include <poll.h>
 #include <semaphore.h>
 
 #include "bridge/queue/sink.h"
@@ -8,6 +9,8 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "cluster/consensus/cluster.h"
+
+enum { ELECTION_TRIES = 100, ELECTION_PAUSE_MS = 50 };
 
 struct errand {
     struct proposal proposal;
@@ -46,8 +49,13 @@ enum status errand_run(const struct broker *b, errand_fn *put, const struct queu
                                     .answers = &e.answer,
                                     .answered = open_answered };
     (void)sem_init(&e.done, 0, 0);
-    worker_call(b->workers[0], propose, &e);
-    while (sem_wait(&e.done) != 0) {}
+    for (unsigned tries = 1;; tries++) {
+        worker_call(b->workers[0], propose, &e);
+        while (sem_wait(&e.done) != 0) {}
+        if (e.proposal.status != ST_AGAIN || tries == ELECTION_TRIES)
+            break;
+        (void)poll(NULL, 0, ELECTION_PAUSE_MS);
+    }
     (void)sem_destroy(&e.done);
     buffer_fini(&e.command);
     if (value)

@@ -10,6 +10,6 @@ struct broker;
 
 /* One of queue_put_*(). */
 typedef void errand_fn(struct buffer *out, const struct queue *q, uint64_t n);
-/* As proposals end (cluster/raft/proposal.h). *value: the answer's; may be NULL. */
+/* As proposals end (cluster/raft/proposal.h). Waits up to 5 s for a leader. *value: the answer's; may be NULL. */
 MUST_USE enum status errand_run(const struct broker *b, errand_fn *put, const struct queue *q, uint64_t n,
                                 uint64_t *value);

@@ -3,7 +3,7 @@ import os
 from pathlib import Path
 
 from support.mqtt.mqtt_raw import Client
-from support.nodes.action_queues import MACHINES, Deliveries, action_settings, node_figures, send
+from support.nodes.action_queues import MACHINES, Deliveries, action_settings, await_replication, node_figures, send
 from support.nodes.cluster import Cluster, Node
 from support.nodes.cluster_steps import PATIENCE
 from support.nodes.lifecycle import pod, start
@@ -27,7 +27,7 @@ def test_queues_of_the_last_release_drain_before_new_records_are_replicated():
                 node.program = None
                 cluster.start(node)
                 send(nodes[0], range(10 * turn, 10 * turn + 10))
-            eventually(lambda: all("replicated=true" in node.log_text() for node in nodes[1:]), PATIENCE)
+            await_replication(*nodes[1:])
             send(nodes[0], range(40, 50))
             assert node_figures(nodes[0], "queuing_unreplicated") == {"n1": 50 * len(MACHINES), "n2": 0, "n3": 0}
 
@@ -35,7 +35,7 @@ def test_queues_of_the_last_release_drain_before_new_records_are_replicated():
             got = Deliveries(server)
             got.await_all(range(50))
             assert got.nodes() == {"n1@127.0.0.1"}
-            eventually(lambda: "replicated=true" in nodes[0].log_text(), PATIENCE)
+            await_replication(nodes[0])
             gate.close()
             send(nodes[0], range(50, 60))
             nodes[0].kill9()
@@ -49,8 +49,10 @@ def test_a_backlog_moves_with_its_shard_when_every_first_node_is_replaced():
         gate.close()
         cluster = Cluster(6, action_settings(gate.port) + JOINS_LATER + "durable.replicas = 3", later=3, make=pod, timeout_scale=1)
         with cluster as nodes:
+            await_replication(nodes[0])
             send(nodes[0], range(10))
             start(cluster, *nodes[3:])
+            await_replication(*nodes)
             for turn, node in enumerate(nodes, 1):    # half of them have no replica of the queue
                 send(node, range(10 * turn, 10 * turn + 10))
             for node in nodes[:3]:
@@ -70,6 +72,7 @@ def test_a_node_without_a_replica_obeys_the_limit_and_hears_of_room():
         cluster = Cluster(2, action_settings(gate.port, "max_buffer_records = 6") + JOINS_LATER, later=1, make=make)
         with cluster as (_, replicant):
             cluster.start(replicant)
+            await_replication(replicant)
             send(replicant, range(2))
             eventually(lambda: "action_queue_full" in replicant.log_text(), PATIENCE)
             with Client(replicant.port(), timeout=PATIENCE) as c:

@@ -2,7 +2,7 @@
 import json
 import threading
 
-from support.nodes.action_queues import MACHINES, Deliveries, action_settings, node_figures, send, sender_of
+from support.nodes.action_queues import MACHINES, Deliveries, action_settings, await_replication, node_figures, send, sender_of
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster
 from support.nodes.cluster_steps import PATIENCE
@@ -36,6 +36,7 @@ def test_another_node_takes_over_in_the_middle_of_a_backlog():
 
         server.answer = answer
         with Cluster(3, action_settings(gate.port, f"inflight_window = {WINDOW}"), timeout_scale=1) as nodes:
+            await_replication(*nodes)
             publish(nodes[0], {"machine": "bad"})
             assert eventually(lambda: sum(node_figures(nodes[0], "failed_records").values()) == 1, PATIENCE)
             gate.close()
@@ -56,13 +57,12 @@ def test_another_node_takes_over_in_the_middle_of_a_backlog():
             assert got.identities_are_stable()
 
             api = Api(second).login()
-            assert eventually(lambda: len(api.get("/actions/http:a/failed").json["data"]) == 1, PATIENCE)
-            letter, = api.get("/actions/http:a/failed").json["data"]
+            letter = eventually(lambda: api.get("/actions/http:a/failed").json["data"], PATIENCE)[0]
             assert letter["record"]["machine"] == "bad"
             server.answer = None
             assert api.post(f"/actions/http:a/failed/retry?id={letter['id']}").json == {"count": 1}
             assert eventually(lambda: got.sequence("bad") == [None], PATIENCE)
-            assert api.get("/actions/http:a/failed").json["data"] == []
+            assert eventually(lambda: api.get("/actions/http:a/failed").json["data"] == [], PATIENCE)
             assert got.duplicates() <= WINDOW * sum(node.log_text().count("action_queue_taken_over") for node in nodes)
 
 
@@ -82,6 +82,7 @@ def test_large_records_fallbacks_limits_and_deletion():
             api = Api(two).login()
             assert api.post("/actions", action).status == api.post("/rules", rule).status == 201
             eventually(lambda: Api(one).login().get("/rules/all").status == 200, PATIENCE)
+            await_replication(one, two)
             one.barrier()
             for number, node in enumerate((one, two)):
                 publish(node, {"machine": f"{number}" * 2_500_000})

@@ -17,6 +17,11 @@ rule_engine.rules.all {{ sql = "SELECT payload.machine AS machine, payload.seq A
 """
 
 
+def await_replication(*nodes):
+    """A node that has just started may not know yet that all others have replicated queues."""
+    eventually(lambda: all("action=http:a replicated=true" in node.log_text() for node in nodes), PATIENCE)
+
+
 def send(node, seqs):
     """Each machine publishes these numbers, and waits for all acknowledgements."""
     for machine in MACHINES:
@@ -31,7 +36,7 @@ def send(node, seqs):
 def node_figures(node, name):
     """One metric of the action, by node: {"n1": 0, ...}."""
     rows = Api(node).login().get("/actions/http:a/metrics").json["node_metrics"]
-    return {row["node"].partition("@")[0]: row["metrics"].get(name) for row in rows}
+    return {row["node"].partition("@")[0]: row["metrics"][name] for row in rows}
 
 
 def sender_of(nodes, waiting):
