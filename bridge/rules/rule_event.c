@@ -120,13 +120,15 @@ COLUMN(from_username);
 /* The event is about the publisher of a message that no connection publishes: a will, a delayed message, one of REST. */
 static bool is_about_sender(const struct rule_event *event)
 {
-    return !event->client && !event->session && event->message;
+    return !event->client && !event->session && event->message && event->type != EVENT_DELIVERY_DROPPED;
 }
 
 COLUMN(clientid)
 {
     if (is_about_sender(event))
         return column_from_clientid(e, event, out);
+    if (event->subscriber.len)
+        return give_string(event->subscriber, out);
     if (!event->client && event->session)    /* a delivery to a client that is offline */
         return give_string(session_client_id(event->session), out);
     return event->client ? give_string(event->client->client_id, out) : give_undefined(out);
@@ -136,6 +138,8 @@ COLUMN(username)
 {
     if (is_about_sender(event))
         return column_from_username(e, event, out);
+    if (event->subscriber_name.len)
+        return give_string(event->subscriber_name, out);
     if (!event->client || !event->client->has_username)
         return give_undefined(out);
     return give_string(event->client->username, out);

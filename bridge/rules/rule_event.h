@@ -32,6 +32,8 @@ struct rule_event {
     const struct message     *message;       /* MESSAGE_..., DELIVERY_DROPPED, ..._FAILED */
     struct connection        *connection;    /* CLIENT_... */
     const struct session     *session;       /* NULL: the client has none yet */
+    struct view               subscriber;    /* DELIVERY_DROPPED without a session: its client ID and user name, if known */
+    struct view               subscriber_name;
     const char               *reason;        /* CLIENT_DISCONNECTED, ..._DROPPED */
     const char               *action;        /* CLIENT_AUTHORIZED: "publish", "subscribe" */
     enum mqtt_reason          reason_code;   /* CLIENT_CONNACK, CLIENT_AUTHENTICATED; AUTHORIZED: RC_SUCCESS is "allow" */

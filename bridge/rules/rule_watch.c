@@ -136,6 +136,20 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
     tell_delivery(s, m, &(struct rule_event){ .type = EVENT_DELIVERY_DROPPED, .qos = m->qos, .reason = reason });
 }
 
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
+                                        const char *reason)
+{
+    struct rule_event event = { .type = EVENT_DELIVERY_DROPPED,
+                                .subscriber = client_id,
+                                .subscriber_name = username,
+                                .message = m,
+                                .qos = m->qos,
+                                .reason = reason };
+
+    if (rules_want(EVENT_DELIVERY_DROPPED) && !is_marked(m))
+        tell(w, &event);
+}
+
 static void on_dropped(struct worker *w, const struct client_info *ci, struct message *m, const char *reason)
 {
     struct rule_event event = { .type = EVENT_MESSAGE_DROPPED, .client = ci, .message = m, .reason = reason };
@@ -291,6 +305,7 @@ void rule_watch_start(void)
     hook_add_message_acked(on_acked);
     hook_add_message_dropped(on_dropped);
     hook_add_delivery_dropped(on_delivery_dropped);
+    hook_add_offline_delivery_dropped(on_offline_delivery_dropped);
     hook_add_connect_answered(on_answered);
     hook_add_client_authenticated(on_authenticated);
     hook_add_client_authorized(on_authorized);

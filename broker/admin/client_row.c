@@ -6,11 +6,13 @@
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/session_copy.h"
+#include "broker/core/durable/session/session_counters.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/traffic.h"
@@ -57,18 +59,23 @@ static void copy_connection(struct client_row *r, const struct connection *c)
     }
 }
 
-static void copy_traffic(struct client_row *r, const struct session *s)
+static void copy_counters(struct client_row *r, const struct session_counters *n)
 {
-    const uint32_t *drops = durable_drops(s);
+    r->quiet_packets = n->quiet_packets;
+    r->delivered = n->delivered;
+    r->dropped = n->dropped;
+    memcpy(r->drops, n->traffic.drops, sizeof(r->drops));
+    if (n->traffic.received_bytes == 0 && n->traffic.sent_bytes == 0)
+        return;
+    r->traffic = mem_alloc(sizeof(*r->traffic));
+    *r->traffic = n->traffic;
+}
 
-    r->quiet_packets = s->quiet_packets;
-    if (s->traffic) {
-        r->traffic = mem_alloc(sizeof(*r->traffic));
-        *r->traffic = *s->traffic;
-        drops = drops ? drops : s->traffic->drops;
-    }
-    if (drops)
-        memcpy(r->drops, drops, sizeof(r->drops));
+static void set_queue_limit(struct client_row *r, uint32_t limit)
+{
+    r->queue_limit = limit;
+    if (limit > 0)
+        r->mqueue_max = limit;
 }
 
 struct client_row *client_row_copy(const struct session *s)
@@ -76,6 +83,7 @@ struct client_row *client_row_copy(const struct session *s)
     const struct connection  *c = s->connection;
     const struct client_info *ci = c ? c->client : NULL;
     struct client_row        *r = mem_zalloc(sizeof(*r));
+    struct session_counters   counters = session_counters_of(s);
 
     buffer_init(&r->text);
     put_text(r, 0, session_client_id(s));
@@ -98,13 +106,13 @@ struct client_row *client_row_copy(const struct session *s)
     r->inflight_max = s->send_quota;
     r->awaiting_rel = s->receipts ? s->receipts->count : 0;
     r->awaiting_rel_max = s->zone->mqtt.max_awaiting_rel;
-    r->mqueue = s->mqueue ? s->mqueue->count : 0;
+    r->mqueue = (uint32_t)min_u64((s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s), UINT32_MAX);
     r->mqueue_max = s->zone->mqtt.max_mqueue_len;
-    r->dropped = s->dropped;
-    r->delivered = s->delivered;
+    r->sid = durable_sid(s);
+    set_queue_limit(r, s->durable ? durable_max_queue_len(s->zone) : 0);
     r->created_ms = s->created_unix_ms;
     r->memory_bytes = sizeof(*s) + mqueue_bytes(s->mqueue);
-    copy_traffic(r, s);
+    copy_counters(r, &counters);
     if (ci)
         copy_connection(r, c);
     else
@@ -127,18 +135,21 @@ static void copy_last_connection(struct client_row *r, struct last_connection la
         (void)json_object_setn_new(r->attrs, name.p, name.len, json_text(value));
 }
 
-void client_row_add_backlog(struct client_row *r, const struct call *c, const struct listed_session *s)
+void client_row_add_backlog(struct client_row *r, const struct call *c)
 {
     struct durable        *d = c->broker->durable;
-    struct session_copy   *copy = s->sid && s->subscriptions ? session_copy_of(d, text_at(r, 0), s->sid) : NULL;
+    bool                   is_owed = r->sid && r->subscriptions && !r->connected;
+    struct session_copy   *copy = is_owed ? session_copy_of(d, text_at(r, 0), r->sid) : NULL;
     struct session_backlog backlog;
 
     if (copy && session_copy_backlog(copy, d, &backlog)) {
-        uint64_t excess = r->mqueue_max && backlog.waiting > r->mqueue_max ? backlog.waiting - r->mqueue_max : 0;
+        uint64_t excess = r->queue_limit ? backlog.waiting - min_u64(backlog.waiting, r->queue_limit) : 0;
+        uint32_t unreported = (uint32_t)(backlog.dropped + excess);
 
-        r->mqueue = (uint32_t)min_u64(backlog.waiting - excess, UINT32_MAX);
-        r->dropped = (uint32_t)min_u64(backlog.dropped + excess, UINT32_MAX);
-        r->drops[DROP_QUEUE_FULL] = r->dropped;
+        r->mqueue = (uint32_t)min_u64(r->mqueue + backlog.waiting - excess, UINT32_MAX);
+        r->inflight = (uint32_t)max_u64(r->inflight, backlog.inflight);
+        r->dropped += unreported;
+        r->drops[DROP_QUEUE_FULL] += r->queue_limit ? unreported : 0;
     }
     session_copy_free(copy);
 }
@@ -148,6 +159,7 @@ struct client_row *client_row_away(const struct call *c, const struct listed_ses
     const struct conf_mqtt *mqtt = &c->conf->mqtt;
     struct client_row      *r = mem_zalloc(sizeof(*r));
     struct last_connection  last = last_connection_get(s->attributes);
+    struct session_counters counters = session_counters_get(s->counters);
 
     buffer_init(&r->text);
     put_text(r, 0, (struct view){ s->text, s->client_id_len });
@@ -166,6 +178,9 @@ struct client_row *client_row_away(const struct call *c, const struct listed_ses
     r->inflight_max = mqtt->max_inflight;
     r->awaiting_rel_max = mqtt->max_awaiting_rel;
     r->mqueue_max = mqtt->max_mqueue_len;
+    r->sid = s->sid;
+    set_queue_limit(r, durable_stored_queue_limit(c->conf, s->attributes));
+    copy_counters(r, &counters);
     r->created_ms = s->created_ms;
     r->disconnected_ms = s->detached_ms;
     return r;

@@ -32,6 +32,7 @@ struct client_row {
     uint32_t           awaiting_rel_max;
     uint32_t           mqueue;
     uint32_t           mqueue_max;
+    uint32_t           queue_limit;        /* of a durable session; 0: none */
     uint32_t           dropped;
     uint32_t           delivered;
     uint32_t           quiet_packets;
@@ -39,6 +40,7 @@ struct client_row {
     bool               authenticated;      /* its listener wants that */
     uint64_t           memory_bytes;       /* about */
     uint32_t           drops[SESSION_DROPS];
+    uint64_t           sid;                /* of a durable session; else 0 */
     uint64_t           created_ms;
     uint64_t           connected_ms;
     uint64_t           disconnected_ms;
@@ -53,8 +55,8 @@ struct client_row {
 struct client_row *client_row_copy(const struct session *s);
 /* One whose client is away: it is on disk, and what it is owed is not counted. */
 struct client_row *client_row_away(const struct call *c, const struct listed_session *s);
-/* Counts what such a session is owed. Asks the log, so it waits. */
-void               client_row_add_backlog(struct client_row *r, const struct call *c, const struct listed_session *s);
+/* Counts what a durable session is owed whose client is away; does nothing for others. Asks the log, so it waits. */
+void               client_row_add_backlog(struct client_row *r, const struct call *c);
 void               client_rows_free(struct client_row *first);
 
 json_t *client_row_json(const struct call *c, const struct client_row *r);

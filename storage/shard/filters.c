@@ -340,6 +340,8 @@ static void delete_rows(struct shard *s, struct filter *f)
 /* Nobody wants it: its index is dead. */
 static void remove_filter(struct shard *s, struct filter *f)
 {
+    if (f->kind == KIND_SHARED && s->events.group_ending)
+        s->events.group_ending(s->owner, s, f->fid);
     s->filters.kept_bytes -= f->kept_bytes;
     s->filters.shared_count -= f->kind == KIND_SHARED;
     qos0_forget(&s->filters, f);
@@ -440,8 +442,11 @@ void filters_trim(struct shard *s, const struct apply_context *at, struct cursor
     }
     while (trim_next(body, &item)) {
         struct filter *f = filters_find(&s->filters, item.fid);
-        uint64_t       dropped = f ? filter_raise_floor(s, f, item.n) : 0;
+        uint64_t       dropped;
 
+        if (f && item.n > f->floor && s->events.dropping)
+            s->events.dropping(s->owner, s, f->fid, f->floor + 1, item.n);
+        dropped = f ? filter_raise_floor(s, f, item.n) : 0;
         if (dropped == 0)
             continue;
         f->trimmed_by = item.reason;

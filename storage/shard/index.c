@@ -127,21 +127,37 @@ uint64_t index_next_seq(struct shard *s, const struct apply_context *at)
     return at->index << 16 | s->entry_messages++;
 }
 
+static void tell_dropping(struct shard *s, const struct filter *f, uint64_t from, uint64_t to)
+{
+    if (s->events.dropping && from > 0 && from <= to)
+        s->events.dropping(s->owner, s, f->fid, from, to);
+}
+
+static bool drop_oldest_qos0(struct shard *s, struct filter *f)
+{
+    uint64_t n = qos0_oldest(&s->filters, f);
+
+    tell_dropping(s, f, n, n);
+    return qos0_drop_oldest(&s->filters, f);
+}
+
 /* The oldest of QoS 0, then the oldest (§10). A message that nobody takes does not keep any number of dropped ones on disk. */
 static uint64_t drop_to_length(struct shard *s, struct filter *f, uint32_t max_len)
 {
     struct filters *fs = &s->filters;
     uint64_t        gaps = qos0_dropped(fs, f, 0);
     uint64_t        left = f->head - f->floor - gaps;
-    uint64_t        dropped = 0, oldest = 0;
+    uint64_t        dropped = 0, oldest = 0, floor;
 
-    for (; left > max_len && qos0_drop_oldest(fs, f); left--)
+    for (; left > max_len && drop_oldest_qos0(s, f); left--)
         dropped++;
     if (left > max_len)
         oldest = left - max_len;
     else if (gaps + dropped > (uint64_t)max_len * DROPPED_MAX)
         oldest = 1;
-    return dropped + filter_raise_floor(s, f, qos0_floor_behind(fs, f, oldest));
+    floor = qos0_floor_behind(fs, f, oldest);
+    tell_dropping(s, f, f->floor + 1, floor);
+    return dropped + filter_raise_floor(s, f, floor);
 }
 
 /* §5.1: PUB itself keeps the length, when all who want the filter have a limit. */

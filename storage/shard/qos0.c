@@ -121,15 +121,26 @@ void qos0_mark_head(struct filters *fs, struct filter *f)
     m->left++;
 }
 
+uint64_t qos0_oldest(const struct filters *fs, const struct filter *f)
+{
+    const struct marks *m = marks_of(fs, f);
+    uint64_t            n;
+
+    if (!m || m->left == 0)
+        return 0;
+    n = max_u64(m->gone, f->floor) + 1;
+    while (!is_marked(m, n))
+        n++;
+    return n;
+}
+
 bool qos0_drop_oldest(struct filters *fs, struct filter *f)
 {
     struct marks *m = marks_of(fs, f);
 
     if (!m || m->left == 0)
         return false;
-    m->gone = max_u64(m->gone, f->floor) + 1;
-    while (!is_marked(m, m->gone))
-        m->gone++;
+    m->gone = qos0_oldest(fs, f);
     m->left--;
     m->dropped++;
     return true;

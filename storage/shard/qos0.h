@@ -22,6 +22,8 @@
 
 /* The newest message is one of them. */
 void qos0_mark_head(struct filters *fs, struct filter *f);
+/* The ordinal of the next one to go; 0: none is left. */
+uint64_t qos0_oldest(const struct filters *fs, const struct filter *f);
 /* False: none is left. */
 MUST_USE bool qos0_drop_oldest(struct filters *fs, struct filter *f);
 

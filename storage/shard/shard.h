@@ -55,6 +55,10 @@ struct shard_events {
     void (*delayed_counted)(void *owner, struct shard *s, long long by);
     /* A lane of this federation peer has new records. */
     void (*lane_appended)(void *owner, struct shard *s, uint64_t peer);
+    /* The index of a shared group is about to be removed; it can still be read. */
+    void (*group_ending)(void *owner, struct shard *s, uint64_t fid);
+    /* A limit is about to drop these ordinals of a filter; they can still be read. */
+    void (*dropping)(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to);
     /* Messages dropped on purpose. */
     void (*dropped)(void *owner, struct shard *s, enum trim_reason why, uint64_t count);
     /* Another replica's state has taken the place of ours: what happened in between was told to nobody. shard_watch() was

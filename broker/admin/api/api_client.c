@@ -191,14 +191,14 @@ void api_client(struct call *c)
     struct session_list     *away;
     enum session_place       place = ask_everywhere(c, &q->client, c->path[0], &away);
 
-    if (place == PLACE_DISK) {
+    if (place == PLACE_DISK)
         q->row = client_row_away(c, away->first);
-        client_row_add_backlog(q->row, c, away->first);
-    }
-    if (is_here(place))
+    if (is_here(place)) {
+        client_row_add_backlog(q->row, c);
         reply_json(c, 200, client_row_json(c, q->row));
-    else
+    } else {
         answer_from_elsewhere(c, place);
+    }
     session_list_free(away);
     done(q);
 }

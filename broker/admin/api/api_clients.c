@@ -153,7 +153,7 @@ static json_t *away_json(const struct call *c, const struct listed_session *s, c
 
     (void)sub;
     if (call_query_number(c, "limit", 100) <= BACKLOG_ROWS_MAX)
-        client_row_add_backlog(r, c, s);
+        client_row_add_backlog(r, c);
     o = shown(c, r);
     client_rows_free(r);
     return o;

@@ -7,6 +7,7 @@
 #include "broker/admin/base64_json.h"
 #include "broker/admin/elsewhere.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/durable/session/session_copy.h"
 #include "broker/core/inspect/share.h"
@@ -24,7 +25,8 @@ enum { SESSIONS_AT_ONCE = 2048 };    /* of the disk */
 struct messages_look {
     struct client_question question;    /* first */
     bool                   inflight;
-    bool                   durable;
+    struct session_copy   *stored;      /* the cursors of a durable session in memory, to be read after its worker answered */
+    uint64_t               excess;
     uint64_t               skip;
     uint64_t               limit;
     uint64_t               seen;
@@ -39,6 +41,7 @@ static void free_messages(struct client_question *question)
 
     for (size_t i = 0; i < q->count; i++)
         message_unref(q->found[i]);
+    session_copy_free(q->stored);
     free(q->found);
     free(q->qos);
 }
@@ -61,7 +64,8 @@ static void look_at_messages(struct session *s, struct client_question *question
 {
     struct messages_look *q = (struct messages_look *)question;
 
-    q->durable = s->durable != NULL;
+    if (s->durable && !q->inflight)
+        q->stored = session_copy_of_cursors(s);
     for (uint32_t i = 0; q->inflight && i < s->inflight.span; i++) {
         uint16_t                    packet_id;
         const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
@@ -73,32 +77,31 @@ static void look_at_messages(struct session *s, struct client_question *question
         mqueue_each(s->mqueue, take_queued, q);
 }
 
-/* Reads the log up to the end of the page. What exceeds the queue's limit is dropped from the front when the client
- * returns, so it is not listed. Unacknowledged messages count as queued while the client is away. */
+static bool take_stored(void *arg, const struct copied_message *m)
+{
+    struct messages_look *q = arg;
+
+    if (q->excess > 0)
+        q->excess--;
+    else
+        take(q, m->message, m->qos);
+    return q->seen <= q->skip + q->limit;
+}
+
+/* Reads the log up to the end of the page. What exceeds the queue's limit is about to be dropped, so it is not listed. */
 static bool read_stored_messages(const struct call *c, const struct listed_session *s, struct client_question *question)
 {
     struct messages_look  *q = (struct messages_look *)question;
     struct durable        *d = c->broker->durable;
     struct session_copy   *copy = s->sid ? session_copy_of(d, question->id, s->sid) : NULL;
     struct session_backlog backlog = { 0 };
-    uint32_t               max = c->conf->mqtt.max_mqueue_len;
-    enum status            st = copy && session_copy_backlog(copy, d, &backlog) ? ST_OK : ST_AGAIN;
-    uint64_t               excess = max && backlog.waiting > max ? backlog.waiting - max : 0;
+    uint32_t               limit = q->inflight ? 0 : durable_stored_queue_limit(c->conf, s->attributes);
+    bool                   ok = copy && (limit == 0 || session_copy_backlog(copy, d, &backlog));
 
-    while (st == ST_OK && !q->inflight && q->seen <= q->skip + q->limit) {
-        st = session_copy_read(copy, d);
-        for (size_t i = 0; i < copy->message_count; i++) {
-            const struct copied_message *m = &copy->messages[i];
-
-            if (excess > 0)
-                excess--;
-            else
-                take(q, m->message, m->qos);
-        }
-        session_copy_free_messages(copy);
-    }
+    q->excess = backlog.waiting - min_u64(backlog.waiting, limit);
+    ok = ok && session_copy_list(copy, d, q->inflight, take_stored, q);
     session_copy_free(copy);
-    return st == ST_OK || st == ST_NOT_FOUND;
+    return ok;
 }
 
 enum payload_form { PAYLOAD_BASE64, PAYLOAD_PLAIN, PAYLOAD_NONE };
@@ -139,9 +142,9 @@ static void list_messages(struct call *c, bool inflight)
     q->question.fini = free_messages;
     if (!client_ask(c, &q->question, c->path[0]))
         return;
-    if (q->durable && !inflight) {    /* its messages lie in the log; EMQX answers the same */
+    if (q->stored && !session_copy_list(q->stored, c->broker->durable, false, take_stored, q)) {
         client_question_done(&q->question);
-        reply_error(c, 501, "NOT_IMPLEMENTED", "The messages of a durable session are not listed");
+        api_no_answer(c);
         return;
     }
     rows = json_array();

@@ -4,6 +4,9 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/ended_backlog.h"
+#include "broker/core/durable/drops/offline_drops.h"
+#include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/feed_reader.h"
@@ -73,6 +76,7 @@ void durable_worker_start(struct worker *w)
     list_init(&w->durable->handovers);
     list_init(&w->durable->finding_later);
     list_init(&w->durable->uploads);
+    list_init(&w->durable->ended);
     list_init(&w->durable->reading_later);
 }
 
@@ -96,6 +100,7 @@ void durable_worker_stop(struct worker *w)
     durable_claims_stop(w);
     window_messages_stop(w);
     log_uploads_stop(w);
+    ended_backlog_stop(w);
     while (list_pop_front(&w->durable->catching_up))    /* their answers are still to come */
         ;
     for (unsigned i = 0; i < w->broker->durable->placement.shards; i++)
@@ -267,6 +272,8 @@ void durable_tick(struct worker *w)
     durable_begin_floors(w);
     fire_due(w);
     durable_limits_tick(w);
+    offline_drops_tick(w->broker->durable->offline_drops, w);
+    trimmed_tick(w->broker->durable->trimmed);
     durable_away_tick(w);
     durable_audit_tick(w->broker->durable->audit, w);
     if (w->broker->durable->membership) {
@@ -413,6 +420,8 @@ struct durable *durable_open(struct broker *b)
 
     d->broker = b;
     d->audit = durable_audit_new(d);
+    d->offline_drops = offline_drops_new(d);
+    d->trimmed = trimmed_new();
     d->wills = will_order_new();
     d->incarnation = n->incarnation;
     d->membership = n->membership;
@@ -486,6 +495,8 @@ void durable_close(struct durable *d)
     free(d->next_session_ms);
     durable_nodes_free(d);
     durable_audit_free(d->audit);
+    offline_drops_free(d->offline_drops);
+    trimmed_free(d->trimmed);
     will_order_free(d->wills);
     feed_reader_free(d->retained_reader);
     interest_far_free(d->interest);    /* tells the desks of groups that go with it */

@@ -33,9 +33,11 @@ struct log_channel;
 struct log_feed;
 struct membership;
 struct queues;
+struct offline_drops;
 struct session;
 struct shard;
 struct shard_moves;
+struct trimmed;
 struct will_order;
 struct worker;
 
@@ -62,6 +64,8 @@ struct durable {
     struct far_asks       *far;            /* questions about shards that other nodes have */
     struct feed_reader    *retained_reader;    /* retained_reader.c's thread; NULL: memory has them all */
     struct audit          *audit;
+    struct offline_drops  *offline_drops;
+    struct trimmed        *trimmed;        /* messages that limits have just removed */
     uint64_t               site;           /* this node, for good */
     uint32_t               incarnation;    /* of this process */
     struct membership     *membership;     /* the other nodes; NULL: there are none */

@@ -4,6 +4,9 @@
 #include <time.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/drops/offline_drops.h"
+#include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/big_message.h"
@@ -274,10 +277,26 @@ static void on_lane_appended(void *owner, struct shard *s, uint64_t peer)
     hook_lane_appended(peer);
 }
 
+static void on_group_ending(void *owner, struct shard *s, uint64_t fid)
+{
+    group_backlog_report(owner, s, fid);
+}
+
+static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to)
+{
+    struct durable *d = owner;
+
+    if (hook_delivery_dropped_is_watched() && atomic_load_explicit(&d->running, memory_order_acquire))
+        trimmed_keep(d->trimmed, s, fid, from, to);
+}
+
 static void on_dropped(void *owner, struct shard *s, enum trim_reason why, uint64_t count)
 {
+    struct durable *d = owner;
+
     (void)s;
-    durable_limits_trimmed(owner, why, count);
+    durable_limits_trimmed(d, why, count);
+    offline_drops_wake(d->offline_drops);
 }
 
 static void count_again(void *arg, const struct freed_interest *x, uint32_t readers)
@@ -324,6 +343,8 @@ const struct shard_events durable_shard_events = {
     .delayed_fired = on_delayed_fired,
     .delayed_counted = on_delayed_counted,
     .lane_appended = on_lane_appended,
+    .group_ending = on_group_ending,
+    .dropping = on_dropping,
     .dropped = on_dropped,
     .replaced = on_replaced,
 };

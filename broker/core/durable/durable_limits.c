@@ -37,6 +37,20 @@ uint32_t durable_max_queue_len(const struct conf_zone *zone)
     return 0;    /* dropping what was acknowledged is no default */
 }
 
+uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes)
+{
+    char                   *name = mem_strndup(session_attributes_get(attributes).zone);
+    const struct conf_zone *zone = conf_zone_find(conf, name);
+
+    free(name);
+    return durable_max_queue_len(zone);
+}
+
+enum session_drop durable_drop_of_trim(enum trim_reason why)
+{
+    return why == TRIM_RETENTION ? DROP_RETENTION : why == TRIM_QUOTA ? DROP_QUOTA : DROP_QUEUE_FULL;
+}
+
 /* An index is shared by sessions of all zones. UTC; 0: nothing is too old. */
 static uint64_t oldest_kept_ms(const struct conf *conf)
 {

@@ -4,10 +4,11 @@
  *
  *   each second ─► state thread: who has too much ─► TRIM in the shards led here ─► counted by reason
  *
- * What sessions miss by it they count when they come to read it.
+ * What each session misses by it is counted by drops/offline_drops.h, or when the session comes to read it.
  *
  * Threads    a worker's; trimmed: the state thread.
  */
+#include "broker/core/session/session.h"
 #include "storage/shard/command.h"
 
 struct durable;
@@ -19,3 +20,7 @@ void durable_limits_trimmed(const struct durable *d, enum trim_reason why, uint6
 /* What may wait for a session, over all its subscriptions; 0: no limit. */
 struct conf_zone;
 uint32_t durable_max_queue_len(const struct conf_zone *zone);
+/* The same for a stored session, by the attributes of its row. */
+uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes);
+/* What a trim of a filter is for each of its sessions. */
+enum session_drop durable_drop_of_trim(enum trim_reason why);

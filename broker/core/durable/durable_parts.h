@@ -51,6 +51,8 @@ struct durable_worker {
     struct list          handovers;     /* struct look of durable_claim.c: claims that wait for another node to let go */
     struct list          finding_later; /* struct window_messages: a big message of theirs waits for room */
     struct list          uploads;       /* struct log_upload, in the order they came */
+    struct list          ended;         /* ended_backlog.c: sessions that wait for their report, */
+    unsigned             ended_reports; /* and how many reports are under way */
     unsigned             uploading;     /* how many of them are under way */
     struct list          reading_later; /* sessions whose next big message waits for room, by later */
     size_t               fed_bytes;     /* pushed to cursors since their last PROG */
@@ -227,7 +229,7 @@ struct durable_request *durable_request_new(uint16_t group, void (*then)(struct 
 
 /* What all sessions have read may go (sessions.md §6.3). */
 void durable_begin_floors(struct worker *w);
-/* `then` of an EXPIRE: sweeps what ended. */
+/* `then` of an EXPIRE: reports the backlog of what ended, and sweeps it. */
 void durable_ended_done(struct durable_request *r, struct worker *w);
 /* IDEL for what a client shard has no subscriber for any more. */
 void durable_free_interest(struct worker *w, uint16_t client_shard, struct view freed);

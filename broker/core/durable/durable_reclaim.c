@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/ended_backlog.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/worker.h"
@@ -82,8 +83,14 @@ void durable_sweep(struct worker *w, uint16_t shard, uint64_t sid)
 
 void durable_ended_done(struct durable_request *r, struct worker *w)
 {
-    if (durable_applied(r) && r->answer.value)
-        durable_sweep(w, r->proposal.group, r->answer.value);
+    struct cursor      c = cursor_of(buffer_view(&r->commands));
+    struct session_ref ended;
+    bool               force;
+
+    if (!durable_applied(r) || r->answer.value == 0)
+        return;
+    (void)read_le(&c, COMMAND_HEAD + 1);
+    ended_backlog_report(w, r->proposal.group, r->answer.value, expire_get(&c, &ended, &force) ? ended.client_id : VIEW_NONE);
 }
 
 /* ---- floors (sessions.md §6.3) ---- */

@@ -111,7 +111,7 @@ static enum certainty certainty(const struct worker *w, const struct message *m)
 
 /* Do durable sessions get it from the log? What is QoS 0 for all of them goes there for those that are away, if there
  * is room: nothing was promised. */
-static bool goes_by_log(struct worker *w, const struct message *m)
+static bool goes_by_log(struct worker *w, struct message *m)
 {
     struct log_wish wish;
 
@@ -131,9 +131,7 @@ static bool goes_by_log(struct worker *w, const struct message *m)
         return wish.must;
     if (some_zone_keeps_qos0(w->conf) && !durable_is_full(w))
         return true;
-    metric_add(METRIC_DELIVERY_DROPPED, wish.away);
-    metric_add(METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
-    log_limited(LOG_WARN, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
+    delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
     return false;
 }
 

@@ -592,7 +592,5 @@ void shared_redispatch(struct worker *w, struct shared_group *g, struct message 
         metric_inc(METRIC_SHARED_REDISPATCHED);
         return;
     }
-    metric_inc(METRIC_DELIVERY_DROPPED);
-    metric_inc(METRIC_DELIVERY_DROPPED_NO_MEMBER);
-    log_limited(LOG_WARN, NULL, "message_dropped reason=no_member topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
+    delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_NO_MEMBER, 1);
 }

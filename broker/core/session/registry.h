@@ -75,6 +75,8 @@ struct claim {
     uint16_t               again;         /* as claim_answer has it */
     uint32_t               expiry_s;
     uint32_t               epoch;
+    uint32_t               dropped;       /* the counters of its row: all drops, and those for a full queue */
+    uint32_t               dropped_queue_full;
     uint64_t               sid;
     uint64_t               created_ms;    /* UTC, as the next */
     uint64_t               detached_ms;

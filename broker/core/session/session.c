@@ -135,14 +135,17 @@ void session_park_since(struct session *s, uint64_t detached_ms)
 
 /* ---- the end ---- */
 
-static void redispatch_queued(struct session *s)
+/* A kicked session's messages of shared groups are dropped too, as in EMQX. */
+static void empty_queue(struct session *s, bool redispatches)
 {
     struct queued item;
 
     while (mqueue_pop(s->mqueue, &item)) {
-        if (item.group && item.qos > 0) {
+        if (redispatches && item.group && item.qos > 0) {
             shared_redispatch(s->worker, item.group, item.message);
         } else {
+            hook_delivery_dropped(s, item.message, "session_ended");
+            metric_inc(METRIC_DELIVERY_DROPPED);
             metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
             log_limited(LOG_WARN, NULL, "message_dropped reason=session_ended topic=\"%.*s\"",
                         VIEW_ARG(message_topic(item.message)));
@@ -229,8 +232,10 @@ void session_end(struct session *s, enum session_end_reason why)
         session_leave_index(s);
     if (why != SESSION_KICKED && why != SESSION_STOPPED && why != SESSION_MOVED && !s->worker->stopping) {
         redispatch_inflight(s);
-        redispatch_queued(s);
+        empty_queue(s, true);
     } else {
+        if (why == SESSION_KICKED && !s->worker->stopping)
+            empty_queue(s, false);
         metric_add(METRIC_INFLIGHT_MESSAGES, -(long long)s->inflight.count);
         metric_add(METRIC_MQUEUE_MESSAGES, -(long long)(s->mqueue ? s->mqueue->count : 0));
     }

@@ -211,6 +211,12 @@ void session_deliver(struct session *s, struct delivery d);
 enum log_send { LOG_SENT, LOG_DROPPED, LOG_NO_ROOM };
 /* By mqtt.mqueue_priorities: higher ones first. */
 uint8_t session_priority(const struct session *s, const struct message *m);
+/* As events and the log name the reason. */
+const char *session_drop_name(enum session_drop why);
+/* Counts drops for the node alone. */
+void session_drop_add(enum session_drop why, uint64_t count);
+/* Counts, logs and raises the event for a message that no single subscriber missed; `why` is a METRIC_DELIVERY_DROPPED_... */
+void delivery_report_drop(struct worker *w, struct message *m, unsigned why, uint32_t count);
 /* It will not get so many messages: counts them here and for the node. */
 void session_count_drops(struct session *s, enum session_drop why, uint32_t count);
 MUST_USE enum log_send session_send_logged(struct session *s, const struct delivery *d, bool again,

@@ -106,6 +106,33 @@ static const enum metric drop_metrics[SESSION_DROPS] = {
     [DROP_QUOTA] = METRIC_DELIVERY_DROPPED_QUOTA,
 };
 
+static const char *reason_of(enum metric why)
+{
+    return metric_table[why].name + sizeof("delivery.dropped.") - 1;
+}
+
+const char *session_drop_name(enum session_drop why)
+{
+    return reason_of(drop_metrics[why]);
+}
+
+void session_drop_add(enum session_drop why, uint64_t count)
+{
+    metric_add(METRIC_DELIVERY_DROPPED, (long long)count);
+    metric_add(drop_metrics[why], (long long)count);
+}
+
+void delivery_report_drop(struct worker *w, struct message *m, unsigned why, uint32_t count)
+{
+    const char *reason = reason_of((enum metric)why);
+
+    metric_add(METRIC_DELIVERY_DROPPED, count);
+    metric_add((enum metric)why, count);
+    log_limited(LOG_WARN, NULL, "message_dropped reason=%s topic=\"%.*s\"", reason, VIEW_ARG(message_topic(m)));
+    if (hook_delivery_dropped_is_watched())
+        hook_offline_delivery_dropped(w, VIEW_NONE, VIEW_NONE, m, reason);
+}
+
 void session_count_drops(struct session *s, enum session_drop why, uint32_t count)
 {
     uint32_t *by_reason = durable_drops(s);
@@ -115,13 +142,12 @@ void session_count_drops(struct session *s, enum session_drop why, uint32_t coun
     if (s->traffic)
         s->traffic->drops[why] += count;
     s->dropped += count;
-    metric_add(METRIC_DELIVERY_DROPPED, count);
-    metric_add(drop_metrics[why], count);
+    session_drop_add(why, count);
 }
 
 static void count_drop(struct session *s, struct message *m, enum metric why)
 {
-    hook_delivery_dropped(s, m, metric_table[why].name + sizeof("delivery.dropped.") - 1);
+    hook_delivery_dropped(s, m, reason_of(why));
     for (unsigned i = 0; i < SESSION_DROPS; i++) {
         if (drop_metrics[i] == why) {
             session_count_drops(s, (enum session_drop)i, 1);

@@ -244,6 +244,13 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
         tell_message(s->worker, s->connection ? s->connection->client : NULL, m, m->qos, "message_dropped", reason);
 }
 
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
+                                        const char *reason)
+{
+    (void)client_id, (void)username;
+    on_dropped(w, NULL, m, reason);
+}
+
 /* ---- life ---- */
 
 static void follow(bool before, bool after, void (*watch)(bool on))
@@ -281,6 +288,7 @@ void event_message_start(struct broker *b)
     hook_add_message_acked(on_acked);
     hook_add_message_dropped(on_dropped);
     hook_add_delivery_dropped(on_delivery_dropped);
+    hook_add_offline_delivery_dropped(on_offline_delivery_dropped);
     hook_add_conf_changed(on_conf_changed);
     configure(&nothing, &b->conf->event_message);
 }

@@ -172,6 +172,13 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
     tell_message(s->connection ? s->connection->client : NULL, m, "PUBLISH", "delivery_dropped", reason);
 }
 
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
+                                        const char *reason)
+{
+    (void)w, (void)client_id, (void)username;
+    tell_message(NULL, m, "PUBLISH", "delivery_dropped", reason);
+}
+
 static void tell_subscription(const struct session *s, struct view filter, const char *tag, const char *what)
 {
     struct who           who;
@@ -265,6 +272,7 @@ void trace_watch_init(void)
     hook_add_message_delivered(on_delivered);
     hook_add_message_dropped(on_dropped);
     hook_add_delivery_dropped(on_delivery_dropped);
+    hook_add_offline_delivery_dropped(on_offline_delivery_dropped);
     hook_add_session_subscribed(on_subscribed);
     hook_add_session_unsubscribed(on_unsubscribed);
     hook_add_rule_traced(on_rule);

@@ -154,6 +154,8 @@ void progress_add(struct buffer *b, const struct progress_item *item)
     } else if (item->kind == PROGRESS_RETAINED_AT) {
         put_cursor_name(b, &item->name);
         put_le(b, item->at, 8);
+    } else if (item->kind == PROGRESS_COUNTERS) {
+        put_le_view(b, item->counters, 1);
     } else {
         window_row_put(b, &item->window);
     }
@@ -174,6 +176,9 @@ bool progress_next(struct cursor *c, struct progress_item *item)
     case PROGRESS_RETAINED_AT:
         get_cursor_name(c, &item->name);
         item->at = read_le(c, 8);
+        return !cursor_failed(c);
+    case PROGRESS_COUNTERS:
+        item->counters = read_le_view(c, 1);
         return !cursor_failed(c);
     case PROGRESS_WINDOW_PUT:
         return window_row_get(c, &item->window) && (item->window.kind != 0 || command_refuse(c));

@@ -78,13 +78,15 @@ struct window_row {
     struct view        message;            /* inline: a struct stored_message */
 };
 
-/* RETAINED: the subscription has had all retained messages it was owed. RETAINED_AT: those up to `at`. */
+/* RETAINED: the subscription has had all retained messages it was owed. RETAINED_AT: those up to `at`.
+ * COUNTERS (cluster level 11; in PROG and DETACH only) replaces the counters of the session's row. */
 enum progress_kind {
     PROGRESS_CURSOR = 1,
     PROGRESS_WINDOW_PUT,
     PROGRESS_WINDOW_DELETE,
     PROGRESS_RETAINED,
     PROGRESS_RETAINED_AT,
+    PROGRESS_COUNTERS,
 };
 struct progress_item {
     uint8_t             kind;      /* enum progress_kind */
@@ -92,6 +94,7 @@ struct progress_item {
     uint64_t            at;        /* RETAINED_AT: of the broker's order of topics; only grows */
     struct cursor_state cursor;    /* CURSOR */
     struct window_row   window;    /* WINDOW_*; delete reads packet_id, cursor.t, cursor.fid, n */
+    struct view         counters;  /* COUNTERS: the broker's own, < 256 bytes */
 };
 void progress_add(struct buffer *b, const struct progress_item *item);
 MUST_USE bool progress_next(struct cursor *c, struct progress_item *item);

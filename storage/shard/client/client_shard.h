@@ -74,6 +74,7 @@ struct session_row {
     uint64_t    will_due_ms;        /* UTC; while it is away and has a will */
     struct view will;
     struct view attributes;
+    struct view counters;           /* PROGRESS_COUNTERS; may be empty */
 };
 
 struct subscription_row {

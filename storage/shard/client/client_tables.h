@@ -62,6 +62,7 @@ bool session_admits(struct client_shard *cs, const struct session_ref *s, struct
 void session_count_subscriptions(struct client_shard *cs, const struct session_ref *s, int by);
 /* It stays in memory from now on, wherever its client is. */
 void session_keep_in_memory(struct client_shard *cs, const struct session_ref *s);
+void session_set_counters(struct client_shard *cs, const struct session_ref *s, struct view counters);
 /* Of the table as a whole; listeners are told. */
 void sessions_count(struct client_shard *cs, long long sessions, long long subscriptions);
 void sessions_tell_count(struct client_shard *cs);
@@ -125,6 +126,8 @@ void apply_wrel(struct client_shard *cs, struct cursor *body, struct answer *out
 /* The items of PROG, DETACH, UNSUB and WREL. */
 MUST_USE bool progress_is_whole(struct cursor items);
 void          progress_apply(struct client_shard *cs, uint64_t sid, struct cursor *items);
+/* The counters among them; empty: there are none. */
+struct view   progress_counters(struct cursor items);
 
 /* ---- interest.c ---- */
 

@@ -9,7 +9,7 @@
 /*
  * S  20 c2 client_id
  *    layout1 state1 version1 in_memory1 epoch4 sid8 owner_site8 owner_inc4 expiry4 detached6 created6 receive_max2
- *    subscriptions4 will_delay4 will_due6 will_len4 attr_len2 | will | attributes
+ *    subscriptions4 will_delay4 will_due6 will_len4 attr_len2 | will | attributes [ | len1 counters ]
  * Y  27 c2 sid8    layout1
  *    27 c2 0       layout1 next8 sessions8 subscriptions8      the number the next session gets; how many there are
  */
@@ -43,6 +43,8 @@ static void session_row_put(struct client_shard *cs, struct view client_id, cons
     put_le(&b, r->attributes.len, 2);
     buffer_append_view(&b, r->will);
     buffer_append_view(&b, r->attributes);
+    if (r->counters.len)
+        put_le_view(&b, r->counters, 1);
     rows_put(cs->rows, session_key(cs, client_id, &key), buffer_view(&b));
     buffer_fini(&key);
     buffer_fini(&b);
@@ -72,6 +74,7 @@ static struct session_row session_row_read(struct view value)
     attr_len = (size_t)read_le(&c, 2);
     r.will = read_bytes(&c, will_len);
     r.attributes = read_bytes(&c, attr_len);
+    r.counters = cursor_left(&c) > 0 ? read_le_view(&c, 1) : VIEW_NONE;
     row_check(&c);
     return r;
 }
@@ -144,6 +147,21 @@ void session_keep_in_memory(struct client_shard *cs, const struct session_ref *s
     buffer_init(&room);
     if (session_current(cs, s, &room, &row) && !row.in_memory) {
         row.in_memory = true;
+        session_row_put(cs, s->client_id, &row);
+    }
+    buffer_fini(&room);
+}
+
+void session_set_counters(struct client_shard *cs, const struct session_ref *s, struct view counters)
+{
+    struct session_row row;
+    struct buffer      room;
+
+    if (counters.len == 0)
+        return;
+    buffer_init(&room);
+    if (session_current(cs, s, &room, &row)) {
+        row.counters = counters;
         session_row_put(cs, s->client_id, &row);
     }
     buffer_fini(&room);
@@ -433,7 +451,11 @@ void apply_detach(struct client_shard *cs, const struct apply_context *at, struc
     if (!session_current(cs, &s, &room, &row)) {
         out->status = ST_DENIED;
     } else {
+        struct view counters = progress_counters(*body);
+
         before = row;
+        if (counters.len)
+            row.counters = counters;
         leave(cs, &row, at->time_ms);
         row.expiry_s = expiry_s;
         if (!will_stays)

@@ -111,18 +111,32 @@ void progress_apply(struct client_shard *cs, uint64_t sid, struct cursor *items)
         case PROGRESS_WINDOW_DELETE: window_delete(cs, sid, &item.window); break;
         case PROGRESS_RETAINED:      subscription_retained_done(cs, sid, &item.name); break;
         case PROGRESS_RETAINED_AT:   subscription_retained_at(cs, sid, &item.name, item.at); break;
+        case PROGRESS_COUNTERS:      break;    /* the caller has the session's row */
         }
     }
+}
+
+struct view progress_counters(struct cursor items)
+{
+    struct progress_item item;
+
+    while (progress_next(&items, &item)) {
+        if (item.kind == PROGRESS_COUNTERS)
+            return item.counters;
+    }
+    return VIEW_NONE;
 }
 
 void apply_prog(struct client_shard *cs, struct cursor *body, struct answer *out)
 {
     struct session_ref s;
 
-    if (!prog_get(body, &s) || !progress_is_whole(*body))
+    if (!prog_get(body, &s) || !progress_is_whole(*body)) {
         out->status = ST_CORRUPT;
-    else if (session_admits(cs, &s, out))
+    } else if (session_admits(cs, &s, out)) {
+        session_set_counters(cs, &s, progress_counters(*body));
         progress_apply(cs, s.sid, body);
+    }
 }
 
 /* ---- QoS 2 ---- */

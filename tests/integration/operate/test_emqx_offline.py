@@ -3,6 +3,7 @@ import json
 
 import pytest
 
+from support.mqtt.durable_steps import KEPT, all_messages, come
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
 from support.nodes.broker import Broker
@@ -11,7 +12,7 @@ from support.waiting import eventually
 CONF = """
 mqtt.max_mqueue_len = 2
 mqtt.client_attrs_init = [{expression = "clientid", set_as_attr = name}]
-rule_engine.rules.drops { sql = "SELECT reason FROM \\"$events/delivery_dropped\\""
+rule_engine.rules.drops { sql = "SELECT reason, clientid, topic, payload FROM \\"$events/delivery_dropped\\""
                           actions = [{function = republish, args {topic = drops, payload = "${.}", qos = 0}}] }
 """
 
@@ -40,12 +41,25 @@ def publish(api, topic, payload):
     assert api.post("/publish", {"topic": topic, "payload": payload, "qos": 1}).status in (200, 202)
 
 
-def test_its_queue_its_drops_and_its_last_connection(b):
+@pytest.fixture
+def drops(b):
+    """Returns the drop events since the last call."""
+    with come(b, "watcher", clean=True, properties=()) as watcher:
+        watcher.subscribe("drops")
+        yield lambda awaited=0: [json.loads(m.payload) for m in all_messages(watcher, awaited)]
+
+
+def listed(api, name, which, **query):
+    return [m["payload"] for m in api.get(f"/clients/{name}/{which}_messages", payload="plain", **query).json["data"]]
+
+
+def test_its_queue_its_drops_and_its_last_connection(b, drops):
     api = Api(b).login()
     leave(b, "off", "off/#")
     for n in range(5):
         publish(api, "off/a", str(n))
-    b.barrier()
+    b.advance_clock(1)
+    assert drops(3) == [{"reason": "queue_full", "clientid": "off", "topic": "off/a", "payload": str(n)} for n in range(3)]
     expected = {"mqueue_len": 2, "mqueue_dropped": 3, "ip_address": "127.0.0.1", "keepalive": 77, "listener": "tcp:default",
                 "client_attrs": {"name": "off"}, "enable_authn": True, "disconn_props": {}}
     for row in (api.get("/clients/off").json, api.get("/clients", ip_address="127.0.0.1", clientid="off").json["data"][0],
@@ -54,12 +68,52 @@ def test_its_queue_its_drops_and_its_last_connection(b):
     assert api.get("/clients", ip_address="192.0.2.1").json["data"] == []
     assert [m["payload"] for m in api.get("/clients/off/mqueue_messages", payload="plain").json["data"]] == ["3", "4"]
     assert api.get("/clients/off/inflight_messages").json["data"] == []
-    with Client(b.port("tcp:default")) as watcher:
-        watcher.connect("watcher")
-        watcher.subscribe("drops")
-        with connect(b, "off") as c:
-            assert [c.message().payload for _ in range(2)] == [b"3", b"4"]
-        assert [json.loads(watcher.message().payload) for _ in range(3)] == [{"reason": "queue_full"}] * 3
+    with connect(b, "off") as c:
+        assert [c.message().payload for _ in range(2)] == [b"3", b"4"]
+        assert drops() == [] and api.get("/clients/off").json["mqueue_dropped"] == 3
+
+
+def test_the_limit_holds_over_all_subscriptions_and_spares_messages_in_flight(b, drops):
+    api = Api(b).login()
+    with connect(b, "many") as c:
+        for name in "abc":
+            c.subscribe(f"many/{name}", 1)
+        c.publish("elsewhere", b"12345", 1)
+        publish(api, "many/a", "sent")
+        c.message(acknowledge=False)
+        online = api.get("/clients/many").json
+    eventually(lambda: not api.get("/clients/many").json["connected"])
+    for topic, payload in (("many/b", "0"), ("many/c", "1"), ("many/b", "2"), ("many/c", "3")):
+        b.advance_clock(0.01)    # the order of two indexes is that of their times
+        publish(api, topic, payload)
+    b.advance_clock(1)
+    assert [(e["topic"], e["payload"]) for e in drops(2)] == [("many/b", "0"), ("many/c", "1")]
+    assert (listed(api, "many", "inflight"), listed(api, "many", "mqueue")) == (["sent"], ["2", "3"])
+    offline = api.get("/clients/many").json
+    assert [offline[k] for k in ("inflight_cnt", "mqueue_len", "mqueue_dropped", "send_msg.dropped.queue_full")] == [1, 2, 2, 2]
+    traffic = ("recv_oct", "recv_pkt", "recv_msg", "recv_msg.qos1", "send_oct", "send_msg", "send_msg.qos1")
+    assert all(offline[k] == online[k] > 0 for k in traffic), (online, offline)
+    with connect(b, "many") as c:
+        assert sorted(c.message().payload for _ in range(3)) == [b"2", b"3", b"sent"]
+    assert drops() == []
+
+
+def test_a_queue_without_a_limit_is_listed_whole_and_in_pages():
+    with Broker() as b:
+        api = Api(b).login()
+        with come(b, "slow", properties=[*KEPT, ("receive_maximum", 1)]) as slow:
+            slow.subscribe("q", 1)
+            assert api.post("/publish/bulk", [{"topic": "q", "payload": str(n), "qos": 1} for n in range(1101)]).status == 200
+            slow.message(acknowledge=False)
+            b.barrier()
+            online = api.get("/clients/slow").json, listed(api, "slow", "inflight"), listed(api, "slow", "mqueue", limit=2)
+        eventually(lambda: not api.get("/clients/slow").json["connected"])
+        b.barrier()
+        offline = api.get("/clients/slow").json, listed(api, "slow", "inflight"), listed(api, "slow", "mqueue", limit=2)
+        for row, inflight, queued in (online, offline):
+            assert (row["inflight_cnt"], row["mqueue_len"], row["mqueue_dropped"], inflight, queued) == (1, 1100, 0, ["0"], ["1", "2"])
+        last = api.get("/clients/slow/mqueue_messages", position=1099, payload="plain").json
+        assert ([m["payload"] for m in last["data"]], last["meta"]["position"]) == (["1100"], "end_of_data")
 
 
 def test_subscribing_on_its_behalf_survives_a_restart(b):

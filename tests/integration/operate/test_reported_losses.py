@@ -12,7 +12,7 @@ from support.nodes.ports import free_port
 from support.waiting import eventually
 
 
-def test_drops_without_a_rule_event_have_a_counter_and_a_warning():
+def test_drops_that_no_rule_watches_have_a_counter_and_a_warning():
     with Broker("mqtt.mqueue_store_qos0 = false\ndurable_sessions.message_retention_period = 1m") as b:
         def await_report(counter, event):
             eventually(lambda: metrics(b)[counter] > 0 and event in b.log_text())
@@ -39,6 +39,7 @@ def test_drops_without_a_rule_event_have_a_counter_and_a_warning():
 def test_an_export_to_the_backup_folder_says_what_it_omits(tmp_path):
     with DataPath(action("http", "a", f'url = "http://127.0.0.1:{free_port()}"', 'body = "${payload}"')) as b:
         assert b.api.post("/data/export").json["omitted"] == []
+        assert "omitted" in b.api.get("/api-docs/swagger.json").json["components"]["schemas"]["exported_file"]["properties"]
         b.publish("d", ("a", "1"), ("a", "2"))
         [omitted] = b.api.post("/data/export").json["omitted"]
         assert (omitted["kind"], omitted["count"]) == ("action_records", 2)

@@ -40,9 +40,7 @@ void group_far_give(struct worker *w, struct shared_group *g, const struct far_g
     if (message_remaining(m, w->now_ms, &left_s)) {
         group_tell(w, gift->site, &word, m);
     } else {
-        metric_inc(METRIC_DELIVERY_DROPPED);
-        metric_inc(METRIC_DELIVERY_DROPPED_EXPIRED);
-        log_limited(LOG_WARN, NULL, "message_dropped reason=expired topic=\"%.*s\"", VIEW_ARG(message_topic(m)));
+        delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_EXPIRED, 1);
         (void)log_group_done(w, g, m);
     }
     message_unref(m);

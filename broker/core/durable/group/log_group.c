@@ -283,6 +283,8 @@ void log_group_member_left(struct worker *w, struct shared_group *g, const struc
 {
     if (shared_log(g)->kind == GROUP_SERVED)
         group_served_tell_left(w, g, member);
+    if (w->durable)    /* or what it has acknowledged would count as the backlog of a group that ends now */
+        group_progress_commit(w);
 }
 
 /* ---- what members say ---- */

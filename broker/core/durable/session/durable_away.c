@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/ended_backlog.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/session/session_far.h"
@@ -560,7 +561,7 @@ static void open_slice(struct letter *l, void *owner)
         if (f->in_memory)
             bring_into_memory(walk, f);
         else
-            durable_sweep(walk->worker, f->shard, f->sid);
+            ended_backlog_report(walk->worker, f->shard, f->sid, VIEW_NONE);
         found_free(f);
     }
     one_less(walk);

@@ -12,10 +12,12 @@
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/ended_backlog.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/row_query.h"
+#include "broker/core/durable/session/session_counters.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/window_messages.h"
 #include "broker/core/hook.h"
@@ -152,7 +154,7 @@ static void claim_done(struct durable_request *request, struct worker *w)
     if (answer.again && claim->unrecorded_ms == 0)    /* attached since its row was read, or read from an older node */
         claim->unrecorded_ms = clock_unix_ms();
     if (claim->durable_ok && answer.ended_sid)
-        durable_sweep(w, request->proposal.group, answer.ended_sid);
+        ended_backlog_report(w, request->proposal.group, answer.ended_sid, registry_client_id(claim->entry));
     if (claim->durable_ok && was_elsewhere(claim))
         forget_session(claim);
     durable_request_fini(request);
@@ -328,8 +330,9 @@ static void settle_will(struct claim *claim, const struct session_row *row)
 
 static void follow_row(struct worker *w, struct look *look, const struct row_answer *a)
 {
-    struct claim *claim = look->claim;
-    bool          connects = a->found && claim->connection;
+    struct claim           *claim = look->claim;
+    bool                    connects = a->found && claim->connection;
+    struct session_counters counters = session_counters_get(a->row.counters);
 
     if (connects && !admits_claimant(claim, a)) {
         look_free(look);
@@ -345,6 +348,8 @@ static void follow_row(struct worker *w, struct look *look, const struct row_ans
     claim->found = a->found;
     claim->ends = a->is_over || claim->clean_start || claim->kick || (a->is_whole && a->row.expiry_s == 0);
     claim->unrecorded_ms = claim->ends ? 0 : a->unrecorded_ms;
+    claim->dropped = counters.dropped;
+    claim->dropped_queue_full = counters.traffic.drops[DROP_QUEUE_FULL];
     settle_will(claim, &a->row);
 }
 

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/trimmed.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/log_interest.h"
@@ -441,37 +443,32 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
     return true;
 }
 
-/* The message is gone from the log, so the event has the subscription's filter for a topic, and no payload. */
-static void tell_skipped(const struct durable_cursor *c)
+/* A limit has removed the cursor's next message from the log. */
+static void report_skipped(const struct durable_cursor *c)
 {
-    struct session *s = c->sub->owner->session;
-    const char     *reason = c->trimmed_by == TRIM_RETENTION ? "retention"
-                             : c->trimmed_by == TRIM_QUOTA   ? "quota"
-                                                             : "queue_full";
-    struct message *m;
+    struct session   *s = c->sub->owner->session;
+    enum session_drop why = durable_drop_of_trim((enum trim_reason)c->trimmed_by);
+    struct message   *m;
 
-    log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));
+    session_count_drops(s, why, 1);
+    log_limited(LOG_WARN, NULL, "message_dropped reason=%s clientid=\"%.*s\"", session_drop_name(why),
+                VIEW_ARG(session_client_id(s)));
     if (!hook_delivery_dropped_is_watched())
         return;
-    m = message_new(&(struct message_parts){
-        .topic = { c->sub->filter, c->sub->filter_len }, .payload = VIEW(""), .qos = 1, .now_ms = s->worker->now_ms });
-    hook_delivery_dropped(s, m, reason);
+    m = trimmed_message(s->worker->broker->durable->trimmed, c->shard, c->fid, c->next,
+                        (struct view){ c->sub->filter, c->sub->filter_len });
+    hook_delivery_dropped(s, m, session_drop_name(why));
     message_unref(m);
 }
 
 /* Ordinals between were dropped by a limit. Ends early where what is not acknowledged bounds the way ahead. */
 void cursor_skip_to(struct durable_cursor *c, uint64_t n)
 {
-    static const enum session_drop why[TRIM_REASONS] = {
-        [TRIM_RETENTION] = DROP_RETENTION, [TRIM_QUOTA] = DROP_QUOTA, [TRIM_QUEUE_FULL] = DROP_QUEUE_FULL
-    };
-
     for (; c->next < n && cursor_in_reach(c, c->next); c->next++) {
         if (cursor_is_done(c, c->next) || origins_name(&c->sub->owner->origins, c, c->next))
             continue;
         c->gaps -= c->gaps > 0;
-        session_count_drops(c->sub->owner->session, why[c->trimmed_by], 1);
-        tell_skipped(c);
+        report_skipped(c);
         cursor_mark(c, c->next);
     }
 }

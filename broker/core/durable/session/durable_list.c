@@ -191,9 +191,9 @@ static bool is_passed_over(struct asking *a, struct view client_id, const struct
 }
 
 static struct listed_session *add_session(struct asking *a, struct view client_id, struct view username,
-                                          struct view attributes)
+                                          struct view attributes, struct view counters)
 {
-    struct listed_session *s = mem_zalloc(sizeof(*s) + client_id.len + username.len + attributes.len);
+    struct listed_session *s = mem_zalloc(sizeof(*s) + client_id.len + username.len + attributes.len + counters.len);
     char                  *behind = s->text + client_id.len + username.len;
 
     s->client_id_len = client_id.len;
@@ -203,7 +203,10 @@ static struct listed_session *add_session(struct asking *a, struct view client_i
         memcpy(s->text + client_id.len, username.p, username.len);
     if (attributes.len)
         memcpy(behind, attributes.p, attributes.len);
+    if (counters.len)
+        memcpy(behind + attributes.len, counters.p, counters.len);
     s->attributes = (struct view){ behind, attributes.len };
+    s->counters = (struct view){ behind + attributes.len, counters.len };
     *a->last = s;
     a->last = &s->next;
     a->subs_end = &s->subs;
@@ -224,7 +227,7 @@ static void list_session(void *arg, struct view client_id, const struct session_
     }
     if (is_passed_over(a, client_id, row))
         return;
-    s = add_session(a, client_id, more.username, row->attributes);
+    s = add_session(a, client_id, more.username, row->attributes, row->counters);
     s->sid = row->sid;
     s->epoch = row->epoch;
     s->rests_here = row->state == SESSION_ROW_DETACHED && row->owner_site == a->site && !row->in_memory;
@@ -401,6 +404,7 @@ static void put_session(struct buffer *b, const struct listed_session *s, bool d
         put_le(b, s->epoch, 4);
         put_le(b, s->rests_here, 1);
         put_le_view(b, s->attributes, 2);
+        put_le_view(b, s->counters, 1);
     }
     put_le(b, subs, 4);
     for (const struct listed_subscription *sub = s->subs; sub; sub = sub->next) {
@@ -430,11 +434,12 @@ static void take_session(struct asking *a, struct cursor *c)
         told.epoch = (uint32_t)read_le(c, 4);
         told.rests_here = read_le(c, 1) != 0;
         told.attributes = read_le_view(c, 2);
+        told.counters = read_le_view(c, 1);
     }
     subs = (uint32_t)read_le(c, 4);
     known = cursor_failed(c) || registry_knows(a->durable->broker->registry, client_id);
     if (!known) {
-        s = add_session(a, client_id, username, told.attributes);
+        s = add_session(a, client_id, username, told.attributes, told.counters);
         s->sid = told.sid;
         s->epoch = told.epoch;
         s->rests_here = told.rests_here;

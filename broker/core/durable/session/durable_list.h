@@ -27,10 +27,11 @@ struct listed_session {
     uint32_t                    subscriptions;
     bool                        clean_start;
     uint8_t                     version;        /* enum mqtt_version */
-    uint64_t                    sid;            /* 0, as the next three: told by a node of an older release */
+    uint64_t                    sid;            /* 0, as the next four: told by a node of an older release */
     uint32_t                    epoch;
     bool                        rests_here;     /* it was last attached to this node, and need not be in memory */
     struct view                 attributes;     /* session_attributes_get(), last_connection_get(); behind the text */
+    struct view                 counters;       /* session_counters_get(); behind the attributes */
     size_t                      client_id_len;
     size_t                      username_len;
     char                        text[];         /* client id, user name */

@@ -252,6 +252,8 @@ static struct session *make_session(struct load *load)
         claim->entry->session_owner = row.owner;
     durable_session_new(s, claim->sid, claim->epoch, load->shard)->unrecorded_ms =
         max_u64(row.unrecorded_ms, claim->again ? claim->detached_ms : 0);
+    s->dropped = claim->dropped;
+    s->durable->dropped[DROP_QUEUE_FULL] = claim->dropped_queue_full;
     return s;
 }
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/ended_backlog.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/session/takeover.h"
@@ -135,7 +136,7 @@ static void open_found(struct letter *l, void *owner)
         if (s->epoch)
             detach_lost(w, walk->shard, s);
         else
-            durable_sweep(w, walk->shard, s->sid);
+            ended_backlog_report(w, walk->shard, s->sid, VIEW_NONE);
         free(s);
     }
     if (walk->more && !w->stopping) {

@@ -40,6 +40,17 @@ static uint64_t waiting_in_all(const struct durable_session *ds)
     return sum;
 }
 
+uint64_t durable_queue_len(const struct session *s)
+{
+    uint64_t sum = 0;
+
+    if (!s->durable || !s->connection)
+        return 0;
+    LIST_FOREACH(it, &s->durable->ready)
+        sum += waiting(NODE_OWNER(it, struct durable_cursor, ready));
+    return sum;
+}
+
 static void report_drop(const struct durable_cursor *c, struct message *m)
 {
     struct session *s = c->sub->owner->session;

@@ -9,6 +9,7 @@
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/qos0_order.h"
+#include "broker/core/durable/session/session_counters.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
@@ -392,6 +393,11 @@ static void propose_detach(struct durable_session *ds, uint32_t expiry_s, bool w
     struct session_request *r = session_request_new(ds, detach_done);
 
     detach_begin(durable_command(&r->request), &ref, expiry_s, will_stays);
+    if (session_counters_are_stored(ds->worker->broker->durable)) {
+        struct session_counters counters = session_counters_of(ds->session);
+
+        session_counters_put(&r->request.commands, &counters);
+    }
     session_request_send(r);
 }
 
@@ -506,6 +512,8 @@ static void discard_assigned(struct durable_session *ds)
         slot = inflight_find(&ds->session->inflight, o->packet_id);
         if (!slot || slot->state != INFLIGHT_QOS2_SENT)    /* the client has it */
             continue;
+        if (slot->message)
+            hook_delivery_dropped(ds->session, slot->message, "session_ended");
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_SESSION_ENDED);
         log_limited(LOG_WARN, NULL, "message_dropped reason=session_ended clientid=\"%.*s\"",
@@ -522,6 +530,8 @@ void durable_ended(struct session *s, bool for_good)
     ds->pending++;
     if (for_good) {
         discard_assigned(ds);
+        if (ds->attached && node_linked(&ds->dirty))    /* what was acknowledged must not count as its backlog */
+            session_request_send(put_progress(ds, durable_progress_begin(ds)));
         end_rows(ds);
     } else {
         durable_detached(s);

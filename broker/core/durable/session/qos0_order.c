@@ -5,6 +5,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/hook.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -188,6 +189,7 @@ void qos0_order_clear(struct durable_session *ds)
     while (ds->qos0 && (n = list_pop_front(&ds->qos0->queue)) != NULL) {
         struct live_message *live = NODE_OWNER(n, struct live_message, link);
 
+        hook_delivery_dropped(ds->session, live->delivery.message, "qos0_msg");
         metric_inc(METRIC_DELIVERY_DROPPED);
         metric_inc(METRIC_DELIVERY_DROPPED_QOS0_MSG);
         log_limited(LOG_WARN, NULL, "message_dropped reason=qos0_msg topic=\"%.*s\"",

@@ -3,7 +3,7 @@
  *
  *   question   ends1 len2 client_id
  *   answer     presence1, then for a row: sid8 epoch4 len4 due_will len4 attributes
- *              and from cluster level 11 on: state1 site8 expiry4 will_delay4 will_due8 unrecorded8 len4 other_will
+ *              and from cluster level 11 on: state1 site8 expiry4 will_delay4 will_due8 unrecorded8 len4 other_will len1 counters
  */
 #include "broker/core/durable/session/row_query.h"
 
@@ -52,6 +52,7 @@ static void put_row(struct buffer *b, struct client_shard *cs, struct session_ro
     put_le(b, row->will_due_ms, 8);
     put_le(b, unrecorded_until(row, now_ms), 8);
     put_le_view(b, will_is_due ? VIEW_NONE : row->will, 4);
+    put_le_view(b, row->counters, 1);
 }
 
 /* On the state thread. */
@@ -73,6 +74,7 @@ void session_answer_is_there(struct far_asked *a, struct cursor *c)
 static void read_rest(struct cursor *c, struct row_answer *out)
 {
     struct session_row *row = &out->row;
+    struct view         other_will;
 
     row->state = (uint8_t)read_le(c, 1);
     row->owner_site = read_le(c, 8);
@@ -80,8 +82,10 @@ static void read_rest(struct cursor *c, struct row_answer *out)
     row->will_delay_s = (uint32_t)read_le(c, 4);
     row->will_due_ms = read_le(c, 8);
     out->unrecorded_ms = read_le(c, 8);
+    other_will = read_le_view(c, 4);
     if (row->will.len == 0)
-        row->will = read_le_view(c, 4);
+        row->will = other_will;
+    row->counters = read_le_view(c, 1);
 }
 
 bool row_query_read(struct view answer, struct row_answer *out)

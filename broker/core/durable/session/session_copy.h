@@ -96,9 +96,16 @@ bool session_copy_can_import_groups(const struct broker *b);
 /* What an opened copy is owed, and what limits have dropped of it since it was last told; reads one message of each index.
  * False: there was no answer in time. */
 struct session_backlog {
-    uint64_t waiting, dropped;
+    uint64_t waiting, inflight, dropped;
 };
 MUST_USE bool session_copy_backlog(const struct session_copy *c, struct durable *d, struct session_backlog *out);
+
+/* The cursors of a durable session in memory, which are ahead of its rows; for session_copy_list(). Thread: its worker. */
+struct session_copy *session_copy_of_cursors(const struct session *s);
+/* Calls fn, oldest first, for the messages that are in flight or else for those that wait, until it returns false. It uses up the
+ * copy. False: there was no answer in time. */
+typedef bool  session_copy_list_fn(void *arg, const struct copied_message *m);
+MUST_USE bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg);
 
 void session_copy_free_messages(struct session_copy *c);
 void session_copy_free(struct session_copy *c);    /* this one, not the list */

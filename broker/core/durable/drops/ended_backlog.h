@@ -1,0 +1,21 @@
+#pragma once
+/*
+ * ended_backlog.h - counts and reports what an ended session had not acknowledged, before its rows are swept.
+ *
+ *   its cursors, a portion at a time ──► one read of each index ──► metrics, warning, events ──► SWEEP
+ *
+ * Every message is counted. The first 1,000 of a session also raise an event, and only these are read. A worker reports on 64
+ * sessions at a time. After a crash before the SWEEP, the next start reports the session again, without its client ID.
+ *
+ * Threads    a worker.
+ */
+#include "broker/lib/base/view.h"
+
+struct worker;
+
+enum { ENDED_BACKLOG_EVENTS_MAX = 1000 };
+
+/* client_id is copied, and may be empty. */
+void ended_backlog_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id);
+/* The worker stops: sessions that wait for their turn are left to the next start. */
+void ended_backlog_stop(struct worker *w);

@@ -1,0 +1,89 @@
+/* group_backlog.c - see group_backlog.h. */
+#include "broker/core/durable/drops/group_backlog.h"
+
+#include <stdlib.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/drops/trimmed.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/hook.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/mqtt/message.h"
+#include "cluster/consensus/cluster.h"
+#include "storage/shard/shard.h"
+
+enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB };
+
+struct backlog {
+    struct group_state state;
+    unsigned           count;
+    struct message    *messages[EVENTS_MAX];
+};
+
+static bool is_done(const struct group_state *state, uint64_t n)
+{
+    uint64_t i = n - state->base - 1;
+
+    return n <= state->base || (i < GROUP_AHEAD && (state->bits[i / 8] >> i % 8 & 1));
+}
+
+static bool add_message(void *arg, uint64_t n, struct message *m, uint64_t deadline_ms)
+{
+    struct backlog *b = arg;
+
+    (void)deadline_ms;
+    if (!is_done(&b->state, n))
+        b->messages[b->count++] = message_for_event(m);
+    return b->count < EVENTS_MAX;
+}
+
+static void raise_events(struct worker *w, void *arg)
+{
+    struct backlog *b = arg;
+
+    for (unsigned i = 0; i < b->count; i++) {
+        if (!w->stopping)
+            hook_offline_delivery_dropped(w, VIEW_NONE, VIEW_NONE, b->messages[i], "no_member");
+        message_unref(b->messages[i]);
+    }
+    free(b);
+}
+
+static uint64_t count_open(const struct group_state *state, uint64_t from, uint64_t head)
+{
+    uint64_t count = head >= from ? head - from + 1 : 0;
+
+    for (uint64_t n = from; n <= head && n <= state->base + GROUP_AHEAD; n++)
+        count -= is_done(state, n);
+    return count;
+}
+
+void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
+{
+    struct group_state state;
+    struct filter_name name;
+    struct backlog    *b;
+    uint64_t           floor, head, count;
+    uint8_t            wants;
+
+    if (!atomic_load_explicit(&d->serving, memory_order_acquire) || !cluster_leads(d->cluster, shard_group(s)))
+        return;
+    if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) || !shard_find_filter(s, fid, &wants, &name))
+        return;
+    count = count_open(&state, max_u64(floor, state.base) + 1, head);
+    if (count == 0)
+        return;
+    metric_add(METRIC_DELIVERY_DROPPED, (long long)count);
+    metric_add(METRIC_DELIVERY_DROPPED_NO_MEMBER, (long long)count);
+    log_limited(LOG_WARN, NULL, "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
+                VIEW_ARG(name.text));
+    if (!hook_delivery_dropped_is_watched())
+        return;
+    b = mem_zalloc(sizeof(*b));
+    b->state = state;
+    (void)shard_read(s, fid, state.base + 1, EVENT_BYTES_MAX, add_message, b);
+    worker_call(d->broker->workers[0], raise_events, b);
+}
