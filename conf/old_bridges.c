@@ -3,6 +3,8 @@
  *
  * Where the tree has that connector, action or source already, its settings win: they were made later, over the API.
  */
+#include <stdio.h>
+
 #include "conf/edit.h"
 #include "conf/old_forms.h"
 
@@ -31,6 +33,8 @@ static const struct bridge_type {
     { "influxdb_api_v1", "influxdb", "write_syntax precision", INFLUX_SERVER, "influxdb_type", "influxdb_api_v1" },
     { "influxdb_api_v2", "influxdb", "write_syntax precision", INFLUX_SERVER, "influxdb_type", "influxdb_api_v2" },
     { "kafka", "kafka_producer", "", "", NULL, NULL },
+    { "kafka_producer", "kafka_producer", "", "", NULL, NULL },
+    { "kafka_consumer", "kafka_consumer", "topic_mapping key_encoding_mode value_encoding_mode", "", NULL, NULL },
     { "rabbitmq", "rabbitmq",
       "exchange routing_key delivery_mode payload_template wait_for_publish_confirmations publish_confirmation_timeout",
       "", NULL, NULL },
@@ -105,6 +109,29 @@ static void split_mqtt(struct conf_arena *a, struct conf_value *bridge, struct s
             channel_of(a, bridge, conf_with(a, conf_member(ingress, "remote"), "local", conf_member(ingress, "local")));
 }
 
+/* Before 5.0.2 a Kafka bridge had `producer { mqtt.topic, kafka }`; since 5.3.1 `kafka` may be called `parameters`. */
+static struct conf_value *kafka_with_parameters(struct conf_arena *a, struct conf_value *bridge)
+{
+    struct conf_value *producer = conf_member(bridge, "producer");
+
+    if (!conf_is_object(producer))
+        return conf_renamed(a, bridge, "parameters", "kafka");
+    bridge = conf_with(a, conf_with(a, bridge, "producer", NULL), "kafka", conf_member(producer, "kafka"));
+    return conf_with(a, bridge, "local_topic", conf_member(conf_member(producer, "mqtt"), "topic"));
+}
+
+/* A consumer is a source, and its `topic` is the first that it maps. */
+static void split_kafka_consumer(struct conf_arena *a, struct split *s)
+{
+    struct conf_value *parameters = conf_without(a, conf_member(s->action, "parameters"), "max_rejoin_attempts");
+    struct conf_value *mapping = conf_member(parameters, "topic_mapping");
+
+    if (mapping && mapping->type == CONF_V_ARRAY && mapping->count > 0)
+        parameters = conf_with(a, parameters, "topic", conf_member(mapping->items[0], "kafka_topic"));
+    s->source = conf_with(a, s->action, "parameters", parameters);
+    s->action = NULL;
+}
+
 /* A placeholder in the path of a webhook's URL is rendered by the action. */
 static void split_url(struct conf_arena *a, struct split *s)
 {
@@ -126,6 +153,8 @@ static struct split split_bridge(struct conf_arena *a, const struct bridge_type 
 
     if (is_mqtt)
         bridge = mqtt_with_directions(a, bridge);
+    if (strcmp(t->connector_type, "kafka_producer") == 0)
+        bridge = kafka_with_parameters(a, bridge);
     options = conf_only(a, conf_member(bridge, "resource_opts"), CONNECTOR_OPTIONS);
     server = conf_only(a, bridge, t->server_parameters);
     s.connector = conf_without(a, conf_without(a, bridge, t->parameters), t->server_parameters);
@@ -137,6 +166,8 @@ static struct split split_bridge(struct conf_arena *a, const struct bridge_type 
         channel_of(a, bridge, conf_value_merge(a, conf_member(bridge, "kafka"), conf_only(a, bridge, t->parameters)));
     if (is_mqtt)
         split_mqtt(a, bridge, &s);
+    else if (strcmp(t->name, "kafka_consumer") == 0)
+        split_kafka_consumer(a, &s);
     else
         split_url(a, &s);
     return s;
@@ -200,13 +231,13 @@ static const char *printed(struct conf_arena *a, const char *first, const char *
 }
 
 static struct conf_value *with_rule(struct conf_arena *a, struct conf_value *tree, const char *id, const char *from,
-                                    struct conf_value *action)
+                                    const char *where, struct conf_value *action)
 {
     struct conf_value *actions = conf_value_new(a, CONF_V_ARRAY, action->file, action->line);
     struct conf_value *rule = conf_with(a, NULL, "actions", actions);
 
     conf_value_append(a, actions, action);
-    rule = conf_with_text(a, rule, "sql", printed(a, "SELECT * FROM \"", from, "\""));
+    rule = conf_with_text(a, rule, "sql", printed(a, printed(a, "SELECT * FROM \"", from, "\""), where, ""));
     rule = conf_with_text(a, rule, "description", "Generated from the local topic of an action or source.");
     rule = conf_with(a, rule, "metadata", conf_with_text(a, NULL, "generated", "true"));
     return conf_with_entry(a, tree, "rule_engine", "rules", id, rule);
@@ -220,6 +251,28 @@ static struct conf_value *republish_to(struct conf_arena *a, struct conf_value *
     return conf_with_text(a, conf_with(a, NULL, "args", conf_value_merge(a, args, local)), "function", "republish");
 }
 
+/* The entries of a Kafka source's topic_mapping become the rules source:TYPE:NAME:1, :2 and so on. */
+static struct conf_value *with_mapping_rules(struct conf_arena *a, struct conf_value *tree, const char *id,
+                                             const struct conf_value *mapping)
+{
+    for (uint32_t i = 0; mapping && mapping->type == CONF_V_ARRAY && i < mapping->count; i++) {
+        const struct conf_value *entry = mapping->items[i];
+        const char              *from = conf_member_text(entry, "kafka_topic"), *to = conf_member_text(entry, "mqtt_topic");
+        struct conf_value       *args = conf_with_text(a, conf_with_text(a, NULL, "payload", "${.}"), "qos", "0");
+        char                     number[16];
+
+        if (!from || strchr(from, '\'') || !to || !*to)
+            continue;
+        args = conf_value_merge(a, conf_with_text(a, args, "retain", "false"), conf_only(a, entry, "mqtt_topic qos payload_template"));
+        if (conf_member(args, "payload_template"))
+            args = conf_renamed(a, conf_with(a, args, "payload", NULL), "payload_template", "payload");
+        (void)snprintf(number, sizeof(number), ":%u", i + 1);
+        tree = with_rule(a, tree, printed(a, "source:", id, number), printed(a, "$bridges/", id, ""),
+                         printed(a, " WHERE topic = '", from, "'"), republish_to(a, conf_renamed(a, args, "mqtt_topic", "topic")));
+    }
+    return tree;
+}
+
 static struct conf_value *with_local_rule(struct conf_arena *a, struct conf_value *tree, bool is_source, const char *id,
                                           const struct conf_value *part)
 {
@@ -227,14 +280,18 @@ static struct conf_value *with_local_rule(struct conf_arena *a, struct conf_valu
     const char        *topic = is_source ? NULL : conf_member_text(part, "local_topic");
     const char        *enable = conf_member_text(part, "enable");
 
-    if (!topic)
-        topic = conf_member_text(local, "topic");
-    if (!topic || !*topic || (enable && conf_key_is_listed("false off", enable)))
+    if (enable && conf_key_is_listed("false off", enable))
         return tree;
     if (is_source)
-        return with_rule(a, tree, printed(a, "source:", id, ""), printed(a, "$bridges/", id, ""),
+        tree = with_mapping_rules(a, tree, id, conf_member(conf_member(part, "parameters"), "topic_mapping"));
+    if (!topic)
+        topic = conf_member_text(local, "topic");
+    if (!topic || !*topic)
+        return tree;
+    if (is_source)
+        return with_rule(a, tree, printed(a, "source:", id, ""), printed(a, "$bridges/", id, ""), "",
                          republish_to(a, local));
-    return with_rule(a, tree, printed(a, "action:", id, ""), topic, conf_value_string(a, id, part->file, part->line));
+    return with_rule(a, tree, printed(a, "action:", id, ""), topic, "", conf_value_string(a, id, part->file, part->line));
 }
 
 struct conf_value *conf_add_local_topic_rules(struct conf_arena *a, struct conf_value *root)

@@ -131,6 +131,23 @@ static struct conf_value *prometheus(struct conf_arena *a, struct conf_value *v)
     return conf_with(a, conf_without(a, v, push_keys), "push_gateway", push);
 }
 
+/* Up to EMQX 5.3 `opentelemetry` exported only metrics. */
+static struct conf_value *opentelemetry(struct conf_arena *a, struct conf_value *v)
+{
+    struct conf_value *exporter = conf_member(v, "exporter");
+    struct conf_value *old = conf_value_merge(a, conf_only(a, v, "enable"), conf_only(a, exporter, "interval"));
+
+    if (old->count == 0)
+        return v;
+    v = conf_with(a, conf_with(a, v, "enable", NULL), "exporter", conf_without(a, exporter, "interval"));
+    return conf_with(a, v, "metrics", conf_value_merge(a, conf_member(v, "metrics"), old));
+}
+
+static struct conf_value *kafka_action(struct conf_arena *a, struct conf_value *action)
+{
+    return conf_renamed(a, action, "kafka", "parameters");
+}
+
 static struct conf_value *webhook_type(struct conf_arena *a, struct conf_value *types)
 {
     return conf_renamed(a, types, "webhook", "http");
@@ -176,6 +193,8 @@ static const struct {
     { "log.audit", log_file },
     { "dashboard.listeners.https", dashboard_https },
     { "prometheus", prometheus },
+    { "opentelemetry", opentelemetry },
+    { "actions.kafka_producer.*", kafka_action },
 };
 
 struct conf_value *conf_upgrade(struct conf_arena *a, struct conf_value *root)

@@ -19,7 +19,8 @@
     F(DURATION, max_wait_time, "1s",           NULL, "Maximum time that a fetch waits for data.")     \
     F(STRING,   key_encoding_mode, "none",     NULL, "none or base64.")                               \
     F(STRING,   value_encoding_mode, "none",   NULL, "Like key_encoding_mode, for the value.")        \
-    F(UINT,     offset_commit_interval_seconds, "5", NULL, "No effect: committed once stored.")
+    F(RAW,      topic_mapping, NULL,           NULL, "[{ kafka_topic, mqtt_topic, qos, payload_template }]: topics to read in place of topic, each with a generated rule that publishes it.") \
+    F(DURATION_S, offset_commit_interval_seconds, "5s", NULL, "No effect: committed once stored.")
 struct kafka_source {
     SOURCE(CONF_SECTION_FIELD)
 };
@@ -216,12 +217,37 @@ static bool is_encoding_mode(const char *mode)
     return strcmp(mode, "none") == 0 || strcmp(mode, "base64") == 0;
 }
 
+static uint32_t mapping_count(const struct kafka_source *source)
+{
+    return source->topic_mapping && source->topic_mapping->type == CONF_V_ARRAY ? source->topic_mapping->count : 0;
+}
+
+static const char *mapped_topic(const struct kafka_source *source, uint32_t i)
+{
+    const struct conf_value *topic = conf_value_get(source->topic_mapping->items[i], VIEW("kafka_topic"));
+
+    return conf_value_is_scalar(topic) ? topic->text : NULL;
+}
+
+static bool mappings_are_valid(const struct kafka_source *source)
+{
+    for (uint32_t i = 0; i < mapping_count(source); i++) {
+        const char *topic = mapped_topic(source, i);
+
+        if (!topic || !*topic || topic[strspn(topic, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")])
+            return false;
+    }
+    return true;
+}
+
 bool kafka_consumer_validate(const struct connector_place *p, struct buffer *why)
 {
     const struct kafka_source *source = p->parameters;
 
-    if (source && !*source->topic)
+    if (source && !*source->topic && mapping_count(source) == 0)
         buffer_printf(why, "topic is missing");
+    else if (source && !mappings_are_valid(source))
+        buffer_printf(why, "topic_mapping: each entry needs a kafka_topic of letters, digits, ., _ and -");
     else if (source && (!is_encoding_mode(source->key_encoding_mode) || !is_encoding_mode(source->value_encoding_mode)))
         buffer_printf(why, "key_encoding_mode and value_encoding_mode should be none or base64");
     else
@@ -259,7 +285,10 @@ static bool subscribe(struct link_kafka *l, char *error, size_t error_size)
     rd_kafka_resp_err_t              e;
 
     (void)rd_kafka_poll_set_consumer(l->consumer);
-    rd_kafka_topic_partition_list_add(topics, source->topic, RD_KAFKA_PARTITION_UA);
+    if (mapping_count(source) == 0)
+        rd_kafka_topic_partition_list_add(topics, source->topic, RD_KAFKA_PARTITION_UA);
+    for (uint32_t i = 0; i < mapping_count(source); i++)
+        rd_kafka_topic_partition_list_add(topics, mapped_topic(source, i), RD_KAFKA_PARTITION_UA);
     e = rd_kafka_subscribe(l->consumer, topics);
     rd_kafka_topic_partition_list_destroy(topics);
     (void)snprintf(error, error_size, "%s", rd_kafka_err2str(e));

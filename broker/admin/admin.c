@@ -17,6 +17,7 @@
 #include "broker/admin/http/http_server.h"
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/metrics/push.h"
+#include "broker/admin/migrate/emqx_import.h"
 #include "broker/admin/probes.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/core/broker.h"
@@ -279,11 +280,14 @@ static void write_ports(struct admin *a, const struct buffer *ports)
 /* Each second. */
 static struct crew_job *what_is_due(void *arg)
 {
+    struct crew_job *import;
+
     if (health_is_starting(NULL))
         return NULL;
     auth_counts_sample();
     authorization_counts_sample();
-    return push_due(arg);
+    import = emqx_import_due(arg);
+    return import ? import : push_due(arg);
 }
 
 struct admin *admin_new(const struct admin_config *config)

@@ -85,6 +85,19 @@ static void add_mqtt_direction(json_t *bridge, const json_t *channel, bool is_so
     (void)json_object_set_new(bridge, is_source ? "ingress" : "egress", json_pack("{s:o*, s:o*}", "remote", remote, "local", local));
 }
 
+static void add_consumer_options(json_t *bridge, json_t *parameters)
+{
+    static const char *const top[] = { "topic_mapping", "key_encoding_mode", "value_encoding_mode" };
+    json_t                  *kafka = json_copy(parameters);
+
+    for (size_t i = 0; i < ARRAY_LEN(top); i++) {
+        (void)json_object_set(bridge, top[i], json_object_get(parameters, top[i]));
+        (void)json_object_del(kafka, top[i]);
+    }
+    (void)json_object_del(kafka, "topic");
+    (void)json_object_set_new(bridge, "kafka", kafka);
+}
+
 static void name_bridge_type(json_t *bridge)
 {
     const char *type = text_at(bridge, "type");
@@ -121,6 +134,8 @@ static json_t *bridge_of(struct call *c, json_t *channel, bool is_source)
         add_mqtt_direction(bridge, channel, is_source);
     else if (strcmp(type, "kafka_producer") == 0)
         (void)json_object_set(bridge, "kafka", json_object_get(channel, "parameters"));
+    else if (strcmp(type, "kafka_consumer") == 0)
+        add_consumer_options(bridge, json_object_get(channel, "parameters"));
     else
         (void)json_object_update_recursive(bridge, json_object_get(channel, "parameters"));
     remove_keys(bridge, "parameters connector actions sources rules created_at last_modified_at");

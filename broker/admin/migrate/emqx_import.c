@@ -1,28 +1,39 @@
 /* emqx_import.c - see emqx_import.h. */
 #include "broker/admin/migrate/emqx_import.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "broker/admin/admin.h"
+#include "broker/admin/http/crew.h"
 #include "broker/admin/migrate/emqx_archive.h"
+#include "broker/admin/migrate/import_journal.h"
 #include "broker/admin/migrate/import_plan.h"
 #include "broker/admin/settings.h"
 #include "broker/admin/shared_settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/node_state.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "conf/edit.h"
 #include "conf/hocon.h"
 
 #define TABLE_FOLDER "mnesia/"
 
-enum { COMMIT_BYTES = 256 * 1024, VERSION_BYTES = 40 };
+enum { COMMIT_BYTES = 256 * 1024, VERSION_BYTES = 40, RESUME_AGAIN_MS = 10000, RESUME_WITHIN_S = 3600 };
 
 static const char *const kind_names[IMPORT_KINDS] = { "users", "access_rules", "dashboard_users", "api_keys", "bans", "psks", "retained_messages" };
 
 static pthread_mutex_t one_at_a_time = PTHREAD_MUTEX_INITIALIZER;
+
+static struct {
+    struct crew_job job;
+    struct admin   *admin;
+    atomic_ullong   due_ms; /* when to look for a journal: 0 at the start, UINT64_MAX when there is none */
+    atomic_bool     is_running;
+} resumption;
 
 /* ---- planning ---- */
 
@@ -124,7 +135,8 @@ static bool restore_settings(const struct settings_step *s)
     return is_restored;
 }
 
-static enum status carry_out(struct import_plan *p)
+/* *is_settled: the import is complete, or undone. */
+static enum status carry_out(struct import_plan *p, bool *is_settled)
 {
     struct settings_step settings = { .plan = p, .status = ST_CLOSED };
     size_t               rows;
@@ -147,8 +159,9 @@ static enum status carry_out(struct import_plan *p)
         is_undone &= commit_rows(p, rows, true, &rows) == ST_OK;
         buffer_printf(&p->error, "the %s could not be stored (%s); %s", step, status_text(st),
                       is_undone ? "the import was undone"
-                                : "a part of the import may remain: repeat it when the cluster is healthy");
+                                : "a part of the import remains, and this node completes it when the cluster is healthy");
     }
+    *is_settled = is_undone;
     buffer_fini(&settings.before);
     return st == ST_OK ? ST_OK : ST_AGAIN;
 }
@@ -227,6 +240,24 @@ static void log_notes(const struct import_plan *p, const char *path)
     }
 }
 
+static enum status import_with_journal(struct import_plan *p, const char *path)
+{
+    const char *data_dir = p->broker->data_dir;
+    bool        is_settled;
+    enum status st;
+
+    if (import_journal_write(data_dir, path) != ST_OK) {
+        buffer_printf(&p->error, "the archive cannot be copied to the data folder (%s); nothing was imported", strerror(errno));
+        return ST_AGAIN;
+    }
+    st = carry_out(p, &is_settled);
+    if (is_settled)
+        import_journal_remove(data_dir);
+    else
+        atomic_store_explicit(&resumption.due_ms, clock_monotonic_ms() + RESUME_AGAIN_MS, memory_order_release);
+    return st;
+}
+
 enum status emqx_import(struct admin *a, const char *path, bool dry_run, json_t **report, struct buffer *why)
 {
     struct import_plan plan;
@@ -239,7 +270,7 @@ enum status emqx_import(struct admin *a, const char *path, bool dry_run, json_t 
     if (st != ST_OK)
         buffer_printf(&plan.error, "%s; nothing was imported", buffer_len(&plan.error) ? "" : status_text(st));
     else if (!dry_run)
-        st = carry_out(&plan);
+        st = import_with_journal(&plan, path);
     if (st == ST_OK)
         *report = make_report(&plan, version, dry_run);
     if (st == ST_OK && !dry_run)
@@ -248,4 +279,69 @@ enum status emqx_import(struct admin *a, const char *path, bool dry_run, json_t 
     import_plan_fini(&plan);
     (void)pthread_mutex_unlock(&one_at_a_time);
     return st;
+}
+
+/* ---- after a crash ---- */
+
+/* Returns false if it is to be tried again. An undo only leads back to the state after the crash, so the journal stays. */
+static bool resume_import(struct import_plan *p, uint64_t age_s)
+{
+    char       *path = import_journal_path(p->broker->data_dir);
+    char        version[VERSION_BYTES];
+    bool        is_settled, is_over = true;
+    enum status st = ST_INVALID;
+
+    if (p->broker->state->membership && age_s > RESUME_WITHIN_S)
+        buffer_printf(&p->error, "it began more than an hour ago, and would overwrite what the cluster has changed since");
+    else if ((st = make_plan(p, path, version)) == ST_OK)
+        st = carry_out(p, &is_settled);
+    if (st == ST_OK) {
+        log_notes(p, path);
+        import_journal_remove(p->broker->data_dir);
+    } else if (st == ST_AGAIN || st == ST_CLOSED) {
+        log_warn(NULL, "emqx_import_pending path=%s reason=\"%s\"", path, status_text(st));
+        is_over = false;
+    } else {
+        log_error(NULL, "emqx_import_not_resumed reason=\"%.*s\" hint=\"the archive is import.failed in the data folder\"",
+                  VIEW_ARG(buffer_view(&p->error)));
+        import_journal_give_up(p->broker->data_dir);
+    }
+    free(path);
+    return is_over;
+}
+
+static void resume_job(struct crew_job *job)
+{
+    uint64_t age_s;
+
+    (void)job;
+    (void)pthread_mutex_lock(&one_at_a_time);
+    atomic_store_explicit(&resumption.due_ms, UINT64_MAX, memory_order_release);
+    if (import_journal_age(admin_broker(resumption.admin)->data_dir, &age_s)) {
+        struct import_plan plan;
+
+        import_plan_init(&plan, resumption.admin);
+        if (!resume_import(&plan, age_s))
+            atomic_store_explicit(&resumption.due_ms, clock_monotonic_ms() + RESUME_AGAIN_MS, memory_order_release);
+        import_plan_fini(&plan);
+    }
+    (void)pthread_mutex_unlock(&one_at_a_time);
+    atomic_store_explicit(&resumption.is_running, false, memory_order_release);
+}
+
+struct crew_job *emqx_import_due(struct admin *a)
+{
+    uint64_t age_s;
+
+    if (clock_monotonic_ms() < atomic_load_explicit(&resumption.due_ms, memory_order_acquire) ||
+        atomic_load_explicit(&resumption.is_running, memory_order_acquire))
+        return NULL;
+    if (!import_journal_age(admin_broker(a)->data_dir, &age_s)) { /* the usual start needs no thread */
+        atomic_store_explicit(&resumption.due_ms, UINT64_MAX, memory_order_release);
+        return NULL;
+    }
+    atomic_store_explicit(&resumption.is_running, true, memory_order_relaxed);
+    resumption.admin = a;
+    resumption.job.run = resume_job;
+    return &resumption.job;
 }

@@ -6,7 +6,7 @@
  *               (a dry run ends here; nothing has changed)                 a failure undoes the earlier steps
  *
  * Rows are written before settings, so that an authenticator never runs without its users, deny rules and bans. An import can
- * be repeated, which also completes one that a crash interrupted.
+ * be repeated, and the node does so by itself after a crash or an undo that failed (import_journal.h).
  *
  * Threads    a handler; imports run one after another.
  */
@@ -16,10 +16,14 @@
 #include "broker/lib/base/status.h"
 
 struct admin;
+struct crew_job;
 
 /* ST_OK: *report is the caller's: { dry_run, version, counts: { kind: { added, changed, unchanged } }, settings: { key: value },
  * left_out and changed: { reason: { count, examples } } }. Otherwise `why` has the reason, and says whether anything remains. */
 MUST_USE enum status emqx_import(struct admin *a, const char *path, bool dry_run, json_t **report, struct buffer *why);
+
+/* The job that completes an interrupted import, if one is due; else NULL. Once a second, on the admin thread. */
+struct crew_job *emqx_import_due(struct admin *a);
 
 /* The report for people. */
 void emqx_import_print(const json_t *report, struct buffer *out);

@@ -64,6 +64,13 @@ def test_a_trailing_slash_is_ignored(api, path):
 def test_features_that_do_not_exist_have_empty_lists(b, api):
     assert [api.get(path).json for path in ("/plugins", "/exhooks", "/gateways")] == [[], [], []]
     ok(b, "plugins", "list")
+    assert [api.post("/exhooks", {}).status, api.post("/plugins/install", {}).status, api.put("/gateways/coap", {}).status] == [501] * 3
+
+
+def test_an_upload_that_is_no_archive_is_refused_and_not_kept(api):
+    form = b'--x\r\nContent-Disposition: form-data; name="filename"; filename="notes.tar.gz"\r\n\r\nhello\r\n--x--\r\n'
+    answer = api.request("POST", "/data/files", form, {"Content-Type": "multipart/form-data; boundary=x"})
+    assert (answer.status, answer.code, api.get("/data/files/notes.tar.gz").status) == (400, "BAD_REQUEST", 404)
 
 
 def test_values_are_coerced_and_a_refused_batch_publishes_nothing(b, api):
@@ -106,6 +113,8 @@ def test_settings_as_text_and_their_errors(api):
     assert (broken["type"], broken["line"]) == ("parse_error", 1)
     assert hocon(api, "mqtt.await_rel_timeout = 160s").status == 200
     assert api.get("/configs/global_zone").json["mqtt"]["await_rel_timeout"] == "160s"
+    assert hocon(api, "mqtt.await_rel_timeout = 300s, mqtt.session_expiry_interval = 24h").status == 200
+    assert [api.get("/configs/global_zone").json["mqtt"][k] for k in ("await_rel_timeout", "session_expiry_interval")] == ["300s", "24h"]
 
 
 def test_listeners(b, api):
@@ -137,6 +146,7 @@ def test_defaults_are_filled_in_and_can_be_written_back(api, path, name, sent, d
             shown = api.get(f"{path}/{name}").json
             assert set(defaults.split()) <= set(shown) and shown.get("body", {}) == sent.get("body", {})
             assert {"resource_metrics", "node_resource_metrics"} <= set(api.get(f"{path}/{name}/status").json)
+            assert path == "/authentication" or api.get(f"{path}/{name}/status").json["metrics"]["ignore"] == 0
             assert api.put(f"{path}/{name}", shown).status in (200, 204)
             assert api.get(f"{path}/{name}").json == shown
         finally:
@@ -227,7 +237,9 @@ def test_prometheus(b, api):
     auth = api.get("/prometheus/auth").text
     assert all(f'emqx_authz_{name}{{type="file"}} ' in auth for name in ("enable", "status", "rules_count"))
     assert 'emqx_authz_rules_count{type="file"} 0' not in auth
-    assert "\nemqx_topics_count " in api.get("/prometheus/stats", mode="all_nodes_unaggregated").text
+    unaggregated = api.get("/prometheus/stats", mode="all_nodes_unaggregated").text
+    assert all(f"\nemqx_{name}_count " in unaggregated for name in ("topics", "retained", "cluster_sessions", "subscriptions_shared"))
+    assert "packets.publish.dropped" in api.get("/metrics", aggregate="true").json
     for page in ("stats", "auth", "data_integration"):
         assert isinstance(json.loads(api.request("GET", f"/prometheus/{page}", headers=JSON).text), dict)
 

@@ -7,6 +7,7 @@ import json
 import subprocess
 import tarfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -73,6 +74,14 @@ def test_the_sample_behaves_as_on_emqx_and_survives_a_restart():
             oven.publish("plant/oven1/temp", b'{"t":250}', 1)
         method, path, _, body, _ = eventually(lambda: mes.requests)[0]
         assert (method, path, json.loads(body)) == ("POST", "/temp/oven1", {"t": 250, "machine": "oven1"})
+
+
+def test_the_sample_in_the_format_of_emqx_6_behaves_the_same(tmp_path):
+    with Broker() as b:
+        report = imported(b, archives.write_sample_of_6(tmp_path / "emqx-export-6.tar.gz"))
+        assert report["version"] == "6.3.0" and {"license", "multi_tenancy", "mq"} <= set(notes(report)) and "row" not in notes(report)
+        archives.check_sample(b)
+        assert Api(b).login().get("/actions/http:to_mes").json["rules"] == ["hot"]
 
 
 @pytest.mark.parametrize("algorithm, stored", [
@@ -209,6 +218,7 @@ def test_a_refused_archive_changes_nothing(node, tmp_path, reason, content, dama
     settings = ok(node, "conf", "show")
     said = refused(node, "data", "import", str(path))
     assert reason in said and "nothing was imported" in said
+    assert not (node.data_dir / "import.pending").exists()
     assert "never" not in ok(node, "banned", "list") and ok(node, "conf", "show") == settings
 
 
@@ -220,11 +230,33 @@ def test_rows_are_undone_when_the_settings_cannot_be_stored(tmp_path):
         settings = json.dumps({"rule_engine": {"rules": {"r": {"sql": 'SELECT * FROM "t"', "description": "x" * 1100000}}}})
         assert "the import was undone" in refused(one, "data", "import", archives.write(tmp_path / "b", settings, emqx_banned=bans))
         assert [(b["who"], b["by"]) for b in Api(one).login().get("/banned").json["data"]] == [("kept", "first")]
+        assert not (one.data_dir / "import.pending").exists()
 
 
 @pytest.mark.bulk
-def test_100000_users_are_imported(tmp_path):
+def test_an_import_of_100000_users_is_completed_after_a_crash(tmp_path):
     rows = [((GLOBAL, b"u%d" % n), hashlib.sha256(b"s%dpw" % n).hexdigest().encode(), b"s%d" % n, False) for n in range(100000)]
     with Broker() as b:
-        assert imported(b, archives.write(tmp_path / "a", chain(BUILT_IN), emqx_authn_mnesia=rows))["counts"]["users"]["added"] == 100000
-        assert [code(b, user, "pw") for user in ("u0", "u54321", "u99999")] == [0, 0, 0]
+        journal = b.data_dir / "import.pending"
+        (b.data_dir / "backup").mkdir(exist_ok=True)
+        archives.write(b.data_dir / "backup/a", chain(BUILT_IN), emqx_authn_mnesia=rows, emqx_retainer_message=[retained(b"last", b"x")])
+        with ThreadPoolExecutor() as pool:
+            request = pool.submit(Api(b).login().post, "/data/import", {"filename": "a"})
+            eventually(lambda: journal.exists() or request.done())
+            b.kill9()
+        (b.data_dir / "backup/a").unlink()
+        b.start()
+        eventually(lambda: not journal.exists(), 120)
+        assert [code(b, user, "pw") for user in ("u0", "u54321", "u99999", "nobody")] == [0, 0, 0, 0x87]
+        api = Api(b).login()
+        assert api.get("/authentication/password_based:built_in_database/users", limit=1).json["meta"]["count"] == 100000
+        assert api.get("/mqtt/retainer/message/last").status == 200
+
+
+def test_a_journal_that_cannot_be_imported_is_kept_and_reported():
+    with Broker() as b:
+        b.stop()
+        archives.write(b.data_dir / "import.pending", "mqtt.max_qos_allowed = 3")
+        b.start()
+        eventually((b.data_dir / "import.failed").exists)
+        assert "emqx_import_not_resumed" in b.log_text() and "mqtt.max_qos_allowed" in b.log_text()

@@ -9,7 +9,7 @@ from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import run
 from support.nodes.login import code
-from support.servers.targets import HttpServer
+from support.servers.targets import HttpServer, KafkaServer
 from support.waiting import eventually
 
 OLD_FORMS = """
@@ -88,3 +88,37 @@ def test_an_acl_of_emqx_4_is_obeyed():
         allowed = {"dev/d1/x": True, "dev/d1/secret": False, "dev/d2/x": False, "user/joe": True, "user/%u": False, "50%c": True}
         assert {t: c.publish(t, b"", 1).code != 0x87 for t in allowed} == allowed
         assert c.subscribe("user/joe", 1).codes == [1]
+
+
+def test_older_kafka_bridges_and_opentelemetry_are_converted():
+    with Broker("""
+        bridges.kafka.first { enable = false, bootstrap_hosts = "127.0.0.1:1", producer { mqtt.topic = "t/#", kafka.topic = one } }
+        connectors.kafka_producer.later { enable = false, bootstrap_hosts = "127.0.0.1:1" }
+        actions.kafka_producer.later { enable = false, connector = later, kafka.topic = two }
+        opentelemetry { enable = false, exporter.interval = 7s }
+        """) as b:
+        api = Api(b).login()
+        assert [api.get(f"/actions/kafka_producer:{name}").json["parameters"]["topic"] for name in ("first", "later")] == ["one", "two"]
+        assert api.get("/actions/kafka_producer:first").json["local_topic"] == "t/#"
+        assert api.get("/configs/opentelemetry").json["metrics"] == {"enable": False, "interval": "7s"}
+        assert "unknown key" not in run("check", "-c", b.conf_file).stdout
+
+
+def test_a_kafka_consumer_bridge_publishes_each_mapped_topic():
+    with KafkaServer() as kafka, Broker('compat = "5.8"') as b, Client(b.port("tcp:default"), timeout=60) as c:
+        for line in ("topic orders 1", "topic alarms 1", "write orders k1 first", "write alarms k2 second"):
+            kafka.tell(line)
+        c.connect("reader")
+        c.subscribe("in/#", 2)
+        mapping = [{"kafka_topic": "orders", "mqtt_topic": "in/${.key}", "qos": 1, "payload_template": "${.value}"},
+                   {"kafka_topic": "alarms", "mqtt_topic": "in/alarm"}]
+        api = Api(b).login()
+        made = api.post("/bridges", {"type": "kafka_consumer", "name": "old", "bootstrap_hosts": kafka.address, "topic_mapping": mapping,
+                                     "kafka": {"offset_reset_policy": "earliest", "offset_commit_interval_seconds": "5s", "max_rejoin_attempts": 5}})
+        assert made.status == 201, made.text
+        got = {m.topic: m for m in (c.message(), c.message())}
+        assert (got["in/k1"].payload, got["in/k1"].qos) == (b"first", 1)
+        assert (json.loads(got["in/alarm"].payload)["value"], got["in/alarm"].qos) == ("second", 0)
+        shown = api.get("/bridges/kafka_consumer:old").json
+        assert (shown["topic_mapping"], shown["kafka"]["offset_reset_policy"]) == (mapping, "earliest")
+        assert api.delete("/bridges/kafka_consumer:old").status == 204 and api.get("/rules").json["data"] == []
