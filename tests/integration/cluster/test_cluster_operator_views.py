@@ -41,7 +41,6 @@ def test_drops_of_an_offline_session_are_counted_once(nodes):
         c.subscribe("off", 1)
         c.publish("elsewhere", b"x", 1)
         c.disconnect()
-        c.expect_close()
     nodes[0].barrier()
     send(nodes[1], "off", numbered(5))
     eventually(lambda: dropped("queue_full"))

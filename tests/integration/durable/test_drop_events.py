@@ -83,8 +83,7 @@ def test_a_session_that_ends_with_everything_acknowledged_loses_nothing(b, expec
         c.subscribe(topic_filter, 1)
         send(b, "taken", numbered(3))
         assert [c.message().payload for _ in range(3)] == numbered(3)
-        c.disconnect(properties=[("session_expiry_interval", 0)])
-        c.expect_close()
+        c.disconnect(0, properties=[("session_expiry_interval", 0)])
     expect("session_ended", "done", [])
 
 

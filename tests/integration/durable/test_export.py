@@ -1,6 +1,7 @@
 """`ctl data export` and `import`: an archive carries pending work, and counts what it cannot carry."""
 from support.mqtt.durable_steps import KEPT, come, send, subscribed
 from support.mqtt.mqtt_raw import Client
+from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.copies import check_pending_work, leave_pending_work, messages_until_marker
 from support.nodes.ctl import ok
@@ -46,3 +47,15 @@ def test_an_archive_carries_owners_qos_0_and_large_payloads_and_counts_the_rest(
         send(b, "t", [b"marker"])
         with come(b, "reader", present=True) as c:
             assert messages_until_marker(c) == [b"at 0", LARGE]
+
+
+def test_a_long_backlog_is_exported_with_each_message_once(tmp_path):
+    archive = str(tmp_path / "archive")
+    with Broker() as b:
+        subscribed(b, "reader", "t", 1)
+        assert Api(b).login().post("/publish/bulk", [{"topic": "t", "payload": str(n), "qos": 1} for n in range(1100)]).status == 200
+        ok(b, "data", "export", archive)
+    with Broker() as b:
+        ok(b, "data", "import", archive)
+        with come(b, "reader", present=True) as c:
+            assert [int(c.message().payload) for _ in range(1100)] == list(range(1100))

@@ -140,7 +140,7 @@ static void on_read(struct feed_read *read, struct worker *w)
 {
     struct report              *r = CONTAINER_OF(read, struct report, read);
     const struct stored_cursor *c = &r->cursors.all[r->next_cursor];
-    uint64_t                    next = max_u64(read->next, read->from);
+    uint64_t                    next = feed_read_end(read);
 
     if (w->durable && read->from == c->base + 1)
         count_index(r, c, read);

@@ -80,6 +80,11 @@ struct feed_read {
     struct shard_reading _on_disk;
 };
 void log_feed_read(struct feed_read *r);
+/* The first ordinal behind an answer. `next` is that of its last message if max_count ended the read. */
+static inline uint64_t feed_read_end(const struct feed_read *r)
+{
+    return max_u64(max_u64(r->from, r->next), r->count ? r->messages[r->count - 1].n + 1 : 0);
+}
 /* Once a second, on the first worker; with other nodes. */
 void log_feed_tick(struct log_feed *f);
 

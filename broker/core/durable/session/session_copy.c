@@ -640,13 +640,13 @@ static void take(struct session_copy *c, const struct copied_cursor *from, uint6
 /* What was read behind `from`; how far it is by then. */
 static enum status take_read(struct session_copy *c, struct copied_cursor *from, const struct feed_read *r)
 {
-    enum status st = r->next > from->from                               ? ST_OK
+    enum status st = feed_read_end(r) > from->from                      ? ST_OK
                      : r->big == FEED_BIG_LATER && from->from <= r->head ? ST_BUSY
                                                                          : ST_NOT_FOUND;
 
     for (unsigned i = 0; i < r->count; i++)
         take(c, from, r->messages[i].n, r->messages[i].message);
-    from->from = max_u64(from->from, r->next);
+    from->from = feed_read_end(r);
     return st;
 }
 
