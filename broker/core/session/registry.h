@@ -21,6 +21,7 @@
  *            belongs to the registry from registry_claim() until granted.
  * Threads    claim, settle, drop, find: any worker; the tables are sharded under locks.
  */
+#include "broker/core/session/session.h"
 #include "broker/core/session/session_owner.h"
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/mailbox.h"
@@ -75,8 +76,8 @@ struct claim {
     uint16_t               again;         /* as claim_answer has it */
     uint32_t               expiry_s;
     uint32_t               epoch;
-    uint32_t               dropped;       /* the counters of its row: all drops, and those for a full queue */
-    uint32_t               dropped_queue_full;
+    uint32_t               dropped;       /* the counters of its row: all drops, and those of each reason */
+    uint32_t               drops[SESSION_DROPS];
     uint64_t               sid;
     uint64_t               created_ms;    /* UTC, as the next */
     uint64_t               detached_ms;

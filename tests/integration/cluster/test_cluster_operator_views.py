@@ -18,19 +18,23 @@ def nodes():
 
 
 def test_the_explorer_adds_counts_and_shows_the_newest_message(nodes):
-    def explore(node):
-        rows = Api(node).login().get("/topic_explorer", topic="plant/#", detail="plant/t").json["data"]
+    apis = [Api(node).login() for node in nodes]
+
+    def explore(api):
+        """Also keeps the recording alive."""
+        rows = api.get("/topic_explorer", topic="plant/#", detail="plant/t").json["data"]
         return {r["topic"]: (r["count"], r["clientid"], base64.b64decode(r["payload"])) for r in rows}
 
-    assert explore(nodes[0]) == {}
+    assert explore(apis[0]) == {}
     newest = json.dumps({"text": "x" * 200}).encode()
     send(nodes[2], "plant/only", [b"3"], name="third")
     send(nodes[0], "plant/t", [b"1", b"2"], name="first")
-    nodes[0].advance_clock(2)
-    explore(nodes[0])    # keeps the recording alive
+    assert explore(apis[1])["plant/t"] == (2, "first", b"2")
+    nodes[0].advance_clock(1)
+    explore(apis[0])
     send(nodes[1], "plant/t", [newest], name="second")
-    for node in nodes:
-        assert explore(node) == {"plant/t": (3, "second", newest), "plant/only": (1, "third", b"3")}
+    for api in apis:
+        assert explore(api) == {"plant/t": (3, "second", newest), "plant/only": (1, "third", b"3")}
 
 
 def test_drops_of_an_offline_session_are_counted_once(nodes):

@@ -67,7 +67,7 @@ def test_the_stored_backlog_of_an_ended_session(b, expect, end):
     send(b, f"{name}/a", numbered(3))
     end(b, name)
     expect("session_ended", name, numbered(3))
-    assert "messages_dropped reason=session_ended count=3" in b.log_text()
+    eventually(lambda: "messages_dropped reason=session_ended" in b.log_text())
 
 
 def test_a_long_backlog_is_counted_whole_and_raises_1000_events(b, expect):

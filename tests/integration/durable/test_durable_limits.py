@@ -139,11 +139,12 @@ def test_queue_full_over_all_filters_of_a_session_keeps_the_newest():
             for i in range(24):
                 w.publish(("a/b", "c/d", "e/f")[i // 8], b"%d" % i, 1)
                 time.sleep(0.002)    # their order over topics is that of their time
+        assert wait_for_metric(b, "delivery.dropped.queue_full", 14) == 14
         crash(b)
         with come(b, "reader", present=True) as c:
             assert sorted(map(int, payloads(all_messages(c, 10)))) == list(range(14, 24))
             assert "send_msg.dropped.queue_full=14" in b.ctl("clients", "show", "reader")
-        assert metric(b, "delivery.dropped.queue_full") == 14
+        assert metric(b, "delivery.dropped.queue_full") == 0    # none is counted again
 
 
 def test_what_is_older_than_the_retention_period_goes_and_is_counted():

@@ -132,8 +132,9 @@ static void count_index(struct report *r, const struct stored_cursor *c, const s
     session_drop_add(why, stored_cursor_count(c, read->from, first - 1) + gaps);
     for (uint64_t n = read->from; n < first && wants_events(r); n++)
         if (!stored_cursor_is_done(c, n))
-            raise_event(r, trimmed_message(r->worker->broker->durable->trimmed, c->name.t, c->name.fid, n, view_of(c->filter)),
-                        session_drop_name(why));
+            raise_event(
+                r, trimmed_message(r->worker->broker->durable->trimmed, c->name.t, c->name.fid, n, view_of(c->filter)),
+                session_drop_name(why));
 }
 
 static void on_read(struct feed_read *read, struct worker *w)
@@ -154,7 +155,8 @@ static void on_read(struct feed_read *read, struct worker *w)
     free(read->messages);
     if (w->durable && read->big == FEED_BIG_NEXT && next <= r->head) { /* it is not worth reassembling */
         if (!stored_cursor_is_done(c, next) && wants_events(r))
-            raise_event(r, trimmed_message(w->broker->durable->trimmed, c->name.t, c->name.fid, next, view_of(c->filter)),
+            raise_event(r,
+                        trimmed_message(w->broker->durable->trimmed, c->name.t, c->name.fid, next, view_of(c->filter)),
                         "session_ended");
         next++;
     }

@@ -71,15 +71,16 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
 
     if (!atomic_load_explicit(&d->serving, memory_order_acquire) || !cluster_leads(d->cluster, shard_group(s)))
         return;
-    if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) || !shard_find_filter(s, fid, &wants, &name))
+    if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) ||
+        !shard_find_filter(s, fid, &wants, &name))
         return;
     count = count_open(&state, max_u64(floor, state.base) + 1, head);
     if (count == 0)
         return;
     metric_add(METRIC_DELIVERY_DROPPED, (long long)count);
     metric_add(METRIC_DELIVERY_DROPPED_NO_MEMBER, (long long)count);
-    log_limited(LOG_WARN, NULL, "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
-                VIEW_ARG(name.text));
+    log_limited(LOG_WARN, NULL, "messages_dropped reason=no_member count=%llu topic=\"%.*s\"",
+                (unsigned long long)count, VIEW_ARG(name.text));
     if (!hook_delivery_dropped_is_watched())
         return;
     b = mem_zalloc(sizeof(*b));

@@ -250,7 +250,8 @@ static void drop_excess(struct review *r, uint32_t limit)
         const struct candidate *c = &all[i];
 
         if (backlog > kept && r->loss->total < DROPS_MAX && (c->is_qos0 || c->time_ms <= complete_until_ms)) {
-            record_drop(r, c->cursor, c->n, DROP_QUEUE_FULL, hook_delivery_dropped_is_watched() ? message_ref(c->message) : NULL);
+            record_drop(r, c->cursor, c->n, DROP_QUEUE_FULL,
+                        hook_delivery_dropped_is_watched() ? message_ref(c->message) : NULL);
             backlog--;
         }
         message_unref(c->message);
@@ -397,7 +398,8 @@ static void report_loss(struct worker *w, const struct loss *loss)
             continue;
         session_drop_add((enum session_drop)why, loss->counts[why]);
         log_limited(LOG_WARN, NULL, "messages_dropped reason=%s count=%u clientid=\"%.*s\"",
-                    session_drop_name((enum session_drop)why), loss->counts[why], VIEW_ARG(buffer_view(&loss->client_id)));
+                    session_drop_name((enum session_drop)why), loss->counts[why],
+                    VIEW_ARG(buffer_view(&loss->client_id)));
     }
     for (size_t i = 0; i < buffer_len(&loss->events) / sizeof(*drops); i++)
         hook_offline_delivery_dropped(w, buffer_view(&loss->client_id), buffer_view(&loss->username), drops[i].message,

@@ -349,7 +349,7 @@ static void follow_row(struct worker *w, struct look *look, const struct row_ans
     claim->ends = a->is_over || claim->clean_start || claim->kick || (a->is_whole && a->row.expiry_s == 0);
     claim->unrecorded_ms = claim->ends ? 0 : a->unrecorded_ms;
     claim->dropped = counters.dropped;
-    claim->dropped_queue_full = counters.traffic.drops[DROP_QUEUE_FULL];
+    memcpy(claim->drops, counters.traffic.drops, sizeof(claim->drops));
     settle_will(claim, &a->row);
 }
 

@@ -253,7 +253,7 @@ static struct session *make_session(struct load *load)
     durable_session_new(s, claim->sid, claim->epoch, load->shard)->unrecorded_ms =
         max_u64(row.unrecorded_ms, claim->again ? claim->detached_ms : 0);
     s->dropped = claim->dropped;
-    s->durable->dropped[DROP_QUEUE_FULL] = claim->dropped_queue_full;
+    memcpy(s->durable->dropped, claim->drops, sizeof(claim->drops));
     return s;
 }
 

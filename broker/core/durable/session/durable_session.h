@@ -71,7 +71,7 @@ void durable_arrive(struct session *s);
 
 uint64_t durable_sid(const struct session *s);
 uint32_t durable_epoch(const struct session *s);
-/* [SESSION_DROPS], what it missed since the node started; NULL: not durable. */
+/* [SESSION_DROPS], what it has missed; NULL: not durable. */
 uint32_t *durable_drops(const struct session *s);
 /* Messages in the log that wait to be sent to its connected client. */
 uint64_t durable_queue_len(const struct session *s);
