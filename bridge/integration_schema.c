@@ -4,6 +4,23 @@
 #include "bridge/sql/sql_parts.h"
 #include "conf/json_schema.h"
 
+/* The arguments of action_republish.c that a fallback action needs. */
+#define FALLBACK_ARGS(F)                                                               \
+    F(STRING, topic, "", NULL, "Topic for the refused record; may have placeholders.") \
+    F(STRING, payload, "${payload}", NULL, "Payload; ${.} is the whole record.")       \
+    F(STRING, qos, "${qos}", NULL, "0, 1, 2 or a placeholder.")                        \
+    F(STRING, retain, "${retain}", NULL, "true, false or a placeholder.")
+CONF_SECTION(fallback_args, FALLBACK_ARGS)
+
+static json_t *fallback_list_schema(const struct conf *conf)
+{
+    json_t *args = conf_json_schema(fallback_args_schema(), conf);
+
+    (void)json_object_set_new(args, "title", json_string("Republish"));
+    return json_pack("{s:s, s:s, s:{s:s, s:{s:{s:s}, s:o}}}", "type", "array", "x-kind", "list", "items", "type", "object",
+                     "properties", "kind", "const", "republish", "args", args);
+}
+
 /* `own` is the type's table for this part: the server's settings for a connector, else the parameters. */
 static json_t *part_schema(enum bridge_part part, const struct conf_schema *own, const struct conf *conf)
 {
@@ -24,6 +41,9 @@ static json_t *part_schema(enum bridge_part part, const struct conf_schema *own,
     }
     if (part != BRIDGE_ACTIONS)
         (void)json_object_del(properties, "fallback_actions");
+    else
+        (void)json_object_set_new(json_object_get(properties, "fallback_actions"), "x-fields",
+                                  fallback_list_schema(conf));
     (void)json_object_set_new(properties, "resource_opts", options);
     json_decref(specific);
     return schema;

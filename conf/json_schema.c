@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "conf/section.h"
+
 /* The JSON type and the x-kind of each kind of row. A NULL type allows any value. */
 static const struct {
     const char *type, *kind;
@@ -34,6 +36,23 @@ static const char *const applies_words[] = {
     [AT_LISTENER_RESTART] = "listener_restart",
     [AT_RESTART] = "restart",
 };
+
+static struct conf_raw_fields *raw_fields;
+
+void conf_add_raw_fields(struct conf_raw_fields *fields)
+{
+    fields->next = raw_fields;
+    raw_fields = fields;
+}
+
+/* NULL: nobody has said what is inside the row. */
+static json_t *raw_fields_of(const struct conf_schema *schema, const struct conf_row *row, const struct conf *profile)
+{
+    for (const struct conf_raw_fields *f = raw_fields; f; f = f->next)
+        if (strcmp(f->owner, schema->name) == 0 && strcmp(f->row, row->name) == 0)
+            return conf_json_schema(f->schema(), profile);
+    return NULL;
+}
 
 /* Takes the value over; NULL sets nothing. */
 static void set_keyword(json_t *schema, const char *keyword, json_t *value)
@@ -143,6 +162,7 @@ static json_t *row_schema(const struct conf_schema *schema, const struct conf_ro
     switch (row->kind) {
     case CONF_KIND_UINT:      add_integer_range(property, row); break;
     case CONF_KIND_SECRET:    set_keyword(property, "writeOnly", json_true()); break;
+    case CONF_KIND_RAW:       set_keyword(property, "x-fields", raw_fields_of(schema, row, profile)); break;
     case CONF_KIND_CHOICE:    set_keyword(property, "enum", list_words(row->words)); break;
     case CONF_KIND_STRINGS:   set_keyword(property, "items", json_pack("{s:s}", "type", "string")); break;
     case CONF_KIND_LIST:      set_keyword(property, "items", conf_json_schema(row->sub(), profile)); break;

@@ -263,12 +263,14 @@ static struct conf_value *with_mapping_rules(struct conf_arena *a, struct conf_v
 
         if (!from || strchr(from, '\'') || !to || !*to)
             continue;
-        args = conf_value_merge(a, conf_with_text(a, args, "retain", "false"), conf_only(a, entry, "mqtt_topic qos payload_template"));
+        args = conf_value_merge(a, conf_with_text(a, args, "retain", "false"),
+                                conf_only(a, entry, "mqtt_topic qos payload_template"));
         if (conf_member(args, "payload_template"))
             args = conf_renamed(a, conf_with(a, args, "payload", NULL), "payload_template", "payload");
         (void)snprintf(number, sizeof(number), ":%u", i + 1);
         tree = with_rule(a, tree, printed(a, "source:", id, number), printed(a, "$bridges/", id, ""),
-                         printed(a, " WHERE topic = '", from, "'"), republish_to(a, conf_renamed(a, args, "mqtt_topic", "topic")));
+                         printed(a, " WHERE topic = '", from, "'"),
+                         republish_to(a, conf_renamed(a, args, "mqtt_topic", "topic")));
     }
     return tree;
 }
@@ -291,7 +293,8 @@ static struct conf_value *with_local_rule(struct conf_arena *a, struct conf_valu
     if (is_source)
         return with_rule(a, tree, printed(a, "source:", id, ""), printed(a, "$bridges/", id, ""), "",
                          republish_to(a, local));
-    return with_rule(a, tree, printed(a, "action:", id, ""), topic, "", conf_value_string(a, id, part->file, part->line));
+    return with_rule(a, tree, printed(a, "action:", id, ""), topic, "",
+                     conf_value_string(a, id, part->file, part->line));
 }
 
 struct conf_value *conf_add_local_topic_rules(struct conf_arena *a, struct conf_value *root)

@@ -76,3 +76,17 @@ conf_schema_fn conf_schema_tls_client;
 #define CONF_SECTION_SCHEMA(tag, ROWS)           \
     const struct conf_schema *tag##_schema(void) \
     CONF_SECTION_BODY(tag, ROWS)
+
+/* Says that the RAW row `row` of the section `owner` is read with the section `tag`, so that its JSON Schema has those fields. */
+struct conf_raw_fields {
+    struct conf_raw_fields *next;
+    const char             *owner, *row;
+    conf_schema_fn         *schema;
+};
+void conf_add_raw_fields(struct conf_raw_fields *fields);    /* before main() */
+#define CONF_RAW_FIELDS(owner, row, tag)                                             \
+    __attribute__((constructor)) static void add_##tag##_to_##owner(void)            \
+    {                                                                                \
+        static struct conf_raw_fields fields = { NULL, #owner, #row, tag##_schema }; \
+        conf_add_raw_fields(&fields);                                                \
+    }

@@ -220,6 +220,8 @@ def connectors_page(sources, problems):
         for tag, (types, key) in NESTED_PARAMETERS.items():
             if name in types and tag in sections:
                 page += table(f"### actions.{name}.NAME.parameters.{key}", tag)
+    if "fallback_args" in sections:
+        page += table("## fallback_actions: args of republish", "fallback_args")
     for tag, place in EMQX_SECTIONS.items():
         if tag in sections:
             page += table(f"## EMQX keys accepted in {place}", tag)

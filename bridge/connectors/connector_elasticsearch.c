@@ -27,6 +27,7 @@ CONF_SECTION(elasticsearch_server, SERVER)
     F(STRING, username, "",               NULL, "User name.")                                  \
     F(SECRET, password, "",               NULL, "Password; file://PATH reads it from a file.")
 CONF_SECTION(elasticsearch_authentication, AUTHENTICATION)
+CONF_RAW_FIELDS(elasticsearch_server, authentication, elasticsearch_authentication)
 
 #define ACTION(F)                                                                              \
     F(STRING, action, "create",           NULL, "create, update or delete.")                   \

@@ -30,6 +30,7 @@ CONF_SECTION(influxdb_server, SERVER)
     F(STRING, org, "",                    NULL, "v2: name of the organization.")               \
     F(SECRET, token, "",                  NULL, "v2, v3: token; file://PATH reads it from a file.")
 CONF_SECTION(influxdb_parameters, PARAMETERS)
+CONF_RAW_FIELDS(influxdb_server, parameters, influxdb_parameters)
 
 #define ACTION(F)                                                                              \
     F(STRING, write_syntax, "",           NULL, "MEASUREMENT[,TAG=VALUE...] FIELD=VALUE[,...] [TIME], one line for each point.") \

@@ -30,6 +30,7 @@ CONF_SECTION(redis_connector, SERVER)
     F(SECRET,  password, "",              NULL, "Password; file://PATH reads it from a file.") \
     F(UINT,    pool_size, "8",            NULL, "No effect: each action has a connection and sends in batches.")
 CONF_SECTION(redis_parameters, PARAMETERS)
+CONF_RAW_FIELDS(redis_connector, parameters, redis_parameters)
 
 #define ACTION(F)                                                                              \
     F(STRINGS, command_template, "",      NULL, "The command's words, such as [HSET, \"last:${clientid}\", payload, \"${payload}\"].")

@@ -20,6 +20,7 @@ enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody sa
     F(DURATION, timeout, "10s",                    NULL, "Timeout of a token request.")                  \
     F(TLS,      ssl, NULL,                         NULL, "TLS towards the token server; without it, the connector's applies.")
 CONF_SECTION(oauth2_settings, SETTINGS)
+CONF_RAW_FIELDS(http_server, oauth2, oauth2_settings)
 
 static const struct oauth2_settings *settings_of(const struct oauth2 *o)
 {

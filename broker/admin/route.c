@@ -9,6 +9,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/assets.h"
 #include "broker/admin/audit.h"
+#include "broker/admin/gzip.h"
 #include "broker/admin/http/cross_site.h"
 #include "broker/admin/schema.h"
 #include "broker/core/broker.h"
@@ -583,6 +584,7 @@ static bool answer_asset(struct call *c)
     http_response_header(c->response, "X-Content-Type-Options", "nosniff");
     http_response_header(c->response, "Content-Security-Policy",
                          "default-src 'self'; connect-src 'self' ws: wss:; frame-ancestors 'none'; base-uri 'none'");
+    gzip_response(&c->request->head, c->response);
     return true;
 }
 

@@ -425,6 +425,7 @@ static const struct ctl_command commands[] = {
     { "log handlers set-level", "<id> <level>", "Set the level of one log output",              2, 2, false, ctl_log_output_level },
     { "log outputs set-level", "<id> <level>", "Alias of log handlers set-level",                     2, 2, false, ctl_log_output_level },
     { "log components",     "[<name> <level>]", "Show or set log levels per component", 0, 2, false, ctl_log_components },
+    { "gateway list",       "",            "List gateways: always empty",      0, 0, false, ctl_gateway_list },
     { "plugins list",       "",            "List plugins: always empty",       0, 0, false, ctl_plugins_list },
     { "data backup",        "<path>",      "Back up the store of the running node",     1, 1, false, ctl_data_backup },
     { "data export",        "[<path> | --dir <folder> | [--root-keys a,b] [--table-sets a,b]]",      "Export sessions, retained messages and tables as text", 0, 4, false, ctl_data_export },

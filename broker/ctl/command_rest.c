@@ -442,3 +442,9 @@ void ctl_plugins_list(const struct ctl_request *r, struct ctl_reply *reply)
     (void)r;
     ctl_print_json(reply, json_array());
 }
+
+void ctl_gateway_list(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    if (r->json)
+        ctl_plugins_list(r, reply);
+}

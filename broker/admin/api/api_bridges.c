@@ -11,6 +11,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/settings.h"
 #include "conf/edit.h"
+#include "conf/hocon.h"
 #include "conf/old_forms.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
@@ -282,6 +283,51 @@ void api_bridges_add(struct call *c)
         reply_error(c, 400, "ALREADY_EXISTS", "bridge already exists");
     else
         write_and_show(c, &id, 201);
+}
+
+/* The connector that the bridge in the body would get, with its type and name. */
+static json_t *connector_of_bridge(const struct call *c, const struct bridge_id *id)
+{
+    const char        *type = conf_bridge_connector_type(view_of(id->type));
+    json_t            *settings = json_copy(c->body), *root, *connector = NULL;
+    struct conf_report report;
+    struct hocon       h;
+    struct conf_value *tree = NULL;
+    char              *text;
+
+    remove_keys(settings, ANSWER_ONLY);
+    root = json_pack("{s:{s:{s:o}}}", "bridges", id->type, id->name, settings);
+    text = json_dumps(root, JSON_COMPACT);
+    conf_report_init(&report);
+    hocon_init(&h, &report);
+    if (text && hocon_add_text(&h, "request", view_of(text)) == ST_OK)
+        tree = hocon_resolve(&h);
+    if (tree) {
+        tree = conf_member(conf_upgrade_bridges(&h.arena, tree), "connectors");
+        connector = settings_json(conf_member(conf_member(tree, type), id->name), false);
+        (void)json_object_update_new(connector, json_pack("{s:s, s:s}", "type", type, "name", id->name));
+    }
+    hocon_fini(&h);
+    conf_report_fini(&report);
+    free(text);
+    json_decref(root);
+    return connector;
+}
+
+void api_bridges_probe(struct call *c)
+{
+    struct bridge_id id;
+    json_t          *connector = NULL;
+
+    if (!is_served(c))
+        return;
+    if (read_id(call_string(c, "type", ""), call_string(c, "name", "probe"), &id))
+        connector = connector_of_bridge(c, &id);
+    if (connector)
+        c->response->status = admin_request(c->admin, "POST", "/connectors_probe", connector, &c->response->body);
+    else
+        reply_error(c, 400, "BAD_REQUEST", "unknown type of bridge, or an invalid name or setting");
+    json_decref(connector);
 }
 
 void api_bridge_change(struct call *c)

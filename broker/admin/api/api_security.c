@@ -71,7 +71,7 @@ static bool read_time(const json_t *v, uint64_t otherwise_s, uint64_t *out_s)
     }
     if (!api_time_parse(text, &ms))
         return false;
-    *out_s = ms / 1000;
+    *out_s = strlen(text) <= 11 ? ms : ms / 1000;    /* a quoted number of seconds; a longer one is milliseconds */
     return true;
 }
 

@@ -1,6 +1,7 @@
 /* api_session.c - what waits for a client, and its keep alive. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_client.h"
@@ -20,6 +21,8 @@
 enum { SESSIONS_AT_ONCE = 2048 };    /* of the disk */
 
 /* ---- messages ---- */
+
+#define END_OF_DATA (UINT64_MAX / 2)    /* a position behind every message */
 
 /* References of what lies between two places of a queue; JSON is made of them by the handler. */
 struct messages_look {
@@ -85,7 +88,7 @@ static bool take_stored(void *arg, const struct copied_message *m)
         q->excess--;
     else
         take(q, m->message, m->qos);
-    return q->seen <= q->skip + q->limit;
+    return q->skip != END_OF_DATA && q->seen <= q->skip + q->limit;
 }
 
 /* Reads the log up to the end of the page. What exceeds the queue's limit is about to be dropped, so it is not listed. */
@@ -106,7 +109,7 @@ static bool read_stored_messages(const struct call *c, const struct listed_sessi
 
 enum payload_form { PAYLOAD_BASE64, PAYLOAD_PLAIN, PAYLOAD_NONE };
 
-static json_t *message_row(const struct message *m, uint8_t qos, enum payload_form form, uint64_t *left)
+static json_t *message_row(const struct message *m, uint8_t qos, enum payload_form form)
 {
     uint64_t at_ms = message_published_unix_ms(m);
     json_t  *o = json_pack("{s:o, s:o, s:i, s:I, s:o}", "msgid",
@@ -115,25 +118,72 @@ static json_t *message_row(const struct message *m, uint8_t qos, enum payload_fo
                            json_sprintf("%llu000000", (unsigned long long)at_ms));
 
     api_set_sender(o, m);
-    if (form == PAYLOAD_NONE || m->payload_len > *left)
+    if (form == PAYLOAD_NONE)
         return o;
-    *left -= m->payload_len;
     (void)json_object_set_new(o, "payload",
                               form == PAYLOAD_PLAIN ? json_text(message_payload(m)) : base64_json(message_payload(m)));
     return o;
 }
 
+static bool read_position(struct view text, uint64_t *skip)
+{
+    char *end = NULL;
+
+    *skip = view_eq_str(text, "end_of_data") ? END_OF_DATA : 0;
+    if (text.len == 0 || *skip > 0 || view_eq_str(text, "none"))
+        return true;
+    *skip = strtoull(text.p, &end, 10);
+    return *end == '\0' && *skip < END_OF_DATA;
+}
+
+/* "64KB", or a number of bytes. */
+static bool read_size(struct view text, uint64_t *bytes)
+{
+    static const char *const units[] = { "B", "KB", "MB", "GB" };
+    char                    *end = NULL;
+
+    *bytes = text.len ? min_u64(strtoull(text.p, &end, 10), UINT32_MAX) : MIB;
+    for (unsigned i = 0; end && i < ARRAY_LEN(units); i++) {
+        if (strcasecmp(end, units[i]) == 0) {
+            *bytes <<= 10 * i;
+            return *bytes > 0;
+        }
+    }
+    return *bytes > 0 && (!end || *end == '\0');
+}
+
+/* As in EMQX, a page ends before the message that exceeds max_bytes, but has at least one. */
+static void reply_messages(struct call *c, const struct messages_look *q, uint64_t max_bytes)
+{
+    struct view       asked = call_query(c, "payload");
+    enum payload_form form = view_eq_str(asked, "none") ? PAYLOAD_NONE : view_eq_str(asked, "plain") ? PAYLOAD_PLAIN : PAYLOAD_BASE64;
+    json_t           *rows = json_array();
+    uint64_t          bytes = 0, next;
+
+    for (size_t i = 0; i < q->count; i++) {
+        bytes += form == PAYLOAD_NONE ? 0 : q->found[i]->payload_len;
+        if (i > 0 && bytes > max_bytes)
+            break;
+        (void)json_array_append_new(rows, message_row(q->found[i], q->qos[i], form));
+    }
+    next = q->skip + json_array_size(rows);
+    reply_json(c, 200, json_pack("{s:o, s:{s:o, s:o}}", "data", rows, "meta", "start",
+                                 q->seen ? json_string("0") : json_string("none"), "position",
+                                 next < q->seen ? json_sprintf("%llu", (unsigned long long)next) : json_string("end_of_data")));
+}
+
 static void list_messages(struct call *c, bool inflight)
 {
-    struct view           position = call_query(c, "position");
-    struct view           form = call_query(c, "payload");
-    uint64_t              payload_bytes = 1024 * 1024;
-    struct messages_look *q = mem_zalloc(sizeof(*q));
-    json_t               *rows;
-    uint64_t              next;
+    struct messages_look *q;
+    uint64_t              skip, max_bytes;
 
+    if (!read_position(call_query(c, "position"), &skip) || !read_size(call_query(c, "max_payload_bytes"), &max_bytes)) {
+        reply_error(c, 400, "INVALID_PARAMETER", "position: expected that of an earlier answer; max_payload_bytes: expected a size such as 1MB");
+        return;
+    }
+    q = mem_zalloc(sizeof(*q));
     q->inflight = inflight;
-    q->skip = position.p ? strtoull(position.p, NULL, 10) : 0;
+    q->skip = skip;
     q->limit = call_query_number(c, "limit", 100);
     q->found = mem_zalloc(q->limit * sizeof(struct message *));
     q->qos = mem_zalloc(q->limit);
@@ -142,22 +192,10 @@ static void list_messages(struct call *c, bool inflight)
     q->question.fini = free_messages;
     if (!client_ask(c, &q->question, c->path[0]))
         return;
-    if (q->stored && !session_copy_list(q->stored, c->broker->durable, false, take_stored, q)) {
-        client_question_done(&q->question);
+    if (q->stored && !session_copy_list(q->stored, c->broker->durable, false, take_stored, q))
         api_no_answer(c);
-        return;
-    }
-    rows = json_array();
-    for (size_t i = 0; i < q->count; i++)
-        (void)json_array_append_new(rows, message_row(q->found[i], q->qos[i],
-                                                      view_eq_str(form, "none")    ? PAYLOAD_NONE
-                                                      : view_eq_str(form, "plain") ? PAYLOAD_PLAIN
-                                                                                   : PAYLOAD_BASE64,
-                                                      &payload_bytes));
-    next = q->skip + q->count;
-    reply_json(c, 200, json_pack("{s:o, s:{s:o, s:o}}", "data", rows, "meta", "start",
-                                 q->seen ? json_string("0") : json_string("none"), "position",
-                                 next < q->seen ? json_sprintf("%llu", (unsigned long long)next) : json_string("end_of_data")));
+    else
+        reply_messages(c, q, max_bytes);
     client_question_done(&q->question);
 }
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "broker/admin/api/api.h"
+#include "broker/admin/gzip.h"
 #include "broker/admin/schema.h"
 #include "broker/core/broker.h"
 
@@ -151,6 +152,7 @@ void api_docs(struct call *c)
                          "info", "title", "Mainspring API", "description", "Compatible with EMQX's API, version 5.",
                          "version", broker_version, "servers", "url", "/api/v5", "security", "basicAuth", "bearerAuth",
                          "paths", all, "components", "schemas", schemas, "securitySchemes", security));
+    gzip_response(&c->request->head, c->response);
 }
 
 /* ---- to read ---- */

@@ -15,12 +15,9 @@ export function h(tag, attributes = {}, ...children) {
     return element;
 }
 
-export function svg(tag, attributes = {}, ...children) {
-    const element = document.createElementNS("http://www.w3.org/2000/svg", tag);
-
-    for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
-    element.append(...children);
-    return element;
+// Adds a script or a style sheet to the page, and waits for it.
+export function loadFile(tag, attributes) {
+    return new Promise((resolve, reject) => document.head.append(h(tag, { ...attributes, onload: resolve, onerror: reject })));
 }
 
 export function number(n) {

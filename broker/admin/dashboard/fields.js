@@ -8,12 +8,14 @@ const LABELS = {
     bind: "Address and port", cacertfile: "CA certificate", certfile: "Certificate", keyfile: "Private key", ssl: "TLS", ssl_options: "TLS",
     fail_if_no_peer_cert: "Require a client certificate", verify: "Verify the peer", resource_opts: "Queue and health checks",
     enable_authn: "Authenticate clients", re: "Regular expression", dest_topic: "Destination topic", cmd: "Command", clientid: "Client ID",
+    static_clientids: "Static client IDs", ids: "IDs", psks: "PSKs", proto_ver: "Protocol version", oauth2: "OAuth 2.0",
 };
 const ACRONYMS = /\b(sql|url|qos|mqtt|tcp|tls|ttl|crl|ocsp|sni|psk|api|ai|id|ip|dn|acl|jwks|http|https|cpu)\b/g;
 const PEM_FIELDS = ["cacertfile", "certfile", "keyfile", "public_key", "issuer_pem"];
 const LONG_FIELDS = ["sql", "query", "source", "body", "rules", "payload", "payload_template", "write_syntax"];
 const EXAMPLES = { duration: "Such as 500ms, 30s or 2h.", bytes: "Such as 64KB or 1MB.", rate: "Such as 100/s.", strings: "One per line." };
 const APPLIES = { restart: "Applies after a restart of the node.", listener_restart: "Applies when the listener restarts." };
+const SECRET_KEY = /password|secret|token|authorization|api.?key/i;
 const UPLOAD_BYTES_MAX = 1 << 20;
 export const MASK = "******";
 
@@ -21,7 +23,7 @@ let lastId = 0;
 
 export function labelOf(name) {
     const words = Object.hasOwn(LABELS, name) ? LABELS[name]
-        : name.replaceAll("_", " ").replace(ACRONYMS, (word) => word === "qos" ? "QoS" : word.toUpperCase());
+        : name.replaceAll("_", " ").replace("clientid", "client id").replace(ACRONYMS, (word) => word === "qos" ? "QoS" : word.toUpperCase());
 
     return words.charAt(0).toUpperCase() + words.slice(1);
 }
@@ -129,7 +131,7 @@ function rowList(title, entries, makeRow, ordered) {
     const controls = new Map();
     const rows = h("div.rows");
     const renumber = () => ordered && [...rows.children].forEach((row, i) => { row.dataset.name = i + 1; });
-    const adder = h("button", { type: "button", "aria-label": `Add to ${title}`, onclick: () => add().querySelector("input, select, textarea")?.focus() }, "Add");
+    const adder = h("button", { type: "button", onclick: () => add().querySelector("input, select, textarea")?.focus() }, `Add to ${title}`);
 
     function add(entry) {
         const made = makeRow(entry);
@@ -150,10 +152,17 @@ function group(name, schema, ...content) {
     return h("fieldset.wide", { "data-name": name }, h("legend", {}, schema.title ?? labelOf(name)), h("small", {}, helpOf(schema)), h("small.error"), content);
 }
 
-function listControl(name, schema, value) {
-    const list = rowList(schema.title ?? labelOf(name), Array.isArray(value) ? value : [], (item) => sectionControl(schema.items, item ?? {}), true);
+// The items of a list: makeItem(item) returns the control of one.
+function itemRows(title, value, makeItem) {
+    const list = rowList(title, Array.isArray(value) ? value : [], makeItem, true);
 
-    return { element: group(name, schema, list.element), read: () => value === undefined && list.read().length === 0 ? undefined : list.read() };
+    return { element: list.element, read: () => value === undefined && list.read().length === 0 ? undefined : list.read().filter((item) => item !== undefined) };
+}
+
+function listControl(name, schema, value) {
+    const rows = itemRows(schema.title ?? labelOf(name), value, (item) => sectionControl(schema.items, item ?? {}));
+
+    return { element: group(name, schema, rows.element), read: rows.read };
 }
 
 // Entries by name: makeValue(value) returns the control of one.
@@ -163,7 +172,7 @@ function namedRows(title, value, makeValue, suggestions = []) {
         const input = h("input", { value: key, list: listId, autocomplete: "off" });
         const inner = makeValue(item);
 
-        return { element: h("div.settings", { "data-name": key }, labelled("", { title: "Key" }, input), inner.element), read: () => [input.value.trim(), inner.read() ?? ""] };
+        return { element: h(inner.element.matches(".free-form") ? "div.entry" : "div.settings", { "data-name": key }, labelled("", { title: "Key" }, input), inner.element), read: () => [input.value.trim(), inner.read() ?? ""] };
     });
 
     list.element.append(h("datalist", { id: listId }, suggestions.map((word) => h("option", { value: word }))));
@@ -180,49 +189,72 @@ function mapControl(name, schema, value) {
     return { element: group(name, schema, rows.element), read: rows.read };
 }
 
-function jsonControl(name, value) {
-    const input = h("textarea", { rows: 3, spellcheck: "false" }, value === undefined ? "" : JSON.stringify(value, null, 2));
+// The fields that a description lists, as in "[{ topic, qos }]" or "{ mechanism = plain | scram, key = \"${.id}\" }".
+function fieldsOf({ description = "", "x-fields": given }) {
+    const [, before, bracket, text] = /^([^{]*?)(\[)?\{ (.*?) \}/.exec(description) ?? [];
 
-    return { element: labelled("", { title: `${labelOf(name)} as JSON` }, input), read() {
-        try {
-            return input.value.trim() ? JSON.parse(input.value) : undefined;
-        } catch (error) {
-            throw Object.assign(new Error(`${labelOf(name)}: ${error.message}`), { reasons: { [name]: error.message } });
-        }
-    } };
+    if (given || !text || /e\.g\.|\.\.\.|NAME/.test(before + text)) return given;
+    const properties = Object.fromEntries(text.split(", ").map((entry) => {
+        const [name, values = ""] = entry.split(" = ");
+
+        if (values.includes(" | ")) return [name, { enum: ["", ...values.split(" | ")] }];
+        return [name, /(^ids|properties)$/.test(name) ? { "x-kind": "raw" } : { default: values.replaceAll('"', "") || undefined, writeOnly: SECRET_KEY.test(name) }];
+    }));
+
+    return bracket ? { "x-kind": "list", items: { properties } } : { properties };
 }
 
-// A value whose shape the schema does not give: keys and values, one text, or JSON.
-function rawControl(name, schema, value) {
-    const isFlat = isObject(value) && Object.values(value).every((item) => typeof item !== "object");
-    const isText = value !== undefined && typeof value !== "object";
-    const title = schema.title ?? labelOf(name);
-    const modes = {
-        "Keys and values": namedRows(title, isFlat ? value : undefined, (item) => textControl("", { title: "Value" }, item), schema["x-keys"]),
-        Text: textControl("", { title: `${title} as text` }, isText ? value : undefined),
-        JSON: jsonControl(name, value),
+function formatOf(value, fields) {
+    const format = Array.isArray(value) ? "List" : isObject(value) ? "Keys and values" : "Text";
+    const fits = fields?.items ? format === "List" && value.every(isObject) : format === "Keys and values";
+
+    return fields && (value === undefined || fits) ? "Fields" : format;
+}
+
+// Any value: a text, or keys and values or a list, which hold further ones.
+function freeControl(title, value, { format = formatOf(value), fields, keys, textTitle = title } = {}) {
+    const own = (wanted) => formatOf(value) === wanted ? value ?? undefined : undefined;
+    const shaped = formatOf(value, fields) === "Fields" ? value : undefined;
+    const makers = {
+        ...fields && { Fields: () => fields.items ? itemRows(title, shaped, (item) => sectionControl(fields.items, item ?? {})) : sectionControl(fields, shaped) },
+        Text: () => textControl("", { title: textTitle }, own("Text")),
+        "Keys and values": () => namedRows(title, own("Keys and values"), (item) => freeControl("Value", item), keys),
+        List: () => itemRows(title, own("List"), (item) => freeControl("Item", item)),
     };
-    const first = value === undefined || isFlat ? "Keys and values" : isText ? "Text" : "JSON";
-    const mode = h("select", { "aria-label": `Format of ${title}` }, Object.keys(modes).map((word) => h("option", { selected: word === first }, word)));
-    const holder = h("div", {}, modes[first].element);
+    const made = {};
+    const select = h("select", { "aria-label": `Format of ${title}` }, Object.keys(makers).map((word) => h("option", { selected: word === format }, word)));
+    const chosen = () => made[select.value] ??= makers[select.value]();
+    const element = h("div.free-form", {}, select, chosen().element);
 
-    mode.addEventListener("change", () => holder.replaceChildren(modes[mode.value].element));
-    holder.addEventListener("input", maskSecrets);
-    maskSecrets();
-    function maskSecrets() {
-        for (const row of holder.querySelectorAll(".row")) {
-            const [key, text] = row.querySelectorAll("input");
+    select.addEventListener("change", () => element.lastElementChild.replaceWith(chosen().element));
+    return { element, read: () => value === null && chosen().read() === undefined ? null : chosen().read() };
+}
 
-            if (text) text.type = /password|secret|token|authorization|api.?key/i.test(key.value) ? "password" : "text";
-        }
+function maskSecrets(root) {
+    for (const entry of root.querySelectorAll(".entry")) {
+        const text = entry.querySelector(":scope > .free-form > .setting > input");
+
+        if (text) text.type = SECRET_KEY.test(entry.querySelector("input").value) ? "password" : "text";
     }
-    return { element: group(name, schema, mode, holder), read: () => modes[mode.value].read() };
+}
+
+// A setting that the schema allows to be anything.
+function rawControl(name, schema, value) {
+    const fields = fieldsOf(schema);
+    const title = schema.title ?? labelOf(name);
+    const format = value !== undefined || fields ? formatOf(value, fields) : name === "ids" ? "List" : "Keys and values";
+    const { element, read } = freeControl(title, value, { format, fields, keys: schema["x-keys"], textTitle: `${title} as text` });
+
+    element.addEventListener("input", () => maskSecrets(element));
+    maskSecrets(element);
+    return { element: group(name, schema, element), read };
 }
 
 // The fields of an object. If `first` lists dotted names, the others are folded away. Keys without a field are kept.
 export function sectionControl(schema, value, first) {
     const top = first && [...new Set(first.map((path) => path.split(".")[0]))];
-    const names = Object.keys(schema.properties).filter((name) => !/^(No effect|Accepted)\b/.test(schema.properties[name].description ?? ""));
+    const constants = Object.fromEntries(Object.entries(schema.properties).filter(([, field]) => "const" in field).map(([name, field]) => [name, field.const]));
+    const names = Object.keys(schema.properties).filter((name) => !Object.hasOwn(constants, name) && !/^(No effect|Accepted)\b/.test(schema.properties[name].description ?? ""));
     const controls = new Map(names.map((name) => {
         const below = first?.filter((path) => path.startsWith(`${name}.`)).map((path) => path.slice(name.length + 1));
 
@@ -234,7 +266,7 @@ export function sectionControl(schema, value, first) {
     return {
         element: h("div.wide", {}, grid(top ?? names), rest.length > 0 && h("details", {}, h("summary", {}, "More settings"), grid(rest))),
         read() {
-            const entries = Object.entries({ ...value, ...Object.fromEntries([...controls].map(([name, c]) => [name, c.read()])) }).filter(([, item]) => item !== undefined);
+            const entries = Object.entries({ ...constants, ...value, ...Object.fromEntries([...controls].map(([name, c]) => [name, c.read()])) }).filter(([, item]) => item !== undefined);
 
             return value === undefined && entries.length === 0 ? undefined : Object.fromEntries(entries);
         },
@@ -245,7 +277,7 @@ function control(name, schema, value, first, isOpen) {
     if (schema.properties) {
         const { element, read } = sectionControl(schema, value, first);
 
-        return { read, element: h("details.section.wide", { "data-name": name, open: isOpen }, h("summary", {}, labelOf(name)), h("small", {}, schema.description), element) };
+        return { read, element: h("details.section.wide", { "data-name": name, open: isOpen ?? Boolean(schema.title) }, h("summary", {}, schema.title ?? labelOf(name)), h("small", {}, schema.description), element) };
     }
     if (schema.enum) return choiceControl(name, schema, value);
     if (PEM_FIELDS.includes(name)) return pemControl(name, schema, value);

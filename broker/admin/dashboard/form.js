@@ -1,13 +1,14 @@
 // form.js - the form for anything that has a JSON Schema, with a second tab for JSON or HOCON. fields.js makes the inputs.
 import { api, get, mayChange } from "./api.js";
 import { act, field, h } from "./dom.js";
-import { sectionControl } from "./fields.js";
+import { isObject, sectionControl } from "./fields.js";
+import { loadLocks, lockNotice, lockOf, reasonOf } from "./locks.js";
 
 let loaded;
 
-// { settings, connectors, actions, sources }, fetched once.
+// { settings, connectors, actions, sources }, fetched once. The locks are fetched each time, as a reload changes them.
 export async function schemas() {
-    loaded ??= await get("/settings_schema");
+    [loaded] = await Promise.all([loaded ?? get("/settings_schema"), loadLocks()]);
     return loaded;
 }
 
@@ -21,7 +22,7 @@ export const without = (object, keys) => Object.fromEntries(Object.entries(objec
 function pathOf(element) {
     const names = [];
 
-    for (let at = element; at; at = at.parentElement.closest("[data-name]")) names.unshift(at.dataset.name);
+    for (let at = element; at; at = at.parentElement?.closest("[data-name]")) names.unshift(at.dataset.name);
     return names.filter(Boolean).join(".");
 }
 
@@ -48,42 +49,58 @@ function clearReasons(root) {
     for (const input of root.querySelectorAll("[aria-invalid]")) input.removeAttribute("aria-invalid");
 }
 
+// Disables the fields below `configKey` that are fixed, and says where. Returns the control.
+function lockFields(control, configKey) {
+    for (const box of configKey === undefined ? [] : control.element.querySelectorAll(".setting[data-name], fieldset[data-name], .entry")) {
+        const key = [configKey, pathOf(box)].filter(Boolean).join(".");
+        const lock = box.dataset.name && lockOf(key);
+
+        if (lock?.key !== key) continue;
+        for (const input of (box.matches(".entry") ? box.closest(".row") : box).querySelectorAll("input, select, textarea, button")) input.disabled = true;
+        box.append(h("small.fixed", {}, reasonOf(lock)));
+    }
+    return control;
+}
+
+function merged(base, over) {
+    if (!isObject(base) || !isObject(over)) return over;
+    return { ...base, ...Object.fromEntries(Object.entries(over).map(([key, item]) => [key, merged(base[key], item)])) };
+}
+
 // schema, value   what is edited; `first` lists the dotted names that are shown unfolded
 // save(value)     stores it; without it the form is read-only
 // test(value)     if given, tries it without storing
-// hoconKey        the key in the configuration under which HOCON is merged; without it the second tab takes only JSON
+// configKey       its key in the configuration; what the file or the environment fixes there is read-only
 // done()          runs after saving
-export function schemaForm({ schema, value = {}, first, save, test, hoconKey, done, saveText = "Save" }) {
-    const isEditable = mayChange() && save !== undefined;
-    let fields = sectionControl(schema, value, first);
+export function schemaForm({ schema, value = {}, first, save, test, configKey, done, saveText = "Save" }) {
+    const lock = configKey && lockOf(configKey);
+    const isEditable = mayChange() && save !== undefined && !lock;
+    const makeFields = (current) => lockFields(sectionControl(schema, current, first), lock ? undefined : configKey);
+    let fields = makeFields(value);
     const text = h("textarea", { rows: 18, spellcheck: "false", "aria-label": "Settings as text" });
+    const hint = h("small", {}, "JSON replaces the settings of the form. HOCON is merged into them.");
     const body = h("fieldset.plain", { disabled: !isEditable }, fields.element);
     const status = h("span.done", { role: "status" });
-    const form = h("form.card", { novalidate: true });
-    const isText = () => text.isConnected;
-    const read = () => isText() ? JSON.parse(text.value) : fields.read();
-    const tabs = ["Form", hoconKey ? "JSON or HOCON" : "JSON"].map((title, i) =>
+    const form = h("form.card", { novalidate: true }, lockNotice(lock));
+    const tabs = ["Form", "JSON or HOCON"].map((title, i) =>
         h("button", { type: "button", "aria-pressed": String(i === 0), onclick: act(form, () => showTab(i)) }, title));
 
-    function showTab(index) {
-        const current = read();
-
-        if (index === 0) fields = sectionControl(schema, current, first);
-        else text.value = JSON.stringify(current, null, 2);
-        body.replaceChildren(index === 0 ? fields.element : text);
-        tabs.forEach((tab, i) => tab.setAttribute("aria-pressed", String(i === index)));
+    async function read() {
+        if (!text.isConnected) return fields.read();
+        try {
+            return JSON.parse(text.value);
+        } catch {
+            return merged(fields.read(), await api("POST", "/configs_parse", text.value, "text/plain"));
+        }
     }
 
-    async function store() {
-        let settings;
+    async function showTab(index) {
+        const current = await read();
 
-        try {
-            settings = read();
-        } catch (error) {
-            if (!isText() || !hoconKey) throw error;
-            return api("PUT", "/configs?mode=merge", text.value.trim().startsWith("{") ? `${hoconKey} ${text.value.trim()}` : `${hoconKey} {\n${text.value}\n}`, "text/plain");
-        }
-        return save(settings);
+        if (index === 0) fields = makeFields(current);
+        else text.value = JSON.stringify(current, null, 2);
+        body.replaceChildren(...index === 0 ? [fields.element] : [text, hint]);
+        tabs.forEach((tab, i) => tab.setAttribute("aria-pressed", String(i === index)));
     }
 
     const attempt = (run, success, then) => act(form, async () => {
@@ -100,9 +117,9 @@ export function schemaForm({ schema, value = {}, first, save, test, hoconKey, do
         await then?.();
     });
 
-    form.addEventListener("submit", attempt(store, "Saved.", done));
+    form.addEventListener("submit", attempt(async () => save(await read()), "Saved.", done));
     form.append(h("div.tabs", {}, tabs), body, isEditable ? h("div.bar.middle.submit", {}, h("button.main", {}, saveText),
-        test && h("button", { type: "button", onclick: attempt(() => test(read()), "The test succeeded.") }, "Test"), status) : "");
+        test && h("button", { type: "button", onclick: attempt(async () => test(await read()), "The test succeeded.") }, "Test"), status) : "");
     return form;
 }
 

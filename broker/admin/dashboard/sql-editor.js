@@ -1,13 +1,9 @@
 // sql-editor.js - an editor for rule SQL. CodeMirror is loaded on first use; a build without it keeps the text area.
-import { h } from "./dom.js";
+import { loadFile as load } from "./dom.js";
 
 const KEYWORDS = "SELECT FROM WHERE AS AND OR NOT IN CASE WHEN THEN ELSE END FOREACH DO INCASE GROUP BY HAVING".split(" ");
 
 let loading;
-
-function load(tag, attributes) {
-    return new Promise((resolve, reject) => document.head.append(h(tag, { ...attributes, onload: resolve, onerror: reject })));
-}
 
 async function loadCodeMirror() {
     await load("script", { src: "lib/codemirror.js" });

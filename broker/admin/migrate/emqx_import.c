@@ -158,8 +158,9 @@ static enum status carry_out(struct import_plan *p, bool *is_settled)
         is_undone &= !has_settings || restore_settings(&settings);
         is_undone &= commit_rows(p, rows, true, &rows) == ST_OK;
         buffer_printf(&p->error, "the %s could not be stored (%s); %s", step, status_text(st),
-                      is_undone ? "the import was undone"
-                                : "a part of the import remains, and this node completes it when the cluster is healthy");
+                      is_undone
+                          ? "the import was undone"
+                          : "a part of the import remains, and this node completes it when the cluster is healthy");
     }
     *is_settled = is_undone;
     buffer_fini(&settings.before);
@@ -247,7 +248,8 @@ static enum status import_with_journal(struct import_plan *p, const char *path)
     enum status st;
 
     if (import_journal_write(data_dir, path) != ST_OK) {
-        buffer_printf(&p->error, "the archive cannot be copied to the data folder (%s); nothing was imported", strerror(errno));
+        buffer_printf(&p->error, "the archive cannot be copied to the data folder (%s); nothing was imported",
+                      strerror(errno));
         return ST_AGAIN;
     }
     st = carry_out(p, &is_settled);
@@ -292,7 +294,8 @@ static bool resume_import(struct import_plan *p, uint64_t age_s)
     enum status st = ST_INVALID;
 
     if (p->broker->state->membership && age_s > RESUME_WITHIN_S)
-        buffer_printf(&p->error, "it began more than an hour ago, and would overwrite what the cluster has changed since");
+        buffer_printf(&p->error,
+                      "it began more than an hour ago, and would overwrite what the cluster has changed since");
     else if ((st = make_plan(p, path, version)) == ST_OK)
         st = carry_out(p, &is_settled);
     if (st == ST_OK) {
@@ -302,7 +305,8 @@ static bool resume_import(struct import_plan *p, uint64_t age_s)
         log_warn(NULL, "emqx_import_pending path=%s reason=\"%s\"", path, status_text(st));
         is_over = false;
     } else {
-        log_error(NULL, "emqx_import_not_resumed reason=\"%.*s\" hint=\"the archive is import.failed in the data folder\"",
+        log_error(NULL,
+                  "emqx_import_not_resumed reason=\"%.*s\" hint=\"the archive is import.failed in the data folder\"",
                   VIEW_ARG(buffer_view(&p->error)));
         import_journal_give_up(p->broker->data_dir);
     }

@@ -1,4 +1,5 @@
 """The dashboard: its files, and a walk through it in Chromium."""
+import gzip
 import json
 import os
 import re
@@ -19,18 +20,21 @@ FILES = ROOT / "broker/admin/dashboard"
 SCREENSHOTS = os.environ.get("MAINSPRING_SCREENSHOTS", "")    # a folder; without it, none are taken
 
 
-def test_every_file_is_served_and_the_first_view_is_light():
+def test_every_file_is_served_and_compressed_on_request():
     files = {str(f.relative_to(FILES)): f.read_bytes() for f in FILES.rglob("*") if f.is_file() and f.suffix != ".md"}
     with Broker() as b:
         api = Api(b, base="")
         for name, content in files.items():
             answer = api.request("GET", f"/{name}")
             assert (answer.status, answer.bytes) == (200, content), name
+            packed = api.request("GET", f"/{name}", headers={"Accept-Encoding": "br, GZip;q=0.5"})
+            assert (packed.headers["Content-Encoding"], packed.headers["Vary"], gzip.decompress(packed.bytes)) == ("gzip", "Accept-Encoding", content)
+        assert api.request("GET", "/", headers={"Accept-Encoding": "gzip;q=0, x-gzipped"}).bytes == files["index.html"]
+        assert b"Chart.js Contributors" in api.request("GET", "/lib/LICENSE.chart.txt").bytes
         assert api.request("GET", "/").bytes == files["index.html"]
         assert "default-src 'self'" in api.request("GET", "/").headers["Content-Security-Policy"]
         assert api.request("GET", "/no-such.js").status == 404
         assert b"CodeMirror" in api.request("GET", "/lib/codemirror.js").bytes and b"Haverbeke" in api.request("GET", "/lib/LICENSE.txt").bytes
-    assert sum(map(len, files.values())) < 250_000    # as sent, without compression; CodeMirror is not part of the first view
     linked = re.findall(r'from "\./(\S+)"', files["app.js"].decode())
     assert set(linked) <= set(files)
 
@@ -54,6 +58,7 @@ def crowd(b, size):
 def test_a_walk_through_the_dashboard():
     with Broker("""sysmon.os.sysmem_high_watermark = 0.01%
                    log.audit.enable = true
+                   mqtt.max_clientid_len = 200
                    dashboard.sample_interval = 1s
                    authentication = [{ mechanism = password_based, backend = built_in_database }]
                    listeners.tcp.default.enable_authn = false
@@ -75,6 +80,10 @@ def test_a_walk_through_the_dashboard():
         assert done.returncode == 0, done.stderr
         seen = json.loads(done.stdout)
         assert seen["errors"] == [] and not seen["wide"]
+        assert 0 < seen["firstViewBytes"] < 250_000
+        note, offers = seen["lockedSources"]
+        assert re.match(rf"Read-only: {re.escape(str(b.conf_file))}:\d+ sets authorization.sources. Edit the file", note) and offers == 0
+        assert seen["lockedForm"] == [True, 0] and seen["lockedField"][0] and "sets mqtt.max_clientid_len" in seen["lockedField"][1]
         assert "BAD_USERNAME_OR_PWD" in seen["refused"]
         assert re.match(r"[\d.]+% system memory usage", seen["alarm"]) and seen["downloaded"] == "walk.zip"
         assert seen["explained"].startswith("denied") and "secret/#" in seen["explained"]

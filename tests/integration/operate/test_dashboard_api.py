@@ -33,7 +33,29 @@ def test_every_section_and_connector_type_has_a_schema(node):
     assert listeners["tcp"]["max_connections"]["type"] == ["integer", "string"]
     assert listeners["ssl"]["ssl_options"]["properties"]["versions"]["default"] == ["tlsv1.3", "tlsv1.2"]
     assert schemas["connectors"]["pgsql"]["properties"]["password"]["writeOnly"] is True
+    assert schemas["connectors"]["influxdb"]["properties"]["parameters"]["x-fields"]["properties"]["token"]["writeOnly"] is True
     assert "json_decode" in api.get("/rule_functions").json
+
+
+def test_hocon_is_converted_without_reading_files(node):
+    def parse(text):
+        return Api(node).login().request("POST", "/configs_parse", text, {"Content-Type": "text/plain"})
+
+    assert parse('a.b = 1, a { on = true }\npassword = "x", list = [5s]').json == {"a": {"b": 1, "on": True}, "password": "x", "list": ["5s"]}
+    assert parse("").json == {}
+    assert (parse("a = 1\nb {").status, parse("a = 1\nb {").json["message"][:6]) == (400, "line 2")
+    assert parse(f'include "{node.conf_file}"').status == 400
+
+
+def test_settings_of_the_file_and_the_environment_are_locked():
+    broker = Broker("authorization.sources = []")
+    broker.env["EMQX_MQTT__MAX_INFLIGHT"] = "7"
+    with broker:
+        api = Api(broker).login()
+        assert api.request("PUT", "/configs?mode=merge", "mqtt.max_topic_levels = 9", {"Content-Type": "text/plain"}).status == 200
+        locks = {lock["key"]: lock["where"] for lock in api.get("/configs_locked").json}
+        assert locks["authorization.sources"].startswith(f"{broker.conf_file}:")
+        assert locks["mqtt.max_inflight"] == "environment EMQX_MQTT__MAX_INFLIGHT" and "mqtt.max_topic_levels" not in locks
 
 
 def test_the_explorer_records_only_while_it_is_asked(node):

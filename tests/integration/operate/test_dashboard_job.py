@@ -48,7 +48,7 @@ class Plant:
         offline.disconnect()
         self.other.publish("orders/1", HOSTILE, 1)
         api = Api(self.broker).login()
-        eventually(lambda: api.get("/clients/offline/mqueue_messages").status == 200)    # the session has left memory
+        eventually(lambda: api.get("/clients/offline/mqueue_messages").json["data"])
         self.other.publish("$delayed/3600/later", HOSTILE, 1)
 
     def publish(self):
@@ -105,6 +105,9 @@ def test_a_plant_is_set_up_and_watched_without_json(tmp_path):
         assert api.get("/configs/mqtt").json["max_inflight"] == 77
         assert api.get("/mqtt/topic_rewrite").json[0]["dest_topic"] == "new/$1"
         assert api.get("/authentication/jwt").json["from"] == "username"
+        assert api.get("/connectors/mqtt:nested").json["static_clientids"] == [{"ids": [{"clientid": "gateway"}]}]
+        assert api.get("/actions/pgsql:store").json["fallback_actions"] == [{"kind": "republish", "args": {"topic": "refused/${clientid}"}}]
+        assert [api.get("/connectors/redis:typed").json["parameters"][key] for key in ("database", "password")] == [3, "******"]
         for path in ("/listeners", "/configs", "/audit"):
             answer = api.get(path)
             assert answer.status == 200 and "PRIVATE KEY" not in answer.text and database.password not in answer.text, path

@@ -63,7 +63,7 @@ def test_a_trailing_slash_is_ignored(api, path):
 
 def test_features_that_do_not_exist_have_empty_lists(b, api):
     assert [api.get(path).json for path in ("/plugins", "/exhooks", "/gateways")] == [[], [], []]
-    ok(b, "plugins", "list")
+    assert (ok(b, "plugins", "list"), ok(b, "gateway", "list")) == ("[]\n", "")
     assert [api.post("/exhooks", {}).status, api.post("/plugins/install", {}).status, api.put("/gateways/coap", {}).status] == [501] * 3
 
 
@@ -94,6 +94,9 @@ def test_a_second_ban_changes_nothing(api):
     assert "." not in first["until"] + first["at"]
     assert api.post("/banned", {"as": "clientid", "who": "evil"}).code == "ALREADY_EXISTS"
     assert api.get("/banned").json["data"] == [first]
+    for until in (2208988800, "2208988800", "2208988800000"):
+        assert api.post("/banned", {"as": "clientid", "who": "quoted", "until": until}).json["until"] == "2040-01-01T00:00:00+00:00"
+        api.delete("/banned/clientid/quoted")
 
 
 def test_logout_ends_one_token(b, api):
@@ -203,6 +206,11 @@ def test_mqtt_actions_and_sources(b, api):
 
 def test_bridges_of_emqx_5(api):
     with HttpServer() as server:
+        assert api.post("/bridges_probe", {"type": "webhook", "name": "old", "url": server.url + "/${topic}", "method": "post"}).status == 204
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            down = {"type": "mqtt", "name": "old", "server": f"127.0.0.1:{closed.getsockname()[1]}", "egress": {"remote": {"topic": "t"}}}
+            assert api.post("/bridges_probe", down).code == "TEST_FAILED"
         made = api.post("/bridges", {"type": "webhook", "name": "old", "url": server.url + "/x", "method": "post"})
         assert made.status == 201, made.text
         assert [row["name"] for row in api.get("/bridges").json] == ["old"]

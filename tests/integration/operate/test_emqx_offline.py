@@ -114,6 +114,11 @@ def test_a_queue_without_a_limit_is_listed_whole_and_in_pages():
             assert (row["inflight_cnt"], row["mqueue_len"], row["mqueue_dropped"], inflight, queued) == (1, 1100, 0, ["0"], ["1", "2"])
         last = api.get("/clients/slow/mqueue_messages", position=1099, payload="plain").json
         assert ([m["payload"] for m in last["data"]], last["meta"]["position"]) == (["1100"], "end_of_data")
+        assert [listed(api, "slow", "mqueue", position=at, limit=1) for at in ("none", "end_of_data")] == [["1"], []]
+        assert api.get("/clients/slow/mqueue_messages", position="x").code == "INVALID_PARAMETER"
+        cut = api.get("/clients/slow/mqueue_messages", position=999, max_payload_bytes="9B", payload="plain").json
+        assert ([m["payload"] for m in cut["data"]], cut["meta"]["position"]) == (["1000", "1001"], "1001")
+        assert listed(api, "slow", "mqueue", position=999, max_payload_bytes=1) == ["1000"]
 
 
 def test_subscribing_on_its_behalf_survives_a_restart(b):

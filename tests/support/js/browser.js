@@ -44,6 +44,11 @@ async function go(page, title) {
   if (title !== 'API') await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor()
 }
 
+// Waits until the first graph of the page has a line.
+function plotted(page) {
+  return page.waitForFunction(() => window.Chart?.getChart(document.querySelector('.chart canvas'))?.getDatasetMeta(0).data.length >= 2)
+}
+
 function fail(error) {
   console.error(error.message)
   process.exit(1)
@@ -55,4 +60,4 @@ function run(main) {
   main().catch(fail)
 }
 
-module.exports = { go, open, run }
+module.exports = { go, open, plotted, run }

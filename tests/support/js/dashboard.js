@@ -1,7 +1,7 @@
 // dashboard.js URL FOLDER CLIENTID WEBSOCKET - walks through the dashboard as a person would, in Debian's Chromium.
 // Prints what it saw as a line of JSON; screenshots go to FOLDER, unless it is empty. Ends with 1 and the reason when something is not there.
 'use strict'
-const { go: follow, open, run } = require('./browser')
+const { go: follow, open, plotted, run } = require('./browser')
 
 const [, , url, folder, clientid, websocket] = process.argv
 
@@ -33,14 +33,15 @@ run(async () => {
   await page.getByLabel('Password').fill('public')
   await page.keyboard.press('Enter')
   await page.getByRole('heading', { name: 'Overview' }).waitFor()
-  await page.locator('.chart path[d*=L]').first().waitFor({ state: 'attached' }) // two samples make a line
+  await plotted(page)
+  seen.firstViewBytes = await page.evaluate(() => performance.getEntries().reduce((sum, entry) => sum + (entry.encodedBodySize ?? 0), 0))
   await page.locator('.counts .tile', { hasText: 'Connected' }).getByText('10,000', { exact: true }).waitFor() // filled by another answer
   await shot('overview')
   await page.getByLabel('Time range').selectOption('1 hour')
   await page.locator('.chart', { hasText: 'Connections' }).getByText('peak 10,000').waitFor()
-  await page.locator('.chart', { hasText: 'Connections' }).locator('svg').press('ArrowLeft')
+  await page.locator('.chart', { hasText: 'Connections' }).locator('canvas').press('ArrowLeft')
   await page.locator('.tooltip').getByText('connected: 10,000 clients').waitFor()
-  seen.timeLabels = await page.locator('.chart', { hasText: 'Connections' }).locator('text.time').allTextContents()
+  seen.timeLabels = await page.locator('.chart', { hasText: 'Connections' }).locator('canvas').evaluate((canvas) => window.Chart.getChart(canvas).scales.x.ticks.map((tick) => tick.label))
   await shot('hour')
   await page.getByRole('link', { name: 'Skip to content' }).focus()
 
@@ -98,6 +99,11 @@ run(async () => {
   await page.getByRole('button', { name: 'Set password' }).click()
   await page.getByLabel('New password').waitFor({ state: 'hidden' })
   await go('Authorization')
+  seen.lockedSources = [await page.getByRole('note').textContent(), await page.getByRole('link', { name: 'Create source' }).count()]
+  await page.getByRole('link', { name: 'built_in_database', exact: true }).click()
+  seen.lockedForm = [await page.getByLabel('Max rules').isDisabled(), await page.getByRole('button', { name: 'Save' }).count()]
+  await shot('locked-source')
+  await go('Authorization')
   await page.getByLabel('Name', { exact: true }).fill('press-0007')
   await page.locator('select[name=who]').selectOption('client')
   await page.locator('select[name=permission]').selectOption('deny')
@@ -136,12 +142,13 @@ run(async () => {
   await shot('listeners')
 
   await go('Settings')
+  seen.lockedField = [await page.getByLabel('Max client ID len').isDisabled(), await page.locator('[data-name=max_clientid_len] .fixed').textContent()]
   await page.getByLabel('Max topic levels').fill('77')
   await page.getByRole('button', { name: 'Save' }).click()
   await page.getByText('Saved.').waitFor()
   await page.getByRole('button', { name: 'JSON or HOCON' }).click()
   await page.getByLabel('Settings as text').fill('max_topic_alias = 78')
-  await Promise.all([page.waitForResponse(/configs\?mode=merge/), page.getByRole('button', { name: 'Save' }).click()])
+  await Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT'), page.getByRole('button', { name: 'Save' }).click()])
   await page.getByLabel('Section').selectOption('All settings as HOCON')
   await page.getByLabel('Settings to change').fill('mqtt.max_inflight = many')
   await page.getByRole('button', { name: 'Apply' }).click()

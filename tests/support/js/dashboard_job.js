@@ -3,7 +3,7 @@
 // Its last line is what it saw, as JSON.
 'use strict'
 const readline = require('readline')
-const { go: follow, open, run } = require('./browser')
+const { go: follow, open, plotted, run } = require('./browser')
 const { accessibility, layout } = require('./page_checks')
 
 const plan = JSON.parse(process.argv[2])
@@ -124,6 +124,42 @@ async function addConnectorAndAction() {
   await link('pgsql:store').waitFor()
 }
 
+// Nested free-form settings and fallback actions through the form, and a new object through HOCON.
+async function addOtherConnectors() {
+  const unfold = (title) => page.locator('summary', { hasText: title }).locator('visible=true').first().click()
+
+  await go('Connectors')
+  await link('Create connector').click()
+  await field('Type').selectOption('mqtt')
+  await fill({ Name: 'nested', Server: '127.0.0.1:1' })
+  await press('Add to Static client IDs')
+  await press('Add to IDs')
+  await field('Format of Item').selectOption('Keys and values')
+  await press('Add to Item')
+  await fill({ Key: 'clientid', Value: 'gateway' })
+  await check('nested-form')
+  await unfold('More settings')
+  await field('Enable').first().uncheck()
+  await press('Create')
+
+  await link('pgsql:store').click()
+  await unfold('More settings')
+  await press('Add to Fallback actions')
+  await fill({ Topic: 'refused/${clientid}' })
+  await check('fallback-form')
+  await press('Save')
+  await text('Saved.')
+
+  await go('Connectors')
+  await link('Create connector').click()
+  await field('Type').selectOption('redis')
+  await fill({ Name: 'typed', Password: 'from the form' })
+  await press('JSON or HOCON')
+  await fill({ 'Settings as text': 'enable = false\nparameters { server = "127.0.0.1:1", database = 3 }' })
+  await press('Create')
+  await link('redis:typed').waitFor()
+}
+
 async function addRule() {
   await go('Rules')
   await link('Create rule').click()
@@ -180,7 +216,7 @@ async function plotValue() {
   await page.getByTitle('plant/oven1/temp').click()
   await field('Plot field').selectOption('motor.rpm')
   await ask('publish')
-  await page.locator('.chart path[d*=L]').waitFor({ state: 'attached' })
+  await plotted(page)
   seen.plotted = await page.locator('.chart .legend b').textContent()
   seen.hostileTopic = await page.getByTitle(`plant/${plan.hostile}`).textContent()
   await check('explorer', { dark: true })
@@ -297,7 +333,7 @@ run(async () => {
   await logIn('admin', 'public')
   await page.locator('.health .tile', { hasText: 'Oldest backlog' }).getByText('none').waitFor()
   for (const step of [addListener, addRole, () => ask('connect'), addConnectorAndAction, addRule, handleDeadLetters, findOutage, plotValue,
-    inspectClients, useOtherEditors, checkRemainingPages, visitAsViewer, () => press('Log out'), () => logIn('admin', 'public'), manageData]) {
+    inspectClients, addOtherConnectors, useOtherEditors, checkRemainingPages, visitAsViewer, () => press('Log out'), () => logIn('admin', 'public'), manageData]) {
     try {
       await step()
     } catch (error) {

@@ -2,6 +2,7 @@
 import { api, get } from "../api.js";
 import { button, card, createLink, crumbs, field, goTo, h, number, pill, submit, table, values } from "../dom.js";
 import { formByChoice, schemaForm, schemas, without } from "../form.js";
+import { loadLocks, lockNotice, lockOf } from "../locks.js";
 import { pages } from "./clients.js";
 
 const SQL = ["server", "database", "username", "password", "query"];
@@ -82,6 +83,7 @@ async function edit(place, id) {
 
         return schemaForm({
             schema: schemaOfBackend(schema, [mechanism, backend], first), first, value: existing || { mechanism, backend }, saveText: id ? "Save" : "Create",
+            configKey: "authentication",
             save: (settings) => id ? api("PUT", pathOf(id), settings) : api("POST", "/authentication", settings), done: () => goTo("authentication"),
         });
     };
@@ -93,16 +95,17 @@ async function edit(place, id) {
 async function show(place, [id, part], query) {
     if (id !== undefined) return part === "users" ? users(place, id, query) : edit(place, id);
     const path = (a) => pathOf(a.id);
-    const chain = await withStatus(await get("/authentication"), path);
+    const [chain] = await Promise.all([withStatus(await get("/authentication"), path), loadLocks()]);
+    const lock = lockOf("authentication");
 
-    place.append(h("div.bar.middle", {}, h("span.grow", {}, chain.length ? "Authenticators are consulted in order until one accepts or refuses the client."
-        : "There is no authenticator. Every client may connect, unless the security profile refuses it."), createLink("authentication/", "Create authenticator")),
+    place.append(lockNotice(lock), h("div.bar.middle", {}, h("span.grow", {}, chain.length ? "Authenticators are consulted in order until one accepts or refuses the client."
+        : "There is no authenticator. Every client may connect, unless the security profile refuses it."), !lock && createLink("authentication/", "Create authenticator")),
     card("", table([
         ["Authenticator", (a) => h("a", { href: `#${path(a)}` }, a.id)], ["Users", (a) => a.backend === "built_in_database" ? h("a", { href: `#${path(a)}/users` }, "Manage users") : undefined],
         ["Status", state], ["Accepted", count("success"), "number"], ["Refused", count("failed"), "number"], ["No match", count("nomatch"), "number"],
-        ["", (a) => [chain.indexOf(a) > 0 && button(place, "Move to top", () => api("PUT", `${path(a)}/position/front`)), " ",
+        ["", (a) => lock ? "" : [chain.indexOf(a) > 0 && button(place, "Move to top", () => api("PUT", `${path(a)}/position/front`)), " ",
             button(place, a.enable ? "Disable" : "Enable", async () => api("PUT", path(a), { ...await get(path(a)), enable: !a.enable })), " ",
-            button(place, "Delete", () => api("DELETE", path(a)), { kind: "danger", sure: `Delete ${a.id}? Its users are kept.` })]],
+            button(place, "Delete", () => api("DELETE", path(a)), { kind: "danger", sure: `Delete ${a.id}${a.backend === "built_in_database" ? " and all its users" : ""}?` })]],
     ], chain, "There are no authenticators.")));
     return undefined;
 }

@@ -3,6 +3,7 @@ import { api, get, mayChange } from "../api.js";
 import { act, button, card, choice, createLink, crumbs, field, goTo, h, pill, submit, table, values } from "../dom.js";
 import { isObject, uploadedPem } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas } from "../form.js";
+import { loadLocks, lockNotice, lockOf, lockWithin } from "../locks.js";
 import { BACKENDS, count, schemaOfBackend, state, withStatus } from "./auth.js";
 import { rootForm } from "./settings.js";
 
@@ -76,7 +77,7 @@ async function editSource(place, type) {
     const formOf = (kind) => schemaForm({
         schema: schemaOfBackend(schema, [kind], SOURCES[kind]?.[1] ?? []), first: SOURCES[kind]?.[1], value: existing || { type: kind }, saveText: type ? "Save" : "Create",
         save: (settings) => type ? api("PUT", `/authorization/sources/${encodeURIComponent(type)}`, settings) : api("POST", "/authorization/sources", settings),
-        done: () => goTo("access"),
+        configKey: "authorization.sources", done: () => goTo("access"),
     });
 
     place.append(crumbs("access", "Authorization", type || "New source"), type ? formOf(type) : formByChoice("Type", Object.entries(SOURCES).map(([kind, [title]]) => [kind, title]), formOf));
@@ -85,14 +86,15 @@ async function editSource(place, type) {
 async function authorization(place, [part, type]) {
     if (part === "sources") return editSource(place, type);
     if (part === "settings") return place.append(crumbs("access", "Authorization", "Settings"), await rootForm("authorization", ["roles", "sources"]));
-    const [{ sources }, settings] = await Promise.all([get("/authorization/sources"), get("/authorization/settings")]);
+    const [{ sources }, settings] = await Promise.all([get("/authorization/sources"), get("/authorization/settings"), loadLocks()]);
+    const lock = lockOf("authorization.sources");
     const path = (s) => `/authorization/sources/${s.type}`;
     const rows = await withStatus(sources, path);
 
-    place.append(h("section.card", {}, h("div.bar.middle", {}, h("h2.grow", {}, "Sources"), createLink("access/sources/", "Create source")), table([
+    place.append(h("section.card", {}, h("div.bar.middle", {}, h("h2.grow", {}, "Sources"), !lock && createLink("access/sources/", "Create source")), lockNotice(lock), table([
         ["Source", (s) => h("a", { href: `#/access/sources/${s.type}` }, s.type)], ["Status", state],
         ["Allowed", count("allow"), "number"], ["Denied", count("deny"), "number"], ["No match", count("nomatch"), "number"],
-        ["", (s) => [rows.indexOf(s) > 0 && button(place, "Move to top", () => api("POST", `${path(s)}/move`, { position: "front" })), " ",
+        ["", (s) => lock ? "" : [rows.indexOf(s) > 0 && button(place, "Move to top", () => api("POST", `${path(s)}/move`, { position: "front" })), " ",
             button(place, s.enable ? "Disable" : "Enable", async () => api("PUT", path(s), { ...await get(path(s)), enable: !s.enable })), " ",
             button(place, "Delete", () => api("DELETE", path(s)), { kind: "danger", sure: `Delete the source ${s.type}?` })]],
     ], rows, "There are no sources."), h("p", {}, h("a", { href: "#/roles" }, "Roles"), " are evaluated first. If no rule matches: ",
@@ -114,13 +116,13 @@ function roleForm(name, role) {
 
     return schemaForm({
         schema: { properties: { ...name ? {} : { name: NAME_FIELD }, match: ROLE_MATCH, rules: typeof role.rules === "string" ? { description: "Rules in acl.conf syntax." } : ROLE_RULES } },
-        value: role, saveText: name ? "Save" : "Create", done: () => goTo("roles"),
+        configKey: name ? `authorization.roles.${name}` : undefined, value: role, saveText: name ? "Save" : "Create", done: () => goTo("roles"),
         save: ({ name: newName, ...settings }) => storeRole(name || newName, { ...settings, rules: withDefaults(settings.rules) }, !name),
     });
 }
 
 async function roles(place, [name]) {
-    const all = (await get("/configs/authorization")).roles ?? {};
+    const [{ roles: all = {} }] = await Promise.all([get("/configs/authorization"), loadLocks()]);
     const lines = (texts) => texts.map((text) => h("div", {}, h("code", {}, text)));
 
     if (name && !Object.hasOwn(all, name)) throw new Error(`There is no role ${name}.`);
@@ -129,7 +131,7 @@ async function roles(place, [name]) {
         ["Role", ([key]) => h("a", { href: `#/roles/${encodeURIComponent(key)}` }, key)],
         ["Conditions", ([, { match }]) => lines(isObject(match) ? Object.entries(match).map(([key, value]) => `${key} = ${typeof value === "object" ? JSON.stringify(value) : value}`) : [JSON.stringify(match)])],
         ["Rules", ([, { rules }]) => lines(Array.isArray(rules) ? rules.map((rule) => `${rule.permission} ${rule.action} ${rule.topic ?? rule.topics}`) : [rules])],
-        ["", ([key]) => button(place, "Delete", () => storeRole(key, undefined), { kind: "danger", sure: `Delete the role ${key}?` })],
+        ["", ([key]) => lockWithin(`authorization.roles.${key}`) ? pill("in the file") : button(place, "Delete", () => storeRole(key, undefined), { kind: "danger", sure: `Delete the role ${key}?` })],
     ], Object.entries(all), "There are no roles.")));
     return undefined;
 }

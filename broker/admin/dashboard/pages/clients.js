@@ -49,7 +49,7 @@ async function list(place, query) {
         ["Listener", (c) => c.listener],
         ...(nodes.length > 0 ? [["Node", (c) => c.node]] : []),
         ["Subscriptions", (c) => number(c.subscriptions_cnt), "number"],
-        ["Queued", (c) => c.durable && !c.connected ? "on disk" : number(c.mqueue_len), "number"],
+        ["Queued", (c) => number(c.mqueue_len), "number"],
         ["Dropped", (c) => number(c.mqueue_dropped), "number"],
         ["Since", (c) => when(c.connected ? c.connected_at : c.disconnected_at)],
     ], data, "No clients found."), pages("clients", query, meta)));
@@ -69,14 +69,9 @@ async function messages(title, read) {
 }
 
 async function queue(client, path) {
-    try {
-        const { data } = await get(`${path}/mqueue_messages`, { limit: 50 });
+    const { data } = await get(`${path}/mqueue_messages`, { limit: 50 });
 
-        return { data, note: data.length > 0 && `Queued: ${number(client.mqueue_len)}.${client.mqueue_len > data.length ? ` The first ${data.length} are shown.` : ""}` };
-    } catch (error) {
-        if (error.status !== 501) throw error;
-        return { note: "This durable session reads its messages from disk. They are listed while the client is offline." };
-    }
+    return { data, note: data.length > 0 && `Queued: ${number(client.mqueue_len)}.${client.mqueue_len > data.length ? ` The first ${data.length} are shown.` : ""}` };
 }
 
 function subscribing(place, path) {
@@ -99,7 +94,7 @@ function sessionFacts(c) {
         [c.connected ? "Connected at" : "Disconnected at", when(c.connected ? c.connected_at : c.disconnected_at)], ["Session created at", when(c.created_at)],
         ["Clean start", yesNo(c.clean_start)], ["Session expiry", c.expiry_interval === 0xFFFFFFFF ? "never" : duration(c.expiry_interval * 1000)], ["Durable", yesNo(c.durable)],
         ["Mountpoint", c.mountpoint || undefined], ["In flight", `${number(c.inflight_cnt)} of ${number(c.inflight_max)}`],
-        ["Queued", `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
+        ["Queued", c.durable ? number(c.mqueue_len) : `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
         ["Received", traffic(c.recv_msg, c.recv_oct)], ["Sent", traffic(c.send_msg, c.send_oct)],
         ...Object.entries(c.client_attrs ?? {}).map(([name, value]) => [`Attribute ${name}`, value]),
     ]);
@@ -134,13 +129,13 @@ async function one(place, clientid) {
     const isLive = Boolean(path) && client.connected;
     const leave = (s) => path ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic })) : "";
     const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
-        isLive && subscribing(place, path)));
+        Boolean(path) && subscribing(place, path)));
 
     place.append(h("div.bar.middle", {}, h("strong.grow", {}, clientid), state(client), mayChange() && kick),
         h("div.columns", {}, card("Session", sessionFacts(client), h("details", {}, h("summary", {}, "All fields"), h("pre", {}, JSON.stringify(client, null, 2)))), side));
     if (!path) return;
     if (isLive) side.prepend(await tlsCard(path));
-    if (client.connected || !client.durable) place.append(await messages("In-flight messages", () => get(`${path}/inflight_messages`, { limit: 50 })));
+    place.append(await messages("In-flight messages", () => get(`${path}/inflight_messages`, { limit: 50 })));
     place.append(await messages("Message queue", () => queue(client, path)));
 }
 

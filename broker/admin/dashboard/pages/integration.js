@@ -3,6 +3,7 @@ import { api, get } from "../api.js";
 import { again, button, card, createLink, crumbs, duration, facts, goTo, h, number, pill, table, when } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
+import { lockOf, lockWithin } from "../locks.js";
 
 export const idOf = (part) => `${part.type}:${part.name}`;
 export const at = (kind, id) => `/${kind}/${encodeURIComponent(id)}`;
@@ -11,7 +12,7 @@ export const state = (p) => !p.enable ? pill("disabled") : pill(p.status, p.stat
 
 const SINGULAR = { connectors: "connector", actions: "action", sources: "source" };
 const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
-const COMMON = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl"];
+const COMMON = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl", "oauth2", "will", "connect_properties"];
 const DEAD_LETTERS_SHOWN = 100;
 
 // The actions, each with `metrics` and `backlogMs`, the age of its oldest queued record on any node.
@@ -35,7 +36,7 @@ function partForm(kind, type, typeSchema, connectors, existing) {
         schema,
         value: existing ? without(existing, NOT_SETTINGS) : kind === "connectors" ? { server: schema.properties.server?.default || undefined } : { connector: names[0] },
         first: Object.keys(schema.properties).filter((name) => !COMMON.includes(name)),
-        hoconKey: existing && `${kind}.${type}."${existing.name}"`,
+        configKey: existing && `${kind}.${type}.${existing.name}`,
         saveText: existing ? "Save" : "Create",
         test: (settings) => api("POST", `/${kind}_probe`, { name: existing?.name, ...settings, type }),
         save: (settings) => existing ? api("PUT", at(kind, idOf(existing)), settings) : api("POST", `/${kind}`, { ...settings, type }),
@@ -80,12 +81,13 @@ async function actionCounters(place, id) {
 async function edit(place, kind, id) {
     const path = at(kind, id);
     const [it, { [kind]: types }, connectors] = await Promise.all([get(path), schemas(), get("/connectors")]);
+    const key = `${kind}.${it.type}.${it.name}`;
 
     place.append(crumbs("connectors", "Connectors", `${labelOf(SINGULAR[kind])} ${id}`),
         h("div.bar.middle", {}, state(it), h("span.grow", {}, it.status_reason),
             button(place, "Reconnect", () => api("POST", `${path}/start`)),
-            button(place, it.enable ? "Disable" : "Enable", () => api("PUT", `${path}/enable/${!it.enable}`)),
-            button(place, "Delete", async () => { await api("DELETE", path); location.hash = "#/connectors"; }, { kind: "danger", sure: `Delete ${id}?` })),
+            !lockOf(`${key}.enable`) && button(place, it.enable ? "Disable" : "Enable", () => api("PUT", `${path}/enable/${!it.enable}`)),
+            !lockWithin(key) && button(place, "Delete", async () => { await api("DELETE", path); location.hash = "#/connectors"; }, { kind: "danger", sure: `Delete ${id}?` })),
         it.node_status?.length > 1 ? card("Nodes", table([["Node", (n) => n.node], ["Status", (n) => state({ ...n, enable: it.enable })], ["Reason", (n) => n.status_reason]], it.node_status, "")) : "");
     if (kind === "actions") await actionCounters(place, id).catch((error) => { if (error.status !== 404) throw error; });
     place.append(partForm(kind, it.type, types[it.type] ?? { properties: {} }, connectors, it));

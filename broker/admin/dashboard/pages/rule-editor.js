@@ -2,6 +2,7 @@
 import { api, get, mayChange } from "../api.js";
 import { act, card, createLink, crumbs, field, goTo, h, number, payloadText, table, tile, values, when } from "../dom.js";
 import { labelOf, sectionControl } from "../fields.js";
+import { loadLocks, lockNotice, lockWithin } from "../locks.js";
 import { sqlEditor } from "../sql-editor.js";
 import { at, idOf, state } from "./integration.js";
 
@@ -125,16 +126,18 @@ async function counters(id) {
 
 // An empty id makes a new rule.
 export async function editRule(place, id) {
-    const [rule, actions, events, functions] = await Promise.all([id ? get(at("rules", id)) : NEW_RULE, get("/actions"), get("/rule_events"), get("/rule_functions")]);
-    const area = h("textarea", { rows: 6, spellcheck: "false", "aria-label": "SQL", readonly: !mayChange() }, rule.sql);
+    const [rule, actions, events, functions] = await Promise.all([id ? get(at("rules", id)) : NEW_RULE, get("/actions"), get("/rule_events"), get("/rule_functions"), loadLocks()]);
+    const lock = id && lockWithin(`rule_engine.rules.${id}`);
+    const isEditable = mayChange() && !lock;
+    const area = h("textarea", { rows: 6, spellcheck: "false", "aria-label": "SQL", readonly: !isEditable }, rule.sql);
     let readSql = () => area.value;
     const chooser = actionChooser(rule, actions);
     const test = tester(events, () => readSql());
-    const form = h("form.card", {}, h("fieldset.plain", { disabled: !mayChange() },
+    const form = h("form.card", {}, lockNotice(lock), h("fieldset.plain", { disabled: !isEditable },
         h("div.bar", {}, field("Rule ID", h("input", { name: "id", value: rule.id, readonly: Boolean(id), pattern: "[0-9A-Za-z_\\-]*" })),
             field("Description", h("input", { name: "description", value: rule.description }))),
         h("h2", {}, "SQL"), area, h("p", {}, h("small", {}, "Ctrl+Space lists columns, events and functions.")), h("h2", {}, "Actions"), chooser.element),
-    mayChange() && h("div.bar.submit", {}, h("button.main", {}, "Save")));
+    isEditable && h("div.bar.submit", {}, h("button.main", {}, "Save")));
 
     form.addEventListener("submit", act(form, async () => {
         const { id: newId, description = "" } = values(form);

@@ -10,6 +10,7 @@ async function edit(place, name) {
 
     place.append(crumbs("schemas", "Schemas", name || "New schema"), schemaForm({
         schema: name ? schema : withFields(schema, { name: NAME_FIELD }), value: name ? without(await get(pathOf(name)), ["name"]) : { type: "json" }, saveText: name ? "Save" : "Create",
+        configKey: name ? `schema_registry.schemas.${name}` : undefined,
         save: (settings) => name ? api("PUT", pathOf(name), settings) : api("POST", "/schema_registry", settings), done: () => goTo("schemas"),
     }));
 }

@@ -3,6 +3,7 @@ import { api, get, mayChange } from "../api.js";
 import { act, button, card, createLink, crumbs, field, goTo, h, number, pill, table } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
+import { loadLocks, lockOf, lockWithin } from "../locks.js";
 
 const LISTENER_TYPES = [["tcp", "TCP"], ["ssl", "TLS"], ["ws", "WebSocket"], ["wss", "WebSocket over TLS"]];
 const LISTENER_FIRST = ["name", "bind", "max_connections", "enable_authn", "websocket.mqtt_path",
@@ -25,7 +26,7 @@ async function listenerForm(place, id) {
     const it = id && await get(listenerPath(id));
 
     place.append(crumbs("listeners", "Listeners", id || "New listener"), it ? schemaForm({
-        schema: types[it.type].additionalProperties, value: without(it, LISTENER_STATUS), first: LISTENER_FIRST, hoconKey: `listeners.${it.type}."${it.name}"`,
+        schema: types[it.type].additionalProperties, value: without(it, LISTENER_STATUS), first: LISTENER_FIRST, configKey: `listeners.${it.type}.${it.name}`,
         save: (settings) => api("PUT", listenerPath(id), settings), done: () => goTo("listeners"),
     }) : formByChoice("Type", LISTENER_TYPES, (type) => schemaForm({
         schema: withFields(types[type].additionalProperties, { name: NAME_FIELD }), first: LISTENER_FIRST, saveText: "Create",
@@ -35,6 +36,7 @@ async function listenerForm(place, id) {
 
 async function listeners(place, [id]) {
     if (id !== undefined) return listenerForm(place, id);
+    await loadLocks();
     const command = (l, word) => button(place, labelOf(word), () => api("POST", `${listenerPath(l.id)}/${word}`));
 
     place.append(h("div.bar", {}, createLink("listeners/", "Create listener")), card("", table([
@@ -42,7 +44,7 @@ async function listeners(place, [id]) {
         ["Status", (l) => [l.status?.running ? pill("running", "good") : pill("stopped", l.enable ? "bad" : "soft"), " ", downOn(l)]],
         ["Connections", (l) => number(l.status?.current_connections), "number"], ["Limit", (l) => number(l.status?.max_connections), "number"],
         ["", (l) => [l.status?.running ? [command(l, "stop"), " ", command(l, "restart")] : command(l, "start"), " ",
-            button(place, "Delete", () => api("DELETE", listenerPath(l.id)), { kind: "danger", sure: `Delete ${l.id} and disconnect its clients?` })]],
+            !lockWithin(`listeners.${l.type}.${l.name}`) && button(place, "Delete", () => api("DELETE", listenerPath(l.id)), { kind: "danger", sure: `Delete ${l.id} and disconnect its clients?` })]],
     ], await get("/listeners"), "No listener is configured.")));
     return undefined;
 }
@@ -55,8 +57,8 @@ export async function rootForm(root, omit = []) {
 
     if (FILE_ONLY.includes(root)) return h("div", {}, h("p", {}, "These settings can be changed only in the configuration file."), schemaForm({ schema, value }));
     if (schema.properties)
-        return schemaForm({ schema: { properties: without(schema.properties, omit) }, value, hoconKey: root, save: (settings) => api("PUT", path, settings) });
-    return schemaForm({ schema: { properties: { [root]: schema } }, value: { [root]: value }, save: (settings) => api("PUT", path, settings[root]) });
+        return schemaForm({ schema: { properties: without(schema.properties, omit) }, value, configKey: root, save: (settings) => api("PUT", path, settings) });
+    return schemaForm({ schema: { properties: { [root]: schema } }, value: { [root]: value }, configKey: lockOf(root) ? root : "", save: (settings) => api("PUT", path, settings[root]) });
 }
 
 async function configurationText(place) {
