@@ -48,9 +48,16 @@ void conf_add_raw_fields(struct conf_raw_fields *fields)
 /* NULL: nobody has said what is inside the row. */
 static json_t *raw_fields_of(const struct conf_schema *schema, const struct conf_row *row, const struct conf *profile)
 {
-    for (const struct conf_raw_fields *f = raw_fields; f; f = f->next)
-        if (strcmp(f->owner, schema->name) == 0 && strcmp(f->row, row->name) == 0)
-            return conf_json_schema(f->schema(), profile);
+    for (const struct conf_raw_fields *f = raw_fields; f; f = f->next) {
+        size_t  len = strcspn(f->row, "[");
+        json_t *fields;
+
+        if (!view_eq_str((struct view){ f->row, len }, row->name) ||
+            (strcmp(f->owner, schema->name) != 0 && strcmp(f->owner, "any") != 0))
+            continue;
+        fields = conf_json_schema(f->schema(), profile);
+        return f->row[len] ? json_pack("{s:s, s:s, s:o}", "type", "array", "x-kind", "list", "items", fields) : fields;
+    }
     return NULL;
 }
 

@@ -34,6 +34,7 @@ static const struct bridge_type {
     { "influxdb_api_v2", "influxdb", "write_syntax precision", INFLUX_SERVER, "influxdb_type", "influxdb_api_v2" },
     { "kafka", "kafka_producer", "", "", NULL, NULL },
     { "kafka_producer", "kafka_producer", "", "", NULL, NULL },
+    { "azure_event_hub_producer", "azure_event_hub_producer", "", "", NULL, NULL },
     { "kafka_consumer", "kafka_consumer", "topic_mapping key_encoding_mode value_encoding_mode", "", NULL, NULL },
     { "rabbitmq", "rabbitmq",
       "exchange routing_key delivery_mode payload_template wait_for_publish_confirmations publish_confirmation_timeout",
@@ -153,7 +154,7 @@ static struct split split_bridge(struct conf_arena *a, const struct bridge_type 
 
     if (is_mqtt)
         bridge = mqtt_with_directions(a, bridge);
-    if (strcmp(t->connector_type, "kafka_producer") == 0)
+    if (conf_key_is_listed("kafka_producer azure_event_hub_producer", t->connector_type))
         bridge = kafka_with_parameters(a, bridge);
     options = conf_only(a, conf_member(bridge, "resource_opts"), CONNECTOR_OPTIONS);
     server = conf_only(a, bridge, t->server_parameters);

@@ -195,6 +195,7 @@ static const struct {
     { "prometheus", prometheus },
     { "opentelemetry", opentelemetry },
     { "actions.kafka_producer.*", kafka_action },
+    { "actions.azure_event_hub_producer.*", kafka_action },
 };
 
 struct conf_value *conf_upgrade(struct conf_arena *a, struct conf_value *root)

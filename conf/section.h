@@ -77,7 +77,8 @@ conf_schema_fn conf_schema_tls_client;
     const struct conf_schema *tag##_schema(void) \
     CONF_SECTION_BODY(tag, ROWS)
 
-/* Says that the RAW row `row` of the section `owner` is read with the section `tag`, so that its JSON Schema has those fields. */
+/* Says that the RAW row `row` of the section `owner` is read with the section `tag`, so that its JSON Schema has those fields.
+ * The owner `any` stands for every section, and `row[]` for the items of a list. */
 struct conf_raw_fields {
     struct conf_raw_fields *next;
     const char             *owner, *row;

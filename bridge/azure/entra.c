@@ -32,6 +32,7 @@
     F(TLS,      ssl, NULL,                NULL, "TLS towards the token service, whose certificate is always verified. Without it, the connector's cacertfile applies.")
 /* clang-format on */
 CONF_SECTION(entra_settings, SETTINGS)
+CONF_RAW_FIELDS(any, entra, entra_settings)
 
 #define PUBLIC_AUTHORITY "https://login.microsoftonline.com"
 

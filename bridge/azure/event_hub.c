@@ -47,6 +47,7 @@ CONF_SECTION_SCHEMA(event_hub_server, SERVER)
     F(STRING, username, "$ConnectionString", NULL, "No effect: it is always $ConnectionString.")                        \
     F(STRING, mechanism, "plain",            NULL, "No effect: it is always plain.")
 CONF_SECTION(event_hub_authentication, AUTHENTICATION)
+CONF_RAW_FIELDS(event_hub_server, authentication, event_hub_authentication)
 /* clang-format on */
 
 enum {

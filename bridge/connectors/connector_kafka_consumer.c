@@ -13,13 +13,16 @@
 
 #define SOURCE(F)                                                                                     \
     F(STRING,   topic, "",                     NULL, "Topic on the remote server.")                   \
-    F(STRING,   group_id, "",                  NULL, "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX, or mainspring-NAME for Event Hubs.") \
+    F(STRING, group_id, "", NULL,                                                                                      \
+      "Consumer group; empty: emqx-kafka-consumer-NAME, as in EMQX, or mainspring-NAME for Event Hubs.")               \
     F(STRING,   offset_reset_policy, "latest", NULL, "Start of a new group: latest or earliest.")     \
     F(BYTES,    max_batch_bytes, "896KB",      NULL, "Maximum size of a fetch response.")             \
     F(DURATION, max_wait_time, "1s",           NULL, "Maximum time that a fetch waits for data.")     \
     F(STRING,   key_encoding_mode, "none",     NULL, "none or base64.")                               \
     F(STRING,   value_encoding_mode, "none",   NULL, "Like key_encoding_mode, for the value.")        \
-    F(RAW,      topic_mapping, NULL,           NULL, "[{ kafka_topic, mqtt_topic, qos, payload_template }]: topics to read in place of topic, each with a generated rule that publishes it.") \
+    F(RAW, topic_mapping, NULL, NULL,                                                                                  \
+      "[{ kafka_topic, mqtt_topic, qos, payload_template }]: topics to read in place of topic, each with a generated " \
+      "rule that publishes it.")                                                                                       \
     F(DURATION_S, offset_commit_interval_seconds, "5s", NULL, "No effect: committed once stored.")
 struct kafka_source {
     SOURCE(CONF_SECTION_FIELD)
@@ -234,7 +237,8 @@ static bool mappings_are_valid(const struct kafka_source *source)
     for (uint32_t i = 0; i < mapping_count(source); i++) {
         const char *topic = mapped_topic(source, i);
 
-        if (!topic || !*topic || topic[strspn(topic, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")])
+        if (!topic || !*topic ||
+            topic[strspn(topic, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")])
             return false;
     }
     return true;

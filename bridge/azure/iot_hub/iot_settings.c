@@ -29,6 +29,8 @@ enum { KEEPALIVE_MAX_MS = 1177000, LIFETIME_MIN_MS = 5000, IDENTITIES_MAX = 1000
 CONF_SECTION(iot_hub_identity, IOT_HUB_IDENTITY)
 CONF_SECTION_SCHEMA(iot_hub_server, IOT_HUB_SERVER)
 CONF_SECTION_SCHEMA(iot_hub_dps, IOT_HUB_DPS)
+CONF_RAW_FIELDS(iot_hub_server, dps, iot_hub_dps)
+CONF_RAW_FIELDS(iot_hub_server, identities[], iot_hub_identity)
 
 static bool PRINTF_LIKE(2, 3) reject(struct buffer *why, const char *fmt, ...)
 {

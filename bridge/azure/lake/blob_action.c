@@ -33,6 +33,8 @@ CONF_SECTION(blob_aggregation, AGGREGATION)
     F(BOOL, write_old_list_structure, "false", NULL, "No effect: lists have the standard three levels.")             \
     F(UINT, data_page_header_version, "2", NULL, "No effect: data pages have version 1.")
 CONF_SECTION(blob_format, FORMAT)
+CONF_RAW_FIELDS(blob_parameters, aggregation, blob_aggregation)
+CONF_RAW_FIELDS(blob_aggregation, container, blob_format)
 
 static bool refuse(struct buffer *why, const char *problem)
 {

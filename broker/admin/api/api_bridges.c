@@ -133,7 +133,7 @@ static json_t *bridge_of(struct call *c, json_t *channel, bool is_source)
     (void)json_object_update_recursive(bridge, channel);
     if (strcmp(type, "mqtt") == 0)
         add_mqtt_direction(bridge, channel, is_source);
-    else if (strcmp(type, "kafka_producer") == 0)
+    else if (conf_key_is_listed("kafka_producer azure_event_hub_producer", type))
         (void)json_object_set(bridge, "kafka", json_object_get(channel, "parameters"));
     else if (strcmp(type, "kafka_consumer") == 0)
         add_consumer_options(bridge, json_object_get(channel, "parameters"));

@@ -192,8 +192,9 @@ function mapControl(name, schema, value) {
 // The fields that a description lists, as in "[{ topic, qos }]" or "{ mechanism = plain | scram, key = \"${.id}\" }".
 function fieldsOf({ description = "", "x-fields": given }) {
     const [, before, bracket, text] = /^([^{]*?)(\[)?\{ (.*?) \}/.exec(description) ?? [];
+    const isExample = /e\.g\.|\.\.\.| = \w+(,|$)/.test(before + text);    // "{ name = template }" names no field
 
-    if (given || !text || /e\.g\.|\.\.\.|NAME/.test(before + text)) return given;
+    if (given || !text || isExample) return given;
     const properties = Object.fromEntries(text.split(", ").map((entry) => {
         const [name, values = ""] = entry.split(" = ");
 

@@ -34,6 +34,8 @@ def test_every_section_and_connector_type_has_a_schema(node):
     assert listeners["ssl"]["ssl_options"]["properties"]["versions"]["default"] == ["tlsv1.3", "tlsv1.2"]
     assert schemas["connectors"]["pgsql"]["properties"]["password"]["writeOnly"] is True
     assert schemas["connectors"]["influxdb"]["properties"]["parameters"]["x-fields"]["properties"]["token"]["writeOnly"] is True
+    assert "method" in schemas["connectors"]["azure_event_hub_producer"]["properties"]["entra"]["x-fields"]["properties"]
+    assert schemas["connectors"]["azure_iot_hub"]["properties"]["identities"]["x-fields"]["items"]["properties"]
     assert "json_decode" in api.get("/rule_functions").json
 
 

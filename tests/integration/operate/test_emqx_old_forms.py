@@ -95,10 +95,13 @@ def test_older_kafka_bridges_and_opentelemetry_are_converted():
         bridges.kafka.first { enable = false, bootstrap_hosts = "127.0.0.1:1", producer { mqtt.topic = "t/#", kafka.topic = one } }
         connectors.kafka_producer.later { enable = false, bootstrap_hosts = "127.0.0.1:1" }
         actions.kafka_producer.later { enable = false, connector = later, kafka.topic = two }
+        bridges.azure_event_hub_producer.hub { enable = false, bootstrap_hosts = "127.0.0.1:1", kafka.topic = three
+            authentication.password = "Endpoint=sb://127.0.0.1/;SharedAccessKeyName=k;SharedAccessKey=c2VjcmV0" }
         opentelemetry { enable = false, exporter.interval = 7s }
         """) as b:
         api = Api(b).login()
         assert [api.get(f"/actions/kafka_producer:{name}").json["parameters"]["topic"] for name in ("first", "later")] == ["one", "two"]
+        assert api.get("/actions/azure_event_hub_producer:hub").json["parameters"]["topic"] == "three"
         assert api.get("/actions/kafka_producer:first").json["local_topic"] == "t/#"
         assert api.get("/configs/opentelemetry").json["metrics"] == {"enable": False, "interval": "7s"}
         assert "unknown key" not in run("check", "-c", b.conf_file).stdout

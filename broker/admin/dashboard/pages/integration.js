@@ -12,7 +12,7 @@ export const state = (p) => !p.enable ? pill("disabled") : pill(p.status, p.stat
 
 const SINGULAR = { connectors: "connector", actions: "action", sources: "source" };
 const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
-const COMMON = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl", "oauth2", "will", "connect_properties"];
+const COMMON = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl", "oauth2", "will", "connect_properties", "identities"];
 const DEAD_LETTERS_SHOWN = 100;
 
 // The actions, each with `metrics` and `backlogMs`, the age of its oldest queued record on any node.
