@@ -17,8 +17,7 @@ work=$root/work
 here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 
 DEV_PACKAGES=(libevent-dev libssl-dev libuv1-dev libjansson-dev libpcre2-dev librocksdb-dev libraft-dev zlib1g-dev
-    libcrypt-dev libargon2-dev libzstd-dev liblz4-dev libsnappy-dev libwebsockets-dev
-    libwebsockets-evlib-uv libcap-dev)
+    libcrypt-dev libargon2-dev libzstd-dev liblz4-dev libsnappy-dev libwebsockets-dev libcap-dev)
 
 APT_OPTIONS=(-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList="$work/sources/main.list"
     -o Dir::State::Lists="$work/lists" -o Dir::State::status=/dev/null -o Dir::Cache="$work/cache"
@@ -51,7 +50,7 @@ unpack_foreign_packages() {
     for deb in ./*.deb; do
         dpkg-deb -x "$deb" "$root"
     done
-    find "$root/usr/lib" -name '*.so*' ! -name '*evlib_uv.so' -delete
+    find "$root/usr/lib" -name '*.so*' -delete
 }
 
 write_toolchain() {
@@ -100,27 +99,42 @@ unpack_source() {
     exit 1
 }
 
-machine_code() {
-    "$triplet-objcopy" -O binary --only-section=.text "$1" "$2"
+# compile_loop COMPILER OPTION...: with the flags of Debian's build
+compile_loop() {
+    local folders
+
+    mapfile -t folders < <(find libwebsockets/lib -name 'private-lib-*.h' -printf '-I%h\n' | sort -u)
+    "$@" -O2 -fPIC -fvisibility=hidden -fstack-protector-strong -fno-strict-aliasing -D_FORTIFY_SOURCE=2 -D_GNU_SOURCE \
+        -D_FILE_OFFSET_BITS=64 -ffile-prefix-map=libwebsockets=. "${folders[@]}" -c libwebsockets/lib/event-libs/libuv/libuv.c -o loop.o
 }
 
-# The loop uses libwebsockets' private structs. It is accepted only if its machine code equals that of the plugin in
-# Debian's current package, so an older source package will do when a security update has not changed it.
+# For the machine's own architecture, because Debian's cross compilers generate other code than its native ones.
+loop_equals_installed_plugin() {
+    local plugin starts
+
+    plugin=$(dpkg-query -L libwebsockets-evlib-uv | grep '\.so$')
+    compile_loop gcc
+    # Code contains addresses, so the sections go where they are in the plugin.
+    mapfile -t starts < <(objdump -h "$plugin" | awk '$2 ~ /^\.(init|init_array|got|data)$/ { print "-Wl,--section-start=" $2 "=" $4 }')
+    gcc -shared -Wl,-z,relro,-z,now "${starts[@]}" loop.o -o loop.so
+    objcopy -O binary --only-section=.text loop.so ours.text
+    objcopy -O binary --only-section=.text "$plugin" debians.text
+    cmp -s ours.text debians.text
+}
+
+# The loop uses libwebsockets' private structs. Its source is accepted only if it gives the machine code of the installed
+# plugin, so an older source package will do when a security update has changed neither the loop nor those structs.
 build_websockets_loop() {
-    local versions folders flags
+    local versions
 
     mapfile -t versions < <(source_versions libwebsockets)
     unpack_source libwebsockets "${versions[@]}"
     printf '#define %s\n' _DEBUG LWS_HAVE_NETINET_IN_H LWS_HAVE_SYS_TYPES_H LWS_HAVE_SYS_STAT_H LWS_HAVE_INTTYPES_H \
         >libwebsockets/lib/core/lws_config_private.h
-    mapfile -t folders < <(find libwebsockets/lib -name 'private-lib-*.h' -printf '-I%h\n' | sort -u)
-    flags=(-O2 -fPIC -fvisibility=hidden -fstack-protector-strong -fno-strict-aliasing -D_FORTIFY_SOURCE=2 -D_GNU_SOURCE
-        -D_FILE_OFFSET_BITS=64 -ffile-prefix-map=libwebsockets=. -isystem "$root/usr/include" -isystem "$root/usr/include/$triplet")
-    "$triplet-gcc" "${flags[@]}" "${folders[@]}" -c libwebsockets/lib/event-libs/libuv/libuv.c -o loop.o
-    "$triplet-gcc" -shared -Wl,-z,relro,-z,now loop.o -o loop.so
-    machine_code loop.so ours.text
-    machine_code "$libraries/libwebsockets-evlib_uv.so" debians.text
-    cmp -s ours.text debians.text || { echo "libwebsockets: the loop built from source differs from Debian's plugin" >&2; exit 1; }
+    grep -qxF "libwebsockets-dev"$'\t'"$(dpkg-query -W -f '${Version}' libwebsockets-evlib-uv)" "$root/versions" ||
+        { echo "libwebsockets: upgrade this machine's packages first" >&2; exit 1; }
+    loop_equals_installed_plugin || { echo "libwebsockets: the loop built from source differs from Debian's plugin" >&2; exit 1; }
+    compile_loop "$triplet-gcc" -isystem "$root/usr/include" -isystem "$root/usr/include/$triplet"
     "$triplet-ar" rcs "$root/usr/lib/libwebsockets-uv.a" loop.o
 }
 
@@ -178,7 +192,7 @@ if [ "$arch" != "$(dpkg --print-architecture)" ]; then
     libraries=$root$libraries
     for deb in ./*.deb; do dpkg-deb -W "$deb"; done >"$root/versions"
 else
-    dpkg-query -W "${DEV_PACKAGES[@]}" >"$root/versions"
+    dpkg-query -W -f '${Package}\t${Version}\n' "${DEV_PACKAGES[@]}" >"$root/versions"
 fi
 mkdir -p "$root/usr/lib"
 ln -sf "$libraries/libuv_a.a" "$root/usr/lib/libuv.a"
