@@ -18,6 +18,9 @@ set(originals ${DASHBOARD})
 if(CODEMIRROR_DIR AND CODEMIRROR_LICENSE)
     list(APPEND originals ${CODEMIRROR_DIR}/lib ${CODEMIRROR_DIR}/mode/sql ${CODEMIRROR_DIR}/addon/hint ${CODEMIRROR_LICENSE})
 endif()
+if(CHART_JS AND CHART_JS_LICENSE)
+    list(APPEND originals ${CHART_JS} ${CHART_JS_LICENSE})
+endif()
 add_custom_command(OUTPUT ${copies}.done DEPENDS ${assets} VERBATIM
     COMMAND rm -rf ${copies} COMMAND mkdir ${copies} COMMAND cp -rL --parents ${originals} ${copies}
     COMMAND gzip -9nr ${copies} COMMAND touch ${copies}.done)
