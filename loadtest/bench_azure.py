@@ -49,7 +49,8 @@ def send_with_kcat(cloud: Any, hubs: Any, count: int) -> float:
     events = cloud.folder / "events"
     events.write_text("".join(f"press{n % 7}:press{n % 7} 20.0 {PADDING}\n" for n in range(count)))
     hubs.create("kcat", PARTITIONS)
-    subprocess.run(hubs.kcat("-P", "-t", "kcat", "-K:", "-Xenable.idempotence=true", "-l", events), check=True, timeout=300)
+    header = "record-id=mainspring@127.0.0.1:azure_event_hub_producer:hub:1700000000000:100000"    # as long as the broker's
+    subprocess.run(hubs.kcat("-P", "-t", "kcat", "-K:", "-H", header, "-Xenable.idempotence=true", "-l", events), check=True, timeout=300)
     return stored_per_second(hubs, "kcat", count)
 
 

@@ -21,6 +21,7 @@
 enum {
     RETRY_MS = 10000,               /* after a failed request */
     RETRY_AFTER_MAX_MS = 600000,
+    SLOW_FAILURE_MS = 1000,
     RELOAD_AGAIN_MS = 60000,
     UNUSED_MS = 60000,              /* settings that are being loaded may use a secret that those in force do not */
 };
@@ -32,6 +33,7 @@ struct secret {
     bool           is_pkcs12;
     bool           is_text;         /* a SECRET row uses it */
     bool           has_alarm;       /* main's */
+    bool           fails_slowly;    /* its last request failed after a long wait */
     int            fd;              /* of its PEM file; -1: no setting wants one */
     uint64_t       changes;
     uint64_t       asked_ms, fetched_ms;
@@ -110,6 +112,18 @@ static void store_answer(struct secret *s, struct vault_secret *got)
     s->is_pkcs12 = got->is_pkcs12;
 }
 
+static struct secret *find_or_add_secret(const char *reference)
+{
+    struct secret *s = find_secret(reference);
+
+    if (!s) {
+        s = mem_alloc(sizeof(*s));
+        *s = (struct secret){ .next = vault.secrets, .reference = mem_strdup(reference), .fd = -1 };
+        vault.secrets = s;
+    }
+    return s;
+}
+
 /* Releases the lock during the request. */
 static struct secret *fetch_secret(const struct conf *conf, const char *reference)
 {
@@ -120,23 +134,42 @@ static struct secret *fetch_secret(const struct conf *conf, const char *referenc
     (void)pthread_mutex_unlock(&vault.lock);
     key_vault_fetch(conf, reference, &got);
     (void)pthread_mutex_lock(&vault.lock);
-    s = find_secret(reference);
-    if (!s) {
-        s = mem_alloc(sizeof(*s));
-        *s = (struct secret){ .next = vault.secrets, .reference = mem_strdup(reference), .fd = -1 };
-        vault.secrets = s;
-    }
+    s = find_or_add_secret(reference);
     s->fetched_ms = began_ms;
+    s->fails_slowly = !got.value && !got.is_answer && clock_monotonic_ms() - began_ms >= SLOW_FAILURE_MS;
     store_answer(s, &got);
     return s;
 }
 
+/* A secret of the same vault whose request has just gone unanswered, or NULL. */
+static const struct secret *find_recent_timeout(const char *reference)
+{
+    size_t               vault_end = (size_t)(strchr(strstr(reference, "//") + 2, '/') + 1 - reference);
+    const struct secret *s = vault.secrets;
+
+    while (s &&
+           !(s->fails_slowly && clock_monotonic_ms() < s->retry_ms && strncmp(s->reference, reference, vault_end) == 0))
+        s = s->next;
+    return s;
+}
+
+/* The caller may be the main thread. It waits once for a silent vault, not once for each secret; the refresh asks again. */
 static struct secret *obtain_secret(const struct conf *conf, const char *reference)
 {
-    struct secret *s = find_secret(reference);
+    struct secret       *s = find_secret(reference);
+    bool                 is_wanted = !s || (!s->value && clock_monotonic_ms() >= s->retry_ms);
+    const struct secret *timed_out = is_wanted ? find_recent_timeout(reference) : NULL;
 
-    if (!s || (!s->value && clock_monotonic_ms() >= s->retry_ms))
+    if (timed_out) {
+        struct vault_secret failure = { 0 };
+
+        memcpy(failure.error, timed_out->error, sizeof(failure.error));
+        s = find_or_add_secret(reference);
+        s->fails_slowly = false;
+        store_answer(s, &failure);
+    } else if (is_wanted) {
         s = fetch_secret(conf, reference);
+    }
     s->asked_ms = clock_monotonic_ms();
     return s;
 }

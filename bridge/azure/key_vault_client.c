@@ -157,6 +157,7 @@ static void take_answer(const struct http_request *r, struct vault_secret *out)
     const char   *value = json_string_value(json_object_get(answer, "value"));
     const char   *message = text_or_empty(error, "message");
 
+    out->is_answer = r->st == ST_OK;
     out->retry_after_ms = r->retry_after_ms;
     out->is_pkcs12 = strcmp(text_or_empty(answer, "contentType"), "application/x-pkcs12") == 0;
     if (r->st != ST_OK)

@@ -6,6 +6,7 @@
 struct vault_secret {
     char    *value;             /* NULL: `error` says why not */
     bool     is_pkcs12;         /* a certificate with its key, in Base64 */
+    bool     is_answer;         /* the vault itself has answered */
     uint64_t retry_after_ms;
     char     error[240];        /* never has the value */
 };

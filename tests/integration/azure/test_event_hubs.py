@@ -10,6 +10,7 @@ from support.waiting import eventually
 pytestmark = pytest.mark.xdist_group("azure_services")
 
 PRODUCER, CONSUMER = "azure_event_hub_producer", "azure_event_hub_consumer"
+NOWHERE = {"authority_host": "https://127.0.0.1:1", "managed_identity_endpoint": "http://127.0.0.1:1"}
 LARGE = [b"%d" % n * 300_000 for n in range(6)]
 
 
@@ -28,7 +29,12 @@ def node(cloud, hubs, proxies):
         conf += producer("large", "max_batch_bytes = 10MB", one_batch(len(LARGE)) + ", batch_bytes = 10MB")
         conf += producer("packed", "compression = gzip") + producer("slowed")
         conf += producer("revoked") + producer("renewed", connector=hubs.connector(cloud.identity("renewed", "workload_identity")))
+        hubs.create("old")
         conf += f"""
+bridges.{PRODUCER}.old {{ bootstrap_hosts = "localhost:{hubs.port}", authentication.password = "{hubs.connection_string("old")}"
+    ssl {{ enable = true, verify = verify_none, server_name_indication = auto }}, socket_opts {{ nodelay = true }}, local_topic = "old/#"
+    kafka {{ topic = old, message.value = "${{.payload}}", buffer.mode = hybrid }} }}
+connectors.{PRODUCER}.untrusted {{ authentication.password = "{hubs.connection_string("untrusted")}", connect_timeout = 1s, metadata_request_timeout = 1s }}
 connectors.{CONSUMER}.orders {{ {hubs.connector(cloud.identity("orders"))}, proxy = "{proxies["socks5"].url}" }}
 sources.{CONSUMER}.orders {{ connector = orders, parameters {{ topic = orders, offset_reset_policy = earliest }} }}
 """ + rule("orders", f'SELECT value FROM "$bridges/{CONSUMER}:orders"', {"function": "republish", "args": {"topic": "order/${value}", "retain": True, "qos": 1}})
@@ -51,6 +57,11 @@ def test_a_key_keeps_its_partition_and_each_event_has_an_identity(node, hubs):
     assert len({event["partition"] for event in events}) > 1 and len({event["headers"]["record-id"] for event in events}) == 24
     assert {event["headers"]["site"] for event in events} == {"north"}
     assert all(request["isIdempotent"] for request in hubs.front.produced("keyed"))
+
+
+def test_a_bridge_in_emqxs_old_form_delivers(node, hubs):
+    deliver(node, "old", "1")
+    assert [event["payload"] for event in hubs.read("old")] == ["1"]
 
 
 def test_no_request_exceeds_the_services_limit(node, hubs):
@@ -86,6 +97,11 @@ def test_a_revoked_connection_string_is_named(node, hubs):
     assert "hub-key-" not in node.log_text() + node.api.get("/connectors").text + node.api.get("/alarms").text
 
 
+def test_the_namespace_of_a_connection_string_must_have_a_trusted_certificate(node):
+    """Also in the legacy profile, whose default for other connectors is verify_none."""
+    eventually(lambda: "SSL handshake failed" in node.status(f"{PRODUCER}:untrusted", "connectors")[1])
+
+
 def test_the_consumer_commits_what_the_rules_have_taken(node, hubs, proxies):
     with Client(node.port(), timeout=60) as c:
         assert c.connect("orders").code == 0
@@ -109,10 +125,10 @@ def test_a_token_is_renewed_before_it_expires(cloud, node, hubs):
 @pytest.mark.parametrize("connector, parameters, cause", [
     ({}, None, "set either authentication.password or entra"),
     ({"authentication": {"password": "hub-key-alone"}}, None, "must be a connection string"),
-    ({"entra": {"tenant_id": "t"}}, None, "entra: method must be"),
+    ({"entra": {"tenant_id": "t", **NOWHERE}}, None, "entra: method must be"),
     ({"entra": {"method": "client_secret", "client_id": "c", "client_secret": "s", "tenant_id": "t", "authority_host": "http://127.0.0.1:1"}},
      None, "authority_host must be an https URL"),
-    ({"entra": {"method": "certificate", "client_id": "c"}}, None, "certfile is missing"),
+    ({"entra": {"method": "certificate", "client_id": "c", **NOWHERE}}, None, "certfile is missing"),
     ({"authentication": {"password": "Endpoint=sb://127.0.0.1:1/"}, "proxy": "127.0.0.1:1"}, None, "proxy: the URL must begin"),
     (None, {"topic": "t", "compression": "snappy"}, "Event Hubs takes no_compression"),
     (None, {"topic": "t", "required_acks": "none"}, "required_acks must be"),

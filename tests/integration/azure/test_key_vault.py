@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from support.azure.cloud import secret_of
+from support.azure.egress import KINDS, PASSWORD
 from support.azure.services import key_vault_conf
 from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
@@ -146,3 +147,12 @@ def test_a_node_does_not_start_without_its_secret(cloud, vault, reference, clien
     with pytest.raises(BrokerFailed, match=cause):
         with Broker(key_vault_conf(vault, identity) + f'node.cookie = "{reference}"'):
             pass
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_proxy_that_refuses_the_login_is_named(cloud, vault, proxies, kind):
+    conf = key_vault_conf(vault, cloud.identity(f"behind-{kind}"), f'proxy = "{proxies[kind].url}"'.replace(PASSWORD, "guessed"))
+    with pytest.raises(BrokerFailed, match=f"proxy 127.0.0.1:{proxies[kind].port}: the user name or password") as failure:
+        with Broker(conf + 'node.cookie = "azurekv://plant/sdk"'):
+            pass
+    assert "guessed" not in str(failure.value)

@@ -1,5 +1,8 @@
 """Event Hubs, Azure Monitor and PagerDuty under faults: nothing is lost, a repeated record keeps its identity, and the status
 names the cause. One broker has an action for each service and case."""
+import os
+from pathlib import Path
+
 import pytest
 
 from support.azure import fault_targets
@@ -185,6 +188,19 @@ def test_a_throttled_token_service_is_named(cloud, plant):
     plant.advance_clock(500)
     plant.retry_now(name)
     assert plant.drained(plant.id_of(name)) == []
+
+
+def keep_alive_timers(b, port):
+    """For each of the broker's established connections to the port: the seconds until its keep-alive probe, or None."""
+    own = {os.path.realpath(fd).rpartition("[")[2][:-1] for fd in Path(f"/proc/{b.pid}/fd").iterdir()}
+    rows = [line.split() for line in Path(f"/proc/{b.pid}/net/tcp").read_text().splitlines()[1:]]
+    timers = [row[5].split(":") for row in rows if row[9] in own and row[3] == "01" and row[2].endswith(f":{port:04X}")]
+    return [int(left, 16) / os.sysconf("SC_CLK_TCK") if kind == "02" else None for kind, left in timers]
+
+
+def test_idle_connections_are_probed_within_the_load_balancers_limit(plant, services):
+    for server in (*(service.simulator for service in services.values()), *plant.proxies.values()):
+        eventually(lambda: (timers := keep_alive_timers(plant, server.port)) and all(t is not None and t <= 60 for t in timers))
 
 
 def test_no_secret_or_token_is_shown(cloud, plant):
