@@ -230,7 +230,7 @@ ms_library(broker/admin/http  LOG ADMIN   USES broker/core)
 ms_library(broker/admin       LOG ADMIN   USES broker/admin/http broker/feature bridge bridge/federation LINK ${ARCHIVE_LIBS} ZLIB::ZLIB)
 ms_library(broker/ctl         LOG ADMIN   USES broker/lib/client)
 ms_library(broker/edge        LOG ADMIN   USES broker/admin broker/ctl)
-ms_library(loadtest           LOG BASE    USES broker/lib/mqtt)
+ms_library(loadtest           LOG BASE    USES broker/lib/client)
 ms_library(loadtest/plantsim  LOG BASE    USES broker/lib/base LINK ${PLANTSIM_LIBS})
 
 # Each connector_TYPE.c below bridge/connectors and bridge/azure is a connector type. connector.c gets the list of them from

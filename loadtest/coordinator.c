@@ -12,6 +12,7 @@
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "loadtest/broker_metrics.h"
 #include "loadtest/worker.h"
 
 #define POLL_NS    2000000ull
@@ -26,6 +27,7 @@ struct coordinator {
     struct shared     *shared;
     struct result     *result;
     pid_t             *pids;
+    struct broker_metrics *metrics;    /* NULL without --broker-metrics */
     uint64_t           began_ns;
     uint64_t           shown_ns;
     uint64_t           sampled_ns;    /* for the timeline; 0: not yet */
@@ -155,6 +157,8 @@ static void sample_timeline(struct coordinator *c, uint64_t every_ns)
     struct counters         now;
     struct process_use      broker;
 
+    if (c->metrics)
+        broker_metrics_poll(c->metrics, &c->result->failures);
     if ((!p->o->json && !p->o->report) || (c->sampled_ns && now_ns - c->sampled_ns < every_ns))
         return;
     memset(&latency, 0, sizeof(latency));
@@ -163,6 +167,12 @@ static void sample_timeline(struct coordinator *c, uint64_t every_ns)
     shared_sum(c->shared, p->processes, &now);
     timeline_add(&c->result->timeline, c->sampled_ns ? (double)(now_ns - c->began_ns) * 1e-9 : 0, &now, &latency,
                  p->o->broker_pids.count > 0 && broker_use(&p->o->broker_pids, &broker) ? &broker : NULL);
+    if (c->metrics && c->sampled_ns) {
+        struct timeline_point *point = &c->result->timeline.points[c->result->timeline.count - 1];
+
+        point->broker_cpu_percent = broker_metrics_cpu_percent(c->metrics);
+        point->broker_mb = broker_metrics_mb(c->metrics);
+    }
     c->sampled_ns = now_ns;
 }
 
@@ -358,13 +368,14 @@ bool coordinator_run(const struct plan *p, struct result *out)
     (void)sigaction(SIGINT, &act, NULL);
     (void)sigaction(SIGTERM, &act, NULL);
     (void)signal(SIGPIPE, SIG_IGN);
-    if (!fork_workers(&c)) {
+    if (!fork_workers(&c) || (p->o->broker_metrics && !(c.metrics = broker_metrics_new(p->o)))) {
         set_phase(&c, PHASE_END);
         reap(&c);
         free(c.pids);
         return false;
     }
     run_phases(&c);
+    broker_metrics_free(c.metrics);
     reap(&c);
     collect(&c);
     free(c.pids);

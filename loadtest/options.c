@@ -77,6 +77,8 @@ static const struct option_row {
     { 0, "label", OPT_TEXT, ALL, AT(label), NULL, "the run's name in a report" },
     { 0, "quiet", OPT_FLAG, ALL, AT(quiet), NULL, "no progress lines" },
     { 0, "broker-pid", OPT_NUMBERS, ALL, AT(broker_pids), NULL, "measure CPU time and memory of this process; P,P,...: of all" },
+    { 0, "broker-metrics", OPT_TEXT, ALL, AT(broker_metrics), NULL, "URL of Mainspring's /api/v5/prometheus/stats, for CPU and memory in the report" },
+    { 0, "broker-metrics-key", OPT_TEXT, ALL, AT(broker_metrics_key), NULL, "file with KEY:SECRET of an API key for it" },
     { 0, "help", OPT_FLAG, ALL, AT(help), NULL, "this text" },
 };
 

@@ -97,6 +97,8 @@ struct options {
     const char    *label;
     bool           quiet;
     struct numbers broker_pids;
+    const char    *broker_metrics;        /* the URL of a Prometheus page */
+    const char    *broker_metrics_key;    /* a file */
 };
 
 /* Fills in the defaults, then the arguments (without the program's name). False: a line on `err` says what is wrong. */

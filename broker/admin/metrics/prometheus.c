@@ -94,6 +94,7 @@ static void put_process(struct figures *f, const struct broker *b)
     struct container_usage container = container_read("");
     struct sysinfo info = { 0 };
     struct rlimit  files = { 0 };
+    struct timespec cpu = { 0 };
     double         used = (double)monitor_now(MONITOR_cpu_ms) / 10 / get_nprocs();
 
     (void)sysinfo(&info);
@@ -102,6 +103,9 @@ static void put_process(struct figures *f, const struct broker *b)
     figures_sample(f, "", used);
     figures_family(f, "vm_cpu_idle", "gauge", "The rest.");
     figures_sample(f, "", used < 100 ? 100 - used : 0);
+    (void)clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &cpu);
+    figures_family(f, "vm_cpu_seconds", "counter", "Processor time that the node has used.");
+    figures_sample(f, "", (double)cpu.tv_sec + (double)cpu.tv_nsec * 1e-9);
     figures_one(f, "vm_run_queue", "gauge", "Always 0: there is no such queue.", 0);
     figures_one(f, "vm_uptime_ms", "gauge", "Milliseconds since the start.",
                 (long long)(clock_monotonic_ms() - b->started_ms));
