@@ -94,6 +94,15 @@ static bool on_arriving(struct connection *c, enum mqtt_reason *reason)
     return false;
 }
 
+/* The client's own record has this time only on listeners with disconnect_after_expire. */
+static uint64_t certificate_end_ms(struct connection *c)
+{
+    struct transport_peer peer = { 0 };
+
+    c->transport.ops->describe(&c->transport, &peer);
+    return peer.cert_end_unix_ms;
+}
+
 static void on_connected(struct connection *c)
 {
     struct site_connection *site;
@@ -104,7 +113,7 @@ static void on_connected(struct connection *c)
         return;
     endpoint = (struct fed_endpoint){ .process = connect_packet(c)->client_id,
                                       .address = { address, client_info_peer(c->client, address, sizeof(address)) },
-                                      .cert_expires_ms = client_info_certificate_end(c->client) };
+                                      .cert_expires_ms = certificate_end_ms(c) };
     site = mem_alloc(sizeof(*site));
     site->connection = c;
     site->session = fed_session_new(c->worker, fed_site(c->client->tls->common_name),

@@ -93,6 +93,10 @@ ctl_run_fn ctl_topics_list, ctl_topics_show, ctl_exclusive_list, ctl_exclusive_d
 
 ctl_run_fn ctl_data_backup, ctl_data_export, ctl_data_import, ctl_data_rotate_key;
 
+/* ---- command_federation.c ---- */
+
+ctl_run_fn ctl_federation, ctl_federation_show;
+
 /* ---- command_vm.c ---- */
 
 ctl_run_fn ctl_vm;

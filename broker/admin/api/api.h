@@ -29,6 +29,9 @@ void api_set_pace(json_t *metrics, struct pace_seen pace);
 /* Milliseconds since 1970, or RFC 3339. */
 MUST_USE bool api_time_parse(const char *text, uint64_t *unix_ms);
 
+/* The array of federation_links() or federation_sites(), with ages added; the caller's. */
+json_t *api_federation_peers(bool links);
+
 struct message;
 /* Sets from_clientid and from_username; both are "" where the message does not name its sender. */
 void api_set_sender(json_t *row, const struct message *m);

@@ -11,6 +11,7 @@ import data from "./pages/data.js";
 import delayed from "./pages/delayed.js";
 import drain from "./pages/drain.js";
 import explorer from "./pages/explorer.js";
+import federation from "./pages/federation.js";
 import integration from "./pages/integration.js";
 import nodes from "./pages/nodes.js";
 import overview from "./pages/overview.js";
@@ -24,7 +25,7 @@ import { alarmPages, auditPages, diagnosis } from "./pages/watch.js";
 
 // A page: { path, title, needs: row of the API without which it makes no sense, adminOnly, show }.
 const menu = {
-    Monitoring: [...overview, ...alarmPages, ...nodes, ...clients, ...explorer, ...topics, ...retained, ...delayed],
+    Monitoring: [...overview, ...alarmPages, ...nodes, ...federation, ...clients, ...explorer, ...topics, ...retained, ...delayed],
     "Access control": [...auth, ...authorization, ...banned],
     Integration: [...rules, ...integration, ...schemas],
     Management: [...settings, ...drain, ...data],

@@ -39,5 +39,7 @@ void figures_underscores(const char *dotted, char *out, size_t size);
 bool figures_put_node(struct figures *f, struct call *c);
 /* Active alarms by name: figures_watch.c. */
 void figures_put_alarms(struct figures *f);
+/* Sites and links, of the whole cluster: prometheus_federation.c. */
+void figures_put_federation(struct figures *f);
 /* Turns the finished text into JSON for `Accept: application/json`: prometheus_json.c. */
 void figures_as_json_if_asked(struct call *c);

@@ -142,6 +142,70 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a rule or fallback names an action that does not exist"
           action: "`mainspring ctl alarms list` names both"
+      # --- federation; every node reports every site
+      - alert: MainspringSiteDisconnected
+        expr: max by (site) (emqx_federation_site_connected) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "site {{ $labels.site }} is not connected"
+          action: "`mainspring ctl federation` gives the reason; the site stores its messages meanwhile"
+      - alert: MainspringLinkDisconnected
+        expr: emqx_federation_link_connected == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}: link {{ $labels.link }} is not connected"
+          action: "`mainspring ctl federation` gives the reason"
+      - alert: MainspringSiteBacklogOld
+        expr: max by (site, direction) (emqx_federation_site_backlog_age_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "site {{ $labels.site }}: messages have waited over 15 minutes to go {{ $labels.direction }}"
+          action: "compare the drain rate with the traffic; raise max_rate, or send less"
+      - alert: MainspringSiteQueueAlmostFull
+        expr: max by (site, direction, priority) (emqx_federation_site_queue_fill_ratio) > 0.8
+        labels: { severity: warning }
+        annotations:
+          summary: "site {{ $labels.site }}: the {{ $labels.priority }} queue is over 80 % full"
+          action: "restore the link or raise max_bytes, before publishes are refused or dropped"
+      - alert: MainspringSiteLosesMessages
+        expr: max by (site, direction, reason) (increase(emqx_federation_site_dropped{reason!="superseded"}[15m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "site {{ $labels.site }} dropped messages: {{ $labels.reason }}"
+          action: "the gap records on $SYS/sites/SITE/gap say which"
+      - alert: MainspringSiteRejectsPublishes
+        expr: max by (site, direction) (increase(emqx_federation_site_rejected[15m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "site {{ $labels.site }}: a full queue refuses publishes"
+          action: "restore the link or raise max_bytes"
+      - alert: MainspringSiteDiskLow
+        expr: min by (site) (emqx_federation_site_disk_free_bytes / emqx_federation_site_disk_total_bytes) < 0.1
+        labels: { severity: warning }
+        annotations:
+          summary: "site {{ $labels.site }} has less than 10 % of its disk free"
+          action: "free space at the site, or lower max_bytes"
+      - alert: MainspringSiteCertificateExpires
+        expr: min by (site) (emqx_federation_site_cert_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "the certificate of site {{ $labels.site }} expires within 14 days"
+          action: "replace the certfile and keyfile of its link"
+      - alert: MainspringSiteDiskReplaced
+        expr: max by (site) (increase(emqx_federation_site_incarnation_changes[1h])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "site {{ $labels.site }} came back with another disk"
+          action: "what waited on the old disk is lost, unless that disk can be restored"
+      - alert: MainspringSiteNameInUse
+        expr: max by (site) (increase(emqx_federation_site_duplicates_refused[15m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "a second broker connects as site {{ $labels.site }}"
+          action: "give each broker its own certificate"
       # --- what the node itself calls wrong
       - alert: MainspringAlarm
         expr: emqx_alarms_active{name!~"conn_congestion|(connector|action|source):.*|action_.*"} > 0

@@ -4,6 +4,100 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
+      - { series: 'emqx_federation_site_disk_total_bytes{site="basel", instance="a"}', values: "100x31" }
+      - { series: 'emqx_federation_site_connected{site="basel", instance="a"}', values: "1 0x30" }
+      - { series: 'emqx_federation_link_connected{link="cloud", instance="a"}', values: "1 0x30" }
+      - { series: 'emqx_federation_site_backlog_age_seconds{site="basel", direction="up", instance="a"}', values: "0 1000x30" }
+      - { series: 'emqx_federation_site_queue_fill_ratio{site="basel", direction="up", priority="low", instance="a"}', values: "0 0.9x30" }
+      - { series: 'emqx_federation_site_dropped{site="basel", direction="up", reason="queue_full", instance="a"}', values: "0 5x30" }
+      - { series: 'emqx_federation_site_rejected{site="basel", direction="up", instance="a"}', values: "0 5x30" }
+      - { series: 'emqx_federation_site_disk_free_bytes{site="basel", instance="a"}', values: "50 5x30" }
+      - { series: 'emqx_federation_site_cert_expiry_timestamp_seconds{site="basel", instance="a"}', values: "9999999 86400x30" }
+      - { series: 'emqx_federation_site_incarnation_changes{site="basel", instance="a"}', values: "0 1x30" }
+      - { series: 'emqx_federation_site_duplicates_refused{site="basel", instance="a"}', values: "0 1x30" }
+    alert_rule_test:
+      - { eval_time: 0m, alertname: MainspringSiteDisconnected }
+      - eval_time: 10m
+        alertname: MainspringSiteDisconnected
+        exp_alerts:
+          - exp_labels: { severity: critical, site: basel }
+            exp_annotations:
+              summary: "site basel is not connected"
+              action: "`mainspring ctl federation` gives the reason; the site stores its messages meanwhile"
+      - { eval_time: 0m, alertname: MainspringLinkDisconnected }
+      - eval_time: 10m
+        alertname: MainspringLinkDisconnected
+        exp_alerts:
+          - exp_labels: { severity: critical, link: cloud, instance: a }
+            exp_annotations:
+              summary: "a: link cloud is not connected"
+              action: "`mainspring ctl federation` gives the reason"
+      - { eval_time: 0m, alertname: MainspringSiteBacklogOld }
+      - eval_time: 10m
+        alertname: MainspringSiteBacklogOld
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel, direction: up }
+            exp_annotations:
+              summary: "site basel: messages have waited over 15 minutes to go up"
+              action: "compare the drain rate with the traffic; raise max_rate, or send less"
+      - { eval_time: 0m, alertname: MainspringSiteQueueAlmostFull }
+      - eval_time: 10m
+        alertname: MainspringSiteQueueAlmostFull
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel, direction: up, priority: low }
+            exp_annotations:
+              summary: "site basel: the low queue is over 80 % full"
+              action: "restore the link or raise max_bytes, before publishes are refused or dropped"
+      - { eval_time: 0m, alertname: MainspringSiteLosesMessages }
+      - eval_time: 10m
+        alertname: MainspringSiteLosesMessages
+        exp_alerts:
+          - exp_labels: { severity: critical, site: basel, direction: up, reason: queue_full }
+            exp_annotations:
+              summary: "site basel dropped messages: queue_full"
+              action: "the gap records on $SYS/sites/SITE/gap say which"
+      - { eval_time: 0m, alertname: MainspringSiteRejectsPublishes }
+      - eval_time: 10m
+        alertname: MainspringSiteRejectsPublishes
+        exp_alerts:
+          - exp_labels: { severity: critical, site: basel, direction: up }
+            exp_annotations:
+              summary: "site basel: a full queue refuses publishes"
+              action: "restore the link or raise max_bytes"
+      - { eval_time: 0m, alertname: MainspringSiteDiskLow }
+      - eval_time: 10m
+        alertname: MainspringSiteDiskLow
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel }
+            exp_annotations:
+              summary: "site basel has less than 10 % of its disk free"
+              action: "free space at the site, or lower max_bytes"
+      - { eval_time: 0m, alertname: MainspringSiteCertificateExpires }
+      - eval_time: 10m
+        alertname: MainspringSiteCertificateExpires
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel }
+            exp_annotations:
+              summary: "the certificate of site basel expires within 14 days"
+              action: "replace the certfile and keyfile of its link"
+      - { eval_time: 0m, alertname: MainspringSiteDiskReplaced }
+      - eval_time: 10m
+        alertname: MainspringSiteDiskReplaced
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel }
+            exp_annotations:
+              summary: "site basel came back with another disk"
+              action: "what waited on the old disk is lost, unless that disk can be restored"
+      - { eval_time: 0m, alertname: MainspringSiteNameInUse }
+      - eval_time: 10m
+        alertname: MainspringSiteNameInUse
+        exp_alerts:
+          - exp_labels: { severity: warning, site: basel }
+            exp_annotations:
+              summary: "a second broker connects as site basel"
+              action: "give each broker its own certificate"
+  - interval: 1m
+    input_series:
       - { series: 'up{job="mainspring", instance="a"}', values: "1 1 0x5" }
       - { series: 'up{job="mainspring", instance="b"}', values: "1x10" }
     alert_rule_test:

@@ -148,6 +148,7 @@ def test_dashboards_and_alerts_ask_for_figures_there_are():
         assert {"emqx_" + w for w in wanted} <= names, panel
     for file in (DEPLOY / "grafana/mainspring.json", DEPLOY / "prometheus/mainspring.rules.yml"):
         asked = set(re.findall(r"emqx_\w+\b(?!\*)", re.sub(r"emqx_\w+_\*", "", file.read_text())))
+        asked = {name for name in asked if not name.startswith("emqx_federation_")}    # test_federation_view.py has a site
         assert asked and asked <= names, (file.name, asked - names)
     assert json.loads((DEPLOY / "grafana/mainspring.json").read_text())["panels"]
     assert re.search(r'^emqx_listener_connections{listener="tcp:default"} 1$', text, re.M)

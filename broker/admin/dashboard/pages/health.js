@@ -1,6 +1,7 @@
 // health.js - the part of the overview that answers "is anything wrong?".
 import { get } from "../api.js";
 import { duration, h, number, poll, update } from "../dom.js";
+import { federationHealth } from "./federation.js";
 import { actionsWithMetrics, at, idOf } from "./integration.js";
 
 const EVERY_MS = 3000;
@@ -70,7 +71,14 @@ export function showHealth(place) {
         const actions = actionsWithMetrics();
         const checks = [["Nodes", "nodes", nodes()], ["Quorum", "nodes", quorum()], ["Oldest backlog", "flow", backlog(actions)], ["Alarms", "alarms", alarms(active)],
             ["Connectors", "connectors", connectors(actions)], ["Certificates", "alarms", certificates(active)]];
-        const results = await Promise.all(checks.map(([title, page, check]) => check.catch((error) => verdict("unknown", [[`${title}: ${error.message}`, page]], "warn"))));
+        const unknown = (title, page) => (error) => verdict("unknown", [[`${title}: ${error.message}`, page]], "warn");
+        const federation = federationHealth().catch((error) => [["Sites", "federation", unknown("Sites", "federation")(error)]]);
+        const results = await Promise.all(checks.map(([title, page, check]) => check.catch(unknown(title, page))));
+
+        for (const [title, page, result] of await federation) {
+            checks.push([title, page]);
+            results.push(result);
+        }
         const problems = results.flatMap((result) => result.problems);
 
         update(panel, h("div.tiles", {}, checks.map(([title, page], i) => h(`a.tile.${results[i].kind}`, { href: `#/${page}` }, h("div.name", {}, title), h("div.status", {}, results[i].text)))),

@@ -1,0 +1,56 @@
+/* api_federation.c - the sites that connect to this cluster, and the links that it opens. */
+#include "bridge/federation/federation_status.h"
+#include "broker/admin/api/api.h"
+#include "broker/lib/base/clock.h"
+
+static void set_age(json_t *object, const char *age_key, const char *time_key)
+{
+    json_int_t then_ms = json_integer_value(json_object_get(object, time_key)), now_ms = (json_int_t)clock_unix_ms();
+
+    (void)json_object_set_new(object, age_key, json_integer(then_ms > 0 && then_ms < now_ms ? now_ms - then_ms : 0));
+}
+
+static void set_backlog_ages(json_t *direction)
+{
+    const char *name;
+    json_t     *priority;
+
+    set_age(direction, "oldest_age_ms", "oldest_ms");
+    json_object_foreach(json_object_get(direction, "priorities"), name, priority)
+        set_age(priority, "oldest_age_ms", "oldest_ms");
+}
+
+/* Ages are computed here, so that they do not depend on the clock of a browser or of Prometheus. */
+json_t *api_federation_peers(bool links)
+{
+    json_t *peers = links ? federation_links() : federation_sites(), *peer;
+    size_t  i;
+
+    json_array_foreach(peers, i, peer) {
+        set_age(peer, "last_seen_age_ms", "last_seen_ms");
+        set_backlog_ages(json_object_get(peer, "up"));
+        set_backlog_ages(json_object_get(peer, "down"));
+    }
+    return peers;
+}
+
+static bool asks_for_links(const struct call *c) { return strstr(c->route->path, "/links") != NULL; }
+
+void api_federation_list(struct call *c) { reply_json(c, 200, api_federation_peers(asks_for_links(c))); }
+
+void api_federation_one(struct call *c)
+{
+    json_t *peers = api_federation_peers(asks_for_links(c)), *peer, *found = NULL;
+    size_t  i;
+
+    json_array_foreach(peers, i, peer) {
+        if (view_eq_str(c->path[0], json_string_value(json_object_get(peer, "name"))))
+            found = peer;
+    }
+    if (found)
+        reply_json(c, 200, json_incref(found));
+    else
+        reply_error(c, 404, "NOT_FOUND", "%s",
+                    asks_for_links(c) ? "No link of this name is configured." : "No site of this name has connected.");
+    json_decref(peers);
+}

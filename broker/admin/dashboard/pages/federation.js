@@ -1,0 +1,136 @@
+// federation.js - the sites that connect to this cluster, and the links that it opens.
+import { get } from "../api.js";
+import { card, crumbs, duration, facts, h, number, pill, poll, table, update, when } from "../dom.js";
+
+const EVERY_MS = 2000;
+const BACKLOG_WARNING_MS = 300000;
+const CERTIFICATE_WARNING_MS = 30 * 86400000;
+const DISK_WARNING = 0.1;
+const STATE_KINDS = { connected: "good", unknown: "warn", disconnected: "bad" };
+const DIRECTIONS = { up: "Up: from the site", down: "Down: to the site" };
+const NOUNS = { sites: "Site", links: "Link" };
+const REASONS = {
+    queue_full: "queue full", max_age: "too old", superseded: "replaced by a newer value", expired: "expired", not_authorized: "not authorized",
+    refused: "refused", too_large: "too large", lost: "lost with a disk",
+};
+
+function size(bytes) {
+    const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+
+    return `${number(bytes / 1024 ** power)}\u00a0${["B", "KB", "MB", "GB", "TB"][power]}`;
+}
+
+const pageOf = (kind, peer) => `federation/${kind}/${encodeURIComponent(peer.name)}`;
+const state = (peer) => pill(peer.state, STATE_KINDS[peer.state]);
+const lastSeen = (peer) => peer.last_seen_ms ? `${duration(peer.last_seen_age_ms)} ago` : "never";
+const oldest = (queue) => queue.backlog_messages ? duration(queue.oldest_age_ms) : undefined;
+const backlog = (queue) => queue.backlog_messages ? `${number(queue.backlog_messages)} (${size(queue.backlog_bytes)})` : "0";
+const isDiskLow = (peer) => peer.disk_free_bytes < peer.disk_total_bytes * DISK_WARNING;
+const expiresSoon = (peer) => peer.cert_expires_ms > 0 && peer.cert_expires_ms < Date.now() + CERTIFICATE_WARNING_MS;
+const marked = (text, isWrong) => isWrong ? pill(text, "warn") : text;
+
+// What an operator should act on, as sentences.
+function problemsOf(kind, peer) {
+    const who = `${NOUNS[kind]} ${peer.name}`;
+    const queues = Object.keys(DIRECTIONS).map((name) => [name, peer[name]]);
+
+    return [
+        peer.state !== "connected" && `${who} is ${peer.state === "unknown" ? "silent" : peer.state}, last seen ${lastSeen(peer)}${peer.reason ? `: ${peer.reason}` : "."}`,
+        ...queues.map(([name, queue]) => queue.oldest_age_ms > BACKLOG_WARNING_MS &&
+            `${who}: ${number(queue.backlog_messages)} messages wait to go ${name}, the oldest for ${oldest(queue)}.`),
+        isDiskLow(peer) && `${who} has only ${size(peer.disk_free_bytes)} of disk left.`,
+        expiresSoon(peer) && `${who}: the certificate is valid until ${when(peer.cert_expires_ms)}.`,
+    ].filter(Boolean);
+}
+
+async function allPeers() {
+    const [sites, links] = await Promise.all([get("/federation/sites"), get("/federation/links")]);
+
+    return Object.entries({ sites, links }).filter(([, peers]) => peers.length);
+}
+
+// The overview's tiles, as [title, page, result]. There are none without federation.
+export async function federationHealth() {
+    return (await allPeers()).map(([kind, peers]) => {
+        const connected = peers.filter((peer) => peer.state === "connected").length;
+        const problems = peers.flatMap((peer) => problemsOf(kind, peer).map((text) => [text, pageOf(kind, peer)]));
+
+        return [`${NOUNS[kind]}s`, "federation",
+            { text: `${connected} of ${peers.length} connected`, problems, kind: connected < peers.length ? "bad" : problems.length ? "warn" : "good" }];
+    });
+}
+
+function peerTable(kind, peers) {
+    const urgency = (peer) => (peer.state !== "connected") * 2 + (problemsOf(kind, peer).length > 0);
+
+    return card(`${NOUNS[kind]}s`, table([
+        [NOUNS[kind], (p) => h("a", { href: `#/${pageOf(kind, p)}` }, p.name)],
+        ["State", state],
+        ["Last seen", lastSeen],
+        ["Backlog up", (p) => backlog(p.up), "number"],
+        ["Oldest", (p) => marked(oldest(p.up), p.up.oldest_age_ms > BACKLOG_WARNING_MS), "number"],
+        ["Drain rate", (p) => `${number(p.up.rate)}/s`, "number"],
+        ["Backlog down", (p) => backlog(p.down), "number"],
+        ["Gaps", (p) => marked(number(p.up.gaps + p.down.gaps), p.up.gaps + p.down.gaps > 0), "number"],
+        ["Disk free", (p) => p.disk_total_bytes ? marked(size(p.disk_free_bytes), isDiskLow(p)) : undefined, "number"],
+        ["Version", (p) => p.version || undefined],
+        ["Certificate until", (p) => p.cert_expires_ms ? marked(new Date(p.cert_expires_ms).toLocaleDateString(), expiresSoon(p)) : undefined],
+    ], [...peers].sort((a, b) => urgency(b) - urgency(a))));
+}
+
+async function list() {
+    const groups = await allPeers();
+
+    if (!groups.length) return card("", h("p.empty", {}, "No site has connected, and no link is configured. See federation.accept and federation.links in the settings."));
+    return groups.map(([kind, peers]) => peerTable(kind, peers));
+}
+
+function directionCard(title, queue) {
+    const dropped = Object.entries(queue.dropped).filter(([, count]) => count > 0);
+
+    return card(title, facts([
+        ["Delivered", number(queue.messages)],
+        ["Drain rate", `${number(queue.rate)} per second`],
+        ["Compression", queue.wire_bytes ? `${size(queue.raw_bytes)} to ${size(queue.wire_bytes)}` : null],
+        ["Publishes rejected", number(queue.rejected)],
+        ["Gaps", number(queue.gaps)],
+        ...dropped.map(([reason, count]) => [`Dropped: ${REASONS[reason] ?? reason}`, number(count)]),
+    ]), table([
+        ["Priority", ([name]) => name],
+        ["Backlog", ([, q]) => backlog(q), "number"],
+        ["Oldest", ([, q]) => oldest(q), "number"],
+        ["Limit", ([, q]) => q.max_bytes > 0 ? size(q.max_bytes) : undefined, "number"],
+    ], Object.entries(queue.priorities), "No queues."));
+}
+
+async function one(kind, name) {
+    const peer = await get(`/federation/${kind}/${encodeURIComponent(name)}`);
+    const problems = problemsOf(kind, peer);
+
+    return [crumbs("federation", "Federation", peer.name), problems.length > 0 && card("Needs attention", problems.map((text) => h("div", {}, text))),
+        card("", facts([
+            ["State", state(peer)],
+            ["Since", when(peer.since_ms)],
+            ["Last seen", lastSeen(peer)],
+            ["Last error", peer.reason || null],
+            ["Address", peer.address || null],
+            ["Node", peer.node || null],
+            ["Round trip", `${number(peer.rtt_ms)} ms`],
+            ["Connections made", number(peer.connects)],
+            ["Version", peer.version || null],
+            ["Disk free", peer.disk_total_bytes ? `${size(peer.disk_free_bytes)} of ${size(peer.disk_total_bytes)}` : null],
+            ["Certificate until", peer.cert_expires_ms ? when(peer.cert_expires_ms) : null],
+            ["Disk replacements", number(peer.incarnation_changes)],
+            ["Duplicates refused", number(peer.duplicates_refused)],
+        ])),
+        h("div.charts", {}, Object.entries(DIRECTIONS).map(([key, title]) => directionCard(title, peer[key])))];
+}
+
+function show(place, [kind, name]) {
+    const content = h("div");
+
+    place.append(content);
+    return poll(place, EVERY_MS, async () => update(content, await (name && Object.hasOwn(NOUNS, kind) ? one(kind, name) : list())));
+}
+
+export default [{ path: "federation", title: "Federation", needs: "GET /federation/sites", show }];

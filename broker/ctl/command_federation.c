@@ -1,0 +1,86 @@
+/* command_federation.c - `ctl federation`: one line for each site and link, or all about one of them. */
+#include <stdlib.h>
+#include <time.h>
+
+#include "broker/ctl/command.h"
+
+static long long integer_at(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static void print_text_field(struct buffer *out, const json_t *peer, const char *key)
+{
+    if (json_string_length(json_object_get(peer, key)) == 0)
+        return;
+    buffer_printf(out, ", %s=", key);
+    ctl_print_value(out, json_object_get(peer, key));
+}
+
+static void print_direction(struct buffer *out, const json_t *peer, const char *name)
+{
+    const json_t *d = json_object_get(peer, name);
+
+    buffer_printf(out, ", %s_backlog=%lld, %s_backlog_bytes=%lld, %s_oldest=%llds, %s_rate=%.0f/s, %s_gaps=%lld", name,
+                  integer_at(d, "backlog_messages"), name, integer_at(d, "backlog_bytes"), name,
+                  integer_at(d, "oldest_age_ms") / 1000, name, json_number_value(json_object_get(d, "rate")), name,
+                  integer_at(d, "gaps"));
+}
+
+static void print_peer(struct buffer *out, const char *word, const json_t *peer)
+{
+    time_t    expiry = (time_t)(integer_at(peer, "cert_expires_ms") / 1000);
+    struct tm utc;
+    char      date[32];
+
+    buffer_printf(out, "%s(", word);
+    ctl_print_value(out, json_object_get(peer, "name"));
+    print_text_field(out, peer, "state");
+    if (integer_at(peer, "last_seen_ms"))
+        buffer_printf(out, ", last_seen=%llds ago", integer_at(peer, "last_seen_age_ms") / 1000);
+    else
+        buffer_printf(out, ", last_seen=never");
+    print_direction(out, peer, "up");
+    print_direction(out, peer, "down");
+    if (integer_at(peer, "disk_total_bytes"))
+        buffer_printf(out, ", disk_free=%lldMB", integer_at(peer, "disk_free_bytes") / MIB);
+    if (expiry > 0 && gmtime_r(&expiry, &utc) && strftime(date, sizeof(date), "%Y-%m-%d", &utc))
+        buffer_printf(out, ", cert_expires=%s", date);
+    print_text_field(out, peer, "version");
+    print_text_field(out, peer, "node");
+    print_text_field(out, peer, "reason");
+    buffer_printf(out, ")\n");
+}
+
+void ctl_federation(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    json_t *sites = NULL, *links = NULL, *peer;
+    size_t  i;
+
+    if (!ctl_rest(r, reply, &sites, "GET", NULL, "/federation/sites") ||
+        !ctl_rest(r, reply, &links, "GET", NULL, "/federation/links"))
+        goto out;
+    if (r->json) {
+        ctl_print_json(reply, json_pack("{s:O, s:O}", "sites", sites, "links", links));
+        goto out;
+    }
+    json_array_foreach(sites, i, peer)
+        print_peer(&reply->text, "Site", peer);
+    json_array_foreach(links, i, peer)
+        print_peer(&reply->text, "Link", peer);
+    if (json_array_size(sites) + json_array_size(links) == 0)
+        buffer_printf(&reply->text, "No site has connected, and no link is configured.\n");
+out:
+    json_decref(sites);
+    json_decref(links);
+}
+
+void ctl_federation_show(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char   *name = ctl_escaped(r->args[0]);
+    json_t *peer = NULL;
+
+    if (ctl_rest(r, reply, &peer, "GET", NULL, "/federation/%ss/%s", r->words[1], name))
+        ctl_print_json(reply, peer);
+    free(name);
+}

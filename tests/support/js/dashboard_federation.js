@@ -1,0 +1,42 @@
+// dashboard_federation.js URL SITE FOLDER - goes from the overview to a site's page, and prints what it saw as JSON.
+// Screenshots go to FOLDER, unless it is empty.
+'use strict'
+const { open, run } = require('./browser')
+const { accessibility, layout } = require('./page_checks')
+
+const [, , url, site, folder] = process.argv
+
+run(async () => {
+  const { browser, page, errors } = await open()
+  const seen = { findings: errors }
+
+  async function check(name) {
+    errors.push(...await accessibility(page))
+    for (const [suffix, size] of [['-phone', { width: 390, height: 844 }], ['', { width: 1366, height: 800 }]]) {
+      await page.setViewportSize(size)
+      errors.push(...await layout(page))
+      if (folder) await page.screenshot({ path: `${folder}/${name}${suffix}.png`, fullPage: suffix !== '' })
+    }
+  }
+
+  await page.goto(url)
+  await page.locator('input[name=username]').fill('admin')
+  await page.locator('input[name=password]').fill('public')
+  await page.keyboard.press('Enter')
+  const tile = page.locator('a.tile', { hasText: 'Sites' })
+
+  seen.tile = await tile.locator('.status').textContent()
+  seen.attention = await page.locator('.health li').allTextContents()
+  await check('overview-sites')
+  await tile.click()
+  await page.getByRole('columnheader', { name: 'Backlog up' }).waitFor()
+  seen.rows = await page.locator('tbody tr').evaluateAll((rows) => rows.map((row) =>
+    Object.fromEntries([...row.cells].map((cell) => [cell.dataset.label, cell.textContent]))))
+  await check('federation')
+  await page.getByRole('link', { name: site, exact: true }).click()
+  await page.getByRole('heading', { name: 'Down: to the site' }).waitFor()
+  seen.site = await page.locator('main').innerText()
+  await check('federation-site')
+  console.log(JSON.stringify(seen))
+  await browser.close()
+})
