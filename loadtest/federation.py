@@ -208,7 +208,7 @@ def row_line(s: Settings) -> list[Line]:
         c.wan.shape(rtt_s=0.3, bits_per_s=MBIT)
         with mqtt(c.port, "alarms", ALARMS.format(site="basel"), version=4, clean=False) as subscriber:
             began = restore(c.wan)
-            received = set()
+            received: set[tuple[str, bytes]] = set()
             while len(received) < alarms:
                 packet = subscriber.recv_packet()
                 if packet.type == PUBLISH:

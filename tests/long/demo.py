@@ -117,7 +117,7 @@ def disturb(edge, nodes, cluster, wan, tls_ports, seconds):
     wan.restore()
     eventually(lambda: edge.link()["state"] == "connected", PATIENCE)
     victim = nodes[tls_ports.index(wan.target)]
-    say(f"Node {nodes.index(victim) + 1} has the link, and is killed while the backlog drains.")
+    say(f"Node {nodes.index(victim) + 1} has just taken the link, and is killed.")
     victim.kill9()
     watch(edge, next(node for node in nodes if node.running), seconds)
     say(f"Node {nodes.index(victim) + 1} starts again.")

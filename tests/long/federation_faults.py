@@ -91,6 +91,13 @@ def link_slow(run, fault):
     run.wan.shape()
 
 
+def node_lost(run, fault, node, *others):
+    boots = node.boots
+    yield from faults.replaced(run, fault, node, *others)
+    if node.boots == boots:    # the cluster did not let it go, as right after another fault
+        fault.kind = "node lost (not carried out)"
+
+
 def of_edge(kind):
     return lambda run, fault: kind(run, fault, run.edge)
 
@@ -116,7 +123,7 @@ KINDS = {
     "node kill -9": ("cloud", 4, 2.0, of_cloud(faults.kill)),
     "node power cut": ("cloud", 3, 2.0, of_cloud(faults.power_cut)),
     "node stop": ("cloud", 1, 5.0, of_cloud(faults.stop)),
-    "node lost": ("cloud", 1, 0.5, of_cloud(faults.replaced)),
+    "node lost": ("cloud", 1, 0.5, of_cloud(node_lost)),
     "cloud power cut": ("cloud", 1, 1.0, of_cloud(faults.power_cut_of_all)),
 }
 

@@ -80,7 +80,8 @@ static void put_state(struct peers *p)
         put_sample(p, peer, "", strcmp(json_string_value(json_object_get(peer, "state")), "connected") == 0);
     begin_family(p, "info", "gauge", "Always 1; the label has the version of the other side.");
     json_array_foreach(p->all, i, peer) {
-        (void)figures_label(version + 1, sizeof(version) - 1, "version", json_string_value(json_object_get(peer, "version")));
+        (void)figures_label(version + 1, sizeof(version) - 1, "version",
+                            json_string_value(json_object_get(peer, "version")));
         put_sample(p, peer, version, 1);
     }
 }

@@ -24,6 +24,8 @@ from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("federation_view")
 
+PATIENT = "heartbeat = 10s"    # a busy machine must not make a site look silent
+
 
 def send(broker, topic, count):
     with mqtt(broker.port(), "sender") as c:
@@ -40,7 +42,7 @@ def world(tmp_path_factory):
     """The sites connect to the first node; `cloud` is another one."""
     authority, ports = Authority(tmp_path_factory.mktemp("view"), "sites"), [free_port(), free_port()]
     with Cluster(2, make=lambda i, text: Node(text + cloud_conf(authority, ports[i]))) as nodes, Wan(ports[:1]) as wan, \
-            Broker(link_conf(authority, ports[0])) as basel, Broker(link_conf(authority, wan.port, "bern", days=10)) as bern:
+            Broker(link_conf(authority, ports[0], more=PATIENT)) as basel, Broker(link_conf(authority, wan.port, "bern", PATIENT, days=10)) as bern:
         api = Api(nodes[1]).login()
         eventually(lambda: [s["disk_total_bytes"] > 0 for s in api.get("/federation/sites").json] == [True, True])
         wan.cut()
