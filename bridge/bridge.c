@@ -89,7 +89,7 @@ static void on_tick(struct worker *w)
 
 static bool on_published(struct worker *w, struct publish_request *r, struct message *m)
 {
-    if (rules_want(EVENT_MESSAGE_PUBLISH) && !(r && r->imported)) {
+    if (rules_want(EVENT_MESSAGE_PUBLISH) && !(r && (r->imported || r->without_rules))) {
         bool waits = r && (r->packet_id || r->will) && !w->holding;
         struct rule_event event = { .type = EVENT_MESSAGE_PUBLISH,
                                     .node = w->broker->node_name,

@@ -133,10 +133,13 @@ static void on_bytes(struct connection *c, struct view bytes)
 static void on_disconnected(struct connection *c, struct session *s, const char *reason)
 {
     struct fed_session *session = c->client && c->client->is_site ? forget_connection(c) : NULL;
+    char                text[100];
 
     (void)s;
-    if (session)
-        fed_session_lost(session, reason ? reason : "closed");
+    if (!session)
+        return;
+    (void)snprintf(text, sizeof(text), "the connection has ended (%s)", reason ? reason : "closed");
+    fed_session_lost(session, text);
 }
 
 void fed_acceptor_start(void)

@@ -332,10 +332,16 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
     return true;
 }
 
+static void on_deletion_withheld(struct worker *w, struct publish_request *r, struct message *m)
+{
+    (void)on_published(w, r, m);
+}
+
 void fed_capture_start(void)
 {
     hook_add_message_arriving(on_arriving);
     hook_add_message_published(on_published);
+    hook_add_deletion_withheld(on_deletion_withheld);
 }
 
 void fed_capture_worker_stopped(void)

@@ -126,7 +126,7 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
                               uint64_t left_ms)
 {
     struct worker         *w = s->worker;
-    struct publish_request request = { .parts = parts_of(w, r, left_ms), .refusable = true, .imported = r->is_sync };
+    struct publish_request request = { .parts = parts_of(w, r, left_ms), .refusable = true, .without_rules = r->is_sync };
     struct fed_arrival     arrival = { &request, s->peer, s->broker_id, r };
     struct publish_outcome outcome;
 
@@ -138,7 +138,7 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
         return FED_IGNORED;
     begin_replayable(s, STREAM_MESSAGES, lane, seq);
     fed_capture_set_arrival(&arrival);
-    outcome = r->is_sync ? publish_imported(w, &request) : publish_request(w, &request);
+    outcome = publish_request(w, &request);
     fed_capture_set_arrival(NULL);
     end_replayable(w);
     if (outcome.disk_full)

@@ -223,6 +223,8 @@ static bool open_stream(struct fed_uplink *u, const struct conf_federation_link 
         return fail(u, "server is not HOST:PORT");
     u->stream = stream_connect_via(&proxy, host, port, tls, deadline_ms, u->error, sizeof(u->error));
     free(host);
+    if (!u->stream && strcmp(u->error, "TLS: no handshake") == 0)
+        return fail(u, "the TLS handshake was cut off: the line is down, or the server does not speak TLS here");
     return u->stream != NULL;
 }
 

@@ -47,6 +47,7 @@ struct publish_request {
     struct hold              *hold;        /* message_published: its acknowledgement waits for this, too (hold.h); or NULL */
     bool                      direct;      /* to its subscribers and nowhere else: message_published is not asked */
     bool                      imported;    /* a retained message of an archive: no rule runs, and no rate limits it */
+    bool                      without_rules;    /* it repeats retained state: no rule runs, but all limits apply */
     bool                      queue_full;  /* message_arriving: no room in a queue that it has to go to; nobody has it */
     bool                      refusable;   /* no session, but its sender can be told that the disk is full: the REST API */
     bool                      more_receipts;    /* message_published: other shards than the topic's have its QoS 2 receipt, too */

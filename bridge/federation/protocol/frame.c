@@ -5,6 +5,7 @@
 
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/mqtt/topic.h"
+#include "storage/shard/placement.h"
 
 enum {
     LENGTH_BYTES = 4,
@@ -220,6 +221,24 @@ size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error)
     if (!*error && (cursor_failed(&c) || cursor_left(&c) > 0))
         *error = "frame has the wrong length";
     return *error ? 0 : LENGTH_BYTES + len;
+}
+
+/* ---- marks: the hash of a message, or the time of the last message that a gap replaces ---- */
+
+static const uint64_t check_is_time = (uint64_t)1 << 63;
+
+uint64_t fed_mark_check(const struct lane_record *r)
+{
+    if (r->gap.count)
+        return r->gap.to_ms ? r->gap.to_ms | check_is_time : 0;
+    return stable_hash(r->encoded) & ~check_is_time;
+}
+
+bool fed_mark_contradicts(uint64_t check, const struct lane_record *r)
+{
+    if (check == 0 || r->gap.count)
+        return false;
+    return check != (check & check_is_time ? r->time_ms | check_is_time : fed_mark_check(r));
 }
 
 /* ---- compression ---- */

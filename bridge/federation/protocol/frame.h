@@ -87,6 +87,11 @@ void fed_frame_put(struct buffer *out, const struct fed_frame *f);
  * needed. An oversized frame is refused by its length alone. */
 MUST_USE size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error);
 
+/* The `check` of a mark that is at the end of this record. */
+uint64_t fed_mark_check(const struct lane_record *r);
+/* Whether a mark with this check cannot be at the record, of which the receiver may have seen only a gap. */
+MUST_USE bool fed_mark_contradicts(uint64_t check, const struct lane_record *r);
+
 /* ---- the records of a batch ---- */
 
 /* zstd's working memory, shared by the links of a thread. All zero is a new one. */

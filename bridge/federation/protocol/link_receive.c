@@ -1,6 +1,5 @@
 /* link_receive.c - from batches to deliveries, and from stored slices to the high-water marks. */
 #include "bridge/federation/protocol/link.h"
-#include "storage/shard/placement.h"
 
 enum {
     WAITING_MAX = 16 * MIB,    /* far more than a sender's window */
@@ -214,9 +213,8 @@ static void deliver_batch(struct delivery *d, struct waiting_batch *b, unsigned 
     struct fed_receiver *in = &d->link->_in;
     struct cursor        c = cursor_of(buffer_view(&b->records));
     uint64_t             now_ms = sender_unix_ms(d->link, b);
-    struct view          last_message = VIEW_NONE;
     size_t               taken = 0;
-    struct lane_record   r;
+    struct lane_record   r, last = { .qos = 0 };
 
     for (; max > 0 && !in->awaits_slices && lane_record_next(&c, &r); max--) {
         enum fed_delivery result = deliver_record(d, b->seq, &r, now_ms);
@@ -226,12 +224,13 @@ static void deliver_batch(struct delivery *d, struct waiting_batch *b, unsigned 
             break;
         }
         in->awaits_slices = result == FED_DELIVERED_SLOWLY;
-        last_message = r.gap.count ? VIEW_NONE : r.encoded;
+        last = r;
         taken += r.encoded.len;
         b->seq += lane_record_span(&r);
         d->slice.mark.seq = b->seq - 1;
     }
-    d->slice.mark.check = last_message.len ? stable_hash(last_message) : 0;
+    if (taken > 0)
+        d->slice.mark.check = fed_mark_check(&last);
     buffer_consume(&b->records, taken);
     in->waiting_bytes -= taken;
 }

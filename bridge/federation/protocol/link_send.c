@@ -1,7 +1,6 @@
 /* link_send.c - from the lanes to batches: where to resume, which lane is next, the window and the rate. */
 #include "bridge/federation/protocol/link.h"
 #include "broker/lib/base/hash.h"
-#include "storage/shard/placement.h"
 
 enum {
     WINDOW_MIN = 32 * KIB,     /* bytes on the wire that are not acknowledged */
@@ -75,8 +74,7 @@ static void verify_mark(struct fed_link *l, enum lane lane, uint64_t first, stru
     struct lane_record r;
 
     l->_out.lanes[lane].unverified.seq = 0;
-    if (mark.check && first == mark.seq && lane_record_next(&c, &r) && !r.gap.count &&
-        stable_hash(r.encoded) != mark.check)
+    if (first == mark.seq && lane_record_next(&c, &r) && fed_mark_contradicts(mark.check, &r))
         renew_incarnation(l);
     else
         trim_to(l, lane, mark.seq);

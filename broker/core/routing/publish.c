@@ -302,7 +302,6 @@ static struct publish_outcome delete_quietly(struct worker *w, struct publish_re
     struct log_publish  p = { .session = r->session, .again = r->dup, .retained = m };
 
     wait_for_log(w, r, &p);
-    w->replay.position++;
     log_channel_add(channel, quiet, &p);
     message_unref(quiet);
     return (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS,
@@ -355,10 +354,13 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     }
     if (!r->direct && !hook_message_published(w, r, m)) {
         outcome = (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS };
+        if (m->flags & MESSAGE_RETAIN && m->payload_len == 0)
+            hook_deletion_withheld(w, r, m);
+        w->replay.position++;
         if (m->flags & MESSAGE_RETAINED && w->broker->durable)
             outcome = delete_quietly(w, r, m);
-        else
-            wait_for_hold(r, NULL);
+        else if (r->hold)
+            answer_when_held(r, &outcome);
         message_unref(m);
         metric_inc(METRIC_MESSAGES_DROPPED);
         metric_inc(METRIC_MESSAGES_DROPPED_HOOK);

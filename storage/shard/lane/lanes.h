@@ -31,7 +31,7 @@ struct lane_backlog {
 
 struct lane_mark {
     uint64_t seq;      /* everything up to here is committed */
-    uint64_t check;    /* hash of the message `seq`; 0: unknown */
+    uint64_t check;    /* identifies the message `seq`; 0: unknown */
 };
 
 struct lane_totals {

@@ -283,7 +283,8 @@ def test_retained_state_converges(authority, cloud):
         eventually(lambda: retained(cloud, "plant/state/#") == expected == retained(site.broker, "plant/state/#"))
 
     put(cloud, setpoint=b"older than the site")
-    with Site(authority, "state", cloud, UP % "state" + 'down = [{ topic = "plant/state/#" }]') as site:
+    with Site(authority, "state", cloud, UP % "state" + 'down = [{ topic = "plant/state/#" }]',
+              "retainer.stop_publish_clear_msg = true") as site:
         put(site.broker, both=b"1", gone=b"1", fought=b"1", brief=b"1")
         site.connect()
         converges(setpoint=b"older than the site", both=b"1", gone=b"1", fought=b"1", brief=b"1")

@@ -192,7 +192,7 @@ void end_read(struct end *e)
         first--;
     for (uint64_t seq = first; seq < backlog->next && buffer_len(&writer.records) < e->read_bytes; seq++) {
         if (w->messages[at[seq]].is_dropped) {
-            lane_writer_add_gap(&writer, &(struct lane_gap){ GAP_QUEUE_FULL, 1, 50, 1, 1 });
+            lane_writer_add_gap(&writer, &(struct lane_gap){ GAP_QUEUE_FULL, 1, 50, 1, w->messages[at[seq]].unix_ms });
         } else {
             lane_writer_finish(&writer);
             put_message(w, at[seq], &writer.records);
