@@ -143,6 +143,16 @@ static uint64_t repaid_ms(double tokens, double bytes_per_second)
     return tokens >= 0 ? 0 : (uint64_t)(-tokens * 1000 / bytes_per_second) + 1;
 }
 
+/* Nothing is sent until all marks are verified: under a new incarnation it would be sent again. */
+static bool is_verifying(const struct fed_sender *s)
+{
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        if (s->lanes[lane].unverified.seq)
+            return true;
+    }
+    return false;
+}
+
 /* How long until the lane may send. */
 static uint64_t wait_ms(const struct fed_link *l, enum lane lane)
 {
@@ -151,8 +161,8 @@ static uint64_t wait_ms(const struct fed_link *l, enum lane lane)
     uint64_t                   extra = lane == LANE_HIGH ? HIGH_EXTRA : 0, ms = 0;
     double                     rate = (double)l->settings.max_rate;
 
-    if (out->unverified.seq)
-        return 0;
+    if (is_verifying(s))
+        return out->unverified.seq ? 0 : FED_NEVER;
     if (!out->may_have_more || s->wire_in_flight >= s->window + extra || s->raw_in_flight >= WINDOW_MAX + extra)
         return FED_NEVER;
     if (l->settings.max_rate != FED_NEVER) {
