@@ -3,6 +3,7 @@
 
 #include "auth/client_info.h"
 #include "broker/admin/api/api.h"
+#include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/protocol/connection.h"
@@ -91,8 +92,10 @@ static bool contains(struct view v, struct view part)
 bool client_filter_takes(const struct client_filter *f, const struct session *s)
 {
     const struct client_info *ci = s->connection ? s->connection->client : NULL;
-    struct view               user = ci ? ci->username : VIEW("");
-    uint64_t                  since = ci ? ci->connected_unix_ms : 0;
+    struct view               attributes = durable_last_attributes(s);
+    struct last_connection    last = last_connection_get(attributes);
+    struct view               user = ci ? ci->username : session_attributes_get(attributes).username;
+    uint64_t                  since = ci ? ci->connected_unix_ms : last.connected_ms;
     char                      host[64];
 
     if (s->dead)
@@ -108,7 +111,9 @@ bool client_filter_takes(const struct client_filter *f, const struct session *s)
         return false;
     if (!f->host.p)
         return true;
-    return ci && view_eq((struct view){ host, client_info_peer_host(ci, host, sizeof(host)) }, f->host);
+    if (!ci)
+        return last.host.len > 0 && view_eq(last.host, f->host);
+    return view_eq((struct view){ host, client_info_peer_host(ci, host, sizeof(host)) }, f->host);
 }
 
 bool client_filter_takes_away(const struct client_filter *f, const struct listed_session *s)

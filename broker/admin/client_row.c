@@ -78,18 +78,35 @@ static void set_queue_limit(struct client_row *r, uint32_t limit)
         r->mqueue_max = limit;
 }
 
+static void copy_last_connection(struct client_row *r, struct last_connection last)
+{
+    struct view name, value;
+
+    r->authenticated = last.authenticated;
+    r->keep_alive_s = last.keep_alive_s;
+    r->port = last.port;
+    r->connected_ms = last.connected_ms;
+    if (last.host.len)
+        (void)snprintf(r->host, sizeof(r->host), "%.*s", VIEW_ARG(last.host));
+    r->attrs = json_object();
+    while (last_connection_next_attr(&last.client_attrs, &name, &value))
+        (void)json_object_setn_new(r->attrs, name.p, name.len, json_text(value));
+}
+
 struct client_row *client_row_copy(const struct session *s)
 {
     const struct connection  *c = s->connection;
     const struct client_info *ci = c ? c->client : NULL;
     struct client_row        *r = mem_zalloc(sizeof(*r));
     struct session_counters   counters = session_counters_of(s);
+    struct last_connection    last = last_connection_get(durable_last_attributes(s));
+    struct view               last_username = session_attributes_get(durable_last_attributes(s)).username;
 
     buffer_init(&r->text);
     put_text(r, 0, session_client_id(s));
-    put_text(r, 1, ci && ci->has_username ? client_info_shown_name(ci) : VIEW(""));
+    put_text(r, 1, ci && ci->has_username ? client_info_shown_name(ci) : last_username);
     put_text(r, 2, session_mountpoint(s));
-    put_text(r, 3, ci && ci->listener ? view_of(ci->listener) : VIEW(""));
+    put_text(r, 3, ci && ci->listener ? view_of(ci->listener) : last.listener);
     put_text(r, 4, ci && ci->tls ? ci->tls->sni : VIEW(""));
     if (s->will && s->will->topic.len > 0 && s->conf->edge.rest.enable) {    /* NanoMQ's API shows it, EMQX's does not */
         put_text(r, 5, s->will->topic);
@@ -113,26 +130,14 @@ struct client_row *client_row_copy(const struct session *s)
     r->created_ms = s->created_unix_ms;
     r->memory_bytes = sizeof(*s) + mqueue_bytes(s->mqueue);
     copy_counters(r, &counters);
-    if (ci)
+    if (ci) {
         copy_connection(r, c);
-    else
-        r->disconnected_ms = clock_unix_ms() - (clock_monotonic_ms() - s->detached_ms);
+        return r;
+    }
+    copy_last_connection(r, last);
+    r->has_username = last_username.len > 0;
+    r->disconnected_ms = clock_unix_ms() - (clock_monotonic_ms() - s->detached_ms);
     return r;
-}
-
-static void copy_last_connection(struct client_row *r, struct last_connection last)
-{
-    struct view name, value;
-
-    r->authenticated = last.authenticated;
-    r->keep_alive_s = last.keep_alive_s;
-    r->port = last.port;
-    r->connected_ms = last.connected_ms;
-    if (last.host.len)
-        (void)snprintf(r->host, sizeof(r->host), "%.*s", VIEW_ARG(last.host));
-    r->attrs = json_object();
-    while (last_connection_next_attr(&last.client_attrs, &name, &value))
-        (void)json_object_setn_new(r->attrs, name.p, name.len, json_text(value));
 }
 
 void client_row_add_backlog(struct client_row *r, const struct call *c)

@@ -90,6 +90,7 @@ struct durable_session {
     bool            settling;           /* a letter goes on with the others */
     struct origins  origins;
     struct buffer   window_changes;     /* progress items: W deletions not committed yet */
+    struct buffer   last_attributes;    /* durable_last_attributes() */
     struct node     later;              /* durable_worker.reading_later */
     uint16_t        big_id;             /* identifier of the last big message it was sent */
     uint64_t        import;             /* NAME of durable_import.h; 0: none */

@@ -9,6 +9,7 @@
 #include "auth/client_info.h"
 #include "auth/x509/revocation.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
@@ -169,6 +170,7 @@ static void part_with_session(struct connection *c)
     if (c->flags & CONN_CLEAN_CLOSE)
         will_delete(s);
     will_keep_client(s, c->client);
+    durable_keep_client(s, c);
     if (c->extra && c->extra->waits && !s->durable)
         ack_queue_forget_receipts(&c->extra->waits->acks, s->receipts);
     session_detach(s, s->expiry_s);

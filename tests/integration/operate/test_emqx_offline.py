@@ -136,3 +136,17 @@ def test_subscribing_on_its_behalf_survives_a_restart(b):
     b.restart()
     with connect(b, "away") as c:
         assert c.message().payload == b"yes"
+
+
+def test_a_session_that_stays_in_memory_shows_its_last_connection_too(b):
+    with come(b, "member", username="anna", keepalive=77) as c:
+        c.subscribe("$share/g/jobs", 1)
+        c.disconnect()
+    for step in (b.barrier, b.restart):
+        step()
+        b.barrier()
+        api = Api(b).login()
+        [found] = api.get("/clients", ip_address="127.0.0.1", username="anna", gte_connected_at="2020-01-01T00:00:00Z").json["data"]
+        for row in (found, api.get("/clients/member").json):
+            assert [row[k] for k in ("connected", "username", "ip_address", "keepalive", "listener", "client_attrs")] == [
+                False, "anna", "127.0.0.1", 77, "tcp:default", {"name": "member"}]

@@ -1,6 +1,7 @@
 // rules.js - the list of rules, and the flow from topics through rules to actions.
 import { api, get } from "../api.js";
 import { button, card, createLink, duration, h, number, pill, poll, table, update } from "../dom.js";
+import { loadLocks, lockWithin } from "../locks.js";
 import { actionsWithMetrics, at, idOf, partLink, state } from "./integration.js";
 import { RULE_COUNTERS, editRule } from "./rule-editor.js";
 
@@ -24,12 +25,12 @@ async function rulesWithMetrics() {
 
 async function list(place, [id]) {
     if (id !== undefined) return editRule(place, id);
-    const actions = await get("/actions");
+    const [actions] = await Promise.all([get("/actions"), loadLocks()]);
 
     place.append(h("div.bar", {}, createLink("rules/", "Create rule")), card("", table([
         ["Rule", (r) => [ruleLink(r), h("div.details", {}, r.description)]], ["Status", (r) => ruleState(r, actions)], ["From", (r) => h("code", {}, r.from.join(", "))],
         ...RULE_COUNTERS.map(([title, key]) => [title, (r) => number(r.metrics[key]), "number"]),
-        ["", (r) => [button(place, r.enable ? "Disable" : "Enable", () => api("PUT", at("rules", r.id), { enable: !r.enable })), " ",
+        ["", (r) => lockWithin(`rule_engine.rules.${r.id}`) ? pill("in the file") : [button(place, r.enable ? "Disable" : "Enable", () => api("PUT", at("rules", r.id), { enable: !r.enable })), " ",
             button(place, "Delete", () => api("DELETE", at("rules", r.id)), { kind: "danger", sure: `Delete the rule ${r.id}?` })]],
     ], await rulesWithMetrics(), "There are no rules.")));
     return undefined;

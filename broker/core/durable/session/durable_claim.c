@@ -48,19 +48,33 @@ static uint16_t shard_of(const struct claim *claim)
 
 /* ---- what a session needs to be made again without its client ---- */
 
-static void put_attributes(struct buffer *b, const struct claim *claim)
+/* Of `a`, the names are not read: they are the connection's. */
+static void put_attributes(struct buffer *b, const struct connection *c, struct session_attributes a)
 {
     enum { BEHIND_NAMES = 2 + 1 + 8 + 8 };
-    const struct connection *c = claim->connection;
-    struct view              username = c->client->has_username ? c->client->username : VIEW_NONE;
+    struct view username = c->client->has_username ? c->client->username : VIEW_NONE;
 
     put_le_view(b, view_of(c->zone->name), 1);
     put_le_view(b, client_info_mountpoint(c->client), 2);
     username.len = min_size(username.len, UINT16_MAX - min_size(buffer_len(b) + BEHIND_NAMES, UINT16_MAX));
     put_le_view(b, username, 2);
-    put_le(b, connect_packet(c)->clean_start, 1);
-    put_le(b, claim->identity.owner, 8);
-    put_le(b, claim->unrecorded_ms, 8);
+    put_le(b, a.clean_start, 1);
+    put_le(b, a.owner, 8);
+    put_le(b, a.unrecorded_ms, 8);
+    last_connection_put(b, c);
+}
+
+void durable_keep_client(struct session *s, const struct connection *c)
+{
+    if (!s->durable)
+        return;
+    buffer_clear(&s->durable->last_attributes);
+    put_attributes(&s->durable->last_attributes, c, (struct session_attributes){ .clean_start = s->clean_start });
+}
+
+struct view durable_last_attributes(const struct session *s)
+{
+    return s->durable && !s->connection ? buffer_view(&s->durable->last_attributes) : VIEW_NONE;
 }
 
 struct session_attributes session_attributes_get(struct view attributes)
@@ -180,8 +194,9 @@ static void propose_claim(struct claim *claim)
         will_put_stored(&will, &p->will);
     if (claim->session && claim->session->durable)
         claim->unrecorded_ms = claim->session->durable->unrecorded_ms;
-    put_attributes(&attributes, claim);
-    last_connection_put(&attributes, claim->connection);
+    put_attributes(&attributes, c,
+                   (struct session_attributes){
+                       .clean_start = p->clean_start, .owner = claim->identity.owner, .unrecorded_ms = claim->unrecorded_ms });
     claim_put(durable_command(&r->request),
               &(struct claim_command){ .client_id = registry_client_id(claim->entry),
                                        .site = d->site,

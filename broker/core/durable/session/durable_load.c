@@ -252,6 +252,7 @@ static struct session *make_session(struct load *load)
         claim->entry->session_owner = row.owner;
     durable_session_new(s, claim->sid, claim->epoch, load->shard)->unrecorded_ms =
         max_u64(row.unrecorded_ms, claim->again ? claim->detached_ms : 0);
+    buffer_append_view(&s->durable->last_attributes, buffer_view(&load->attributes));
     s->dropped = claim->dropped;
     memcpy(s->durable->dropped, claim->drops, sizeof(claim->drops));
     return s;

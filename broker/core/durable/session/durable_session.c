@@ -132,6 +132,7 @@ static void part(struct durable_session *ds)
     list_remove(&ds->dirty);
     list_remove(&ds->later);
     buffer_fini(&ds->window_changes);
+    buffer_fini(&ds->last_attributes);
     origins_free(&ds->origins);
     ds->session->durable = NULL;
     ds->session = NULL;
@@ -209,6 +210,7 @@ void durable_attach(struct session *s, const struct claim *claim)
     ds->attached = true;
     ds->unrecorded_ms = max_u64(ds->unrecorded_ms, claim->unrecorded_ms);
     ds->heads_known = false;
+    buffer_fini(&ds->last_attributes);
     ds->let_go = ds->will_leaves = ds->moved = false;
     durable_mark_dirty(ds);    /* what moved while it was claimed */
     durable_subs_settle(ds);

@@ -28,6 +28,7 @@
 #include "storage/shard/client/client_command.h"
 
 struct claim;
+struct connection;
 struct connect;
 struct conf_zone;
 struct delivery;
@@ -73,6 +74,10 @@ uint64_t durable_sid(const struct session *s);
 uint32_t durable_epoch(const struct session *s);
 /* [SESSION_DROPS], what it has missed; NULL: not durable. */
 uint32_t *durable_drops(const struct session *s);
+/* The client leaves: a durable session remembers its connection for as long as it stays in memory. */
+void durable_keep_client(struct session *s, const struct connection *c);
+/* What it remembers, as the attributes of a row; empty while the client is connected, and for other sessions. */
+struct view durable_last_attributes(const struct session *s);
 /* Messages in the log that wait to be sent to its connected client. */
 uint64_t durable_queue_len(const struct session *s);
 
