@@ -321,7 +321,7 @@ void api_bridges_probe(struct call *c)
 
     if (!is_served(c))
         return;
-    if (read_id(call_string(c, "type", ""), call_string(c, "name", "probe"), &id))
+    if (read_id(call_string(c, "type", ""), call_string(c, "name", ""), &id))
         connector = connector_of_bridge(c, &id);
     if (connector)
         c->response->status = admin_request(c->admin, "POST", "/connectors_probe", connector, &c->response->body);
