@@ -108,8 +108,9 @@ def test_a_gateway_with_a_bridge():
         b.await_bridge()
         with mqtt(b.port(), "plc", "target") as plc:
             plc.publish("oven/1", "212", qos=2)
+            reading = there.message()    # mosquitto holds it until PUBREL, so a QoS 1 message of the same batch would overtake it
             plc.publish("fault", "door")
-            assert [(m.topic, m.qos) for m in (there.message(), there.message())] == [("oven/1", 2), ("oven/fault", 1)]
+            assert [(m.topic, m.qos) for m in (reading, there.message())] == [("oven/1", 2), ("oven/fault", 1)]
             there.publish("hall/3/target", "180", qos=1)
             assert plc.message().payload == b"180"
         assert b.port("ws:default") and b.rest("GET", "/reload")[1]["data"]["msq_len"] == 4000000
