@@ -117,8 +117,8 @@ def test_a_token_is_renewed_before_it_expires(cloud, node, hubs):
     deliver(node, "renewed", "1")
     node.advance_clock(3000)
     deliver(node, "renewed", "2")
-    audiences = [token["audience"] for token in cloud.entra.granted("renewed")]
-    assert len(audiences) > 1 and set(audiences) == {hubs.front.audience}
+    eventually(lambda: len(cloud.entra.granted("renewed")) > 1)    # while the connector renews it, the action sends with the old one
+    assert {token["audience"] for token in cloud.entra.granted("renewed")} == {hubs.front.audience}
     assert hubs.front.stored("renewed") == 2
 
 
