@@ -1,5 +1,6 @@
 """Event Hubs, Azure Monitor and PagerDuty under faults: nothing is lost, a repeated record keeps its identity, and the status
 names the cause. One broker has an action for each service and case."""
+import contextlib
 import os
 from pathlib import Path
 
@@ -192,7 +193,10 @@ def test_a_throttled_token_service_is_named(cloud, plant):
 
 def keep_alive_timers(b, port):
     """For each of the broker's established connections to the port: the seconds until its keep-alive probe, or None."""
-    own = {os.path.realpath(fd).rpartition("[")[2][:-1] for fd in Path(f"/proc/{b.pid}/fd").iterdir()}
+    own = set()
+    for fd in Path(f"/proc/{b.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):    # closed since it was listed
+            own.add(os.readlink(fd).rpartition("[")[2][:-1])
     rows = [line.split() for line in Path(f"/proc/{b.pid}/net/tcp").read_text().splitlines()[1:]]
     timers = [row[5].split(":") for row in rows if row[9] in own and row[3] == "01" and row[2].endswith(f":{port:04X}")]
     return [int(left, 16) / os.sysconf("SC_CLK_TCK") if kind == "02" else None for kind, left in timers]
