@@ -1,4 +1,5 @@
 """IoT Hub allows one connection per identity, so one node of a cluster holds it for all actions and the source."""
+import itertools
 import re
 
 from support.azure import iot
@@ -9,6 +10,7 @@ from support.nodes.cluster_steps import PATIENCE
 from support.waiting import eventually
 
 DEVICE = "clustered"
+CALL_NUMBERS = itertools.count(1)
 TELEMETRY = "".join(f'''actions.azure_iot_hub.{name} {{ connector = plant, parameters.device_id = {DEVICE} }}
 rule_engine.rules.{name} {{ sql = "SELECT payload FROM \\"{name}\\"", actions = ["azure_iot_hub:{name}"] }}
 ''' for name in "abcd")
@@ -38,9 +40,11 @@ def last_takeover(node):
 def is_answered(client, hub):
     """A call fails if the shard's leader changes meanwhile, which may happen at any time."""
     before, logins = len(hub.responses(DEVICE)), len(hub.logins(DEVICE))
-    rid = hub.callMethod(DEVICE, "ping", None)
+    number = next(CALL_NUMBERS)
+    rid = hub.callMethod(DEVICE, "ping", number)
     try:
-        call = client.message(timeout=5)
+        while (call := client.message(timeout=5)).payload != b"%d" % number:
+            continue    # an earlier call that came late
     except Silence:
         return False
     client.publish(call.get("response_topic"), "1", qos=1)
