@@ -4,7 +4,9 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/text_file.h"
+#include "conf/secret.h"
 #include "conf/secret_reference.h"
 #include "conf/walk.h"
 
@@ -65,4 +67,40 @@ static bool read_row(void *arg, const char *key, const struct conf_row *row, con
 void conf_secret_files_read(struct conf *c, struct conf_arena *a, struct conf_report *r)
 {
     conf_walk(c, read_row, &(struct secret_walk){ c, a, r });
+}
+
+/* 0 if the file cannot be read; reading the setting reports that. */
+static uint64_t digest_of_file(const struct conf *c, const char *setting)
+{
+    struct conf_arena arena;
+    struct buffer     why;
+    char             *secret = (char *)(uintptr_t)setting;
+    uint64_t          digest;
+
+    conf_arena_init(&arena);
+    buffer_init(&why);
+    digest = read_file(c, &arena, &secret, &why) ? hash_view(view_of(secret)) : 0;
+    buffer_fini(&why);
+    conf_arena_fini(&arena);
+    return digest;
+}
+
+/* A tree has no schema, so the key decides. A proxy URL is a secret that the API shows in part. */
+static bool names_secret_file(const char *key, const struct conf_value *v)
+{
+    return v->type == CONF_V_STRING && view_starts_with(view_of(v->text), VIEW(PREFIX)) &&
+           (conf_key_is_secret(key) || strcmp(key, "proxy") == 0);
+}
+
+uint64_t conf_secret_files_digest(const struct conf *c, const struct conf_value *v)
+{
+    uint64_t digest = 0;
+
+    for (uint32_t i = 0; v && (v->type == CONF_V_OBJECT || v->type == CONF_V_ARRAY) && i < v->count; i++) {
+        const struct conf_value *item = v->items[i];
+        bool                     is_file = v->type == CONF_V_OBJECT && names_secret_file(v->keys[i], item);
+
+        digest = digest * 31 + (is_file ? digest_of_file(c, item->text) : conf_secret_files_digest(c, item));
+    }
+    return digest;
 }

@@ -1,7 +1,6 @@
 #pragma once
 /*
  * secret_file.h - a secret that is written as "file://PATH" is the text of that file, without trailing white space.
- * Private to conf/.
  */
 #include "conf/conf.h"
 #include "conf/tree.h"
@@ -15,3 +14,6 @@ MUST_USE bool conf_secret_read(const struct conf *c, struct conf_arena *a, const
 
 /* The same for every row of a snapshot that is being built. A file that cannot be read is an error. */
 void conf_secret_files_read(struct conf *c, struct conf_arena *a, struct conf_report *r);
+
+/* A number that changes with the text of any secret file that is named below `v`, which may be NULL. It reads the files. */
+uint64_t conf_secret_files_digest(const struct conf *c, const struct conf_value *v);

@@ -13,6 +13,7 @@
 #include "broker/lib/base/random.h"
 #include "broker/lib/base/text/unicode.h"
 #include "broker/lib/client/server.h"
+#include "conf/secret_file.h"
 #include "conf/secret_reference.h"
 
 enum {
@@ -39,7 +40,8 @@ static const struct conf_value *value_at(const struct conf *conf, enum conduit_r
     return conf_value_get(conf_value_get(root, view_of(type)), view_of(name));
 }
 
-static char *text_of(const struct conf_value *own, const struct conf_value *server)
+/* Equal texts mean equal settings, including the secrets that they refer to. */
+static char *text_of(const struct conf *conf, const struct conf_value *own, const struct conf_value *server)
 {
     struct buffer text;
     char         *s;
@@ -49,6 +51,8 @@ static char *text_of(const struct conf_value *own, const struct conf_value *serv
     if (server)
         conf_value_print(server, &text, false);
     buffer_printf(&text, " %llu", (unsigned long long)(conf_secret_changes(own) + conf_secret_changes(server)));
+    buffer_printf(&text, " %llx %llx", (unsigned long long)conf_secret_files_digest(conf, own),
+                  (unsigned long long)conf_secret_files_digest(conf, server));
     s = mem_strndup(buffer_view(&text));
     buffer_fini(&text);
     return s;
@@ -78,7 +82,7 @@ static bool read_sections(struct conduit *l, const struct conf_value *value, con
         if (conf_section_read(parameters(), l->conf, conduit_common(l)->parameters, &l->parameters, why) != ST_OK)
             return false;
     }
-    l->text = text_of(value, server == value ? NULL : server);
+    l->text = text_of(l->conf, value, server == value ? NULL : server);
     return conf_section_read(l->type->server(), l->conf, server, &l->server, why) == ST_OK;
 }
 

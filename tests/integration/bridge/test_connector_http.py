@@ -181,3 +181,28 @@ def test_settings_that_cannot_work_are_refused():
                 assert answer.status == 201, answer.text
                 answer = b.api.post("/actions", {"type": kind, "name": f"a{n}", "connector": f"c{n}", "parameters": parameters})
             assert answer.status == 400 and words in answer.text, answer.text
+
+
+def test_a_reload_applies_a_changed_secret_file(server, tmp_path):
+    secret = tmp_path / "secret"
+    secret.write_text("old\n")
+
+    def answer(request):
+        if request[1] != "/token":
+            return 200
+        given = dict(field.split("=") for field in request[3].decode().split("&"))["client_secret"]
+        return 200, json.dumps({"access_token": f"for-{given}", "expires_in": 3600}).encode()
+
+    def authorization_of_next_record():
+        b.publish("c", ("a/1", "x"))
+        assert b.drained("http:a") == []
+        return [r for r in server.requests if r[1] != "/token"][-1][2]["authorization"]
+
+    server.answer = answer
+    oauth2 = f'oauth2 {{ endpoint_uri = "{server.url}/token", client_id = plant, client_secret = "file://{secret}" }}'
+    with DataPath(http(server, "a", more=oauth2)) as b:
+        assert authorization_of_next_record() == "Bearer for-old"
+        secret.write_text("new\n")
+        b.change("client_id = plant", "client_id = plant")    # only the secret's file differs
+        eventually(lambda: "reloaded" in b.log_text())
+        assert authorization_of_next_record() == "Bearer for-new"
