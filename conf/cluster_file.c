@@ -175,12 +175,18 @@ static void keep_secrets(struct put *p, struct conf_value *wanted, const struct 
 
 /* ---- whether it has an effect ---- */
 
+/* An object that several files add to has the name of the first. The file being written lies below the one that wins. */
+static bool is_from_trial_file(const struct put *p, const struct conf_value *v)
+{
+    return view_starts_with(view_of(v->file), view_of(p->file->path));
+}
+
 static void say_who_wins(struct put *p, const char *key, const struct conf_value *setter)
 {
     char        why[300];
     const char *file = p->file->source->file;
 
-    if (!setter || (file && strcmp(setter->file, file) == 0))
+    if (!setter || is_from_trial_file(p, setter) || (file && strcmp(setter->file, file) == 0))
         (void)snprintf(
             why, sizeof(why),
             "the configuration file sets it, and wins; edit it there and reload, or remove it there to change it here");

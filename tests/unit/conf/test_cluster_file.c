@@ -150,6 +150,20 @@ static void test_texts_of_any_kind_are_read_back(void **state)
     }
 }
 
+static void test_the_winner_of_a_shared_object_is_named(void **state)
+{
+    const struct conf_source       source = { .file = main_file, .data_dir = data_dir };
+    const struct conf_cluster_file file = { .source = &source, .path = cluster_file, .error = note };
+    const struct conf_change       change = { .text = VIEW("connectors.http.a.url = \"http://two\"") };
+    (void)state;
+
+    (void)write_file("main.conf", "connectors.http.a.url = \"http://one\"\n");
+    errors[0] = '\0';
+    assert_int_equal(conf_cluster_file_change(&file, &change), ST_INVALID);
+    assert_non_null(strstr(errors, "the configuration file sets it, and wins"));
+    assert_null(strstr(errors, "cluster.hocon"));
+}
+
 static bool refuse_everything(void *arg, struct conf *candidate)
 {
     assert_int_equal(candidate->mqtt.max_inflight, 9);
@@ -191,6 +205,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_changes_one_after_the_other, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_texts_of_any_kind_are_read_back, make_files, remove_folder),
+        cmocka_unit_test_setup_teardown(test_the_winner_of_a_shared_object_is_named, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_readers_may_refuse, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_a_text_can_be_tried, make_files, remove_folder),
     };
