@@ -238,11 +238,10 @@ static bool choose_codec(struct parquet_writer *w, const char *name, struct buff
 {
     if (strcmp(name, "snappy") == 0) {
         w->compressor.codec = PARQUET_SNAPPY;
-    } else if (parquet_has_zstd && strcmp(name, "zstd") == 0) {
+    } else if (strcmp(name, "zstd") == 0) {
         w->compressor.codec = PARQUET_ZSTD;
     } else if (strcmp(name, "none") != 0) {
-        buffer_printf(why, "Parquet's compression should be %s",
-                      parquet_has_zstd ? "snappy, zstd or none" : "snappy or none");
+        buffer_printf(why, "Parquet's compression should be snappy, zstd or none");
         return false;
     }
     return true;

@@ -8,12 +8,6 @@
 
 enum { DATA_PAGE = 0, ZSTD_LEVEL = 1 };
 
-#ifdef PARQUET_WITHOUT_ZSTD
-const bool parquet_has_zstd = false;
-#else
-const bool parquet_has_zstd = true;
-#endif
-
 /* ---- levels ---- */
 
 static void end_run(struct parquet_levels *l)
@@ -165,7 +159,7 @@ static struct view compress_page(struct parquet_compressor *z)
 
     if (z->codec == PARQUET_UNCOMPRESSED)
         return plain;
-    if (parquet_has_zstd && z->codec == PARQUET_ZSTD) {
+    if (z->codec == PARQUET_ZSTD) {
         len = ZSTD_compressBound(plain.len);
         packed = buffer_reserve(&z->packed, len);
         if (ZSTD_isError(len = ZSTD_compress(packed, len, plain.p, plain.len, ZSTD_LEVEL)))

@@ -14,8 +14,6 @@ enum parquet_codec { PARQUET_UNCOMPRESSED = 0, PARQUET_SNAPPY = 1, PARQUET_ZSTD 
 enum parquet_encoding { PARQUET_PLAIN = 0, PARQUET_RLE = 3 };
 enum { PARQUET_BOUND_MAX = 128 };    /* a chunk with a longer string has no minimum and maximum */
 
-extern const bool parquet_has_zstd;    /* the static edge file leaves the library out */
-
 struct parquet_levels {
     struct buffer runs;
     uint8_t       level;    /* of the open run */

@@ -9,9 +9,6 @@ set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -O2)
 # gcc sees less at -Os, and warns of code that the other builds have proved.
 target_compile_options(ms_flags INTERFACE -Wno-maybe-uninitialized -Wno-format-truncation)
 
-# Parquet files are written without zstd here.
-set_property(SOURCE bridge/azure/lake/parquet_column.c APPEND PROPERTY COMPILE_DEFINITIONS PARQUET_WITHOUT_ZSTD)
-
 # The dashboard's files are stored compressed.
 set(copies ${CMAKE_BINARY_DIR}/assets)
 set(originals ${DASHBOARD})
