@@ -119,6 +119,26 @@ def measure_idle(commands: dict[str, str], seconds: float) -> None:
             print(f"{name}: empty data folder: {sum(p.stat().st_blocks for p in (folder / 'data').rglob('*')) * 512 / 1e6:.1f} MB")
 
 
+def measure_wear(command: str, seconds: int) -> None:
+    """One broker for each durability; both get one message a second for the bridge."""
+    with ExitStack() as stack:
+        brokers = []
+        for durability in ("committed", "relaxed"):
+            folder, port, _ = stack.enter_context(site())
+            pid = stack.enter_context(running(f"{command} --set durable.durability={durability}", folder))
+            brokers.append((durability, pid, stack.enter_context(connect(port, "sensor"))))
+        time.sleep(20)    # what the start writes
+        before = {pid: proc_field(pid, "io", "write_bytes") for _, pid, _ in brokers}
+        for _ in range(seconds):
+            for _, _, s in brokers:
+                s.sendall(publish("up", 1, 100))
+                receive(s, 4)
+            time.sleep(1)
+        for durability, pid, _ in brokers:
+            written = proc_field(pid, "io", "write_bytes") - before[pid]
+            print(f"mainspring-edge: written for each message of 100 bytes at one a second, {durability}: {written / seconds / 1000:.1f} kB")
+
+
 def measure_load(name: str, command: str, seconds: float) -> None:
     """Each client subscribes at QoS 0 to the topic that it publishes to at QoS 1."""
     with site() as (folder, port, _), running(command, folder) as pid, ExitStack() as stack, select.epoll() as ready:
@@ -181,8 +201,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--file", default="build/edge/mainspring-edge")
     parser.add_argument("--peer", help="the command that starts another broker in the foreground")
-    parser.add_argument("--rows", default="idle,load,backlog,drain")
-    parser.add_argument("--seconds", type=float, default=300, help="of the idle row; each load round takes a tenth")
+    parser.add_argument("--rows", default="idle,wear,load,backlog,drain")
+    parser.add_argument("--seconds", type=float, default=300, help="of the idle and wear rows; each load round takes a tenth")
     parser.add_argument("--backlog-mb", type=int, default=5000)
     parser.add_argument("--drain", type=int, default=200000, metavar="MESSAGES")
     args = parser.parse_args()
@@ -192,6 +212,8 @@ def main() -> None:
     print(f"mainspring-edge: file: {file.stat().st_size / 1e6:.1f} MB; load average of the machine: {os.getloadavg()[0]:.1f}")
     if "idle" in rows:
         measure_idle(commands, args.seconds)
+    if "wear" in rows:
+        measure_wear(ours, int(args.seconds))
     for _ in range(LOAD_ROUNDS if "load" in rows else 0):
         for name, command in commands.items():
             measure_load(name, command, args.seconds / 10)

@@ -3,11 +3,15 @@ import json
 import os
 import re
 import shutil
+import socketserver
 import ssl
 import stat
 import subprocess
+import threading
 from pathlib import Path
 from urllib.request import urlopen
+
+import pytest
 
 from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import ROOT, binary, certificates
@@ -16,6 +20,7 @@ from support.servers.http_auth import HttpAuth
 from support.servers.mqtt_peers import Upstream
 from support.waiting import eventually
 
+NAME_SERVER = "127.18.0.53"
 FORWARD = 'bridges.mqtt.up {{ server = "mqtt-tcp://{}:{}", clientid = g, backoff_max = 1s, forwards = [{{ local_topic = t, remote_topic = "" }}] }}\n'
 
 
@@ -27,23 +32,40 @@ class InEmptyRoot(Edge):
                 "start", "--conf", "/nanomq.conf", "--data", "/data", "--set", 'dashboard.listeners.http.bind="127.0.0.1:0"']
 
 
+class EveryNameIsLoopback(socketserver.BaseRequestHandler):
+    def handle(self):
+        query, sock = self.request
+        question = query[12:query.index(0, 12) + 5]
+        answer = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4\x7f\0\0\1" if question.endswith(b"\0\1\0\1") else b""
+        sock.sendto(query[:2] + b"\x81\x80\0\1\0" + bytes([bool(answer), 0, 0, 0, 0]) + question + answer, self.client_address)
+
+
+@pytest.fixture
+def name_server():
+    with socketserver.UDPServer((NAME_SERVER, 53), EveryNameIsLoopback) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield
+        server.shutdown()
+
+
 def furnish(root):
     certs = certificates()
     (root / "etc/ssl/certs").mkdir(parents=True)
     (root / "dev").mkdir()
     os.mknod(root / "dev/urandom", stat.S_IFCHR | 0o444, os.makedev(1, 9))
-    (root / "etc/hosts").write_text("127.0.0.1 localhost cloud\n")
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    (root / "etc/resolv.conf").write_text(f"nameserver {NAME_SERVER}\n")
     (root / "etc/nsswitch.conf").write_text("hosts: myhostname resolve files\n")
     for source, name in ((binary(), "mainspring-edge"), (certs.ca, "etc/ssl/certs/ca-certificates.crt"), (certs.server_cert, "cert"),
                          (certs.server_key, "key")):
         shutil.copy(source, root / name)
 
 
-def test_it_runs_in_an_empty_root_and_opens_no_library(monkeypatch):
+def test_it_runs_in_an_empty_root_and_opens_no_library(monkeypatch, name_server):
     for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.delenv(name, raising=False)
     with HttpAuth({"/": (200, None)}, tls=True) as hook, Upstream() as up, mqtt(up.port, "there", "t") as there:
-        b = InEmptyRoot(LOOPBACK + FORWARD.format("cloud", up.port) + f"""
+        b = InEmptyRoot(LOOPBACK + FORWARD.format("cloud.test", up.port) + f"""
 listeners.ssl {{ bind = "127.0.0.1:0", certfile = "/cert", keyfile = "/key" }}
 listeners.ws.bind = "127.0.0.1:0/mqtt"
 http_server {{ ip_addr = "127.0.0.1", port = 0, password = s3cret }}
