@@ -5,6 +5,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
 
+enum { COLUMNS_MAX = 1024 };    /* publishers can choose field names, and every row has a cell for each */
+
 struct csv_writer {
     struct text_stream stream;
     struct arena       names;
@@ -25,15 +27,33 @@ static int compare_names(struct view a, struct view b)
     return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
+static bool has_column(const struct csv_writer *w, struct view name)
+{
+    for (size_t i = 0; i < w->column_count; i++) {
+        if (view_eq(w->columns[i], name))
+            return true;
+    }
+    return false;
+}
+
+static bool fits_columns(const struct csv_writer *w, const struct value *record)
+{
+    size_t count = w->column_count;
+
+    if (count + record->count <= COLUMNS_MAX)
+        return true;
+    for (size_t i = 0; i < record->count && count <= COLUMNS_MAX; i++)
+        count += !has_column(w, record->members[i].key);
+    return count <= COLUMNS_MAX;
+}
+
 /* Adds a new name in sorted position among the columns from `sorted_from` on. */
 static void add_column(struct csv_writer *w, struct view name, size_t sorted_from)
 {
     size_t at = sorted_from;
 
-    for (size_t i = 0; i < w->column_count; i++) {
-        if (view_eq(w->columns[i], name))
-            return;
-    }
+    if (has_column(w, name))
+        return;
     while (at < w->column_count && compare_names(w->columns[at], name) < 0)
         at++;
     w->columns = mem_realloc(w->columns, (w->column_count + 1) * sizeof(*w->columns));
@@ -46,6 +66,8 @@ static void survey_record(void *writer, const struct value *record)
 {
     struct csv_writer *w = writer;
 
+    if (!fits_columns(w, record))    /* prepare_row() refuses it, because columns are only added */
+        return;
     for (size_t i = 0; i < record->count; i++) {
         if (unicode_is_valid(record->members[i].key))
             add_column(w, record->members[i].key, w->ordered_count);
@@ -136,6 +158,8 @@ static bool prepare_row(void *writer, struct eval *e, const struct value *record
 
     if (!file_value_is_text(e, VIEW(""), record))
         return false;
+    if (!fits_columns(w, record))
+        return eval_fail(e, "its fields would give the CSV file more than %d columns", COLUMNS_MAX);
     buffer_clear(&w->row);
     for (size_t i = 0; i < w->column_count; i++) {
         if (i > 0)

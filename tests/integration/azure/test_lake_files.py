@@ -62,6 +62,8 @@ def configuration(lake):
     conf += lake.action("cells", aggregated("column_order = [v, absent]", f"max_records = {len(FORMULAS + PLAIN_CELLS) + 1}"), kind=BLOB,
                         select="payload.v AS v, -1 AS n")
     conf += rule("cells_more", 'SELECT 1 AS v, json_decode(payload) AS "=extra" FROM "more"', f"{BLOB}:cells")
+    conf += lake.action("wide", aggregated(f"type = csv, column_order = {json.dumps(['seq', *(f'c{n}' for n in range(1023))])}", "max_records = 2"))
+    conf += rule("wider", 'SELECT 2 AS seq, 1 AS extra FROM "wider"', f"{LAKE}:wide")
     conf += lake.action("lines", aggregated("", "max_records = 3"), select="payload, payload_missing")
     conf += lake.action("emqx", 'mode = aggregated, blob = "${action}/${datetime.rfc3339utc}_${sequence}", '
                         "aggregation { container.type = json_lines, time_interval = 3650d, max_records = 2 }", kind=BLOB,
@@ -156,6 +158,12 @@ def test_csv_cells_stay_text_and_no_field_is_left_out(broker, lake):
         ["v", "absent", "'=extra", "n"], *([cell, "", "", "-1"] for cell in cells), ["1", "", '{"a":[1]}', ""]]
     assert [row["v"] for row in lake.readers.duckdb(f"SELECT v FROM read_csv('{file}', header = true)")] == cells + ["1"]
     assert blob["type"] == "text/csv"
+
+
+def test_a_record_beyond_the_columns_of_a_csv_file_is_a_dead_letter(broker, lake):
+    broker.publish("device", ("wider", ""))
+    assert store(broker, "wide", [{"seq": 1}]) == ["its fields would give the CSV file more than 1024 columns"]
+    assert [blob["metadata"]["records"] for blob in lake.blobs("wide")] == ["1"]
 
 
 def test_json_lines_are_gzipped_below_a_hive_path(broker, lake):
