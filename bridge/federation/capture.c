@@ -258,6 +258,9 @@ static void continue_path(struct worker *w, const struct fed_arrival *a, const s
     record->covered = a->record->covered;
     record->id = a->record->id;
     record->is_sync = a->record->is_sync;
+    if (record->visited.len > (size_t)LANE_HOPS_MAX * 8)
+        log_limited(LOG_WARN, NULL, "federation_message_dropped peer=%s reason=hop_limit topic=\"%.*s\"", a->from->name,
+                    VIEW_ARG(record->topic));
     for (size_t i = 0; i < list->count && record->visited.len <= (size_t)LANE_HOPS_MAX * 8; i++) {
         struct fed_route route = list->routes[i];
 
@@ -316,6 +319,8 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
     struct fed_route_list list = fed_routes_find(message_topic(m));
     bool                  waits;
 
+    if (r && r->dup)    /* its first copy may have left a receipt with a lane that it does not go to now */
+        r->more_receipts = true;
     if (LIKELY(list.count == 0))
         return true;
     if (!fed_cluster_is_capable()) {

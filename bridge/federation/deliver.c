@@ -94,13 +94,21 @@ static bool is_redundant(const struct fed_session *s, const struct lane_record *
 {
     bool has_been_here = fed_ids_contain(r->visited, atomic_load(&fed.broker_id));
 
-    if (has_been_here && !(r->is_sync && fed_retained_wants_echo(s->peer, r->topic)))
+    if (has_been_here && !(r->is_sync && fed_retained_wants_echo(s->peer, r)))
         return true;
     if (!has_been_here && r->id && came_by_another_route(s->peer, r))
         return true;
     if (r->retain && !has_been_here)
-        fed_retained_received(s->peer, r->topic);
+        fed_retained_received(s->peer, r);
     return r->is_sync && fed_retained_is_current(r);
+}
+
+static bool is_valid_sender(struct view sender)
+{
+    size_t end = view_find(sender, '\0');
+
+    return utf8_valid((struct view){ sender.p, end }, false) &&
+           (end == sender.len || utf8_valid(view_skip(sender, end + 1), false));
 }
 
 static struct message_parts parts_of(const struct worker *w, const struct lane_record *r, uint64_t left_ms)
@@ -108,7 +116,7 @@ static struct message_parts parts_of(const struct worker *w, const struct lane_r
     struct message_parts parts = { .topic = r->topic,
                                    .payload = r->payload,
                                    .props = r->props,
-                                   .sender = r->sender,
+                                   .sender = is_valid_sender(r->sender) ? r->sender : VIEW_NONE,
                                    .qos = r->qos,
                                    .flags = r->retain ? MESSAGE_RETAIN : 0,
                                    .now_ms = w->now_ms,

@@ -31,6 +31,7 @@ struct dialer {
     struct fed_peer *peer;
     struct worker   *worker;
     pthread_t        thread;
+    bool             has_thread;
     int              wake_fd;
     char             client_id[40];    /* new in each process, so that a copy of the disk is another client */
     struct tls_files files;
@@ -312,36 +313,41 @@ static void dialer_free(struct dialer *d)
     free(d);
 }
 
-static void start_dialer(struct fed_peer *p)
+void fed_dialers_new(void)
 {
-    struct dialer *d = mem_zalloc(sizeof(*d));
+    FED_EACH_PEER(p)
+    {
+        struct dialer *d = mem_zalloc(sizeof(*d));
 
-    d->peer = p;
+        d->peer = p;
+        d->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+        (void)snprintf(d->client_id, sizeof(d->client_id), FED_CLIENT_ID_PREFIX "%016" PRIx64, random_u64());
+        (void)pthread_mutex_init(&d->lock, NULL);
+        d->next = dialers;
+        dialers = d;
+    }
+}
+
+static void start_dialer(struct dialer *d)
+{
+    struct fed_peer *p = d->peer;
+
     d->worker = fed.broker->workers[p->id % fed.broker->worker_count];
-    d->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    (void)snprintf(d->client_id, sizeof(d->client_id), FED_CLIENT_ID_PREFIX "%016" PRIx64, random_u64());
-    (void)pthread_mutex_init(&d->lock, NULL);
     init_files(d);
     fed_lock();
     p->report.cert_expires_ms = read_cert_expiry(d->files.tls.cert_file);
     fed_unlock();
-    if (d->wake_fd < 0 || pthread_create(&d->thread, NULL, run_dialer, d) != 0) {
+    d->has_thread = d->wake_fd >= 0 && pthread_create(&d->thread, NULL, run_dialer, d) == 0;
+    if (d->has_thread)
+        (void)pthread_setname_np(d->thread, "federation");
+    else
         log_warn(NULL, "federation_connect_failed link=%s server=%s reason=\"no thread\"", p->name, p->conf->server);
-        dialer_free(d);
-        return;
-    }
-    (void)pthread_setname_np(d->thread, "federation");
-    d->next = dialers;
-    dialers = d;
 }
 
 void fed_dialers_start(void)
 {
-    FED_EACH_PEER(p)
-    {
-        if (p->role == FED_LINK)
-            start_dialer(p);
-    }
+    for (struct dialer *d = dialers; d; d = d->next)
+        start_dialer(d);
 }
 
 void fed_dialers_stop(void)
@@ -349,7 +355,8 @@ void fed_dialers_stop(void)
     atomic_store(&is_stopping, true);
     for (struct dialer *d = dialers; d; d = d->next) {
         wake_thread(d);
-        (void)pthread_join(d->thread, NULL);
+        if (d->has_thread)
+            (void)pthread_join(d->thread, NULL);
     }
 }
 

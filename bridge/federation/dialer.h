@@ -6,6 +6,8 @@
  * Threads    main.
  */
 
+/* While all peers are links, and before the workers exist: with node.private_fd_tables they do not see later descriptors. */
+void fed_dialers_new(void);
 void fed_dialers_start(void);
 /* Ends the threads, while the workers still run. */
 void fed_dialers_stop(void);

@@ -36,6 +36,7 @@ void federation_start(struct broker *b)
     if (!conf_federates(b->conf))
         return;
     fed_peers_start(b);
+    fed_dialers_new();
     fed_capture_start();
     if (fed_accepts_sites())
         fed_acceptor_start();

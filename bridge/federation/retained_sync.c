@@ -10,6 +10,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
@@ -101,12 +102,13 @@ void fed_retained_scan_stop(struct fed_session *s)
 
 /* ---- echoes ---- */
 
-/* The topics that cross a link both ways, and that were last changed on this side. Under fed.lock. */
-static struct table changed_here;
+/* The topics that cross a link both ways, and whose last change came from the other side. Under fed.lock. */
+static struct table overwritten;
 
 struct changed_topic {
     struct table_item item;
     uint64_t          key;
+    uint64_t          own, theirs;    /* hashes of this side's last payload, and of the one that replaced it */
 };
 
 static uint64_t key_of(const struct fed_peer *p, struct view topic)
@@ -124,45 +126,78 @@ static void free_changed(struct table_item *item)
     free(CONTAINER_OF(item, struct changed_topic, item));
 }
 
+static struct changed_topic *find_changed(const struct fed_peer *p, struct view topic)
+{
+    uint64_t           key = key_of(p, topic);
+    struct table_item *item = table_find(&overwritten, key, has_key, &key);
+
+    return item ? CONTAINER_OF(item, struct changed_topic, item) : NULL;
+}
+
+static bool memory_has_all(void)
+{
+    return fed.conf->retainer.backend.ram_copies && !fed.broker->state->partial;
+}
+
+static uint64_t current_payload_hash(struct view topic)
+{
+    struct message *m = NULL;
+    uint32_t        left_s;
+    uint64_t        hash;
+
+    hook_retained_sought(topic, &m);
+    hash = stable_hash(m && message_remaining(m, clock_monotonic_ms(), &left_s) ? message_payload(m) : VIEW(""));
+    message_unref(m);
+    return hash;
+}
+
 void fed_retained_sent(const struct fed_peer *p, struct view topic)
 {
-    uint64_t key = key_of(p, topic);
+    struct changed_topic *t;
 
     if (p->role != FED_LINK || !fed_rules_match(buffer_view(&p->may_send), topic))
         return;
     fed_lock();
-    if (!table_find(&changed_here, key, has_key, &key)) {
-        struct changed_topic *t = mem_zalloc(sizeof(*t));
-
-        t->key = key;
-        table_add(&changed_here, &t->item, key);
-    }
+    t = find_changed(p, topic);
+    if (t)
+        table_remove(&overwritten, &t->item);
     fed_unlock();
+    free(t);
 }
 
-void fed_retained_received(const struct fed_peer *p, struct view topic)
+void fed_retained_received(const struct fed_peer *p, const struct lane_record *r)
 {
-    uint64_t           key = key_of(p, topic);
-    struct table_item *item;
+    struct changed_topic *t;
+    uint64_t              current;
 
-    if (p->role != FED_LINK)
+    if (p->role != FED_LINK || !memory_has_all() || !fed_rules_match(buffer_view(&p->may_receive), r->topic))
         return;
+    current = current_payload_hash(r->topic);
     fed_lock();
-    item = table_find(&changed_here, key, has_key, &key);
-    if (item) {
-        table_remove(&changed_here, item);
-        free_changed(item);
+    t = find_changed(p, r->topic);
+    if (!t) {
+        t = mem_alloc(sizeof(*t));
+        *t = (struct changed_topic){ .key = key_of(p, r->topic), .own = current };
+        table_add(&overwritten, &t->item, t->key);
+    } else if (t->theirs != current) {    /* an echo or another node has changed it */
+        t->own = current;
     }
+    t->theirs = stable_hash(r->payload);
     fed_unlock();
 }
 
-bool fed_retained_wants_echo(const struct fed_peer *p, struct view topic)
+bool fed_retained_wants_echo(const struct fed_peer *p, const struct lane_record *r)
 {
-    uint64_t key = key_of(p, topic);
-    bool     wants;
+    const struct changed_topic *t;
+    uint64_t                    current;
+    bool                        wants;
 
+    if (!memory_has_all())
+        return false;
+    current = current_payload_hash(r->topic);
     fed_lock();
-    wants = p->role == FED_LINK && !table_find(&changed_here, key, has_key, &key);
+    t = find_changed(p, r->topic);
+    wants = t && t->theirs == current && t->own == stable_hash(r->payload);
     fed_unlock();
     return wants;
 }
@@ -172,7 +207,7 @@ bool fed_retained_is_current(const struct lane_record *r)
     struct message *m = NULL;
     bool            is_current;
 
-    if (!fed.conf->retainer.backend.ram_copies || fed.broker->state->partial)
+    if (!memory_has_all())
         return false;
     hook_retained_sought(r->topic, &m);
     is_current =
@@ -183,5 +218,5 @@ bool fed_retained_is_current(const struct lane_record *r)
 
 void fed_retained_stop(void)
 {
-    table_drain(&changed_here, free_changed);
+    table_drain(&overwritten, free_changed);
 }

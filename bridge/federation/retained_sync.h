@@ -6,7 +6,7 @@
  *
  *   scan   A peer that is new, has a new disk or wants other topics gets the retained messages that exist already.
  *   echo   Both sides may change one topic during an outage. The accepting side's order decides: it echoes a site's change back,
- *          and the site applies the echo if a change from the other side has overwritten its own in the meantime.
+ *          and the site applies the echo of its last change if the other side has overwritten that in the meantime.
  *
  * Threads    a worker; fed_retained_stop(): main.
  */
@@ -18,8 +18,8 @@ void fed_retained_scan_stop(struct fed_session *s);
 
 /* A retained message of the topic is queued for the peer, or has come from it. */
 void fed_retained_sent(const struct fed_peer *p, struct view topic);
-void fed_retained_received(const struct fed_peer *p, struct view topic);
-bool fed_retained_wants_echo(const struct fed_peer *p, struct view topic);
+void fed_retained_received(const struct fed_peer *p, const struct lane_record *r);
+bool fed_retained_wants_echo(const struct fed_peer *p, const struct lane_record *r);
 /* Whether this broker retains exactly this, as far as it can tell without its disk. */
 bool fed_retained_is_current(const struct lane_record *r);
 void fed_retained_stop(void);

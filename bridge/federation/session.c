@@ -101,6 +101,26 @@ static bool is_duplicate(struct fed_session *s)
     return true;
 }
 
+/* Loop prevention would take two sites with one broker ID for the same broker, and keep their messages from each other. */
+static bool is_clone(struct fed_session *s)
+{
+    const struct fed_peer *original = NULL;
+
+    fed_lock();
+    FED_EACH_PEER(p)
+    {
+        if (p != s->peer && p->role == FED_SITE && p->contract.broker_id == s->broker_id &&
+            fed_report_is_live(&p->report))
+            original = p;
+    }
+    fed_unlock();
+    if (!original)
+        return false;
+    (void)snprintf(s->reason, sizeof(s->reason), "its data directory is a copy of that of site %s", original->name);
+    refuse_site(s, s->reason);
+    return true;
+}
+
 static void on_hello(struct fed_session *s, const struct fed_frame *f)
 {
     const struct fed_hello *hello = &f->hello;
@@ -111,7 +131,7 @@ static void on_hello(struct fed_session *s, const struct fed_frame *f)
         fed_peer_greeted(s->peer, hello);
     } else if (hello->broker_id == atomic_load(&fed.broker_id)) {
         refuse_site(s, "the link leads back to its own broker");
-    } else if (check_grant(s, "up", hello->sends, &s->peer->may_send) &&
+    } else if (!is_clone(s) && check_grant(s, "up", hello->sends, &s->peer->may_send) &&
                check_grant(s, "down", hello->wants, &s->peer->may_receive)) {
         fed_frame_put(&s->hello, f);
         s->stage = FED_CLAIMING;
@@ -185,8 +205,9 @@ static void link_received(struct fed_link *l, const struct fed_frame *f)
     } else if (f->type == FED_HEARTBEAT) {
         fed_heartbeat_received(s, &f->heartbeat);
     } else {
-        fed_peer_set_interest(s->peer, f->bytes);
-        fed_peer_publish(s->peer, s->worker);
+        buffer_clear(&s->peer_interest);
+        buffer_append_view(&s->peer_interest, f->bytes);
+        s->has_new_interest = true;
     }
 }
 
@@ -337,7 +358,19 @@ static void session_free(struct fed_session *s)
     list_remove(&s->turn);
     fed_link_fini(&s->link);
     buffer_fini(&s->hello);
+    buffer_fini(&s->peer_interest);
     free(s);
+}
+
+/* A change rebuilds the routes and goes through the log, so a peer cannot cause more than a few a second. */
+static void apply_interest(struct fed_session *s)
+{
+    if (!s->has_new_interest || s->link.now.clock_ms < s->interest_due_ms)
+        return;
+    s->has_new_interest = false;
+    s->interest_due_ms = s->link.now.clock_ms + LOOK_MS;
+    fed_peer_set_interest(s->peer, buffer_view(&s->peer_interest));
+    fed_peer_publish(s->peer, s->worker);
 }
 
 static uint64_t run_link(struct fed_session *s)
@@ -353,6 +386,7 @@ static uint64_t run_link(struct fed_session *s)
     if (s->link.phase == FED_LINK_RUNNING) {
         due_ms = min_u64(due_ms, fed_heartbeat_run(s));
         fed_interest_send(s);
+        apply_interest(s);
     }
     return min_u64(due_ms, fed_link_run(&s->link));
 }

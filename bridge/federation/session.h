@@ -63,6 +63,9 @@ struct fed_session {
     struct fed_rate {
         uint64_t messages, at_ms;
     } sent, received;                      /* the totals at the last heartbeat */
+    struct buffer          peer_interest;  /* the latest that it has sent */
+    bool                   has_new_interest;
+    uint64_t               interest_due_ms;
     unsigned               interest_version;
     uint64_t               interest_hash;  /* of what was sent last; 0: nothing was */
     struct fed_retained_scan {

@@ -3,6 +3,7 @@
 
 enum {
     WAITING_MAX = 16 * MIB,    /* far more than a sender's window */
+    BATCHES_MAX = 32768,       /* of a lane */
     BUSY_RETRY_MS = 100,
     DRIFT = 1000,              /* two clocks may differ by one part in so many */
 };
@@ -83,7 +84,7 @@ void fed_receiver_batch(struct fed_link *l, const struct fed_batch *batch)
 
     if (in->expected ? batch->first != in->expected : batch->first <= mark) {
         error = "batch out of sequence";
-    } else if (r->waiting_bytes + batch->raw_len > WAITING_MAX) {
+    } else if (r->waiting_bytes + batch->raw_len > WAITING_MAX || buffer_len(&in->batches) / sizeof(b) >= BATCHES_MAX) {
         error = "window exceeded";
     } else if (!in->expected && mark > 0 && batch->first > mark + 1) {    /* we acknowledged more than our disk shows */
         lane_record_put(&b.records, &(struct lane_record){ .gap = { GAP_LOST, batch->first - mark - 1, 0, 0, 0 } });

@@ -361,6 +361,8 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
             outcome = delete_quietly(w, r, m);
         else if (r->hold)
             answer_when_held(r, &outcome);
+        if (r->more_receipts)
+            outcome.shard = PUBLISH_ANY_SHARD;
         message_unref(m);
         metric_inc(METRIC_MESSAGES_DROPPED);
         metric_inc(METRIC_MESSAGES_DROPPED_HOOK);

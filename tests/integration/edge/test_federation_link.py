@@ -164,6 +164,9 @@ BAD_FRAMES = {
 def test_bad_frame_closes_its_own_link_only(authority, cloud):
     with HandmadeSite(authority, "good", cloud) as good:
         good.greet(1)
+        with HandmadeSite(authority, "clone", cloud) as clone:
+            clone.send_frames(hello(1, broker_id=good.broker_id))
+            assert clone.next_frame(REFUSE) == b"its data directory is a copy of that of site good"
         for i, (reason, data) in enumerate(BAD_FRAMES.items()):
             with HandmadeSite(authority, "bad", cloud) as bad:
                 bad.greet(i + 1)
@@ -295,6 +298,20 @@ def test_retained_state_converges(authority, cloud):
         site.broker.advance_clock(10)
         site.connect()
         converges(both=b"site", new=b"cloud")
+
+        # Of the site's own changes only the last comes back, and only because the cloud's has overwritten it.
+        site.cut()
+        for value in (b"1", b"2", b"3"):
+            put(site.broker, both=value, calm=value)
+        put(cloud, both=b"cloud")
+        site.broker.restart()
+        watcher, arrived = client(site.broker, ""), client(cloud, "")
+        for c in (watcher, arrived):
+            c.subscribe("plant/state/#", 1, retain_handling=2)
+        site.connect()
+        assert len([arrived.message() for _ in range(6)]) == 6
+        arrived.publish("plant/state/end", b"end", 1)
+        assert [(m.topic, m.payload) for m in until(watcher, b"end")] == [("plant/state/both", b"cloud"), ("plant/state/both", b"3")]
 
 
 def test_on_demand_topic_crosses_only_with_a_subscriber(authority, cloud):

@@ -2,6 +2,7 @@
 import json
 import struct
 import time
+import zlib
 from contextlib import ExitStack
 
 from support.mqtt.mqtt_raw import PUBLISH, Client, publish, varint
@@ -122,8 +123,8 @@ def rules(filters):
     return number(len(body), 4) + body
 
 
-def hello(incarnation, sends=(), wants=()):
-    return frame(HELLO, struct.pack("<BQQQI", 1, 0xED6E, incarnation, 0, 600000) + number(1000, 6) + bytes(3 * 14) + b"\x04test" +
+def hello(incarnation, sends=(), wants=(), broker_id=0xED6E):
+    return frame(HELLO, struct.pack("<BQQQI", 1, broker_id, incarnation, 0, 600000) + number(1000, 6) + bytes(3 * 14) + b"\x04test" +
                  rules(sends) + rules(wants))
 
 
@@ -142,7 +143,7 @@ class HandmadeSite(Client):
         if not (authority.folder / f"{name}.pem").exists():
             authority.issue(name)
         super().__init__(broker.port("ssl:sites"), 5, timeout=60, tls=authority.context(name))
-        self.stream = b""
+        self.stream, self.broker_id = b"", zlib.crc32(name.encode())
         self.code = self.connect(f"$federation/{name}").code
 
     def send_frames(self, *frames):
@@ -162,7 +163,7 @@ class HandmadeSite(Client):
 
     def greet(self, incarnation, sends=(), wants=()):
         """Returns the receiver's mark of the normal lane."""
-        self.send_frames(hello(incarnation, sends, wants))
+        self.send_frames(hello(incarnation, sends, wants, self.broker_id))
         body = self.next_frame(HELLO)
         return int.from_bytes(body[49:55], "little") if body[17:25] == number(incarnation, 8) else 0
 
