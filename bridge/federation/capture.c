@@ -78,6 +78,12 @@ static bool has_room(struct fed_route_list list)
     return true;
 }
 
+/* A client without a session publishes over REST v4. A will has a client, too, but nobody to tell. */
+static bool can_be_refused(const struct publish_request *r)
+{
+    return r->session || r->refusable || (r->client && !(r->parts.flags & MESSAGE_WILL));
+}
+
 /* Only a publisher that can be told is refused. What cannot be refused exceeds the limit, or becomes a gap. */
 static bool on_arriving(struct worker *w, struct publish_request *r)
 {
@@ -87,7 +93,7 @@ static bool on_arriving(struct worker *w, struct publish_request *r)
     struct view           topic = r->parts.topic;
     struct fed_route_list list;
 
-    if (r->parts.qos == 0 || (!r->session && !r->refusable))
+    if (r->parts.qos == 0 || !can_be_refused(r))
         return true;
     is_blocked = publish_disk_is_full(w) || !fed_cluster_is_capable();
     if (LIKELY(!is_blocked && !is_too_large && !atomic_load_explicit(&fed.may_be_full, memory_order_relaxed)))
