@@ -138,7 +138,7 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
     struct fed_arrival     arrival = { &request, s->peer, s->broker_id, r };
     struct publish_outcome outcome;
 
-    if (!is_well_formed(r))
+    if (!is_well_formed(r) || topic_levels(r->topic) > w->conf->mqtt.max_topic_levels)
         return FED_REFUSED;
     if (!fed_rules_match(buffer_view(&s->peer->may_send), r->topic))
         return FED_NOT_AUTHORIZED;
