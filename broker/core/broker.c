@@ -282,8 +282,10 @@ void broker_stop(struct broker *b, unsigned drain_ms)
 {
     uint64_t deadline = clock_monotonic_ms() + drain_ms;
 
-    if (!b->workers)
+    if (!b->workers) {    /* the state thread may run already, and calls watchers that the caller frees next */
+        node_state_stop(b->state);
         return;
+    }
     broker_listeners_stop(b);
     each_worker(b, worker_stop);
     wait_until_quiet(b, deadline);
