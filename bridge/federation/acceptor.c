@@ -8,6 +8,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
+#include "broker/core/protocol/output.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 
@@ -126,8 +127,11 @@ static void on_bytes(struct connection *c, struct view bytes)
 {
     struct site_connection *site = *find_connection(c);
 
-    if (site)
-        fed_session_input(site->session, bytes);
+    if (!site)
+        return;
+    fed_session_input(site->session, bytes);
+    if (c->out && c->out->bytes > FED_UNSENT_MAX)
+        fed_link_fail(&site->session->link, FED_UNSENT_REASON);
 }
 
 static void on_disconnected(struct connection *c, struct session *s, const char *reason)

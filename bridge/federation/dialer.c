@@ -213,6 +213,8 @@ static const char *exchange(struct dialer *d, struct fed_uplink *u, struct fed_u
         (void)pthread_mutex_unlock(&d->lock);
         if (!is_alive || is_closed || !fed_uplink_write(u, output))
             return u->error;
+        if (buffer_len(output) > FED_UNSENT_MAX)
+            return FED_UNSENT_REASON;
         if (!may_connect())
             return atomic_load(&is_stopping) ? "the node stops" : "another node takes the link over";
         if (rotate_certificates(d, next))

@@ -24,6 +24,10 @@ struct retained_read;
 #define FED_CLIENT_ID_PREFIX "$federation/"
 #define FED_TOPIC            "$federation"
 
+/* A transport ends the link when more bytes than this wait to be written. The window keeps a correct peer far below it. */
+enum { FED_UNSENT_MAX = 16 * MIB };
+#define FED_UNSENT_REASON "the peer acknowledges without reading"
+
 struct fed_transport {
     void (*send)(void *context, struct view bytes);
     void (*close)(void *context);
