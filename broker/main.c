@@ -413,7 +413,7 @@ static int run(const struct options *o)
                  b->data_dir);
         (void)fprintf(stderr, "mainspring %s is started\n", broker_version);
         bridge_open(b);
-        federation_open();
+        federation_open(b);
         if (!admin)
             make_admin(b);
         admin_start(admin);

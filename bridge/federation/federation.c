@@ -52,8 +52,10 @@ static void choose_broker_id(struct worker *w, void *arg)
     fed_peers_tick(w);
 }
 
-void federation_open(void)
+void federation_open(struct broker *b)
 {
+    if (b->durable)
+        worker_call(b->workers[0], fed_store_report_orphans, NULL);
     if (!fed.broker)
         return;
     worker_call(fed.broker->workers[0], choose_broker_id, NULL);

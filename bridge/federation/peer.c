@@ -30,13 +30,18 @@ static struct lane_limits limits_of(const struct conf_federation_queue *q)
     return (struct lane_limits){ q->max_bytes, q->max_age, overflows[q->overflow] };
 }
 
+uint64_t fed_peer_id(enum fed_role role, struct view name)
+{
+    return stable_hash(name) ^ (uint64_t)role << 56;
+}
+
 static struct fed_peer *peer_new(enum fed_role role, struct view name, const struct conf_federation_queues *queues)
 {
     struct fed_peer *p = mem_zalloc(sizeof(*p));
 
     p->role = role;
     memcpy(p->name, name.p, min_size(name.len, FED_NAME_MAX));
-    p->id = stable_hash(name) ^ (uint64_t)role << 56;
+    p->id = fed_peer_id(role, name);
     p->limits[LANE_HIGH] = limits_of(&queues->high);
     p->limits[LANE_NORMAL] = limits_of(&queues->normal);
     p->limits[LANE_LOW] = limits_of(&queues->low);
@@ -289,7 +294,14 @@ void fed_peers_tick(struct worker *w)
     uint64_t               id = random_u64() | 1;
     struct tables_request *r;
 
-    if (atomic_load(&fed.broker_id) || !fed_cluster_is_capable())
+    if (!fed_cluster_is_capable())
+        return;
+    FED_EACH_PEER(p)
+    {
+        if (p->role == FED_LINK)
+            put_peer_row(w, p, 'k', VIEW("1"));
+    }
+    if (atomic_load(&fed.broker_id))
         return;
     r = tables_request_new();
     tables_request_put(r, TABLES_FEDERATION, TABLES_IF_ABSENT, VIEW("b"), (struct view){ (const char *)&id, sizeof(id) });

@@ -8,6 +8,7 @@
  *   'r'  report     struct fed_report, written by the node that has the connection
  *   'd'  duplicates how many connections were refused because the name was in use
  *   'i'  interest   followed by NUL and a node: that node's subscriptions for on_demand topics (interest.h)
+ *   'k'  known      the link is or was configured, so it may have a backlog
  *   'b'             alone: the broker ID of this cluster
  *
  * Ownership  a peer lives until federation_stop().
@@ -105,6 +106,7 @@ bool fed_is_ready(void);
 bool fed_site_is_accepted(struct view name);
 /* The site is created if it is new. Its name is accepted. */
 struct fed_peer *fed_site(struct view name);
+uint64_t         fed_peer_id(enum fed_role role, struct view name);
 uint16_t         fed_peer_shard(const struct fed_peer *p);
 /* "site" or "link". */
 const char *fed_peer_kind(const struct fed_peer *p);

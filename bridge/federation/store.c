@@ -1,17 +1,21 @@
 /* store.c - requests to the shards, and the poll that keeps every node's view of the backlogs fresh. */
 #include "bridge/federation/store.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/core/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/random.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/tables/tables.h"
 
 /* ---- commands ---- */
 
@@ -83,16 +87,75 @@ static void on_answered(struct far_question *far, struct worker *w)
     free(q);
 }
 
+static void read_lane(struct worker *w, uint64_t peer_id, enum lane lane, uint64_t from, uint32_t max_bytes,
+                      fed_records_fn *done, void *arg)
+{
+    struct question *q = mem_alloc(sizeof(*q));
+    uint16_t         shard = (uint16_t)(peer_id % w->broker->durable->placement.shards);
+
+    *q = (struct question){ .far = { .shard = shard, .kind = FAR_LANES, .done = on_answered },
+                            .done = done,
+                            .arg = arg };
+    lanes_question_put(&q->far.bytes, peer_id, lane, from, max_bytes);
+    far_ask(w, &q->far);
+}
+
 void fed_store_read(struct worker *w, struct fed_peer *p, enum lane lane, uint64_t from, uint32_t max_bytes,
                     fed_records_fn *done, void *arg)
 {
-    struct question *q = mem_alloc(sizeof(*q));
+    read_lane(w, p->id, lane, from, max_bytes, done, arg);
+}
 
-    *q = (struct question){ .far = { .shard = fed_peer_shard(p), .kind = FAR_LANES, .done = on_answered },
-                            .done = done,
-                            .arg = arg };
-    lanes_question_put(&q->far.bytes, p->id, lane, from, max_bytes);
-    far_ask(w, &q->far);
+/* ---- backlogs of peers that are no longer configured ---- */
+
+struct orphan {
+    enum fed_role role;
+    char          name[FED_NAME_MAX + 1];
+};
+
+static void on_orphan_read(void *arg, const struct lanes_state *state, uint64_t first, struct view records)
+{
+    struct orphan *o = arg;
+    uint64_t       messages = 0, bytes = 0;
+
+    (void)first, (void)records;
+    for (unsigned lane = 0; state && lane < LANES; lane++) {
+        messages += state->out[lane].messages;
+        bytes += state->out[lane].bytes;
+    }
+    if (messages > 0)
+        log_warn(NULL, "federation_backlog_orphaned peer=%s kind=%s messages=%" PRIu64 " bytes=%" PRIu64, o->name,
+                 o->role == FED_SITE ? "site" : "link", messages, bytes);
+    free(o);
+}
+
+static bool check_known_peer(void *worker, struct view key, struct view value)
+{
+    enum fed_role  role = (enum fed_role)key.p[1];
+    struct view    name = view_skip(key, 2);
+    uint64_t       id = fed_peer_id(role, name);
+    struct orphan *o;
+
+    (void)value;
+    FED_EACH_PEER(p)
+    {
+        if (p->id == id)
+            return true;
+    }
+    o = mem_alloc(sizeof(*o));
+    o->role = role;
+    fed_copy_text(o->name, sizeof(o->name), name);
+    read_lane(worker, id, LANE_HIGH, 0, 0, on_orphan_read, o);
+    return true;
+}
+
+void fed_store_report_orphans(struct worker *w, void *arg)
+{
+    struct tables *tables = w->broker->state->tables;
+
+    (void)arg;
+    tables_each(tables, TABLES_FEDERATION, VIEW("kl"), NULL, check_known_peer, w);
+    tables_each(tables, TABLES_FEDERATION, VIEW("cs"), NULL, check_known_peer, w);
 }
 
 /* ---- the poll ---- */

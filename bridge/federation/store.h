@@ -16,5 +16,8 @@ void fed_store_commit(struct worker *w, struct fed_peer *p, const struct lanes_p
 void fed_store_read(struct worker *w, struct fed_peer *p, enum lane lane, uint64_t from, uint32_t max_bytes,
                     fed_records_fn *done, void *arg);
 
+/* Warns of each backlog whose link or site is no longer configured. Also works while federation is off. For worker_call(). */
+void fed_store_report_orphans(struct worker *w, void *arg);
+
 /* Once a second on worker 0: refreshes each peer's `stored` and `bytes`, and applies the limits of the lanes led here. */
 void fed_store_tick(struct worker *w);
