@@ -12,6 +12,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
 #include "storage/shard/placement.h"
@@ -45,9 +46,11 @@ static void on_portion_stored(void *arg, bool is_stored)
 
     fed_session_touch(s);
     s->pending--;
-    if (!s->scan.read || !is_stored || retained_read_was_cut(s->scan.read))
+    if (!s->scan.read)
         return;
-    if (retained_read_has_ended(s->scan.read))
+    if (!is_stored || retained_read_was_cut(s->scan.read))    /* the next connection scans again */
+        fed_link_close(&s->link, "the retained messages cannot be read or queued");
+    else if (retained_read_has_ended(s->scan.read))
         scan_next_rule(s);
     else
         retained_read_ask(s->scan.read, s->worker, on_portion, s);
@@ -95,6 +98,9 @@ void fed_retained_scan_start(struct fed_session *s)
 
 void fed_retained_scan_stop(struct fed_session *s)
 {
+    if (s->scan.read)
+        log_limited(LOG_WARN, NULL, "federation_retained_scan_incomplete peer=%s reason=\"%s\"", s->peer->name,
+                    s->link.reason);
     retained_read_free(s->scan.read);
     s->scan.read = NULL;
     buffer_fini(&s->scan.rules);
