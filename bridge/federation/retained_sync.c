@@ -15,6 +15,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/placement.h"
 
 enum { SCAN_ROWS = 500 };
@@ -22,6 +23,20 @@ enum { SCAN_ROWS = 500 };
 /* ---- the scan ---- */
 
 static void on_portion(struct worker *w, void *arg);
+static void scan_for_interest(struct fed_session *s);
+
+/* Whether the first rule that matches the topic is on_demand, and the peer did not subscribe to the topic before. */
+static bool is_newly_demanded(const struct fed_session *s, struct view topic)
+{
+    struct fed_rule rule;
+    bool            is_found = false;
+
+    fed_lock();
+    for (struct cursor c = cursor_of(buffer_view(&s->peer->contract.outbound)); !is_found && fed_rule_next(&c, &rule);)
+        is_found = topic_matches(rule.filter, topic);
+    fed_unlock();
+    return is_found && rule.on_demand && !fed_rules_match(buffer_view(&s->scan.covered), topic);
+}
 
 static void scan_next_rule(struct fed_session *s)
 {
@@ -31,6 +46,10 @@ static void scan_next_rule(struct fed_session *s)
     retained_read_free(s->scan.read);
     s->scan.read = NULL;
     if (!fed_rule_next(&rules, &rule) || fed.conf->retainer.backend.storage_type != CONF_RETAINER_DISC) {
+        if (s->scan.is_outdated) {
+            scan_for_interest(s);
+            return;
+        }
         s->link.progress.in.synced = s->scan.token;
         fed_link_save(&s->link);
         return;
@@ -67,7 +86,8 @@ static void on_portion(struct worker *w, void *arg)
         struct fed_route route;
         uint32_t         left_s;
 
-        if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route))
+        if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
+            (!s->scan.is_partial || is_newly_demanded(s, message_topic(m))))
             fed_capture_retained(w, &route, m, s->scan.since[route.lane]);
         message_unref(m);
     }
@@ -79,21 +99,95 @@ static void on_portion(struct worker *w, void *arg)
         on_portion_stored(s, true);
 }
 
+/* Notes the rules and the interest that the next scan is for. The caller holds fed.lock. */
+static void note_contract(struct fed_session *s)
+{
+    const struct fed_contract *contract = &s->peer->contract;
+
+    buffer_clear(&s->scan.interest);
+    buffer_append_view(&s->scan.interest, buffer_view(&contract->interest));
+    s->scan.token = (s->link.progress.in.incarnation ^ stable_hash(buffer_view(&contract->outbound)) ^
+                     stable_hash(buffer_view(&contract->interest)) << 1) |
+                    1;
+}
+
+static void begin_scan(struct fed_session *s)
+{
+    s->link.progress.in.synced = 0;
+    fed_link_save(&s->link);
+    scan_next_rule(s);
+}
+
 void fed_retained_scan_start(struct fed_session *s)
 {
-    struct lanes_inbound *in = &s->link.progress.in;
-
     fed_lock();
     buffer_append_view(&s->scan.rules, buffer_view(&s->peer->contract.outbound));
+    note_contract(s);
     fed_unlock();
-    s->scan.token = (in->incarnation ^ stable_hash(buffer_view(&s->scan.rules))) | 1;
-    if (in->synced == s->scan.token)
+    if (s->link.progress.in.synced == s->scan.token)
         return;
-    in->synced = 0;
-    fed_link_save(&s->link);
     for (unsigned lane = 0; lane < LANES; lane++)
         s->scan.since[lane] = s->link.stored.out[lane].head;
-    scan_next_rule(s);
+    begin_scan(s);
+}
+
+static bool is_covered(struct view interest, struct view filter)
+{
+    struct fed_rule rule;
+
+    for (struct cursor c = cursor_of(interest); fed_rule_next(&c, &rule);) {
+        if (topic_filter_covers(rule.filter, filter))
+            return true;
+    }
+    return false;
+}
+
+static bool has_interest_grown(const struct fed_retained_scan *scan)
+{
+    struct fed_rule rule;
+
+    for (struct cursor c = cursor_of(buffer_view(&scan->interest)); fed_rule_next(&c, &rule);) {
+        if (!is_covered(buffer_view(&scan->covered), rule.filter))
+            return true;
+    }
+    return false;
+}
+
+/* What the lanes hold of a newly demanded topic is from an earlier subscription, and must not suppress the current message.
+ * After a change during a scan it is unknown which topics are new, so all demanded ones are scanned. */
+static void scan_for_interest(struct fed_session *s)
+{
+    struct fed_retained_scan *scan = &s->scan;
+    struct fed_rule           rule;
+
+    buffer_clear(&scan->rules);
+    buffer_clear(&scan->covered);
+    if (!scan->is_outdated)
+        buffer_append_view(&scan->covered, buffer_view(&scan->interest));
+    for (unsigned lane = 0; lane < LANES; lane++)
+        scan->since[lane] = scan->is_outdated ? s->link.stored.out[lane].head : s->link.stored.out[lane].next;
+    scan->is_partial = true;
+    scan->is_outdated = false;
+    fed_lock();
+    note_contract(s);
+    for (struct cursor c = cursor_of(buffer_view(&s->peer->contract.outbound)); fed_rule_next(&c, &rule);) {
+        if (rule.on_demand)
+            fed_rule_put(&scan->rules, &rule);
+    }
+    fed_unlock();
+    if (!has_interest_grown(scan))
+        buffer_clear(&scan->rules);
+    begin_scan(s);
+}
+
+void fed_retained_interest_changed(struct fed_session *s)
+{
+    if (view_eq(buffer_view(&s->scan.interest), buffer_view(&s->peer_interest)))
+        return;
+    if (s->scan.read)
+        s->scan.is_outdated = true;
+    else
+        scan_for_interest(s);
 }
 
 void fed_retained_scan_stop(struct fed_session *s)
@@ -104,6 +198,8 @@ void fed_retained_scan_stop(struct fed_session *s)
     retained_read_free(s->scan.read);
     s->scan.read = NULL;
     buffer_fini(&s->scan.rules);
+    buffer_fini(&s->scan.interest);
+    buffer_fini(&s->scan.covered);
 }
 
 /* ---- echoes ---- */

@@ -4,7 +4,8 @@
  * message, and limits spare the newest of each topic. Two cases need more; both use records with `is_sync`, which run no rules
  * and are ignored if they would change nothing:
  *
- *   scan   A peer that is new, has a new disk or wants other topics gets the retained messages that exist already.
+ *   scan   A peer that is new, has a new disk or wants other topics gets the retained messages that exist already. New interest in
+ *          on_demand topics starts a scan of those topics.
  *   echo   Both sides may change one topic during an outage. The accepting side's order decides: it echoes a site's change back,
  *          and the site applies the echo of its last change if the other side has overwritten that in the meantime.
  *
@@ -14,6 +15,8 @@
 
 /* Begins the scan if the peer needs one. */
 void fed_retained_scan_start(struct fed_session *s);
+/* The peer's interest may have changed. */
+void fed_retained_interest_changed(struct fed_session *s);
 void fed_retained_scan_stop(struct fed_session *s);
 
 /* A retained message of the topic is queued for the peer, or has come from it. */

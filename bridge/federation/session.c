@@ -371,6 +371,7 @@ static void apply_interest(struct fed_session *s)
     s->interest_due_ms = s->link.now.clock_ms + LOOK_MS;
     fed_peer_set_interest(s->peer, buffer_view(&s->peer_interest));
     fed_peer_publish(s->peer, s->worker);
+    fed_retained_interest_changed(s);
 }
 
 static uint64_t run_link(struct fed_session *s)

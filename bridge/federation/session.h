@@ -76,6 +76,10 @@ struct fed_session {
         struct retained_read *read;        /* NULL: no scan is under way */
         struct buffer         rules;       /* those that are left */
         uint64_t              since[LANES];
+        struct buffer         interest;    /* the peer's, when the latest scan began */
+        struct buffer         covered;     /* the part of it that needs no scan */
+        bool                  is_partial;  /* only on_demand topics */
+        bool                  is_outdated; /* the interest has changed during the scan */
         uint64_t              token;       /* for lanes_inbound.synced */
     } scan;
 };
