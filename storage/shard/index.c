@@ -295,13 +295,16 @@ static uint8_t apply_replacing(struct shard *s, const struct apply_context *at, 
     return (uint8_t)(apply_item(s, at, item) | (refused ? PUB_UNRETAINED : 0));
 }
 
-/* One from a former owner of the session is appended, too: the next owner may send no more than the receipt. */
+/* One from a former owner of the session is fenced: the next owner appends the message when the client sends it again. */
 static uint8_t apply_to_lanes(struct shard *s, const struct apply_context *at, const struct pub_item *item,
                               struct lane_appends *appends)
 {
-    if (item->flags & PUB_RECEIPT_ONLY ? receipts_has_item(s, item)
-                                       : item->flags & PUB_RECEIPT && receipts_take(s, at, item) == PUB_DUPLICATE)
-        return PUB_DUPLICATE;
+    enum pub_result receipt = PUB_NOBODY;
+
+    if (item->flags & PUB_RECEIPT)
+        receipt = item->flags & PUB_RECEIPT_ONLY ? receipts_check(s, item) : receipts_take(s, at, item);
+    if (receipt != PUB_NOBODY)
+        return (uint8_t)receipt;
     lanes_append(s, appends, item);
     return PUB_STORED;
 }

@@ -115,11 +115,15 @@ static void forget_will(struct receipts_row *row, uint32_t epoch)
     row->count--;
 }
 
-bool receipts_has_item(struct shard *s, const struct pub_item *item)
+enum pub_result receipts_check(struct shard *s, const struct pub_item *item)
 {
     struct receipts_row row;
 
-    return load(s, item->sid, &row) && has_id(&row, place_of(&row, item->packet_id), item->packet_id);
+    if (!load(s, item->sid, &row))
+        return PUB_NOBODY;
+    if (row.epoch > item->epoch)
+        return PUB_FENCED;
+    return has_id(&row, place_of(&row, item->packet_id), item->packet_id) ? PUB_DUPLICATE : PUB_NOBODY;
 }
 
 enum pub_result receipts_take(struct shard *s, const struct apply_context *at, const struct pub_item *item)

@@ -14,8 +14,8 @@ struct shard;
 
 /* PUB_FENCED, PUB_DUPLICATE, or PUB_NOBODY: the receipt is noted, the message is to be looked at. */
 enum pub_result receipts_take(struct shard *s, const struct apply_context *at, const struct pub_item *item);
-/* Whether receipts_take() would answer PUB_DUPLICATE. */
-MUST_USE bool   receipts_has_item(struct shard *s, const struct pub_item *item);
+/* What receipts_take() would answer. */
+enum pub_result receipts_check(struct shard *s, const struct pub_item *item);
 void            receipts_rrel(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void            receipts_rdrop(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 /* Of the sessions whose turn it is in this minute: rows without identifiers, unused for an hour at `time_ms`, go. */

@@ -278,6 +278,7 @@ static struct publish_outcome receipt_again(struct worker *w, struct publish_req
     /* With its body: the copy before it may yet be refused as one of an older epoch. The receipt drops it if it was not. */
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;
+    hook_deletion_withheld(w, r, m);    /* not routed either, and federation links need the body for the same reason */
     outcome = to_log(w, r, m, true, false);
     message_unref(m);
     return outcome;

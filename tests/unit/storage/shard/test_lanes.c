@@ -243,6 +243,29 @@ static void test_replays_and_outdated_scans_are_not_appended(void **state)
     fixture_free(f);
 }
 
+/* A stalled node wakes after its client has completed the QoS 2 exchange on another node. */
+static void test_a_former_owner_of_the_session_cannot_append(void **state)
+{
+    static const uint8_t flags[] = { PUB_RECEIPT, PUB_RECEIPT | PUB_RECEIPT_ONLY };
+    struct fixture      *f = fixture_new((struct lane_limits){ UINT64_MAX, UINT64_MAX, LANE_REJECT_NEW });
+    struct lane_record   record = { .retain = true, .time_ms = 1, .topic = VIEW("t") };
+    (void)state;
+
+    begin_batch(f);
+    add_record(f, &record, (struct pub_item){ .flags = PUB_RECEIPT, .sid = 9, .epoch = 2, .packet_id = 1 }, 0);
+    bench_apply(f->bench);
+    rrel_put(&f->bench->command, &(struct rrel){ 9, 2, 1 });
+    bench_apply(f->bench);
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
+        begin_batch(f);
+        add_record(f, &record, (struct pub_item){ .flags = flags[i], .sid = 9, .epoch = 1, .packet_id = 1 }, 0);
+        bench_apply(f->bench);
+        read_all(f);
+        assert_int_equal(f->state.out[LANE_NORMAL].next, 2);
+    }
+    fixture_free(f);
+}
+
 static void test_only_the_last_connection_commits(void **state)
 {
     struct fixture *f = fixture_new((struct lane_limits){ UINT64_MAX, UINT64_MAX, LANE_REJECT_NEW });
@@ -266,6 +289,7 @@ int main(void)
         cmocka_unit_test(test_latest_per_topic_drops_the_oldest_when_all_are_newest),
         cmocka_unit_test(test_gaps_of_a_full_lane_merge),
         cmocka_unit_test(test_replays_and_outdated_scans_are_not_appended),
+        cmocka_unit_test(test_a_former_owner_of_the_session_cannot_append),
         cmocka_unit_test(test_only_the_last_connection_commits),
     };
 
