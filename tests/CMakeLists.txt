@@ -83,7 +83,7 @@ stands_in(broker/core/durable/big_message far_ask_from_state durable_post_state)
 stands_in(broker/core/durable/feed_far far_send far_ask cluster_leader log_feed_answered log_feed_pushed log_feed_each_watched shard_bounds shard_watch shard_group)
 stands_in(bridge/rules/rule sql_parse)
 stands_in(bridge/queue/outbox cluster_propose)
-stands_in(bridge/connectors/connector_mqtt stream_connect stream_write stream_read stream_close stream_fd server_wait_any inflow_settle)
+stands_in(bridge/connectors/connector_mqtt stream_connect_via stream_write stream_read stream_close stream_fd server_wait_any inflow_settle)
 stands_in(bridge/sql/schema/registry http_client_new http_client_free http_client_send)
 stands_in(bridge/queue/handover membership_each node_ask node_asks_serve node_asks_end queues_each queue_read_init cluster_post_state errand_run)
 

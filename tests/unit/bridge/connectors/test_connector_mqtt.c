@@ -15,10 +15,13 @@ static bool        connack_is_due;
 static enum status heard;           /* what becomes of later packets to it */
 static bool        acknowledges;    /* its SUBACK comes next */
 
-struct stream *__wrap_stream_connect(const char *host, uint16_t port, const struct http_tls *tls, uint64_t deadline_ms,
-                                     char *error, size_t error_size);
-struct stream *__wrap_stream_connect(UNUSED const char *host, UNUSED uint16_t port, UNUSED const struct http_tls *tls,
-                                     UNUSED uint64_t deadline_ms, UNUSED char *error, UNUSED size_t error_size)
+struct proxy;
+struct stream *__wrap_stream_connect_via(const struct proxy *proxy, const char *host, uint16_t port,
+                                         const struct http_tls *tls, uint64_t deadline_ms, char *error,
+                                         size_t error_size);
+struct stream *__wrap_stream_connect_via(UNUSED const struct proxy *proxy, UNUSED const char *host,
+                                         UNUSED uint16_t port, UNUSED const struct http_tls *tls,
+                                         UNUSED uint64_t deadline_ms, UNUSED char *error, UNUSED size_t error_size)
 {
     connack_is_due = true;
     return (struct stream *)&connack_is_due;

@@ -61,11 +61,23 @@ bool __wrap_elsewhere_has(struct call *c)
     return is_elsewhere;
 }
 
+static struct conf *default_conf(void)
+{
+    const struct conf_source source = { 0 };
+    struct conf_report       report;
+    struct conf             *conf;
+
+    conf_report_init(&report);
+    assert_int_equal(conf_load(&source, &conf, &report), ST_OK);
+    conf_report_fini(&report);
+    return conf;
+}
+
 /* What GET /clients/c, or whoever wants a client that is connected, is answered; 0: nothing yet, since it was found. */
 static int answer(const enum look *memory, const enum look *disk, bool wants_connected)
 {
     static char             durable;    /* nobody looks into it */
-    struct conf            *conf = mem_zalloc(sizeof(*conf));
+    struct conf            *conf = default_conf();
     struct broker           b = { .durable = (struct durable *)&durable, .node_name = "n" };
     struct http_response    response = { 0 };
     struct call             c = { .broker = &b, .conf = conf, .response = &response, .path = { VIEW("c") } };
@@ -79,7 +91,7 @@ static int answer(const enum look *memory, const enum look *disk, bool wants_con
         client_question_done(q);
     buffer_fini(&response.headers);
     buffer_fini(&response.body);
-    free(conf);
+    conf_unref(conf);
     return response.status;
 }
 
