@@ -140,7 +140,8 @@ static struct conf_value *counterpart(const struct conf_value *in, uint32_t i, c
         if (!is_same_element(in->items[i], before->items[k]))
             continue;
         if (found)
-            return in->count == before->count && is_same_element(in->items[i], before->items[i]) ? before->items[i] : NULL;
+            return in->count == before->count && is_same_element(in->items[i], before->items[i]) ? before->items[i]
+                                                                                                 : NULL;
         found = before->items[k];
     }
     return found;

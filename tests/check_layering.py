@@ -135,7 +135,7 @@ SELF_TEST = (
     ("broker/core/transport/transport_ws.c", "<libwebsockets.h>", None),
     ("broker/lib/base/list.c", '"broker/lib/mqtt/message.h"', "broker/lib/base may not include"),
     ("broker/lib/mqtt/decode.c", '"broker/core/session/session.h"', "broker/lib/mqtt may not include"),
-    ("conf/conf.c", '"broker/lib/mqtt/topic.h"', "conf may not include"),
+    ("conf/conf.c", '"broker/lib/mqtt/packet.h"', "conf may not include"),
     ("storage/db/db.c", '"broker/core/broker.h"', "storage/db may not include"),
     ("storage/db/db.c", '"auth/auth.h"', "storage/db may not include"),
     ("broker/core/session/session.c", '"broker/feature/feature.h"', "broker/core may not include"),

@@ -142,10 +142,11 @@ struct kafka_service *kafka_service_new(const struct connector_place *p)
     const struct kafka_server *server = p->server;
     struct plain_kafka        *plain = mem_zalloc(sizeof(*plain));
 
-    plain->service = (struct kafka_service){ .place = p,
-                                             .answer_timeout_ms = server->connect_timeout + server->metadata_request_timeout,
-                                             .configure = configure_kafka,
-                                             .destroy = destroy_kafka };
+    plain->service =
+        (struct kafka_service){ .place = p,
+                                .answer_timeout_ms = server->connect_timeout + server->metadata_request_timeout,
+                                .configure = configure_kafka,
+                                .destroy = destroy_kafka };
     tls_files_init(&plain->tls, &server->ssl, (struct conf *)(uintptr_t)p->conf);
     return &plain->service;
 }

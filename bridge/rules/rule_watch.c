@@ -136,8 +136,8 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
     tell_delivery(s, m, &(struct rule_event){ .type = EVENT_DELIVERY_DROPPED, .qos = m->qos, .reason = reason });
 }
 
-static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
-                                        const char *reason)
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username,
+                                        struct message *m, const char *reason)
 {
     struct rule_event event = { .type = EVENT_DELIVERY_DROPPED,
                                 .subscriber = client_id,

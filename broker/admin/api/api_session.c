@@ -156,7 +156,9 @@ static bool read_size(struct view text, uint64_t *bytes)
 static void reply_messages(struct call *c, const struct messages_look *q, uint64_t max_bytes)
 {
     struct view       asked = call_query(c, "payload");
-    enum payload_form form = view_eq_str(asked, "none") ? PAYLOAD_NONE : view_eq_str(asked, "plain") ? PAYLOAD_PLAIN : PAYLOAD_BASE64;
+    enum payload_form form = view_eq_str(asked, "none")    ? PAYLOAD_NONE
+                             : view_eq_str(asked, "plain") ? PAYLOAD_PLAIN
+                                                           : PAYLOAD_BASE64;
     json_t           *rows = json_array();
     uint64_t          bytes = 0, next;
 
@@ -177,8 +179,10 @@ static void list_messages(struct call *c, bool inflight)
     struct messages_look *q;
     uint64_t              skip, max_bytes;
 
-    if (!read_position(call_query(c, "position"), &skip) || !read_size(call_query(c, "max_payload_bytes"), &max_bytes)) {
-        reply_error(c, 400, "INVALID_PARAMETER", "position: expected that of an earlier answer; max_payload_bytes: expected a size such as 1MB");
+    if (!read_position(call_query(c, "position"), &skip) ||
+        !read_size(call_query(c, "max_payload_bytes"), &max_bytes)) {
+        reply_error(c, 400, "INVALID_PARAMETER",
+                    "position: expected that of an earlier answer; max_payload_bytes: expected a size such as 1MB");
         return;
     }
     q = mem_zalloc(sizeof(*q));

@@ -90,7 +90,8 @@ void durable_ended_done(struct durable_request *r, struct worker *w)
     if (!durable_applied(r) || r->answer.value == 0)
         return;
     (void)read_le(&c, COMMAND_HEAD + 1);
-    ended_backlog_report(w, r->proposal.group, r->answer.value, expire_get(&c, &ended, &force) ? ended.client_id : VIEW_NONE);
+    ended_backlog_report(w, r->proposal.group, r->answer.value,
+                         expire_get(&c, &ended, &force) ? ended.client_id : VIEW_NONE);
 }
 
 /* ---- floors (sessions.md §6.3) ---- */

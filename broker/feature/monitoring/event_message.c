@@ -244,8 +244,8 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
         tell_message(s->worker, s->connection ? s->connection->client : NULL, m, m->qos, "message_dropped", reason);
 }
 
-static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
-                                        const char *reason)
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username,
+                                        struct message *m, const char *reason)
 {
     (void)client_id, (void)username;
     on_dropped(w, NULL, m, reason);

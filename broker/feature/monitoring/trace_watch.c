@@ -172,8 +172,8 @@ static void on_delivery_dropped(struct session *s, struct message *m, const char
     tell_message(s->connection ? s->connection->client : NULL, m, "PUBLISH", "delivery_dropped", reason);
 }
 
-static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username, struct message *m,
-                                        const char *reason)
+static void on_offline_delivery_dropped(struct worker *w, struct view client_id, struct view username,
+                                        struct message *m, const char *reason)
 {
     (void)w, (void)client_id, (void)username;
     tell_message(NULL, m, "PUBLISH", "delivery_dropped", reason);

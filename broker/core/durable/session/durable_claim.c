@@ -195,8 +195,9 @@ static void propose_claim(struct claim *claim)
     if (claim->session && claim->session->durable)
         claim->unrecorded_ms = claim->session->durable->unrecorded_ms;
     put_attributes(&attributes, c,
-                   (struct session_attributes){
-                       .clean_start = p->clean_start, .owner = claim->identity.owner, .unrecorded_ms = claim->unrecorded_ms });
+                   (struct session_attributes){ .clean_start = p->clean_start,
+                                                .owner = claim->identity.owner,
+                                                .unrecorded_ms = claim->unrecorded_ms });
     claim_put(durable_command(&r->request),
               &(struct claim_command){ .client_id = registry_client_id(claim->entry),
                                        .site = d->site,

@@ -105,7 +105,8 @@ struct session_copy *session_copy_of_cursors(const struct session *s);
 /* Calls fn, oldest first, for the messages that are in flight or else for those that wait, until it returns false. It uses up the
  * copy. False: there was no answer in time. */
 typedef bool  session_copy_list_fn(void *arg, const struct copied_message *m);
-MUST_USE bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg);
+MUST_USE bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn,
+                                void *arg);
 
 void session_copy_free_messages(struct session_copy *c);
 void session_copy_free(struct session_copy *c);    /* this one, not the list */
