@@ -81,6 +81,7 @@ stands_in(broker/core/durable/session_copy far_ask_from_state far_give_up log_fe
 stands_in(broker/core/durable/retained_reader far_ask_from_state far_give_up log_feed_big sem_clockwait)
 stands_in(broker/core/durable/big_message far_ask_from_state durable_post_state)
 stands_in(broker/core/durable/feed_far far_send far_ask cluster_leader log_feed_answered log_feed_pushed log_feed_each_watched shard_bounds shard_watch shard_group)
+stands_in(broker/core/read_throttle mem_in_use clock_gettime)
 stands_in(bridge/rules/rule sql_parse)
 stands_in(bridge/queue/outbox cluster_propose)
 stands_in(bridge/connectors/connector_mqtt stream_connect_via stream_write stream_read stream_close stream_fd server_wait_any inflow_settle)

@@ -12,6 +12,7 @@
 #include "broker/core/peers/nodes.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
+#include "broker/core/read_throttle.h"
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/router.h"
 #include "broker/core/routing/shared_sub.h"
@@ -81,8 +82,10 @@ static void continue_reading(struct worker *w)
     /* Only those that were waiting when the turn began: they may come back for the next. */
     list_init(&turn);
     list_splice_back(&turn, &w->again);
-    while ((n = list_pop_front(&turn)) != NULL)
+    while (read_throttle_pause_ms() == 0 && (n = list_pop_front(&turn)) != NULL)
         connection_continue(NODE_OWNER(n, struct connection, more));
+    list_splice_back(&turn, &w->again);    /* those that a pause has left out are first the next time */
+    list_splice_back(&w->again, &turn);
 }
 
 /* A step of a handshake costs up to a millisecond. Those who are connected are served before, and a storm goes on from turn to
@@ -126,10 +129,10 @@ static void bury_doomed(struct worker *w)
 }
 
 /* While the disk is behind nobody is read, and its answer wakes us. */
-static bool idle(const struct worker *w)
+static bool idle(const struct worker *w, bool is_paused)
 {
-    return (list_empty(&w->again) || durable_is_behind(w)) && list_empty(&w->openings) && list_empty(&w->dirty) &&
-           list_empty(&w->doomed);
+    return (list_empty(&w->again) || is_paused || durable_is_behind(w)) && list_empty(&w->openings) &&
+           list_empty(&w->dirty) && list_empty(&w->doomed);
 }
 
 /* ---- a visit to a worker that sleeps: worker_keeper ---- */
@@ -180,7 +183,7 @@ static void visit(struct worker *to, const struct route_item *it)
     message_unref(it->message);
     flush_dirty(to);
     this_worker = own;
-    if (!idle(to))
+    if (!idle(to, false))
         mailbox_wake(&to->mailbox);
 }
 
@@ -278,7 +281,7 @@ static bool others_are_behind(const struct worker *w)
 
 bool worker_held(const struct worker *w)
 {
-    return durable_is_behind(w) || others_are_behind(w) || nodes_are_behind(w);
+    return durable_is_behind(w) || others_are_behind(w) || nodes_are_behind(w) || read_throttle_pause_ms() > 0;
 }
 
 /* ---- the turn ---- */
@@ -295,9 +298,27 @@ void worker_awake(struct worker *w)
     read_clock(w);
 }
 
+static void on_pause_ended(evutil_socket_t fd, short events, void *arg)
+{
+    (void)fd;
+    (void)events;
+    (void)arg;
+}
+
+static void wake_after(struct worker *w, uint64_t ms)
+{
+    struct timeval after = { .tv_sec = (time_t)(ms / 1000), .tv_usec = (suseconds_t)(ms % 1000 * 1000) };
+
+    (void)event_base_once(w->base, -1, EV_TIMEOUT, on_pause_ended, NULL, &after);
+}
+
 static void wait_for_events(struct worker *w)
 {
-    if (idle(w) && mailbox_may_sleep(&w->mailbox)) {
+    uint64_t pause_ms = list_empty(&w->again) ? 0 : read_throttle_pause_ms();
+
+    if (idle(w, pause_ms > 0) && mailbox_may_sleep(&w->mailbox)) {
+        if (pause_ms > 0)
+            wake_after(w, pause_ms);
         w->asleep = true;
         qsbr_offline();
         atomic_store_explicit(&w->keeper, KEEPER_NOBODY, memory_order_release);

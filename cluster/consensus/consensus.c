@@ -11,6 +11,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/random.h"
 #include "cluster/consensus/consensus_parts.h"
 #include "cluster/consensus/courier.h"
@@ -420,6 +421,12 @@ static bool makes_last_images(struct consensus *c)
     return true;
 }
 
+/* Large entries behind the snapshots of all groups take at most a quarter of a container's memory. */
+static size_t trailing_bytes(const struct consensus *c)
+{
+    return (size_t)(container_read("").memory_limit_bytes / 4 / c->config.groups);
+}
+
 static void *consensus_main(void *arg)
 {
     struct consensus *c = arg;
@@ -480,6 +487,7 @@ void consensus_make_group(struct consensus *c, uint16_t number, bool joins)
                                      .image_index = sm->ops->image_index(sm),
                                      .log_budget = c->config.log_memory,
                                      .trailing = c->config.links ? TRAILING : 0,
+                                     .trailing_bytes = trailing_bytes(c),
                                      .log = c->config.log,
                                      .ops = &ops,
                                      .context = c };

@@ -77,12 +77,28 @@ static void on_nudge(struct raft_barrier *req, int status)
     g->nudging = false;
 }
 
+/* At least one: 0 is the sign of an install. */
+static unsigned usual_trailing(const struct group *g, uint64_t applied)
+{
+    const struct raft_log *log = &g->raft.log;
+    size_t                 bytes = 0;
+
+    for (unsigned kept = 0; g->config.trailing_bytes > 0 && kept < g->config.trailing; kept++) {
+        if (applied <= log->offset + kept || !log->entries)
+            break;
+        bytes += log->entries[(log->front + (applied - kept - log->offset - 1)) % log->size].buf.len;
+        if (bytes > g->config.trailing_bytes)
+            return max_u32(kept, 1);
+    }
+    return max_u32(g->config.trailing, 1);
+}
+
 /* How many entries the log keeps behind a snapshot: all that a node needs which installs an older one. More than a node
  * should hold in memory for that, and the other one needs another snapshot. */
 static unsigned trailing(struct group *g)
 {
     uint64_t applied = raft_last_applied(&g->raft);
-    unsigned usual = g->config.trailing > 0 ? g->config.trailing : 1;    /* 0 is the sign of an install */
+    unsigned usual = usual_trailing(g, applied);
 
     if (!g->holding)
         return usual;

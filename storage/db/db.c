@@ -177,7 +177,7 @@ static struct db *db_new(const struct db_options *o)
 
     db->name = mem_strdup(o->name);
     db->path = mem_strdup(o->path);
-    db->cache_bytes = or_else(o->cache_bytes, p->cache_bytes);
+    db->cache_bytes = or_else(o->cache_bytes, container_memory_share(32, p->cache_bytes));
     db->cache = rocksdb_cache_create_lru(db->cache_bytes);
     db->options = rocksdb_options_create();
     set_database(db->options, o, p);

@@ -27,6 +27,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
 #include "cluster/membership/membership.h"
@@ -370,7 +371,8 @@ static bool open_shards(struct durable *d)
                                    .events = &durable_shard_events,
                                    .client_events = &durable_client_events,
                                    .owner = d,
-                                   .reply = cluster_state_mailbox(d->cluster) };
+                                   .reply = cluster_state_mailbox(d->cluster),
+                                   .restore_memory = container_memory_share(32, 32 * MIB) };
 
         if (!node_state_has_shard(d->broker->state, i))
             continue;

@@ -13,6 +13,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 
@@ -134,7 +135,10 @@ static void hear_no_more(struct shard_move *m)
 static void add_replica(struct shard_move *m)
 {
     struct durable      *d = m->durable;
-    struct shard_options o = { .group = m->shard, .placement = d->placement, .reply = cluster_state_mailbox(d->cluster) };
+    struct shard_options o = { .group = m->shard,
+                               .placement = d->placement,
+                               .reply = cluster_state_mailbox(d->cluster),
+                               .restore_memory = container_memory_share(32, 32 * MIB) };
 
     m->replica = shard_open(d->disk->state, &o);
     if (!m->replica)    /* logged; the next start tries again */

@@ -17,6 +17,7 @@
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/subscribe_job.h"
 #include "broker/core/protocol/traffic.h"
+#include "broker/core/read_throttle.h"
 #include "broker/core/session/session.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
@@ -374,6 +375,7 @@ static void connection_read(struct connection *c)
             return;
         }
         total += (size_t)n;
+        read_throttle_count((size_t)n);
         hold_if_flooded(c);
         if ((size_t)n < WORKER_FAIR_BYTES && empties_by_short_read(c))
             return;

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/core/read_throttle.h"
 #include "broker/core/transport/proxy_protocol.h"
 #include "broker/core/transport/transport_tls.h"
 #include "broker/core/transport/ws_parts.h"
@@ -77,6 +78,7 @@ static int on_bytes(struct ws_session *s, const void *in, size_t len)
     s->message_bytes = lws_is_first_fragment(s->wsi) ? len : s->message_bytes + len;
     if (s->message_bytes + lws_remaining_packet_payload(s->wsi) > max)
         return close_with(s, LWS_CLOSE_STATUS_MESSAGE_TOO_LARGE, "frame_too_large");
+    read_throttle_count(len);
     connection_input(c, (struct view){ in, len });
     if (s->connection && must_hold(c))
         hold(s);
