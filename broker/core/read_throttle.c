@@ -1,6 +1,10 @@
 /* read_throttle.c - see read_throttle.h. */
 #include "broker/core/read_throttle.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -26,9 +30,29 @@ void read_throttle_set_limit(uint64_t limit_bytes)
     atomic_store_explicit(&limit, limit_bytes, memory_order_relaxed);
 }
 
+/* jemalloc keeps freed pages for a second, and the kernel counts them. Other allocators may keep them for good. */
+static uint64_t resident_bytes(void)
+{
+    uint64_t pages = 0;
+#ifdef HAVE_JEMALLOC
+    FILE *statm = fopen("/proc/self/statm", "re");
+    char  line[128], *at = line;
+
+    if (statm && fgets(line, sizeof(line), statm)) {
+        (void)strtoull(at, &at, 10);    /* the address space */
+        pages = strtoull(at, &at, 10);
+        pages -= min_u64(pages, strtoull(at, &at, 10));    /* those of files */
+    }
+    if (statm)
+        (void)fclose(statm);
+#endif
+    return pages * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
 static void measure(uint64_t limit_bytes)
 {
-    uint64_t in_use = mem_in_use(), range = limit_bytes / 4 + 1, begin = limit_bytes - limit_bytes / 4;
+    uint64_t in_use = max_u64(mem_in_use(), resident_bytes() / 9 * 8);    /* less the allocator's usual overhead */
+    uint64_t range = limit_bytes / 4 + 1, begin = limit_bytes - limit_bytes / 4;
     uint64_t percent;
 
     if (in_use <= begin) {

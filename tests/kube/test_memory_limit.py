@@ -7,6 +7,7 @@ import pytest
 from kube.load import DURABLE
 from kube.release import PATIENCE, Release
 from support.mqtt.mqtt_raw import PUBACK, Client, publish
+from support.waiting import eventually
 
 LIMIT = 256 << 20
 PUBLISHERS, MESSAGES, PAYLOAD = 8, 1024, b"x" * (64 << 10)    # twice the limit
@@ -28,6 +29,11 @@ def flood(address, number):
         return len([c.wait_for(PUBACK, timeout=PATIENCE) for _ in range(MESSAGES)])
 
 
+def admits_clients(address):
+    with Client(1883, host=address, timeout=PATIENCE) as c:
+        return c.connect("newcomer").code == 0
+
+
 @pytest.mark.parametrize("replicas", (1, 3))
 def test_a_flood_for_readers_that_do_not_read_kills_no_pod(namespace, replicas):
     release = Release(namespace, "m", profile="legacy", replicaCount=replicas, config=CONFIG,
@@ -45,6 +51,8 @@ def test_a_flood_for_readers_that_do_not_read_kills_no_pod(namespace, replicas):
             reader.subscribe(f"plant/{number % PUBLISHERS}", number % 2)
         assert list(threads.map(flood, [release.address] * PUBLISHERS, range(PUBLISHERS))) == [MESSAGES] * PUBLISHERS
 
+    for pod in namespace.get("pods")["items"]:    # above the guard's limit, a node refuses them
+        eventually(lambda pod=pod: admits_clients(pod["status"]["podIP"]), PATIENCE, pause=1)
     with Client(1883, host=release.address, timeout=PATIENCE) as c:
         assert c.connect("away", **DURABLE).session_present
         assert all(c.message().payload == PAYLOAD for _ in range(PUBLISHERS * MESSAGES))
