@@ -1,13 +1,19 @@
 #!/usr/bin/python3
-"""Mainspring against Debian's mosquitto, by turns, on this machine.
+"""Mainspring against Debian's mosquitto and any other broker, by turns, on this machine.
 
-    bench.py [--quick] [--only ROW ...] [--rounds N] [--json FILE] [--only-ours] [--baseline BINARY] [--list]
+    bench.py [--quick] [--only ROW ...] [--peer NAME=COMMAND ...] [--without-mosquitto] [--baseline BINARY] [--list]
 
 Every row starts a fresh broker of each kind in turn (A B A B ...), lets
 mainspring-bench load it, and reads the broker's CPU time (user and system, all
 threads) and anonymous memory. Printed are medians over the rounds with the
 lowest and the highest, and the median of the rounds' ratios. A run in which a
 message was lost or a connection failed does not count; the row says so.
+
+A peer's command starts one broker in the foreground. {port}, {transport} (tcp, tls,
+mtls or ws), {folder} and {certs} in it are replaced, and are also in the environment
+as BENCH_PORT, BENCH_TRANSPORT, BENCH_FOLDER and BENCH_CERTS. "--only flashmq" selects
+the rows with a target relative to the peer of that name, and memory per filter;
+"--only cpu" selects the other rows that measure CPU at saturation.
 
 Rows that begin with "durable" measure what is on disk, in a table of their own
 (durable.py); "--only durable" is all of them, in a quarter of an hour. So do
@@ -38,7 +44,7 @@ import durable
 import login
 import rules
 import table
-from brokers import (MAX_INFLIGHT, MAX_QUEUED, MOSQUITTO, ROOT, Baseline, Mainspring, Mosquitto, RunFailed, load,
+from brokers import (MAX_INFLIGHT, MAX_QUEUED, MOSQUITTO, ROOT, Baseline, Mainspring, Mosquitto, Peer, RunFailed, load,
                      make_certificates)
 
 
@@ -57,15 +63,17 @@ def cpu_per_store(r):
 class Row:
     """One line of the table. command(quick) -> arguments of mainspring-bench; value(result) -> the figure.
 
-    at_most: the target as a ratio to mosquitto; limit: the target as an absolute figure of ours. check(broker, result,
-    quick) raises RunFailed when the broker did not do what the figure is about.
+    at_most: the target as a ratio to mosquitto; flashmq: as a ratio to the peer of that name; limit: as an absolute figure
+    of ours. prepare(broker, quick) runs before the measured load. check(broker, result, quick) raises RunFailed when
+    the broker did not do what the figure is about. on_disk: Mainspring is durable. whole: see load().
     Rows with the same `run` share one run of the load and read different figures from it.
     """
 
-    def __init__(self, key, title, unit, command, value, *, kind="tcp", at_most=None, limit=None, peer=None, run=None,
-                 timeout=180, extra="", only_ours=False, quick=True, check=None):
+    def __init__(self, key, title, unit, command, value, *, kind="tcp", at_most=None, flashmq=None, limit=None, run=None,
+                 timeout=180, extra="", only_ours=False, quick=True, prepare=None, check=None, on_disk=False, whole=True):
         self.key, self.title, self.unit, self.command, self.value = key, title, unit, command, value
-        self.kind, self.at_most, self.limit, self.peer = kind, at_most, limit, peer
+        self.kind, self.at_most, self.flashmq, self.limit = kind, at_most, flashmq, limit
+        self.prepare, self.on_disk, self.whole = prepare, on_disk, whole
         self.run = run or key
         self.timeout, self.extra, self.only_ours, self.quick, self.check = timeout, extra, only_ours, quick, check
 
@@ -75,24 +83,30 @@ RETAINED_PAYLOAD = 64
 RETAINED_TOPIC = len("r/retained/00000000/value")
 
 
-WINDOW = {}    # --window N: "all": N
+OVERRIDES = {}    # "window" and "seconds", if the options of these names are given
+
+
+def timing(quick, full_s, quick_s):
+    """The options for a warm-up and so many measured seconds after it."""
+    seconds = OVERRIDES.get("seconds") or (quick_s if quick else full_s)
+    warmup = min(1, seconds / 3)
+    return ["--duration", f"{warmup + seconds:g}", "--warmup", f"{warmup:g}"]
 
 
 def saturated(scenario, qos, window, *more):
     def command(quick):
-        seconds = ("2", "0.5") if quick else ("6", "1")
-        return ["scenario", scenario, *more, "-q", str(qos), "-s", str(PAYLOAD), "--window", str(WINDOW.get("all", window)), "-R",
-                "2000", "--duration", seconds[0], "--warmup", seconds[1], "-k", "60"]
+        return ["scenario", scenario, *more, "-q", str(qos), "-s", str(PAYLOAD), "--window", str(OVERRIDES.get("window") or window),
+                "-R", "2000", *timing(quick, 5, 1.5), "-k", "60"]
     return command
 
 
-def pairs(qos):
-    return saturated("p2p", qos, 64, "--pubs", "100", "--subs", "100")
+def pairs(qos, window=64):
+    return saturated("p2p", qos, window, "--pubs", "100", "--subs", "100")
 
 
 # Counts that --quick makes smaller: (full, quick).
 COUNTS = {"filters": (1000000, 50000), "retained": (1000000, 50000), "idle": (100000, 5000), "memory": (10000, 1000),
-          "handshakes": (3000, 500)}
+          "handshakes": (3000, 500), "queued": (300000, 20000)}
 
 
 def count(name, quick):
@@ -103,8 +117,7 @@ def filters(subscribers):
     """Each message is for one subscriber, at random: the more there are, the more of the cost is one write for each."""
     def command(quick):
         return ["scenario", "filters", "--filters", str(count("filters", quick)), "--subs", str(subscribers), "--pubs",
-                "10", "-q", "0", "-s", str(PAYLOAD), "--window", "64", "-R", "2000", "--prefix", "f", "--duration",
-                "2" if quick else "6", "--warmup", "0.5" if quick else "1"]
+                "10", "-q", "0", "-s", str(PAYLOAD), "--window", "64", "-R", "2000", "--prefix", "f", *timing(quick, 5, 1.5)]
     return command
 
 
@@ -128,6 +141,58 @@ def check_retained(broker, _, quick):
     found = load(broker, ["sub", "-c", "1", "-V", "4", "--duration", "1", *topics], whole=False)["counters"]["received"]
     if found != 50:
         raise RunFailed(f"of 50 retained messages asked for, {found} came")
+
+
+MATCHES = 1000    # retained messages for each wildcard subscription
+
+
+def store_retained_by_site(broker, quick):
+    total = count("retained", quick)
+    load(broker, ["pub", "-c", str(total // MATCHES), "-t", "site/%i/%m/value", "-r", "-q", "1", "-s", str(RETAINED_PAYLOAD), "-V", "4",
+                  "--window", "64", "-R", "5000", "-L", str(total)], 400)
+
+
+def read_retained(quick):
+    """Each subscriber reads one site, so every message is read once."""
+    total = count("retained", quick)
+    return ["sub", "-c", str(total // MATCHES), "-t", "site/%i/+/value", "-q", "0", "-V", "4", "-R", "5000", "-L", str(total)]
+
+
+def check_all_read(_, result, quick):
+    if result["counters"]["received"] != count("retained", quick):
+        raise RunFailed(f"of {count('retained', quick)} retained messages, {result['counters']['received']} came")
+
+
+def cpu_per_retained_read(r):
+    """From the first SUBSCRIBE to the last message."""
+    cpu_s = r["points"]["measure_end"]["broker_cpu_s"] - r["points"]["connected"]["broker_cpu_s"]
+    return cpu_s * 1e6 / r["counters"]["received"]
+
+
+OFFLINE_SESSIONS = 1000
+EIGHT_DIGITS = ("-n", "9999999")    # a subscriber's %i is then as long as a publisher's %m
+
+
+def offline_sessions(clients, *more):
+    return ["sub", "-c", str(clients), "-t", "queue/%i", *EIGHT_DIGITS, "--prefix", "offline", "-R", "5000", *durable.KEPT, *more]
+
+
+def leave_offline_sessions(broker, _):
+    load(broker, offline_sessions(OFFLINE_SESSIONS, "-q", "1", "--duration", "0.1"))
+
+
+def queue_offline(quick):
+    """Each message is for one session, and the sessions take turns."""
+    return ["pub", "-c", "4", "-t", "queue/%m", "--cycle", str(OFFLINE_SESSIONS), *EIGHT_DIGITS, "-q", "1", "-s", str(PAYLOAD),
+            "--window", "16", "-L", str(count("queued", quick))]
+
+
+def check_queued(broker, _, quick):
+    """Twenty sessions return for their messages. Each sees gaps in the publishers' numbering, which -q 0 tolerates."""
+    expected = 20 * count("queued", quick) // OFFLINE_SESSIONS
+    found = load(broker, offline_sessions(20, "-q", "0", "-L", str(expected)), whole=False)["counters"]["received"]
+    if found != expected:
+        raise RunFailed(f"of {expected} queued messages, {found} came")
 
 
 def check_pings(_, result, quick):
@@ -169,7 +234,7 @@ def idle_percent(r):
 def paced(qos):
     def command(quick):
         return ["scenario", "p2p", "--pubs", "100", "--subs", "100", "-q", str(qos), "-s", str(PAYLOAD), "-I", "10",
-                "-R", "2000", "--duration", "3" if quick else "10", "--warmup", "1"]
+                "-R", "2000", *timing(quick, 9, 2)]
     return command
 
 
@@ -179,38 +244,43 @@ def percentile(name):
 
 US = "us/msg"
 ROWS = [
-    Row("pairs-qos0", "100→100 QoS 0, saturated", US, pairs(0), cpu_per_delivery, at_most=0.11, peer="0.14"),
-    Row("pairs-qos1", "100→100 QoS 1", US, pairs(1), cpu_per_delivery, at_most=0.09, peer="0.115"),
-    Row("pairs-qos2", "100→100 QoS 2", US, pairs(2), cpu_per_delivery, at_most=0.09, peer="0.115"),
+    Row("pairs-qos0", "100→100 QoS 0, saturated", US, pairs(0), cpu_per_delivery, at_most=0.11),
+    Row("pairs-qos1", "100→100 QoS 1", US, pairs(1), cpu_per_delivery, at_most=0.09, flashmq=0.55),
+    Row("pairs-qos2", "100→100 QoS 2", US, pairs(2), cpu_per_delivery, at_most=0.09),
     Row("fanout-qos0", "fan-out 1→1000 QoS 0", US, saturated("fan-out", 0, 64, "--pubs", "1", "--subs", "1000"),
-        cpu_per_delivery, at_most=0.33, peer="0.41"),
+        cpu_per_delivery, at_most=0.33),
     Row("fanout-qos1", "fan-out 1→1000 QoS 1", US, saturated("fan-out", 1, 64, "--pubs", "1", "--subs", "1000"),
-        cpu_per_delivery, at_most=0.35, peer="0.47"),
+        cpu_per_delivery, at_most=0.35),
     Row("fanin-qos0", "fan-in 1000→1 QoS 0", US, saturated("fan-in", 0, 16, "--pubs", "1000", "--subs", "1"),
-        cpu_per_delivery, at_most=0.42, peer="0.55"),
+        cpu_per_delivery, at_most=0.42),
     Row("fanin-qos1", "fan-in 1000→1 QoS 1", US, saturated("fan-in", 1, 16, "--pubs", "1000", "--subs", "1"),
-        cpu_per_delivery, at_most=0.22, peer="0.28"),
+        cpu_per_delivery, at_most=0.22),
     Row("shared-qos1", "shared group 100→4 QoS 1", US, saturated("shared", 1, 64, "--pubs", "100", "--subs", "4"),
-        cpu_per_delivery, at_most=0.20, peer="0.27"),
-    Row("filters-cpu", "{filters:,} filters of 100 subscribers: CPU", US, filters(100), cpu_per_delivery, at_most=0.30, peer="0.66", run="filters",
+        cpu_per_delivery, at_most=0.20),
+    Row("filters-cpu", "{filters:,} filters of 100 subscribers: CPU", US, filters(100), cpu_per_delivery, at_most=0.30, run="filters",
         timeout=300),
     Row("filters-bytes", "{filters:,} filters: memory", "B/filter", filters(100),
-        filter_bytes, limit=150, peer="590 B", run="filters",
+        filter_bytes, limit=150, run="filters",
         timeout=300),
     Row("filters-spread", "{filters:,} filters of 1000 subscribers: CPU", US, filters(1000), cpu_per_delivery,
         timeout=300),
     Row("filters-spread-bytes", "{filters:,} filters of 1000 subscribers: memory", "B/filter", filters(1000),
-        filter_bytes, run="filters-spread", timeout=300),
-    Row("retained-cpu", "{retained:,} retained: CPU", "us/store", retained, cpu_per_store, at_most=0.15, peer="0.25",
+        filter_bytes, limit=150, run="filters-spread", timeout=300),
+    Row("retained-cpu", "{retained:,} retained: CPU", "us/store", retained, cpu_per_store, at_most=0.15,
         run="retained", timeout=400, check=check_retained),
     Row("retained-bytes", "{retained:,} retained: memory beyond topic and payload", "B/message", retained, retained_bytes,
-        limit=150, peer="600 B", run="retained", timeout=400),
+        limit=150, run="retained", timeout=400),
+    Row("retained-disk", "{retained:,} retained, Mainspring's on disk: CPU", "us/store", retained, cpu_per_store, flashmq=1.5,
+        timeout=400, check=check_retained, on_disk=True),
+    Row("retained-wildcard", "wildcard that matches 1,000 of {retained:,} retained: CPU", US, read_retained, cpu_per_retained_read,
+        flashmq=0.9, prepare=store_retained_by_site, check=check_all_read, whole=False),
+    Row("offline", "4→1000 offline sessions, Mainspring's on disk: CPU", US, queue_offline, cpu_per_store, flashmq=2.5,
+        prepare=leave_offline_sessions, check=check_queued, on_disk=True),
     Row("handshake", "TLS 1.3 handshake with client certificate", "us/conn", handshakes, handshake_us, kind="mtls",
-        at_most=0.95, peer="1.24"),
-    Row("ws-qos1", "100→100 QoS 1 over WebSocket", US, pairs(1), cpu_per_delivery, kind="ws", at_most=0.25, peer="0.095"),
-    Row("tls-qos1", "100→100 QoS 1 over TLS 1.3", US, pairs(1), cpu_per_delivery, kind="tls", at_most=0.06, peer="0.054"),
-    Row("memory-tcp", "connection with one subscription, TCP (of {memory:,})", "B", subscribed(5000), connection_bytes, limit=1024,
-        peer="0.93"),
+        at_most=0.95),
+    Row("ws-qos1", "100→100 QoS 1 over WebSocket", US, pairs(1), cpu_per_delivery, kind="ws", at_most=0.25, flashmq=0.9),
+    Row("tls-qos1", "100→100 QoS 1 over TLS 1.3", US, pairs(1), cpu_per_delivery, kind="tls", at_most=0.06),
+    Row("memory-tcp", "connection with one subscription, TCP (of {memory:,})", "B", subscribed(5000), connection_bytes, limit=1024),
     Row("memory-tls", "connection with one subscription, TLS 1.3", "B", subscribed(1000), connection_bytes, kind="tls",
         limit=16384),
     Row("memory-mtls", "the same with client certificate", "B", subscribed(1000), connection_bytes, kind="mtls",
@@ -221,6 +291,9 @@ ROWS = [
         extra="node.private_fd_tables = true\nnode.workers = 6", only_ours=True, quick=False,
         check=check_pings),
 ] + [
+    Row(f"tail-qos{qos}-{name}", f"100→100 QoS {qos}, saturated, {window} in flight: {name}", "us", pairs(qos, window), percentile(name),
+        flashmq=1.0 if name == "p99" else None, run=f"tail-qos{qos}") for qos, window in ((0, 32), (1, 1)) for name in ("p50", "p99")
+] + [
     Row(f"latency-qos{qos}-{name}", f"10,000 msg/s QoS {qos}: {name}", "us", paced(qos), percentile(name), at_most=1.0,
         run=f"latency-qos{qos}") for qos in (0, 1, 2) for name in ("p50", "p99")
 ] + [
@@ -230,6 +303,11 @@ ROWS = [
     Row(f"late-qos{qos}", f"10,000 msg/s QoS {qos}: load generator behind its schedule, p99", "us", paced(qos),
         lambda r: r["late_us"]["p99"], run=f"latency-qos{qos}") for qos in (0, 1, 2)
 ]
+
+# Names for --only that select several rows, by their keys.
+GROUPS = {"flashmq": [r.key for r in ROWS if r.flashmq] + ["tail-qos0-p50", "tail-qos1-p50", "filters-spread", "filters-spread-bytes"],
+          "cpu": ["pairs-qos0", "pairs-qos2", "fanout-qos0", "fanout-qos1", "fanin-qos0", "fanin-qos1", "shared-qos1", "filters-cpu",
+                  "filters-bytes", "retained-cpu", "retained-bytes", "handshake", "tls-qos1"]}
 
 # Rows in tables of their own: how their names begin -> what the table is about, and they.
 TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RUNS), "bridge": ("bridges", bridge.RUNS),
@@ -246,8 +324,8 @@ def title(row, quick):
 
 
 def is_named(row, name):
-    """By its key, its run, or how its key begins."""
-    return row.run == name or row.key.startswith(name)
+    """By its key, its run, its group, or how its key begins."""
+    return row.run == name or row.key.startswith(name) or row.key in GROUPS.get(name, ())
 
 
 def chosen_rows(names, quick):
@@ -271,7 +349,7 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def measure(runs, brokers, rounds, quick, certs):
+def measure(runs, brokers, rounds, quick, certs, disk):
     """runs: {run: [rows]} -> {row key: {broker: [figure or None per round]}}, {(row key, broker): why not}"""
     figures = {row.key: {b.name: [] for b in brokers} for rows in runs.values() for row in rows}
     reasons = {}
@@ -279,12 +357,14 @@ def measure(runs, brokers, rounds, quick, certs):
         first = rows[0]
         for number in range(rounds):
             for broker_class in brokers:
-                if first.only_ours and broker_class is Mosquitto:
+                if first.only_ours and not issubclass(broker_class, Mainspring):
                     continue
                 result, why = None, ""
                 try:
-                    with broker_class(certs, first.kind, first.extra) as broker:
-                        done = load(broker, first.command(quick), first.timeout)
+                    with broker_class(certs, first.kind, first.extra, disk if first.on_disk else None, first.on_disk) as broker:
+                        if first.prepare:
+                            first.prepare(broker, quick)
+                        done = load(broker, first.command(quick), first.timeout, first.whole)
                         if first.check:
                             first.check(broker, done, quick)
                         result = done
@@ -303,7 +383,7 @@ def measure(runs, brokers, rounds, quick, certs):
                     else:
                         shown.append(f"{figure:.2f} {row.unit}")
                     figures[row.key][broker_class.name].append(figure)
-                say(f"  round {number + 1}  {run:<14} {broker_class.name:<11} " + (", ".join(shown) or f"INVALID: {why}"))
+                say(f"  round {number + 1}  {run:<17} {broker_class.name:<11} " + (", ".join(shown) or f"INVALID: {why}"))
     return figures, reasons
 
 
@@ -329,30 +409,30 @@ def cell(s):
     return f"{number(s['median'])} [{number(s['min'])}–{number(s['max'])}]" if s else "–"
 
 
-def verdict(row, ours, ratio):
-    if row.at_most is not None:
-        target = f"≤ {row.at_most} ×"
-        got = ratio["median"] if ratio else None
-        return target, "" if got is None else "met" if got <= row.at_most else "MISSED"
+def verdict(row, ours, against):
+    """The row's targets, and whether they are met. A ratio is a target only if its broker took part."""
+    targets = [(f"≤ {bound} × {name}", bound, against[name])
+               for name, bound in (("mosquitto", row.at_most), ("flashmq", row.flashmq)) if bound and name in against]
     if row.limit is not None:
-        return f"≤ {row.limit} {row.unit}", "" if not ours else "met" if ours["median"] <= row.limit else "MISSED"
-    return "", ""
+        targets.append((f"≤ {row.limit} {row.unit}", row.limit, ours))
+    met = [got["median"] <= bound for _, bound, got in targets if got]
+    return ", ".join(text for text, _, _ in targets), "MISSED" if not all(met) else "met" if met and len(met) == len(targets) else ""
 
 
 def print_table(rows, figures, reasons, brokers, quick):
     names = [b.name for b in brokers]
     head = ["work", "unit", *names]
     others = [n for n in names if n != "mainspring"] if "mainspring" in names else []
-    head += [f"ours/{n}" for n in others] + ["FlashMQ", "target", ""]
+    head += [f"ours/{n}" for n in others] + ["target", ""]
     lines = [head]
     for row in rows:
         sums = {n: summary(figures[row.key][n]) for n in names}
         against = {n: ratios(figures[row.key]["mainspring"], figures[row.key][n]) for n in others}
-        target, met = verdict(row, sums.get("mainspring"), against.get("mosquitto"))
+        target, met = verdict(row, sums.get("mainspring"), against)
         line = [title(row, quick), row.unit]
         line += [cell(sums[n]) if sums[n] or (row.key, n) not in reasons else "INVALID" for n in names]
         line += [f"{a['median']:.3f} [{a['min']:.3f}–{a['max']:.3f}]" if (a := against[n]) else "–" for n in others]
-        lines.append(line + [row.peer or "", target, met])
+        lines.append(line + [target, met])
     widths = [max(len(line[i]) for line in lines) for i in range(len(head))]
     for i, line in enumerate(lines):
         print("| " + " | ".join(text.ljust(width) for text, width in zip(line, widths)) + " |")
@@ -368,9 +448,9 @@ def print_footer(args, began):
 Medians [lowest–highest] of {args.rounds} rounds by turns, a fresh broker each; ratios are medians of the rounds' ratios.
 CPU is user+system of the broker, all threads. {os.cpu_count()} cores shared by broker and load generator; load average now \
 {os.getloadavg()[0]:.1f}; {time.monotonic() - began:.0f} s in all{"; --quick: small counts, not to be quoted" if args.quick else ""}.
-Both brokers: max_inflight {MAX_INFLIGHT}, queue {MAX_QUEUED} messages, no persistence, TCP_NODELAY, anonymous clients, MQTT 3.1.1
-(shared: 5.0), payload {PAYLOAD} bytes (retained: {RETAINED_PAYLOAD}). Closed loops: a publisher has at most {window} messages on their way to its
-subscribers and unacknowledged; a small window costs every broker more, for it has less to batch. Nothing may be dropped. FlashMQ: figures of the issue, beside mosquitto 2.1.2.""")
+Mainspring and mosquitto: max_inflight {MAX_INFLIGHT}, queue {MAX_QUEUED} messages, TCP_NODELAY, no persistence unless the row says so.
+Anonymous clients, MQTT 3.1.1 (shared and offline: 5.0), payload {PAYLOAD} bytes (retained: {RETAINED_PAYLOAD}). Closed loops: a publisher has at most {window} messages on their way to its
+subscribers and unacknowledged; a small window costs every broker more, for it has less to batch. Nothing may be dropped.""")
 
 
 @contextmanager
@@ -385,29 +465,43 @@ def certificates():
 
 
 def compare(args, names, began):
-    """Mainspring and mosquitto by turns. Whether a run did not count, and the figures for --json."""
-    if args.window:
-        WINDOW["all"] = args.window
+    """Mainspring and the other brokers by turns. Whether a run did not count, and the figures for --json."""
+    OVERRIDES.update(window=args.window, seconds=args.seconds)
     args.rounds = args.rounds or (1 if args.quick else 3)
     if not args.only_ours and not MOSQUITTO:
-        sys.exit("bench.py: no mosquitto here; --only-ours does without")
-    brokers = [] if args.only_ours else [Mosquitto]
+        sys.exit("bench.py: no mosquitto here; --without-mosquitto does without")
+    brokers = ([] if args.only_ours else [Mosquitto]) + args.peer
     if args.baseline:
         Baseline.binary = str(Path(args.baseline).resolve())
         brokers.append(Baseline)
     if not args.only_mosquitto:
         brokers.append(Mainspring)
+    if len({b.name for b in brokers}) < len(brokers):
+        sys.exit("bench.py: each broker needs a name of its own: " + " ".join(b.name for b in brokers))
     rows = chosen_rows(names, args.quick)
     runs = {}
     for row in rows:
         runs.setdefault(row.run, []).append(row)
-    with certificates() as certs:
-        figures, reasons = measure(runs, brokers, args.rounds, args.quick, certs)
+    with certificates() as certs, durable.Disk(Path(args.disk or ROOT / "build").resolve()) as disk:
+        figures, reasons = measure(runs, brokers, args.rounds, args.quick, certs, disk.folder)
     print()
     print_table(rows, figures, reasons, brokers, args.quick)
     print_footer(args, began)
     return bool(reasons), {row.key: {"title": title(row, args.quick), "unit": row.unit, "at_most": row.at_most,
-                                     "limit": row.limit, "figures": figures[row.key]} for row in rows}
+                                     "flashmq": row.flashmq, "limit": row.limit, "figures": figures[row.key]} for row in rows}
+
+
+def peer_option(text):
+    try:
+        return Peer.from_option(text)
+    except ValueError as e:
+        raise argparse.ArgumentTypeError(f"{text}: {e}") from None
+
+
+def seconds_option(text):
+    if not 0 < float(text) <= 120:
+        raise argparse.ArgumentTypeError("expected more than 0 and at most 120")
+    return float(text)
 
 
 def main():
@@ -416,7 +510,10 @@ def main():
     parser.add_argument("--only", action="append", default=[], metavar="ROW", help="a row, or how some begin; repeatable")
     parser.add_argument("--rounds", type=int, help="rounds [3; quick: 1]")
     parser.add_argument("--json", metavar="FILE", help="write the figures here as well")
-    parser.add_argument("--only-ours", action="store_true", help="without mosquitto")
+    parser.add_argument("--peer", action="append", default=[], type=peer_option, metavar="NAME=COMMAND",
+                        help="another broker, measured by turns with this one; repeatable")
+    parser.add_argument("--without-mosquitto", "--only-ours", dest="only_ours", action="store_true", help="leave mosquitto out")
+    parser.add_argument("--seconds", type=seconds_option, help="measured seconds of the saturated and paced rows [5 and 9; quick: 1.5 and 2]")
     parser.add_argument("--only-mosquitto", action="store_true", help="without Mainspring")
     parser.add_argument("--baseline", metavar="BINARY", help="another mainspring, measured by turns with this one")
     parser.add_argument("--window", type=int, help="messages of a publisher on their way in the saturated rows [64; fan-in 16]")
@@ -434,7 +531,7 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))    # so that brokers are stopped
     others = [n for n in args.only if any(is_named(r, n) for r in ROWS)]
     failed, figures = compare(args, others, began) if others or not args.only else (False, {})
-    everything = not (args.only or args.only_mosquitto or args.baseline)
+    everything = not (args.only or args.only_mosquitto or args.baseline or args.peer)
     with certificates() as certs, durable.Disk(args.disk or ROOT / "build") as disk:
         options = table.Options(disk, certs, args.quick, args.backlog)
         for name, (about, runs) in TABLES.items():

@@ -2,6 +2,8 @@
 import ctypes
 import json
 import os
+import re
+import shlex
 import shutil
 import signal
 import socket
@@ -9,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -60,10 +63,10 @@ def make_certificates(folder):
 
 class Broker:
     """A process in a folder of its own, started for one run. kind: "tcp", "tls", "mtls" or "ws"; disk: where the folder
-    is made."""
+    is made; durable: Mainspring keeps sessions and retained messages on disk, as it does by default."""
 
-    def __init__(self, certs, kind, extra="", disk=None):
-        self.certs, self.kind, self.extra = certs, kind, extra
+    def __init__(self, certs, kind, extra="", disk=None, durable=False):
+        self.certs, self.kind, self.extra, self.durable = certs, kind, extra, durable
         self.folder = Path(tempfile.mkdtemp(prefix="mainspring-bench-", dir=disk))
         self.process = None
         self.port = 0
@@ -86,10 +89,10 @@ class Broker:
                 self.process.wait()
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def spawn(self, *command):
+    def spawn(self, *command, env=None):
         with open(self.folder / "log", "wb") as log:
             self.process = subprocess.Popen(command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            start_new_session=True, preexec_fn=die_with_parent)
+                                            env=env, start_new_session=True, preexec_fn=die_with_parent)
 
     def wait_until(self, ready, what):
         deadline = time.monotonic() + 20
@@ -98,6 +101,13 @@ class Broker:
                 tail = (self.folder / "log").read_text(errors="replace").splitlines()[-3:]
                 raise RunFailed(f"{what} did not start: " + " | ".join(tail))
             time.sleep(0.02)
+
+    def accepts(self):
+        try:
+            socket.create_connection(("127.0.0.1", self.port), 1).close()
+            return True
+        except OSError:
+            return False
 
 
 class Mosquitto(Broker):
@@ -121,12 +131,51 @@ class Mosquitto(Broker):
         self.spawn(MOSQUITTO, "-c", str(conf))
         self.wait_until(self.accepts, "mosquitto")
 
-    def accepts(self):
+
+class Peer(Broker):
+    """Any broker, started by the user's command. docs/load-testing.md describes what the command is given."""
+    command = []
+
+    @classmethod
+    def from_option(cls, text):
+        """The class for --peer NAME=COMMAND. ValueError says what is wrong with the text."""
+        name, _, command = text.partition("=")
+        words = shlex.split(command)
+        if not re.fullmatch(r"[\w.-]+", name) or not words:
+            raise ValueError("expected NAME=COMMAND")
+        program = shutil.which(words[0])
+        if not program:
+            raise ValueError(f"{words[0]} is not an executable file")
+        return type("Peer", (cls,), {"name": name, "command": [os.path.abspath(program), *words[1:]]})
+
+    def start(self):
+        self.port = free_port()
+        values = {"port": str(self.port), "folder": str(self.folder), "transport": self.kind, "certs": str(self.certs)}
+        words = [re.sub(r"\{(\w+)\}", lambda m: values.get(m[1], m[0]), word) for word in self.command]
         try:
-            socket.create_connection(("127.0.0.1", self.port), 1).close()
-            return True
-        except OSError:
-            return False
+            self.spawn(*words, env=os.environ | {f"BENCH_{name.upper()}": value for name, value in values.items()})
+        except OSError as e:
+            raise RunFailed(f"{self.name} did not start: {e}") from None
+        self.wait_until(self.accepts, self.name)
+        if not self.owns_port():
+            raise RunFailed(f"the process that listens is not the one that is measured: the command of {self.name} must "
+                            "stay in the foreground, and a script must end with exec")
+
+    def owns_port(self):
+        process = Path(f"/proc/{self.process.pid}")
+        sockets = [line.split() for table in process.glob("net/tcp*") for line in table.read_text().splitlines()[1:]]
+        listening = {f"socket:[{s[9]}]" for s in sockets if s[1].endswith(f":{self.port:04X}") and s[3] == "0A"}
+        for descriptor in process.glob("fd/*"):
+            with suppress(OSError):    # closed in the meantime
+                if os.readlink(descriptor) in listening:
+                    return True
+        return False
+
+    def __exit__(self, *_):
+        super().__exit__()
+        if self.process:
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)    # the command's children
 
 
 class Mainspring(Broker):
@@ -143,8 +192,8 @@ class Mainspring(Broker):
         (data / "listeners").unlink(missing_ok=True)
         listener = self.LISTENERS[self.kind]
         lines = ["profile = legacy", f"mqtt.max_inflight = {MAX_INFLIGHT}", "mqtt.max_awaiting_rel = 1000",
-                 'retainer.max_publish_rate = "infinity"', 'retainer.delivery_rate = "infinity"', *self.settings, *self.more_settings,
-                 self.extra]
+                 'retainer.max_publish_rate = "infinity"', 'retainer.delivery_rate = "infinity"',
+                 *([] if self.durable else self.settings), *self.more_settings, self.extra]
         for name in ("tcp", "ssl", "ws", "wss"):
             lines.append(f"listeners.{name}.default.enable = {'true' if name == listener else 'false'}")
         prefix = f"listeners.{listener}.default"

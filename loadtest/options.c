@@ -56,6 +56,7 @@ static const struct option_row {
     { 0, "drain", OPT_REAL, TRAFFIC, AT(drain_s), "10", "seconds to wait at most for what is under way at the end; a fifth of them when nothing comes" },
     { 0, "processes", OPT_U32, ALL, AT(processes), NULL, "processes; 0: one per 15,000 connections" },
     { 't', "topic", OPT_TOPIC, TRAFFIC, AT(topics), NULL, "topic or filter, repeatable, with %c client id, %u user, %i number, %m message number" },
+    { 0, "cycle", OPT_U32, CMD_PUB, AT(cycle), NULL, "%m takes this many values in turn, from -n plus one" },
     { 0, "sub-topic", OPT_TEXT, CMD_SCENARIO, AT(sub_topic), NULL, "the subscribers' filter, with %c %u %i; else it follows from -t" },
     { 'q', "qos", OPT_U32, TRAFFIC, AT(qos), NULL, "quality of service" },
     { 's', "size", OPT_U32, SENDS, AT(size), "256", "payload bytes; from 16 on they are numbered and timed" },

@@ -57,6 +57,7 @@ struct options {
     /* how many, how fast */
     uint32_t count;
     uint32_t start_number;
+    uint32_t cycle;
     double   conn_rate;             /* per second; 0: by interval_ms */
     double   interval_ms;           /* between connections */
     uint32_t burst;

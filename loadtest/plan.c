@@ -521,6 +521,8 @@ uint32_t plan_topic_number(const struct plan *p, uint32_t publisher, uint64_t se
 
     if (p->pattern == PATTERN_FILTERS)
         sequence = sequence * NUMBER_STRIDE % (p->filters / pubs);
+    if (p->o->cycle)
+        return shown_number(p, (uint32_t)((sequence * pubs + publisher) % p->o->cycle)) % 100000000u;
     return (uint32_t)((sequence * pubs + publisher) % 100000000u);
 }
 

@@ -1,0 +1,54 @@
+"""./dev bench --peer measures a broker that the user's command starts."""
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support.nodes.broker import ROOT, binary
+
+START_MOSQUITTO = """#!/bin/sh
+test "$1 $2 $3" = "$BENCH_PORT tcp $PWD" && test -f "$BENCH_CERTS/server.key" || exit 1
+printf 'listener %s 127.0.0.1\\nallow_anonymous true\\nuser %s\\n' "$1" "$(id -un)" > mosquitto.conf
+PATH=$PATH:/usr/sbin
+"""
+
+
+def bench(*args):
+    folder = Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)
+    environment = {**os.environ, "MAINSPRING_BIN": str(binary()), "MAINSPRING_BENCH": str(folder / "mainspring-bench")}
+    return subprocess.run(["/usr/bin/python3", "-B", ROOT / "loadtest" / "bench.py", "--quick", "--without-mosquitto", *args],
+                          env=environment, capture_output=True, text=True, timeout=120)
+
+
+def peer(tmp_path, last_line):
+    script = tmp_path / "start peer"
+    script.write_text(START_MOSQUITTO + last_line + "\n")
+    script.chmod(0o755)
+    return f"flashmq='{script}' {{port}} {{transport}} {{folder}}"
+
+
+def test_a_peer_gets_a_column_a_ratio_and_its_target(tmp_path):
+    done = bench("--peer", peer(tmp_path, "exec mosquitto -c mosquitto.conf"), "--only", "tail-qos1-p99", "--seconds", "0.5",
+                 "--json", tmp_path / "figures.json")
+    assert done.returncode == 0, done.stdout + done.stderr
+    head, _, row = ([cell.strip() for cell in line.split("|")[1:-1]] for line in done.stdout.splitlines() if line.startswith("|"))
+    assert head == ["work", "unit", "flashmq", "mainspring", "ours/flashmq", "target", ""]
+    figures = json.loads((tmp_path / "figures.json").read_text())["tail-qos1-p99"]["figures"]
+    ratio = figures["mainspring"][0] / figures["flashmq"][0]
+    assert row[4].startswith(f"{ratio:.3f} ") and row[5:] == ["≤ 1.0 × flashmq", "met" if ratio <= 1 else "MISSED"]
+
+
+@pytest.mark.parametrize("last_line, reason", [("mosquitto -c mosquitto.conf & wait", "a script must end with exec"),
+                                               ("echo no licence; exit 1", "flashmq did not start: no licence")])
+def test_a_peer_that_cannot_be_measured_is_invalid(tmp_path, last_line, reason):
+    done = bench("--peer", peer(tmp_path, last_line), "--only-mosquitto", "--only", "pairs-qos1")
+    assert done.returncode == 1 and "INVALID" in done.stdout and reason in done.stdout, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("option, reason", [("true", "expected NAME=COMMAND"), ("a=/missing", "/missing is not an executable"),
+                                            ("mainspring=true", "each broker needs a name of its own")])
+def test_a_wrong_peer_option_is_refused(option, reason):
+    done = bench("--peer", option, "--only", "pairs-qos1")
+    assert done.returncode != 0 and reason in done.stderr and not done.stdout

@@ -1,0 +1,18 @@
+"""The rows of ./dev bench that prepare a broker and read back what it stored."""
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from support.nodes.broker import ROOT, binary
+
+
+def test_offline_sessions_get_equal_shares_and_wildcards_read_everything(tmp_path):
+    folder = Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)
+    environment = {**os.environ, "MAINSPRING_BIN": str(binary()), "MAINSPRING_BENCH": str(folder / "mainspring-bench")}
+    done = subprocess.run(["/usr/bin/python3", "-B", ROOT / "loadtest" / "bench.py", "--quick", "--without-mosquitto", "--only", "offline",
+                           "--only", "retained-wildcard", "--disk", tmp_path, "--json", tmp_path / "figures.json"],
+                          env=environment, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+    rows = json.loads((tmp_path / "figures.json").read_text())
+    assert {key for key, row in rows.items() if row["figures"]["mainspring"] != [None]} == {"offline", "retained-wildcard"}
