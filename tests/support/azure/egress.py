@@ -28,7 +28,8 @@ class EgressProxy:
 
     def _command(self):
         if self.kind == "socks5":
-            return ["microsocks", "-i", "127.0.0.1", "-p", str(self.port), "-u", USER, "-P", PASSWORD]
+            # microsocks tries only one address of a name. With -b that is the IPv4 address, on which the simulators listen.
+            return ["microsocks", "-i", "127.0.0.1", "-b", "127.0.0.1", "-p", str(self.port), "-u", USER, "-P", PASSWORD]
         conf = self._log.with_name("tinyproxy.conf")
         conf.write_text(f"Port {self.port}\nListen 127.0.0.1\nTimeout 600\nMaxClients 200\nLogLevel Connect\nBasicAuth {USER} {PASSWORD}\n")
         return ["tinyproxy", "-d", "-c", conf]
