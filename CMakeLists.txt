@@ -51,6 +51,9 @@ if(MAINSPRING_SANITIZE)
         -fno-sanitize-recover=all)
     target_link_options(ms_flags INTERFACE -fsanitize=${MAINSPRING_SANITIZE})
 endif()
+if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)    # each start would relocate 12 MB of sanitizer data
+    add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-no-pie>)
+endif()
 find_program(GOLD ld.gold)
 if(GOLD AND MAINSPRING_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL GNU)    # tests are many programs: it links them four times as fast
     target_link_options(ms_flags INTERFACE -fuse-ld=gold)

@@ -18,7 +18,8 @@
 
 struct tables;
 
-enum { IDENTITY_ROUNDS = 20000 }; /* of PBKDF2 */
+/* Of PBKDF2; each row stores its own. Under a sanitizer the full number would be a fifth of every test broker's start. */
+enum { IDENTITY_ROUNDS = MAINSPRING_TEST_CONTROLS ? 200 : 20000 };
 
 enum role { ROLE_ADMINISTRATOR, ROLE_VIEWER, ROLE_PUBLISHER, ROLES };
 const char *role_name(enum role r);

@@ -37,6 +37,14 @@ def test_a_shipped_build_has_no_test_controls(minimal):
     assert refusal.returncode != 0 and b"MAINSPRING_TEST_TIMEOUT_SCALE" not in MINIMAL.read_bytes()
 
 
+def test_a_shipped_build_hashes_passwords_with_all_rounds(minimal):
+    with Broker() as b:
+        Api(b).login()
+        b.kill9()
+        stored = b"".join(file.read_bytes() for file in b.data_dir.rglob("*.log"))
+    assert set(re.findall(rb'"rounds":(\d+)', stored)) == {b"20000"}
+
+
 def test_connectors_and_functions_that_need_a_library_are_not_in_this_build(minimal):
     with Broker() as b:
         api = Api(b).login()

@@ -202,9 +202,17 @@ unsigned container_cpus(void)
     return cpus < 1 ? 1 : (unsigned)cpus;
 }
 
+static uint64_t memory_limit(void)
+{
+    struct container_usage usage = { .cpu_limit = 0 };
+
+    read_memory("", &usage);
+    return usage.memory_limit_bytes;
+}
+
 uint64_t container_memory_total(void)
 {
-    uint64_t limit = container_read("").memory_limit_bytes;
+    uint64_t limit = memory_limit();
     uint64_t machine = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 
     return limit ? min_u64(limit, machine) : machine;
@@ -212,7 +220,7 @@ uint64_t container_memory_total(void)
 
 uint64_t container_memory_share(unsigned parts, uint64_t most)
 {
-    uint64_t limit = container_read("").memory_limit_bytes;
+    uint64_t limit = memory_limit();
 
     return limit ? min_u64(limit / parts, most) : most;
 }
