@@ -5,6 +5,8 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
+import pytest
+
 from support.emqx import archives
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
@@ -87,6 +89,7 @@ def run_script(plan, plant):
     return json.loads(line)
 
 
+@pytest.mark.bulk
 def test_a_plant_is_set_up_and_watched_without_json(tmp_path):
     authority = Authority(tmp_path, "plant-ca")
     authority.issue("oven1")
