@@ -30,11 +30,11 @@ enum session_ask {
     ASK_WINDOW = 8,      /* group_member.c: does its owner's window have it? */
     ASK_COUNTS = 9,      /* durable_counts.c */
     ASK_DELAYED = 10,    /* delayed_list.c */
-    ASK_COPIES = 11,     /* session_copy.c: all there are, by name */
+    ASK_COPIES = 11,     /* session_copy_stored.c: all there are, by name */
     ASK_READERS = 12,    /* durable_audit.c: does anybody read these filters? */
     ASK_ASSIGNED_AS = 13,    /* window_messages.c: as ASK_ASSIGNED, and under these packet identifiers? */
     ASK_VOLUME = 14,     /* durable_limits.c: is the node's volume below its reserve? */
-    ASK_UNRELEASED = 15, /* session_copy.c: how many receipts has the topic shard? */
+    ASK_UNRELEASED = 15, /* session_copy_stored.c: how many receipts has the topic shard? */
     SESSION_ASKS,
 };
 

@@ -8,7 +8,12 @@
 
 #include <cmocka.h>
 
-#include "broker/core/durable/session/session_copy.c"
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/session/session_copy_builder.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/lib/base/shutdown.h"
 
 static struct far_question *asked;
 static struct feed_read    *read_;

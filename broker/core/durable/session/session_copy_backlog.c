@@ -1,0 +1,310 @@
+/* session_copy_backlog.c - reads, counts and lists the messages that the log holds for a copied session. See session_copy.h. */
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/session_copy_builder.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/shutdown.h"
+
+enum {
+    READ_AT_ONCE = 1024 * 1024,    /* bytes, */
+    READ_MESSAGES = 1024,          /*   or so many */
+    MERGED_AT_ONCE = 64,           /* messages of each index, for a list */
+    TRIES_MAX = 30,                /* seconds */
+};
+
+/* ---- what it is owed ---- */
+
+struct awaited_read {
+    struct feed_read read;
+    struct awaited   awaited;
+};
+
+static void on_read(struct feed_read *r, struct worker *w)
+{
+    struct awaited_read *a = CONTAINER_OF(r, struct awaited_read, read);
+
+    (void)w;
+    if (!awaited_answer(&a->awaited))
+        return;
+    for (unsigned i = 0; i < r->count; i++)
+        message_unref(r->messages[i].message);
+    free(r->messages);
+    free(a);
+}
+
+static bool is_window_of(const struct copied_window *w, const struct copied_cursor *c)
+{
+    return w->cursor.fid == c->fid && w->cursor.t == c->shard && w->cursor.hash == c->hash;
+}
+
+static uint16_t packet_id_of(const struct session_copy *c, const struct copied_cursor *from, uint64_t n)
+{
+    for (size_t i = 0; n - from->base <= LOOK_AHEAD * 2 && i < c->_window_count; i++) {
+        const struct copied_window *w = &c->_windows[i];
+
+        if (w->n == n && is_window_of(w, from))
+            return w->packet_id;
+    }
+    return 0;
+}
+
+/* Takes over the reference. */
+static void take(struct session_copy *c, const struct copied_cursor *from, uint64_t n, struct message *m)
+{
+    uint64_t i = n - from->base - 1;
+    bool     is_done = i < from->done_bits && (from->done[i / 8] & 1u << (i % 8));
+
+    if (!is_done && durable_is_import(message_topic(m)))
+        m = durable_import_unwrap(m);
+    if (is_done || !m || !message_filter_passes(from->conditions, message_props(m))) {
+        message_unref(m);
+        return;
+    }
+    add_message(c, (struct copied_message){ m, m->qos < from->options.qos ? m->qos : from->options.qos,
+                                            from->options.retain_as_published && (m->flags & MESSAGE_RETAIN),
+                                            from->options.id, packet_id_of(c, from, n) });
+}
+
+/* What was read behind `from`; how far it is by then. */
+static enum status take_read(struct session_copy *c, struct copied_cursor *from, const struct feed_read *r)
+{
+    enum status st = feed_read_end(r) > from->from                      ? ST_OK
+                     : r->big == FEED_BIG_LATER && from->from <= r->head ? ST_BUSY
+                                                                         : ST_NOT_FOUND;
+
+    for (unsigned i = 0; i < r->count; i++)
+        take(c, from, r->messages[i].n, r->messages[i].message);
+    from->from = feed_read_end(r);
+    return st;
+}
+
+/* NULL: there was no answer in time. */
+static struct awaited_read *read_and_wait(const struct copied_cursor *from, struct durable *d, unsigned max_count)
+{
+    struct awaited_read *a = mem_zalloc(sizeof(*a));
+
+    a->read = (struct feed_read){ .feed = d->feed,
+                                  .worker = d->broker->workers[0],
+                                  .shard = from->shard,
+                                  .fid = from->fid,
+                                  .from = from->from,
+                                  .max_bytes = READ_AT_ONCE,
+                                  .max_count = max_count,
+                                  .no_big = max_count == 1,
+                                  .done = on_read };
+    awaited_init(&a->awaited, "messages of a session");
+    log_feed_read(&a->read);
+    if (!awaited_in_time(&a->awaited) && awaited_leave(&a->awaited))
+        return NULL;    /* a is the answer's now */
+    return a;
+}
+
+/* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
+static enum status read_some(struct session_copy *c, struct copied_cursor *from, struct durable *d, unsigned max_count)
+{
+    struct awaited_read *a = read_and_wait(from, d, max_count);
+    enum status          st;
+
+    if (!a)
+        return ST_AGAIN;
+    st = take_read(c, from, &a->read);
+    free(a->read.messages);
+    free(a);
+    return st;
+}
+
+enum status session_copy_read(struct session_copy *c, struct durable *d)
+{
+    while (c->_cursor_count > 0) {
+        struct copied_cursor *from = &c->_cursors[c->_cursor_count - 1];
+        enum status           st = read_some(c, from, d, READ_MESSAGES);
+
+        for (unsigned tries = 0; st == ST_BUSY && tries < TRIES_MAX && !shutdown_is_asked(); tries++) {
+            (void)sleep(1);
+            st = read_some(c, from, d, READ_MESSAGES);
+        }
+        if (st != ST_NOT_FOUND)
+            return st == ST_BUSY ? ST_AGAIN : st;
+        free(from->done);
+        c->_cursor_count--;
+    }
+    return ST_NOT_FOUND;
+}
+
+/* ---- for operators ---- */
+
+/* Ordinals in [from, until) that the cursor has not marked as done. */
+static uint64_t count_open(const struct copied_cursor *c, uint64_t from, uint64_t until)
+{
+    uint64_t open = until > from ? until - from : 0;
+
+    for (uint64_t n = from; n < until && n - c->base - 1 < c->done_bits; n++)
+        open -= (c->done[(n - c->base - 1) / 8] >> (n - c->base - 1) % 8) & 1u;
+    return open;
+}
+
+static uint64_t count_inflight(const struct session_copy *c, const struct copied_cursor *from, uint64_t first)
+{
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < c->_window_count; i++)
+        count += is_window_of(&c->_windows[i], from) && c->_windows[i].n >= first;
+    return count;
+}
+
+bool session_copy_backlog(const struct session_copy *c, struct durable *d, struct session_backlog *out)
+{
+    *out = (struct session_backlog){ .inflight = c->message_count + buffer_len(&c->released) / 2 };
+    for (size_t i = 0; i < c->_cursor_count; i++) {
+        const struct copied_cursor *from = &c->_cursors[i];
+        struct awaited_read        *a = read_and_wait(from, d, 1);
+        uint64_t                    first, kept, inflight, gaps;
+
+        if (!a)
+            return false;
+        first = max_u64(from->from, a->read.first);
+        kept = count_open(from, first, a->read.head + 1);
+        inflight = min_u64(kept, count_inflight(c, from, first));
+        gaps = min_u64(kept - inflight, a->read.dropped);
+        out->dropped += count_open(from, from->from, first) + gaps;
+        out->inflight += inflight;
+        out->waiting += kept - inflight - gaps;
+        for (unsigned k = 0; k < a->read.count; k++)
+            message_unref(a->read.messages[k].message);
+        free(a->read.messages);
+        free(a);
+    }
+    return true;
+}
+
+static void copy_cursors(struct session_copy *c, const struct durable_sub *sub)
+{
+    struct sub_options o = subscription_options(sub->sub);
+    struct view        conditions = copy(subscription_conditions(sub->sub));
+
+    add_subscription(c, conditions, o);    /* owns the text */
+    for (unsigned i = 0; i < sub->cursor_count; i++) {
+        const struct durable_cursor *k = &sub->cursors[i];
+
+        add_cursor(c, (struct copied_cursor){ .fid = k->fid,
+                                              .base = k->base,
+                                              .shard = k->shard,
+                                              .done = bitmap_of(cursor_state_of(k).bitmap, CURSOR_BITMAP_MAX),
+                                              .done_bits = LOOK_AHEAD,
+                                              .hash = sub->name.hash,
+                                              .options = o,
+                                              .conditions = conditions });
+    }
+}
+
+struct session_copy *session_copy_of_cursors(const struct session *s)
+{
+    const struct durable_session *ds = s->durable;
+    struct session_copy          *c = mem_zalloc(sizeof(*c));
+
+    for (size_t i = 0; i < ds->subs.bucket_count; i++) {
+        for (struct table_item *it = ds->subs.buckets[i]; it; it = it->next) {
+            const struct durable_sub *sub = CONTAINER_OF(it, struct durable_sub, item);
+
+            if (sub->sub)
+                copy_cursors(c, sub);
+        }
+    }
+    for (uint32_t i = 0; i < ds->origins.capacity; i++) {
+        const struct origin *o = &ds->origins.slots[i];
+
+        if (o->packet_id == 0 || !o->cursor)
+            continue;
+        c->_windows = grown(c->_windows, c->_window_count, sizeof(*c->_windows));
+        c->_windows[c->_window_count++] = (struct copied_window){
+            o->n, { .hash = o->cursor->sub->name.hash, .t = o->cursor->shard, .fid = o->cursor->fid }, o->packet_id
+        };
+    }
+    return c;
+}
+
+/* What has been read of one index and is not listed yet. */
+struct front {
+    struct copied_message *messages;
+    size_t                 count, next;
+    uint64_t               last;    /* no ordinal behind this one is of interest */
+};
+
+static void front_clear(struct front *f)
+{
+    for (size_t i = 0; i < f->count; i++)
+        message_unref(f->messages[i].message);
+    free(f->messages);
+    *f = (struct front){ .last = f->last };
+}
+
+/* Reads until the front has a message or the index has ended. False: there was no answer in time. */
+static bool front_fill(struct front *f, struct session_copy *c, struct copied_cursor *from, struct durable *d)
+{
+    while (f->next == f->count && from->from <= f->last) {
+        enum status st = read_some(c, from, d, MERGED_AT_ONCE);
+
+        front_clear(f);
+        f->messages = c->messages;
+        f->count = c->message_count;
+        c->messages = NULL;
+        c->message_count = 0;
+        if (st == ST_NOT_FOUND)
+            f->last = 0;
+        else if (st != ST_OK)
+            return false;
+    }
+    return true;
+}
+
+static uint64_t last_in_flight(const struct session_copy *c, const struct copied_cursor *from)
+{
+    uint64_t last = 0;
+
+    for (size_t i = 0; i < c->_window_count; i++)
+        if (is_window_of(&c->_windows[i], from))
+            last = max_u64(last, c->_windows[i].n);
+    return last;
+}
+
+static uint64_t front_time_ms(const struct front *f)
+{
+    return message_published_unix_ms(f->messages[f->next].message);
+}
+
+bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg)
+{
+    size_t        count = c->_cursor_count;
+    struct front *fronts = mem_zalloc((count + 1) * sizeof(*fronts));    /* the last has those stored in its rows */
+    bool          ok = true, wants_more = true;
+
+    fronts[count] = (struct front){ .messages = c->messages, .count = c->message_count };
+    c->messages = NULL;
+    c->message_count = 0;
+    for (size_t i = 0; i < count; i++)
+        fronts[i].last = inflight ? last_in_flight(c, &c->_cursors[i]) : UINT64_MAX;
+    while (wants_more) {
+        struct front *oldest = NULL;
+
+        for (size_t i = 0; ok && i <= count; i++) {
+            ok = i == count || front_fill(&fronts[i], c, &c->_cursors[i], d);
+            if (fronts[i].next < fronts[i].count && (!oldest || front_time_ms(&fronts[i]) < front_time_ms(oldest)))
+                oldest = &fronts[i];
+        }
+        if (!ok || !oldest)
+            break;
+        if ((oldest->messages[oldest->next].packet_id != 0) == inflight)
+            wants_more = fn(arg, &oldest->messages[oldest->next]);
+        oldest->next++;
+    }
+    for (size_t i = 0; i <= count; i++)
+        front_clear(&fronts[i]);
+    free(fronts);
+    return ok;
+}

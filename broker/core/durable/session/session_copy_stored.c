@@ -1,0 +1,401 @@
+/* session_copy_stored.c - copies a durable session from its rows, on this node or on another one. See session_copy.h. */
+#include <stdlib.h>
+
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/retained_reader.h"
+#include "broker/core/durable/group/group_place.h"
+#include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/row_query.h"
+#include "broker/core/durable/session/session_copy_builder.h"
+#include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/session/session_rows.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/mem.h"
+#include "storage/shard/client/client_shard.h"
+#include "storage/shard/shard.h"
+
+enum { LISTED_AT_ONCE = 45 };    /* sessions: FAR_ANSWER_MAX has room for the longest client identifiers */
+
+struct awaited_answer {
+    struct far_question question;
+    struct awaited      awaited;
+};
+
+static void on_answer(struct far_question *q, struct worker *w)
+{
+    (void)w;
+    (void)awaited_answer(&CONTAINER_OF(q, struct awaited_answer, question)->awaited);    /* who asked waits for it */
+}
+
+static void ask_begin(struct awaited_answer *a, uint16_t shard, enum session_ask what)
+{
+    *a = (struct awaited_answer){ 0 };
+    awaited_init(&a->awaited, "stored session");
+    session_ask_begin(&a->question, shard, what, on_answer);
+}
+
+/* Good until ask_end(). */
+static struct cursor ask_and_wait(struct awaited_answer *a, struct durable *d)
+{
+    far_ask_from_state(d, &a->question);
+    if (!awaited_in_time(&a->awaited)) {
+        far_give_up(d->far, &a->question);
+        awaited_wait(&a->awaited);
+    }
+    return cursor_of(far_answered(&a->question));
+}
+
+static void ask_end(struct awaited_answer *a)
+{
+    buffer_fini(&a->question.bytes);
+}
+
+/* more1 len2 place | sid8 version1 expiry4 away8 len2 client id ...; a question is a place. */
+static void put_session(void *arg, struct view client_id, const struct session_row *row)
+{
+    struct buffer *b = arg;
+    uint64_t       now_ms = clock_unix_ms();
+    bool           is_away = session_row_is_away(row) && now_ms > row->detached_ms;
+
+    if (row->expiry_s == 0 && row->will.len == 0)    /* about to end, or there for its owner alone */
+        return;
+    put_le(b, row->sid, 8);
+    put_le(b, row->version, 1);
+    put_le(b, row->expiry_s, 4);
+    put_le(b, is_away ? now_ms - row->detached_ms : 0, 8);
+    put_le_view(b, client_id, 2);
+}
+
+void session_answer_copies(struct far_asked *a, struct cursor *c)
+{
+    struct session_mark at;
+    struct buffer       found;
+    bool                more;
+
+    buffer_init(&found);
+    buffer_init(&at.client_id);
+    buffer_append_view(&at.client_id, read_bytes(c, cursor_left(c)));
+    more = client_some_sessions(shard_client(a->durable->shards[a->shard]), &at, LISTED_AT_ONCE, put_session, &found);
+    put_le(&a->answer, more, 1);
+    put_le_view(&a->answer, buffer_view(&at.client_id), 2);
+    buffer_append_view(&a->answer, buffer_view(&found));
+    buffer_fini(&at.client_id);
+    buffer_fini(&found);
+}
+
+static struct session_copy *read_listed(struct cursor *c, uint16_t shard)
+{
+    struct session_copy *copied = mem_zalloc(sizeof(*copied));
+
+    copied->_shard = shard;
+    copied->_sid = read_le(c, 8);
+    copied->version = (uint8_t)read_le(c, 1);
+    copied->expiry_s = (uint32_t)read_le(c, 4);
+    copied->away_ms = read_le(c, 8);
+    copied->client_id = copy(read_le_view(c, 2));
+    return copied;
+}
+
+enum status session_copies_stored(struct durable *d, uint16_t shard, struct buffer *place, struct session_copy **out)
+{
+    struct awaited_answer a;
+    struct cursor         c;
+    enum status           st;
+
+    ask_begin(&a, shard, ASK_COPIES);
+    buffer_append_view(&a.question.bytes, buffer_view(place));
+    c = ask_and_wait(&a, d);
+    st = read_le(&c, 1) ? ST_OK : cursor_failed(&c) ? ST_CLOSED : ST_NOT_FOUND;
+    buffer_clear(place);
+    buffer_append_view(place, read_le_view(&c, 2));
+    *out = NULL;
+    while (cursor_left(&c) > 0) {
+        struct session_copy *next = read_listed(&c, shard);
+
+        next->next = *out;
+        *out = next;
+    }
+    ask_end(&a);
+    return st;
+}
+
+static bool is_shared(struct view filter)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(filter, &f) && (f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE);
+}
+
+static void open_subscription(struct session_copy *c, struct subscription_row *row)
+{
+    struct sub_options o = sub_options_unpack(row->options);
+    struct view        text = VIEW_NONE;
+
+    o.id = row->subscription_id;
+    if (!durable_is_import(row->filter)) {
+        text = asked_for("", row->filter, row->conditions);
+        add_subscription(c, text, o);
+    }
+    if (is_shared(row->filter)) {
+        for (unsigned i = 0; i < row->place_count; i++) {
+            struct buffer *group = &c->subscriptions[c->subscription_count - 1]._group;
+            uint16_t       t;
+            uint64_t       fid;
+
+            place_get(&row->places, &t, &fid);
+            put_le(group, t, 2);
+            put_le(group, fid, 8);
+        }
+        return;
+    }
+    for (unsigned i = 0; i < row->place_count; i++) {
+        struct cursor_state state = { 0 };
+        uint16_t            t;
+        uint64_t            fid;
+
+        place_get(&row->places, &t, &fid);
+        if (!cursor_state_get(&row->cursors, &state))
+            continue;
+        add_cursor(c, (struct copied_cursor){ .fid = fid,
+                                              .base = state.base,
+                                              .shard = t,
+                                              .done = bitmap_of(state.bitmap, CURSOR_BITMAP_MAX),
+                                              .done_bits = LOOK_AHEAD,
+                                              .hash = row->hash,
+                                              .options = o,
+                                              .conditions = view_skip(text, text.len - row->conditions.len) });
+    }
+}
+
+/* The client has said PUBREC: to send it again would be once too often. */
+static void leave_out(struct session_copy *c, const struct window_row *row)
+{
+    for (size_t i = 0; i < c->_cursor_count; i++) {
+        struct copied_cursor *k = &c->_cursors[i];
+        uint64_t              at = row->n - k->base - 1;
+
+        if (k->fid == row->cursor.fid && k->shard == row->cursor.t && row->n > k->base && at < CURSOR_BITMAP_MAX * 8)
+            k->done[at / 8] |= (uint8_t)(1u << (at % 8));
+    }
+}
+
+/* The retained message that a row names; its topic may have another one by now. */
+static struct message *find_named(struct session_copy *c, struct durable *d, const struct message *stub)
+{
+    struct retained_read *r;
+    struct message       *m, *found = NULL;
+
+    if (!d->retained_reader)
+        return durable_retained_named(stub);    /* all are in memory */
+    r = retained_read_new(d, message_topic(stub), 1);
+    do {
+        if (!retained_read_wait(r)) {
+            c->_lacks_some = true;
+            break;
+        }
+        while ((m = retained_read_take(r)) != NULL) {
+            if (!found && durable_is_named(stub, m))
+                found = m;
+            else
+                message_unref(m);
+        }
+    } while (!retained_read_has_ended(r));
+    retained_read_free(r);
+    return found;
+}
+
+static struct message *whole_message(struct session_copy *c, struct durable *d, const struct window_row *row)
+{
+    struct message *m = durable_row_message(row), *whole;
+
+    if (!m || !(m->flags & MESSAGE_IN_PARTS))
+        return m;
+    whole = find_named(c, d, m);
+    message_unref(m);
+    return whole;
+}
+
+static void open_window(struct session_copy *c, struct durable *d, const struct window_row *row)
+{
+    struct message *m;
+
+    if (row->kind == WINDOW_QOS2_RELEASED) {
+        put_le(&c->released, row->packet_id, 2);
+        if (!row->is_inline)
+            leave_out(c, row);
+    } else if (!row->is_inline) {
+        c->_windows = grown(c->_windows, c->_window_count, sizeof(*c->_windows));
+        c->_windows[c->_window_count++] = (struct copied_window){ row->n, row->cursor, row->packet_id };
+    } else if ((m = whole_message(c, d, row)) != NULL) {
+        add_message(c, (struct copied_message){ m, row->kind == WINDOW_QOS1 ? 1 : 2,
+                                                !row->cursor.fid && (m->flags & MESSAGE_RETAIN), row->subscription_id,
+                                                row->packet_id });
+    }
+}
+
+static void open_will(struct session_copy *c, const struct session_row *row, struct view mountpoint)
+{
+    struct cursor         bytes = cursor_of(row->will);
+    struct stored_message m;
+    uint64_t              now_ms = clock_unix_ms();
+    uint64_t              due_ms = row->will_due_ms ? row->will_due_ms : now_ms + (uint64_t)row->will_delay_s * 1000;
+
+    c->has_live_will = row->will.len && row->state == SESSION_ROW_ATTACHED;
+    if (c->has_live_will || row->will.len == 0 || !stored_message_get(&bytes, &m))
+        return;
+    set_will(c, mountpoint,
+             &(struct message_parts){ .topic = m.topic,
+                                      .payload = m.payload,
+                                      .props = m.props,
+                                      .qos = m.flags & STORED_QOS,
+                                      .flags = (uint8_t)((m.flags & STORED_RETAIN ? MESSAGE_RETAIN : 0) |
+                                                         (m.deadline_ms ? MESSAGE_EXPIRES : 0)),
+                                      .expiry_s = m.deadline_ms ? (uint32_t)(m.deadline_ms - 1) : 0 },
+             due_ms - min_u64(now_ms, due_ms));
+}
+
+/* The answer is good until ask_end(). */
+static bool ask_for_row(struct awaited_answer *a, struct durable *d, struct view client_id, struct row_answer *out)
+{
+    ask_begin(a, placement_client(&d->placement, client_id), ASK_IS_THERE);
+    row_query_put(&a->question.bytes, client_id, true);
+    (void)ask_and_wait(a, d);
+    return row_query_read(far_answered(&a->question), out);
+}
+
+static bool open_row(struct session_copy *c, struct durable *d)
+{
+    struct awaited_answer a;
+    struct row_answer     answer;
+    bool                  answered = ask_for_row(&a, d, c->client_id, &answer);
+
+    if (answered && answer.found && answer.row.sid == c->_sid) {
+        struct session_attributes attributes = session_attributes_get(answer.row.attributes);
+
+        c->owner = attributes.owner;
+        open_will(c, &answer.row, attributes.mountpoint);
+    }
+    ask_end(&a);
+    return answered;
+}
+
+enum status session_is_stored(struct durable *d, struct view client_id)
+{
+    struct awaited_answer a;
+    struct row_answer     answer;
+    bool                  answered = ask_for_row(&a, d, client_id, &answer);
+
+    ask_end(&a);
+    return !answered ? ST_AGAIN : answer.found && !answer.is_over ? ST_OK : ST_NOT_FOUND;
+}
+
+void session_answer_unreleased(struct far_asked *a, struct cursor *c)
+{
+    (void)c;
+    put_le(&a->answer, shard_unreleased(a->durable->shards[a->shard]), 8);
+}
+
+uint64_t session_unreleased_in(struct durable *d, uint16_t shard)
+{
+    struct awaited_answer a;
+    struct cursor         c;
+    uint64_t              count;
+
+    ask_begin(&a, shard, ASK_UNRELEASED);
+    c = ask_and_wait(&a, d);
+    count = read_le(&c, 8);
+    ask_end(&a);
+    return count;
+}
+
+/* False: no answer. A group that has gone has no backlog. */
+static bool open_group_index(struct session_copy *c, struct durable *d, uint16_t t, uint64_t fid)
+{
+    struct awaited_answer a;
+    struct cursor         state;
+    uint64_t              token;
+    bool                  is_empty, answered;
+
+    ask_begin(&a, t, ASK_ROWS);
+    a.question.kind = FAR_GROUP_STATE;
+    buffer_clear(&a.question.bytes);
+    put_le(&a.question.bytes, fid, 8);
+    state = ask_and_wait(&a, d);
+    answered = a.question.status == ST_OK;
+    if (group_place_read_head(&state, &token, &is_empty)) {
+        uint64_t base = read_le(&state, 8);
+
+        add_cursor(c, (struct copied_cursor){ .fid = fid,
+                                              .base = base,
+                                              .shard = t,
+                                              .done = bitmap_of(read_bytes(&state, GROUP_AHEAD / 8), GROUP_AHEAD / 8),
+                                              .done_bits = GROUP_AHEAD,
+                                              .options = { .qos = 2, .retain_as_published = true } });
+    }
+    ask_end(&a);
+    return answered;
+}
+
+struct session_copy *session_copy_of_group(const struct copied_subscription *member, struct durable *d)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+    struct cursor        places = cursor_of(buffer_view(&member->_group));
+
+    c->client_id = copy(member->filter);
+    while (cursor_left(&places) > 0) {
+        uint16_t t = (uint16_t)read_le(&places, 2);
+
+        if (!open_group_index(c, d, t, read_le(&places, 8))) {
+            session_copy_free(c);
+            return NULL;
+        }
+    }
+    return c;
+}
+
+/* A portion of its rows. False: it is damaged, or the node stops. */
+static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *rows, struct session_rows_item *item)
+{
+    while (session_rows_next(rows, item)) {
+        if (item->kind == SESSION_HAS_SUBSCRIPTION)
+            open_subscription(c, &item->subscription);
+        else if (item->kind == SESSION_HAS_WINDOW)
+            open_window(c, d, &item->window);
+        else
+            return true;
+    }
+    return false;
+}
+
+bool session_copy_open(struct session_copy *c, struct durable *d)
+{
+    struct session_rows_item item = { 0 };
+    bool                     good;
+
+    do {
+        struct awaited_answer a;
+        struct cursor         rows;
+
+        ask_begin(&a, c->_shard, ASK_ROWS);
+        session_rows_ask(&a.question.bytes, c->_sid, &item.next);
+        rows = ask_and_wait(&a, d);
+        good = open_rows(c, d, &rows, &item);
+        ask_end(&a);
+    } while (good && item.kind == SESSION_GOES_ON);
+    return good && !c->_lacks_some && open_row(c, d);
+}
+
+struct session_copy *session_copy_of(struct durable *d, struct view client_id, uint64_t sid)
+{
+    struct session_copy *c = mem_zalloc(sizeof(*c));
+
+    c->client_id = copy(client_id);
+    c->_shard = placement_client(&d->placement, client_id);
+    c->_sid = sid;
+    if (session_copy_open(c, d))
+        return c;
+    session_copy_free(c);
+    return NULL;
+}
