@@ -17,17 +17,20 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          action: "`kubectl describe pod` or `systemctl status mainspring` says why"
       - alert: MainspringRestarted
         expr: emqx_vm_uptime_ms < 300000 and on (instance) count_over_time(emqx_vm_uptime_ms[15m]) > 20
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.instance }} was started again"
+          action: "if it was not planned, read the end of the previous log, and look for an out-of-memory kill"
       - alert: MainspringConnectionsLost
         expr: emqx_live_connections_count < 0.5 * max_over_time(emqx_live_connections_count[15m]) and max_over_time(emqx_live_connections_count[15m]) > 100
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has lost more than half of its clients"
+          action: "look for a drain, a failed load balancer or network, or an expired certificate"
       - alert: MainspringDescriptorsShort
         expr: emqx_live_connections_count > 0.9 * emqx_vm_max_fds
         for: 5m
@@ -41,6 +44,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses four fifths of the machine's memory"
+          action: "raise the memory limit, or add nodes"
       # --- messages
       - alert: MainspringMessagesDropped
         expr: rate(emqx_delivery_dropped_queue_full[5m]) + rate(emqx_delivery_dropped_expired[5m]) + rate(emqx_delivery_dropped_quota[5m]) + rate(emqx_delivery_dropped_retention[5m]) > 1
@@ -55,35 +59,41 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} messages wait for connected clients, and there are ever more"
+          action: "GET /api/v5/clients, mqueue_len; speed those clients up, or share their subscription"
       - alert: MainspringBacklogGrows
         expr: predict_linear(emqx_durable_kept_bytes[1h], 86400) > 2 * emqx_durable_kept_bytes and emqx_durable_kept_bytes > 1e9
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} keeps {{ $value | humanize1024 }}B for sessions that are away by tomorrow"
+          action: "end abandoned sessions, or enlarge the volume"
       # --- disk
       - alert: MainspringDiskFull
         expr: emqx_durable_disk_full == 1
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses durable messages: the volume is full up to durable.disk_reserve"
+          action: "enlarge the volume, or remove the largest backlog"
       - alert: MainspringDiskSlow
         expr: histogram_quantile(0.99, rate(emqx_durable_sync_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}: one sync of the disk in a hundred takes {{ $value | humanizeDuration }}"
+          action: "use a faster disk; every durable acknowledgement waits for it"
       # --- certificates
       - alert: MainspringCertificateExpires
         expr: emqx_cert_expiry_at - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.listener_type }}:{{ $labels.listener_name }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          action: "replace the listener's files; the node reloads them"
       - alert: MainspringCertificateExpired
         expr: emqx_cert_expiry_at - time() < 86400
         labels: { severity: critical }
         annotations:
           summary: "The certificate of {{ $labels.listener_type }}:{{ $labels.listener_name }} on {{ $labels.instance }} is over, or will be tomorrow"
+          action: "replace the listener's files; the node reloads them"
       # --- who may come in
       - alert: MainspringAuthenticationFails
         expr: rate(emqx_authentication_failure[5m]) > 1
@@ -98,6 +108,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot ask a server who its clients are"
+          action: "restore the server that `mainspring ctl alarms list` names"
       # --- rules and connectors
       - alert: MainspringConnectorDown
         expr: emqx_alarms_active{name=~"(connector|action|source):.*"} > 0

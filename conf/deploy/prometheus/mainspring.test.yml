@@ -107,7 +107,9 @@ tests:
         alertname: MainspringDown
         exp_alerts:
           - exp_labels: { severity: critical, job: mainspring, instance: a }
-            exp_annotations: { summary: "a does not answer" }
+            exp_annotations:
+              summary: "a does not answer"
+              action: "`kubectl describe pod` or `systemctl status mainspring` says why"
   - interval: 1m
     input_series:
       - { series: 'emqx_live_connections_count{instance="a"}', values: "1000x10 400x10" }
@@ -122,7 +124,9 @@ tests:
         alertname: MainspringConnectionsLost
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a has lost more than half of its clients" }
+            exp_annotations:
+              summary: "a has lost more than half of its clients"
+              action: "look for a drain, a failed load balancer or network, or an expired certificate"
       - eval_time: 6m
         alertname: MainspringDescriptorsShort
         exp_alerts:
@@ -150,14 +154,18 @@ tests:
         alertname: MainspringConsumersLag
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
-            exp_annotations: { summary: "a: 15k messages wait for connected clients, and there are ever more" }
+            exp_annotations:
+              summary: "a: 15k messages wait for connected clients, and there are ever more"
+              action: "GET /api/v5/clients, mqueue_len; speed those clients up, or share their subscription"
       - eval_time: 4m
         alertname: MainspringDiskFull
       - eval_time: 7m
         alertname: MainspringDiskFull
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
-            exp_annotations: { summary: "a refuses durable messages: the volume is full up to durable.disk_reserve" }
+            exp_annotations:
+              summary: "a refuses durable messages: the volume is full up to durable.disk_reserve"
+              action: "enlarge the volume, or remove the largest backlog"
   - interval: 1m
     input_series:    # the clock of a test begins at 0
       - { series: 'emqx_cert_expiry_at{instance="a", listener_type="ssl", listener_name="default"}', values: "864000x10" }
@@ -168,7 +176,9 @@ tests:
         alertname: MainspringCertificateExpires
         exp_alerts:
           - exp_labels: { severity: warning, instance: a, listener_type: ssl, listener_name: default }
-            exp_annotations: { summary: "The certificate of ssl:default on a expires in 10d 0h 0m 0s" }
+            exp_annotations:
+              summary: "The certificate of ssl:default on a expires in 10d 0h 0m 0s"
+              action: "replace the listener's files; the node reloads them"
       - eval_time: 0m
         alertname: MainspringCertificateExpired
       - eval_time: 12m

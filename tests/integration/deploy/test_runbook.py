@@ -1,0 +1,29 @@
+"""The runbook in docs/kubernetes.md has an entry for every alarm that the broker raises."""
+import re
+
+import yaml
+
+from support.nodes.broker import ROOT
+
+RUNBOOK = (ROOT / "docs/kubernetes.md").read_text().partition("\n## Runbook\n")[2].partition("\n## ")[0]
+ENTRIES = {name for row in re.findall(r"^\| (.*?) \|", RUNBOOK, re.M) for name in re.findall(r"`(\w+)", row)}
+# An alarm's name is a literal argument, a macro, the format of a variable, or a row of a table.
+NAMES = re.compile(r'(?:alarm_activate\(\s*|_ALARM +)"(\w+)"|printf\([^"\n]*(?:name|alarm)[^"\n]*"(\w+)/%|\[QUEUE_\w+\] = \{ "(\w+)"')
+NAMED_ELSEWHERE = {"conduit.c": {"connector", "action", "source"}, "chain.c": {"authenticator_unavailable"}}
+
+
+def test_every_alarm_has_an_entry_and_every_entry_an_alarm():
+    alarms = set()
+    for folder in ("auth", "bridge", "broker", "cluster", "storage"):
+        for file in (ROOT / folder).rglob("*.c"):
+            text = file.read_text()
+            if "alarm_activate(" in text and file.name != "alarm.c":
+                names = NAMED_ELSEWHERE.get(file.name) or {"".join(groups) for groups in NAMES.findall(text)}
+                assert names, f"NAMES does not find the alarms of {file}"
+                alarms |= names
+    assert alarms == ENTRIES
+
+
+def test_every_prometheus_alert_says_what_to_do():
+    for group in yaml.safe_load((ROOT / "conf/deploy/prometheus/mainspring.rules.yml").read_text())["groups"]:
+        assert [rule["alert"] for rule in group["rules"] if not rule["annotations"].get("action")] == []
