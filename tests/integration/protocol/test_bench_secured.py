@@ -98,6 +98,7 @@ def test_storms_and_slow_consumers_leave_the_others_whole_and_the_report_compare
     assert result["timeline"][-1]["broker_mb"] > 0 and result["percentiles"][-1]["ms"] > 0
     one = (tmp_path / "one.html").read_text()
     assert "&#60;b&#62;first" in one and "Broker memory" in one and "by percentile" in one and not re.search("<script|src=|href=", one)
+    assert all(chart in one for chart in ("Received per second", "Latency in ms: p99", "Broker CPU"))
     assert bench("report", tmp_path / "two.html", tmp_path / "result.json", tmp_path / "result.json").returncode == 0
     assert (tmp_path / "two.html").read_text().count("<path") == 2 * one.count("<path")
     assert bench("report", tmp_path / "result.json", tmp_path / "result.json").returncode == 2
