@@ -23,7 +23,6 @@ enum {
     GIVE_MS = 60000,                          /* for a batch to be on disk there; twice as long after each that was in vain, */
     IN_VAIN_MAX = 6,                          /*   up to an hour */
     BATCH_BYTES = 256 * 1024,
-    ASIDE_MAX = PROPOSAL_MAX - 128 * 1024,    /* of a record that fits into one command with its reason */
     QUEUES_MAX = 256,                         /* in one turn */
 };
 
@@ -227,7 +226,7 @@ struct finding {
 static bool copy_failure(void *arg, uint64_t n, const struct queue_failure *f)
 {
     struct finding *x = arg;
-    bool            is_large = f->record.len > ASIDE_MAX;    /* it goes to the queue, and will be refused there, too */
+    bool            is_large = f->record.len > DEAD_LETTER_MOVE_MAX;    /* it will be refused there, too */
 
     x->n = n;
     begin_question(&x->question, is_large ? INTAKE_RECORDS : INTAKE_ASIDE, x->queue);

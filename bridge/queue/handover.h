@@ -13,8 +13,12 @@
  * Threads    start, stop: main, while the workers run. The rest: any.
  */
 #include "broker/lib/base/base.h"
+#include "cluster/raft/proposal.h"
 
 struct broker;
+
+/* A larger dead letter does not fit into one command with its reason, and moves as a waiting record. */
+enum { DEAD_LETTER_MOVE_MAX = PROPOSAL_MAX - 128 * 1024 };
 
 /* Gives and takes from now on. On a lone node there is nothing to do. */
 void handover_start(struct broker *b);
@@ -28,9 +32,10 @@ bool handover_is_on(void);
  * question: what1, then of RECORDS   queue2 name, { len4 record } ...
  *                          ASIDE     queue2 name, a failure as queue_put_aside() has it
  *                          HELLO     nothing: is there somebody?
+ *                          READ      a request of queue_export.c, which has its own answer
  * answer:   a byte, enum intake_answer; an empty one: nobody yet, or no longer
  */
-enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE };
+enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ };
 enum intake_answer { INTAKE_NOBODY, INTAKE_TAKEN, INTAKE_FULL };
 
 void intake_start(struct broker *b);

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "bridge/queue/handover.h"
+#include "bridge/queue/queue_export.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/core/hold.h"
@@ -90,8 +91,13 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
     struct cursor        c = cursor_of(bytes);
     enum intake_question what = (enum intake_question)read_u8(&c);
     struct view          queue = read_le_view(&c, 2);
-    struct intake       *i = mem_alloc(sizeof(*i) + bytes.len);
+    struct intake       *i;
 
+    if (what == INTAKE_READ) {
+        queue_export_serve(b, from, number, view_skip(bytes, 1));
+        return;
+    }
+    i = mem_alloc(sizeof(*i) + bytes.len);
     *i = (struct intake){ .letter.open = open_on_worker, .broker = b, .from = from, .number = number, .len = bytes.len };
     memcpy(i->bytes, bytes.p, bytes.len);
     if (what == INTAKE_HELLO) {

@@ -142,18 +142,21 @@ enum sink_outcome sink_put(struct worker *w, struct sink *s, struct view key, co
 
 void sink_take(struct worker *w, struct sink *s, struct view record)
 {
-    struct origin none = { 0, 0 };
-    struct cargo *c = open_cargo(w, s, none);
+    struct origin origin = next_origin();
+    struct cargo *c = open_cargo(w, s, origin);
     size_t        before = buffer_len(&c->bytes);
 
     put_le_view(&c->bytes, record, 4);
-    keep_record(w, c, before, none);
+    keep_record(w, c, before, origin);
 }
 
 void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failure *f)
 {
-    struct cargo *c = cargo_new(s, CARGO_DEAD_LETTER, 0);
+    struct origin origin = next_origin();
+    struct cargo *c = cargo_new(s, CARGO_DEAD_LETTER, origin.producer);
 
+    if (origin.producer)
+        put_le(&c->numbers, origin.number, 8);
     buffer_append_view(&c->bytes, f->reason);
     buffer_append_view(&c->bytes, f->record);
     c->failure = *f;

@@ -145,6 +145,8 @@ struct queue_read {
     struct queue_plan *plan;     /* the caller's, or NULL: gets the latest plan */
 };
 void queue_read_init(struct queue_read *r);
+/* Answers at once, also while another reader waits; `wait` and `done` are not used. */
+void queue_read_now(struct queue_read *r);
 
 /* Its records, one after the other: begin with { .runs = cursor_of(buffer_view(&r->runs)) }. Thread: any. */
 struct queue_cursor {

@@ -36,7 +36,7 @@ bool queue_next_run(struct rows_iter *it, struct queue_run *out)
 
 /* ---- reading ---- */
 
-static void answer(struct queue_read *r)
+void queue_read_now(struct queue_read *r)
 {
     struct rows_iter *it;
     struct queue_run  run;
@@ -54,6 +54,11 @@ static void answer(struct queue_read *r)
         }
         rows_iter_close(it);
     }
+}
+
+static void answer(struct queue_read *r)
+{
+    queue_read_now(r);
     r->done(r);
 }
 

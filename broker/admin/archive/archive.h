@@ -8,6 +8,8 @@
  *   {"settings":"mqtt { max_inflight = 50 }"}                        what was changed while the node ran: cluster.hocon
  *   {"settings":"...","merge":true}                                 only some roots of it
  *   {"row":{"table":4,"key":"...","value":"..."}}                    cluster/tables/tables.def has the numbers
+ *   {"action_record":{"action":"http:plant","record":"..."}}         bridge/sql/record.h has the layout of a record
+ *   {"action_record":{"action":"http:plant","record":"...","failed":{"reason":"...","attempts":3,"first_at":1,"last_at":2}}}
  *   {"retained":{"topic":"a/b","payload":"...","props":"...","qos":1,"expires_in":60}}
  *   {"session":{"clientid":"c","version":5,"expiry":7200,"owner":"8c3f...","released":[7],"subscriptions":[
  *       {"topic":"$share/g/x/+","qos":1,"nl":0,"rap":0,"rh":0,"id":0}, ...]}}
@@ -15,11 +17,14 @@
  *   {"group_message":{"group":"$share/g/x/+","topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
  *   {"delayed":{"due_at":1766003600000,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
  *   {"will":{"clientid":"c","expiry":7200,"delay":8,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
- *   {"end":{"rows":9,"retained":1,"sessions":1,"messages":1,"group_messages":1,"delayed":1,"wills":1,"omitted":[0,0,0,0,0]}}
+ *   {"end":{"rows":9,"retained":1,"sessions":1,"messages":1,"group_messages":1,"delayed":1,"wills":1,"action_records":2,
+ *       "omitted":[0,0,0,0,0,0]}}
  *
  * A message that is in flight has "packet_id". "released" lists the packet identifiers that wait for PUBCOMP. "owner" is the
  * digest of session_owner.h. The last three kinds come after all sessions, because they are published to them. "omitted" counts
  * by enum archive_omission what the node had and the archive has not. An archive of release 0.1 has none of these.
+ *
+ * An action record with "failed" is a dead letter. An import appends both kinds to the queue of their action, once for each archive.
  *
  * props are MQTT 5.0 properties as they lie in a PUBLISH, without their length. A message follows its session. A file
  * without its last line, with other numbers, or with settings that the node cannot use, is refused before anything is done.
@@ -50,11 +55,12 @@ static inline bool archive_has_table(int table)
 
 /* The numbers are in archives. */
 enum archive_omission {
-    OMITTED_ACTION_RECORDS,
+    OMITTED_LOCAL_QUEUES,
     OMITTED_LIVE_WILLS,
     OMITTED_UNRELEASED,
     OMITTED_PACKET_IDS,
     OMITTED_DELAYED,
+    OMITTED_FEDERATION,
     ARCHIVE_OMISSIONS,
 };
 
@@ -67,6 +73,7 @@ struct archive_counts {
     unsigned long group_messages;
     unsigned long delayed;
     unsigned long wills;
+    unsigned long action_records;    /* with dead letters */
     unsigned long omitted[ARCHIVE_OMISSIONS];
 };
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "broker/admin/archive/archive.h"
+#include "broker/admin/archive/archive_queues.h"
 #include "broker/admin/archive/import_batch.h"
 #include "broker/admin/archive/inside_client.h"
 #include "broker/admin/ask.h"
@@ -38,6 +39,7 @@ struct reader {
     struct inside_client  *client;
     struct tables_request *rows;       /* gathered */
     struct import_batch   *messages;   /* gathered */
+    struct queue_import   *records;    /* gathered */
     json_t                *session;    /* the one that the inside client has connected, or NULL */
     json_t                *window;     /* ... and its messages in flight, by packet identifier in decimal */
     json_t                *skipped;    /* an object: client ids of the sessions that were there already */
@@ -136,6 +138,10 @@ static bool count_line(const json_t *line, struct archive_counts *n)
     }
     if (json_object_get(line, "settings"))
         return has_text(line, "settings");
+    if ((o = json_object_get(line, "action_record")) != NULL) {
+        n->action_records++;
+        return archive_record_is_valid(o);
+    }
     if ((o = json_object_get(line, "retained")) != NULL) {
         n->retained++;
         return is_message(o);
@@ -170,7 +176,8 @@ static bool same_counts(const json_t *end, const struct archive_counts *n)
            number_of(end, "sessions") == (json_int_t)n->sessions &&
            number_of(end, "messages") == (json_int_t)n->messages &&
            number_of(end, "group_messages") == (json_int_t)n->group_messages &&
-           number_of(end, "delayed") == (json_int_t)n->delayed && number_of(end, "wills") == (json_int_t)n->wills;
+           number_of(end, "delayed") == (json_int_t)n->delayed && number_of(end, "wills") == (json_int_t)n->wills &&
+           number_of(end, "action_records") == (json_int_t)n->action_records;
 }
 
 static enum status check_settings(const struct reader *r, struct view text)
@@ -196,8 +203,9 @@ static enum status check_line(struct reader *r, const json_t *line, struct archi
     }
     if (!count_line(line, n))
         return damaged(r, "not a line of an archive");
-    if (n->group_messages && !session_copy_can_import_groups(r->broker))
-        return damaged(r, "messages of shared groups cannot be imported until all nodes are upgraded");
+    if ((n->group_messages || n->action_records) && !session_copy_can_import_groups(r->broker))
+        return damaged(r,
+                       "messages of shared groups and action records cannot be imported until all nodes are upgraded");
     return json_object_get(line, "settings") ? check_settings(r, text_of(line, "settings")) : ST_OK;
 }
 
@@ -576,6 +584,31 @@ static enum status take_will(struct reader *r, const json_t *o)
     return st == ST_EXISTS ? ST_OK : st;    /* its client is back */
 }
 
+/* ---- action queues ---- */
+
+static enum status report_records(const struct reader *r, enum status st)
+{
+    if (st == ST_CORRUPT)
+        return damaged(r, "not base64");
+    if (st != ST_OK)
+        log_error(NULL, "import_failed path=%s line=%lu reason=\"%s\"", r->path, r->number,
+                  "an action's queue cannot store records: a disk is full, or the cluster has no majority");
+    return st;
+}
+
+/* The first line names the node and the time of the export, and so identifies the archive. */
+static void begin_records(struct reader *r, const json_t *first_line)
+{
+    r->records = queue_import_new(r->broker, stable_hash(text_of(first_line, "node")) ^
+                                                 (uint64_t)number_of(first_line, "created_at") << 1);
+}
+
+static enum status take_action_record(struct reader *r, const json_t *o)
+{
+    r->counts->action_records++;
+    return report_records(r, archive_record_import(r->records, r->number, o));
+}
+
 /* ---- all of it ---- */
 
 static void take_omissions(struct reader *r, const json_t *end)
@@ -606,6 +639,12 @@ static enum status take_line(struct reader *r, const json_t *line)
     enum status st = o ? take_session_message(r, o) : end_session(r);
 
     if (o || st != ST_OK)
+        return st;
+    if (!r->records)
+        begin_records(r, line);
+    if ((o = json_object_get(line, "action_record")) != NULL)
+        return take_action_record(r, o);
+    if ((st = report_records(r, queue_import_flush(r->records))) != ST_OK)
         return st;
     if ((o = json_object_get(line, "row")) != NULL)
         return take_row(r, o);
@@ -674,6 +713,7 @@ enum status archive_import(struct broker *b, const char *path, struct archive_co
     if (r.rows)
         tables_request_free(r.rows);
     import_batch_free(r.messages);
+    queue_import_free(r.records);
     inside_client_free(r.client);
     if (r.file)
         (void)fclose(r.file);

@@ -6,8 +6,10 @@
 #include <unistd.h>
 
 #include "auth/authn/psk.h"
+#include "bridge/federation/federation_status.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/archive/archive.h"
+#include "broker/admin/archive/archive_queues.h"
 #include "broker/admin/ask.h"
 #include "broker/admin/base64_json.h"
 #include "broker/admin/settings.h"
@@ -166,6 +168,17 @@ static void write_settings(struct writer *w)
     if (buffer_len(&text) > 0)
         put_line(w, json_pack("{s:o}", "settings", json_text(buffer_view(&text))));
     buffer_fini(&text);
+}
+
+/* ---- action queues ---- */
+
+static bool write_action_record(void *arg, const struct queue_item *item)
+{
+    struct writer *w = arg;
+
+    put_line(w, archive_record_line(item));
+    w->counts->action_records++;
+    return goes_on(w);
 }
 
 /* ---- messages ---- */
@@ -549,6 +562,18 @@ static void write_wills(struct writer *w)
     w->counts->wills = json_array_size(w->wills);
 }
 
+/* Takes over `peers`. */
+static unsigned long count_backlog(json_t *peers, const char *direction)
+{
+    json_int_t count = 0;
+
+    for (size_t i = 0; i < json_array_size(peers); i++)
+        count += json_integer_value(
+            json_object_get(json_object_get(json_array_get(peers, i), direction), "backlog_messages"));
+    json_decref(peers);
+    return (unsigned long)count;
+}
+
 /* ---- the file ---- */
 
 static void write_end(struct writer *w)
@@ -558,26 +583,30 @@ static void write_end(struct writer *w)
 
     for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++)
         (void)json_array_append_new(omitted, json_integer((json_int_t)n->omitted[i]));
-    put_line(w, json_pack("{s:{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o}}", "end", "rows", (json_int_t)n->rows, "retained",
+    put_line(w, json_pack("{s:{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o}}", "end", "rows", (json_int_t)n->rows, "retained",
                           (json_int_t)n->retained, "sessions", (json_int_t)n->sessions, "messages",
                           (json_int_t)n->messages, "group_messages", (json_int_t)n->group_messages, "delayed",
-                          (json_int_t)n->delayed, "wills", (json_int_t)n->wills, "omitted", omitted));
+                          (json_int_t)n->delayed, "wills", (json_int_t)n->wills, "action_records",
+                          (json_int_t)n->action_records, "omitted", omitted));
 }
 
 static const char *const omission_texts[ARCHIVE_OMISSIONS] = {
-    [OMITTED_ACTION_RECORDS] = "records in the action queues on the exporting node (other nodes may have more)",
+    [OMITTED_LOCAL_QUEUES] =
+        "nodes' local action queues (the nodes are stopped, did not answer or run an older version)",
     [OMITTED_LIVE_WILLS] = "wills of connected clients (a client sends its will again when it connects)",
     [OMITTED_UNRELEASED] = "receipts of QoS 2 publishes that wait for PUBREL (a repeated PUBLISH is delivered again)",
     [OMITTED_PACKET_IDS] = "packet identifiers of large QoS 2 messages in flight (they are sent again as new messages)",
     [OMITTED_DELAYED] = "delayed messages that are kept in memory only, or are large and stored on another node",
+    [OMITTED_FEDERATION] = "messages that wait for a federation link (`ctl data backup` has them)",
 };
 
 void archive_describe(const struct archive_counts *n, struct buffer *out)
 {
     buffer_printf(out,
                   "rows: %lu, retained messages: %lu, sessions: %lu, their messages: %lu, sessions left alone: %lu\n"
-                  "messages of shared groups: %lu, delayed messages: %lu, pending wills: %lu",
-                  n->rows, n->retained, n->sessions, n->messages, n->skipped, n->group_messages, n->delayed, n->wills);
+                  "messages of shared groups: %lu, delayed messages: %lu, pending wills: %lu, action records: %lu",
+                  n->rows, n->retained, n->sessions, n->messages, n->skipped, n->group_messages, n->delayed, n->wills,
+                  n->action_records);
     for (unsigned i = 0; i < ARCHIVE_OMISSIONS; i++) {
         if (n->omitted[i])
             buffer_printf(out, "\nNot included: %lu %s", n->omitted[i], omission_texts[i]);
@@ -587,9 +616,9 @@ void archive_describe(const struct archive_counts *n, struct buffer *out)
 json_t *archive_omissions(const struct archive_counts *n)
 {
     static const char *const kinds[ARCHIVE_OMISSIONS] = {
-        [OMITTED_ACTION_RECORDS] = "action_records", [OMITTED_LIVE_WILLS] = "live_wills",
+        [OMITTED_LOCAL_QUEUES] = "local_queues", [OMITTED_LIVE_WILLS] = "live_wills",
         [OMITTED_UNRELEASED] = "qos2_receipts",      [OMITTED_PACKET_IDS] = "packet_ids",
-        [OMITTED_DELAYED] = "delayed_messages",
+        [OMITTED_DELAYED] = "delayed_messages",      [OMITTED_FEDERATION] = "federation_backlog",
     };
     json_t *list = json_array();
 
@@ -616,8 +645,10 @@ static enum status write_all(struct writer *w)
     else
         write_settings(w);
     write_tables(w);
-    w->is_incomplete =
-        is_selected(w->selection.table_sets, "builtin_retainer") && !retainer_each(write_retained_one, w);
+    if (with_sessions && !queue_export(w->broker, write_action_record, w, &w->counts->omitted[OMITTED_LOCAL_QUEUES]))
+        w->is_incomplete = true;
+    w->is_incomplete |=
+        goes_on(w) && is_selected(w->selection.table_sets, "builtin_retainer") && !retainer_each(write_retained_one, w);
     for (uint16_t i = 0; with_sessions && w->broker->durable && i < w->broker->durable->placement.shards && goes_on(w);
          i++)
         write_shard(w, i);
@@ -629,8 +660,9 @@ static enum status write_all(struct writer *w)
     write_wills(w);
     json_decref(w->group_names);
     json_decref(w->wills);
-    w->counts->omitted[OMITTED_ACTION_RECORDS] =
-        node_state_queued(w->broker->state) + durable_queued(w->broker->durable);
+    if (with_sessions)
+        w->counts->omitted[OMITTED_FEDERATION] =
+            count_backlog(federation_sites(), "down") + count_backlog(federation_links(), "up");
     write_end(w);
     if (fflush(w->file) != 0 || fsync(fileno(w->file)) != 0)
         w->failed = true;

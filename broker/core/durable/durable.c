@@ -54,15 +54,6 @@ struct queues *durable_queues(const struct durable *d, uint16_t shard)
     return durable_has(d, shard) ? shard_queues(d->shards[shard]) : NULL;
 }
 
-uint64_t durable_queued(const struct durable *d)
-{
-    uint64_t count = 0;
-
-    for (uint16_t shard = 0; d && shard < d->placement.shards; shard++)
-        count += durable_has(d, shard) ? queues_count(durable_queues(d, shard)) : 0;
-    return count;
-}
-
 /* ---- workers ---- */
 
 void durable_worker_start(struct worker *w)

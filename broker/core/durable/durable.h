@@ -98,8 +98,6 @@ static inline bool durable_has(const struct durable *d, uint16_t shard)
 
 /* The action queues in this node's replica of the shard; NULL: it has none. Thread: any. */
 struct queues *durable_queues(const struct durable *d, uint16_t shard);
-/* Records and dead letters in all of those. NULL has none. Thread: any. */
-uint64_t durable_queued(const struct durable *d);
 
 /* Opens the shards in the store of b->state, which runs them from its start on. NULL with the reason logged: damaged. */
 struct durable *durable_open(struct broker *b);

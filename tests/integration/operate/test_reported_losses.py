@@ -4,9 +4,9 @@ import re
 from support.mqtt.durable_steps import come, numbered, send, subscribed
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, certificates
 from support.nodes.ctl import ok
-from support.nodes.data_path import DataPath, action
+from support.nodes.data_path import DataPath
 from support.nodes.login import metrics
 from support.nodes.ports import free_port
 from support.waiting import eventually
@@ -37,12 +37,14 @@ def test_drops_that_no_rule_watches_have_a_counter_and_a_warning():
 
 
 def test_an_export_to_the_backup_folder_says_what_it_omits(tmp_path):
-    with DataPath(action("http", "a", f'url = "http://127.0.0.1:{free_port()}"', 'body = "${payload}"')) as b:
+    tls = f'enable = true, cacertfile = "{certificates().ca}", certfile = "{certificates().client_cert}", keyfile = "{certificates().client_key}"'
+    with DataPath(f'federation.links.cloud {{ server = "127.0.0.1:{free_port()}", ssl {{ {tls} }}, up = [{{ topic = "a" }}] }}') as b:
         assert b.api.post("/data/export").json["omitted"] == []
         assert "omitted" in b.api.get("/api-docs/swagger.json").json["components"]["schemas"]["exported_file"]["properties"]
         b.publish("d", ("a", "1"), ("a", "2"))
+        eventually(lambda: b.api.get("/federation/links").json[0]["up"]["backlog_messages"] == 2)
         [omitted] = b.api.post("/data/export").json["omitted"]
-        assert (omitted["kind"], omitted["count"]) == ("action_records", 2)
+        assert (omitted["kind"], omitted["count"]) == ("federation_backlog", 2)
         said = ok(b, "data", "export")
         assert f"Not included: 2 {omitted['description']}\n" in said
         name = re.search(r"/backup/(\S+\.jsonl)\.\n", said)[1]

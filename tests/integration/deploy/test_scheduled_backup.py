@@ -1,0 +1,58 @@
+"""The script that the chart's CronJob runs, and the restore of the action queues in its export."""
+import json
+import os
+import subprocess
+
+from support.mqtt.mqtt_raw import Client
+from support.nodes.broker import ROOT
+from support.nodes.ctl import ok, refused
+from support.nodes.data_path import DataPath, action
+from support.servers.gate import Gate
+from support.servers.targets import HttpServer
+from support.waiting import eventually
+
+WAITING = [b"first", b"\xff" * 1_500_000, *(b"%d" % n + b"." * 100_000 for n in range(6))]    # one in parts, and several pages
+
+
+def back_up(b, folder):
+    key = b.api.post("/api_key", {"name": "backup", "role": "administrator"}).json
+    return subprocess.run([ROOT / "conf/deploy/container/mainspring-backup", f"http://127.0.0.1:{b.api_port()}", folder, "1"],
+                          env={"PATH": os.environ["PATH"], "API_KEY": f"{key['api_key']}:{key['api_secret']}"},
+                          capture_output=True, text=True, timeout=120, check=True)
+
+
+def test_a_backup_carries_waiting_records_and_dead_letters_once(tmp_path):
+    folder = tmp_path / "claim"
+    folder.mkdir()
+    (folder / "mainspring-export-2000").write_text("an older one")
+    with HttpServer() as server, Gate(server.port) as gate:
+        conf = "mqtt.max_packet_size = 4MB\n" + action("http", "a", f'url = "http://127.0.0.1:{gate.port}"', 'body = "${payload}"')
+        server.answer = lambda request: 422 if request[3] == b"bad" else 200
+        with DataPath(conf) as old, Client(old.port()) as connected:
+            old.publish("d", ("a", "delivered"), ("a", "bad"))
+            letters = eventually(lambda: old.drained("http:a"))
+            gate.close()
+            old.publish("d", *(("a", payload) for payload in WAITING))
+            assert connected.connect("c", properties=[("session_expiry_interval", 60)], will={"topic": "w", "qos": 1}).code == 0
+            old.barrier()
+            done = back_up(old, folder)
+            assert old.api.get("/data/files").json["data"] == []
+        [archive] = folder.iterdir()
+        assert done.stdout == f"{archive}\n" and "not included: 1 wills of connected clients" in done.stderr
+
+        with DataPath(conf) as new:
+            lines = archive.read_text().splitlines()
+            line = next(line for line in lines if line.startswith('{"action_record"'))
+            for wrong in ([], [json.dumps({"action_record": {"action": "", "record": "AQ=="}})]):
+                at = lines.index(line)
+                (tmp_path / "damaged").write_text("\n".join(lines[:at] + wrong + lines[at + 1:]))
+                refused(new, "data", "import", str(tmp_path / "damaged"))
+            assert new.metric("http:a", "queuing") == 0
+
+            for _ in range(2):
+                assert "action records: 9" in ok(new, "data", "import", str(archive))
+            new.kill9()
+            gate.open()
+            new.start()
+            assert new.drained("http:a") == letters
+    assert server.taken() == [b"delivered", *WAITING]
