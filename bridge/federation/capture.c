@@ -343,7 +343,7 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
     return true;
 }
 
-static void on_deletion_withheld(struct worker *w, struct publish_request *r, struct message *m)
+static void on_message_withheld(struct worker *w, struct publish_request *r, struct message *m)
 {
     (void)on_published(w, r, m);
 }
@@ -352,7 +352,7 @@ void fed_capture_start(void)
 {
     hook_add_message_arriving(on_arriving);
     hook_add_message_published(on_published);
-    hook_add_deletion_withheld(on_deletion_withheld);
+    hook_add_message_withheld(on_message_withheld);
 }
 
 void fed_capture_worker_stopped(void)

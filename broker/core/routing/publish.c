@@ -278,7 +278,7 @@ static struct publish_outcome receipt_again(struct worker *w, struct publish_req
     /* With its body: the copy before it may yet be refused as one of an older epoch. The receipt drops it if it was not. */
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;
-    hook_deletion_withheld(w, r, m);    /* not routed either, and federation links need the body for the same reason */
+    hook_message_withheld(w, r, m);    /* federation links need the body for the same reason */
     outcome = to_log(w, r, m, true, false);
     message_unref(m);
     return outcome;
@@ -356,7 +356,7 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
     if (!r->direct && !hook_message_published(w, r, m)) {
         outcome = (struct publish_outcome){ .reason = RC_NO_MATCHING_SUBSCRIBERS };
         if (m->flags & MESSAGE_RETAIN && m->payload_len == 0)
-            hook_deletion_withheld(w, r, m);
+            hook_message_withheld(w, r, m);
         w->replay.position++;
         if (m->flags & MESSAGE_RETAINED && w->broker->durable)
             outcome = delete_quietly(w, r, m);
