@@ -152,8 +152,10 @@ static size_t log_memory_for(const char *folder)
 static void watch_volume(struct durable_store *s, const struct conf_durable *conf)
 {
     s->log_memory = log_memory_for(s->folder);
-    if (conf->small_footprint) /* memory under load is several times this */
+    if (conf->small_footprint) { /* memory under load is several times this */
         s->log_memory = s->log_memory ? min_size(s->log_memory, 2 * MIB) : 2 * MIB;
+        s->log_ahead = s->log_memory;
+    }
     disk_reserve_init(&s->reserve, &(struct disk_reserve_options){ .path = s->folder, .changed = on_reserve, .arg = s });
     durable_store_reload(s, conf);
     disk_reserve_check(&s->reserve);    /* known before the first client comes */

@@ -28,6 +28,7 @@ struct durable_store {
     struct state_cipher *cipher;
     struct disk_reserve  reserve;
     size_t               log_memory;    /* bytes of log between checkpoints on a small volume; 0: the default */
+    size_t               log_ahead;     /* cluster.h */
     struct log_store    *log;
     struct state_store  *state;
 };

@@ -183,6 +183,7 @@ enum status node_state_start(struct node_state *n)
                                        .machines = n->machines,
                                        .log = log_store_log(n->disk->log),
                                        .log_memory = container_memory_share(LOG_MEMORY_PARTS, log_limit),
+                                       .log_ahead = n->disk->log_ahead,
                                        .applied = n->applied,
                                        .leading = n->leading,
                                        .idle = n->idle,

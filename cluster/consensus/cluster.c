@@ -83,6 +83,7 @@ enum status cluster_start(struct cluster *c, const struct cluster_config *config
            .log = config->log,
            .state = c->state,
            .log_memory = config->log_memory ? config->log_memory : CLUSTER_LOG_MEMORY,
+           .log_ahead = config->log_ahead,
            .checkpoint_age_s = config->checkpoint_age_s ? config->checkpoint_age_s : CHECKPOINT_AGE_S,
            .silence_s = config->silence_s ? config->silence_s : SILENCE_S,
            .silent = config->silent,

@@ -55,6 +55,7 @@ struct cluster_config {
     bool                   far;                 /* ... but led by other nodes, and this one proposes to it nevertheless */
     struct log            *log;
     size_t                 log_memory;          /* bytes of entries of all groups before the largest is checkpointed; 0: 32 MiB */
+    size_t                 log_ahead;           /* bytes of new entries during a group's checkpoint before its proposals wait; 0: no limit */
     unsigned               checkpoint_age_s;    /* 0: 60 */
     unsigned               silence_s;           /* 0: 60 */
     /* Optional, on the consensus thread: a group led here had no entry for silence_s (time for CLOCK); this node

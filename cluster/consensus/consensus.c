@@ -486,6 +486,7 @@ void consensus_make_group(struct consensus *c, uint16_t number, bool joins)
                                      .recovers = c->config.recovers && !alone,
                                      .image_index = sm->ops->image_index(sm),
                                      .log_budget = c->config.log_memory,
+                                     .log_ahead = c->config.log_ahead,
                                      .trailing = c->config.links ? TRAILING : 0,
                                      .trailing_bytes = trailing_bytes(c),
                                      .log = c->config.log,

@@ -35,6 +35,7 @@ struct consensus_config {
     struct log          *log;
     struct state_thread *state;
     size_t               log_memory;
+    size_t               log_ahead;        /* cluster.h */
     unsigned             checkpoint_age_s;
     unsigned             silence_s;
     void (*silent)(void *context, uint16_t group);                   /* optional */

@@ -371,6 +371,12 @@ static bool may_lead(const struct group *g)
     return raft_state((struct raft *)&g->raft) == RAFT_LEADER && !g->restart;
 }
 
+/* Entries stay in memory, with the rows that they change, until a checkpoint has them. */
+static bool awaits_checkpoint(const struct group *g)
+{
+    return g->checkpointing && g->config.log_ahead && g->log_bytes - g->snapshot_bytes >= g->config.log_ahead;
+}
+
 static bool submit_waiting(struct group *g)
 {
     if (g->draining)
@@ -378,6 +384,8 @@ static bool submit_waiting(struct group *g)
     if (!may_lead(g))
         return refuse(g, &g->waiting, ST_AGAIN);
     if (!g->waiting.first || g->applying || !guard_may_submit(&g->guard))
+        return false;
+    if (awaits_checkpoint(g))
         return false;
     submit_entry(g);
     return true;

@@ -90,6 +90,7 @@ struct group_config {
     unsigned                heartbeat_ms;           /* 0: 100 */
     unsigned                install_timeout_ms;     /* a snapshot not answered by then is sent again; 0: 30,000 */
     size_t                  log_budget;             /* bytes of entries in RAM before a checkpoint is asked; 0: 16 MiB */
+    size_t                  log_ahead;              /* bytes of new entries during a checkpoint before proposals wait; 0: no limit */
     unsigned                trailing;               /* entries kept behind a snapshot for lagging nodes */
     size_t                  trailing_bytes;         /* ... but fewer if they are larger than this together; 0: no limit */
     struct log             *log;

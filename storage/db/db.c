@@ -41,15 +41,17 @@ struct db {
 
 struct profile {
     uint64_t write_buffer_bytes;
+    int      write_buffers;
     uint64_t cache_bytes;
     unsigned jobs;
     int      max_open_files;
     bool     index_in_cache;
+    uint64_t table_bytes;    /* of a table file, and half of level 1; 0: RocksDB's 64 and 256 MiB */
 };
 
 static const struct profile profiles[] = {
-    [DB_CLOUD] = { 64 * MIB, 512 * KIB, 2, 1024, false },    /* what is read twice is mostly in memory by then: rows.h */
-    [DB_EDGE]  = { 2 * MIB, 4 * MIB, 2, 64, true },
+    [DB_CLOUD] = { 64 * MIB, 3, 512 * KIB, 2, 1024, false, 0 },    /* what is read twice is mostly in memory by then: rows.h */
+    [DB_EDGE]  = { 2 * MIB, 2, 4 * MIB, 2, 64, true, 8 * MIB },
 };
 
 /* ---- errors -------------------------------------------------------------------------------------------------------- */
@@ -144,9 +146,15 @@ static rocksdb_options_t *family_options(const struct db *db, const struct db_fa
 
     rocksdb_options_set_write_buffer_size(
         to, or_else(f->write_buffer_bytes, container_memory_share(64, p->write_buffer_bytes)));
-    rocksdb_options_set_max_write_buffer_number(to, 3);
+    rocksdb_options_set_max_write_buffer_number(to, p->write_buffers);
     if (f->level0_files)
         rocksdb_options_set_level0_file_num_compaction_trigger(to, (int)f->level0_files);
+    /* Each merge of level 0 may rewrite all of level 1. If that is much larger than a few write buffers, a growing queue is
+     * written many times over. */
+    if (p->table_bytes) {
+        rocksdb_options_set_target_file_size_base(to, p->table_bytes);
+        rocksdb_options_set_max_bytes_for_level_base(to, 2 * p->table_bytes);
+    }
     rocksdb_options_set_compression(to, f->lz4 ? rocksdb_lz4_compression : rocksdb_no_compression);
     set_tables(to, db, f, p);
     return to;

@@ -190,6 +190,30 @@ static void test_the_budget_of_bytes_asks_for_a_checkpoint(void **state)
     world_free(w);
 }
 
+static void test_proposals_wait_for_a_slow_checkpoint(void **state)
+{
+    struct world           *w = world_new();
+    struct node_under_test *n = node(w, 1);
+    struct proposal        *p[60];
+
+    (void)state;
+    start_with(w, 1, 1, (struct group_config){ .log_budget = 300, .log_ahead = 300 });
+    settle(w);
+    n->holds_applying = true;    /* and with it the checkpoint */
+    for (unsigned i = 0; i < ARRAY_LEN(p); i++) {
+        p[i] = proposal_new('a', 1, 8);
+        group_propose(n->group, p[i]);
+        settle(w);
+    }
+    assert_in_range(group_log_bytes(n->group), 600, 800);
+    n->holds_applying = false;
+    settle(w);
+    assert_int_equal(n->length, ARRAY_LEN(p));
+    for (unsigned i = 0; i < ARRAY_LEN(p); i++)
+        proposal_free(p[i]);
+    world_free(w);
+}
+
 /* libraft frees entries when it takes a snapshot: not those the state's side still has. */
 static void test_entries_stay_valid_until_given_back(void **state)
 {
@@ -323,6 +347,7 @@ int main(void)
         cmocka_unit_test(test_a_crash_between_image_and_snapshot),
         cmocka_unit_test(test_a_log_that_begins_behind_the_image_is_refused),
         cmocka_unit_test(test_the_budget_of_bytes_asks_for_a_checkpoint),
+        cmocka_unit_test(test_proposals_wait_for_a_slow_checkpoint),
         cmocka_unit_test(test_entries_stay_valid_until_given_back),
         cmocka_unit_test(test_entry_time_never_falls),
         cmocka_unit_test(test_draining_refuses),
