@@ -21,6 +21,7 @@ enum {
     INBOX_MAX = 4 * 1024 * 1024,    /* the socket is not read while a link has more waiting */
     CONTROL_IDS = 64,               /* packet IDs beyond the window, for SUBSCRIBE and UNSUBSCRIBE */
     OPENING_POLL_MS = 10,
+    V3_QOS2_WINDOW = 48,
 };
 
 struct mqtt_link {
@@ -367,12 +368,20 @@ void mqtt_link_explain(struct mqtt_link *l, enum status st, char *error, size_t 
     (void)unlock(c, st);
 }
 
+/* An MQTT 3 server cannot announce a limit. By default, EMQX and Mainspring end a connection with more than 100 QoS 2
+ * messages that await PUBREL, and count those that a resumed session has kept. */
+static uint32_t window_for(const struct mqtt_limits *limits, uint8_t qos)
+{
+    return qos == 2 && limits->version != MQTT_5_0 ? min_u32(limits->window, V3_QOS2_WINDOW) : limits->window;
+}
+
 uint16_t mqtt_link_take_id(struct mqtt_link *l, uint8_t qos, struct buffer *out)
 {
     struct mqtt_connection *c = lock(l);
+    uint32_t                window = window_for(&c->limits, qos);
     uint16_t                found = 0;
 
-    for (uint32_t tries = 0; !found && tries < c->id_count && (qos == 0 || c->publishes < c->limits.window); tries++) {
+    for (uint32_t tries = 0; !found && tries < c->id_count && (qos == 0 || c->publishes < window); tries++) {
         c->next_id = c->next_id + 1 < c->id_count ? c->next_id + 1 : 1;
         found = c->ids[c->next_id].owner ? 0 : (uint16_t)c->next_id;
     }

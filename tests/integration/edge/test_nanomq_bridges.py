@@ -6,6 +6,8 @@ import pytest
 
 from support.nodes.broker import Broker
 from support.nodes.edge import LOOPBACK, REST, Edge, mqtt
+from support.nodes.federation_peers import send_all
+from support.servers.gate import Gate
 from support.servers.mqtt_peers import Upstream
 from support.waiting import eventually
 
@@ -82,6 +84,18 @@ def test_an_outage_and_a_kill_lose_nothing_and_a_full_queue_refuses():
             with mqtt(up.port, "there", clean=False, version=4) as there:
                 b.start()
                 assert [there.message().payload for _ in acknowledged] == acknowledged
+
+
+def test_a_qos2_backlog_stays_below_the_limit_of_unreleased_messages_that_emqx_has():
+    """Mainspring has the same limit, mqtt.max_awaiting_rel, which MQTT 3.1.1 cannot announce."""
+    sent, gate = [b"%d" % i for i in range(300)], Gate(None)
+    with Broker() as up, Edge(bridge(gate.port, 'forwards = [{ local_topic = t, remote_topic = "", qos = 2 }]')) as b:
+        with mqtt(b.port(), "plc") as plc, mqtt(up.port(), "there") as there:
+            there.subscribe("t", qos=0)
+            assert max(send_all(plc, (("t", payload) for payload in sent))) < 0x80
+            gate.target = up.port()
+            with gate:
+                assert [there.message().payload for _ in sent] == sent
 
 
 def test_a_transparent_bridge_follows_local_subscriptions_and_tells_its_state():
