@@ -75,16 +75,20 @@ uint64_t fed_heartbeat_run(struct fed_session *s)
     if (s->has_sent_heartbeat)    /* also while the peer's heartbeats wait behind a backlog */
         publish_report(s);
     s->has_sent_heartbeat = true;
+    s->has_reported_backlog = false;
     return s->heartbeat_due_ms;
 }
 
 void fed_heartbeat_received(struct fed_session *s, const struct fed_heartbeat *h)
 {
     bool is_first = s->sent.at_ms == 0;
+    /* A changed backlog is reported at once, or it would be up to two heartbeats old. Each report is a write to the log. */
+    bool is_news = !s->has_reported_backlog && memcmp(s->report.remote.backlog, h->backlog, sizeof(h->backlog)) != 0;
 
     s->report.remote = *h;
     s->report.send_rate = sample_rate(&s->sent, h->received.messages, max_u64(h->clock_ms, 1));
-    if (is_first)
+    s->has_reported_backlog |= is_news && !is_first;
+    if (is_first || is_news)
         publish_report(s);
 }
 

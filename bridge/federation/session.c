@@ -20,6 +20,7 @@ enum {
     LOOK_MS = 250,          /* the longest pause between two looks at a session */
     POLL_MS = 50,           /* while it waits for a claim, or its lanes are on other nodes */
     SLICE_RECORDS = 256,    /* delivered in one turn of the worker, so that its clients do not wait for a backlog */
+    UNSTORED_MAX = 1 * MIB, /* delivered by a worker and not yet stored: its clients' writes queue behind these bytes */
 };
 
 static _Thread_local struct {
@@ -27,6 +28,8 @@ static _Thread_local struct {
     struct list      sessions;
     struct list      deliverable;
     bool             is_delivery_posted;
+    size_t           slice_bytes;       /* of the slice that is being delivered */
+    size_t           unstored_bytes;    /* of sealed slices */
     struct fed_codec codec;
 } local;
 
@@ -256,6 +259,7 @@ static void link_commit(struct fed_link *l, const struct lanes_progress *progres
 static enum fed_delivery link_deliver(struct fed_link *l, enum lane lane, uint64_t seq, const struct lane_record *r,
                                       uint64_t left_ms)
 {
+    local.slice_bytes += r->encoded.len;
     return fed_deliver(session_of(l), lane, seq, r, left_ms);
 }
 
@@ -267,12 +271,15 @@ static void link_report_gap(struct fed_link *l, enum lane lane, uint64_t first, 
 struct slice_wait {
     struct fed_session *session;
     uint64_t            slice;
+    size_t              bytes;
 };
 
 static void on_slice_stored(void *arg, bool is_stored)
 {
     struct slice_wait *wait = arg;
 
+    if (!wait->session->is_stopped)
+        local.unstored_bytes -= wait->bytes;
     fed_session_touch(wait->session);
     fed_link_stored(&wait->session->link, wait->slice, is_stored);
     free(wait);
@@ -283,7 +290,9 @@ static bool link_seal(struct fed_link *l, uint64_t slice)
     struct fed_session *s = session_of(l);
     struct slice_wait  *wait = mem_alloc(sizeof(*wait));
 
-    *wait = (struct slice_wait){ s, slice };
+    *wait = (struct slice_wait){ s, slice, local.slice_bytes };
+    local.unstored_bytes += local.slice_bytes;
+    local.slice_bytes = 0;
     s->sealed = hold_join(s->worker);
     hold_then(hold_close(s->worker), on_slice_stored, wait);
     return true;
@@ -307,7 +316,8 @@ static void deliver_slice(struct worker *w, void *arg);
 /* While the disk or another worker is behind, a stored slice or the timer resumes it. */
 static void post_delivery(struct worker *w)
 {
-    if (local.is_delivery_posted || list_empty(&local.deliverable) || durable_is_behind(w) || worker_held(w))
+    if (local.is_delivery_posted || list_empty(&local.deliverable) || local.unstored_bytes >= UNSTORED_MAX ||
+        durable_is_behind(w) || worker_held(w))
         return;
     local.is_delivery_posted = true;
     worker_call(w, deliver_slice, NULL);

@@ -51,6 +51,7 @@ struct fed_session {
     enum fed_session_stage stage;
     bool                   has_run;
     bool                   has_sent_heartbeat;
+    bool                   has_reported_backlog;    /* a change of the peer's, since our last heartbeat */
     bool                   has_ended;      /* the end of the link was logged and reported */
     bool                   is_stopped;     /* its worker has ended */
     unsigned               pending;        /* answers that it waits for, besides the link's */

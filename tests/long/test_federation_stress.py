@@ -19,6 +19,7 @@ from support.nodes.broker import Broker, certificates
 from support.nodes.edge import LOOPBACK, REST, Edge
 from support.nodes.federation_peers import (ACK, BATCH, HELLO, INTEREST, HandmadeSite, Site, accepting, await_log, batch, client,
                                             frame, gap_counts, hello, number, record, rules, send_all, until)
+from support.nodes.plant_and_cloud import federation_of
 from support.servers.authority import Authority
 from support.waiting import eventually
 
@@ -28,6 +29,7 @@ SMALL = "log.console.level = info\nnode.workers = 1\ndurable.shards = 2\n"
 UP = 'up = [{ topic = "plant/%s/#" }]\n'
 QUOTA_EXCEEDED = 0x97
 ON_DEMAND = 0x80
+SERVER = "subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth\n"
 
 
 @pytest.fixture(scope="module")
@@ -226,7 +228,7 @@ def publishing(broker, topic):
 def test_server_certificate_and_authority_rotate_under_load(tmp_path):
     old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
     for ca in (old, new):
-        ca.issue("server", extensions="subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth\n")
+        ca.issue("server", extensions=SERVER)
         ca.issue("rotor")
 
     def install(name, *sources):
@@ -283,4 +285,13 @@ def test_server_certificate_and_authority_rotate_under_load(tmp_path):
             new.issue("rotor")
             install_pair("rotor", new)
             reconnect()
+
+            new.issue("server", extensions=SERVER, start=-7200, end=-3600)
+            install_pair("server", new)
+            eventually(lambda: not is_admitted(new, new))
+            site.gate.close()
+            site.gate.open()
+            eventually(lambda: "certificate has expired" in federation_of(site.broker)["links"][0]["reason"])
+            new.issue("server", extensions=SERVER)
+            install_pair("server", new)
         assert sent and payloads(until(reader, b"end")) == sent

@@ -1,6 +1,6 @@
 """An edge broker and a cloud cluster, federated over mutual TLS through a Wan, configured as docs/federation.md shows."""
 import json
-import subprocess
+import socket
 
 from support.nodes.broker import Broker, binary, certificates
 from support.nodes.edge import FREE_DASHBOARD_PORT, NanomqFile
@@ -41,8 +41,13 @@ federation.links.cloud {{
 
 
 def federation_of(broker):
-    """{"sites": [...], "links": [...]}"""
-    return json.loads(subprocess.check_output([binary(), "ctl", "--data", broker.data_dir, "federation", "--json"], timeout=60))
+    """{"sites": [...], "links": [...]}, from ctl's socket: starting ctl would disturb a measurement."""
+    body = json.dumps(["federation", "--json"]).encode()
+    with socket.socket(socket.AF_UNIX) as s:
+        s.settimeout(60)
+        s.connect(str(broker.data_dir / "ctl.sock"))
+        s.sendall(b"POST /api/v5/ctl HTTP/1.1\r\nContent-Length: %d\r\nConnection: close\r\n\r\n" % len(body) + body)
+        return json.loads(s.makefile("rb").read().partition(b"\r\n\r\n")[2])
 
 
 class SiteFile(NanomqFile):
