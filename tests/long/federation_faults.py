@@ -2,12 +2,16 @@
 
 Devices publish at the edge, and clients in the cloud send commands, at QoS 1 and 2. Persistent subscribers on both sides take
 the whole site, so a message that loops back counts as duplicated. A run is cut into rounds, each with new brokers and the next seed.
+Rounds mostly wait, so several run at once.
 
 Power cuts come from a preloaded library, which a static file cannot load. With --edge, the static file runs every life of the
 edge except those that end in a power cut; the dynamically linked program runs those, on the same data.
 """
 import argparse
 import collections
+import itertools
+import multiprocessing
+import os
 import random
 import shutil
 import signal
@@ -28,14 +32,15 @@ from support.faults import faults  # noqa: E402
 from support.faults.crash import PowerCutBroker  # noqa: E402
 from support.faults.wan import Wan  # noqa: E402
 from support.mqtt import ledger  # noqa: E402
-from support.nodes.broker import binary  # noqa: E402
+from support.nodes.broker import binary, certificates  # noqa: E402
 from support.nodes.cluster import Cluster  # noqa: E402
 from support.nodes.plant_and_cloud import SiteFile, cloud_conf, link_conf  # noqa: E402
 from support.nodes.ports import free_port  # noqa: E402
 from support.servers.authority import Authority  # noqa: E402
 
-PATIENCE = 90.0
+PATIENCE = 300.0    # only a hang may exceed it, not a busy machine
 ROUND_FAULTS = 25
+NOT_CARRIED_OUT = "node lost (not carried out)"
 LINE = "renata/basel/hall1/line1/s7"
 AT_EDGE = ("plc1", "plc2", "gateway", "machines", "local")
 READERS = (
@@ -95,7 +100,7 @@ def node_lost(run, fault, node, *others):
     boots = node.boots
     yield from faults.replaced(run, fault, node, *others)
     if node.boots == boots:    # the cluster did not let it go, as right after another fault
-        fault.kind = "node lost (not carried out)"
+        fault.kind = NOT_CARRIED_OUT
 
 
 def of_edge(kind):
@@ -202,7 +207,7 @@ class Round:
         self.struck, self.wrong = collections.Counter(), []
 
     def ctl(self, node, *words):
-        return subprocess.run([binary(), "ctl", "--data", node.data_dir, *words], capture_output=True, text=True, timeout=120).stdout
+        return subprocess.run([binary(), "ctl", "--data", node.data_dir, *words], capture_output=True, text=True, timeout=PATIENCE).stdout
 
     def run(self, say=lambda text: None):
         """Returns the verdict. self.wrong has its faults, and whatever else went wrong; the logs are then kept."""
@@ -283,10 +288,33 @@ class Round:
                 assert not broker.crashed(), broker._failed(f"{broker.name} ended by itself")
 
 
+def start_job():
+    """Each job gets ports of its own from free_port(), and ends its brokers when it is terminated."""
+    os.environ["PYTEST_XDIST_WORKER"] = f"gw{multiprocessing.current_process().name.rpartition('-')[2]}"
+    faults.PATIENCE = PATIENCE
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+
+
+def play_round(job):
+    """Returns the faults by kind and the ledgers' totals, or None after a failure."""
+    o, root, seed, count = job
+    folder = root / str(seed)
+    folder.mkdir(parents=True)
+    r = Round(seed, folder, plan(seed, count, o.only), static=o.edge, rate=o.rate)
+    verdict = r.run(lambda text: print(f"{time.strftime('%H:%M:%S')} seed {seed}: {text}", flush=True))
+    print(f"seed {seed}: {verdict}", flush=True)
+    if r.wrong or not verdict.clean:
+        print("\n".join(r.wrong), f"FAILED with --seed {seed}; ledgers and logs are in {folder}", sep="\n", flush=True)
+        return None
+    del r.struck[NOT_CARRIED_OUT]
+    return r.struck, {"promised": verdict.promised, "delivered": verdict.taken, "repeated_at_qos_1": verdict.again}
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--faults", type=int, default=500)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--jobs", type=int, default=2, choices=range(1, 9), metavar="1..8", help="rounds at a time")
     parser.add_argument("--edge", type=lambda path: Path(path).resolve(), help="the static file")
     parser.add_argument("--rate", type=int, default=100, help="messages a second of each of the four publishers, at least 20")
     parser.add_argument("--only", type=lambda text: text.split(","), help="kinds of faults, with commas: " + ", ".join(KINDS))
@@ -297,17 +325,16 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     root = Path(o.folder or tempfile.mkdtemp(prefix="mainspring-federation-"))
     struck, total = collections.Counter(), collections.Counter()
-    for seed, first in enumerate(range(0, o.faults, ROUND_FAULTS), o.seed):
-        print(f"round of seed {seed}, ledgers in {root / str(seed)}", flush=True)
-        (root / str(seed)).mkdir(parents=True)
-        r = Round(seed, root / str(seed), plan(seed, min(ROUND_FAULTS, o.faults - first), o.only), static=o.edge, rate=o.rate)
-        verdict = r.run(lambda text: print(f"  {time.strftime('%H:%M:%S')} {text}", flush=True))
-        print(f"  {verdict}", flush=True)
-        if r.wrong or not verdict.clean:
-            print("\n".join(r.wrong), f"FAILED with --seed {seed}; ledgers and logs are in {r.folder}", sep="\n")
-            return 1
-        struck += r.struck
-        total.update(promised=verdict.promised, delivered=verdict.taken, repeated_at_qos_1=verdict.again)
+    seeds = itertools.count(o.seed)
+    certificates()    # the jobs share them, and this process removes them
+    with multiprocessing.get_context("fork").Pool(o.jobs, start_job) as pool:
+        while (left := o.faults - sum(struck.values())) > 0:    # further rounds make up for faults that were not carried out
+            jobs = [(o, root, next(seeds), min(ROUND_FAULTS, left - first)) for first in range(0, left, ROUND_FAULTS)]
+            for result in pool.imap_unordered(play_round, jobs):
+                if not result:
+                    return 1
+                struck += result[0]
+                total.update(result[1])
     print(f"{sum(struck.values())} faults: " + ", ".join(f"{kind} {n}" for kind, n in sorted(struck.items())))
     print(", ".join(f"{name} {n}" for name, n in total.items()) + "; 0 lost, 0 doubled, 0 reordered")
     if not o.folder:
