@@ -3,9 +3,11 @@
 
 mainspring-plantsim fills the backlogs at full speed while the line is cut. The line is a proxy that delays and paces the byte
 stream. A persistent subscriber is offline in the cloud, so the cluster stores every message. The control is a mosquitto
-bridge with the same traffic on the same line.
+bridge with the same traffic on the same line. All rows take about ten minutes; --rows selects some.
 """
 import argparse
+import multiprocessing
+import os
 import shutil
 import signal
 import statistics
@@ -13,10 +15,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +31,7 @@ from support.faults.wan import UP, Wan  # noqa: E402
 from support.mqtt.mqtt_raw import PUBCOMP, PUBLISH, PUBREC, ack  # noqa: E402
 from support.nodes.cluster import Cluster, Node  # noqa: E402
 from support.nodes.edge import mqtt  # noqa: E402
-from support.nodes.plant_and_cloud import ALARMS, Site, cloud_conf, link_conf  # noqa: E402
+from support.nodes.plant_and_cloud import ALARMS, Site, cloud_conf, federation_of, link_conf  # noqa: E402
 from support.nodes.plantsim import Plant  # noqa: E402
 from support.nodes.ports import free_port  # noqa: E402
 from support.servers.authority import Authority  # noqa: E402
@@ -37,6 +40,7 @@ from table import Line, print_lines  # noqa: E402
 
 PROCESS_DATA = ("--only", "process,loop,feature")
 PROCESS_RATE = 464    # messages a second of those classes in plant M
+WAVEFORM_RATE, WAVEFORM_BYTES = 40, 6592    # of plant M
 QUEUES = "queues.normal.max_bytes = 16GB"
 MBIT = 1e6
 LONG_S = 3600
@@ -51,6 +55,7 @@ class Settings:
     hour_s: int
     window_s: int
     sites: int
+    outage_s: int
     noise: float
 
     def new_folder(self) -> Path:
@@ -62,6 +67,7 @@ class Cloud:
     port: int
     wan: Any
     authority: Any
+    nodes: list[Any]
 
 
 @contextmanager
@@ -69,7 +75,7 @@ def cloud(s: Settings) -> Iterator[Cloud]:
     authority, ports = Authority(s.new_folder(), "sites"), [free_port() for _ in range(s.nodes)]
     with Cluster(s.nodes, timeout_scale=1, make=lambda i, text: Node(text + cloud_conf(authority, ports[i]), disk=s.folder)) as nodes:
         with Wan(ports) as wan:
-            yield Cloud(nodes[0].port(), wan, authority)
+            yield Cloud(nodes[0].port(), wan, authority, nodes)
 
 
 def site(s: Settings, c: Cloud, name: str = "basel", more: str = "") -> Any:
@@ -150,38 +156,43 @@ def control_drain(s: Settings) -> tuple[float, float]:
     """As drain(), at 50 ms, and for a limited time. mosquitto_sub counts in the cloud."""
     with mosquitto_bridge(s, "max_queued_messages 0\n") as (near, far, wan):
         wan.cut()
-        total = fill_process_data(s, s.new_folder() / "ledgers", near, s.messages)
+        total = fill_process_data(s, s.new_folder() / "ledgers", near, s.messages // 4)
         mqtt(far, "counter", "renata/#", version=4, clean=False).disconnect()
         wan.shape(rtt_s=0.05)
         carried, began = wan.carried[UP], restore(wan)
         count = subprocess.run(["mosquitto_sub", "-h", "127.0.0.1", "-p", str(far), "-c", "-i", "counter", "-t", "renata/#", "-F", "%q", "-C", str(total),
-                                "-W", str(2 * s.window_s)], capture_output=True, check=False).stdout.count(b"\n")
+                                "-W", str(s.window_s)], capture_output=True, check=False).stdout.count(b"\n")
         return count / (time.monotonic() - began), (wan.carried[UP] - carried) / count
 
 
 def row_drain(s: Settings) -> list[Line]:
+    with cloud(s) as c, site(s, c) as edge:
+        c.wan.blackhole(forget=True)
+        mqtt(c.port, "archive", "renata/#", version=4, clean=False).disconnect()
+        count = fill_process_data(s, s.new_folder() / "ledgers", edge.device_port, s.messages)
+        rate, _ = drain(edge, c.wan, count)
+        memory = memory_line(edge, "over fill and drain")
+    return [Line(f"drain of {count:,} JSON messages, unshaped", f"{rate:,.0f}/s", ">= 50,000/s", rate >= 50000), memory]
+
+
+def row_delay(s: Settings) -> list[Line]:
+    """With a quarter of the messages, because the consumer takes longer to collect them than the link to carry them."""
     control_rate, plain_bytes = control_drain(s)
     with cloud(s) as c, site(s, c) as edge:
         ledgers = s.new_folder() / "ledgers"
         consume(s, ledgers, edge.device_port, c.port)
-        results = []
-        for rtt_s in (0, 0.05):
-            c.wan.cut()
-            count = fill_process_data(s, ledgers, edge.device_port, s.messages)
-            c.wan.shape(rtt_s)
-            results.append(drain(edge, c.wan, count))
-        memory = memory_line(edge, "over both drains")
+        c.wan.blackhole(forget=True)
+        count = fill_process_data(s, ledgers, edge.device_port, s.messages // 4)
+        c.wan.shape(rtt_s=0.05)
+        rate, wire_bytes = drain(edge, c.wan, count)
         total = consume(s, ledgers, edge.device_port, c.port)
-    (unshaped, wire_bytes), (delayed, _) = results
     wrong = {name: total[name] for name in ("lost", "doubled", "repeated", "reordered", "changed")}
     return [
-        Line(f"drain of {s.messages:,} JSON messages, unshaped", f"{unshaped:,.0f}/s", ">= 50,000/s", unshaped >= 50000),
-        Line("the same at 50 ms round trip", f"{delayed:,.0f}/s; mosquitto {control_rate:,.0f}/s; {delayed / control_rate:.0f} x", ">= 10 x",
-             delayed >= 10 * control_rate),
+        Line(f"drain of {count:,} JSON messages at 50 ms round trip", f"{rate:,.0f}/s; mosquitto {control_rate:,.0f}/s; {rate / control_rate:.1f} x",
+             ">= 10 x", rate >= 10 * control_rate),
         Line(f"bytes on the wire per message, noise {s.noise:g} % of range", f"{wire_bytes:.1f} with TLS; mosquitto {plain_bytes:.1f} without; "
              f"1/{plain_bytes / wire_bytes:.1f}", "<= 1/6", wire_bytes * 6 <= plain_bytes),
         Line(f"ledgers of {total['acked']:,} messages", ", ".join(f"{n} {name}" for name, n in wrong.items()), "0", not any(wrong.values())),
-        memory,
     ]
 
 
@@ -193,7 +204,7 @@ def row_control(s: Settings) -> list[Line]:
         wan.cut()
         fill_process_data(s, ledgers, near, 10 * PROCESS_RATE)
         restore(wan)
-        total = consume(s, ledgers, near, far, patience_s=5)
+        total = consume(s, ledgers, near, far, patience_s=3)
     return [Line("control: mosquitto bridge with default limits, 10 s outage", f"{total['lost']:,} of {total['acked']:,} lost", "some", total["lost"] > 0)]
 
 
@@ -217,64 +228,183 @@ def row_line(s: Settings) -> list[Line]:
             took = time.monotonic() - began
         share = wire_rate(c.wan, s.window_s) / MBIT
         memory = memory_line(edge, f"with a backlog of {waiting['backlog_bytes'] / 1e6:,.0f} MB")
-        edge.stop()
-        edge.conf_file.write_text(edge.conf_file.read_text().replace(QUEUES, f'{QUEUES}, max_rate = "32KB"'))
-        c.wan.shape()
-        edge.start()
-        time.sleep(5)    # the limit's first burst
-        limited = wire_rate(c.wan, 2 * s.window_s) / (32 * 1024 * 8)
+        edge.kill9()
+        began = time.monotonic()
+        connect(edge.start().device_port, "first").close()
+        restart_s = time.monotonic() - began
     return [
         Line(f"{alarms} alarms behind {s.hour_s} s of plant M ({waiting['backlog_messages']:,} messages), 1 Mbit/s, 300 ms", f"{took:.2f} s", "<= 5 s", took <= 5),
         Line("drain at 1 Mbit/s and 300 ms round trip", f"{share:.0%} of the line", ">= 80 %", share >= 0.8),
-        Line("max_rate = 32KB, on the wire", f"{limited:.1%} of the limit", "95 to 105 %", abs(limited - 1) <= 0.05),
+        Line("kill -9 with that backlog, until CONNACK", f"{restart_s:.2f} s", "<= 2 s", restart_s <= 2),
         memory,
     ]
 
 
-def local_p99_ms(port: int, goes_on: Callable[[], bool]) -> float:
-    """From a QoS 1 publish to its delivery, 100 times a second, between two clients of the cloud."""
-    times: list[float] = []
-    with mqtt(port, "probe", "probe") as subscriber, mqtt(port, "prober") as publisher:
-        while goes_on() or len(times) < 100:
-            began = time.monotonic()
-            publisher.publish("probe", b"x", 1)
-            subscriber.message()
-            times.append(time.monotonic() - began)
-            time.sleep(max(0, 0.01 - times[-1]))
-    return statistics.quantiles(times, n=100)[98] * 1000
-
-
-def row_return(s: Settings) -> list[Line]:
-    with cloud(s) as c, ExitStack() as stack, ThreadPoolExecutor(4) as pool:
-        c.wan.cut()
-        mqtt(c.port, "archive", "renata/#", version=4, clean=False).disconnect()
-        edges = [stack.enter_context(site(s, c, f"site{i}")) for i in range(s.sites)]
-        list(pool.map(lambda i: play(s, s.new_folder() / "ledgers", edges[i].device_port, "--site", f"site{i}", *PROCESS_DATA,
-                                     "--seconds", s.hour_s / 6), range(s.sites)))
-        until = time.monotonic() + s.window_s
-        before = local_p99_ms(c.port, lambda: time.monotonic() < until)
-        total = sum(map(backlog, edges))
-        began = restore(c.wan)
-        drained = pool.submit(lambda: [eventually(lambda: backlog(edge) == 0, LONG_S, pause=0.5) for edge in edges])
-        during = local_p99_ms(c.port, lambda: not drained.done())
-        drained.result()
+def latencies_ms(publisher: Any, subscriber: Any, topic: str, period_s: float) -> Iterator[float]:
+    """From a QoS 1 publish until it is acknowledged and delivered."""
+    while True:
+        began = time.monotonic()
+        publisher.publish(topic, b"x", 1)
+        subscriber.message()
         took = time.monotonic() - began
+        yield took * 1000
+        time.sleep(max(0, period_s - took))
+
+
+def p99(values: list[float]) -> float:
+    return statistics.quantiles(values, n=100, method="inclusive")[98]
+
+
+def row_limit(s: Settings) -> list[Line]:
+    """256 kbit/s, of which high priority has 32 kbit/s. Five alarms a second pass a backlog."""
+    with cloud(s) as c, site(s, c, more="max_rate = 32000, high_priority_share = 12.5%") as edge:
+        c.wan.cut()
+        play(s, s.new_folder() / "ledgers", edge.device_port, "--size", "M", "--only", "process,loop,waveform", "--seconds", 2 * s.window_s + 10)
+        with mqtt(c.port, "alarms", ALARMS.format(site="basel")) as subscriber, mqtt(edge.device_port, "plc") as plc:
+            alarms = latencies_ms(plc, subscriber, "renata/basel/hall1/line1/s7/plc1/alarm", 0.2)
+            restore(c.wan)
+            time.sleep(1)    # the handshake and the limit's first burst
+            began, carried = time.monotonic(), c.wan.carried[UP]
+            slow_ms = p99([next(alarms) for _ in range(10 * s.window_s)])
+            share = (c.wan.carried[UP] - carried) / (time.monotonic() - began) / 32000
     return [
-        Line(f"{s.sites} sites with {total:,} messages return at once", f"all drained in {took:.1f} s", "all drain", True),
-        Line("p99 of the cloud's own clients meanwhile", f"{during:.1f} ms; before {before:.1f} ms", "<= 2 x", during <= 2 * before),
+        Line("max_rate of 256 kbit/s, on the wire", f"{share:.1%} of the limit", "95 to 105 %", abs(share - 1) <= 0.05),
+        Line("p99 of alarms meanwhile", f"{slow_ms:.0f} ms", "<= 2000 ms", slow_ms <= 2000),
     ]
 
 
-ROWS = {"drain": row_drain, "control": row_control, "line": row_line, "return": row_return}
+def row_rotation(s: Settings) -> list[Line]:
+    """The site's certificate is replaced five times at 50 ms round trip, while it sends up to 100 messages a second."""
+    with cloud(s) as c, site(s, c) as edge, mqtt(c.port, "reader", "renata/#") as subscriber, mqtt(edge.device_port, "plc") as plc:
+        c.wan.shape(rtt_s=0.05)
+        times, longest_ms = latencies_ms(plc, subscriber, "renata/basel/t", 0.01), 0.0
+        next(times)
+        for _ in range(5):
+            connects = edge.link()["connects"]
+            c.authority.issue("basel")
+            while edge.link()["connects"] == connects:
+                longest_ms = max(longest_ms, next(times))
+    return [Line("longest delay of a message over five rotations", f"{longest_ms:.0f} ms", "<= 1000 ms", longest_ms <= 1000)]
+
+
+def folder_bytes(folder: Path) -> int:
+    total = 0
+    for file in folder.rglob("*"):
+        with suppress(FileNotFoundError):
+            total += file.stat().st_blocks * 512
+    return total
+
+
+def row_overflow(s: Settings) -> list[Line]:
+    """Ten times the queue's limit is offered, in waveforms."""
+    seconds = s.hour_s // 2
+    offered = seconds * WAVEFORM_RATE * WAVEFORM_BYTES
+    limit = f"queues.normal {{ max_bytes = {offered // 10}, overflow = drop_oldest }}"
+    with cloud(s) as c, site(s, c, more=limit) as edge, ThreadPoolExecutor(1) as pool:
+        c.wan.cut()
+        filled, peak = pool.submit(play, s, s.new_folder() / "ledgers", edge.device_port, "--size", "M", "--only", "waveform", "--seconds", seconds), 0
+        while not wait([filled], 0.1).done:
+            peak = max(peak, folder_bytes(edge.data_dir))
+        carried = c.wan.carried[UP]
+        restore(c.wan)
+        eventually(lambda: backlog(edge) == 0, LONG_S, pause=0.25)
+        up = eventually(lambda: (peer := federation_of(c.nodes[0])["sites"][0]["up"])["backlog_messages"] == 0 and peer)
+        missing = filled.result()["total"]["acked"] - up["messages"] - sum(up["dropped"].values())
+        share = (c.wan.carried[UP] - carried) / up["messages"] / WAVEFORM_BYTES
+        written = proc_field(edge.pid, "io", "write_bytes") / offered
+    return [
+        Line(f"data folder with a limit of {offered / 1e7:.0f} MB and {offered / 1e6:.0f} MB offered, peak", f"{peak / 1e6:.0f} MB; {written:.1f} x written", "", True),
+        Line("acknowledged, and neither delivered nor in a gap", str(missing), "0", missing == 0),
+        Line("bytes on the wire for waveforms", f"{share:.1%} of the payloads", "<= 101 %", share <= 1.01),
+    ]
+
+
+def probe(port: int, is_persistent: bool, parent: Connection) -> None:
+    """Two clients of the cloud exchange up to 100 messages a second. Answers each request with the p99 since the last one."""
+    name = f"probe{is_persistent:d}"
+    with mqtt(port, name, name, version=4, clean=not is_persistent) as subscriber, mqtt(port, f"{name}-publisher") as publisher:
+        times: list[float] = []
+        for ms in latencies_ms(publisher, subscriber, name, 0.01):
+            times.append(ms)
+            if len(times) > 1 and parent.poll():
+                parent.recv()
+                parent.send(p99(times))
+                times.clear()
+
+
+@contextmanager
+def probing(port: int, is_persistent: bool) -> Iterator[tuple[Connection, int]]:
+    """In a process of its own, so that it does not wait for the line's Python threads."""
+    ours, theirs = multiprocessing.Pipe()
+    process = multiprocessing.get_context("spawn").Process(target=probe, args=(port, is_persistent, theirs), daemon=True)
+    process.start()
+    theirs.close()
+    try:
+        yield ours, process.pid or 0
+    finally:
+        process.kill()
+        process.join()
+
+
+def ask_probes(probes: tuple[Connection, ...]) -> list[float]:
+    for pipe in probes:
+        pipe.send(None)
+    return [pipe.recv() for pipe in probes]
+
+
+def confine(pids: list[int], cpus: list[int]) -> None:
+    for task in (task for pid in pids for task in Path(f"/proc/{pid}/task").iterdir()):
+        with suppress(ProcessLookupError):
+            os.sched_setaffinity(int(task.name), cpus)
+
+
+def row_return(s: Settings) -> list[Line]:
+    """The sites and the line stand for other machines, so they get one half of the cores, and the cloud and its clients the other."""
+    cpus = sorted(os.sched_getaffinity(0))
+    with cloud(s) as c, ExitStack() as stack, ThreadPoolExecutor(8) as pool:
+        c.wan.cut()
+        mqtt(c.port, "archive", "renata/#", version=4, clean=False).disconnect()
+        edges = [stack.enter_context(site(s, c, f"site{i}")) for i in range(s.sites)]
+        total = sum(pool.map(lambda i: play(s, s.new_folder() / "ledgers", edges[i].device_port, "--site", f"site{i}", *PROCESS_DATA,
+                                            "--seconds", s.outage_s)["total"]["acked"], range(s.sites)))
+        probes, probe_pids = zip(*(stack.enter_context(probing(c.port, is_persistent)) for is_persistent in (False, True)))
+        ask_probes(probes)
+        stack.callback(confine, [os.getpid()], cpus)
+        confine([*(node.pid for node in c.nodes), *probe_pids], cpus[:max(1, len(cpus) // 2)])
+        confine([os.getpid(), *(edge.pid for edge in edges)], cpus[len(cpus) // 2:])
+        ask_probes(probes)
+        time.sleep(s.window_s)
+        before = ask_probes(probes)
+        began = restore(c.wan)
+        eventually(lambda: sum(peer["up"]["messages"] for peer in federation_of(c.nodes[0])["sites"]) >= total, LONG_S, pause=1)
+        took, during = time.monotonic() - began, ask_probes(probes)
+        for edge in edges:
+            edge.kill9()
+    return [
+        Line(f"{s.sites} sites with {total:,} messages return at once", f"all drained in {took:.0f} s", "all drain", True),
+        *(Line(f"p99 of the cloud's own clients meanwhile, {kind} session", f"{now:.2f} ms; before {then:.2f} ms", "<= 2 x", now <= 2 * then)
+          for kind, now, then in zip(("clean", "persistent"), during, before)),
+    ]
+
+
+ROWS = {"drain": row_drain, "delay": row_delay, "control": row_control, "line": row_line, "limit": row_limit,
+        "rotation": row_rotation, "overflow": row_overflow, "return": row_return}
+
+
+def cpu_ticks() -> tuple[int, int]:
+    """All, and those that a hypervisor gave to other machines."""
+    ticks = [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+    return sum(ticks), ticks[7]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--edge", type=lambda path: Path(path).resolve(), help="the static file; else the full program is the edge")
-    parser.add_argument("--rows", default=",".join(ROWS))
+    parser.add_argument("--rows", default=",".join(ROWS), help="%(default)s")
     parser.add_argument("--nodes", type=int, default=3, help="of the cloud")
-    parser.add_argument("--messages", type=int, help="of the drain row (2,000,000)")
+    parser.add_argument("--messages", type=int, help="of the drain row (2,000,000); the delay row has a quarter")
     parser.add_argument("--sites", type=int, help="of the return row (200)")
+    parser.add_argument("--outage", type=int, default=60, help="of the return row: the seconds of plant S that wait at each site")
     parser.add_argument("--noise", type=float, default=0.1, help="of process values, in percent of their range")
     parser.add_argument("--disk", default="build", help="where the brokers keep their data; about 10 GB")
     parser.add_argument("--quick", action="store_true", help="small backlogs: for finding mistakes, not for quoting")
@@ -282,11 +412,14 @@ def main() -> int:
     if unknown := set(o.rows.split(",")) - set(ROWS):
         parser.error(f"no such row: {', '.join(unknown)}")
     s = Settings(Path(tempfile.mkdtemp(prefix="federation-", dir=o.disk)).resolve(), o.edge, o.nodes, o.messages or (10000 if o.quick else 2000000),
-                 30 if o.quick else 3600, 5 if o.quick else 30, o.sites or (5 if o.quick else 200), o.noise)
+                 30 if o.quick else 3600, 2 if o.quick else 10, o.sites or (5 if o.quick else 200), o.outage, o.noise)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         for name in o.rows.split(","):
-            print_lines(f"{name}; cloud nodes: {s.nodes}", ROWS[name](s))
+            began, ticks = time.monotonic(), cpu_ticks()
+            lines = ROWS[name](s)
+            total, stolen = (now - then for now, then in zip(cpu_ticks(), ticks))
+            print_lines(f"{name}; cloud nodes: {s.nodes}; {time.monotonic() - began:.0f} s, {stolen / total:.0%} CPU steal", lines)
             print(flush=True)
     finally:
         shutil.rmtree(s.folder, ignore_errors=True)
