@@ -11,7 +11,8 @@ SECTIONS {
     /DISCARD/ : {
         *libcrypto.a:*(.eh_frame) *libssl.a:*(.eh_frame) *libcurl.a:*(.eh_frame) *libwebsockets.a:*(.eh_frame)
         *libuv.a:*(.eh_frame) *libevent_core.a:*(.eh_frame) *libpcre2-8.a:*(.eh_frame) *libraft.a:*(.eh_frame)
-        *libcrypt.a:*(.eh_frame) *libjansson.a:*(.eh_frame)
+        *libcrypt.a:*(.eh_frame) *libjansson.a:*(.eh_frame) *libzstd.a:*(.eh_frame) *liblz4.a:*(.eh_frame)
+        *libz.a:*(.eh_frame) *libm-*.a:*(.eh_frame)
     }
 }
 INSERT AFTER .bss;
