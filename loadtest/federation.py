@@ -365,8 +365,9 @@ def row_return(s: Settings) -> list[Line]:
         c.wan.cut()
         mqtt(c.port, "archive", "renata/#", version=4, clean=False).disconnect()
         edges = [stack.enter_context(site(s, c, f"site{i}")) for i in range(s.sites)]
-        total = sum(pool.map(lambda i: play(s, s.new_folder() / "ledgers", edges[i].device_port, "--site", f"site{i}", *PROCESS_DATA,
-                                            "--seconds", s.outage_s)["total"]["acked"], range(s.sites)))
+        verdicts = pool.map(lambda i: play(s, s.new_folder() / "ledgers", edges[i].device_port, "--site", f"site{i}", *PROCESS_DATA,
+                                           "--seconds", s.outage_s), range(s.sites))
+        total = sum(verdict["total"]["acked"] for verdict in verdicts)
         probes, probe_pids = zip(*(stack.enter_context(probing(c.port, is_persistent)) for is_persistent in (False, True)))
         ask_probes(probes)
         stack.callback(confine, [os.getpid()], cpus)

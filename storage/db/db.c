@@ -149,8 +149,7 @@ static rocksdb_options_t *family_options(const struct db *db, const struct db_fa
     rocksdb_options_set_max_write_buffer_number(to, p->write_buffers);
     if (f->level0_files)
         rocksdb_options_set_level0_file_num_compaction_trigger(to, (int)f->level0_files);
-    /* Each merge of level 0 may rewrite all of level 1. If that is much larger than a few write buffers, a growing queue is
-     * written many times over. */
+    /* A merge of level 0 may rewrite all of level 1, and needs as much room again. A small flash partition has little. */
     if (p->table_bytes) {
         rocksdb_options_set_target_file_size_base(to, p->table_bytes);
         rocksdb_options_set_max_bytes_for_level_base(to, 2 * p->table_bytes);
