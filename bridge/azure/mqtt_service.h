@@ -1,6 +1,7 @@
 #pragma once
 /*
  * mqtt_service.h - what the connectors for Azure's two MQTT services, IoT Hub and Event Grid, have in common.
+ * Event Hubs and Blob Storage take their TLS defaults from here, too.
  *
  * Threads    any. mqtt_service_listens() waits.
  */

@@ -52,6 +52,8 @@ struct segment_ops {
     /* False: this action sends its records one by one. `format` gets a text that changes whenever the format of the objects
      * does, which may depend on other settings than the action's. */
     bool (*limits)(const struct connector_place *p, struct segment_limits *out, struct buffer *format);
+    /* How many of the job's records, from the first on, one object can hold; at least one. The job has no plan yet. */
+    uint64_t (*count_fitting)(void *link, struct segment_job *job);
     /* Appends a plan: all that write() needs besides the records. `previous` is empty for a new queue. */
     void (*plan)(void *link, const struct segment *g, struct view previous, struct buffer *out);
     /* True: each record is in the object, which may be from an earlier attempt, or was rejected. */

@@ -250,6 +250,10 @@ static void plan_segment(struct segment_run *run)
 
     if (!cut_segment(run, &g))
         return;
+    run->job.end = g.end;
+    g.end = g.first + l->type->segments->count_fitting(l->handle, &run->job);
+    if (run->job.interrupted)
+        return;
     l->type->segments->plan(l->handle, &g, buffer_view(&run->plan.text), &text);
     store_plan(run, g.end, text);
     buffer_fini(&text);

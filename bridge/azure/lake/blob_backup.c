@@ -74,7 +74,7 @@ static bool open_transfer(struct transfer *t, struct conf *conf, const char *url
     free(connector);
     if (!ok)
         return false;
-    if (blob_client_init(&t->client, conf, t->connector->place.server, error, sizeof(error)) &&
+    if (blob_client_init(&t->client, &t->connector->place, error, sizeof(error)) &&
         blob_client_start(&t->client, 1, t->connector->place.timeout_ms, stopping, error, sizeof(error))) {
         t->client.attempts = ATTEMPTS;
         return true;

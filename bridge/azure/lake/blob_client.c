@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bridge/azure/mqtt_service.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -83,10 +84,11 @@ static const char *read_credential(struct blob_client *c)
     return NULL;
 }
 
-bool blob_client_init(struct blob_client *c, const struct conf *conf, const struct blob_server *server, char *error,
-                      size_t error_size)
+bool blob_client_init(struct blob_client *c, const struct connector_place *p, char *error, size_t error_size)
 {
-    const char *problem;
+    const struct blob_server    *server = p->server;
+    const struct conf_tls_client ssl = mqtt_service_tls(&server->ssl, mqtt_service_connector_entry(p));
+    const char                  *problem;
 
     *c = (struct blob_client){ .server = server };
     if ((problem = read_endpoint(c)) || (problem = read_credential(c))) {
@@ -95,10 +97,11 @@ bool blob_client_init(struct blob_client *c, const struct conf *conf, const stru
     }
     if (!proxy_parse(server->proxy, &c->_proxy, error, error_size))
         return false;
-    tls_files_init(&c->_tls, &server->ssl, (struct conf *)(uintptr_t)conf);
+    tls_files_init(&c->_tls, &ssl, (struct conf *)(uintptr_t)p->conf);
     if (!entra_is_configured(server->entra))
         return true;
-    c->_entra = entra_new(&(struct entra_options){ .conf = conf,
+    c->_tls.tls.verify = true;
+    c->_entra = entra_new(&(struct entra_options){ .conf = p->conf,
                                                    .settings = server->entra,
                                                    .audience = ENTRA_AUDIENCE_STORAGE,
                                                    .tls = &c->_tls.tls,

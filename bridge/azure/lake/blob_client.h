@@ -12,6 +12,7 @@
  */
 #include "bridge/azure/entra.h"
 #include "bridge/connectors/http_caller.h"
+#include "bridge/delivery/connector.h"
 #include "broker/lib/client/tls_files.h"
 
 #define BLOB_SERVER(F)                                                                                               \
@@ -23,7 +24,7 @@
     F(DURATION, connect_timeout, "15s", NULL, "Connection timeout.")                                                 \
     F(UINT, pool_size, "8", NULL, "Number of connections in direct mode.")                                           \
     PROXY_ROW(F)                                                                                                     \
-    F(TLS, ssl, NULL, NULL, "TLS settings. The endpoint's scheme decides whether TLS is used.")
+    F(TLS, ssl, NULL, NULL, "TLS settings for an https endpoint. The certificate is verified unless verify_none is set, and always with entra.")
 struct blob_server {
     BLOB_SERVER(CONF_SECTION_FIELD)
 };
@@ -45,8 +46,7 @@ struct blob_client {
 };
 
 /* Checks the settings and contacts nobody. */
-MUST_USE bool blob_client_init(struct blob_client *c, const struct conf *conf, const struct blob_server *server,
-                               char *error, size_t error_size);
+MUST_USE bool blob_client_init(struct blob_client *c, const struct connector_place *p, char *error, size_t error_size);
 /* Starts the HTTP thread, for at most `requests` at a time. */
 MUST_USE bool blob_client_start(struct blob_client *c, unsigned requests, uint64_t timeout_ms,
                                 const atomic_bool *stopping, char *error, size_t error_size);

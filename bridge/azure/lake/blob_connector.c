@@ -22,7 +22,7 @@ static struct blob_link *new_link(const struct connector_place *p, struct buffer
     char              error[300];
 
     l->place = p;
-    if (!blob_client_init(&l->client, p->conf, p->server, error, sizeof(error)))
+    if (!blob_client_init(&l->client, p, error, sizeof(error)))
         buffer_printf(why, "%s", error);
     else if (!p->parameters || blob_action_init(&l->action, p, why))
         return l;

@@ -48,6 +48,25 @@ static bool read_limits(const struct connector_place *p, struct segment_limits *
     return is_aggregated;
 }
 
+static uint64_t count_fitting(void *link, struct segment_job *job)
+{
+    const json_t             *spec = ((const struct blob_link *)link)->action.format;
+    const struct file_format *format = file_format_of(spec);
+    struct buffer             why = { 0 };
+    void                     *writer = format->survey ? format->open(spec, NULL, &why) : NULL;
+    struct value              record;
+    uint64_t                  count = 0;
+
+    buffer_fini(&why);
+    if (!writer)
+        return job->end - job->first;
+    segment_rewind(job);
+    while (segment_next(job, &record) && (record.type != VALUE_MAP || format->survey(writer, &record)))
+        count++;
+    format->close(writer);
+    return count;
+}
+
 static void make_id(char id[ID_SIZE])
 {
     (void)snprintf(id, ID_SIZE, "%016" PRIx64, random_u64());
@@ -144,7 +163,7 @@ static void encode_records(struct attempt *a)
     segment_rewind(a->job);
     while (a->format->survey && segment_next(a->job, &record)) {
         if (record.type == VALUE_MAP)
-            a->format->survey(a->writer, &record);
+            (void)a->format->survey(a->writer, &record);    /* count_fitting() has chosen the range */
     }
     segment_rewind(a->job);
     while (!a->upload.sink.failed && segment_next(a->job, &record)) {
@@ -266,4 +285,6 @@ static bool write_segment(void *link, struct segment_job *job)
     return stored;
 }
 
-const struct segment_ops blob_segment_ops = { .limits = read_limits, .plan = put_plan, .write = write_segment };
+const struct segment_ops blob_segment_ops = {
+    .limits = read_limits, .count_fitting = count_fitting, .plan = put_plan, .write = write_segment
+};

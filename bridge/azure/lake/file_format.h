@@ -32,8 +32,9 @@ struct file_format {
     const char *content_type;
     /* NULL: `why` says what is wrong with the spec. */
     void *(*open)(const json_t *spec, struct byte_sink *out, struct buffer *why);
-    /* Optional: the writer has to see every record before the first is appended. */
-    void (*survey)(void *writer, const struct value *record);
+    /* Optional: the writer has to see every record before the first is appended. False: the record fits a file, but not
+     * the same one as those before it. Never false for the first record. */
+    bool (*survey)(void *writer, const struct value *record);
     /* Converts a map to a row. False: it does not fit, and the evaluation's error says why. */
     bool (*prepare)(void *writer, struct eval *e, const struct value *record);
     /* Adds the row that was prepared last. Its record and evaluation must still be valid. */

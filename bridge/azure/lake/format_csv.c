@@ -27,23 +27,24 @@ static int compare_names(struct view a, struct view b)
     return order ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-static bool has_column(const struct csv_writer *w, struct view name)
+static bool has_column(const struct csv_writer *w, size_t among, struct view name)
 {
-    for (size_t i = 0; i < w->column_count; i++) {
+    for (size_t i = 0; i < among; i++) {
         if (view_eq(w->columns[i], name))
             return true;
     }
     return false;
 }
 
-static bool fits_columns(const struct csv_writer *w, const struct value *record)
+/* Whether a file can have the first `taken` columns and the record's fields. */
+static bool fits_columns(const struct csv_writer *w, size_t taken, const struct value *record)
 {
-    size_t count = w->column_count;
+    size_t count = taken;
 
     if (count + record->count <= COLUMNS_MAX)
         return true;
     for (size_t i = 0; i < record->count && count <= COLUMNS_MAX; i++)
-        count += !has_column(w, record->members[i].key);
+        count += !has_column(w, taken, record->members[i].key);
     return count <= COLUMNS_MAX;
 }
 
@@ -52,7 +53,7 @@ static void add_column(struct csv_writer *w, struct view name, size_t sorted_fro
 {
     size_t at = sorted_from;
 
-    if (has_column(w, name))
+    if (has_column(w, w->column_count, name))
         return;
     while (at < w->column_count && compare_names(w->columns[at], name) < 0)
         at++;
@@ -62,16 +63,19 @@ static void add_column(struct csv_writer *w, struct view name, size_t sorted_fro
     w->column_count++;
 }
 
-static void survey_record(void *writer, const struct value *record)
+static bool survey_record(void *writer, const struct value *record)
 {
     struct csv_writer *w = writer;
 
-    if (!fits_columns(w, record))    /* prepare_row() refuses it, because columns are only added */
-        return;
+    if (!fits_columns(w, w->ordered_count, record))    /* prepare_row() refuses it */
+        return true;
+    if (!fits_columns(w, w->column_count, record))
+        return false;
     for (size_t i = 0; i < record->count; i++) {
         if (unicode_is_valid(record->members[i].key))
             add_column(w, record->members[i].key, w->ordered_count);
     }
+    return true;
 }
 
 /* ---- cells ---- */
@@ -158,7 +162,7 @@ static bool prepare_row(void *writer, struct eval *e, const struct value *record
 
     if (!file_value_is_text(e, VIEW(""), record))
         return false;
-    if (!fits_columns(w, record))
+    if (!fits_columns(w, w->ordered_count, record))
         return eval_fail(e, "its fields would give the CSV file more than %d columns", COLUMNS_MAX);
     buffer_clear(&w->row);
     for (size_t i = 0; i < w->column_count; i++) {

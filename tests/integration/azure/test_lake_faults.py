@@ -1,14 +1,16 @@
 """Each record is in exactly one blob, whatever fails between the broker and Azurite; and the status names the cause."""
 import base64
 import hashlib
+import json
 
 import pytest
 
 from support.azure.cloud import secret_of
 from support.azure.egress import KINDS, PASSWORD, EgressProxy
+from support.azure.keep_alive import assert_kept_alive
 from support.azure.lake import Lake, aggregated, parquet
 from support.nodes import ctl
-from support.nodes.data_path import DataPath
+from support.nodes.data_path import DataPath, rule
 from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("lake")    # one Azurite and one set of brokers
@@ -27,6 +29,7 @@ FAULTS = {
     "after": {"cut": "after", "times": 2},
 }
 WRONG_KEY = base64.b64encode(b"not the key of this account").decode()
+ROTATED = ("rotated", "direct-rotated")
 QUICK = "max_reconnect_interval = 500ms"
 
 
@@ -69,6 +72,12 @@ def faulty(cloud, lake):
     proxies["misfit"].inject({"method": "PUT", **FAULTS["after"]})
     conf += lake.action("misfit", parquet({"seq": {"type": "enum", "name": "even", "symbols": ["0", "2", "4"]}}, "max_records = 6"),
                         connector=lake.connector(port=proxies["misfit"].port), options=QUICK)
+    proxies["columns"] = lake.fault_proxy()
+    proxies["columns"].inject({"method": "PUT", **FAULTS["after"]})
+    order = json.dumps([f"c{n}" for n in range(1023)])
+    conf += lake.action("columns", aggregated(f"type = csv, column_order = {order}", "max_records = 7"),
+                        connector=lake.connector(port=proxies["columns"].port), options=QUICK)
+    conf += rule("other_column", 'SELECT payload.seq AS other FROM "other/#"', action_id("columns"))
     with cloud.inside(), DataPath(conf) as b:
         for name in proxies:
             publish(b, name)
@@ -94,12 +103,20 @@ def test_dead_letters_are_found_again_when_the_object_exists_already(faulty, lak
     assert [lake.readers.hyparquet(file) for file in lake.download("misfit")] == [[{"seq": "0"}, {"seq": "2"}, {"seq": "4"}]]
 
 
+def test_a_record_for_which_a_csv_file_has_no_column_left_begins_the_next_file(faulty, lake):
+    """The answer to the first upload is lost, so the sender must know without encoding it what that file holds."""
+    publish(faulty, "other", range(7))
+    assert faulty.drained(action_id("columns")) == []
+    files = [[line.rpartition(",")[2] for line in lake.read("columns", blob["name"]).decode().split()] for blob in lake.blobs("columns")]
+    assert files == [["seq", *"012345"], ["other", *"0123456"]]
+
+
 class TestCredentials:
     @pytest.fixture(scope="class")
     def broker(self, cloud, lake):
         second_key, sas = lake.azurite.rotateSecondKey(), lake.azurite.sas
         credentials = {
-            "rotated": f'account_key = "{second_key}"', "wrong": f'account_key = "{WRONG_KEY}"',
+            **dict.fromkeys(ROTATED, f'account_key = "{second_key}"'), "wrong": f'account_key = "{WRONG_KEY}"',
             "sas": f'sas_token = "https://anywhere/sas?{sas("sas", "rcw", 3600)}"', "expired": f'sas_token = "{sas("expired", "rcw", -60)}"',
             "readonly": f'sas_token = "{sas("readonly", "r", 3600)}"',
             "entra": cloud.identity("lake-blocks"), "direct-entra": cloud.identity("lake-direct", "workload_identity"),
@@ -110,6 +127,9 @@ class TestCredentials:
         conf = "".join(lake.action(name, MODES["direct" if name.startswith("direct") else "blocks"][0], connector=lake.connector(credential),
                                    options=QUICK, select=SELECT) for name, credential in credentials.items())
         conf += lake.action("missing", MODES["small"][0] + ", container = created-later", options=QUICK)
+        for name, credential in (("untrusted-sas", credentials["sas"].replace("anywhere", "elsewhere")),
+                                 ("untrusted-entra", cloud.identity("lake-untrusted") + ", ssl.verify = verify_none")):
+            conf += f'connectors.azure_blob_storage.{name} {{ endpoint = "https://127.0.0.1:{lake.port}/{lake.account}", {credential} }}\n'
         with cloud.inside(), DataPath(conf) as b:
             b.egress, b.second_key, b.credentials = proxies, second_key, credentials
             yield b
@@ -118,6 +138,12 @@ class TestCredentials:
         publish(broker, "sas")
         assert_exactly_once(broker, lake, "sas")
         broker.await_connected(action_id("sas"), "connectors")
+        assert_kept_alive(broker, lake.port)
+
+    @pytest.mark.parametrize("name", ["untrusted-sas", "untrusted-entra"])
+    def test_no_credential_goes_to_an_unverified_server(self, broker, name):
+        """Also in the legacy profile, whose default for other connectors is verify_none."""
+        eventually(lambda: "certificate" in broker.status(f"azure_blob_storage:{name}", "connectors")[1])
 
     @pytest.mark.parametrize("name, client_id", [("entra", "lake-blocks"), ("direct-entra", "lake-direct")])
     def test_a_token_that_expires_mid_stream(self, cloud, broker, lake, name, client_id):
@@ -129,13 +155,16 @@ class TestCredentials:
         assert len(cloud.entra.granted(client_id)) > 1
 
     def test_a_rotated_key(self, broker, lake):
-        publish(broker, "rotated", RECORDS[:3])
-        assert_exactly_once(broker, lake, "rotated", RECORDS[:3])
+        for name in ROTATED:
+            publish(broker, name, RECORDS[:3])
+            assert_exactly_once(broker, lake, name, RECORDS[:3])
         new_key = lake.azurite.rotateSecondKey()
-        publish(broker, "rotated", RECORDS[3:])
-        await_cause(broker, "rotated", "check account_key")
+        for name in ROTATED:
+            publish(broker, name, RECORDS[3:])
+            await_cause(broker, name, "check account_key")
         broker.change(broker.second_key, new_key)
-        assert_exactly_once(broker, lake, "rotated")
+        for name in ROTATED:
+            assert_exactly_once(broker, lake, name)
 
     @pytest.mark.parametrize("name, cause", [("wrong", "check account_key"), ("expired", "expiry and scope of sas_token"),
                                              ("readonly", "read, create and write"), ("unknown", "AADSTS7000215")])
@@ -177,8 +206,11 @@ def test_kill_9_at_each_step_and_a_restart_with_other_settings(lake):
         proxies[name].inject(fault)
         conf += lake.action(name, MODES["blocks"][0], connector=lake.connector(port=proxies[name].port), options="request_timeout = 1h",
                             select=SELECT)
+    proxies["direct"] = lake.fault_proxy()
+    proxies["direct"].inject({"method": "PUT", "skip": 1, "hang": "after"})
+    conf += lake.action("direct-killed", MODES["direct"][0], connector=lake.connector(port=proxies["direct"].port), options="request_timeout = 1h")
     with DataPath(conf) as b:
-        for name in steps:
+        for name in (*steps, "direct-killed"):
             publish(b, name, RECORDS[:5])
         eventually(lambda: all(request_hangs(proxy) for proxy in proxies.values()))
         b.kill9()
@@ -190,6 +222,7 @@ def test_kill_9_at_each_step_and_a_restart_with_other_settings(lake):
             objects = [(blob["name"].startswith("raw/"), [record["seq"] for record in records])
                        for blob, records in zip(lake.blobs(name), lake.json_lines(name))]
             assert sorted(objects) == [(False, [3, 4]), (True, [0, 1, 2])]
+        assert_exactly_once(b, lake, "direct-killed", RECORDS[:5])
 
 
 def test_a_planned_object_survives_a_change_of_mode_but_not_the_loss_of_its_container(lake):
