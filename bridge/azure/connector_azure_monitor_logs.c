@@ -5,11 +5,11 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 #include <zlib.h>
 
 #include "bridge/azure/https_service.h"
 #include "bridge/azure/log_feed.h"
+#include "bridge/azure/service_text.h"
 #include "bridge/delivery/bisect.h"
 #include "broker/lib/base/mem.h"
 
@@ -32,7 +32,7 @@ CONF_SECTION(monitor_action, ACTION)
 enum { REQUEST_MAX_BYTES = 1000000, GZIP_WINDOW = 15 + 16, GZIP_MEMORY_LEVEL = 8 };
 
 struct monitor_link {
-    struct https_service  service;
+    struct https_service  service;    /* first */
     struct text_template *record;
     char                 *path;
 };
@@ -50,12 +50,10 @@ static bool has_member(const struct value *map, const char *name)
 
 static void append_time(struct buffer *out, uint64_t unix_ms)
 {
-    time_t    seconds = (time_t)(unix_ms / 1000);
-    struct tm utc;
-    char      text[32];
+    char text[UTC_TEXT_SIZE];
 
-    (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
-    buffer_printf(out, "\"TimeGenerated\":\"%s.%03uZ\"", text, (unsigned)(unix_ms % 1000));
+    service_utc_text(unix_ms * 1000, UTC_MILLISECONDS, text);
+    buffer_printf(out, "\"TimeGenerated\":\"%s\"", text);
 }
 
 static void append_identity(const struct monitor_link *l, struct batch *d, const struct delivery_item *item,
@@ -201,11 +199,6 @@ static void close_link(void *link)
     free(l);
 }
 
-static bool check(void *link, char *error, size_t error_size)
-{
-    return https_service_check(&((struct monitor_link *)link)->service, error, error_size);
-}
-
 static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
 {
     const struct monitor_action *a = p->parameters;
@@ -219,7 +212,7 @@ static enum status open_link(const struct connector_place *p, void **out, char *
             abort();
     }
     if (init_service(&l->service, p, error, error_size))
-        st = check(l, error, error_size) ? ST_OK : ST_IO;
+        st = https_service_check(&l->service, error, error_size) ? ST_OK : ST_IO;
     if (st == ST_OK)
         *out = l;
     else
@@ -236,6 +229,6 @@ const struct connector_type connector_azure_monitor_logs = {
     .validate = validate,
     .open = open_link,
     .close = close_link,
-    .check = check,
+    .check = https_service_check,
     .send = send_batch,
 };

@@ -4,11 +4,11 @@
  * A record with the columns of an alarm event, from alarm_feed.h or from a rule, needs no settings: an activation triggers the
  * incident NODE/ALARM, and a deactivation resolves it. Every event has a dedup_key, so a repeated request opens no second incident.
  */
-#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "bridge/azure/https_service.h"
+#include "bridge/azure/service_text.h"
 #include "bridge/delivery/bisect.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
@@ -40,7 +40,7 @@ enum { THROTTLE_WAIT_MS = 30000 };    /* the API limits events per minute, and m
 enum field { EVENT_ACTION, DEDUP_KEY, SUMMARY, SEVERITY, SOURCE, COMPONENT, GROUP, FIELDS };
 
 struct pagerduty_link {
-    struct https_service  service;
+    struct https_service  service;           /* first */
     struct text_template *fields[FIELDS];    /* NULL: the default applies */
     struct text_template *alarm_defaults[FIELDS], *event_name, *record, *details;
 };
@@ -82,15 +82,14 @@ static void write_default(const struct pagerduty_link *l, struct batch *d, const
 /* A key that is too long becomes its digest, so that different keys stay different. */
 static void fit_limits(struct buffer *texts)
 {
-    struct view   key = buffer_view(&texts[DEDUP_KEY]), summary = buffer_view(&texts[SUMMARY]);
-    unsigned char digest[SHA256_DIGEST_LENGTH];
-    size_t        len = SUMMARY_MAX;
+    struct view key = buffer_view(&texts[DEDUP_KEY]), summary = buffer_view(&texts[SUMMARY]);
+    char        digest[DIGEST_TEXT_SIZE];
+    size_t      len = SUMMARY_MAX;
 
     if (key.len > DEDUP_KEY_MAX) {
-        (void)SHA256((const unsigned char *)key.p, key.len, digest);
+        service_digest_text(key, digest);
         buffer_clear(&texts[DEDUP_KEY]);
-        for (size_t i = 0; i < sizeof(digest); i++)
-            buffer_printf(&texts[DEDUP_KEY], "%02x", digest[i]);
+        buffer_append_view(&texts[DEDUP_KEY], view_of(digest));
     }
     if (summary.len > SUMMARY_MAX) {
         while (len > 0 && ((uint8_t)summary.p[len] & 0xc0) == 0x80)
@@ -280,11 +279,6 @@ static void close_link(void *link)
     free(l);
 }
 
-static bool check(void *link, char *error, size_t error_size)
-{
-    return https_service_check(&((struct pagerduty_link *)link)->service, error, error_size);
-}
-
 static enum status open_link(const struct connector_place *p, void **out, char *error, size_t error_size)
 {
     struct pagerduty_link *l = mem_zalloc(sizeof(*l));
@@ -293,7 +287,7 @@ static enum status open_link(const struct connector_place *p, void **out, char *
     if (p->parameters)
         read_action(l, p->parameters);
     if (init_service(&l->service, p, error, error_size))
-        st = check(l, error, error_size) ? ST_OK : ST_IO;
+        st = https_service_check(&l->service, error, error_size) ? ST_OK : ST_IO;
     if (st == ST_OK)
         *out = l;
     else
@@ -310,6 +304,6 @@ const struct connector_type connector_pagerduty = {
     .validate = validate,
     .open = open_link,
     .close = close_link,
-    .check = check,
+    .check = https_service_check,
     .send = send_batch,
 };

@@ -16,10 +16,10 @@
 
 #include "bridge/azure/entra.h"
 #include "bridge/azure/mqtt_service.h"
+#include "bridge/azure/service_text.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/base/text_file.h"
 #include "broker/lib/client/server.h"
 #include "broker/lib/client/tcp.h"
 
@@ -86,27 +86,16 @@ static struct event_hub *hub_of(struct kafka_service *k)
 
 /* ---- settings ---- */
 
-/* The value of KEY=VALUE in a connection string; empty if there is none. */
-static struct view connection_string_field(const char *text, const char *key)
-{
-    for (struct view rest = view_of(text); rest.len > 0;) {
-        struct view field = { rest.p, view_find(rest, ';') };
-        size_t      equals = view_find(field, '=');
-
-        if (equals < field.len && text_is_word(text_trim((struct view){ field.p, equals }), key))
-            return text_trim(view_skip(field, equals + 1));
-        rest = view_skip(rest, min_size(field.len + 1, rest.len));
-    }
-    return VIEW("");
-}
-
 static bool read_connection_string(struct event_hub *h, struct buffer *why)
 {
+    struct view endpoint;
+
     if (conf_section_read(event_hub_authentication_schema(), h->service.place->conf, h->server->authentication,
                           &h->authentication, why) != ST_OK)
         return false;
     h->connection_string = ((const struct event_hub_authentication *)h->authentication.settings)->password;
-    if (view_starts_with(connection_string_field(h->connection_string, "Endpoint"), VIEW("sb://")))
+    endpoint = service_connection_field(h->connection_string, "Endpoint");
+    if (endpoint.p && view_starts_with(endpoint, VIEW("sb://")))
         return true;
     buffer_printf(why,
                   "authentication.password must be a connection string: Endpoint=sb://...;SharedAccessKeyName=...");
@@ -133,7 +122,7 @@ static char *read_hosts(struct event_hub *h)
     char                      *first = NULL;
 
     if (given->count == 0 && h->connection_string) {
-        struct view endpoint = view_skip(connection_string_field(h->connection_string, "Endpoint"), strlen("sb://"));
+        struct view endpoint = view_skip(service_connection_field(h->connection_string, "Endpoint"), strlen("sb://"));
 
         first = add_host(h, (struct view){ endpoint.p, view_find(endpoint, '/') });
     }

@@ -87,9 +87,10 @@ static void ask_service(struct https_service *s, struct http_request *r, bool is
     free(bearer);
 }
 
-bool https_service_check(struct https_service *s, char *error, size_t error_size)
+bool https_service_check(void *service, char *error, size_t error_size)
 {
-    struct http_request r = { .method = "HEAD", .url = s->_endpoint };
+    struct https_service *s = service;
+    struct http_request   r = { .method = "HEAD", .url = s->_endpoint };
 
     ask_service(s, &r, false, error, error_size);
     http_request_fini(&r);

@@ -33,8 +33,9 @@ MUST_USE bool https_service_init(struct https_service *s, const struct connector
                                  const struct https_service_settings *settings, char *error, size_t error_size);
 void          https_service_fini(struct https_service *s);
 
-/* Whether there is a token, and the endpoint answers HTTP with any status. */
-MUST_USE bool https_service_check(struct https_service *s, char *error, size_t error_size);
+/* Whether there is a token, and the endpoint answers HTTP with any status. It is the check() of a link that begins with its
+ * service. */
+MUST_USE bool https_service_check(void *service, char *error, size_t error_size);
 /* Posts JSON to the endpoint with `path` appended, once more with a new token after a 401. Returns the status, or 0 without an
  * answer. Sets d->error to the answer or the cause, and d->wait_ms to Retry-After. */
 unsigned https_service_post(struct https_service *s, const char *path, struct view body, bool is_gzip, struct batch *d);

@@ -4,9 +4,9 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "bridge/azure/node_feed.h"
+#include "bridge/azure/service_text.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
@@ -44,14 +44,11 @@ static void set_text(json_t *row, const char *column, struct view text)
 
 static json_t *row_of_line(const struct log_line *line)
 {
-    json_t   *row = json_object();
-    time_t    seconds = (time_t)(line->time_us / 1000000);
-    struct tm utc;
-    char      text[32];
+    json_t *row = json_object();
+    char    when[UTC_TEXT_SIZE];
 
-    (void)strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
-    (void)json_object_set_new(row, "TimeGenerated",
-                              json_sprintf("%s.%06uZ", text, (unsigned)(line->time_us % 1000000)));
+    service_utc_text(line->time_us, UTC_MICROSECONDS, when);
+    set_text(row, "TimeGenerated", view_of(when));
     set_text(row, "Level", view_of(log_level_name(line->level)));
     set_text(row, "Component", view_of(log_component_names[line->component]));
     set_text(row, "Event", (struct view){ line->message.p, view_find(line->message, ' ') });

@@ -1,11 +1,10 @@
 /* iot_action.c - see iot_action.h. */
 #include "bridge/azure/iot_hub/iot_action.h"
 
-#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
+#include "bridge/azure/service_text.h"
 #include "bridge/queue/replication.h"
 #include "bridge/rules/pub_props.h"
 #include "broker/lib/base/mem.h"
@@ -238,9 +237,8 @@ static bool put_system_property(const struct record *r, const char *name, const 
 
 static bool put_message_id(const struct record *r)
 {
-    struct view   id = render(r, r->action->message_id);
-    unsigned char digest[SHA256_DIGEST_LENGTH];
-    char          own[600];
+    struct view id = render(r, r->action->message_id);
+    char        own[600];
 
     if (id.len > 0 && !iot_id_is_valid(id)) {
         delivery_judge(r->batch, r->item, DELIVERY_REFUSED, "message_id: expected " IOT_ID_RULE);
@@ -249,23 +247,17 @@ static bool put_message_id(const struct record *r)
     if (id.len > 0)
         return put_property(r, VIEW("$.mid"), id);
     delivery_identity(r->action->place, r->item, own, sizeof(own));
-    if (!iot_id_is_valid(view_of(own))) {
-        (void)SHA256((const unsigned char *)own, strlen(own), digest);
-        for (size_t i = 0; i < sizeof(digest); i++)
-            (void)snprintf(own + 2 * i, 3, "%02x", digest[i]);
-    }
+    if (!iot_id_is_valid(view_of(own)))
+        service_digest_text(view_of(own), own);
     return put_property(r, VIEW("$.mid"), view_of(own));
 }
 
 /* After an outage, the hub's own timestamp is much later than the record. */
 static bool put_creation_time(const struct record *r)
 {
-    time_t    seconds = (time_t)(r->item->time_ms / 1000);
-    struct tm utc;
-    char      text[48];
-    size_t    len = strftime(text, 32, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
+    char text[UTC_TEXT_SIZE];
 
-    (void)snprintf(text + len, sizeof(text) - len, ".%03uZ", (unsigned)(r->item->time_ms % 1000));
+    service_utc_text(r->item->time_ms * 1000, UTC_MILLISECONDS, text);
     return put_property(r, VIEW("$.ctime"), view_of(text));
 }
 

@@ -3,12 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <openssl/sha.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "bridge/azure/service_text.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -41,17 +41,14 @@ static bool read_assignment(const json_t *state, struct iot_assignment *out)
 /* To be freed. */
 static char *assignment_path(const struct iot_settings *s, const char *registration_id)
 {
-    unsigned char digest[SHA256_DIGEST_LENGTH];
+    char          digest[DIGEST_TEXT_SIZE];
     struct buffer text = { 0 };
     char         *path;
 
     buffer_printf(&text, "%s/%s", s->dps->id_scope, registration_id);
-    (void)SHA256((const unsigned char *)text.data, buffer_len(&text), digest);
+    service_digest_text(buffer_view(&text), digest);
     buffer_clear(&text);
-    buffer_printf(&text, "%s/azure-dps/", s->origin->conf->data_dir);
-    for (size_t i = 0; i < sizeof(digest) / 2; i++)
-        buffer_printf(&text, "%02x", digest[i]);
-    buffer_printf(&text, ".json");
+    buffer_printf(&text, "%s/azure-dps/%.32s.json", s->origin->conf->data_dir, digest);
     path = mem_strndup(buffer_view(&text));
     buffer_fini(&text);
     return path;

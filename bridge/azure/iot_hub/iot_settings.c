@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "bridge/azure/mqtt_service.h"
+#include "bridge/azure/service_text.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
@@ -55,13 +56,9 @@ struct iot_origin iot_origin_of(const struct connector_place *p)
 
 static char *part_of(const char *connection_string, const char *name, const char *otherwise)
 {
-    struct view rest = view_of(connection_string), key, value;
+    struct view value = service_connection_field(connection_string, name);
 
-    while (iot_next_pair(&rest, ';', &key, &value)) {
-        if (text_is_word(text_trim(key), name))
-            return mem_strndup(text_trim(value));
-    }
-    return mem_strndup(text_trim(view_of(otherwise ? otherwise : "")));
+    return mem_strndup(value.p ? value : text_trim(view_of(otherwise ? otherwise : "")));
 }
 
 /* A connection string overrules the single settings. */

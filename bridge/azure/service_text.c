@@ -1,0 +1,43 @@
+/* service_text.c - see service_text.h. */
+#include "bridge/azure/service_text.h"
+
+#include <openssl/sha.h>
+#include <stdio.h>
+#include <time.h>
+
+#include "broker/lib/base/text_file.h"
+
+void service_utc_text(uint64_t unix_us, enum utc_precision precision, char out[UTC_TEXT_SIZE])
+{
+    time_t    seconds = (time_t)(unix_us / 1000000);
+    unsigned  us = (unsigned)(unix_us % 1000000);
+    struct tm utc;
+    size_t    len = strftime(out, 32, "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
+
+    if (precision == UTC_MILLISECONDS)
+        (void)snprintf(out + len, UTC_TEXT_SIZE - len, ".%03uZ", us / 1000);
+    else
+        (void)snprintf(out + len, UTC_TEXT_SIZE - len, ".%06uZ", us);
+}
+
+void service_digest_text(struct view text, char out[DIGEST_TEXT_SIZE])
+{
+    unsigned char digest[SHA256_DIGEST_LENGTH];
+
+    (void)SHA256((const unsigned char *)text.p, text.len, digest);
+    for (size_t i = 0; i < sizeof(digest); i++)
+        (void)snprintf(out + 2 * i, 3, "%02x", digest[i]);
+}
+
+struct view service_connection_field(const char *connection_string, const char *key)
+{
+    for (struct view rest = view_of(connection_string); rest.len > 0;) {
+        struct view field = { rest.p, view_find(rest, ';') };
+        size_t      equals = view_find(field, '=');
+
+        if (equals < field.len && text_is_word(text_trim((struct view){ field.p, equals }), key))
+            return text_trim(view_skip(field, equals + 1));
+        rest = view_skip(rest, min_size(field.len + 1, rest.len));
+    }
+    return VIEW_NONE;
+}

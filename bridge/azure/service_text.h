@@ -1,0 +1,17 @@
+#pragma once
+/*
+ * service_text.h - text forms that several of the services share.
+ *
+ * Threads    any.
+ */
+#include "broker/lib/base/buffer.h"
+
+enum { UTC_TEXT_SIZE = 48, DIGEST_TEXT_SIZE = 65 };
+enum utc_precision { UTC_MILLISECONDS, UTC_MICROSECONDS };
+
+/* 2026-03-02T14:05:09.250Z */
+void service_utc_text(uint64_t unix_us, enum utc_precision precision, char out[UTC_TEXT_SIZE]);
+/* SHA-256 in hexadecimal, in place of an ID that a service would refuse. `text` may point into `out`. */
+void service_digest_text(struct view text, char out[DIGEST_TEXT_SIZE]);
+/* The trimmed value of KEY=VALUE in a connection string, whose keys may have any case; p is NULL if there is none. */
+struct view service_connection_field(const char *connection_string, const char *key);
