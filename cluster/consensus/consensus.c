@@ -25,6 +25,7 @@ enum {
     CHECKPOINT_WORTH = 4096,     /* bytes: less than that is replayed faster than a checkpoint is made */
     REST_MS = 1000,              /* a group without entries for so long gives its memory back, */
     REST_WORTH = 128 * KIB,      /* if it is that much, and a start has nothing to apply */
+    QUEUED_MEMORY = 2 * MIB,     /* a backlog above it is going to disk anyway, and a checkpoint holds several copies of it */
     APPLY_HERE_MAX = 32 * KIB,   /* applied sooner than another thread is awake */
     ROUNDS_MAX = 16,             /* before timers get their turn */
     LAST_IMAGES_MS = 3000,       /* of an orderly stop; what is not written by then is in the log */
@@ -268,6 +269,10 @@ static void keep_within_memory(struct consensus *c)
 
         if (m->checkpoint_wanted)
             continue;
+        if (is_own_group(c, (uint16_t)i) && m->memory > QUEUED_MEMORY) {
+            want_checkpoint(m);
+            continue;
+        }
         log += group_log_bytes(m->group);
         total += held_by(m);
         if (!largest || held_by(m) > held_by(largest))

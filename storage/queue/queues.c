@@ -188,11 +188,17 @@ static void checkpoint(struct state_machine *sm, uint64_t index, void (*done)(vo
     rows_checkpoint_start(&all->checkpoint, all->store, all->rows, &image, all->reply, done, arg);
 }
 
+static size_t memory(const struct state_machine *sm)
+{
+    return rows_dirty_bytes(queues_of(sm)->rows);
+}
+
 /* No hash, save and restore: no other node ever has this group. */
 static const struct state_machine_ops queues_ops = {
     .apply = apply,
     .image_index = image_index,
     .checkpoint = checkpoint,
+    .memory = memory,
 };
 
 /* ---- life ---- */
