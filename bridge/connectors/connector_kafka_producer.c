@@ -46,6 +46,14 @@ enum {
     HEADER_OVERHEAD = 10,
     MESSAGE_MAX = 1000000000,  /* librdkafka's highest limit: the server decides */
     LINGER_MS = 900,           /* rd_kafka_flush() ends it; it has to be below message.timeout.ms */
+    PARTITION_SLOTS = 64,      /* partitions that share a slot count as one */
+};
+
+/* Bytes that librdkafka has got since the last flush. */
+struct batch_fill {
+    size_t of_slot[PARTITION_SLOTS];
+    size_t fullest;       /* of those */
+    size_t unassigned;    /* they may go to any partition */
 };
 
 struct link_kafka {
@@ -57,9 +65,11 @@ struct link_kafka {
         struct text_template *name, *value;
     } more[HEADERS_MAX];
     size_t                        more_count;
+    struct buffer                 key_text, value_text;    /* of the record at hand */
     /* of the batch at hand */
     struct batch              *delivery;
-    size_t                        under_way, bytes_under_way;
+    size_t                        under_way;
+    struct batch_fill             fill;
     enum request_result           result;
 };
 
@@ -82,8 +92,37 @@ void kafka_producer_close(void *link)
         template_free(l->more[i].name);
         template_free(l->more[i].value);
     }
+    buffer_fini(&l->key_text);
+    buffer_fini(&l->value_text);
     l->service->destroy(l->service);
     free(l);
+}
+
+/* ---- partitions ---- */
+
+/* rd_kafka_producev() calls the partitioner, unless the topic's metadata is still missing or the message has no key. */
+static _Thread_local int32_t chosen_partition;
+
+static int32_t choose_by_key(const rd_kafka_topic_t *topic, const void *key, size_t len, int32_t count, void *of_topic,
+                             void *of_message)
+{
+    return chosen_partition = rd_kafka_msg_partitioner_murmur2_random(topic, key, len, count, of_topic, of_message);
+}
+
+static int32_t choose_at_random(const rd_kafka_topic_t *topic, const void *key, size_t len, int32_t count,
+                                void *of_topic, void *of_message)
+{
+    return chosen_partition = rd_kafka_msg_partitioner_random(topic, key, len, count, of_topic, of_message);
+}
+
+static void add_to_fill(struct batch_fill *fill, int32_t partition, size_t bytes)
+{
+    if (partition < 0) {
+        fill->unassigned += bytes;
+        return;
+    }
+    fill->of_slot[partition % PARTITION_SLOTS] += bytes;
+    fill->fullest = max_size(fill->fullest, fill->of_slot[partition % PARTITION_SLOTS]);
 }
 
 /* ---- one record ---- */
@@ -208,19 +247,22 @@ static void flush(struct link_kafka *l)
 {
     while (l->under_way > 0 && !atomic_load(l->place->stopping) && attend_service(l))
         (void)rd_kafka_flush(l->producer, 100);
-    l->bytes_under_way = 0;
+    l->fill = (struct batch_fill){ 0 };
+}
+
+static struct view render(struct batch *d, const struct delivery_item *item, const struct text_template *t,
+                          struct buffer *room)
+{
+    buffer_clear(room);
+    delivery_text(d, item, t, room);
+    return buffer_view(room);
 }
 
 static int64_t timestamp_of(struct link_kafka *l, struct batch *d, const struct delivery_item *item)
 {
-    struct buffer text;
-    double        ms;
-    bool          given;
+    double ms;
+    bool   given = text_is_number(render(d, item, l->timestamp, &l->value_text), &ms) && ms > -9e18 && ms < 9e18;
 
-    buffer_init(&text);
-    delivery_text(d, item, l->timestamp, &text);
-    given = text_is_number(buffer_view(&text), &ms) && ms > -9e18 && ms < 9e18;
-    buffer_fini(&text);
     return given ? (int64_t)ms : (int64_t)item->time_ms;
 }
 
@@ -228,36 +270,32 @@ static void produce(struct link_kafka *l, struct batch *d, struct delivery_item 
 {
     const struct kafka_action *a = l->place->parameters;
     rd_kafka_headers_t        *headers = make_headers(l, d, item);
-    struct buffer              key, value;
-    size_t                     bytes;
+    int64_t                    timestamp = timestamp_of(l, d, item);
+    struct view                key = render(d, item, l->key, &l->key_text);
+    struct view                value = render(d, item, l->value, &l->value_text);
+    size_t                     bytes = key.len + value.len + headers_size(headers) + RECORD_OVERHEAD;
 
-    buffer_init(&key);
-    buffer_init(&value);
-    delivery_text(d, item, l->key, &key);
-    delivery_text(d, item, l->value, &value);
-    bytes = buffer_len(&key) + buffer_len(&value) + headers_size(headers) + RECORD_OVERHEAD;
-    if (l->bytes_under_way + bytes + RECORD_OVERHEAD > a->max_batch_bytes)
+    if (l->fill.fullest + l->fill.unassigned + bytes + RECORD_OVERHEAD > a->max_batch_bytes)
         flush(l);
+    chosen_partition = RD_KAFKA_PARTITION_UA;
     if (l->result == REQUEST_ACCEPTED) {
         rd_kafka_resp_err_t e =
             rd_kafka_producev(l->producer, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
-                              RD_KAFKA_V_KEY(buffer_view(&key).p, buffer_len(&key)),
-                              RD_KAFKA_V_VALUE((void *)(uintptr_t)buffer_view(&value).p, buffer_len(&value)),
-                              RD_KAFKA_V_TIMESTAMP(timestamp_of(l, d, item)), RD_KAFKA_V_HEADERS(headers),
+                              RD_KAFKA_V_KEY(key.p, key.len),
+                              RD_KAFKA_V_VALUE((void *)(uintptr_t)value.p, value.len),
+                              RD_KAFKA_V_TIMESTAMP(timestamp), RD_KAFKA_V_HEADERS(headers),
                               RD_KAFKA_V_OPAQUE(item), RD_KAFKA_V_END);
 
         if (e == RD_KAFKA_RESP_ERR_NO_ERROR) {
             headers = NULL;    /* now librdkafka's */
             l->under_way++;
-            l->bytes_under_way += bytes;
+            add_to_fill(&l->fill, chosen_partition, bytes);
         } else {
             note_error(l, e);
         }
     }
     if (headers)
         rd_kafka_headers_destroy(headers);
-    buffer_fini(&key);
-    buffer_fini(&value);
 }
 
 static enum request_result produce_all(void *link, struct batch *d, struct delivery_item *const *items, size_t count)
@@ -360,7 +398,9 @@ static void read_action(struct link_kafka *l, struct kafka_settings *s)
     if (!all)
         kafka_set(s, "acks", strcmp(a->required_acks, "none") == 0 ? "0" : "1");
     kafka_set(s, "compression.codec", strcmp(a->compression, "no_compression") == 0 ? "none" : a->compression);
-    kafka_set(s, "partitioner", strcmp(a->partition_strategy, "key_dispatch") == 0 ? "murmur2_random" : "random");
+    /* Setting message.timeout.ms has created the default topic settings. */
+    rd_kafka_topic_conf_set_partitioner_cb(rd_kafka_conf_get_default_topic_conf(s->conf),
+                                           strcmp(a->partition_strategy, "key_dispatch") == 0 ? choose_by_key : choose_at_random);
     kafka_set_number(s, "linger.ms", LINGER_MS);
     kafka_set_number(s, "batch.size", min_u64(max_u64(a->max_batch_bytes, 1000), MESSAGE_MAX));
     kafka_set_number(s, "message.max.bytes", MESSAGE_MAX);

@@ -48,6 +48,9 @@ void queue_read_now(struct queue_read *r)
     if (r->next < r->queue->_next) {
         it = queue_runs(r->queues, r->queue, r->next);
         while (buffer_len(&r->runs) < r->max_bytes && queue_next_run(it, &run)) {
+            /* The excess over a sender's batch would cost a round trip of its own. */
+            if (buffer_len(&r->runs) > 0 && buffer_len(&r->runs) + run.body.len > r->max_bytes)
+                break;
             put_le(&r->runs, run.n, 8);
             put_le_view(&r->runs, run.body, 4);
             r->next = run.n + run.count;

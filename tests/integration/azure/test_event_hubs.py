@@ -27,6 +27,7 @@ def node(cloud, hubs, proxies):
         conf = producer("keyed", 'partition_strategy = key_dispatch, message.key = "${topic}", '
                         'kafka_ext_headers = [{ kafka_ext_header_key = site, kafka_ext_header_value = north }]', partitions=4)
         conf += producer("large", "max_batch_bytes = 10MB", one_batch(len(LARGE)) + ", batch_bytes = 10MB")
+        conf += producer("spread", 'max_batch_bytes = 10KB, partition_strategy = key_dispatch, message.key = "${topic}"', one_batch(16), partitions=4)
         conf += producer("packed", "compression = gzip") + producer("slowed")
         conf += producer("revoked") + producer("renewed", connector=hubs.connector(cloud.identity("renewed", "workload_identity")))
         hubs.create("old")
@@ -68,6 +69,16 @@ def test_no_request_exceeds_the_services_limit(node, hubs):
     deliver(node, "large", *LARGE)
     assert hubs.front.stored("large") == len(LARGE)
     assert 600_000 < max(request["bytes"] for request in hubs.front.produced("large")) <= 1_000_000
+
+
+def test_max_batch_bytes_applies_to_each_partition(node, hubs):
+    """Shared among the partitions, 10 KB would hold only nine of these events at a time."""
+    deliver(node, "spread", *["first"] * 16)    # the producer now knows the partitions
+    known = len(hubs.front.produced("spread"))
+    node.publish("device", *((f"spread/{n % 8}", "x" * 900) for n in range(16)))
+    assert node.drained(f"{PRODUCER}:spread") == [] and hubs.front.stored("spread") == 32
+    partitions = [request["partition"] for request in hubs.front.produced("spread")[known:]]
+    assert len(partitions) == len(set(partitions)) > 1
 
 
 def test_gzip_waits_for_a_tier_that_takes_it(node, hubs):
