@@ -94,21 +94,6 @@ bool text_keep(struct eval *e, struct value *out)
     return true;
 }
 
-/* The shortest that reads back as the same, and as a float: 30.0. */
-static size_t float_text(double d, char *text, size_t size)
-{
-    int n = 0;
-
-    for (int digits = 15; digits <= 17; digits++) {
-        n = snprintf(text, size, "%.*g", digits, d);
-        if (strtod(text, NULL) == d)
-            break;
-    }
-    if (strcspn(text, ".eni") == (size_t)n)    /* neither a point, nor an exponent, inf or nan */
-        n += snprintf(text + n, size - (size_t)n, ".0");
-    return (size_t)n;
-}
-
 /* Its digits, up to `end`. */
 static struct view whole_text(int64_t n, char *end)
 {
@@ -121,6 +106,49 @@ static struct view whole_text(int64_t n, char *end)
     if (n < 0)
         *--p = '-';
     return (struct view){ p, (size_t)(end - p) };
+}
+
+/* Sensors mostly report a few decimals, which need neither printf() nor strtod(): a decimal of at most 15 digits is the
+ * quotient of two exact doubles, and that division rounds as strtod() does. Returns 0 for any other number. */
+static size_t short_decimal_text(double d, char *text)
+{
+    enum { DECIMALS_MAX = 6 };
+    double      size = d < 0 ? -d : d;
+    char        room[24];
+    struct view digits;
+    int64_t     scale = 10;
+
+    if (!(size >= 1 && size < 1e9))
+        return 0;
+    for (size_t decimals = 1; decimals <= DECIMALS_MAX; decimals++, scale *= 10) {
+        int64_t scaled = (int64_t)(size * (double)scale + 0.5);
+
+        if ((double)scaled / (double)scale != size)
+            continue;
+        digits = whole_text(d < 0 ? -scaled : scaled, room + sizeof(room));
+        memcpy(text, digits.p, digits.len - decimals);
+        text[digits.len - decimals] = '.';
+        memcpy(text + digits.len - decimals + 1, digits.p + digits.len - decimals, decimals);
+        return digits.len + 1;
+    }
+    return 0;
+}
+
+/* The shortest that reads back as the same, and as a float: 30.0. */
+static size_t float_text(double d, char *text, size_t size)
+{
+    int n = (int)short_decimal_text(d, text);
+
+    if (n > 0)
+        return (size_t)n;
+    for (int digits = 15; digits <= 17; digits++) {
+        n = snprintf(text, size, "%.*g", digits, d);
+        if (strtod(text, NULL) == d)
+            break;
+    }
+    if (strcspn(text, ".eni") == (size_t)n)    /* neither a point, nor an exponent, inf or nan */
+        n += snprintf(text + n, size - (size_t)n, ".0");
+    return (size_t)n;
 }
 
 static bool add_number(struct eval *e, const struct value *v)
