@@ -1,7 +1,7 @@
 """Azure's slow cases: a consumer group needs seconds for each rebalance, and a silent vault a whole timeout."""
 import pytest
 
-from support.azure.cloud import Cloud
+from support.azure.cloud import Cloud, secret_of
 from support.azure.egress import EgressProxy
 from support.azure.event_hubs import EventHubs
 from support.azure.services import key_vault_conf, start_key_vault
@@ -18,7 +18,7 @@ def cloud():
         yield started
 
 
-def test_the_consumer_loses_nothing_to_an_expired_token_a_proxy_outage_or_kill_9(cloud):
+def test_the_consumer_loses_nothing_to_an_expired_token_a_revoked_secret_a_proxy_outage_or_kill_9(cloud):
     hubs = EventHubs(cloud)
     hubs.create("orders")
     with EgressProxy("http") as proxy, HttpServer() as server:
@@ -38,7 +38,11 @@ actions.http.out {{ connector = out, parameters.body = "${{value}}" }}
             cloud.entra.expireTokens("orders")
             hubs.write("orders", "2")
             await_orders("1", "2")
+            cloud.entra.setApp("orders", {"secret": "the-next-secret"})
+            cloud.entra.expireTokens("orders")
+            eventually(lambda: "AADSTS7000215" in b.status(SOURCE, "sources")[1])
             proxy.stop()
+            b.change(secret_of("orders"), "the-next-secret")
             hubs.write("orders", "3")
             eventually(lambda: f"proxy 127.0.0.1:{proxy.port}" in b.status(SOURCE, "sources")[1])
             b.kill9()

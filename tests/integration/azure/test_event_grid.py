@@ -4,11 +4,12 @@ import pytest
 from support.azure import egress, iot
 from support.azure.cloud import secret_of
 from support.azure.iot import assert_hidden, await_failure, first_arrivals, numbered, payloads
+from support.azure.keep_alive import assert_kept_alive
 from support.mqtt.mqtt_raw import Client
 from support.nodes.data_path import DataPath, action
 from support.waiting import eventually
 
-pytestmark = pytest.mark.xdist_group("iot")    # one process starts the simulators and passes the SDKs through them
+pytestmark = pytest.mark.xdist_group("key_vault")    # the shortest group
 
 FAULTS = {"cut_before": {"skip": 4, "times": 1}, "cut_after": {"skip": 4, "times": 1}}
 
@@ -123,10 +124,22 @@ def test_a_token_that_expires_early_is_replaced(cloud, plant, grid):
     assert_hidden(plant, secret_of("grid-revoked"), *(one["token"] for one in cloud.entra.granted("grid-revoked")))
 
 
-@pytest.mark.parametrize("name, cause", [("stranger", "not_authorized"), ("wrong", "AADSTS7000215")])
-def test_a_wrong_credential_is_named(plant, name, cause):
-    await_failure(plant, f"azure_event_grid:{name}", cause)
+def test_a_certificate_of_another_client_is_named_and_its_records_wait(plant):
+    plant.publish("plc", *numbered("stranger/a", range(3)))
+    await_failure(plant, "azure_event_grid:stranger", "not_authorized")
+    assert plant.metric("azure_event_grid:stranger", "queuing") == 3
+
+
+def test_a_wrong_secret_is_named_and_loses_nothing(cloud, plant, grid):
+    plant.publish("plc", *numbered("wrong/a", range(3)))
+    await_failure(plant, "azure_event_grid:wrong", "AADSTS7000215")
     assert_hidden(plant, "not-the-secret")
+    cloud.entra.setApp("grid-wrong", {"secret": "not-the-secret"})
+    assert drained(plant, "wrong") == [] and first_arrivals(grid.messages("wrong/a")) == [0, 1, 2]
+
+
+def test_idle_connections_are_probed_within_the_load_balancers_limit(plant, grid):
+    assert_kept_alive(plant, grid.port)
 
 
 @pytest.mark.parametrize("kind", egress.KINDS)

@@ -8,6 +8,7 @@ import pytest
 
 from support.azure import egress, iot
 from support.azure.iot import HOSTNAME, assert_hidden, await_failure, first_arrivals, key_of, numbered, payloads
+from support.azure.keep_alive import assert_kept_alive
 from support.mqtt.mqtt_raw import Client
 from support.nodes.data_path import DataPath, action, one_batch
 from support.waiting import eventually
@@ -16,6 +17,9 @@ pytestmark = pytest.mark.xdist_group("iot")    # one process starts the simulato
 
 BY_TOPIC = 'device_id = "${device}"'
 FAULTS = ("cut_before", "cut_after", "no_ack")
+DPS_FAULTS = {    # by device: the fault, and the cause in the status
+    "throttled": ({"status": 429, "retryAfter": 1}, "DPS answered 429"), "busy-dps": ({"status": 503, "retryAfter": 1}, "DPS answered 503"),
+    "dps-before": ({"cut": "before"}, "DPS closed the connection"), "dps-after": ({"cut": "after"}, "DPS closed the connection")}
 
 
 def hub_action(name, connector, parameters="", options=""):
@@ -63,9 +67,11 @@ def fault_actions(cloud, hub):
     (cloud.folder / "rotated.key").write_text(key_of("rotated") + "\n")
     hub.setIdentity("rotated", {"key": key_of("rotated")})
     hub.setIdentity("some-known", {})
-    for name in ("moved", "throttled", "barred"):
+    for name in ("moved", "barred", *DPS_FAULTS):
         hub.enroll(name, {"key": key_of(name), "disabled": name == "barred"})
-    hub.inject("throttled", {"kind": "dps", "status": 429, "retryAfter": 1})
+    hub.enroll("miskeyed", {"key": key_of("another")})
+    for name, (fault, _) in DPS_FAULTS.items():
+        hub.inject(name, {"kind": "dps", **fault})
 
     def by_dps(name, more=""):
         return hub_action(name, f'{iot.by_dps(hub, more)}, device_id = {name}, shared_access_key = "{key_of(name)}"')
@@ -77,7 +83,7 @@ def fault_actions(cloud, hub):
                               f'shared_access_key = "file://{cloud.folder}/rotated.key"'),
         hub_action("untrusted", f'hostname = "{HOSTNAME}", endpoint = "localhost:{hub.port}", device_id = d, shared_access_key = "{key_of("d")}"'),
         hub_action("some", iot.by_policy(hub), BY_TOPIC),
-        by_dps("moved", "reprovision_interval = 0s"), by_dps("throttled"), by_dps("barred"),
+        by_dps("moved", "reprovision_interval = 0s"), *map(by_dps, ("barred", "miskeyed", *DPS_FAULTS)),
     ])
 
 
@@ -244,13 +250,22 @@ def test_a_device_that_was_moved_to_another_hub_is_provisioned_again(plant, hub)
     assert drained(plant, "moved") == [] and [message["hub"] for message in hub.messages("moved")] == ["second.hub.invalid"]
 
 
-def test_the_retry_after_of_dps_is_obeyed(plant, hub):
-    plant.publish("plc", ("throttled/x", "1"))
-    await_failure(plant, "azure_iot_hub:throttled", "DPS answered 429")
-    hub.heal("throttled")
-    assert drained(plant, "throttled") == [] and payloads(hub.messages("throttled")) == [b"1"]
-    times = [one["at"] for one in hub.registrations("throttled")]
-    assert min(later - earlier for earlier, later in zip(times, times[1:])) >= 990
+def test_dps_that_throttles_cuts_the_connection_or_refuses_the_key_loses_nothing(plant, hub):
+    causes = {name: cause for name, (_, cause) in DPS_FAULTS.items()} | {"miskeyed": "not authorized by DPS"}
+    plant.publish("plc", *[(f"{name}/x", "1") for name in causes])
+    for name, cause in causes.items():
+        await_failure(plant, f"azure_iot_hub:{name}", cause)
+        hub.heal(name)
+    hub.enroll("miskeyed", {"key": key_of("miskeyed")})
+    for name in causes:
+        assert drained(plant, name) == [] and payloads(hub.messages(name)) == [b"1"]
+    for name in ("throttled", "busy-dps"):
+        times = [one["at"] for one in hub.registrations(name)]
+        assert min(later - earlier for earlier, later in zip(times, times[1:])) >= 990
+
+
+def test_idle_connections_are_probed_within_the_load_balancers_limit(plant, hub):
+    assert_kept_alive(plant, hub.port)
 
 
 def test_a_disabled_enrollment_is_named(plant):

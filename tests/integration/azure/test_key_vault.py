@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from support.azure.cloud import secret_of
-from support.azure.egress import KINDS, PASSWORD
+from support.azure.egress import KINDS, PASSWORD, EgressProxy
 from support.azure.services import key_vault_conf
 from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
@@ -53,14 +53,15 @@ def passwords_of(server, user):
 
 
 @pytest.fixture(scope="module")
-def node(cloud, vault, proxies, tmp_path_factory):
+def node(cloud, vault, tmp_path_factory):
     """Reaches the vault and Entra through a proxy. Its certificate has an intermediate CA."""
     root = Authority(tmp_path_factory.mktemp("vault"), "root")
     ca = Authority(root.folder, "issuing", issuer=root)
     vault.setSecret("listener", certificate_secret(ca, "first", PKCS12), PKCS12)
     vault.setSecret("dashboard", "vaulted-admin-1")
     pinned = vault.setSecret("search", "vaulted-search-1")
-    conf = key_vault_conf(vault, cloud.identity("vault-node"), f'proxy = "{proxies["http"].url}"')
+    proxy = cloud.keep(lambda: EgressProxy("http"))
+    conf = key_vault_conf(vault, cloud.identity("vault-node"), f'proxy = "{proxy.url}"')
     conf += 'listeners.ssl.default.ssl_options { certfile = "azurekv://plant/listener", keyfile = "azurekv://plant/listener" }\n'
     conf += 'edge.rest.password = "azurekv://plant/dashboard"\n'
     with cloud.inside(), HttpServer() as server:
@@ -70,12 +71,12 @@ def node(cloud, vault, proxies, tmp_path_factory):
             for name in ("newest", "pinned"):
                 for kind in ("connectors", "actions"):
                     b.await_connected(f"elasticsearch:{name}", kind)
-            b.root, b.ca, b.server = root, ca, server
+            b.root, b.ca, b.server, b.proxy = root, ca, server, proxy
             yield b
 
 
-def test_secrets_and_certificates_rotate_without_a_restart(node, vault, proxies):
-    assert served_name(node, node.root) == "first" and proxies["http"].tunnels(vault.port) > 0
+def test_secrets_and_certificates_rotate_without_a_restart(node, vault):
+    assert served_name(node, node.root) == "first" and node.proxy.tunnels(vault.port) > 0
     assert passwords_of(node.server, "newest") == {"vaulted-search-1"}
     reads_of_pinned = len(vault.requests("/plant/secrets/search/0"))
     with Client(node.port()) as stays:
@@ -102,19 +103,36 @@ def test_a_connector_starts_when_its_missing_secret_appears(node, vault):
 
 def test_the_last_value_stays_while_the_vault_fails(cloud, node, vault):
     name = served_name(node, node.root)
-    faults = {"listener": {"status": 503, "headers": {"retry-after": "30"}}, "search": {"status": 429}, "dashboard": {"cut": "after"}}
+    faults = {"listener": {"status": 503, "headers": {"retry-after": "250"}}, "search": {"status": 429}, "dashboard": {"cut": "after"}}
     vault.inject(*({"path": f"/secrets/{secret}\\?", "times": -1, **fault} for secret, fault in faults.items()))
     node.advance_clock(REFRESH_S)
     eventually(lambda: all(f"key_vault/plant/{secret}" in node.alarms() for secret in faults))
     alarms = node.alarms()
     assert "last value stays in use: HTTP 503" in alarms["key_vault/plant/listener"] and "HTTP 429" in alarms["key_vault/plant/search"]
+    asked = len(vault.requests("/secrets/listener\\?"))
+    vault.clearFaults()
+    node.advance_clock(10)
+    eventually(lambda: "key_vault/plant/search" not in node.alarms())    # alarms are set when a refresh has ended
+    assert len(vault.requests("/secrets/listener\\?")) == asked    # Retry-After is obeyed
     ctl.ok(node, "conf", "reload")
     assert served_name(node, node.root) == name
     node.await_connected("elasticsearch:newest")
-    vault.clearFaults()
     cloud.entra.expireTokens("vault-node")
     node.advance_clock(REFRESH_S)
     eventually(lambda: not any(f"key_vault/plant/{secret}" in node.alarms() for secret in faults))
+
+
+def test_the_last_value_stays_while_the_proxy_is_down(node):
+    name = served_name(node, node.root)
+    node.proxy.stop()
+    try:
+        node.advance_clock(REFRESH_S)
+        eventually(lambda: f"proxy 127.0.0.1:{node.proxy.port}" in node.alarms().get("key_vault/plant/listener", ""))
+        assert served_name(node, node.root) == name
+    finally:
+        node.proxy.start()
+    node.advance_clock(REFRESH_S)
+    eventually(lambda: "key_vault/plant/listener" not in node.alarms())
 
 
 def test_no_secret_is_shown_or_stored(node):

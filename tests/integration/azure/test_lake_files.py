@@ -107,8 +107,7 @@ def test_parquet_of_several_row_groups_and_blocks(broker, lake, codec):
         "BIGINT", "TIMESTAMP WITH TIME ZONE", "VARCHAR", "BOOLEAN", "DOUBLE", "INTEGER", "FLOAT"]
     groups = lake.readers.parquetMetadata(file)["row_groups"]
     assert len(groups) > 1 and {group["columns"][0]["meta_data"]["codec"] for group in groups} == {CODECS[codec]}
-    if codec != "zstd":    # hyparquet has no zstd of its own
-        assert lake.readers.hyparquet(file) == rows
+    assert lake.readers.hyparquet(file) == rows
     for group in groups:
         inside, rows = rows[:group["num_rows"]], rows[group["num_rows"]:]
         for column, name in zip(group["columns"], FLAT):
@@ -121,7 +120,7 @@ def test_parquet_with_arrays_maps_and_records(broker, lake):
     [file] = lake.download("nested")
     rows = lake.readers.duckdb(f"SELECT to_json(r) AS r FROM read_parquet('{file}', hive_partitioning = false) r")
     assert [json.loads(row["r"]) for row in rows] == NESTED_ROWS
-    assert lake.readers.hyparquet(file)[0] == NESTED_ROWS[0]
+    assert lake.readers.hyparquet(file) == NESTED_ROWS
 
 
 def test_a_value_that_does_not_fit_the_schema_is_a_dead_letter_with_its_reason(broker, lake):

@@ -1,14 +1,11 @@
 """Event Hubs, Azure Monitor and PagerDuty under faults: nothing is lost, a repeated record keeps its identity, and the status
 names the cause. One broker has an action for each service and case."""
-import contextlib
-import os
-from pathlib import Path
-
 import pytest
 
 from support.azure import fault_targets
 from support.azure.cloud import METHODS
 from support.azure.egress import KINDS, PASSWORD, EgressProxy
+from support.azure.keep_alive import assert_kept_alive
 from support.azure.services import key_vault_conf
 from support.nodes import ctl
 from support.nodes.data_path import DataPath
@@ -63,6 +60,9 @@ def plant(cloud, services, vault):
         for method in METHODS:    # the proxy is one that refuses the login
             extra = f'proxy = "{proxies["http"].url}"'.replace(PASSWORD, "wrong") if method == "managed_identity" else ""
             conf += services["monitor"].action(f"monitor_{method}", cloud.identity(f"monitor_{method}", method, extra))
+        cloud.entra.setApp("system-assigned", {"managed": True})
+        conf += services["monitor"].action("monitor_sovereign", cloud.identity(
+            "monitor_sovereign", "managed_identity", 'client_id = "", audience = "https://monitor.azure.us/.default"'))
         with Plant(conf) as b:
             b.services, b.proxies, b.sent = services, proxies, {label: [] for label in LABELS}
             b.await_connected(b.id_of("monitor_certificate"))    # before any test advances the clock of its assertion
@@ -179,32 +179,33 @@ def test_each_identity_method_gets_tokens_and_renews_them(cloud, plant, method):
         plant.assert_delivered(name, 1, 2)
 
 
-def test_a_throttled_token_service_is_named(cloud, plant):
-    name = "monitor_client_secret"
-    plant.await_connected(plant.id_of(name))
-    cloud.entra.inject({"contains": f"client_id={name}&", "status": 429, "headers": LONG_PAUSE})
-    cloud.entra.expireTokens(name)
-    plant.send(name, 3)
-    plant.await_cause(name, "entra: HTTP 429")
+def test_the_system_assigned_identity_gets_a_token_for_a_sovereign_cloud(cloud, plant):
+    assert {token["audience"] for token in eventually(lambda: cloud.entra.granted("system-assigned"))} == {"https://monitor.azure.us"}
+
+
+def test_a_token_service_that_throttles_or_cuts_the_connection_loses_nothing(cloud, plant):
+    causes = {"monitor_client_secret": "entra: HTTP 429", "monitor_managed_identity": "entra: HTTP 503"}
+    names = [*causes, "monitor_workload_identity"]
+    for name in names:
+        plant.await_connected(plant.id_of(name))
+    cloud.entra.inject({"contains": "client_id=monitor_client_secret&", "status": 429, "headers": LONG_PAUSE},
+                       *({"contains": "client_id=monitor_workload_identity&", "cut": moment} for moment in ("before", "after")))
+    cloud.entra.injectManaged({"path": "client_id=monitor_managed_identity", "status": 503, "headers": LONG_PAUSE})
+    for name in names:
+        cloud.entra.expireTokens(name)
+        plant.send(name, 3)
+    for name, cause in causes.items():
+        plant.await_cause(name, cause)
     plant.advance_clock(500)
-    plant.retry_now(name)
-    assert plant.drained(plant.id_of(name)) == []
-
-
-def keep_alive_timers(b, port):
-    """For each of the broker's established connections to the port: the seconds until its keep-alive probe, or None."""
-    own = set()
-    for fd in Path(f"/proc/{b.pid}/fd").iterdir():
-        with contextlib.suppress(FileNotFoundError):    # closed since it was listed
-            own.add(os.readlink(fd).rpartition("[")[2][:-1])
-    rows = [line.split() for line in Path(f"/proc/{b.pid}/net/tcp").read_text().splitlines()[1:]]
-    timers = [row[5].split(":") for row in rows if row[9] in own and row[3] == "01" and row[2].endswith(f":{port:04X}")]
-    return [int(left, 16) / os.sysconf("SC_CLK_TCK") if kind == "02" else None for kind, left in timers]
+    for name in names:
+        plant.retry_now(name)
+        assert plant.drained(plant.id_of(name)) == [] and plant.services["monitor"].read(name)[-1][1] == 3
+    assert cloud.entra.pendingFaults() == 0
 
 
 def test_idle_connections_are_probed_within_the_load_balancers_limit(plant, services):
     for server in (*(service.simulator for service in services.values()), *plant.proxies.values()):
-        eventually(lambda: (timers := keep_alive_timers(plant, server.port)) and all(t is not None and t <= 60 for t in timers))
+        assert_kept_alive(plant, server.port)
 
 
 def test_no_secret_or_token_is_shown(cloud, plant):

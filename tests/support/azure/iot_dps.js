@@ -1,6 +1,6 @@
 // The Device Provisioning Service's MQTT endpoint. It creates the identities that it assigns in iot_hub.js.
 //
-// Fault, under the registration ID: dps {status, retryAfter}.
+// Fault, under the registration ID: dps {status, retryAfter}, or dps {cut: 'before' | 'after'} the device is created.
 'use strict';
 const sas = require('./iot_sas');
 const { listen, record } = require('./mqtt_endpoint');
@@ -50,6 +50,10 @@ exports.startDps = async ({ hostname, setIdentity, faults, cas }) => {
             const fault = faults.take(connection.id, 'dps');
 
             record(registrations, connection.id, { at: Date.now(), body: JSON.parse(payload), status: fault?.status ?? 202 });
+            if (fault?.cut === 'after')
+                result(connection);
+            if (fault?.cut)
+                return connection.end('cut');
             if (fault)
                 return answer(fault.status, { errorCode: fault.status * 1000 + 1, message: 'Operations are being throttled' }, fault.retryAfter);
         } else if (path !== '$dps/registrations/GET/iotdps-get-operationstatus' || operationId !== operation) {

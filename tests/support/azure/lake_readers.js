@@ -1,5 +1,6 @@
 // Independent readers of the lake's files: DuckDB and hyparquet.
 'use strict';
+const { execFileSync } = require('child_process');
 const fs = require('fs');
 const { DuckDBInstance } = require('@duckdb/node-api');
 
@@ -18,6 +19,9 @@ function plain(value) {
     return value ?? null;
 }
 
+// hyparquet has no zstd of its own.
+const compressors = { ZSTD: input => new Uint8Array(execFileSync('zstd', ['-d'], { input })) };
+
 exports.start = async () => {
     const hyparquet = await import('hyparquet');
     const database = await DuckDBInstance.create(':memory:', { threads: '1', autoinstall_known_extensions: 'false' });
@@ -26,7 +30,7 @@ exports.start = async () => {
 
     return {
         duckdb: async sql => plain((await connection.runAndReadAll(sql)).getRowObjectsJS()),
-        hyparquet: async file => plain(await hyparquet.parquetReadObjects({ file: load(file), utf8: false })),
+        hyparquet: async file => plain(await hyparquet.parquetReadObjects({ file: load(file), utf8: false, compressors })),
         parquetMetadata: file => plain(hyparquet.parquetMetadata(load(file))),
     };
 };
