@@ -1,5 +1,6 @@
 """The rows "azure-..." of bench.py. They run against the simulators of tests/support/azure, which share the machine's cores."""
 import json
+import os
 import subprocess
 import time
 from typing import Any
@@ -15,6 +16,7 @@ from support.azure.event_hubs import EventHubs
 
 EVENT_BYTES = 256
 PARTITIONS = 4
+WIDE_WINDOW = "inflight_window = 20000, batch_bytes = 8MB"    # kcat's is 100,000 messages
 PADDING = "x" * (EVENT_BYTES - len("press0 20.0 "))
 
 
@@ -29,20 +31,20 @@ def stored_per_second(hubs: Any, hub: str, count: int) -> float:
     return float(1000 * (stored - requests[0]["records"]) / (requests[-1]["time_ms"] - requests[0]["time_ms"]))
 
 
-def drain_a_backlog(hubs: Any, count: int) -> float:
+def drain_a_backlog(hubs: Any, hub: str, count: int, options: str) -> float:
     """The key becomes valid when all records are queued, so that the figure is the sender's."""
-    key = hubs.connection_string("bench", allowed=False)
-    hubs.create("broker", PARTITIONS)
+    key = hubs.connection_string(hub, allowed=False)
+    hubs.create(hub, PARTITIONS)
     with DurableMainspring(None, "tcp", f"""
 connectors.azure_event_hub_producer.hub {{ {hubs.connector(f"authentication.password = {json.dumps(key)}")} }}
-actions.azure_event_hub_producer.hub {{ connector = hub, resource_opts.max_reconnect_interval = 1s
-    parameters {{ topic = broker, message {{ key = "${{machine}}", value = "${{machine}} ${{t}} {PADDING}" }} }} }}
+actions.azure_event_hub_producer.hub {{ connector = hub, resource_opts {{ max_reconnect_interval = 1s, {options} }}
+    parameters {{ topic = {hub}, message {{ key = "${{machine}}", value = "${{machine}} ${{t}} ${{rest}}" }} }} }}
 rule_engine.rules.plant {{ actions = ["azure_event_hub_producer:hub"]
-    sql = "FOREACH payload.rows AS r DO r.machine AS machine, r.t AS t FROM \\"plant\\"" }}
+    sql = "FOREACH payload.rows AS r DO r.machine AS machine, r.t AS t, '{PADDING}' AS rest FROM \\"plant\\"" }}
 """) as broker:
         publish(broker.port, count // EACH)
-        hubs.connection_string("bench")
-        return stored_per_second(hubs, "broker", count)
+        hubs.connection_string(hub)
+        return stored_per_second(hubs, hub, count)
 
 
 def send_with_kcat(cloud: Any, hubs: Any, count: int) -> float:
@@ -56,11 +58,16 @@ def send_with_kcat(cloud: Any, hubs: Any, count: int) -> float:
 
 def event_hubs(o: Options) -> list[Line]:
     count = o.of(1_000_000, 100_000)
+    os.environ["MAINSPRING_BIN"] = DurableMainspring.binary    # the mock cluster is in the same build
     with Cloud() as cloud, cloud.inside():
         hubs = EventHubs(cloud)
-        ours, kcat = drain_a_backlog(hubs, count), send_with_kcat(cloud, hubs, count)
-    return [per_second(f"{count:,} events of {EVENT_BYTES} B from a queue to Event Hubs, TLS, idempotent", ours, 50000),
-            Line("the same, compared with kcat", f"{ours / kcat:.2f} × {kcat:,.0f} records/s", "≥ 0.5 ×", ours >= kcat / 2)]
+        kcat = send_with_kcat(cloud, hubs, count)
+        rates = {"default settings": drain_a_backlog(hubs, "default", count, ""), WIDE_WINDOW: drain_a_backlog(hubs, "wide", count, WIDE_WINDOW)}
+    lines = [Line(f"{count:,} events of {EVENT_BYTES} B to Event Hubs, TLS, idempotent: kcat", f"{kcat:,.0f} records/s")]
+    for settings, rate in rates.items():
+        lines += [per_second(f"... from a queue, {settings}", rate, 50000),
+                  Line("... the same, compared with kcat", f"{rate / kcat:.2f} ×", "≥ 0.5 ×", rate >= kcat / 2)]
+    return lines
 
 
 RUNS = {"azure-event-hubs": event_hubs, **bench_lake.RUNS, **bench_iot_hub.RUNS}

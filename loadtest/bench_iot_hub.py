@@ -29,6 +29,11 @@ def process_status(pid: int, field: str) -> int:
     return next(int(line.split()[1]) for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith(field))
 
 
+def connector_threads(pid: int) -> int:
+    """The store starts some of its own threads only when it needs them."""
+    return sum("iot" in (task / "comm").read_text() for task in Path(f"/proc/{pid}/task").iterdir())
+
+
 def publish_round(client: Any, names: list[str], number: int) -> None:
     for name in names:
         client.send_bytes(publish(f"fleet/{name}", f"{number} {time.time() * 1000:.0f}", 1, client.next_id(), client.version))
@@ -74,16 +79,18 @@ def run_renewals(options: Options) -> list[Line]:
             client.connect("bench")
             publish_round(client, names[:1], 0)
             broker.drained(ACTION)
-            threads, memory_kib = process_status(broker.pid, "Threads:"), process_status(broker.pid, "VmRSS:")
+            threads, memory_kib = connector_threads(broker.pid), process_status(broker.pid, "VmRSS:")
+            all_threads = process_status(broker.pid, "Threads:")
             publish_round(client, names[1:], 0)
             broker.drained(ACTION)
             each_kib = (process_status(broker.pid, "VmRSS:") - memory_kib) / (count - 1)
             publish_steadily(client, names, seconds)
             if broker.drained(ACTION):
                 raise RunFailed("there are dead letters")
-            threads_now = process_status(broker.pid, "Threads:")
+            threads_now = connector_threads(broker.pid)
             return [*traffic_lines(hub, count, seconds),
-                    Line("... threads of the broker", f"{threads} with one identity, {threads_now} with all", "the same", threads == threads_now),
+                    Line("... threads of the connector", f"{threads} with one identity, {threads_now} with all", "the same", threads == threads_now),
+                    Line("... threads of the process", f"{all_threads}, then {process_status(broker.pid, 'Threads:')}"),
                     Line("... memory per identity", f"{each_kib:.0f} KiB")]
 
 
