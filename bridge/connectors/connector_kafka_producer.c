@@ -279,12 +279,10 @@ static void produce(struct link_kafka *l, struct batch *d, struct delivery_item 
         flush(l);
     chosen_partition = RD_KAFKA_PARTITION_UA;
     if (l->result == REQUEST_ACCEPTED) {
-        rd_kafka_resp_err_t e =
-            rd_kafka_producev(l->producer, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
-                              RD_KAFKA_V_KEY(key.p, key.len),
-                              RD_KAFKA_V_VALUE((void *)(uintptr_t)value.p, value.len),
-                              RD_KAFKA_V_TIMESTAMP(timestamp), RD_KAFKA_V_HEADERS(headers),
-                              RD_KAFKA_V_OPAQUE(item), RD_KAFKA_V_END);
+        rd_kafka_resp_err_t e = rd_kafka_producev(
+            l->producer, RD_KAFKA_V_TOPIC(topic), RD_KAFKA_V_MSGFLAGS(RD_KAFKA_MSG_F_COPY),
+            RD_KAFKA_V_KEY(key.p, key.len), RD_KAFKA_V_VALUE((void *)(uintptr_t)value.p, value.len),
+            RD_KAFKA_V_TIMESTAMP(timestamp), RD_KAFKA_V_HEADERS(headers), RD_KAFKA_V_OPAQUE(item), RD_KAFKA_V_END);
 
         if (e == RD_KAFKA_RESP_ERR_NO_ERROR) {
             headers = NULL;    /* now librdkafka's */
@@ -400,7 +398,8 @@ static void read_action(struct link_kafka *l, struct kafka_settings *s)
     kafka_set(s, "compression.codec", strcmp(a->compression, "no_compression") == 0 ? "none" : a->compression);
     /* Setting message.timeout.ms has created the default topic settings. */
     rd_kafka_topic_conf_set_partitioner_cb(rd_kafka_conf_get_default_topic_conf(s->conf),
-                                           strcmp(a->partition_strategy, "key_dispatch") == 0 ? choose_by_key : choose_at_random);
+                                           strcmp(a->partition_strategy, "key_dispatch") == 0 ? choose_by_key
+                                                                                              : choose_at_random);
     kafka_set_number(s, "linger.ms", LINGER_MS);
     kafka_set_number(s, "batch.size", min_u64(max_u64(a->max_batch_bytes, 1000), MESSAGE_MAX));
     kafka_set_number(s, "message.max.bytes", MESSAGE_MAX);

@@ -25,7 +25,8 @@ enum {
     CHECKPOINT_WORTH = 4096,     /* bytes: less than that is replayed faster than a checkpoint is made */
     REST_MS = 1000,              /* a group without entries for so long gives its memory back, */
     REST_WORTH = 128 * KIB,      /* if it is that much, and a start has nothing to apply */
-    QUEUED_MEMORY = 2 * MIB,     /* a backlog above it is going to disk anyway, and a checkpoint holds several copies of it */
+    QUEUED_MEMORY =
+        2 * MIB, /* a backlog above it is going to disk anyway, and a checkpoint holds several copies of it */
     APPLY_HERE_MAX = 32 * KIB,   /* applied sooner than another thread is awake */
     ROUNDS_MAX = 16,             /* before timers get their turn */
     LAST_IMAGES_MS = 3000,       /* of an orderly stop; what is not written by then is in the log */

@@ -24,7 +24,9 @@
     F(DURATION, connect_timeout, "15s", NULL, "Connection timeout.")                                                 \
     F(UINT, pool_size, "8", NULL, "Number of connections in direct mode.")                                           \
     PROXY_ROW(F)                                                                                                     \
-    F(TLS, ssl, NULL, NULL, "TLS settings for an https endpoint. The certificate is verified unless verify_none is set, and always with entra.")
+    F(TLS, ssl, NULL, NULL,                                                                                         \
+      "TLS settings for an https endpoint. The certificate is verified unless verify_none is set, and always with " \
+      "entra.")
 struct blob_server {
     BLOB_SERVER(CONF_SECTION_FIELD)
 };

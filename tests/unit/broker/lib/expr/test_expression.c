@@ -24,8 +24,21 @@ static void assert_float_text(const char *expected)
 
 static void test_floats_at_the_limits_of_the_short_form(void **state)
 {
-    static const char *const texts[] = { "0.0", "-0.0", "0.5", "0.999999", "1e-05", "1.0", "-1.0", "30.0", "-21.5", "1.000001",
-                                         "1.0000001", "1.0000000000000002", "999999999.999999", "1000000000.0", "1e+15" };
+    static const char *const texts[] = { "0.0",
+                                         "-0.0",
+                                         "0.5",
+                                         "0.999999",
+                                         "1e-05",
+                                         "1.0",
+                                         "-1.0",
+                                         "30.0",
+                                         "-21.5",
+                                         "1.000001",
+                                         "1.0000001",
+                                         "1.0000000000000002",
+                                         "999999999.999999",
+                                         "1000000000.0",
+                                         "1e+15" };
     (void)state;
 
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
