@@ -30,6 +30,8 @@
 #define MATCH_CACHE_LOG2 14u    /* 16 k topics per worker */
 #define VISIT_SUBSCRIBERS 2u    /* a message for more of them is worth a wake-up */
 #define OPENING_NS       1000000u    /* for handshakes, of each turn; one step at least */
+#define PREFETCH_AHEAD   4u          /* messages of a batch */
+#define CACHE_LINE_BYTES 64u
 
 _Thread_local struct worker *this_worker;
 
@@ -47,6 +49,7 @@ void worker_release(struct worker *w, struct message *m)
     if (w->releases.slot[i].message != m) {
         if (w->releases.slot[i].message)
             message_unref_many(w->releases.slot[i].message, w->releases.slot[i].count);
+        __builtin_prefetch(m, 1);    /* an acknowledged message has left the cache; it is back when it is released */
         w->releases.slot[i].message = m;
         w->releases.slot[i].count = 0;
         w->releases.used = true;
@@ -211,6 +214,13 @@ static bool deliver_to_sleeper(const struct worker *from, struct worker *to, con
 
 /* ---- messages for other workers ---- */
 
+/* Another core wrote it. Delivery changes its reference count and reads its topic. */
+static void prefetch_message(const struct message *m)
+{
+    __builtin_prefetch(m, 1);
+    __builtin_prefetch((const char *)m + CACHE_LINE_BYTES);
+}
+
 static void open_route_batch(struct letter *l, void *owner)
 {
     struct route_batch *batch = CONTAINER_OF(l, struct route_batch, letter);
@@ -219,6 +229,8 @@ static void open_route_batch(struct letter *l, void *owner)
     for (unsigned i = 0; i < batch->count; i++) {
         struct route_item *it = &batch->items[i];
 
+        if (i + PREFETCH_AHEAD < batch->count)
+            prefetch_message(batch->items[i + PREFETCH_AHEAD].message);
         if (UNLIKELY(w->ending)) {
             shared_group_unref(it->group);
             message_unref(it->message);
