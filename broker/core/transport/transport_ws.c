@@ -1,9 +1,9 @@
 /*
  * transport_ws.c - see transport_ws.h.
  *
- * Bytes go out without waiting for a call-back whenever the socket takes them (lws_send_pipe_choked() says so);
- * a WebSocket message per flush, at most WS_WRITE_MAX long. A socket that is full answers with the
- * SERVER_WRITEABLE call-back, which flushes on.
+ * Bytes are written at once, without waiting for a call-back, as one WebSocket message per flush if they fit. lws keeps
+ * the part of a message that the socket does not take. Nothing more is written until the SERVER_WRITEABLE call-back
+ * reports that this part is sent.
  */
 #include "broker/core/transport/transport_ws.h"
 
@@ -17,7 +17,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
 
-#define WS_CLOSE_S 5    /* for the closing handshake */
+#define WS_CLOSE_S    5                   /* for the closing handshake */
+#define WSS_WRITE_MAX (16u * KIB - 4u)    /* with its header, one TLS record: lws would copy and defer the rest */
 
 /* ---- transport operations ---- */
 
@@ -26,20 +27,11 @@ static struct connection *connection_of(struct transport *t)
     return CONTAINER_OF(t, struct connection, transport);
 }
 
-/* The socket may be written to out of turn: libwebsockets asks only that one looks first. */
 static bool ws_ready_to_write(struct transport *t)
 {
-    struct ws_session *s = t->handle;
-    struct connection *c = connection_of(t);
+    const struct ws_session *s = t->handle;
 
-    if (!s->established || s->dying)
-        return false;
-    if (!lws_send_pipe_choked(s->wsi))
-        return true;
-    c->flags |= CONN_BLOCKED;
-    (void)lws_callback_on_writable(s->wsi);
-    c->worker->ws_dirty = true;
-    return false;
+    return s->established && !s->dying;
 }
 
 /* One binary message. lws keeps what the socket does not take, so all of it counts as written. */
@@ -60,45 +52,40 @@ static uint32_t packet_length(struct view in)
     return f.header_len ? f.header_len + f.remaining : (uint32_t)in.len;
 }
 
-/* mqtt_piggyback = single: no message holds parts of two Control Packets; a large packet takes several
- * messages, which every client must accept [MQTT-6.0.0-4]. */
-static ssize_t write_single(struct ws_session *s, const char *buf, size_t size)
+/* How much of `in` the next message carries. With mqtt_piggyback = single, no message holds parts of two Control
+ * Packets; a large packet takes several messages, which every client must accept [MQTT-6.0.0-4]. */
+static size_t take_message_length(struct ws_session *s, struct view in)
 {
-    size_t done = 0;
+    size_t n = min_size(in.len, s->connection->kind == CONF_WSS ? WSS_WRITE_MAX : WS_WRITE_MAX);
 
-    while (done < size && done < WS_WRITE_MAX && !lws_partial_buffered(s->wsi)) {
-        size_t n;
-
-        if (s->packet_left == 0)
-            s->packet_left = packet_length((struct view){ buf + done, size - done });
-        n = min_size(min_size(size - done, s->packet_left), WS_WRITE_MAX);
-        if (!write_frame(s, buf + done, n))
-            return TRANSPORT_ERROR;
-        s->packet_left -= (uint32_t)n;
-        done += n;
-    }
-    return (ssize_t)done;
+    if (listener_conf(s->door->listener)->websocket.mqtt_piggyback != CONF_WS_SINGLE)
+        return n;
+    if (s->packet_left == 0)
+        s->packet_left = packet_length(in);
+    n = min_size(n, s->packet_left);
+    s->packet_left -= (uint32_t)n;
+    return n;
 }
 
 static ssize_t ws_write(struct transport *t, const char *buf, size_t size)
 {
     struct ws_session *s = t->handle;
-    size_t             n = min_size(size, WS_WRITE_MAX);
-    ssize_t            written;
+    size_t             done = 0;
 
     if (s->dying)
         return TRANSPORT_ERROR;
-    if (listener_conf(s->door->listener)->websocket.mqtt_piggyback == CONF_WS_SINGLE)
-        written = write_single(s, buf, size);
-    else
-        written = write_frame(s, buf, n) ? (ssize_t)n : TRANSPORT_ERROR;
-    if (written < 0)
-        return TRANSPORT_ERROR;
-    if ((size_t)written < size || lws_partial_buffered(s->wsi)) {
+    while (done < size && !lws_partial_buffered(s->wsi)) {
+        size_t n = take_message_length(s, (struct view){ buf + done, size - done });
+
+        if (!write_frame(s, buf + done, n))
+            return TRANSPORT_ERROR;
+        done += n;
+    }
+    if (lws_partial_buffered(s->wsi)) {
         (void)lws_callback_on_writable(s->wsi);
         connection_of(t)->worker->ws_dirty = true;
     }
-    return written;
+    return done > 0 ? (ssize_t)done : TRANSPORT_AGAIN;
 }
 
 static SSL *ws_ssl(struct transport *t)

@@ -91,6 +91,7 @@ static void make_protocols(struct ws_door *door, const struct conf_strings *name
         door->protocols[i].name = mem_strdup(names->count ? names->items[i] : "mqtt");
         door->protocols[i].callback = on_event;
         door->protocols[i].rx_buffer_size = WS_RX_BYTES;
+        door->protocols[i].tx_packet_size = WS_WRITE_MAX;    /* by default, each send() is limited to rx_buffer_size */
     }
 }
 

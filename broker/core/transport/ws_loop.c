@@ -16,7 +16,7 @@
 
 #define WS_HELD_RECHECK_US 10000
 #define WS_SWEEP_S         30
-#define WS_ROUNDS          8    /* of uv_run() in one turn */
+#define WS_ROUNDS          32    /* of uv_run() in one turn; each reads 2 KiB of a connection */
 
 /* New interest reaches the kernel, new events come out of it, until there is nothing to do at once. */
 static void run(struct ws_loop *loop)

@@ -21,7 +21,7 @@
 #include "broker/lib/base/list.h"
 #include "conf/conf.h"
 
-#define WS_WRITE_MAX (16u * KIB)    /* what lws has to keep if the socket takes less */
+#define WS_WRITE_MAX (64u * KIB - 1u)    /* the longest frame with a 16-bit length; lws keeps what the socket does not take */
 
 struct lws;
 struct lws_context;

@@ -79,6 +79,10 @@ static int on_bytes(struct ws_session *s, const void *in, size_t len)
     if (s->message_bytes + lws_remaining_packet_payload(s->wsi) > max)
         return close_with(s, LWS_CLOSE_STATUS_MESSAGE_TOO_LARGE, "frame_too_large");
     read_throttle_count(len);
+    /* lws reads once per round. The rest of the frame is probably in the socket: read it before the flush, so that its
+     * packets share the writes. */
+    if (lws_remaining_packet_payload(s->wsi) > 0)
+        c->worker->ws_dirty = true;
     connection_input(c, (struct view){ in, len });
     if (s->connection && must_hold(c))
         hold(s);
