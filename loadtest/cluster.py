@@ -15,6 +15,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
+import wakeups
 from brokers import MAX_INFLIGHT, DurableMainspring, Mainspring, RunFailed, load
 from durable import KEPT, PAYLOAD, cpu_us, leave_sessions, percentile, publish
 from table import Line
@@ -70,12 +71,36 @@ def pairs(o, count, *more):
             "--duration", o.of("8", "2"), "--warmup", o.of("2", "0.5"), *more]
 
 
+def paced_pairs(prefix, seconds):
+    """20,000 messages a second. Each prefix has its own topics, so sessions of earlier rounds get nothing."""
+    return ["scenario", "p2p", "--pubs", "100", "--subs", "100", "-q", "1", "-s", str(PAYLOAD), "-R", "2000", "-I", "5",
+            "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
+
+
 def acknowledgements(o):
+    """Medians of the rounds. The counts come from one more round, because counting system calls slows them down."""
+    rounds, syncs = [], []
     with cluster_of(o) as c:
-        r = load(together(c.nodes), pairs(o, 100, "-I", "5", *KEPT), 120)
-    p50, p99 = r["ack_us"]["p50"] / 1e3, r["ack_us"]["p99"] / 1e3
-    return [Line(f"durable QoS 1, {r['measured_acked'] / r['measured_s']:,.0f}/s, subscriber on another node: PUBACK p50, p99",
-                 f"{p50:.1f}, {p99:.1f} ms", "≤ 3, 15 ms", p50 <= 3 and p99 <= 15)]
+        stolen, ticks = wakeups.cpu_ticks()
+        for number in range(o.of(3, 1)):
+            syncs += o.disk.probe()
+            rounds.append(load(together(c.nodes), paced_pairs(f"round{number}", o.of(5, 2))))
+        stolen, ticks = (after - before for before, after in zip((stolen, ticks), wakeups.cpu_ticks()))
+        counting = c.threads.submit(wakeups.count_after, 1, [node.pid for node in c.nodes], 1)
+        load(together(c.nodes), paced_pairs("counted", 3.5))
+        woken, calls = counting.result()
+    sync_ms = statistics.median(syncs)
+    rate = statistics.median(r["measured_acked"] / r["measured_s"] for r in rounds)
+    lines = []
+    for name, most in (("p50", 10), ("p99", 50)):
+        times = [r["ack_us"][name] / 1e3 for r in rounds]
+        ratio = statistics.median(times) / sync_ms
+        lines.append(Line(f"durable QoS 1, {rate:,.0f}/s, subscriber on another node: PUBACK {name} / fsync p50",
+                          f"{statistics.median(times):.1f} ({min(times):.1f} to {max(times):.1f}) / {sync_ms:.2f} ms = {ratio:.1f}",
+                          f"≤ {most}", ratio <= most))
+    return lines + [Line("the same, per message on all nodes: wake-ups, system calls, CPU; CPU time stolen by the host",
+                         f"{woken / rate:.2f}, {f'{calls / rate:.2f}' if calls else 'not counted (needs perf)'}, "
+                         f"{statistics.median(map(cpu_us, rounds)):.0f} us; {100 * stolen / ticks:.0f} %")]
 
 
 def saturated(o):
