@@ -66,6 +66,10 @@ struct nodes {
     pthread_mutex_t      lock;                /* taken before that of the links */
     struct key_counts    counts;              /* under the lock, as the rest */
     uint64_t             depths;
+    struct shape_list    shapes;
+    atomic_bool          tells_shapes;        /* every node understands them: LINK_FEATURE_ROUTE_SHAPES. Until then, */
+    struct key_counts    stand_ins;           /*   the keys in `counts` that stand for filters with a shape, */
+    struct key_counts    withheld;            /*   and the keys that will replace them */
     struct buffer        changes;             /* not sent yet */
     struct table         own_groups;          /* struct own_group */
     uint64_t             stale;               /* nodes that missed changes: they get everything */

@@ -19,8 +19,9 @@
  *   ADD key4    DEL key4
  *   GROUP name8 len2 filter   a shared group has members here    NO_GROUP name8
  *   MEMBERS name8 len2 filter members4 len2 group    the same, and how many, since LINK_FEATURE_MEMBERS
+ *   SHAPE shape4              some keys have this shape, since LINK_FEATURE_ROUTE_SHAPES
  */
-enum word { RESET = 1, DEPTHS, ADD, DEL, GROUP, NO_GROUP, MEMBERS };
+enum word { RESET = 1, DEPTHS, ADD, DEL, GROUP, NO_GROUP, MEMBERS, SHAPE };
 enum { FRAME_BYTES = 1024 * 1024 };
 
 struct own_group {
@@ -70,6 +71,14 @@ static bool send_groups(struct nodes *n, unsigned i, struct buffer *b)
     return sent;
 }
 
+static void put_shapes(const struct nodes *n, struct buffer *b, uint32_t from)
+{
+    for (uint32_t i = from; n->tells_shapes && i < n->shapes.count; i++) {
+        put_le(b, SHAPE, 1);
+        put_le(b, n->shapes.shapes[i], 4);
+    }
+}
+
 static bool send_everything(struct nodes *n, unsigned i)
 {
     struct buffer b;
@@ -79,6 +88,7 @@ static bool send_everything(struct nodes *n, unsigned i)
     put_le(&b, RESET, 1);
     put_le(&b, DEPTHS, 1);
     put_le(&b, n->depths, 8);
+    put_shapes(n, &b, 0);
     for (uint32_t k = 0; k < n->counts.capacity && sent; k++) {
         if (n->counts.slots[k].count == 0)
             continue;
@@ -97,23 +107,87 @@ static void note_change(struct nodes *n)
     atomic_store_explicit(&n->changed, true, memory_order_release);
 }
 
+static bool change_count(struct key_counts *counts, uint32_t key, int by)
+{
+    return by > 0 ? key_counts_add(counts, key) : key_counts_remove(counts, key);
+}
+
+static void announce_key(struct nodes *n, uint32_t key, int by)
+{
+    if (!change_count(&n->counts, key, by))
+        return;
+    put_le(&n->changes, by > 0 ? ADD : DEL, 1);
+    put_le(&n->changes, key, 4);
+    note_change(n);
+}
+
+static void announce_depth(struct nodes *n, unsigned depth)
+{
+    uint64_t bit = UINT64_C(1) << depth;
+
+    if (n->depths & bit)
+        return;
+    n->depths |= bit;
+    put_le(&n->changes, DEPTHS, 1);
+    put_le(&n->changes, bit, 8);
+}
+
+/* False: there is no room for it, and never will be. */
+static bool announce_shape(struct nodes *n, uint32_t shape)
+{
+    uint32_t before = n->shapes.count;
+    bool     has_room = shape_list_add(&n->shapes, shape);
+
+    put_shapes(n, &n->changes, before);
+    return has_room;
+}
+
+/* Empties `counts`. */
+static void announce_all(struct nodes *n, struct key_counts *counts, int by)
+{
+    for (uint32_t i = 0; i < counts->capacity; i++) {
+        for (uint32_t left = counts->slots[i].count; left > 0; left--)
+            announce_key(n, counts->slots[i].key, by);
+    }
+    key_counts_free(counts);
+}
+
+/* The new keys come before the old ones go, so no message is kept from this node in between. */
+static void begin_shapes_if_known(struct nodes *n)
+{
+    if (n->tells_shapes || !node_state_all_know(n->broker->state, LINK_FEATURE_ROUTE_SHAPES))
+        return;
+    (void)pthread_mutex_lock(&n->lock);
+    if (!atomic_exchange(&n->tells_shapes, true)) {
+        put_shapes(n, &n->changes, 0);
+        announce_all(n, &n->withheld, 1);
+        announce_all(n, &n->stand_ins, -1);
+    }
+    (void)pthread_mutex_unlock(&n->lock);
+}
+
 void nodes_subscribed(struct worker *w, struct view filter, bool durable, int by)
 {
     struct nodes *n = w->broker->nodes;
     unsigned      depth;
     uint32_t      key = route_key_of(filter, durable, &depth);
-    uint64_t      bit = UINT64_C(1) << depth;
+    uint32_t      shape = depth == KEY_EXACT ? 0 : route_shape_of(filter);
+    uint32_t      shaped_key = shape ? route_shaped_key_of(filter, shape, durable) : 0;
+    bool          has_shape;
 
+    if (shape)
+        begin_shapes_if_known(n);
     (void)pthread_mutex_lock(&n->lock);
-    if (!(n->depths & bit)) {
-        n->depths |= bit;
-        put_le(&n->changes, DEPTHS, 1);
-        put_le(&n->changes, bit, 8);
+    has_shape = shape && announce_shape(n, shape);
+    if (has_shape && n->tells_shapes) {
+        announce_key(n, shaped_key, by);
+    } else {
+        announce_depth(n, depth);
+        announce_key(n, key, by);
     }
-    if (by > 0 ? key_counts_add(&n->counts, key) : key_counts_remove(&n->counts, key)) {
-        put_le(&n->changes, by > 0 ? ADD : DEL, 1);
-        put_le(&n->changes, key, 4);
-        note_change(n);
+    if (has_shape && !n->tells_shapes) {
+        (void)change_count(&n->stand_ins, key, by);
+        (void)change_count(&n->withheld, shaped_key, by);
     }
     (void)pthread_mutex_unlock(&n->lock);
 }
@@ -176,6 +250,7 @@ static void tell_groups_again(struct nodes *n)
 
 void routes_see_level(struct nodes *n)
 {
+    begin_shapes_if_known(n);
     if (atomic_load_explicit(&n->counts_members, memory_order_relaxed) ||
         !node_state_all_know(n->broker->state, LINK_FEATURE_MEMBERS))
         return;
@@ -324,6 +399,7 @@ static bool read_word(struct nodes *n, unsigned i, struct cursor *c, bool *group
     case DEPTHS: key_set_look_at(keys, read_le(c, 8)); return true;
     case ADD:    key_set_add(keys, (uint32_t)read_le(c, 4)); return true;
     case DEL:    key_set_remove(keys, (uint32_t)read_le(c, 4)); return true;
+    case SHAPE:  return shape_list_add(&keys->shapes, (uint32_t)read_le(c, 4));
     case GROUP:
     case MEMBERS: read_group(n, i, c, word == MEMBERS); return true;
     case NO_GROUP:
@@ -384,6 +460,7 @@ static uint64_t look_up(const struct nodes *n, const struct message *m, uint64_t
     keys.topic = message_topic(m);
     keys.qos0 = m->qos == 0;
     keys.known = 0;
+    keys.levels.count = 0;
     for (uint64_t left = up; left; left &= left - 1)
         key_set_fetch(&n->remotes[__builtin_ctzll(left)].keys, &keys);
     for (uint64_t left = up; left; left &= left - 1) {
@@ -430,6 +507,8 @@ void routes_fini(struct nodes *n)
     for (unsigned i = 0; i < NODES_MAX; i++)
         key_set_clear(&n->remotes[i].keys);
     key_counts_free(&n->counts);
+    key_counts_free(&n->stand_ins);
+    key_counts_free(&n->withheld);
     buffer_fini(&n->changes);
     (void)pthread_mutex_destroy(&n->lock);
 }

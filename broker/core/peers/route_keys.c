@@ -9,12 +9,18 @@
 
 enum { FREE = 0, GONE = 1, FIRST_KEY = 2, FIRST_CAPACITY = 64, DEPTH_MAX = KEY_EXACT - 1 };
 
-static uint32_t key_from(struct view text, unsigned depth, bool durable)
+#define SHAPE_CLOSED (UINT32_C(1) << SHAPE_LEVELS)
+
+static uint32_t key_of_hash(uint64_t hash)
 {
-    uint64_t h = (stable_hash(text) + depth * 2u + durable) * 0x9e3779b97f4a7c15u;
-    uint32_t key = (uint32_t)(h >> 32);
+    uint32_t key = (uint32_t)(hash * 0x9e3779b97f4a7c15u >> 32);
 
     return key < FIRST_KEY ? key + FIRST_KEY : key;
+}
+
+static uint32_t key_from(struct view text, unsigned depth, bool durable)
+{
+    return key_of_hash(stable_hash(text) + depth * 2u + durable);
 }
 
 /* The first `depth` levels; all when there are not so many. */
@@ -40,6 +46,94 @@ uint32_t route_key_of(struct view filter, bool durable, unsigned *depth)
         levels += filter.p[wildcard++] == '/';
     *depth = wildcard == filter.len ? KEY_EXACT : levels < DEPTH_MAX ? levels : DEPTH_MAX;
     return key_from(*depth == KEY_EXACT ? filter : beginning(filter, *depth), *depth, durable);
+}
+
+/* ---- shapes ---- */
+
+static struct view level_at(struct view text, size_t start)
+{
+    size_t end = start;
+
+    while (end < text.len && text.p[end] != '/')
+        end++;
+    return (struct view){ text.p + start, end - start };
+}
+
+uint32_t route_shape_of(struct view filter)
+{
+    uint32_t shape = SHAPE_CLOSED;
+    bool     has_plus = false, needs_shape = false;
+    unsigned number = 0;
+
+    for (size_t at = 0; at <= filter.len; number++) {
+        struct view level = level_at(filter, at);
+
+        if (view_eq(level, VIEW("#"))) {
+            shape &= ~SHAPE_CLOSED;
+        } else if (view_eq(level, VIEW("+"))) {
+            has_plus = true;
+            needs_shape |= number == 0;
+        } else if (number < SHAPE_LEVELS) {
+            shape |= UINT32_C(1) << number;
+            needs_shape |= has_plus;
+        }
+        at += level.len + 1;
+    }
+    return needs_shape ? shape : 0;
+}
+
+static void hash_levels(struct view text, struct level_hashes *out)
+{
+    out->count = 0;
+    for (size_t at = 0; at <= text.len; out->count++) {
+        struct view level = level_at(text, at);
+
+        if (out->count < SHAPE_LEVELS)
+            out->hashes[out->count] = stable_hash(level);
+        at += level.len + 1;
+    }
+}
+
+/* The same on every node. False: there are too few levels for the shape. */
+static bool hash_in_shape(const struct level_hashes *levels, uint32_t shape, uint64_t *out)
+{
+    uint64_t hash = (uint64_t)shape << 32 | (shape & SHAPE_CLOSED ? levels->count * 2u : 0);
+
+    for (uint32_t left = shape & ~SHAPE_CLOSED; left; left &= left - 1) {
+        unsigned number = (unsigned)__builtin_ctz(left);
+
+        if (number >= levels->count)
+            return false;
+        hash = (hash ^ levels->hashes[number]) * 0xe7037ed1a0b428dbu;
+        hash ^= hash >> 32;
+    }
+    *out = hash;
+    return true;
+}
+
+uint32_t route_shaped_key_of(struct view filter, uint32_t shape, bool durable)
+{
+    struct level_hashes levels;
+    uint64_t            hash = 0;
+
+    hash_levels(filter, &levels);
+    (void)hash_in_shape(&levels, shape, &hash);
+    return key_of_hash(hash + durable);
+}
+
+bool shape_list_add(struct shape_list *l, uint32_t shape)
+{
+    uint32_t count = atomic_load_explicit(&l->count, memory_order_relaxed);
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (atomic_load_explicit(&l->shapes[i], memory_order_relaxed) == shape)
+            return true;
+    }
+    if (count == SHAPES_MAX)
+        return false;
+    atomic_store_explicit(&l->shapes[count], shape, memory_order_relaxed);
+    atomic_store_explicit(&l->count, count + 1, memory_order_release);
+    return true;
 }
 
 /* ---- counts ---- */
@@ -188,6 +282,7 @@ void key_set_clear(struct key_set *s)
 
     atomic_store_explicit(&s->table, NULL, memory_order_release);
     atomic_store_explicit(&s->depths, 0, memory_order_relaxed);
+    atomic_store_explicit(&s->shapes.count, 0, memory_order_relaxed);
     s->used = s->live = 0;
     if (old)
         free_later(old);
@@ -226,6 +321,24 @@ void key_set_fetch(const struct key_set *s, struct topic_keys *t)
     }
 }
 
+static bool wants_in_shape(const struct key_set *s, struct key_table *table, struct topic_keys *t)
+{
+    uint32_t count = atomic_load_explicit(&s->shapes.count, memory_order_acquire);
+    bool     is_hidden = t->topic.len && t->topic.p[0] == '$';    /* from a wildcard at the start [MQTT-4.7.2-1] */
+
+    if (count > 0 && t->levels.count == 0)
+        hash_levels(t->topic, &t->levels);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t shape = atomic_load_explicit(&s->shapes.shapes[i], memory_order_relaxed);
+        uint64_t hash;
+
+        if ((shape & 1 || !is_hidden) && hash_in_shape(&t->levels, shape, &hash) &&
+            (slot_of(table, key_of_hash(hash)) || (t->qos0 && slot_of(table, key_of_hash(hash + 1)))))
+            return true;
+    }
+    return false;
+}
+
 bool key_set_wants(const struct key_set *s, struct topic_keys *t)
 {
     struct key_table *table = set_table(s);
@@ -238,5 +351,5 @@ bool key_set_wants(const struct key_set *s, struct topic_keys *t)
         if (slot_of(table, t->keys[0][depth]) || (t->qos0 && slot_of(table, t->keys[1][depth])))
             return true;
     }
-    return false;
+    return table && wants_in_shape(s, table, t);
 }

@@ -59,6 +59,7 @@ static uint64_t wanting(const struct key_set *sets, unsigned nodes, struct view 
     keys.topic = topic;
     keys.qos0 = true;
     keys.known = 0;
+    keys.levels.count = 0;
     for (unsigned i = 1; i < nodes; i++)
         key_set_fetch(&sets[i], &keys);
     for (unsigned i = 1; i < nodes; i++)

@@ -4,6 +4,7 @@
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -18,6 +19,7 @@ static bool wants(const struct key_set *s, const char *topic, bool qos0)
     t.topic = view_of(topic);
     t.qos0 = qos0;
     t.known = 0;
+    t.levels.count = 0;
     key_set_fetch(s, &t);
     return key_set_wants(s, &t);
 }
@@ -127,6 +129,62 @@ static void test_many_come_and_go(void **state)
     qsbr_barrier();
 }
 
+/* Number n in base `count`, with a word for each digit. */
+static void spell(char text[static 32], const char *const *words, unsigned count, unsigned levels, unsigned n)
+{
+    size_t len = 0;
+
+    for (unsigned i = 0; i < levels; i++, n /= count)
+        len += (size_t)snprintf(text + len, 32 - len, "%s%s", i ? "/" : "", words[n % count]);
+}
+
+static void check_shaped_filter(const char *filter)
+{
+    static const char *const words[] = { "a", "b", "", "$c" };
+    uint32_t                 shape = route_shape_of(view_of(filter));
+    struct key_set           s = { .used = 0 };
+    char                     topic[32];
+
+    assert_true(shape_list_add(&s.shapes, shape));
+    key_set_add(&s, route_shaped_key_of(view_of(filter), shape, false));
+    for (unsigned levels = 1; levels <= 4; levels++) {
+        for (unsigned n = 0; n < 1u << 2 * levels; n++) {
+            bool matches, may_be_too_short = strstr(filter, "+/#") != NULL;
+
+            spell(topic, words, ARRAY_LEN(words), levels, n);
+            matches = *topic && topic_matches(view_of(filter), view_of(topic));
+            if (*topic && (matches || !may_be_too_short) && wants(&s, topic, false) != matches)
+                fail_msg("%s, %s", filter, topic);
+        }
+    }
+    key_set_clear(&s);
+}
+
+static void test_a_filter_with_a_shape_wants_just_what_it_matches(void **state)
+{
+    static const char *const words[] = { "a", "", "+", "#" };
+    char                     filter[32];
+    unsigned                 shaped = 0;
+
+    (void)state;
+    for (unsigned levels = 1; levels <= 4; levels++) {
+        for (unsigned n = 0; n < 1u << 2 * levels; n++) {
+            const char *hash;
+
+            spell(filter, words, ARRAY_LEN(words), levels, n);
+            hash = strchr(filter, '#');
+            if ((hash && hash[1]) || !route_shape_of(view_of(filter)))
+                continue;
+            check_shaped_filter(filter);
+            shaped++;
+        }
+    }
+    assert_true(shaped > 50);
+    assert_true(route_shape_of(VIEW("+")) && route_shape_of(VIEW("+/a/#")) && route_shape_of(VIEW("a/+/b")));
+    assert_false(route_shape_of(VIEW("#")) || route_shape_of(VIEW("+/#")) || route_shape_of(VIEW("a/+")));
+    qsbr_barrier();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -134,6 +192,7 @@ int main(void)
         cmocka_unit_test(test_what_is_elsewhere_is_not),
         cmocka_unit_test(test_durable_sessions_want_qos_0_only),
         cmocka_unit_test(test_many_come_and_go),
+        cmocka_unit_test(test_a_filter_with_a_shape_wants_just_what_it_matches),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
