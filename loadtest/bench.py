@@ -20,6 +20,7 @@ Rows that begin with "durable" measure what is on disk, in a table of their own
 those that begin with "auth" what logins cost (login.py), in seven, and with
 "bridge" how fast records leave for other servers (bridge.py), in one, with "rules" what rules do (rules.py), in four, and with
 "cluster" what three nodes do together (cluster.py), in seven. Those with "azure" measure the Azure connectors (bench_azure.py).
+"million" (million.py) and "scale" (scale.py) run only when --only names them.
 
 Needs build/release/mainspring and build/release/mainspring-bench ("./dev build"),
 or their paths in $MAINSPRING_BIN and $MAINSPRING_BENCH.
@@ -42,7 +43,9 @@ import bridge
 import cluster
 import durable
 import login
+import million
 import rules
+import scale
 import table
 from brokers import (MAX_INFLIGHT, MAX_QUEUED, MOSQUITTO, ROOT, Baseline, Mainspring, Mosquitto, Peer, RunFailed, load,
                      make_certificates)
@@ -313,6 +316,9 @@ GROUPS = {"flashmq": [r.key for r in ROWS if r.flashmq] + ["tail-qos0-p50", "tai
 TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RUNS), "bridge": ("bridges", bridge.RUNS),
           "rules": ("rules", rules.RUNS), "admin": ("operator's work", admin.RUNS), "cluster": ("three nodes", cluster.RUNS),
           "azure": ("Azure's simulators", bench_azure.RUNS)}
+# Tables that run only when --only names them.
+ON_REQUEST = {"million": ("a million connections", million.RUNS), "scale": ("3, 6 and 9 nodes", scale.RUNS)}
+TABLES |= ON_REQUEST
 
 
 def rows_of_tables():
@@ -535,7 +541,7 @@ def main():
     with certificates() as certs, durable.Disk(args.disk or ROOT / "build") as disk:
         options = table.Options(disk, certs, args.quick, args.backlog)
         for name, (about, runs) in TABLES.items():
-            names = [name] if everything else [n for n in args.only if any(run.startswith(n) for run in runs)]
+            names = [name] if everything and name not in ON_REQUEST else [n for n in args.only if any(run.startswith(n) for run in runs)]
             if names:
                 print()
                 figures[name], valid = table.run(about, runs, names, options)

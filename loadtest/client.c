@@ -101,9 +101,13 @@ void client_open(struct client *c)
 
 void client_drop(struct client *c)
 {
-    assert(c->role == ROLE_IDLE && c->state == CLIENT_UP);
+    assert((c->role == ROLE_IDLE || c->role == ROLE_SUB) && c->state == CLIENT_UP);
     COUNT(c, dropped);
+    if (c->role == ROLE_SUB)
+        COUNT(c, resubscribing);
     c->is_in_storm = true;
+    if (c->worker->phase == PHASE_STORM)    /* a reset: a million sockets in TIME_WAIT would hold the ports that are needed next */
+        (void)setsockopt(c->transport.fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
     close_transport(c);
 }
 
@@ -214,9 +218,13 @@ void client_ping(struct client *c)
 
 static void make_subscriber(struct client *c, bool resumed)
 {
-    c->sub = mem_zalloc(sizeof(*c->sub));
+    if (!c->sub)
+        c->sub = mem_zalloc(sizeof(*c->sub));
+    c->sub->next_filter = c->sub->acked_filters = 0;
     c->sub->sequence = c->worker->plan->pattern == PATTERN_SHARED ? &c->worker->group : &c->sub->own;
     c->sub->resumed = resumed;
+    if (c->is_in_storm)
+        client_subscribe(c);
 }
 
 static uint32_t filter_count(const struct client *c)

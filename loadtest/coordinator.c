@@ -74,17 +74,28 @@ static void check_workers(struct coordinator *c)
     for (uint32_t i = 0; i < c->plan->processes; i++) {
         if (c->pids[i] > 0 && waitpid(c->pids[i], &status, WNOHANG) == c->pids[i]) {
             c->pids[i] = 0;
+            if (WIFSIGNALED(status))
+                failures_note(&c->result->failures, 1, "a worker process was ended by signal %d (%s)", WTERMSIG(status),
+                              strsignal(WTERMSIG(status)));
             c->result->worker_died |= shared_phase(c->shared) != PHASE_END || status != 0;
         }
     }
 }
 
+/* Closing takes as long as there are connections, so only a lack of progress ends the wait. */
 static void reap(struct coordinator *c)
 {
-    uint64_t until = clock_monotonic_ns() + 20 * SECOND_NS;
-    bool     left = true;
+    uint64_t        until = clock_monotonic_ns() + SILENCE_NS;
+    uint64_t        closed = 0;
+    bool            left = true;
+    struct counters now;
 
     while (left && clock_monotonic_ns() < until) {
+        shared_sum(c->shared, c->plan->processes, &now);
+        if (now.closed > closed) {
+            closed = now.closed;
+            until = clock_monotonic_ns() + SILENCE_NS;
+        }
         check_workers(c);
         left = false;
         for (uint32_t i = 0; i < c->plan->processes; i++)
@@ -97,7 +108,7 @@ static void reap(struct coordinator *c)
             continue;
         (void)kill(c->pids[i], SIGKILL);
         (void)waitpid(c->pids[i], NULL, 0);
-        c->result->worker_died = true;
+        c->result->worker_stuck = true;
     }
 }
 
@@ -125,13 +136,14 @@ static void take(struct coordinator *c, enum point point)
 
     s->time_ns = clock_monotonic_ns();
     shared_sum(c->shared, c->plan->processes, &s->counters);
+    s->kernel_bytes = kernel_slab_bytes();
     if (!broker_use(&c->plan->o->broker_pids, &s->broker))
         c->result->broker_died = true;
 }
 
 static void progress(struct coordinator *c, const struct counters *now)
 {
-    static const char *const words[] = { "start", "connect", "subscribe", "run", "drain", "end" };
+    static const char *const words[] = { "start", "connect", "subscribe", "run", "drain", "storm", "end" };
     uint64_t                 now_ns = clock_monotonic_ns();
     double                   seconds = (double)(now_ns - c->shown_ns) * 1e-9;
 
@@ -140,7 +152,8 @@ static void progress(struct coordinator *c, const struct counters *now)
     (void)fprintf(stderr,
                   "%5.0fs %-9s connected %" PRIu64 " failed %" PRIu64 " subscribed %" PRIu64 " sent %" PRIu64
                   " (%.0f/s) received %" PRIu64 " (%.0f/s)\n",
-                  (double)(now_ns - c->began_ns) * 1e-9, words[shared_phase(c->shared)], now->connected,
+                  (double)(now_ns - c->began_ns) * 1e-9, words[shared_phase(c->shared)],
+                  now->connected + now->reconnected - now->dropped,
                   now->connect_failed + now->disconnected, now->subscribed, now->sent,
                   (double)(now->sent - c->shown.sent) / seconds, now->received,
                   (double)(now->received - c->shown.received) / seconds);
@@ -208,6 +221,13 @@ static bool storm_is_over(const struct plan *p, const struct counters *now)
     return now->connected + now->reconnected + now->connect_failed >= plan_total(p) + now->dropped;
 }
 
+static bool has_recovered(const struct plan *p, const struct counters *now)
+{
+    return now->stormed == p->processes && storm_is_over(p, now) &&
+           now->subscribers_ready + now->connect_failed + now->disconnected >=
+               p->clients[ROLE_SUB] + p->clients[ROLE_SLOW] + now->resubscribing;
+}
+
 static bool limit_reached(const struct plan *p, const struct counters *now)
 {
     if (p->clients[ROLE_PUB] == 0)
@@ -239,7 +259,7 @@ static void wait_for(struct coordinator *c, bool (*done)(const struct plan *, co
         sample_timeline(c, SECOND_NS);
         check_workers(c);
         new_sum = now.connected + now.connect_failed + now.disconnected + now.subscribed + now.subscribe_failed +
-                  now.received + now.acked + now.reconnected;
+                  now.received + now.acked + now.reconnected + now.dropped;
         if (new_sum != sum) {
             sum = new_sum;
             moved_ns = now_ns;
@@ -292,6 +312,8 @@ static void run_phases(struct coordinator *c)
         settle(c);
     }
     take(c, POINT_SUBSCRIBED);
+    wait_for(c, never, clock_monotonic_ns() + (uint64_t)(p->o->rest_s * 1e9), UINT64_MAX);
+    take(c, POINT_RESTED);
 
     start_ns = clock_monotonic_ns() + 20 * 1000000ull;
     measure_ns = start_ns + (uint64_t)(p->warmup_s * 1e9);
@@ -313,6 +335,11 @@ static void run_phases(struct coordinator *c)
         wait_for(c, storm_is_over, UINT64_MAX, PATIENCE_NS);
     settle(c);
     take(c, POINT_DRAINED);
+    if (p->o->final_storm && !interrupted) {
+        set_phase(c, PHASE_STORM);
+        wait_for(c, has_recovered, UINT64_MAX, PATIENCE_NS);
+    }
+    take(c, POINT_RECOVERED);
     sample_timeline(c, SECOND_NS / 10);
     set_phase(c, PHASE_END);
 }
@@ -387,11 +414,13 @@ bool result_ok(const struct plan *p, const struct result *r, const char **why)
     const struct counters *t = &r->total;
 
     *why = r->worker_died                 ? "a worker process failed"
+           : r->worker_stuck              ? "a worker process did not close its connections"
            : r->broker_died               ? "the broker's process is gone"
            : t->connect_failed > 0        ? "connections failed"
            : t->connected < plan_total(p) ? "not all clients connected"
            : t->reconnected < t->dropped  ? "not all clients reconnected"
            : t->disconnected > 0          ? "connections were lost"
+           : t->resubscribing > 0 && !has_recovered(p, t) ? "not all clients subscribed again"
            : t->subscribe_failed > 0      ? "subscriptions were refused"
            : t->protocol_errors > 0       ? "the broker sent something unexpected"
            : t->refused > 0               ? "publishes were refused"

@@ -4,6 +4,7 @@
  *
  *      BEFORE  connect  CONNECTED  subscribe  SUBSCRIBED  run: warm-up | MEASURE_START ... MEASURE_END  drain  DRAINED
  *
+ * --rest waits between SUBSCRIBED and RESTED, and --final-storm strikes between DRAINED and RECOVERED.
  * At each of the points in capitals it notes all counters and the broker's
  * use of CPU and memory; figures are differences between two points.
  */
@@ -16,9 +17,11 @@ enum point {
     POINT_BEFORE,
     POINT_CONNECTED,
     POINT_SUBSCRIBED,
+    POINT_RESTED,
     POINT_MEASURE_START,
     POINT_MEASURE_END,
     POINT_DRAINED,
+    POINT_RECOVERED,
     POINTS,
 };
 
@@ -26,6 +29,7 @@ struct sample {
     uint64_t           time_ns;
     struct counters    counters;
     struct process_use broker;
+    uint64_t           kernel_bytes;    /* kernel_slab_bytes() */
 };
 
 struct result {
@@ -44,6 +48,7 @@ struct result {
     double          generator_cpu_s;
     bool            broker_died;
     bool            worker_died;
+    bool            worker_stuck;    /* killed at the end, because it did not close its connections */
     bool            interrupted;
 };
 

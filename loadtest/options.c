@@ -71,6 +71,8 @@ static const struct option_row {
     { 0, "filters", OPT_U32, CMD_SCENARIO, AT(filters), "1000000", "filters of the scenario of that name" },
     { 0, "idle", OPT_U32, CMD_SCENARIO, AT(idle), NULL, "further clients that only connect" },
     { 0, "storm", OPT_REAL, CMD_CONN | CMD_SCENARIO, AT(storm_s), NULL, "every so many seconds, all idle clients lose their connection and reconnect at once" },
+    { 0, "final-storm", OPT_FLAG, CMD_CONN | CMD_SUB | CMD_SCENARIO, AT(final_storm), NULL, "after the run, all subscribers and idle clients lose their connection, reconnect and subscribe again" },
+    { 0, "rest", OPT_REAL, CMD_SCENARIO, AT(rest_s), NULL, "seconds without traffic between subscribing and publishing" },
     { 0, "slow", OPT_U32, CMD_SUB | CMD_SCENARIO, AT(slow), NULL, "further subscribers of all topics that read slowly; their losses do not fail the run" },
     { 0, "slow-rate", OPT_REAL, CMD_SUB | CMD_SCENARIO, AT(slow_rate), "1", "messages a second that each of them reads" },
     { 0, "json", OPT_TEXT, ALL, AT(json), NULL, "write the result here as well" },

@@ -89,6 +89,8 @@ struct options {
 
     /* disturbances */
     double   storm_s;      /* between reconnect storms; 0: none */
+    bool     final_storm;
+    double   rest_s;       /* without traffic, before the run */
     uint32_t slow;         /* slow consumers */
     double   slow_rate;    /* messages a second of each */
 

@@ -29,22 +29,27 @@ static bool read_cpu(uint32_t pid, uint64_t *out)
 }
 
 /* The number behind `name` at the beginning of a line. */
-static bool read_named(uint32_t pid, const char *file, const char *name, uint64_t *out)
+static bool read_line(const char *path, const char *name, uint64_t *out)
 {
     size_t len = strlen(name);
-    char   path[64];
     char   line[256];
     bool   found = false;
-    FILE  *f;
+    FILE  *f = fopen(path, "re");
 
-    (void)snprintf(path, sizeof(path), "/proc/%u/%s", pid, file);
-    f = fopen(path, "re");
     if (!f)
         return false;
     while (!found && fgets(line, sizeof(line), f))
         found = strncmp(line, name, len) == 0 && sscanf(line + len, "%" SCNu64, out) == 1;
     (void)fclose(f);
     return found;
+}
+
+static bool read_named(uint32_t pid, const char *file, const char *name, uint64_t *out)
+{
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "/proc/%u/%s", pid, file);
+    return read_line(path, name, out);
 }
 
 bool process_use(uint32_t pid, struct process_use *out)
@@ -57,4 +62,11 @@ bool process_use(uint32_t pid, struct process_use *out)
     out->anon_bytes = anon_kib * KIB;
     (void)read_named(pid, "io", "write_bytes:", &out->written_bytes);    /* another user's is not ours to read */
     return true;
+}
+
+uint64_t kernel_slab_bytes(void)
+{
+    uint64_t kib = 0;
+
+    return read_line("/proc/meminfo", "Slab:", &kib) ? kib * KIB : 0;
 }

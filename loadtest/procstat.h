@@ -10,3 +10,5 @@ struct process_use {
 
 /* False when there is no such process. */
 MUST_USE bool process_use(uint32_t pid, struct process_use *out);
+/* The slab memory of this machine's kernel, which holds sockets, their files and their epoll entries. 0: unknown. */
+uint64_t kernel_slab_bytes(void);

@@ -9,8 +9,8 @@
 
 #include "loadtest/report_html.h"
 
-static const char *const point_names[POINTS] = { "before",        "connected",   "subscribed",
-                                                 "measure_start", "measure_end", "drained" };
+static const char *const point_names[POINTS] = { "before",        "connected",   "subscribed", "rested",
+                                                 "measure_start", "measure_end", "drained",    "recovered" };
 
 /* ---- figures: differences between two points -------------------------------------------------------------------- */
 
@@ -135,7 +135,7 @@ void report_table(FILE *out, const struct plan *p, const struct result *r)
                       r->lost, t->duplicates, t->reordered,
                       p->pattern == PATTERN_SHARED ? " (members race: not an error)" : "", t->misrouted, t->refused);
     }
-    if (p->o->storm_s > 0)
+    if (p->o->storm_s > 0 || p->o->final_storm)
         (void)fprintf(out, "storms   %" PRIu64 " connections dropped, %" PRIu64 " reconnected\n", t->dropped,
                       t->reconnected);
     if (p->clients[ROLE_SLOW] > 0)
@@ -267,9 +267,9 @@ static void write_json(FILE *out, const struct plan *p, const struct result *r)
 
         (void)fprintf(out,
                       "    \"%s\": { \"time_s\": %.6f, \"broker_cpu_s\": %.3f, \"broker_anon_bytes\": %" PRIu64
-                      ", \"broker_written_bytes\": %" PRIu64 " }%s\n",
+                      ", \"broker_written_bytes\": %" PRIu64 ", \"kernel_bytes\": %" PRIu64 " }%s\n",
                       point_names[i], (double)(s->time_ns - r->points[0].time_ns) * 1e-9,
-                      (double)s->broker.cpu_ns * 1e-9, s->broker.anon_bytes, s->broker.written_bytes,
+                      (double)s->broker.cpu_ns * 1e-9, s->broker.anon_bytes, s->broker.written_bytes, s->kernel_bytes,
                       i + 1 < POINTS ? "," : "");
     }
     (void)fprintf(out, "  },\n  \"counters\": ");

@@ -16,6 +16,7 @@ enum phase {
     PHASE_SUBSCRIBE,
     PHASE_RUN,      /* publishers send until stop_ns or their limit */
     PHASE_DRAIN,    /* nothing new is sent; what is under way arrives */
+    PHASE_STORM,    /* --final-storm */
     PHASE_END,      /* DISCONNECT and leave */
 };
 
@@ -39,6 +40,9 @@ enum phase {
     COUNTER(gaps)               /* numbers missing below the highest seen; written at the end */                       \
     COUNTER(dropped)            /* connections that a storm ended */                                                   \
     COUNTER(reconnected)                                                                                               \
+    COUNTER(stormed)            /* workers whose connections the final storm has ended */                              \
+    COUNTER(resubscribing)      /* subscribers among those connections */                                              \
+    COUNTER(closed)             /* clients that have been shut down in PHASE_END */                                    \
     COUNTER(slow_received)      /* by slow consumers; not part of `received` */                                        \
     COUNTER(slow_disconnected)  /* slow consumers that the broker sent away */                                         \
     COUNTER(pings)                                                                                                     \

@@ -70,6 +70,7 @@ static void free_clients(struct worker *w)
         struct client *c = &w->clients[i];
 
         client_end(c);
+        counter_add(&w->stats->counters.closed, 1);
         if (c->role == ROLE_PUB && c->pub) {
             free(c->pub->frame);
             free(c->pub->sent_ns);
@@ -146,6 +147,19 @@ static void give_up_on_silent(struct worker *w)
     }
 }
 
+static void begin_storm(struct worker *w, bool strikes_subscribers)
+{
+    w->storm_ns = w->now_ns;
+    w->storm_next = 0;
+    for (uint32_t i = 0; i < w->count; i++) {
+        struct client *c = &w->clients[i];
+
+        c->is_in_storm = false;
+        if ((c->role == ROLE_IDLE || (c->role == ROLE_SUB && strikes_subscribers)) && c->state == CLIENT_UP)
+            client_drop(c);
+    }
+}
+
 /* A storm that is due while the last one still reconnects waits for it. */
 static void begin_storm_if_due(struct worker *w)
 {
@@ -154,19 +168,19 @@ static void begin_storm_if_due(struct worker *w)
     if (w->plan->o->storm_s <= 0 || w->now_ns < due_ns || due_ns >= w->stop_ns || w->opening > 0 ||
         w->storm_next < w->count)
         return;
-    w->storm_ns = w->now_ns;
-    w->storm_next = 0;
-    for (uint32_t i = 0; i < w->count; i++) {
-        w->clients[i].is_in_storm = false;
-        if (w->clients[i].role == ROLE_IDLE && w->clients[i].state == CLIENT_UP)
-            client_drop(&w->clients[i]);
-    }
+    begin_storm(w, false);
+}
+
+/* The final storm has a limit of pending connections, or a large one would only measure SYN retransmission. */
+static bool may_reconnect(const struct worker *w)
+{
+    return w->storm_next < w->count && (w->phase != PHASE_STORM || w->opening < OPENING_MAX);
 }
 
 /* Without the rate of -R, but a few each turn, so that the traffic of the others goes on. */
 static void reconnect_some(struct worker *w)
 {
-    for (unsigned batch = STORM_BATCH; batch > 0 && w->storm_next < w->count; w->storm_next++) {
+    for (unsigned batch = STORM_BATCH; batch > 0 && may_reconnect(w); w->storm_next++) {
         if (w->clients[w->storm_next].is_in_storm) {
             client_open(&w->clients[w->storm_next]);
             batch--;
@@ -265,6 +279,10 @@ static void enter_phase(struct worker *w)
         w->measure_ns = atomic_load(&w->shared->measure_ns);
         w->stop_ns = atomic_load(&w->shared->stop_ns);
     }
+    if (phase == PHASE_STORM) {
+        begin_storm(w, true);
+        counter_add(&w->stats->counters.stormed, 1);
+    }
 }
 
 static void work(struct worker *w)
@@ -288,6 +306,7 @@ static void work(struct worker *w)
         break;
     case PHASE_WAIT:
     case PHASE_DRAIN:
+    case PHASE_STORM:
     case PHASE_END:
         break;
     }
@@ -303,11 +322,11 @@ static uint64_t sleep_ns(const struct worker *w)
     uint64_t most = 10 * 1000000ull;
     uint64_t due = UINT64_MAX;
 
-    if (!list_empty(&w->again) || w->storm_next < w->count ||
+    if (!list_empty(&w->again) || may_reconnect(w) ||
         (w->phase == PHASE_SUBSCRIBE && w->subscribe_next < w->count))
         return 0;
     if (w->phase == PHASE_CONNECT && w->opened < w->count)
-        most = 1000000;
+        most = min_u64(most, w->plan->processes * 1000000ull);    /* together they wake 1,000 times a second */
     if (w->phase == PHASE_RUN && w->plan->clients[ROLE_PUB]) {
         if (w->plan->window)
             most = w->plan->processes > 1 ? 1000000 : most;

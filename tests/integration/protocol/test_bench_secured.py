@@ -88,6 +88,15 @@ def test_mistakes_are_refused(tmp_path, text, message):
     assert done.returncode == 2 and message in done.stderr
 
 
+def test_a_final_storm_ends_when_all_have_subscribed_again(secured, tmp_path):
+    result = run(tmp_path, "scenario", "p2p", "--pubs", 5, "--subs", 5, "-p", secured.port, "-u", "dev1", "-P", "one", "-t", "plant/dev1/%i", *FAST,
+                 "-L", 10, "--idle", 3, "--processes", 2, "--rest", 0.05, "--final-storm")
+    counters, points = result["counters"], result["points"]
+    assert result["ok"] and counters["reconnected"] == counters["dropped"] == 8
+    assert counters["subscribed"] == 10 and counters["closed"] == 13
+    assert points["rested"]["time_s"] - points["subscribed"]["time_s"] >= 0.05 and points["recovered"]["kernel_bytes"] > 0
+
+
 def test_storms_and_slow_consumers_leave_the_others_whole_and_the_report_compares_runs(secured, tmp_path):
     result = run(tmp_path, "scenario", "p2p", "--pubs", 2, "--subs", 2, "-p", secured.port, "-u", "dev1", "-P", "one", "-t", "plant/dev1/%i", *FAST,
                  "-L", 240, "--idle", 20, "--storm", 0.3, "--slow", 1, "--slow-rate", 0.001, "--broker-pid", secured.pid,
