@@ -4,14 +4,20 @@ The same durable load goes to 3, 6 and 9 nodes with durable.replicas = 3. All no
 each node has to do, not the highest rate. Publisher and subscriber of a pair are on different nodes.
 """
 import os
+import sys
 import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from brokers import MAX_INFLIGHT, Mainspring, RunFailed, load
-from cluster import Cluster, Node, beside_the_disk, cpu_s, together
+from cluster import beside_the_disk, cpu_s, together
 from durable import KEPT, PAYLOAD, written
 from table import Line, Options
+
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from support.nodes.cluster import Cluster, Node  # noqa: E402
 
 NODE_COUNTS = (3, 6, 9)
 SHARDS = 16

@@ -120,9 +120,11 @@ void replication_sample(struct sink *s)
 struct queue *sink_replica(struct sink *s)
 {
     struct queue  *replica = atomic_load_explicit(&s->replica, memory_order_acquire);
-    struct queues *all = replica || !shards() ? NULL : durable_queues(shards(), s->address.group);
+    struct queues *all = shards() ? durable_queues(shards(), s->address.group) : NULL;
 
-    if (all) {    /* a replica stays until the node stops */
+    if (!all)
+        return NULL;
+    if (!replica) {    /* the same queue again when a shard that was given up comes back */
         replica = queues_get(all, view_of(s->id));
         atomic_store_explicit(&s->replica, replica, memory_order_release);
     }

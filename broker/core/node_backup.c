@@ -91,17 +91,18 @@ static struct settling *ask_shards(struct node_state *n)
     buffer_init(&s->command);
     put_le(&s->command, 1, COMMAND_HEAD);    /* the length of what follows: its kind */
     clock_put(&s->command);
-    for (uint16_t i = 0; i < shards; i++)
-        s->open += n->machines[i] != NULL;
-    for (uint16_t i = 0; i < shards; i++) {
+    for (uint16_t i = 0; i < shards; i++) {    /* a shard may come or go meanwhile: each is looked at once */
         s->shards[i] = (struct settling_shard){ .proposal = { .group = i,
-                                                              .count = 1,
+                                                              .count = n->machines[i] != NULL,
                                                               .commands = buffer_view(&s->command),
                                                               .again = true,
                                                               .reply_to = cluster_state_mailbox(n->cluster),
                                                               .answered = on_answer },
                                                 .all = s };
-        if (n->machines[i])
+        s->open += s->shards[i].proposal.count;
+    }
+    for (uint16_t i = 0; i < shards; i++) {
+        if (s->shards[i].proposal.count)
             cluster_propose(n->cluster, &s->shards[i].proposal);
     }
     return s;
@@ -142,7 +143,7 @@ static void open_look(struct letter *l, void *owner)
     struct look *k = CONTAINER_OF(l, struct look, letter);
 
     (void)owner;
-    k->fits = true;
+    k->fits = !k->node->partial;    /* it has begun to give up a shard since the backup began */
     for (uint16_t i = 0; i < k->node->disk->node.shards; i++) {
         const struct state_machine *m = k->node->machines[i];
 
@@ -231,14 +232,14 @@ enum status node_backup(struct node_state *n, const char *path)
 
     if (!n->membership)    /* all that is written here is of one instant */
         return durable_store_backup(n->disk, &(struct backup_source){ 0 }, path);
-    if (n->partial) {
+    cut = mem_zalloc(n->disk->node.shards * sizeof(*cut));
+    for (unsigned i = 0; i < TRIES && st == ST_BUSY && !n->partial; i++)
+        st = copy_once(n, cut, path);
+    free(cut);
+    if (st == ST_BUSY && n->partial) {
         log_error(NULL, "backup_refused path=%s reason=\"this node has not all shards\"", path);
         return ST_UNSUPPORTED;
     }
-    cut = mem_zalloc(n->disk->node.shards * sizeof(*cut));
-    for (unsigned i = 0; i < TRIES && st == ST_BUSY; i++)
-        st = copy_once(n, cut, path);
-    free(cut);
     return st;
 }
 

@@ -88,9 +88,11 @@ bool node_state_has_shard(const struct node_state *n, uint16_t shard)
 
 static void see_what_is_missing(struct node_state *n)
 {
-    n->partial = false;
+    bool partial = false;
+
     for (uint16_t i = 0; i < n->disk->node.shards; i++)
-        n->partial |= !node_state_has_shard(n, i);
+        partial |= !node_state_has_shard(n, i);
+    n->partial = partial;
 }
 
 /* Those that had the other shards are lost. What this node was about to give up it still has; the rest begins anew. */
@@ -191,6 +193,7 @@ enum status node_state_start(struct node_state *n)
                                        .beat = n->beat,
                                        .wanted = n->wanted,
                                        .caught_up = n->caught_up,
+                                       .departs = n->departs,
                                        .joined = n->joined,
                                        .context = n->context };
     enum status             st = node_backup_cut(n);
@@ -204,7 +207,7 @@ enum status node_state_start(struct node_state *n)
         n->joined[i] = membership_joined_shard(n->membership, i);
     if (n->formed)
         n->formed(n->context);
-    config.far = n->partial && n->context;    /* with durable sessions */
+    config.far = (n->partial || (n->membership && n->replicas)) && n->context;    /* with durable sessions */
     if (n->membership) {
         config.folder = n->disk->folder;
         config.db = state_store_db(n->disk->state);

@@ -10,7 +10,10 @@
  * Ownership  the broker's. What machines and context point to outlives node_state_stop().
  * Threads    main. What it points to says for itself.
  */
+#include <stdatomic.h>
+
 #include "broker/lib/base/status.h"
+#include "cluster/consensus/cluster.h"
 
 struct cluster;
 struct conf;
@@ -36,12 +39,13 @@ struct node_state {
     void                 (*beat)(void *context);       /* likewise */
     void                 (*wanted)(void *context, uint16_t group);                 /* likewise */
     void                 (*caught_up)(void *context, uint16_t group);              /* likewise */
+    void                 (*departs)(void *context, uint16_t group, enum cluster_departure step);    /* likewise */
     void                 (*formed)(void *context);     /* likewise; which shards it has is settled now, and nothing runs yet */
     void                  *context;
     unsigned               replicas;             /* durable.replicas */
     uint64_t               fetch_rate;           /* cluster.link.catch_up_rate */
     bool                   replicant;            /* it has the tables, and no shard; set by the open */
-    bool                   partial;              /* it lacks some shards, or all; set by the open, or when it joins a cluster */
+    atomic_bool            partial;              /* it lacks shards, or has since its start, or is about to give one up */
     bool                   started;
 };
 

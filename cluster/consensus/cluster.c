@@ -93,6 +93,7 @@ enum status cluster_start(struct cluster *c, const struct cluster_config *config
            .beat = config->beat,
            .wanted = config->wanted,
            .caught_up = config->caught_up,
+           .departs = config->departs,
            .joined = config->joined,
            .context = config->context,
            .links = config->links,
@@ -263,6 +264,21 @@ void cluster_add(struct cluster *c, uint16_t group)
 void cluster_serve(struct cluster *c, uint16_t group)
 {
     consensus_serve(c->consensus, group);
+}
+
+void cluster_mute(struct cluster *c, uint16_t group)
+{
+    consensus_mute(c->consensus, group);
+}
+
+void cluster_drop(struct cluster *c, uint16_t group)
+{
+    consensus_drop(c->consensus, group);
+}
+
+void cluster_released(struct cluster *c, uint16_t group)
+{
+    consensus_released(c->consensus, group);
 }
 
 bool cluster_keeps(struct cluster *c, uint16_t group)

@@ -48,6 +48,13 @@ struct cluster_roster {
     uint64_t voters[CLUSTER_VOTERS_MAX];
 };
 
+/* The steps in which this node gives up a group while it runs (consensus_removals.c). */
+enum cluster_departure {
+    CLUSTER_UNWANTED,    /* others have it, and the disk says that it goes. Repeated; cluster_mute() may follow */
+    CLUSTER_MUTED,       /* it is to be read elsewhere from now on; cluster_drop() is to follow */
+    CLUSTER_CLOSED,      /* nothing uses its machine or its log any more */
+};
+
 struct cluster_config {
     uint64_t               site;                /* this node, for good; never 0 */
     uint16_t               groups;              /* numbered from 0 */
@@ -67,11 +74,13 @@ struct cluster_config {
     void (*idle)(void *context, uint16_t group);
     /* Optional, on the consensus thread, with other nodes: several times while a lease lasts (LEASE_ASK_MS). */
     void (*beat)(void *context);
-    /* Optional, as these: this node was placed with a group that has no machine here. Once for each; cluster_add() may follow. */
+    /* Optional, as these: this node was placed with a group that has no machine here. Once each time; cluster_add() may follow. */
     void (*wanted)(void *context, uint16_t group);
     /* Optional, as these: one that was added has come as far as its leader. From now on what this node proposes to it is answered when
      * it was applied here. cluster_serve() is to follow. */
     void (*caught_up)(void *context, uint16_t group);
+    /* Optional, as these; only with `far`. */
+    void (*departs)(void *context, uint16_t group, enum cluster_departure step);
     /* Optional, on the state thread: what was at hand has been applied; its answers follow. */
     void (*applied)(void *context);
     void *context;
@@ -170,11 +179,16 @@ bool cluster_is_damaged(const struct cluster *c);
  */
 void cluster_add(struct cluster *c, uint16_t group);
 void cluster_serve(struct cluster *c, uint16_t group);
+/* The answers to CLUSTER_UNWANTED and CLUSTER_MUTED. The first does nothing if the group is needed here again. Thread: any. */
+void cluster_mute(struct cluster *c, uint16_t group);
+void cluster_drop(struct cluster *c, uint16_t group);
 /* Whether the disk is to say that this node runs the group after its next start: it does now, and is placed with it, or votes until
  * those that are placed do. cluster_kept() follows when the disk says that it does: until then this replica has no say
  * (keeping.h). Thread: one, the same for both. */
 bool cluster_keeps(struct cluster *c, uint16_t group);
 void cluster_kept(struct cluster *c, uint16_t group);
+/* The disk says that it does not. Thread: as these. */
+void cluster_released(struct cluster *c, uint16_t group);
 /* Whose replicas there are to be: the leaders of the groups see to it, step by step. `placed`: all sites have a build that places
  * voters, and leaders, as voters.h does; else those there are stay. Copied. Thread: any. */
 void cluster_set_sites(struct cluster *c, const struct cluster_site *sites, size_t count, bool placed);

@@ -46,6 +46,7 @@ struct consensus_config {
     void (*beat)(void *context);                                     /* optional; every LEASE_ASK_MS */
     void (*wanted)(void *context, uint16_t group);                   /* cluster.h, as the next two */
     void (*caught_up)(void *context, uint16_t group);
+    void (*departs)(void *context, uint16_t group, enum cluster_departure step);
     const bool *joined;
     void *context;
     struct links   *links;                 /* NULL: no other nodes; consensus_listen() was called for them */
@@ -90,6 +91,9 @@ void consensus_listen(struct consensus *c, struct links *links);
 /* cluster_keeps(), cluster_kept(). Thread: membership. */
 bool consensus_keeps(struct consensus *c, uint16_t group);
 void consensus_kept(struct consensus *c, uint16_t group);
+void consensus_released(struct consensus *c, uint16_t group);
+void consensus_mute(struct consensus *c, uint16_t group);
+void consensus_drop(struct consensus *c, uint16_t group);
 /* cluster_set_sites(), cluster_votes(). Thread: any. */
 void consensus_set_sites(struct consensus *c, const struct cluster_site *sites, size_t count, bool placed);
 bool consensus_votes(const struct consensus *c, uint16_t group, uint64_t site);

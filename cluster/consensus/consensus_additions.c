@@ -83,7 +83,7 @@ void additions_tick(struct consensus *c)
     for (uint16_t i = 0; i < c->config.groups && c->config.caught_up; i++) {
         struct member *m = &c->members[i];
 
-        if (!m->mute || !m->group || c->groups[i] || keeping_state(&m->keeping) == KEEPING_COMES ||
+        if (!m->mute || m->is_leaving || !m->group || c->groups[i] || keeping_state(&m->keeping) == KEEPING_COMES ||
             !has_caught_up(c, i))
             continue;
         courier_handed(c->courier, i, m->handed);

@@ -28,6 +28,7 @@ enum {
 struct member {
     struct group     *group;                /* NULL: no replica here */
     bool              mute;                 /* added while the node runs, and not served yet: consensus_additions.c */
+    bool              is_leaving;           /* mute, because it is given up: consensus_removals.c */
     bool              is_led;               /* what op_leading() was told last */
     bool              wanted;               /* consensus_config.wanted() was called for it */
     struct state_task checkpoint;
@@ -132,6 +133,18 @@ static inline bool is_served(const struct consensus *c, uint16_t group)
     return c->members[group].group && !c->members[group].mute;
 }
 
+/* Its replica takes no more messages, and is closed when it is idle. */
+static inline bool is_dropped(const struct consensus *c, uint16_t group)
+{
+    return c->members[group].is_leaving && !c->groups[group];
+}
+
+/* The replica here, if it takes messages and snapshots; else NULL. */
+static inline struct group *receiving_group(const struct consensus *c, uint16_t group)
+{
+    return c->groups && is_dropped(c, group) ? NULL : c->members[group].group;
+}
+
 /* No other site has replicas of it, nor hears of it: theirs of this number is another. */
 static inline bool is_own_group(const struct consensus *c, uint16_t group)
 {
@@ -179,6 +192,11 @@ void post_task(struct consensus *c, struct state_task *task, enum state_task_kin
 
 /* Each tick: has one that was added come as far as its leader? */
 void additions_tick(struct consensus *c);
+
+/* ---- consensus_removals.c ---- */
+
+/* After the steward's look: reports replicas that are not needed here, and closes those that were dropped. */
+void removals_look(struct consensus *c);
 
 /* ---- consensus_rosters.c ---- */
 

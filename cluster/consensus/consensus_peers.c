@@ -57,7 +57,7 @@ static void open_mail(struct letter *l, void *owner)
         consensus_receive_lease(c, m->from, message);
     else if (m->kind != LINK_RAFT)
         courier_receive(c->courier, m->kind, m->from, message);
-    else if (group < c->config.groups && !is_own_group(c, group) && !c->members[group].group && c->config.far)
+    else if (group < c->config.groups && !is_own_group(c, group) && !receiving_group(c, group) && c->config.far)
         ;    /* its leader has not heard yet that it does not run here */
     else if (group >= c->config.groups || is_own_group(c, group) || !c->members[group].group)
         log_limited(LOG_WARN, NULL, "raft_frame_refused group=%u from=%016llx bytes=%zu reason=\"no such group\"",
@@ -446,6 +446,7 @@ void peers_tick(struct consensus *c, uint64_t now_ms)
         return;
     c->steward_ms = now_ms;
     steward_look(c);
+    removals_look(c);
     rosters_report(c);
 }
 
@@ -467,6 +468,11 @@ bool consensus_keeps(struct consensus *c, uint16_t group)
 void consensus_kept(struct consensus *c, uint16_t group)
 {
     keeping_written(&c->members[group].keeping);
+}
+
+void consensus_released(struct consensus *c, uint16_t group)
+{
+    keeping_released(&c->members[group].keeping);
 }
 
 bool consensus_votes(const struct consensus *c, uint16_t group, uint64_t site)

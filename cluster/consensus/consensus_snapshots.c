@@ -85,7 +85,7 @@ static void open_copy_wanted(struct letter *l, void *owner)
         free(w);    /* nobody waits, or one that comes is as good */
         return;
     }
-    if (group_applied_index(m->group) == 0) {
+    if (!receiving_group(c, w->group) || group_applied_index(m->group) == 0) {
         snapshots_copied(c->config.snapshots, w->group, 0, NULL);
     } else {
         m->copying = true;
@@ -136,9 +136,11 @@ static void open_fetched(struct letter *l, void *owner)
     struct member        *m = &c->members[f->group];
 
     if (c->courier && !atomic_load_explicit(&c->ended, memory_order_relaxed)) {
-        m->fetched = true;    /* snapshots_tick() forgets them, if this comes to nothing */
+        m->fetched = m->group != NULL;    /* snapshots_tick() forgets them, if this comes to nothing */
         m->fetched_times++;
-        if (group_takes_snapshot(m->group))
+        if (!m->group)    /* given up meanwhile */
+            snapshots_forget(c->config.snapshots, f->group, m->fetched_times);
+        else if (receiving_group(c, f->group) && group_takes_snapshot(m->group))
             group_receive(m->group, f->from, (struct view){ f->bytes, f->len });
     }
     free(f);

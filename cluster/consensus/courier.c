@@ -489,6 +489,7 @@ bool courier_run(struct courier *c)
             pass_on(c, &c->lanes[g]);
             continue;
         }
+        refuse_all(c, &c->lanes[g].guests, ST_AGAIN);    /* the replica has just been given up */
         move_far(c, g);
         while ((p = pop(&c->lanes[g].committed)) != NULL)
             c->config.answered(c->config.context, p);

@@ -38,6 +38,23 @@ static struct holder_site *find(const struct holdings *h, uint64_t site)
     return NULL;
 }
 
+static void tell_again(struct holdings *h)
+{
+    for (size_t i = 0; i < h->site_count; i++) {
+        h->sites[i].told = !h->sites[i].says;
+        h->any_untold |= h->sites[i].says;
+    }
+}
+
+void holdings_remove(struct holdings *h, uint16_t group)
+{
+    uint8_t others = (uint8_t)~(1u << group % 8);
+
+    h->own[group / 8] &= others;
+    h->own[h->bytes + group / 8] &= others;
+    tell_again(h);
+}
+
 void holdings_add(struct holdings *h, uint16_t group, bool mute)
 {
     uint8_t bit = (uint8_t)(1u << group % 8);
@@ -45,10 +62,7 @@ void holdings_add(struct holdings *h, uint16_t group, bool mute)
     h->own[group / 8] |= bit;
     h->own[h->bytes + group / 8] =
         (uint8_t)(mute ? h->own[h->bytes + group / 8] | bit : h->own[h->bytes + group / 8] & ~bit);
-    for (size_t i = 0; i < h->site_count; i++) {
-        h->sites[i].told = !h->sites[i].says;
-        h->any_untold |= h->sites[i].says;
-    }
+    tell_again(h);
 }
 
 void holdings_peer_down(struct holdings *h, uint64_t site)

@@ -2,7 +2,7 @@
 /*
  * holdings.h - which groups run on which node.
  *
- *   every node ── the groups that run here ──► every other node     when a link comes up, and when one is added
+ *   every node ── the groups that run here ──► every other node     when a link comes up, and when that changes
  *
  * The leader of a group gives its log, and votes, to nodes that run it; one that does not is a spare there, which may have a lease
  * for its mirror (leases.h).
@@ -35,6 +35,7 @@ void holdings_free(struct holdings *h);    /* NULL does nothing */
 
 /* This node runs the group. Again, without mute: it serves it now. */
 void holdings_add(struct holdings *h, uint16_t group, bool mute);
+void holdings_remove(struct holdings *h, uint16_t group);
 /* A node has come; `says`: its build says what it runs, and wants to hear it. */
 void holdings_peer_up(struct holdings *h, uint64_t site, bool says);
 void holdings_peer_down(struct holdings *h, uint64_t site);

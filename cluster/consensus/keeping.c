@@ -18,7 +18,8 @@ void keeping_init(struct keeping *k, bool is_here)
 void keeping_wish(struct keeping *k, bool is_wished)
 {
     if (is_wished)
-        (void)(move(k, KEEPING_LEAVES, KEEPING_KEPT) || move(k, KEEPING_GONE, KEEPING_COMES));
+        (void)(move(k, KEEPING_LEAVES, KEEPING_KEPT) || move(k, KEEPING_GONE, KEEPING_COMES) ||
+               move(k, KEEPING_RELEASED, KEEPING_COMES));
     else
         (void)(move(k, KEEPING_KEPT, KEEPING_LEAVES) || move(k, KEEPING_COMES, KEEPING_GONE));
 }
@@ -30,11 +31,19 @@ enum keeping_state keeping_state(const struct keeping *k)
 
 bool keeping_take(struct keeping *k)
 {
+    enum keeping_state state;
+
     (void)move(k, KEEPING_LEAVES, KEEPING_GONE);
-    return keeping_state(k) != KEEPING_GONE;
+    state = keeping_state(k);
+    return state != KEEPING_GONE && state != KEEPING_RELEASED;
 }
 
 void keeping_written(struct keeping *k)
 {
     (void)move(k, KEEPING_COMES, KEEPING_KEPT);
+}
+
+void keeping_released(struct keeping *k)
+{
+    (void)move(k, KEEPING_GONE, KEEPING_RELEASED);
 }

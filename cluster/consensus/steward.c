@@ -7,7 +7,7 @@
  * One step at a time for each group, a few in a second (group_change()). Every site that runs a group (holdings.h) has a replica of
  * it; more than three, or five, do not vote. The others are spares there.
  *
- * What a site gives up it does at its next start (cluster_keeps()); what it is placed with it takes at once.
+ * A site takes what it is placed with at once, and gives up the rest when the others have it (consensus_removals.c).
  *
  * Who leaves goes when those who come are there, as they may have to vote in its place. One that never catches up is waited for
  * ten minutes.
@@ -340,7 +340,7 @@ static void note_kept(struct consensus *c)
         struct member *m = &c->members[i];
         bool           keeps = is_to_keep(c, i);
 
-        keeping_wish(&m->keeping, keeps && m->group);
+        keeping_wish(&m->keeping, keeps && m->group && !m->is_leaving);
         if (!keeps || m->group || m->wanted || !c->config.wanted || !c->config.far)
             continue;
         m->wanted = true;

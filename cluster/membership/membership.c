@@ -293,6 +293,8 @@ static void keep_shards(struct membership *m)
     for (uint16_t i = 0; i < m->config.shards; i++) {
         if (!cluster_file_lacks(&m->file, i))
             cluster_kept(m->config.cluster, i);
+        else
+            cluster_released(m->config.cluster, i);
     }
 }
 

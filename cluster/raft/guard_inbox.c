@@ -168,6 +168,22 @@ static void take_term_of_refusal(struct guard *g, const struct raft_message *m)
     r->voted_for = 0;
 }
 
+/* A node without a vote may have given up its replica and begun again with an empty log. libraft takes a rejection below what
+ * was once confirmed for a late message, and would never send the beginning. */
+static void forget_lost_progress(struct guard *g, const struct raft_message *m)
+{
+    struct raft                             *r = g->raft;
+    const struct raft_append_entries_result *result = &m->append_entries_result;
+
+    if (r->state != RAFT_LEADER || result->term != r->current_term || result->rejected == 0)
+        return;
+    for (unsigned i = 0; i < r->configuration.n; i++) {
+        if (r->configuration.servers[i].id == m->server_id && r->configuration.servers[i].role != RAFT_VOTER &&
+            result->last_log_index < r->leader_state.progress[i].match_index)
+            r->leader_state.progress[i].match_index = 0;
+    }
+}
+
 /* ---- delivery ---- */
 
 static void deliver(struct guard *g, struct raft_message *m)
@@ -185,6 +201,8 @@ static void deliver(struct guard *g, struct raft_message *m)
     note_request(g, m);
     if (m->type == RAFT_IO_REQUEST_VOTE_RESULT)
         take_term_of_refusal(g, m);
+    if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT)
+        forget_lost_progress(g, m);
     g->_delivering = true;
     enter(g);
     if (m->type == RAFT_IO_REQUEST_VOTE)

@@ -150,6 +150,11 @@ static void find_oldest(void *arg, struct queue *q)
     queue_wake(q);
 }
 
+void queues_unload(struct queues *all)
+{
+    queues_each(all, reset_queue, NULL);
+}
+
 bool queues_load(struct queues *all)
 {
     struct state_key  prefix = key_table(TABLE_Q, all->machine.group);

@@ -63,6 +63,8 @@ uint16_t                queues_group(const struct queues *all);
 MUST_USE struct queues *queues_in_shard(struct rows *rows);
 /* Reads all queues from the rows, also after a snapshot has replaced those. False: damaged; logged. */
 MUST_USE bool queues_load(struct queues *all);
+/* All queues are empty, and read no rows until the next queues_load(). */
+void queues_unload(struct queues *all);
 /* A command that does not decode changes nothing. */
 void queues_apply(struct queues *all, const struct apply_context *at, struct view command, struct answer *out);
 /* Makes `q` the address of a replicated queue, for commands from a node that may have no replica. `name` is borrowed. */

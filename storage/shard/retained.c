@@ -20,6 +20,8 @@ void retained_set(struct shard *s, const struct stored_message *m, const struct 
     struct view    key = key_named(TABLE_T, s->t, m->topic, room);
     struct buffer *v;
 
+    if (s->counts_retained)
+        s->retained = s->retained + stored_has_payload(m) - retained_has(s, m->topic);
     if (!stored_has_payload(m)) {
         rows_delete(s->rows, key);
         free(room);
@@ -70,6 +72,7 @@ static bool end_one(struct shard *s, uint64_t now_ms, const struct retained_life
     bool          is_over = end_ms && end_ms <= now_ms;
 
     if (is_over) {
+        s->retained -= s->counts_retained;
         rows_delete(s->rows, key);
         tell_gone(s, topic, now_ms);
     }
@@ -120,4 +123,20 @@ static bool tell(struct shard *s, struct view key, struct view value)
 bool retained_tell_all(struct shard *s)
 {
     return !s->events.retained || shard_each(s, TABLE_T, tell);
+}
+
+static bool count_row(struct shard *s, struct view key, struct view value)
+{
+    (void)key, (void)value;
+    s->retained++;
+    return true;
+}
+
+uint64_t shard_retained_count(struct shard *s)
+{
+    if (!s->counts_retained) {
+        s->retained = 0;
+        s->counts_retained = shard_each(s, TABLE_T, count_row);
+    }
+    return s->retained;
 }

@@ -230,6 +230,7 @@ bool shard_load(struct shard *s)
 
 void shard_unload(struct shard *s)
 {
+    s->counts_retained = false;
     delayed_unload(s);
     index_fini(s);
     blobs_fini(&s->blobs);
@@ -240,10 +241,48 @@ void shard_unload(struct shard *s)
     s->client = NULL;
 }
 
+bool shard_reopen(struct shard *s)
+{
+    struct state_image image = { 0 };
+
+    if (state_store_image(s->store, s->t, &image) != ST_OK)
+        return false;
+    s->partial = image.feature_level == STATE_IMAGE_PARTIAL;
+    if (s->partial)
+        return true;
+    s->image_index = image.index;
+    s->time_ms = image.time_ms;
+    return shard_load(s);
+}
+
+void shard_vacate(struct shard *s)
+{
+    assert(!s->owner && !s->checkpoint);
+    shard_unload(s);
+    queues_unload(s->queues);
+    rows_reset(s->rows);
+    buffer_fini(&s->room);
+    buffer_fini(&s->value);
+    s->image_index = s->time_ms = s->entry_index = 0;
+    s->entry_messages = 0;
+    s->limits_at = 0;
+    memset(&s->filters, 0, sizeof(s->filters));
+    memset(&s->index, 0, sizeof(s->index));
+    memset(&s->blobs, 0, sizeof(s->blobs));
+    memset(&s->merge, 0, sizeof(s->merge));
+}
+
+void shard_unlisten(struct shard *s)
+{
+    s->events = (struct shard_events){ 0 };
+    s->client_events = NULL;
+    s->owner = NULL;
+    client_listen(s->client, NULL, NULL);
+}
+
 struct shard *shard_open(struct state_store *store, const struct shard_options *options)
 {
-    struct shard      *s = mem_zalloc(sizeof(*s));
-    struct state_image image = { 0 };
+    struct shard *s = mem_zalloc(sizeof(*s));
 
     s->machine = (struct state_machine){ &shard_ops, options->group };
     s->store = store;
@@ -258,16 +297,7 @@ struct shard *shard_open(struct state_store *store, const struct shard_options *
     s->restore_memory = options->restore_memory ? options->restore_memory : RESTORE_MEMORY;
     buffer_init(&s->room);
     buffer_init(&s->value);
-    if (state_store_image(store, s->t, &image) != ST_OK) {
-        shard_close(s);
-        return NULL;
-    }
-    s->partial = image.feature_level == STATE_IMAGE_PARTIAL;
-    if (s->partial)
-        return s;
-    s->image_index = image.index;
-    s->time_ms = image.time_ms;
-    if (!shard_load(s)) {
+    if (!shard_reopen(s)) {
         shard_close(s);
         return NULL;
     }

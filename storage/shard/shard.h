@@ -83,6 +83,15 @@ struct shard *shard_open(struct state_store *store, const struct shard_options *
  * retained messages there are. */
 void shard_listen(struct shard *s, const struct shard_events *events, const struct client_events *client_events,
                   void *owner);
+/* Its listeners hear nothing more, not even that what they know has gone. */
+void shard_unlisten(struct shard *s);
+/*
+ * For a replica that is given up and may come back. shard_vacate() frees all that it has in memory, written or not; it has no
+ * listeners, and no checkpoint is under way. Only its queues, which are empty, and shard_close() may then be used, until
+ * shard_reopen() loads what the store has by then. False: damaged; logged.
+ */
+void          shard_vacate(struct shard *s);
+MUST_USE bool shard_reopen(struct shard *s);
 /* No checkpoint is under way, unless the store is stepwise and crashes or closes. */
 void shard_close(struct shard *s);
 struct state_machine *shard_machine(struct shard *s);
@@ -98,6 +107,9 @@ void shard_forget_filters(struct shard *s);
 MUST_USE bool shard_find_filter(const struct shard *s, uint64_t fid, uint8_t *wants, struct filter_name *name);
 /* The fids of all filters, in no order; to be freed. Never NULL. */
 uint64_t *shard_fids(const struct shard *s, size_t *count);
+
+/* The first call reads all of them. From then on each change of a retained message costs one more look-up. */
+uint64_t shard_retained_count(struct shard *s);
 
 /* Of the last entry: UTC. */
 uint64_t shard_time_ms(const struct shard *s);

@@ -42,6 +42,8 @@ struct shard {
     struct merge         merge;          /* of the checkpoint under way */
     size_t               limits_at;      /* limits.c: the slot of filters.by_fid that is looked at next */
     long long            delayed;        /* rows of table D */
+    uint64_t             retained;       /* rows of table T, */
+    bool                 counts_retained;    /* once shard_retained_count() has been called */
     struct client_shard *client;
     struct queues       *queues;         /* replicated action queues; NULL in an image that is only read */
     struct mailbox      *reply;

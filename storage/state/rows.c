@@ -70,6 +70,14 @@ static void layer_free(struct layer *l)
     free(l);
 }
 
+void rows_reset(struct rows *r)
+{
+    assert(!r->frozen);
+    layer_free(r->dirty);
+    disk_ends_fini(&r->ends);
+    *r = (struct rows){ .db = r->db, .shard = r->shard, .dirty = mem_zalloc(sizeof(*r->dirty)) };
+}
+
 void rows_free(struct rows *r)
 {
     if (!r)

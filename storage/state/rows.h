@@ -33,6 +33,8 @@ struct rows *rows_new(struct state_db *db, uint16_t shard);
 uint16_t rows_shard(const struct rows *r);
 /* What was not written is forgotten. */
 void rows_free(struct rows *r);
+/* The same, and `r` is as after rows_new(). No iterator is open, and no layer is frozen. */
+void rows_reset(struct rows *r);
 
 void rows_put(struct rows *r, struct view key, struct view value);
 void rows_delete(struct rows *r, struct view key);    /* of no row: no effect */

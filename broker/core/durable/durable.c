@@ -51,7 +51,9 @@ bool durable_hands_over(const struct durable *d)
 
 struct queues *durable_queues(const struct durable *d, uint16_t shard)
 {
-    return durable_has(d, shard) ? shard_queues(d->shards[shard]) : NULL;
+    const struct shard *s = __atomic_load_n(&d->shards[shard], __ATOMIC_ACQUIRE);
+
+    return s ? shard_queues(s) : NULL;
 }
 
 /* ---- workers ---- */
@@ -319,6 +321,14 @@ static void on_caught_up(void *context, uint16_t group)
     shard_moves_caught_up(d->moves, group);
 }
 
+static void on_departs(void *context, uint16_t group, enum cluster_departure step)
+{
+    struct durable *d = context;
+
+    if (d->moves && group < d->placement.shards)
+        shard_moves_departs(d->moves, group, step);
+}
+
 static void on_applied(void *context)
 {
     struct durable *d = context;
@@ -402,8 +412,10 @@ static void on_formed(void *context)
     }
     if (!start_retained_reader(d))
         log_error(NULL, "retained_reader_failed");
-    if (n->partial && !n->replicant)
-        d->moves = shard_moves_new(d);
+    if (!n->membership || !n->replicas || n->replicant)
+        return;
+    interest_far_prepare(d->interest);
+    d->moves = shard_moves_new(d);
 }
 
 struct durable *durable_open(struct broker *b)
@@ -421,6 +433,7 @@ struct durable *durable_open(struct broker *b)
     d->cluster = n->cluster;
     d->disk = n->disk;
     d->site = d->disk->node.site;
+    d->retains = b->conf->retainer.backend.storage_type == CONF_RETAINER_DISC;
     d->placement = (struct placement){ .shards = d->disk->node.shards, .levels = d->disk->node.levels };
     d->far = far_asks_new(d, d->membership ? membership_links(d->membership) : NULL);
     d->feed = log_feed_new(d);
@@ -444,6 +457,7 @@ struct durable *durable_open(struct broker *b)
     n->formed = on_formed;
     n->wanted = on_wanted;
     n->caught_up = on_caught_up;
+    n->departs = on_departs;
     n->context = d;
     return d;
 }

@@ -48,6 +48,8 @@ struct shard_counts {
     long long   sessions;
     long long   subscriptions;
     long long   delayed;      /* messages that wait for their time */
+    long long   retained;     /* as a replica said last; only with durable.replicas */
+    atomic_bool retained_asked;
     atomic_bool asked;        /* another node, which has not answered yet */
     atomic_bool volume_asked; /* likewise, whether its volume is full; */
     atomic_bool volume_full;  /* and its last answer */
@@ -85,18 +87,19 @@ struct durable {
     uint64_t
         *compared_with; /* [shards], likewise: who led each that is elsewhere when our clients were compared with it */
     struct shard_counts   *counts;         /* [shards] */
-    long long              retained;       /* messages in all shards, as somebody who has them said last; the state thread's */
+    bool                   retains;        /* retained messages are on disk */
     atomic_bool            peer_came;      /* ... and a link to another node came since */
 };
 
-/* Whether this node has the rows of the shard: on a replicant never, and where durable.replicas says so, not always. It may come while
- * the node runs (shard_moves.h), and stays. Thread: any. */
+/* Whether this node has the rows of the shard: on a replicant never, and where durable.replicas says so, not always. It may come and go
+ * while the node runs (shard_moves.h), so only the state thread can rely on the answer, and only within one letter. Thread: any. */
 static inline bool durable_has(const struct durable *d, uint16_t shard)
 {
     return __atomic_load_n(&d->shards[shard], __ATOMIC_ACQUIRE) != NULL;
 }
 
-/* The action queues in this node's replica of the shard; NULL: it has none. Thread: any. */
+/* The action queues in this node's replica of the shard; NULL: it has none. They stay valid until the node stops, and are empty while
+ * the shard is given up. Thread: any. */
 struct queues *durable_queues(const struct durable *d, uint16_t shard);
 
 /* Opens the shards in the store of b->state, which runs them from its start on. NULL with the reason logged: damaged. */

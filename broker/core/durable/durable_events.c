@@ -170,6 +170,18 @@ static void on_reads(void *owner, uint16_t t, uint64_t fid, int by)
                       &(struct told_filter){ .fid = fid, .readers = log_interest_readers(interest) });
 }
 
+void durable_uncount_readers(struct durable *d)
+{
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        size_t    count = 0;
+        uint64_t *fids = durable_has(d, t) ? shard_fids(d->shards[t], &count) : NULL;
+
+        for (size_t i = 0; i < count; i++)
+            on_reads(d, t, fids[i], UNCOUNTED);
+        free(fids);
+    }
+}
+
 static void on_counted(void *owner, uint16_t c, long long sessions, long long subscriptions)
 {
     durable_counted(owner, c, sessions, subscriptions);

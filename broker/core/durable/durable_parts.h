@@ -29,6 +29,9 @@ struct log_interest *durable_interest_here(const struct durable *d, uint16_t t, 
 uint32_t             durable_interest_readers(const struct durable *d, uint16_t t, struct filter_name name);
 void                 durable_settle_interest(const struct durable *d, uint16_t t, uint64_t fid);
 
+/* The node is about to lack a shard, whose sessions it will not see: every filter may have readers that are away. Thread: state. */
+void durable_uncount_readers(struct durable *d);
+
 /* This node has been in a minority for some seconds, as far as the shard is concerned. Thread: any. */
 bool durable_is_cut_off(const struct durable *d, uint16_t shard);
 

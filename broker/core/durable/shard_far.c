@@ -361,10 +361,13 @@ void far_answer(struct far_asked *a)
     asked_free(a);
 }
 
-static void refuse(struct far_asked *a)
+void far_refuse(struct far_asked *a)
 {
     buffer_clear(&a->answer);
-    send_answer(a->durable->far, a, false);
+    if (a->_here)
+        ask_others(a->durable->far, a->_here);
+    else
+        send_answer(a->durable->far, a, false);
     asked_free(a);
 }
 
@@ -388,7 +391,10 @@ static void open_asked_here(struct letter *l, void *owner)
     struct far_asked *a = CONTAINER_OF(l, struct far_asked, letter);
 
     (void)owner;
-    serve[a->kind](a);
+    if (durable_has(a->durable, a->shard))
+        serve[a->kind](a);
+    else
+        far_refuse(a);
 }
 
 static void open_asked(struct letter *l, void *owner)
@@ -397,7 +403,7 @@ static void open_asked(struct letter *l, void *owner)
 
     (void)owner;
     if (!can_serve(a))
-        refuse(a);
+        far_refuse(a);
     else if (is_behind(a))
         list_push_back(&a->durable->far->waiting, &a->_waiting);
     else
@@ -418,8 +424,8 @@ void far_turn_end(struct far_asks *f)
         if (behind && now_ms - a->_came_ms < BEHIND_MS)
             continue;
         list_remove(&a->_waiting);
-        if (behind)
-            refuse(a);
+        if (behind || !can_serve(a))
+            far_refuse(a);
         else
             serve[a->kind](a);
     }

@@ -91,6 +91,8 @@ struct far_asked {
 typedef void far_serve_fn(struct far_asked *a);
 /* Sends it and frees a. Thread: any. */
 void far_answer(struct far_asked *a);
+/* In place of that: this node cannot answer, and the question goes to another. */
+void far_refuse(struct far_asked *a);
 
 /* ---- what is said without being asked ---- */
 

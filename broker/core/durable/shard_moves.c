@@ -8,6 +8,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/interest/interest_far.h"
+#include "broker/core/durable/shard_release.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
@@ -17,7 +18,7 @@
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 
-enum move_state { MOVE_HERE, MOVE_LEFT, MOVE_REMOVING, MOVE_GONE, MOVE_COMING, MOVE_HEARD, MOVE_STATES };
+enum move_state { MOVE_HERE, MOVE_LEFT, MOVE_REMOVING, MOVE_GONE, MOVE_COMING, MOVE_HEARD, MOVE_RELEASED, MOVE_STATES };
 
 struct shard_move {
     struct durable        *durable;
@@ -25,7 +26,8 @@ struct shard_move {
     enum move_state        state;
     bool                   wanted;       /* this node is placed with it */
     bool                   caught_up;    /* shard_moves_caught_up() came */
-    struct shard          *replica;      /* COMING, HEARD */
+    struct shard          *replica;      /* unless it is HERE, or never was; vacated from LEFT to GONE */
+    struct read_fence      fence;        /* RELEASED */
     struct shard_removal   removal;      /* REMOVING */
     struct durable_request clock;        /* HEARD */
     struct letter          letter;       /* of the last two, when they are done */
@@ -41,7 +43,8 @@ struct shard_moves {
 };
 
 UNUSED static const uint8_t moves[MOVE_STATES] = {
-    [MOVE_HERE] = 0,
+    [MOVE_HERE] = 1 << MOVE_RELEASED,
+    [MOVE_RELEASED] = 1 << MOVE_LEFT,
     [MOVE_LEFT] = 1 << MOVE_REMOVING,
     [MOVE_REMOVING] = 1 << MOVE_GONE,
     [MOVE_GONE] = 1 << MOVE_COMING,
@@ -82,6 +85,7 @@ static void take_over(struct shard_move *m)
     client_tell_readers(shard_client(m->replica), true);
     durable_shard_events.replaced(d, m->replica);
     m->replica = NULL;
+    m->wanted = m->caught_up = false;
     move(m, MOVE_HERE);
     cluster_serve(d->cluster, m->shard);
 }
@@ -140,8 +144,13 @@ static void add_replica(struct shard_move *m)
                                .reply = cluster_state_mailbox(d->cluster),
                                .restore_memory = container_memory_share(32, 32 * MIB) };
 
-    m->replica = shard_open(d->disk->state, &o);
-    if (!m->replica)    /* logged; the next start tries again */
+    if (m->replica && !shard_reopen(m->replica)) {    /* logged; the next start tries again */
+        shard_vacate(m->replica);
+        return;
+    }
+    if (!m->replica)
+        m->replica = shard_open(d->disk->state, &o);
+    if (!m->replica)    /* likewise */
         return;
     move(m, MOVE_COMING);
     d->broker->state->machines[m->shard] = shard_machine(m->replica);
@@ -277,6 +286,61 @@ void shard_moves_begin(struct shard_moves *m)
 {
     for (uint16_t i = 0; m && i < m->durable->placement.shards; i++)
         see_to(&m->all[i]);
+}
+
+/* ---- it is given up ---- */
+
+static void reads_are_over(struct read_fence *fence)
+{
+    const struct shard_move *m = CONTAINER_OF(fence, struct shard_move, fence);
+
+    cluster_drop(m->durable->cluster, m->shard);
+}
+
+static void release_replica(struct shard_move *m)
+{
+    move(m, MOVE_RELEASED);
+    m->replica = shard_release(m->durable, m->shard);
+    m->fence = (struct read_fence){ .durable = m->durable, .passed = reads_are_over };
+    shard_release_fence(&m->fence);
+}
+
+static void vacate_replica(struct shard_move *m)
+{
+    move(m, MOVE_LEFT);
+    m->durable->broker->state->machines[m->shard] = NULL;
+    shard_vacate(m->replica);
+    remove_next(m->durable->moves);
+}
+
+struct departure_news {
+    struct letter          letter;
+    struct shard_move     *move;
+    enum cluster_departure step;
+};
+
+static void open_departure(struct letter *l, void *owner)
+{
+    struct departure_news *news = CONTAINER_OF(l, struct departure_news, letter);
+    struct shard_move     *m = news->move;
+    struct durable        *d = m->durable;
+
+    (void)owner;
+    if (news->step == CLUSTER_MUTED)
+        release_replica(m);
+    else if (news->step == CLUSTER_CLOSED)
+        vacate_replica(m);
+    else if (m->state == MOVE_HERE && atomic_load_explicit(&d->serving, memory_order_acquire) && shard_release_prepare(d))
+        cluster_mute(d->cluster, m->shard);
+    free(news);
+}
+
+void shard_moves_departs(struct shard_moves *m, uint16_t shard, enum cluster_departure step)
+{
+    struct departure_news *news = mem_alloc(sizeof(*news));
+
+    *news = (struct departure_news){ .letter.open = open_departure, .move = &m->all[shard], .step = step };
+    durable_post_state(m->durable, &news->letter);
 }
 
 /* ---- life ---- */

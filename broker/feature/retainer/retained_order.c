@@ -32,6 +32,7 @@ struct retained_order {
     struct retained_store  *memory;
     struct retained_search *search;    /* of this pass */
     bool                    is_under_way;
+    bool                    memory_had_all;    /* when this pass began */
     struct pick            *picks;     /* [2 * limit] at most */
     size_t                  capacity;
     size_t                  count;
@@ -49,6 +50,7 @@ static void begin_pass(struct retained_order *o)
     size_t fair = (retainer_topics() ? retainer_count() : retained_count(o->memory)) / PASSES;
 
     o->limit = fair < PICKS_MIN ? PICKS_MIN : min_size(fair, PICKS_MAX);
+    o->memory_had_all = !retainer_topics();
     retained_search_free(o->search);
     o->search = retained_search_new(o->memory, (struct view){ o->filter, o->filter_len });
     retained_search_above(o->search, o->after);
@@ -161,6 +163,12 @@ enum order_step retained_order_look(struct retained_order *o, unsigned *nodes, s
     for (;;) {
         enum search_step step = o->is_under_way ? go_on(o, nodes) : SEARCH_END;
 
+        if (o->memory_had_all && retainer_topics()) {    /* its search begins again, and would find some twice */
+            while (o->at < o->count)
+                message_unref(o->picks[o->at++].message);
+            begin_pass(o);
+            continue;
+        }
         if (step != SEARCH_END)
             return step == SEARCH_DISK ? ORDER_DISK : ORDER_LATER;
         if (o->at < o->count) {

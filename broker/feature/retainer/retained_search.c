@@ -28,6 +28,7 @@ struct retained_search {
     struct seen            seen;
     uint64_t               era;
     bool                   on_disk;    /* what memory had was taken: what is found now comes from disk */
+    bool                   memory_had_all;    /* when it began */
     bool                   is_again;   /* retained_search_again() */
     size_t                 filter_len;
     char                   filter[];
@@ -74,6 +75,7 @@ static void begin(struct retained_search *s)
 {
     struct retained_topics *on_disk = retainer_topics();
 
+    s->memory_had_all = !on_disk;
     if (on_disk) {
         s->era = retained_topics_begin_era(on_disk);
         if (retained_topics_count(on_disk) > 0)
@@ -206,6 +208,8 @@ enum search_step retained_search_next(struct retained_search *s, unsigned *nodes
     if (s->it)
         *count = look_in_memory(s, nodes, out, room);
     if (*count > 0 || s->it)
+        return SEARCH_ON;
+    if (s->memory_had_all && retainer_topics() && retained_search_restart(s))    /* some were evicted (retained_eviction.h) */
         return SEARCH_ON;
     if (!s->read)
         return SEARCH_END;

@@ -21,7 +21,7 @@ struct part {
 };
 
 struct retained_topics {
-    bool          elsewhere;
+    atomic_bool   elsewhere;
     atomic_ullong era;
     atomic_size_t count;
     atomic_size_t bytes;
@@ -137,7 +137,7 @@ static bool put(struct retained_topics *t, uint64_t hash, bool is_change)
     struct slot *s;
     bool         is_new;
 
-    if (t->elsewhere && p->count == CHANGES_MOST)
+    if (t->elsewhere && p->count >= CHANGES_MOST)
         forget_changes(t, p);
     if ((uint64_t)(p->count + 1) * 100 > (uint64_t)p->capacity * FILL_MOST)
         grow(t, p);
@@ -186,6 +186,11 @@ struct retained_topics *retained_topics_new_elsewhere(void)
 
     t->elsewhere = true;
     return t;
+}
+
+void retained_topics_move_elsewhere(struct retained_topics *t)
+{
+    t->elsewhere = true;
 }
 
 bool retained_topics_are_elsewhere(const struct retained_topics *t)

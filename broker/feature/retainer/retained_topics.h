@@ -19,6 +19,7 @@ struct retained_topics;
 struct retained_topics *retained_topics_new(void);
 /* Other nodes have the messages: all seem to be there. */
 struct retained_topics *retained_topics_new_elsewhere(void);
+void                    retained_topics_move_elsewhere(struct retained_topics *t);    /* from now on */
 bool                    retained_topics_are_elsewhere(const struct retained_topics *t);    /* false for NULL */
 void                    retained_topics_free(struct retained_topics *t);    /* NULL does nothing */
 

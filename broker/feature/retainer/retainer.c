@@ -17,6 +17,7 @@
 #include <pthread.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hook.h"
@@ -27,6 +28,7 @@
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/retainer/retained_eviction.h"
 #include "broker/feature/retainer/retained_pending.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retained_topics.h"
@@ -44,7 +46,7 @@ struct sweep {
 };
 
 static struct retained_store  *store;
-static struct retained_topics *on_disk;    /* NULL: memory has all */
+static struct retained_topics *_Atomic on_disk;    /* NULL: memory has all, until the node gives up a shard */
 static struct broker          *node;
 static struct sweep           sweep;
 static pthread_mutex_t        rates_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -113,7 +115,7 @@ bool retainer_drop_expired(struct message *m, uint64_t now_ms)
 
 void retainer_forget(const struct message *m, uint64_t era)
 {
-    if (!retained_topics_remove_old(on_disk, m->topic_hash, era))
+    if (!retained_topics_are_elsewhere(on_disk) && !retained_topics_remove_old(on_disk, m->topic_hash, era))
         return;
     count(-1);
     retained_ended_note(message_topic(m));
@@ -432,8 +434,8 @@ static void on_tick(struct worker *w)
     retained_ended_tick(w);
     if (conf->msg_clear_interval == 0 || conf->msg_clear_interval == CONF_INFINITY)
         return;
-    if (retained_topics_are_elsewhere(on_disk))    /* where they are */
-        return;
+    if (retained_topics_are_elsewhere(on_disk) && !sweep.search && !cluster_leads(node->state->cluster, 0))
+        return;    /* one node sweeps for all */
     if (sweep.next_ms == 0)
         sweep.next_ms = w->now_ms + conf->msg_clear_interval;
     if (!sweep.search && w->now_ms >= sweep.next_ms) {
@@ -516,6 +518,19 @@ static void on_store_ready(struct broker *b)
     on_disk = retained_topics_new_elsewhere();
 }
 
+static bool on_shards_may_leave(struct broker *b)
+{
+    if (!b->durable->retains)
+        return true;
+    if (on_disk) {
+        retained_topics_move_elsewhere(on_disk);
+    } else {
+        on_disk = retained_topics_new_elsewhere();
+        retained_eviction_begin(b, store);
+    }
+    return retained_eviction_step(on_restored);    /* as if the log had just applied them, which removes the copies */
+}
+
 void retainer_start(struct broker *b)
 {
     const struct conf_retainer_backend *conf = &b->conf->retainer.backend;
@@ -526,6 +541,7 @@ void retainer_start(struct broker *b)
         on_disk = retained_topics_new();
     set_rates(b->conf);
     hook_add_store_ready(on_store_ready);
+    hook_add_shards_may_leave(on_shards_may_leave);
     hook_add_message_published(on_published);
     hook_add_retained_restored(on_restored);
     hook_add_retained_applied(on_restored);
@@ -542,6 +558,7 @@ void retainer_stop(struct broker *b)
 {
     (void)b;
     retained_copy_stop();
+    retained_eviction_stop();
     retained_pending_forget();
     retained_ended_forget();
     retained_store_free(store);

@@ -11,6 +11,7 @@ from support.nodes.cluster_steps import DURABLE, PATIENCE, ctl, publish_all, tak
 from support.nodes.cluster_group_scenarios import group_of_this_test  # noqa: F401
 from support.nodes.cluster_group_scenarios import test_members_on_all_nodes_take_turns  # noqa: F401
 from support.nodes.cluster_sessions import session_of
+from support.nodes.lifecycle import pod, wait_until_ready
 from support.mqtt.mqtt_raw import Client
 
 pytestmark = pytest.mark.xdist_group("subset")    # one cluster for all of them
@@ -61,16 +62,10 @@ def test_shards_stay_while_no_sessions_are_kept():
 
 @pytest.fixture(name="cluster", scope="module")
 def five_cores_with_three_replicas():
-    cluster = Cluster(5, f"durable.shards = {SHARDS}\ndurable.replicas = 3\nmqtt.max_inflight = 32", timeout_scale=1)
+    cluster = Cluster(5, f"durable.shards = {SHARDS}\ndurable.replicas = 3\nmqtt.max_inflight = 32", make=pod, timeout_scale=1)
     with cluster as nodes:
-        known, now = None, given_up(nodes)
-        for _ in range(5):    # those that founded it have all shards until they start again
-            if known == now:
-                break
-            for node in nodes:
-                node.restart()
-            known, now = now, given_up(nodes)
-        assert known == now, "shares do not settle"
+        wait_until_ready(*nodes)
+        given_up(nodes)
         yield cluster
 
 
@@ -80,9 +75,68 @@ def test_each_shard_is_on_three_of_five_nodes(cluster):
 
 
 def test_what_a_node_gave_up_leaves_its_disk(cluster):
-    """The three that founded the cluster had all shards before they started again."""
+    """The three that founded the cluster had all shards, and none has restarted."""
     assert eventually(lambda: sum(lacked(n) <= said(n, "shard_removed") for n in cluster.nodes) >= 3, PATIENCE), \
         [(lacked(n), said(n, "shard_removed")) for n in cluster.nodes]
+
+
+def forwarded(node):
+    return int(re.search(r"^messages\.forward *: *(\d+)", ctl(node, "broker", "metrics"), re.M)[1])
+
+
+def test_a_filter_that_starts_with_a_wildcard_draws_only_what_it_matches(cluster, topic):
+    here, there = cluster.nodes[:2]
+    eventually(lambda: all("cluster_feature_level level=11" in n.log_text() for n in (here, there)))
+    with Client(here.port(), timeout=PATIENCE) as reader, Client(there.port(), timeout=PATIENCE) as publisher:
+        reader.connect(f"{topic}-reader")
+        publisher.connect(f"{topic}-publisher")
+        reader.subscribe("+/+/alarm", qos=1)
+        before = forwarded(there)
+        eventually(lambda: publisher.publish("site/a/alarm", qos=1) and forwarded(there) > before)    # the route has arrived
+        before = forwarded(there)
+        for other in ("site/a/level", "site/alarm", "site/a/alarm/reset", "site"):
+            publisher.publish(other, qos=1)
+        publisher.publish("site/b/alarm", qos=1)
+        while reader.message().topic != "site/b/alarm":
+            pass
+        assert forwarded(there) == before + 1
+
+
+def retained_count(node):
+    return int(re.search(r"^retained\.count *: *(\d+)", ctl(node, "broker", "stats"), re.M)[1])
+
+
+def test_the_retained_limit_holds_although_no_node_has_all_shards(cluster, topic):
+    nodes, limit = cluster.nodes, 10
+    api = Api(nodes[0]).login()
+    eventually(lambda: all(lacked(n) for n in nodes) and sum(bool(said(n, "shard_removed")) for n in nodes) >= 3)
+
+    def publish(node, number, payload):
+        with Client(node.port(), timeout=PATIENCE) as client:
+            client.connect(f"{topic}-publisher")
+            client.publish(f"{topic}/{number}", payload, qos=1, retain=True)
+
+    def stored():
+        return {row["topic"] for row in api.get("/mqtt/retainer/messages").json["data"] if row["topic"].startswith(topic)}
+
+    assert api.put("/mqtt/retainer", {"backend": {"max_retained_messages": limit}}).status == 200
+    nodes[0].barrier()
+    for number in range(limit):
+        publish(nodes[number % 5], number, b"first")
+    eventually(lambda: all(retained_count(n) == limit for n in nodes))
+    for number, node in enumerate(nodes):
+        publish(node, limit + number, b"one too many")
+    publish(nodes[1], 0, b"")
+    nodes[0].barrier()
+    assert stored() == {f"{topic}/{number}" for number in range(1, limit)}
+    eventually(lambda: retained_count(nodes[2]) == limit - 1)
+    publish(nodes[2], limit, b"room again")
+    nodes[0].barrier()
+    assert stored() == {f"{topic}/{number}" for number in range(1, limit + 1)}
+    for number in range(1, limit + 1):    # later tests subscribe to #
+        publish(nodes[0], number, b"")
+    assert api.put("/mqtt/retainer", {"backend": {"max_retained_messages": 0}}).status == 200
+    nodes[0].barrier()
 
 
 def test_sessions_are_served_by_every_node(cluster, topic):

@@ -152,7 +152,8 @@ static enum status fill_some(struct big_messages *all, const struct shard *s, st
         st = fill(all, s, b);
     if (st != ST_OK) {
         log_unreadable(b, st);
-        drop(all, b);
+        if (!b->asking)
+            drop(all, b);
         return st;
     }
     return b->filled == b->size ? ST_OK : ST_AGAIN;
@@ -163,7 +164,7 @@ static bool has_room(struct big_messages *all, size_t bytes)
     if (all->count == 0 || all->bytes + bytes <= all->max_bytes)
         return true;
     for (size_t i = all->count; i-- > 0;)    /* whole, and nobody has it any more */
-        if (all->all[i].filled == all->all[i].size && is_only_ours(&all->all[i]))
+        if (all->all[i].filled == all->all[i].size && !all->all[i].asking && is_only_ours(&all->all[i]))
             drop(all, &all->all[i]);
     return all->count == 0 || all->bytes + bytes <= all->max_bytes;
 }
@@ -192,6 +193,7 @@ struct part_question {
     struct far_question  question;
     struct big_messages *all;
     uint64_t             blob;
+    uint32_t             part;
 };
 
 static enum status take_answer(struct big_message *b, const struct far_question *q)
@@ -214,7 +216,7 @@ static void part_done(struct far_question *question, struct worker *w)
 
     (void)w;
     b->asking = false;
-    b->failed = take_answer(b, question);
+    b->failed = q->part == b->part ? take_answer(b, question) : ST_OK;    /* else a replica here had it first */
     if (b->failed == ST_OK && b->filled < b->size)
         ask_part(q->all, b);
     else if (b->failed != ST_OK && question->status == ST_OK)    /* else this node stops */
@@ -237,6 +239,7 @@ static void ask_part(struct big_messages *all, struct big_message *b)
     b->asking = true;
     q->all = all;
     q->blob = b->blob;
+    q->part = b->part;
     q->question = (struct far_question){ .shard = b->shard, .kind = FAR_BIG_PART, .done = part_done };
     put_le(&q->question.bytes, b->blob, 8);
     put_le(&q->question.bytes, b->part, 4);
@@ -249,10 +252,10 @@ enum status big_message_fetch(struct big_messages *all, uint16_t shard, const st
     struct blob_ref     ref = blob_ref_of(message_payload(stub));
     struct big_message *b = find(all, shard, ref.blob);
 
-    if (!b) {
+    if (!b)
         b = begin(all, shard, stub);
+    if (!b->asking && b->failed == ST_OK && b->filled < b->size)    /* new, or begun on a replica that was given up */
         ask_part(all, b);
-    }
     b->wanted = true;
     if (b->asking) {
         again->next = b->waiting;

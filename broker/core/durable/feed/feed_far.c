@@ -131,6 +131,11 @@ void feed_far_leave(struct feed_far *f, uint16_t shard)
     f->sources[shard].over = true;
 }
 
+void feed_far_resume(struct feed_far *f, uint16_t shard)
+{
+    f->sources[shard].over = false;
+}
+
 /* All go to the leader: where it is known, there is a majority, and nobody else has more. */
 static void choose_source(struct feed_far *f, uint16_t shard)
 {

@@ -25,6 +25,8 @@ void             feed_far_free(struct feed_far *f);    /* NULL does nothing */
 void feed_far_watch(struct feed_far *f, uint16_t shard, uint64_t fid, bool on);
 /* The shard comes here: nobody else is to push, and what is on its way is dropped. */
 void feed_far_leave(struct feed_far *f, uint16_t shard);
+/* It has been given up: all that is watched is said to its leader. */
+void feed_far_resume(struct feed_far *f, uint16_t shard);
 /* The link to another node came, or went: connection 0. */
 void feed_far_peer(struct feed_far *f, uint64_t site, uint64_t connection);
 /* What `site` says of the filters it was told of: feed_served.h. */
@@ -34,5 +36,5 @@ void feed_far_turn_end(struct feed_far *f);
 /* Once a second. */
 void feed_far_tick(struct feed_far *f);
 
-/* log_feed_read() for them. Thread: r->worker's. */
+/* log_feed_read() for them. Thread: any. */
 void feed_far_read(struct feed_far *f, struct feed_read *r);

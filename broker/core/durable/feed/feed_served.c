@@ -202,7 +202,8 @@ static void watch_off(struct feed_served *f, unsigned i, struct served_watch *w)
     w->sites &= ~(UINT64_C(1) << i);
     if (w->sites)
         return;
-    shard_watch(f->durable->shards[w->shard], w->fid, false);
+    if (durable_has(f->durable, w->shard))
+        shard_watch(f->durable->shards[w->shard], w->fid, false);
     table_remove(&f->watches, &w->item);
     free(w);
 }
@@ -241,7 +242,7 @@ static bool take_word(struct feed_served *f, unsigned i, struct cursor *c)
 
     if (cursor_failed(c) || shard >= f->durable->placement.shards || what < WATCH_ON || what > WATCH_NONE)
         return false;
-    if (!durable_has(f->durable, shard))    /* it has been told otherwise by now */
+    if (what == WATCH_ON && !durable_has(f->durable, shard))    /* it has been told otherwise by now */
         return true;
     w = watch_find(f, shard, fid);
     if (what == WATCH_ON)

@@ -289,6 +289,11 @@ void log_feed_comes(struct log_feed *f, uint16_t shard)
     feed_far_leave(f->far, shard);
 }
 
+void log_feed_goes(struct log_feed *f, uint16_t shard)
+{
+    feed_far_resume(f->far, shard);
+}
+
 void log_feed_added(struct log_feed *f, struct shard *s, uint64_t fid, bool is_new)
 {
     const struct watch *w = watch_find(f, shard_group(s), fid);
@@ -507,7 +512,7 @@ static void open_read_shard(struct letter *l, void *owner)
     struct feed_read *r = CONTAINER_OF(l, struct feed_read, letter);
 
     (void)owner;
-    r->next = shard_read_arrivals(r->feed->durable->shards[r->shard], r->fid, r->from, r->max_bytes, take, r);
+    r->next = shard_read_arrivals(r->_replica, r->fid, r->from, r->max_bytes, take, r);
     if (UNLIKELY(has_nothing(r) && r->next <= r->head && r->next <= r->first))
         r->big = FEED_BIG_LATER;    /* the disk did not answer: not in this turn again, and not in the next */
     finish_read(r);
@@ -549,6 +554,11 @@ static void open_read(struct letter *l, void *owner)
     uint64_t          floor = 0;
 
     (void)owner;
+    if (!s) {    /* given up since it was posted */
+        feed_far_read(r->feed->far, r);
+        return;
+    }
+    r->_replica = s;
     if (!shard_bounds(s, r->fid, &floor, &r->head))
         r->head = 0;
     r->first = max_u64(r->from, floor + 1);

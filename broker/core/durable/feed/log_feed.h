@@ -77,6 +77,7 @@ struct feed_read {
     struct message      *_stub;        /* big, and number _stub_n: being put together */
     uint64_t             _stub_n;
     uint64_t             _stub_ms;
+    struct shard        *_replica;     /* where it began; it finishes there (shard_release.h) */
     struct shard_reading _on_disk;
 };
 void log_feed_read(struct feed_read *r);
@@ -108,10 +109,12 @@ void log_feed_appended(struct log_feed *f, struct shard *s, uint64_t fid, uint64
  * place of ours, or the shard has come here, it hears who watches, and the workers how far the filter is. `is_new`: its interest is,
  * too, and they are to count again. */
 void log_feed_added(struct log_feed *f, struct shard *s, uint64_t fid, bool is_new);
-/* The shard comes here: no other node is to push what is appended there any more. */
-void log_feed_comes(struct log_feed *f, uint16_t shard);
 /* The same of another node's shard, when this one hears of the filter (interest_far.h). */
 void log_feed_mirrored(struct log_feed *f, uint16_t shard, uint64_t fid);
+/* The shard comes here: no other node is to push what is appended there any more. */
+void log_feed_comes(struct log_feed *f, uint16_t shard);
+/* The shard has been given up: its leader is to push what is watched. */
+void log_feed_goes(struct log_feed *f, uint16_t shard);
 /* Posts what was gathered. */
 void log_feed_turn_end(struct log_feed *f);
 /* For those who need a big message without reading for it. */

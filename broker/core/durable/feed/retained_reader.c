@@ -35,6 +35,7 @@ struct retained_read {
     bool                    is_dropped;  /* while it was away */
     bool                    was_cut;     /* the node stops */
     struct retained_reading reading;
+    struct shard           *replica;     /* where this portion began; it finishes there (shard_release.h) */
     uint16_t                shard;       /* where the reading is, */
     uint16_t                last_shard;
     uint16_t                began_shard; /* and where this portion began */
@@ -134,7 +135,7 @@ static void put_together(struct retained_read *r)
 
         if (!(m->flags & MESSAGE_IN_PARTS))
             continue;
-        r->found[i] = big_message_now(log_feed_big(d->feed), d->shards[r->shard], m);
+        r->found[i] = big_message_now(log_feed_big(d->feed), r->replica, m);
         message_unref(m);
     }
     leave_out_missing(r);
@@ -187,7 +188,12 @@ static void open_begin(struct letter *l, void *owner)
     struct retained_read *r = CONTAINER_OF(l, struct retained_read, letter);
 
     (void)owner;
-    retained_reading_begin(r->durable->shards[r->shard], &r->reading);
+    r->replica = r->durable->shards[r->shard];
+    if (!r->replica) {    /* given up since it was posted: an empty portion, and the next comes from another node */
+        answer(r);
+        return;
+    }
+    retained_reading_begin(r->replica, &r->reading);
     l->open = open_read_disk;
     feed_reader_post(
         r->asked || !r->durable->retained_reader ? log_feed_disk(r->durable->feed) : r->durable->retained_reader, l);
@@ -462,9 +468,10 @@ struct message *retained_read_now(struct durable *d, struct view topic)
     struct retained_read *r = retained_read_new(d, topic, 1);
     struct message       *m = NULL;
 
-    if (durable_has(d, r->shard))
-        retained_reading_begin(d->shards[r->shard], &r->reading);
-    if (durable_has(d, r->shard) && retained_reading_go(&r->reading) == ST_OK) {
+    r->replica = d->shards[r->shard];
+    if (r->replica)
+        retained_reading_begin(r->replica, &r->reading);
+    if (r->replica && retained_reading_go(&r->reading) == ST_OK) {
         put_together(r);
         m = retained_read_take(r);
     }

@@ -309,6 +309,12 @@ void group_desks_added(struct group_desks *ds, uint16_t shard, uint64_t fid, str
         worker_call(ds->durable->broker->workers[0], take_news, news_new(ds, shard, fid, text));
 }
 
+void group_desks_released(struct group_desks *ds, uint16_t shard, uint64_t fid, struct view text)
+{
+    forget(ds, shard, fid);    /* from before the shard came here */
+    remember(ds, shard, fid, text);
+}
+
 void group_desks_removed(struct group_desks *ds, uint16_t shard, uint64_t fid, uint64_t name)
 {
     struct place_news *news;

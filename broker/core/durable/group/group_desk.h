@@ -32,6 +32,8 @@ void group_desks_leading(struct group_desks *ds, uint16_t shard);
 /* State thread: a group's filter came into a shard, or went. */
 void group_desks_added(struct group_desks *ds, uint16_t shard, uint64_t fid, struct view text);
 void group_desks_removed(struct group_desks *ds, uint16_t shard, uint64_t fid, uint64_t name);
+/* State thread: the shard of a group's filter is given up. */
+void group_desks_released(struct group_desks *ds, uint16_t shard, uint64_t fid, struct view text);
 /* First worker, once a second. */
 void group_desks_tick(struct group_desks *ds, struct worker *w);
 /* Any worker: a node says something of its members. */

@@ -21,7 +21,7 @@ struct interest_far {
     struct durable         *durable;
     struct links           *links;
     struct interest_teller *teller;
-    struct interest_mirror *mirror;       /* NULL: all shards are here */
+    struct interest_mirror *mirror;       /* NULL: all shards are here, and stay */
     struct letter           beat;
     atomic_bool             is_beating;   /* it is on its way */
 };
@@ -212,6 +212,21 @@ void interest_far_drop(struct interest_far *f, uint16_t shard)
     interest_mirror_drop(f->mirror, shard);
 }
 
+void interest_far_adopt(struct interest_far *f, uint16_t shard)
+{
+    size_t             count = 0;
+    uint64_t          *fids = shard_fids(f->durable->shards[shard], &count);
+    struct told_filter filter;
+
+    interest_teller_replaced(f->teller, shard);
+    for (size_t i = 0; i < count; i++) {
+        if (look_up(f, shard, fids[i], &filter))
+            interest_mirror_adopt(f->mirror, shard, &filter, durable_interest_here(f->durable, shard, fids[i]));
+    }
+    free(fids);
+    interest_mirror_resume(f->mirror, shard, applied(f, shard));
+}
+
 bool interest_far_some(const struct interest_far *f, uint16_t shard, size_t *at, unsigned max,
                        void (*fn)(void *arg, void *interest), void *arg)
 {
@@ -227,10 +242,15 @@ struct log_interest *durable_interest(const struct durable *d, uint16_t shard, u
 
 /* ---- life ---- */
 
-void interest_far_want(struct interest_far *f, uint16_t shard)
+void interest_far_prepare(struct interest_far *f)
 {
     if (!f->mirror)
         f->mirror = interest_mirror_new(f->durable->placement.shards, random_u64(), &mirror_ops, f);
+}
+
+void interest_far_want(struct interest_far *f, uint16_t shard)
+{
+    interest_far_prepare(f);
     interest_mirror_want(f->mirror, shard);
 }
 

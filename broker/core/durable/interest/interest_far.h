@@ -19,6 +19,8 @@ struct log_interest;
 struct interest_far *interest_far_new(struct durable *d, struct links *links);
 /* The shard is not here, after all. Before anything runs. */
 void interest_far_want(struct interest_far *f, uint16_t shard);
+/* Shards may be given up while the node runs. Before anything runs. */
+void interest_far_prepare(struct interest_far *f);
 void interest_far_free(struct interest_far *f);    /* NULL does nothing */
 
 /* A few times a second. Thread: consensus. */
@@ -37,6 +39,9 @@ void interest_far_turn_end(struct interest_far *f);
 void          interest_far_stop(struct interest_far *f, uint16_t shard);
 MUST_USE bool interest_far_take(struct interest_far *f, uint16_t shard, uint64_t fid, struct log_interest **interest);
 void          interest_far_drop(struct interest_far *f, uint16_t shard);
+
+/* A shard that is still here is about to leave: the mirror takes over its filters, and nobody is told of them from here. */
+void interest_far_adopt(struct interest_far *f, uint16_t shard);
 
 /* Of a shard that is not here: as interest_mirror_some(). */
 bool interest_far_some(const struct interest_far *f, uint16_t shard, size_t *at, unsigned max,

@@ -304,6 +304,29 @@ void interest_mirror_want(struct interest_mirror *m, uint16_t shard)
     m->shards[shard].wanted = true;
 }
 
+void interest_mirror_adopt(struct interest_mirror *m, uint16_t shard, const struct told_filter *told, void *kept)
+{
+    struct mirrored_filter *f = mem_zalloc(sizeof(*f));
+
+    assert(!m->shards[shard].wanted && !find(&m->shards[shard], told->fid));
+    f->fid = told->fid;
+    f->wants = told->wants;
+    f->readers = told->readers;
+    f->kept = kept;
+    table_add(&m->shards[shard].filters, &f->item, hash_of(f->fid));
+}
+
+void interest_mirror_resume(struct interest_mirror *m, uint16_t shard, uint64_t index)
+{
+    struct mirrored_shard *s = &m->shards[shard];
+
+    s->wanted = true;
+    s->site = 0;    /* the next tick begins a stream */
+    s->index = max_u64(s->index, index);
+    if (s->index > 0)
+        m->ops->mirrored(m->context, shard, s->index);
+}
+
 void interest_mirror_stop(struct interest_mirror *m, uint16_t shard)
 {
     m->shards[shard].wanted = false;

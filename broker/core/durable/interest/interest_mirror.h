@@ -59,6 +59,10 @@ void interest_mirror_want(struct interest_mirror *m, uint16_t shard);
 void          interest_mirror_stop(struct interest_mirror *m, uint16_t shard);
 MUST_USE bool interest_mirror_take(struct interest_mirror *m, uint16_t shard, uint64_t fid, void **kept);
 void          interest_mirror_drop(struct interest_mirror *m, uint16_t shard);
+/* It leaves this node: each of its filters is adopted as it is, with what added() would have answered. They are then wanted as
+ * if a stream had told them up to entry `index`. */
+void interest_mirror_adopt(struct interest_mirror *m, uint16_t shard, const struct told_filter *told, void *kept);
+void interest_mirror_resume(struct interest_mirror *m, uint16_t shard, uint64_t index);
 /* A few times a second: asks. */
 void interest_mirror_tick(struct interest_mirror *m, uint64_t now_ms);
 void interest_mirror_hear(struct interest_mirror *m, uint64_t from, struct view message, uint64_t now_ms);

@@ -2,8 +2,9 @@
  * durable_counts.c - how many sessions, subscriptions and delayed messages are on disk, and retained ones.
  *
  * Every node counts all there are, and who adds the figures of several takes these once. Of a shard that is here the state thread
- * hears of each that comes or goes; of another one somebody who has it is asked now and then. Retained messages are counted by
- * their topics (feature/retainer.c), so only who has all shards can say how many there are.
+ * hears of each that comes or goes; of another one somebody who has it is asked now and then. A node with all shards counts
+ * retained messages by their topics (feature/retainer.c), and tells replicants. With durable.replicas there may be no such node:
+ * a node that lacks shards then adds up what a replica of each shard has.
  */
 #include <stdlib.h>
 
@@ -37,10 +38,15 @@ void durable_counted_delayed(struct durable *d, uint16_t t, long long by)
 /* Where they are on disk. Else each node has them all in memory, and counts those. */
 static void counted_retained(struct durable *d, long long all)
 {
-    if (!d->retained_reader)
-        return;
-    metric_add(METRIC_RETAINED_COUNT, all - d->retained);
-    d->retained = all;
+    if (d->retains)
+        metric_add(METRIC_RETAINED_COUNT, all - metric_get(METRIC_RETAINED_COUNT));
+}
+
+static bool counts_retained_by_shard(const struct durable *d)
+{
+    const struct node_state *n = d->broker->state;
+
+    return d->retains && n->replicas && n->partial && node_state_all_know(n, LINK_FEATURE_RETAINED_COUNTS);
 }
 
 /* On the state thread of a node that has the shard: sessions8 subscriptions8 delayed8 [retained8] */
@@ -77,17 +83,66 @@ static void counts_told(struct far_question *question, struct worker *w)
         durable_counted(d, question->shard, sessions - n->sessions, subscriptions - n->subscriptions);
         durable_counted_delayed(d, question->shard, delayed - n->delayed);
     }
-    if (cursor_left(&c) > 0)
+    if (cursor_left(&c) > 0 && !counts_retained_by_shard(d))
         counted_retained(d, (long long)read_le(&c, 8));
     atomic_store_explicit(&n->asked, false, memory_order_release);
     buffer_fini(&question->bytes);
     free(q);
 }
 
+/* On the state thread of a node that has the shard: retained8 */
+void session_answer_retained(struct far_asked *a, struct cursor *c)
+{
+    (void)c;
+    put_le(&a->answer, shard_retained_count(a->durable->shards[a->shard]), 8);
+}
+
+/* On the state thread. */
+static void retained_told(struct far_question *question, struct worker *w)
+{
+    struct counts_question *q = CONTAINER_OF(question, struct counts_question, question);
+    struct durable         *d = q->durable;
+    struct cursor           c = cursor_of(far_answered(question));
+    long long               count = (long long)read_le(&c, 8);
+    long long               all = 0;
+
+    (void)w;
+    if (!cursor_failed(&c)) {
+        d->counts[question->shard].retained = count;
+        for (uint16_t t = 0; t < d->placement.shards; t++)
+            all += d->counts[t].retained;
+        counted_retained(d, all);
+    }
+    atomic_store_explicit(&d->counts[question->shard].retained_asked, false, memory_order_release);
+    buffer_fini(&question->bytes);
+    free(q);
+}
+
+/* Every second while a limit depends on the sum. */
+static void ask_retained(struct worker *w)
+{
+    struct durable *d = w->broker->durable;
+
+    if (w->conf->retainer.backend.max_retained_messages == 0 && w->now_s % ASK_EVERY_S != 0)
+        return;
+    for (uint16_t t = 0; t < d->placement.shards; t++) {
+        struct counts_question *q;
+
+        if (atomic_exchange_explicit(&d->counts[t].retained_asked, true, memory_order_acq_rel))
+            continue;
+        q = mem_zalloc(sizeof(*q));
+        q->durable = d;
+        session_ask_begin(&q->question, t, ASK_RETAINED, retained_told);
+        far_ask_from_state(d, &q->question);
+    }
+}
+
 void durable_counts_tick(struct worker *w)
 {
     struct durable *d = w->broker->durable;
 
+    if (counts_retained_by_shard(d))
+        ask_retained(w);
     for (uint16_t c = 0; c < d->placement.shards; c++) {
         struct counts_question *q;
 

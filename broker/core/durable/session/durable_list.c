@@ -297,6 +297,11 @@ static void open_asking(struct letter *l, void *owner)
         answer(a);
         return;
     }
+    if (!durable_has(a->durable, a->standing.shard) && a->asked) {    /* given up between two slices */
+        far_refuse(a->asked);
+        asking_unref(a);
+        return;
+    }
     if (!durable_has(a->durable, a->standing.shard)) {
         ask_elsewhere(a);
         return;

@@ -154,9 +154,9 @@ static void open_walk(struct letter *l, void *owner)
     struct shard     *s = walk->worker->broker->durable->shards[walk->shard];
 
     (void)owner;
-    if (buffer_len(&walk->at.client_id) == 0)
+    if (s && buffer_len(&walk->at.client_id) == 0)    /* NULL: given up meanwhile; its new leader walks it */
         client_each_sweep(shard_client(s), sweep_found, walk);
-    walk->more = client_some_sessions(shard_client(s), &walk->at, WALK_AT_ONCE, look_at_session, walk);
+    walk->more = s && client_some_sessions(shard_client(s), &walk->at, WALK_AT_ONCE, look_at_session, walk);
     walk->letter.open = open_found;
     mailbox_post(&walk->worker->mailbox, &walk->letter);
 }

@@ -35,6 +35,7 @@ enum session_ask {
     ASK_ASSIGNED_AS = 13,    /* window_messages.c: as ASK_ASSIGNED, and under these packet identifiers? */
     ASK_VOLUME = 14,     /* durable_limits.c: is the node's volume below its reserve? */
     ASK_UNRELEASED = 15, /* session_copy_stored.c: how many receipts has the topic shard? */
+    ASK_RETAINED = 16,   /* durable_counts.c: how many retained messages has the topic shard? */
     SESSION_ASKS,
 };
 
@@ -52,7 +53,7 @@ typedef void session_answer_fn(struct far_asked *a, struct cursor *c);
 session_answer_fn session_answer_is_there, session_answer_rows, session_answer_assigned, session_answer_owners,
     session_answer_found, session_answer_owner, session_answer_window, session_answer_counts, session_answer_delayed,
     session_answer_copies, session_answer_readers, session_answer_assigned_as, session_answer_volume,
-    session_answer_unreleased;
+    session_answer_unreleased, session_answer_retained;
 /* Answers by itself, when it has gone through the rows. */
 void session_answer_list(struct far_asked *a, struct cursor *c);
 /* shard_far.c's, for FAR_SESSION. */

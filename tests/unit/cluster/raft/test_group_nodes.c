@@ -302,6 +302,28 @@ static void test_from_one_node_to_three_and_back(void **state)
     world_free(w);
 }
 
+/* The leader remembers what the replica had confirmed before, and has no new entry to send. */
+static void test_a_standby_that_gave_up_its_replica_gets_everything_again(void **state)
+{
+    struct world           *w = three_nodes();
+    struct node_under_test *standby = node(w, 4);
+
+    (void)state;
+    start(w, 4, 0);
+    change(w, GROUP_ADD, 4);
+    change(w, GROUP_STANDBY, 4);
+    propose_many(w, elected(w), "abc");
+    pass(w, 1000);
+    assert_state(standby, "abc");
+    crash(w, 4);
+    memory_log_fini(&standby->log);
+    memory_log_init(&standby->log);
+    start(w, 4, 0);
+    pass(w, 1000);
+    assert_state(standby, "abc");
+    world_free(w);
+}
+
 static void test_a_step_that_does_not_fit_is_refused(void **state)
 {
     struct world           *w = three_nodes();
@@ -384,6 +406,7 @@ int main(void)
         cmocka_unit_test(test_a_lagging_node_gets_a_snapshot),
         cmocka_unit_test(test_one_of_three_recovers_alone),
         cmocka_unit_test(test_from_one_node_to_three_and_back),
+        cmocka_unit_test(test_a_standby_that_gave_up_its_replica_gets_everything_again),
         cmocka_unit_test(test_a_step_that_does_not_fit_is_refused),
         cmocka_unit_test(test_a_replaced_configuration_starts_the_group_anew),
         cmocka_unit_test(test_catching_up_goes_in_small_frames),

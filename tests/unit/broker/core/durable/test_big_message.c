@@ -37,6 +37,28 @@ void __wrap_durable_post_state(struct durable *d, struct letter *l)
     l->open(l, NULL);
 }
 
+/* A replica here, whose parts are longer than what one turn reads. */
+enum { PART = 8 * MIB };
+static char part_bytes[PART];
+
+uint16_t    __wrap_shard_group(const struct shard *s);
+enum status __wrap_shard_read_part(const struct shard *s, uint64_t blob, uint32_t part, struct buffer *room);
+
+uint16_t __wrap_shard_group(const struct shard *s)
+{
+    (void)s;
+    return 0;
+}
+
+enum status __wrap_shard_read_part(const struct shard *s, uint64_t blob, uint32_t part, struct buffer *room)
+{
+    (void)s, (void)blob;
+    part_bytes[0] = (char)('0' + part);
+    buffer_clear(room);
+    buffer_append(room, part_bytes, PART);
+    return ST_OK;
+}
+
 static int setup(void **state)
 {
     (void)state;
@@ -102,6 +124,30 @@ static void test_it_is_asked_for_part_by_part_and_once_for_all(void **state)
     assert_int_equal(asked_count, 2);
     message_unref(first);
     message_unref(second);
+    message_unref(m);
+}
+
+static void test_it_is_finished_wherever_its_shard_is_by_then(void **state)
+{
+    struct message *m = stub(7, 3 * PART), *whole = NULL;
+    struct letter   a = { .open = wake }, b = { .open = wake };
+    struct shard   *replica = (struct shard *)(void *)&node;    /* nobody looks into it */
+
+    (void)state;
+    shards[0] = replica;
+    assert_int_equal(big_message_get(all, 0, m, &whole, &a), ST_AGAIN);
+    shards[0] = NULL;
+    assert_int_equal(big_message_get(all, 0, m, &whole, &a), ST_AGAIN);    /* asks for part 1 */
+    shards[0] = replica;
+    assert_int_equal(big_message_get(all, 0, m, &whole, &b), ST_AGAIN);    /* and has it first */
+    shards[0] = NULL;
+    answer(BIG_PART, (struct view){ part_bytes, PART });
+    part_bytes[0] = '2';
+    answer(BIG_PART, (struct view){ part_bytes, PART });
+    assert_int_equal(big_message_get(all, 0, m, &whole, &a), ST_OK);
+    for (size_t i = 0; i < 3; i++)
+        assert_int_equal(message_payload(whole).p[i * PART], '0' + i);
+    message_unref(whole);
     message_unref(m);
 }
 
@@ -197,6 +243,7 @@ int main(void)
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         CASE(test_it_is_asked_for_part_by_part_and_once_for_all),
+        CASE(test_it_is_finished_wherever_its_shard_is_by_then),
         CASE(test_who_waits_hears_that_it_cannot_be_had),
         CASE(test_what_could_not_be_read_is_asked_for_again),
         CASE(test_what_a_subscribe_waits_for_comes_whatever_clients_have),

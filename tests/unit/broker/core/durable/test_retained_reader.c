@@ -58,6 +58,14 @@ struct big_messages *__wrap_log_feed_big(struct log_feed *f)
     return NULL;
 }
 
+/* The shard is given up before the state thread comes to the letter. */
+void __wrap_durable_post_state(struct durable *d, struct letter *l);
+void __wrap_durable_post_state(struct durable *d, struct letter *l)
+{
+    d->shards[0] = NULL;
+    l->open(l, NULL);
+}
+
 /* Time passes at once. */
 int __wrap_sem_clockwait(sem_t *s, clockid_t clock, const struct timespec *until)
 {
@@ -79,6 +87,20 @@ static void test_what_another_node_has_is_read_to_its_end(void **state)
     answers = true;
     assert_true(retained_read_wait(r));
     assert_null(retained_read_take(r));
+    assert_true(retained_read_has_ended(r));
+    retained_read_free(r);
+}
+
+static void test_a_read_goes_on_elsewhere_when_its_shard_is_given_up(void **state)
+{
+    struct retained_read *r = retained_read_new(&node, VIEW("a/b"), 1);
+
+    (void)state;
+    answers = true;
+    shards[0] = (struct shard *)(void *)&node;    /* nobody looks into it */
+    assert_true(retained_read_wait(r));
+    assert_false(retained_read_has_ended(r));
+    assert_true(retained_read_wait(r));
     assert_true(retained_read_has_ended(r));
     retained_read_free(r);
 }
@@ -110,6 +132,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_what_another_node_has_is_read_to_its_end),
+        cmocka_unit_test(test_a_read_goes_on_elsewhere_when_its_shard_is_given_up),
         cmocka_unit_test(test_a_silent_node_is_not_waited_for),
         cmocka_unit_test(test_an_answer_that_comes_too_late_changes_nothing),
     };
