@@ -193,6 +193,7 @@ class Mainspring(Broker):
         listener = self.LISTENERS[self.kind]
         lines = ["profile = legacy", f"mqtt.max_inflight = {MAX_INFLIGHT}", "mqtt.max_awaiting_rel = 1000",
                  'retainer.max_publish_rate = "infinity"', 'retainer.delivery_rate = "infinity"',
+                 'retainer.flow_control.batch_deliver_limiter = "infinity"',    # for a baseline of an older release
                  *([] if self.durable else self.settings), *self.more_settings, self.extra]
         for name in ("tcp", "ssl", "ws", "wss"):
             lines.append(f"listeners.{name}.default.enable = {'true' if name == listener else 'false'}")

@@ -52,6 +52,7 @@ static struct sweep           sweep;
 static pthread_mutex_t        rates_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct bucket          store_rate GUARDED_BY(rates_lock);
 static struct bucket          delivery_rate GUARDED_BY(rates_lock);
+static atomic_bool            delivery_is_limited;    /* read without the lock */
 
 struct retained_store *retainer_store(void)
 {
@@ -181,35 +182,36 @@ enum status retainer_find(struct view topic, struct message **out)
 
 /* ---- rates; they are the node's, and off unless configured ---- */
 
-static bool take(struct conf_rate rate, struct bucket *b, uint64_t now_ms)
-{
-    bool ok;
-
-    if (rate.amount == 0)
-        return true;
-    (void)pthread_mutex_lock(&rates_lock);
-    ok = bucket_take(b, 1, now_ms);
-    (void)pthread_mutex_unlock(&rates_lock);
-    return ok;
-}
-
+/* The older setting counts only where somebody has set it: its default in the legacy profile must not overrule
+ * delivery_rate = infinity. */
 static struct conf_rate delivery_rate_of(const struct conf *conf)
 {
-    return conf->retainer.delivery_rate.amount ? conf->retainer.delivery_rate
-                                               : conf->retainer.flow_control.batch_deliver_limiter;
+    if (conf->retainer.delivery_rate.amount || !conf_key_is_set(conf, "retainer.flow_control.batch_deliver_limiter"))
+        return conf->retainer.delivery_rate;
+    return conf->retainer.flow_control.batch_deliver_limiter;
 }
 
 static void set_rates(const struct conf *conf)
 {
+    struct conf_rate delivery = delivery_rate_of(conf);
+
     (void)pthread_mutex_lock(&rates_lock);
     bucket_init(&store_rate, conf->retainer.max_publish_rate, (struct conf_rate){ 0 }, 0);
-    bucket_init(&delivery_rate, delivery_rate_of(conf), (struct conf_rate){ 0 }, 0);
+    bucket_init(&delivery_rate, delivery, (struct conf_rate){ 0 }, 0);
+    atomic_store_explicit(&delivery_is_limited, delivery.amount != 0, memory_order_relaxed);
     (void)pthread_mutex_unlock(&rates_lock);
 }
 
 bool retainer_may_deliver(struct worker *w)
 {
-    return take(delivery_rate_of(w->conf), &delivery_rate, w->now_ms);
+    bool ok;
+
+    if (!atomic_load_explicit(&delivery_is_limited, memory_order_relaxed))
+        return true;
+    (void)pthread_mutex_lock(&rates_lock);
+    ok = bucket_take(&delivery_rate, 1, w->now_ms);
+    (void)pthread_mutex_unlock(&rates_lock);
+    return ok;
 }
 
 /* The message at hand is stored in any case. Its publisher is not read until the rate has paid for it. */

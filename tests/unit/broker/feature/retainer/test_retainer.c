@@ -158,11 +158,46 @@ static void test_a_node_without_shards_counts_what_it_has_itself(void **state)
     message_unref(m);
 }
 
+static void test_the_delivery_rate_is_the_one_that_was_set(void **state)
+{
+    enum { ASKED = 5000 };
+    static const struct {
+        const char *settings[3];
+        size_t      count;
+        unsigned    at_once;
+    } cases[] = {
+        { { "profile=legacy" }, 1, 1000 },
+        { { "profile=legacy", "retainer.delivery_rate=infinity" }, 2, ASKED },
+        { { "profile=legacy", "retainer.delivery_rate=infinity", "retainer.flow_control.batch_deliver_limiter=7/s" }, 3, 7 },
+        { { "retainer.flow_control.batch_deliver_limiter=7/s" }, 1, 7 },
+        { { "retainer.delivery_rate=9/s", "retainer.flow_control.batch_deliver_limiter=7/s" }, 2, 9 },
+        { { NULL }, 0, ASKED },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct conf_source source = { .overrides = cases[i].settings, .override_count = cases[i].count };
+        struct conf_report report;
+        struct conf       *conf = NULL;
+        unsigned           granted = 0;
+
+        conf_report_init(&report);
+        assert_int_equal(conf_load(&source, &conf, &report), ST_OK);
+        conf_report_fini(&report);
+        hook_conf_changed(node, node->conf, conf);
+        for (unsigned k = 0; k < ASKED; k++)
+            granted += retainer_may_deliver(this_worker);
+        assert_int_equal(granted, cases[i].at_once);
+        conf_unref(conf);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_memory_ends_with_what_the_log_has_last),
         cmocka_unit_test(test_an_older_one_never_comes_back),
+        cmocka_unit_test(test_the_delivery_rate_is_the_one_that_was_set),
         cmocka_unit_test(test_without_a_log_nothing_is_said_to_be_there),
         cmocka_unit_test(test_a_node_without_shards_counts_what_it_has_itself),
     };
