@@ -18,6 +18,7 @@
 #include "broker/core/routing/topic_table.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/qsbr.h"
 #include "broker/lib/mqtt/topic.h"
 
 /* ---- tables ---- */
@@ -26,22 +27,66 @@
 #define FILL_MOST   80u    /* percent of the slots that may have a key */
 #define FILL_NEW    75u    /* percent at most after a table was made */
 
+/* A table of this size or more has pages of its own. All shards outgrow a size at about the same time, so nothing reuses
+ * the old tables; in the heap they would stay resident until the allocator purges them. */
+#define OWN_PAGES_BYTES ((size_t)32 * KIB)
+
+/* A table that readers may still hold. */
+struct retired_table {
+    struct qsbr_item    item;
+    struct topic_table *table;
+};
+
 /* Slots of the n-th size: bytes are 4, 5, 6 or 7 times a power of two. */
 static uint32_t class_capacity(unsigned n)
 {
     return ((4u + n % 4u) << n / 4u) - 1u;
 }
 
+static size_t table_bytes(uint32_t capacity)
+{
+    return sizeof(struct topic_table) + capacity * sizeof(struct topic_slot);
+}
+
 static struct topic_table *table_new(uint32_t live)
 {
     struct topic_table *t;
+    size_t              bytes;
     unsigned            n = CLASS_FIRST;
 
     while ((uint64_t)class_capacity(n) * FILL_NEW < (uint64_t)live * 100u)
         n++;
-    t = mem_zalloc(sizeof(*t) + class_capacity(n) * sizeof(t->slots[0]));
+    bytes = table_bytes(class_capacity(n));
+    t = bytes >= OWN_PAGES_BYTES ? memset(mem_pages_alloc(bytes), 0, bytes) : mem_zalloc(bytes);
     t->capacity = class_capacity(n);
     return t;
+}
+
+static void table_free(struct topic_table *t)
+{
+    if (t && table_bytes(t->capacity) >= OWN_PAGES_BYTES)
+        mem_pages_free(t, table_bytes(t->capacity));
+    else
+        free(t);
+}
+
+static void free_retired_table(struct qsbr_item *item)
+{
+    struct retired_table *retired = CONTAINER_OF(item, struct retired_table, item);
+
+    table_free(retired->table);
+    free(retired);
+}
+
+static void table_free_later(struct topic_table *t)
+{
+    struct retired_table *retired;
+
+    if (!t)
+        return;
+    retired = mem_alloc(sizeof(*retired));
+    retired->table = t;
+    qsbr_defer(&retired->item, free_retired_table);
 }
 
 /* The caller has made sure that a slot is free. True when the slot had no key before. */
@@ -85,7 +130,7 @@ static struct topic_table *shard_rebuild(struct topic_index *ix, unsigned shard)
     }
     sh->used = sh->live;
     atomic_store_explicit(&ix->tables[shard], t, memory_order_release);
-    free_later(old);
+    table_free_later(old);
     return t;
 }
 
@@ -112,7 +157,7 @@ static void shard_clear(struct topic_index *ix, uint64_t key, struct topic_slot 
     if (sh->live == 0) {
         sh->used = 0;
         atomic_store_explicit(&ix->tables[shard], NULL, memory_order_release);
-        free_later(t);
+        table_free_later(t);
     } else if (t->capacity > 64 && sh->live < t->capacity / 4) {
         (void)shard_rebuild(ix, shard);
     }
@@ -231,7 +276,7 @@ void topic_index_free(struct topic_index *ix)
         return;
     assert(topic_index_filters(ix) == 0);
     for (unsigned i = 0; i < SHARDS; i++) {
-        free(shard_table(ix, i));
+        table_free(shard_table(ix, i));
         (void)pthread_mutex_destroy(&ix->shards[i].lock);
     }
     free(ix);

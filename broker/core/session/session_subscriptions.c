@@ -68,7 +68,28 @@ static void set_id(struct subscription *sub, uint32_t id, struct view conditions
 /* The set is keyed by the address of the filter's entry in the index. */
 static uint32_t set_home(const struct subscription_set *set, const struct filter_entry *e)
 {
-    return (uint32_t)(hash_mix((uintptr_t)e, 0x9e3779b97f4a7c15u)) & (set->capacity - 1);
+    return (uint32_t)((uint64_t)(uint32_t)hash_mix((uintptr_t)e, 0x9e3779b97f4a7c15u) * set->capacity >> 32);
+}
+
+static uint32_t set_next(const struct subscription_set *set, uint32_t i)
+{
+    return i + 1 == set->capacity ? 0 : i + 1;
+}
+
+/* Steps from one slot forward to another, around the end if necessary. */
+static uint32_t set_distance(const struct subscription_set *set, uint32_t from, uint32_t to)
+{
+    return to >= from ? to - from : to + set->capacity - from;
+}
+
+/* Small sets double. Larger ones take every size class of the allocator: 4, 5, 6 and 7 times a power of two. */
+static uint32_t set_grown_capacity(uint32_t capacity)
+{
+    enum { DOUBLES_BELOW = 64 };
+
+    if (capacity < DOUBLES_BELOW)
+        return capacity ? capacity * 2 : 2;
+    return capacity + (UINT32_C(1) << (31 - __builtin_clz(capacity))) / 4;
 }
 
 static uint32_t set_find(const struct subscription_set *set, const struct filter_entry *e)
@@ -76,7 +97,7 @@ static uint32_t set_find(const struct subscription_set *set, const struct filter
     uint32_t i = set_home(set, e);
 
     while (set->slots[i] && set->slots[i]->member.entry != e)
-        i = (i + 1) & (set->capacity - 1);
+        i = set_next(set, i);
     return i;
 }
 
@@ -84,7 +105,7 @@ static void set_add(struct subscription_set *set, struct subscription *sub)
 {
     /* Small sets are exact: most clients have one to four subscriptions. */
     if (set->count + 1 > (set->capacity < 8 ? set->capacity : set->capacity / 5 * 4)) {
-        struct subscription_set bigger = { .capacity = set->capacity ? set->capacity * 2 : 2, .count = set->count };
+        struct subscription_set bigger = { .capacity = set_grown_capacity(set->capacity), .count = set->count };
 
         bigger.slots = mem_zalloc(bigger.capacity * sizeof(struct subscription *));
         for (uint32_t i = 0; i < set->capacity; i++) {
@@ -100,10 +121,8 @@ static void set_add(struct subscription_set *set, struct subscription *sub)
 
 static void set_remove(struct subscription_set *set, uint32_t hole)
 {
-    uint32_t mask = set->capacity - 1;
-
-    for (uint32_t i = (hole + 1) & mask; set->slots[i] && i != hole; i = (i + 1) & mask) {
-        if (((i - set_home(set, set->slots[i]->member.entry)) & mask) >= ((i - hole) & mask)) {
+    for (uint32_t i = set_next(set, hole); set->slots[i] && i != hole; i = set_next(set, i)) {
+        if (set_distance(set, set_home(set, set->slots[i]->member.entry), i) >= set_distance(set, hole, i)) {
             set->slots[hole] = set->slots[i];
             hole = i;
         }
@@ -127,7 +146,7 @@ static uint32_t subscription_find(struct session *s, struct view filter)
     if (!e)
         return UINT32_MAX;
     for (uint32_t n = 0, i = set_home(&s->subscriptions, e); n < s->subscriptions.capacity;
-         n++, i = (i + 1) & (s->subscriptions.capacity - 1)) {
+         n++, i = set_next(&s->subscriptions, i)) {
         if (!s->subscriptions.slots[i])
             return UINT32_MAX;
         if (s->subscriptions.slots[i]->member.entry == e)

@@ -17,6 +17,25 @@
 
 #define WORKERS 3u
 
+static atomic_size_t in_pages;
+
+/* In place of the real ones (tests/CMakeLists.txt). */
+void *__real_mem_pages_alloc(size_t size);
+void *__wrap_mem_pages_alloc(size_t size);
+void *__wrap_mem_pages_alloc(size_t size)
+{
+    in_pages += size;
+    return __real_mem_pages_alloc(size);
+}
+
+void __real_mem_pages_free(void *p, size_t size);
+void __wrap_mem_pages_free(void *p, size_t size);
+void __wrap_mem_pages_free(void *p, size_t size)
+{
+    in_pages -= size;
+    __real_mem_pages_free(p, size);
+}
+
 static int setup(void **state)
 {
     (void)state;
@@ -570,7 +589,7 @@ static void test_a_filter_costs_at_most_110_bytes_with_its_string(void **state)
             qsbr_quiescent();
     }
     qsbr_quiescent();
-    per_filter = (allocated() - before) / N;
+    per_filter = (allocated() - before + in_pages) / N;
     if (allocated() > before) {    /* a sanitizer's allocator does not tell */
         print_message("%zu bytes per filter\n", per_filter);
         assert_in_range(per_filter, 40, 110);
@@ -581,6 +600,31 @@ static void test_a_filter_costs_at_most_110_bytes_with_its_string(void **state)
     qsbr_quiescent();
     if (allocated() > before)
         assert_true(allocated() - before < (size_t)64 * KIB);    /* what malloc keeps at hand counts, too */
+    free(m);
+}
+
+/* Outgrown tables that went back to the heap would stay resident for a while, and be more than the tables in use. */
+static void test_large_tables_have_pages_of_their_own_and_give_them_back(void **state)
+{
+    enum { N = 4000, SLOT_BYTES = 16 };
+    struct topic_index  *ix = topic_index_new(1);
+    struct topic_member *m = mem_zalloc(N * sizeof(*m));
+    char                 buf[64];
+
+    (void)state;
+    for (unsigned i = 0, added = 0; added < N; i++) {
+        struct view filter = { buf, (size_t)snprintf(buf, sizeof(buf), "f/%u", i) };
+
+        if (hash_view(filter) >> 56 == 0)    /* all in one shard, as if there were a million */
+            assert_true(topic_index_add(ix, filter, 0, &m[added++]));
+    }
+    qsbr_barrier();
+    assert_in_range(in_pages, N * SLOT_BYTES, N * SLOT_BYTES * 5 / 3);
+    for (unsigned i = 0; i < N; i++)
+        assert_true(topic_index_remove(ix, &m[i]));
+    qsbr_barrier();
+    assert_int_equal(in_pages, 0);
+    topic_index_free(ix);
     free(m);
 }
 
@@ -803,6 +847,7 @@ int main(void)
         cmocka_unit_test(test_who_is_left_alone_gets_an_entry_like_the_first),
         cmocka_unit_test(test_filters_have_a_member_in_common_while_it_is_alone),
         cmocka_unit_test(test_a_filter_costs_at_most_110_bytes_with_its_string),
+        cmocka_unit_test(test_large_tables_have_pages_of_their_own_and_give_them_back),
         cmocka_unit_test(test_topics_that_come_once_take_no_memory),
         cmocka_unit_test(test_writers_and_readers_at_once),
     };

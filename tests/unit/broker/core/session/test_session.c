@@ -398,6 +398,20 @@ static void test_subscriptions_against_flags(void **state)
     }
 }
 
+static void test_a_large_set_of_subscriptions_takes_at_most_13_bytes_for_each(void **state)
+{
+    struct session *s = node_session(VIEW("c"));
+    char            filter[32];
+
+    (void)state;
+    for (unsigned count = 1; count <= 2000; count++) {
+        (void)snprintf(filter, sizeof(filter), "f/%u", count);
+        assert_int_equal(node_subscribe(s, filter, 0), SUBSCRIBED_NEW);
+        if (count >= 64)
+            assert_true(s->subscriptions.capacity * sizeof(struct subscription *) <= (size_t)13 * count);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -420,6 +434,7 @@ int main(void)
         TEST(test_a_shared_message_in_flight_goes_to_a_member_that_stays),
         TEST(test_subscribing_again_replaces_the_options),
         TEST(test_subscriptions_against_flags),
+        TEST(test_a_large_set_of_subscriptions_takes_at_most_13_bytes_for_each),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
