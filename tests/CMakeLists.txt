@@ -60,6 +60,7 @@ stands_in(broker/core/durable/durable_events durable_post_state cluster_propose 
 stands_in(broker/core/durable/durable_ack durable_propose connection_send_ack)
 stands_in(broker/core/durable/log_channel durable_propose durable_certainty)
 stands_in(broker/core/routing/topic_index mem_pages_alloc mem_pages_free)
+stands_in(storage/db/db_staged rocksdb_ingest_external_file_cf db_format_record)
 stands_in(storage/state/spool sync_file_range)
 stands_in(cluster/membership/founding links_send links_is_up links_each_up links_silent links_silent_addresses links_address membership_put_site membership_keep membership_formed tables_each)
 stands_in(cluster/membership/second_opinion links_each_up founding_ask_opinion)

@@ -1,6 +1,7 @@
 /* db.c - the narrow door to RocksDB. */
 #include "storage/db/db.h"
 
+#include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +11,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/container.h"
+#include "storage/db/db_staged.h"
 #include "storage/db/file.h"
 #include "storage/db/slow_delete.h"
 #include "storage/db/wal_check.h"
@@ -26,6 +28,8 @@ struct db {
     char                    *name;
     char                    *path;
     rocksdb_t               *rocks;
+    struct db_format         format;
+    pthread_mutex_t          staging;             /* a copy is not made in the middle of a staged write */
     struct slow_delete      *deletes;             /* NULL: files go as the file system does it */
     rocksdb_options_t       *options;
     rocksdb_cache_t         *cache;
@@ -184,6 +188,8 @@ static struct db *db_new(const struct db_options *o)
 
     db->name = mem_strdup(o->name);
     db->path = mem_strdup(o->path);
+    db->format = *o->format;
+    (void)pthread_mutex_init(&db->staging, NULL);
     db->cache_bytes = or_else(o->cache_bytes, container_memory_share(32, p->cache_bytes));
     db->cache = rocksdb_cache_create_lru(db->cache_bytes);
     db->options = rocksdb_options_create();
@@ -323,6 +329,8 @@ static enum status check_content(struct db *db, const struct db_format *format)
     enum status st = make_family(db, &db->families[format->family]);
 
     if (st == ST_OK)
+        st = db_staged_recover(db, format, db->family_count);
+    if (st == ST_OK)
         st = db_format_check(db, format);
     if (st == ST_OK)
         st = refuse_unknown_families(db);
@@ -379,6 +387,7 @@ void db_close(struct db *db)
     rocksdb_writeoptions_destroy(db->write_options);
     rocksdb_options_destroy(db->options);
     rocksdb_cache_destroy(db->cache);
+    (void)pthread_mutex_destroy(&db->staging);
     free(db->path);
     free(db->name);
     free(db);
@@ -428,6 +437,16 @@ enum status db_write(struct db *db, rocksdb_writebatch_t *batch, bool synced)
 
     rocksdb_write(db->rocks, synced ? db->synced_options : db->write_options, batch, &err);
     return db_check(db, "write", err);
+}
+
+enum status db_write_staged(struct db *db, rocksdb_writebatch_t *batch, unsigned family)
+{
+    enum status st;
+
+    (void)pthread_mutex_lock(&db->staging);
+    st = db_staged_commit(db, &db->format, batch, family);
+    (void)pthread_mutex_unlock(&db->staging);
+    return st;
 }
 
 enum status db_put(struct db *db, unsigned family, struct view key, struct view value, bool synced)
@@ -587,7 +606,9 @@ enum status db_checkpoint(struct db *db, const char *path)
 
     if (st != ST_OK)
         return st;
+    (void)pthread_mutex_lock(&db->staging);
     rocksdb_checkpoint_create(checkpoint, path, 0, &err);
+    (void)pthread_mutex_unlock(&db->staging);
     rocksdb_checkpoint_object_destroy(checkpoint);
     return db_check(db, "checkpoint", err);
 }

@@ -80,6 +80,11 @@ const struct rocksdb_options_t        *db_family_options(const struct db *db, un
 
 /* All rows of the batch or none, whatever their families. synced: on disk on return, and so is all before it. */
 MUST_USE enum status db_write(struct db *db, struct rocksdb_writebatch_t *batch, bool synced);
+/* Where the table file for db_write_staged() is to be written. Writes FILE_PATH_MAX bytes at most. */
+void db_staged_path(const struct db *db, char *out);
+/* The batch, and then the rows of that file, which is synced and belongs to `family`: all or none, on disk on return. Readers
+ * may see the batch a moment before the file. Nobody else writes meanwhile. After a failure the database must be closed. */
+MUST_USE enum status db_write_staged(struct db *db, struct rocksdb_writebatch_t *batch, unsigned family);
 /* One row, as a write of its own. */
 MUST_USE enum status db_put(struct db *db, unsigned family, struct view key, struct view value, bool synced);
 /* The value replaces what is in *out. ST_NOT_FOUND is not logged. */

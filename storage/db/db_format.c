@@ -1,19 +1,49 @@
 /* db_format.c - asks a database for its version, and takes an older one up step by step. */
 #include "storage/db/db_format.h"
 
+#include <rocksdb/c.h>
+
 #include "broker/lib/base/buffer.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "storage/db/db.h"
 
 #define FORMAT_KEY ((struct view){ "\0", 1 })
 
-enum { ROW_LAYOUT = 1, ROW_LEN = 3 };
+enum { ROW_LAYOUT = 1, ROW_LEN = 3, UNFINISHED_VERSION = UINT16_MAX, UNFINISHED_LEN = ROW_LEN + 3 };
 
-static enum status record_version(struct db *db, const struct db_format *format, uint16_t version)
+enum status db_format_record(struct db *db, const struct db_format *format, uint16_t version)
 {
     const char row[ROW_LEN] = { ROW_LAYOUT, (char)(version & 0xff), (char)(version >> 8) };
 
     return db_put(db, format->family, FORMAT_KEY, (struct view){ row, sizeof(row) }, true);
+}
+
+void db_format_put_unfinished(struct db *db, const struct db_format *format, struct db_unfinished write,
+                              rocksdb_writebatch_t *batch)
+{
+    uint8_t row[UNFINISHED_LEN] = { ROW_LAYOUT };
+
+    (void)le_put(le_put(le_put(row + 1, UNFINISHED_VERSION, 2), write.version, 2), write.family, 1);
+    rocksdb_writebatch_put_cf(batch, db_family(db, format->family), FORMAT_KEY.p, FORMAT_KEY.len, (const char *)row,
+                              sizeof(row));
+}
+
+enum status db_format_get_unfinished(struct db *db, const struct db_format *format, struct db_unfinished *out)
+{
+    struct buffer  value;
+    const uint8_t *row;
+    enum status    st;
+
+    buffer_init(&value);
+    st = db_get(db, format->family, FORMAT_KEY, &value);
+    row = (const uint8_t *)buffer_view(&value).p;
+    if (st == ST_OK && (buffer_len(&value) != UNFINISHED_LEN || le_get(row + 1, 2) != UNFINISHED_VERSION))
+        st = ST_NOT_FOUND;
+    if (st == ST_OK)
+        *out = (struct db_unfinished){ .version = (uint16_t)le_get(row + ROW_LEN, 2), .family = row[ROW_LEN + 2] };
+    buffer_fini(&value);
+    return st;
 }
 
 static enum status decode_version(const struct db *db, struct view row, uint16_t *out)
@@ -60,7 +90,7 @@ static enum status migrate(struct db *db, const struct db_format *format, uint16
                  version + 1);
         st = step->run(db);
         if (st == ST_OK)
-            st = record_version(db, format, ++version);
+            st = db_format_record(db, format, ++version);
         if (st != ST_OK)
             return st;
     }
@@ -75,7 +105,7 @@ static enum status no_version(struct db *db, const struct db_format *format)
     if (st != ST_OK)
         return st;
     if (empty)
-        return record_version(db, format, format->version);
+        return db_format_record(db, format, format->version);
     log_error(NULL,
               "db_without_format database=%s path=%s known_version=%u "
               "reason=\"it holds rows but does not say their version\"",

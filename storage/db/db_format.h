@@ -10,10 +10,13 @@
  *
  * A step may write as often as it needs to, but must bear being run again from
  * its start: the version is recorded, synced, when the step has returned.
+ *
+ * During a staged write (db_staged.h) the value is `01 FFFF version2 family1`.
  */
 #include "broker/lib/base/status.h"
 
 struct db;
+struct rocksdb_writebatch_t;
 
 struct db_format_step {
     uint16_t from;                         /* the version it finds; it leaves from + 1 */
@@ -29,3 +32,15 @@ struct db_format {
 
 /* Called by db_open(). The reason of a refusal is logged with path, found and known version. */
 MUST_USE enum status db_format_check(struct db *db, const struct db_format *format);
+/* Writes the row, synced. */
+MUST_USE enum status db_format_record(struct db *db, const struct db_format *format, uint16_t version);
+
+/* A staged write that is committed, and whose file may not have been ingested. */
+struct db_unfinished {
+    uint16_t version;    /* of the database */
+    uint8_t  family;     /* of the file */
+};
+void db_format_put_unfinished(struct db *db, const struct db_format *format, struct db_unfinished write,
+                              struct rocksdb_writebatch_t *batch);
+/* ST_NOT_FOUND: the row names no such write. */
+MUST_USE enum status db_format_get_unfinished(struct db *db, const struct db_format *format, struct db_unfinished *out);

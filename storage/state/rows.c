@@ -16,6 +16,9 @@
 
 /* Up to here a deleted prefix becomes that many deletes: RocksDB reads slowly through many range tombstones. */
 enum { FEW_ROWS = 64 };
+/* From this much on, a checkpoint's retained messages are worth a table file of their own. It is about what a flush writes,
+ * so level 0 does not get more files than it would otherwise. */
+enum { MANY_RETAINED_BYTES = 2 * MIB };
 
 struct layer {
     struct row_map tables[TABLES_END];
@@ -591,6 +594,8 @@ void rows_write_frozen(const struct rows *r, struct state_batch *batch)
 
     for (; row_cursor_row(&c); row_cursor_next(&c))    /* before the rows that were put behind them */
         write_deleted_prefix(r->db, batch, row_key(row_cursor_row(&c)));
+    if (r->frozen->tables[TABLE_T].bytes >= MANY_RETAINED_BYTES && r->db->ops->batch_expect_sorted)
+        r->db->ops->batch_expect_sorted(batch, FAMILY_RETAINED);    /* T is the family's only table */
     for (unsigned table = 0; table < TABLES_END; table++)
         write_table(r, batch, (enum state_table)table);
 }

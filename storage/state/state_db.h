@@ -14,7 +14,8 @@
  * by a flush: RocksDB's C interface flushes families one by one (db.h), and a
  * flush for each checkpoint of each group would fill level 0 with small files
  * of rows that the next checkpoint overwrites. Bodies, which are nearly all the
- * bytes, go past the log as files.
+ * bytes, go past the log as files. So do retained messages when a checkpoint has
+ * many, as a part of its batch (db_staged.h).
  *
  * A failure to write ends the process with its reason, since the consensus log
  * holds everything again; a failure to read is a status, and may pass.
@@ -64,6 +65,9 @@ struct state_db_ops {
     void (*batch_delete)(struct state_batch *b, enum state_family family, struct view key);
     /* All keys from `from` below `end`, puts of the same batch that came before included. */
     void (*batch_delete_range)(struct state_batch *b, enum state_family family, struct view from, struct view end);
+    /* Announces that the batch's remaining puts and deletes in this family are many, at least one, and in ascending order, and
+     * that no range follows. Once per batch. NULL: the database has no use for that. */
+    void (*batch_expect_sorted)(struct state_batch *b, enum state_family family);
     /* And frees it. */
     void (*write)(struct state_db *db, struct state_batch *b);
     /* Nothing has been written for a while, by the thread that asks: what was may leave memory. NULL: a stepwise store has no such thread. */

@@ -22,8 +22,10 @@ struct rocks_db {
 };
 
 struct state_batch {
-    struct rocks_db      *owner;
-    rocksdb_writebatch_t *rocks;
+    struct rocks_db         *owner;
+    rocksdb_writebatch_t    *rocks;
+    rocksdb_sstfilewriter_t *staged;    /* takes the rows of staged_family; NULL: all are in `rocks` */
+    enum state_family        staged_family;
 };
 
 struct state_iter {
@@ -116,22 +118,54 @@ static struct state_batch *rocks_batch_new(struct state_db *db)
 {
     struct state_batch *b = mem_alloc(sizeof(*b));
 
-    *b = (struct state_batch){ rocks(db), rocksdb_writebatch_create() };
+    *b = (struct state_batch){ .owner = rocks(db), .rocks = rocksdb_writebatch_create() };
     return b;
+}
+
+static void rocks_batch_expect_sorted(struct state_batch *b, enum state_family family)
+{
+    struct rocks_db *r = b->owner;
+    char             path[FILE_PATH_MAX];
+    char            *err = NULL;
+
+    assert(!b->staged);
+    db_staged_path(r->db, path);
+    b->staged = rocksdb_sstfilewriter_create(r->env_options, db_family_options(r->db, family));
+    b->staged_family = family;
+    rocksdb_sstfilewriter_open(b->staged, path, &err);
+    must_rocks(r, "file_open", err);
+}
+
+static bool is_staged(const struct state_batch *b, enum state_family family)
+{
+    return b->staged && b->staged_family == family;
 }
 
 static void rocks_batch_put(struct state_batch *b, enum state_family family, struct view key, struct view value)
 {
-    rocksdb_writebatch_put_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len, value.p, value.len);
+    char *err = NULL;
+
+    if (is_staged(b, family))
+        rocksdb_sstfilewriter_put(b->staged, key.p, key.len, value.p, value.len, &err);
+    else
+        rocksdb_writebatch_put_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len, value.p, value.len);
+    must_rocks(b->owner, "file_put", err);
 }
 
 static void rocks_batch_delete(struct state_batch *b, enum state_family family, struct view key)
 {
-    rocksdb_writebatch_delete_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len);
+    char *err = NULL;
+
+    if (is_staged(b, family))
+        rocksdb_sstfilewriter_delete(b->staged, key.p, key.len, &err);
+    else
+        rocksdb_writebatch_delete_cf(b->rocks, db_family(b->owner->db, family), key.p, key.len);
+    must_rocks(b->owner, "file_put", err);
 }
 
 static void rocks_batch_delete_range(struct state_batch *b, enum state_family family, struct view from, struct view end)
 {
+    assert(!is_staged(b, family));
     rocksdb_writebatch_delete_range_cf(b->rocks, db_family(b->owner->db, family), from.p, from.len, end.p, end.len);
 }
 
@@ -158,13 +192,27 @@ static void rocks_rest(struct state_db *db)
     must(db_flush(r->db, false), "flush");
 }
 
+/* finish() syncs the file. */
+static void write_with_staged_file(struct rocks_db *r, struct state_batch *b)
+{
+    char *err = NULL;
+
+    rocksdb_sstfilewriter_finish(b->staged, &err);
+    must_rocks(r, "file_finish", err);
+    rocksdb_sstfilewriter_destroy(b->staged);
+    must(db_write_staged(r->db, b->rocks, b->staged_family), "write");
+}
+
 static void rocks_write(struct state_db *db, struct state_batch *b)
 {
     struct rocks_db *r = rocks(db);
     size_t           bytes = 0;
 
     (void)rocksdb_writebatch_data(b->rocks, &bytes);
-    must(db_write(r->db, b->rocks, true), "write");
+    if (b->staged)
+        write_with_staged_file(r, b);
+    else
+        must(db_write(r->db, b->rocks, true), "write");
     rocksdb_writebatch_destroy(b->rocks);
     free(b);
     bound_write_ahead_log(r, bytes);
@@ -294,6 +342,7 @@ static const struct state_db_ops rocks_ops = {
     .batch_put = rocks_batch_put,
     .batch_delete = rocks_batch_delete,
     .batch_delete_range = rocks_batch_delete_range,
+    .batch_expect_sorted = rocks_batch_expect_sorted,
     .write = rocks_write,
     .rest = rocks_rest,
     .file_new = rocks_file_new,

@@ -157,6 +157,95 @@ static void test_a_backup_of_the_running_store_is_a_store(void **state)
     state_store_close(s);
 }
 
+enum { RETAINED = 6000, RETAINED_VALUE = 400 };
+
+static struct view retained_key(unsigned number, char *room)
+{
+    char topic[16];
+
+    (void)snprintf(topic, sizeof(topic), "t/%05u", number);
+    return key_named(TABLE_T, GROUP, view_of(topic), room);
+}
+
+/* Rows from `first` on, every tenth of them a deletion. */
+static void put_retained(struct rows *rows, unsigned first, char letter)
+{
+    char value[RETAINED_VALUE], room[32];
+
+    memset(value, letter, sizeof(value));
+    for (unsigned i = first; i < first + RETAINED; i++) {
+        if (i % 10 == 0)
+            rows_delete(rows, retained_key(i, room));
+        else
+            rows_put(rows, retained_key(i, room), (struct view){ value, sizeof(value) });
+    }
+}
+
+/* 0: there is no such row. */
+static char retained_letter(struct rows *rows, unsigned number)
+{
+    struct buffer room;
+    struct view   value;
+    char          key[32], letter = 0;
+
+    buffer_init(&room);
+    if (rows_get(rows, retained_key(number, key), &room, &value))
+        letter = value.p[RETAINED_VALUE - 1];
+    buffer_fini(&room);
+    return letter;
+}
+
+static enum status add_log_size(void *sum, const char *name)
+{
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "state/%s", name);
+    if (strstr(name, ".log"))
+        *(size_t *)sum += file_size(in_folder(path));
+    return ST_OK;
+}
+
+static void test_many_retained_messages_bypass_the_write_ahead_log(void **state)
+{
+    struct state_store    *s = open_store(toy_cipher, true);
+    struct rows           *rows = rows_new(state_store_db(s), GROUP);
+    struct state_key       table = key_table(TABLE_T, GROUP);
+    struct test_checkpoint job;
+    size_t                 logged_bytes = 0;
+    char                   room[32];
+
+    (void)state;
+    put_retained(rows, 0, 'a');
+    ask_checkpoint(s, rows, 1, &job);
+    step_to_the_end(s);
+    assert_int_equal(file_walk(in_folder("state"), add_log_size, &logged_bytes), ST_OK);
+    assert_in_range(logged_bytes, 1, 1000);
+
+    rows_put(rows, retained_key(10, room), VIEW("in the memtable, and deleted by the next file"));
+    ask_checkpoint(s, rows, 2, &job);
+    step_to_the_end(s);
+    put_retained(rows, 5, 'b');
+    ask_checkpoint(s, rows, 3, &job);
+    step_to_the_end(s);
+    for (unsigned i = 0; i < 100; i++)
+        assert_int_equal(retained_letter(rows, i), i % 10 == 0 ? 0 : i < 5 ? 'a' : 'b');
+
+    rows_delete_prefix(rows, state_key_view(&table));    /* as when a snapshot replaces the shard */
+    put_retained(rows, 100, 'c');
+    ask_checkpoint(s, rows, 4, &job);
+    step_to_the_end(s);
+    rows_free(rows);
+    state_store_close(s);
+
+    s = open_store(toy_cipher, true);
+    rows = rows_new(state_store_db(s), GROUP);
+    assert_int_equal(image_index(s), 4);
+    for (unsigned i = 0; i < 100 + RETAINED; i++)
+        assert_int_equal(retained_letter(rows, i), i % 10 == 0 || i < 100 ? 0 : 'c');
+    rows_free(rows);
+    state_store_close(s);
+}
+
 static void test_a_store_in_use_is_refused(void **state)
 {
     struct state_store *s = open_store((struct value_cipher){ 0 }, true);
@@ -387,6 +476,8 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_a_newer_store_is_refused, folder_setup, folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_damaged_meta_row_is_refused, folder_setup, folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_backup_of_the_running_store_is_a_store, folder_setup, folder_teardown),
+        cmocka_unit_test_setup_teardown(test_many_retained_messages_bypass_the_write_ahead_log, folder_setup,
+                                        folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_store_in_use_is_refused, folder_setup, folder_teardown),
         cmocka_unit_test_setup_teardown(test_reads_and_changes_go_on_beside_the_checkpoint_thread, folder_setup,
                                         folder_teardown),
