@@ -135,7 +135,7 @@ static void bury_doomed(struct worker *w)
 static bool idle(const struct worker *w, bool is_paused)
 {
     return (list_empty(&w->again) || is_paused || durable_is_behind(w)) && list_empty(&w->openings) &&
-           list_empty(&w->dirty) && list_empty(&w->doomed);
+           list_empty(&w->dirty) && list_empty(&w->doomed) && !durable_has_unproposed(w);
 }
 
 /* ---- a visit to a worker that sleeps: worker_keeper ---- */

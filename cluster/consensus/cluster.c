@@ -190,6 +190,11 @@ void cluster_propose(struct cluster *c, struct proposal *p)
     consensus_propose(c->consensus, p);
 }
 
+void cluster_propose_together(struct cluster *c, struct proposal *first)
+{
+    consensus_propose_together(c->consensus, first);
+}
+
 bool cluster_listen(struct cluster *c, struct links *links)
 {
     c->snapshots = snapshots_new();

@@ -123,6 +123,8 @@ void cluster_free(struct cluster *c);
 
 /* See proposal.h. Thread: any. */
 void cluster_propose(struct cluster *c, struct proposal *p);
+/* A list, linked by `next`. The consensus thread gets all at once, so they share a write. Thread: any. */
+void cluster_propose_together(struct cluster *c, struct proposal *first);
 /* Opens the letter on the state thread, in order with what is applied there; owner is NULL. Thread: any. */
 void cluster_post_state(struct cluster *c, struct letter *l);
 /* Whether proposals for the group are taken here, a moment ago. Thread: any. */

@@ -218,6 +218,22 @@ void consensus_propose(struct consensus *c, struct proposal *p)
         (void)mailbox_drain(&c->mailbox, c);
 }
 
+void consensus_propose_together(struct consensus *c, struct proposal *first)
+{
+    struct letter *newest = NULL;
+
+    for (struct proposal *p = first, *next; p; p = next) {
+        assert(p->group < c->config.groups);
+        next = p->next;
+        p->next = NULL;
+        p->letter = (struct letter){ .next = newest, .open = open_proposal };
+        newest = &p->letter;
+    }
+    mailbox_post_chain(&c->mailbox, newest, &first->letter);
+    if (atomic_load_explicit(&c->ended, memory_order_seq_cst))    /* as in consensus_propose() */
+        (void)mailbox_drain(&c->mailbox, c);
+}
+
 void consensus_entry_applied(struct letter *l, void *owner)
 {
     struct consensus *c = owner;

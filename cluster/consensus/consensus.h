@@ -76,6 +76,7 @@ void consensus_stop(struct consensus *c);
 void consensus_free(struct consensus *c);
 
 void consensus_propose(struct consensus *c, struct proposal *p);
+void consensus_propose_together(struct consensus *c, struct proposal *first);
 /* cluster_add(), cluster_serve(). Thread: state. */
 void consensus_add(struct consensus *c, uint16_t group);
 void consensus_serve(struct consensus *c, uint16_t group);

@@ -9,6 +9,7 @@
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/durable/feed/log_upload.h"
 #include "broker/core/durable/group/group_desk.h"
@@ -65,6 +66,8 @@ void durable_worker_start(struct worker *w)
     w->durable = mem_zalloc(sizeof(*w->durable));
     w->durable->channels = mem_zalloc(w->broker->durable->placement.shards * sizeof(struct log_channel *));
     log_channels_init(&w->durable->all_channels);
+    if (w->broker->durable->rounds)
+        log_channels_join_rounds(&w->durable->all_channels, w);
     list_init(&w->durable->dirty);
     list_init(&w->durable->catching_up);
     list_init(&w->durable->handovers);
@@ -97,6 +100,7 @@ void durable_worker_stop(struct worker *w)
     ended_backlog_stop(w);
     while (list_pop_front(&w->durable->catching_up))    /* their answers are still to come */
         ;
+    log_channels_leave_rounds(&w->durable->all_channels);
     for (unsigned i = 0; i < w->broker->durable->placement.shards; i++)
         log_channel_free(w->durable->channels[i]);
     free(w->durable->channels);
@@ -173,6 +177,11 @@ void durable_turn_end(struct worker *w)
     if (dw->fed_bytes >= PROGRESS_BYTES)    /* what is acknowledged leaves memory before a checkpoint writes it */
         durable_commit_progress(w);
     log_channels_flush(&dw->all_channels);
+}
+
+bool durable_has_unproposed(const struct worker *w)
+{
+    return w->durable && !list_empty(&w->durable->all_channels.filled);
 }
 
 bool durable_is_behind(const struct worker *w)
@@ -430,6 +439,7 @@ struct durable *durable_open(struct broker *b)
     d->wills = will_order_new();
     d->incarnation = n->incarnation;
     d->membership = n->membership;
+    d->rounds = d->membership ? NULL : commit_rounds_new(TOPIC_WORKERS_MAX);
     d->cluster = n->cluster;
     d->disk = n->disk;
     d->site = d->disk->node.site;
@@ -505,6 +515,7 @@ void durable_close(struct durable *d)
     offline_drops_free(d->offline_drops);
     trimmed_free(d->trimmed);
     will_order_free(d->wills);
+    commit_rounds_free(d->rounds);
     feed_reader_free(d->retained_reader);
     interest_far_free(d->interest);    /* tells the desks of groups that go with it */
     group_desks_free(d->desks);

@@ -27,6 +27,7 @@ struct durable_store;
 struct durable_worker;
 struct far_asks;
 struct feed_reader;
+struct commit_rounds;
 struct group_desks;
 struct interest_far;
 struct log_channel;
@@ -62,6 +63,7 @@ struct durable {
     struct shard         **shards;         /* [placement.shards]; NULL: its rows are on other nodes (durable_has()) */
     struct shard_moves    *moves;          /* shards that come, and what is left of those that went; else NULL */
     struct placement       placement;
+    struct commit_rounds  *rounds;         /* of a single node; NULL in a cluster */
     struct log_feed       *feed;
     struct far_asks       *far;            /* questions about shards that other nodes have */
     struct feed_reader    *retained_reader;    /* retained_reader.c's thread; NULL: memory has them all */
@@ -120,6 +122,8 @@ void durable_worker_start(struct worker *w);
 void durable_worker_stop(struct worker *w);
 /* End of a turn: proposes what was gathered. */
 void durable_turn_end(struct worker *w);
+/* Messages were added after the end of the turn: another turn has to propose them. */
+bool durable_has_unproposed(const struct worker *w);
 /* Once a second: progress of sessions. */
 void durable_tick(struct worker *w);
 /* Test builds only: proposes the progress of this worker's sessions now; proposes a no-op to every shard of a cluster. */
@@ -178,6 +182,9 @@ void durable_request_fini(struct durable_request *r);
 struct buffer *durable_command(struct durable_request *r);
 /* Takes over r until done(). */
 void durable_propose(struct worker *w, struct durable_request *r);
+/* The same in two steps, for commit_rounds.h: the request's worker prepares it, and any worker proposes a list of them. */
+void durable_prepare(struct worker *w, struct durable_request *r);
+void durable_propose_prepared(struct durable *d, struct proposal *first);
 /* Of a request that ended with ST_OK: done() again when every node knows what it did (cluster_wait_known()). False: there is
  * no other node, and nothing to wait for. */
 MUST_USE bool durable_wait_known(struct worker *w, struct durable_request *r,

@@ -81,11 +81,10 @@ void durable_requests_stop(struct worker *w)
     }
 }
 
-void durable_propose(struct worker *w, struct durable_request *r)
+void durable_prepare(struct worker *w, struct durable_request *r)
 {
-    struct durable *d = w->broker->durable;
-    size_t          len = buffer_len(&r->commands) - COMMAND_HEAD;
-    char           *head = r->commands.data + r->commands.start;
+    size_t len = buffer_len(&r->commands) - COMMAND_HEAD;
+    char  *head = r->commands.data + r->commands.start;
 
     for (unsigned i = 0; i < COMMAND_HEAD; i++)
         head[i] = (char)(len >> (8 * i));
@@ -97,8 +96,25 @@ void durable_propose(struct worker *w, struct durable_request *r)
     r->proposal.reply_to = &w->mailbox;
     r->proposal.answered = open_answered;
     r->proposal.again = true;    /* each command says what it means; that of a former owner is refused */
+}
+
+void durable_propose(struct worker *w, struct durable_request *r)
+{
+    struct durable *d = w->broker->durable;
+
+    durable_prepare(w, r);
     atomic_fetch_add_explicit(&d->outstanding, 1, memory_order_relaxed);
     cluster_propose(d->cluster, &r->proposal);
+}
+
+void durable_propose_prepared(struct durable *d, struct proposal *first)
+{
+    unsigned count = 0;
+
+    for (const struct proposal *p = first; p; p = p->next)
+        count++;
+    atomic_fetch_add_explicit(&d->outstanding, count, memory_order_relaxed);
+    cluster_propose_together(d->cluster, first);
 }
 
 bool durable_wait_known(struct worker *w, struct durable_request *r,

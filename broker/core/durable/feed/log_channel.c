@@ -1,10 +1,12 @@
 /* log_channel.c - batches of messages into a shard's log. */
 #include "broker/core/durable/feed/log_channel.h"
 
+#include <event2/event.h>
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/durable/feed/log_upload.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/durable_will.h"
@@ -196,25 +198,51 @@ static void answer_items(struct batch *b)
     }
 }
 
-static void propose(struct log_channel *ch, struct batch *b)
+static void set_under_way(struct log_channel *ch, struct batch *b, uint64_t now_ns)
 {
     ch->under_way = b;
-    b->proposed_ns = clock_monotonic_ns();
+    ch->all->under_way++;
+    b->proposed_ns = now_ns;
+}
+
+static void clear_under_way(struct log_channel *ch)
+{
+    ch->under_way = NULL;
+    ch->all->under_way--;
+}
+
+static void mark_filled(struct log_channel *ch)
+{
+    if (!node_linked(&ch->filled))
+        list_push_back(&ch->all->filled, &ch->filled);
+}
+
+static void propose(struct log_channel *ch, struct batch *b)
+{
+    set_under_way(ch, b, clock_monotonic_ns());
     durable_propose(ch->worker, &b->request);
 }
 
-/* Proposes the oldest batch if none is under way. */
-static void flush(struct log_channel *ch)
+/* The oldest batch, if none is under way; else NULL. */
+static struct batch *take_next_batch(struct log_channel *ch)
 {
     struct batch *b = ch->waiting;
 
     if (ch->under_way || !b)
-        return;
+        return NULL;
     ch->waiting = b->next;
     if (!ch->waiting)
         ch->last = NULL;
     b->next = NULL;
-    propose(ch, b);
+    return b;
+}
+
+static void flush(struct log_channel *ch)
+{
+    struct batch *b = take_next_batch(ch);
+
+    if (b)
+        propose(ch, b);
 }
 
 static bool is_stored(const struct durable_request *r)
@@ -281,7 +309,7 @@ static void batch_done(struct durable_request *r, struct worker *w)
 
     (void)w;
     if (ch) {
-        ch->under_way = NULL;
+        clear_under_way(ch);
         ch->all->bytes -= b->bytes;
     }
     if (UNLIKELY(refused))
@@ -298,7 +326,9 @@ static void batch_done(struct durable_request *r, struct worker *w)
             ack_abandon(b->items[i].ack);
     }
     batch_free(b);
-    if (ch)
+    if (ch && ch->all->in_rounds)
+        mark_filled(ch);
+    else if (ch)
         flush(ch);
 }
 
@@ -382,6 +412,107 @@ void log_channel_shed(struct log_channel *ch)
         shed_batch(ch, b);
 }
 
+/* ---- commit rounds ---- */
+
+/* Batches that no round has taken go back to their channels, and can be filled further. */
+static void withdraw_offer(struct log_channels *all)
+{
+    struct worker *w = all->in_rounds;
+
+    if (!all->has_offered)
+        return;
+    all->has_offered = false;
+    for (struct proposal *p = commit_rounds_withdraw(w->broker->durable->rounds, w->index); p; p = p->next) {
+        struct batch       *b = CONTAINER_OF(p, struct batch, request.proposal);
+        struct log_channel *ch = b->channel;
+
+        clear_under_way(ch);
+        b->next = ch->waiting;
+        ch->waiting = b;
+        if (!ch->last)
+            ch->last = b;
+        mark_filled(ch);
+    }
+}
+
+static struct round_offer make_offer(struct log_channels *all)
+{
+    struct round_offer offer = { .is_unanswered = all->under_way > 0 };
+    uint64_t           now_ns = clock_monotonic_ns();
+    struct node       *n;
+
+    while ((n = list_pop_front(&all->filled)) != NULL) {
+        struct log_channel *ch = NODE_OWNER(n, struct log_channel, filled);
+        struct batch       *b = take_next_batch(ch);
+
+        if (!b)
+            continue;
+        set_under_way(ch, b, now_ns);
+        durable_prepare(ch->worker, &b->request);
+        b->request.proposal.next = offer.proposals;
+        offer.proposals = &b->request.proposal;
+        offer.bytes += b->bytes;
+    }
+    return offer;
+}
+
+/* So that durable_drained() is false while a batch waits for a round. */
+static void count_as_outstanding(struct log_channels *all, bool is_counted)
+{
+    atomic_ullong *outstanding = &all->in_rounds->broker->durable->outstanding;
+
+    if (is_counted && !all->is_counted)
+        atomic_fetch_add_explicit(outstanding, 1, memory_order_relaxed);
+    else if (!is_counted && all->is_counted)
+        atomic_fetch_sub_explicit(outstanding, 1, memory_order_relaxed);
+    all->is_counted = is_counted;
+}
+
+static void offer_batches(struct log_channels *all)
+{
+    struct worker     *w = all->in_rounds;
+    struct round_offer offer;
+    struct proposal   *round;
+
+    if (list_empty(&all->filled) && !all->has_offered)
+        return;
+    withdraw_offer(all);
+    offer = make_offer(all);
+    count_as_outstanding(all, all->under_way > 0);
+    round = commit_rounds_offer(w->broker->durable->rounds, w->index, offer, w->now_ms);
+    all->has_offered = offer.proposals && !round;
+    if (round)
+        durable_propose_prepared(w->broker->durable, round);
+    if (all->has_offered && !evtimer_pending(all->overdue, NULL))
+        (void)evtimer_add(all->overdue, &((struct timeval){ .tv_usec = (suseconds_t)ROUND_OVERDUE_MS * 1000 }));
+}
+
+/* The end of this turn makes the offer again. */
+static void on_overdue(evutil_socket_t fd, short events, void *worker)
+{
+    (void)fd;
+    (void)events;
+    worker_awake(worker);
+}
+
+void log_channels_join_rounds(struct log_channels *all, struct worker *w)
+{
+    all->in_rounds = w;
+    all->overdue = evtimer_new(w->base, on_overdue, w);
+    if (!all->overdue)
+        abort();    /* out of memory */
+}
+
+void log_channels_leave_rounds(struct log_channels *all)
+{
+    if (!all->in_rounds)
+        return;
+    withdraw_offer(all);
+    count_as_outstanding(all, false);
+    event_free(all->overdue);
+    all->in_rounds = NULL;
+}
+
 /* ---- filling ---- */
 
 static void batch_begin(struct log_channel *ch)
@@ -402,8 +533,10 @@ static void batch_begin(struct log_channel *ch)
 
 static struct batch *batch_with_room(struct log_channel *ch, size_t bytes)
 {
-    struct batch *b = ch->last;
+    struct batch *b;
 
+    withdraw_offer(ch->all);
+    b = ch->last;
     if (!b || b->count == BATCH_ITEMS || (b->count > 0 && buffer_len(&b->request.commands) + bytes > BATCH_BYTES))
         batch_begin(ch);
     return ch->last;
@@ -443,8 +576,7 @@ static void add_item(struct log_channel *ch, const struct pub_item *item, struct
         b->items = mem_realloc(b->items, b->capacity * sizeof(*b->items));
     }
     b->items[b->count++] = entry;
-    if (!node_linked(&ch->filled))
-        list_push_back(&ch->all->filled, &ch->filled);
+    mark_filled(ch);
 }
 
 /* ---- payloads that go ahead in parts ---- */
@@ -569,6 +701,10 @@ void log_channels_flush(struct log_channels *all)
 {
     struct node *n;
 
+    if (all->in_rounds) {
+        offer_batches(all);
+        return;
+    }
     while ((n = list_pop_front(&all->filled)) != NULL)
         flush(NODE_OWNER(n, struct log_channel, filled));
 }

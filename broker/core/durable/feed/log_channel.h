@@ -5,13 +5,15 @@
  *   publish ──► batch being filled ──► batch under way ──‖──► answers: PUBACK, PUBREC
  *                                      (one at a time, numbered)
  *
- * Group commit: what arrives while a batch is being written is the next batch.
+ * Group commit: what arrives while a batch is being written is the next batch. On a single node the batches of all channels
+ * also go to the log together (commit_rounds.h).
  *
  * Threads    the worker's.
  */
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/view.h"
 
+struct event;
 struct log_channel;
 struct message;
 struct pending_ack;
@@ -41,10 +43,18 @@ struct log_publish {
 
 /* Of all channels of a worker, which owns it. */
 struct log_channels {
-    struct list filled;    /* those with a batch that nobody has looked at since */
-    size_t      bytes;     /* not answered yet: publishers are held above a limit */
+    struct list    filled;         /* those with a batch that nobody has looked at since */
+    size_t         bytes;          /* not answered yet: publishers are held above a limit */
+    unsigned       under_way;      /* batches that are proposed, or offered for a round */
+    struct worker *in_rounds;      /* the worker, if it takes part in commit rounds; else NULL, and the rest is unused */
+    struct event  *overdue;        /* wakes the worker while its offer is held */
+    bool           has_offered;    /* an offer that a round may not have taken yet */
+    bool           is_counted;     /* as one in durable.outstanding, which does not know of offers */
 };
 void log_channels_init(struct log_channels *all);
+/* From now on batches are proposed through durable.rounds; and no longer, before the channels are freed. */
+void log_channels_join_rounds(struct log_channels *all, struct worker *w);
+void log_channels_leave_rounds(struct log_channels *all);
 /* Proposes what was gathered, where nothing is under way. */
 void log_channels_flush(struct log_channels *all);
 

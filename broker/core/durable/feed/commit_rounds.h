@@ -1,0 +1,45 @@
+#pragma once
+/*
+ * commit_rounds.h - group commit across all workers and shards of a single node.
+ *
+ * A sync costs far more CPU than the messages of a small batch. If each channel proposed as soon as it could, a few publishers
+ * would split into several small groups that take turns at the disk. So workers offer their batches here instead, and all
+ * offers are proposed together, as one round, once every worker has the answers to the round before:
+ *
+ *      worker 0  ── offer ─────────── offer ──┐
+ *      worker 1  ───────── offer ─────────────┤
+ *      round n   ══ write, sync, answers ═════╧═ round n + 1 ══
+ *
+ * An offer is never delayed while the log is idle. A round also begins early when the offers fill a write, or when the
+ * round before is overdue, so that a shard that stalls does not stop the others. A cluster has no rounds, because its shards
+ * have different leaders.
+ *
+ * Ownership  offered requests belong to the rounds, until a call returns them. They are linked by proposal.next.
+ * Threads    workers, each with its own index.
+ */
+#include "broker/lib/base/base.h"
+
+struct commit_rounds;
+struct proposal;
+
+enum {
+    ROUND_FULL_BYTES = 32 * KIB,
+    ROUND_OVERDUE_MS = 10,
+};
+
+struct round_offer {
+    struct proposal *proposals;       /* may be NULL */
+    size_t           bytes;           /* of their messages */
+    bool             is_unanswered;   /* the worker still waits for answers to earlier rounds */
+};
+
+struct commit_rounds *commit_rounds_new(unsigned workers);
+/* No offer is left. NULL does nothing. */
+void commit_rounds_free(struct commit_rounds *r);
+
+/* The worker's offer, or NULL if a round has taken it. */
+MUST_USE struct proposal *commit_rounds_withdraw(struct commit_rounds *r, unsigned worker);
+/* The worker has no offer here. Returns the next round, of all workers, for the caller to propose; or NULL. While its offer
+ * is held, the worker must offer again within about ROUND_OVERDUE_MS. */
+MUST_USE struct proposal *commit_rounds_offer(struct commit_rounds *r, unsigned worker, struct round_offer offer,
+                                              uint64_t now_ms);
