@@ -2,7 +2,7 @@
 /*
  * db_staged.h - a write batch and a table file as one atomic write. Part of db.c, which has the public side.
  *
- * Many sorted rows cost a third of the CPU as a table file, because they pass neither the write-ahead log nor a memtable.
+ * Many sorted rows cost under half the CPU as a table file, because they pass neither the write-ahead log nor a memtable.
  * RocksDB cannot commit such a file together with a batch, so the batch carries a redo record:
  *
  *   1  the caller writes and syncs the staged file
