@@ -48,6 +48,7 @@ def test_a_late_reader_gets_every_byte_in_order(ends, topic):
 def test_send_timeout_applies_when_small_messages_fill_the_socket(node, ends, topic):
     publisher, _ = ends
     before = metrics(node)["connections.force_shutdown"]
+    logged = node.log_text().count("reason=send_timeout")
 
     def is_cut_off():
         for _ in range(100):
@@ -56,4 +57,4 @@ def test_send_timeout_applies_when_small_messages_fill_the_socket(node, ends, to
         return metrics(node)["connections.force_shutdown"] > before
 
     assert eventually(is_cut_off)
-    assert "reason=send_timeout" in node.log_text()
+    assert node.log_text().count("reason=send_timeout") > logged
