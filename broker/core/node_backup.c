@@ -32,6 +32,12 @@ enum {
     CUT_MAX = 256 * KIB,
 };
 
+/* The state thread adds and removes shards meanwhile. */
+static bool runs_shard(const struct node_state *n, uint16_t shard)
+{
+    return __atomic_load_n(&n->machines[shard], __ATOMIC_ACQUIRE) != NULL;
+}
+
 /* ---- settled: what every group has committed is applied here ---- */
 
 struct settling;
@@ -93,7 +99,7 @@ static struct settling *ask_shards(struct node_state *n)
     clock_put(&s->command);
     for (uint16_t i = 0; i < shards; i++) {    /* a shard may come or go meanwhile: each is looked at once */
         s->shards[i] = (struct settling_shard){ .proposal = { .group = i,
-                                                              .count = n->machines[i] != NULL,
+                                                              .count = runs_shard(n, i),
                                                               .commands = buffer_view(&s->command),
                                                               .again = true,
                                                               .reply_to = cluster_state_mailbox(n->cluster),
@@ -172,7 +178,7 @@ static void write_cut(const struct node_state *n, const uint64_t *cut, struct bu
 {
     buffer_printf(out, CUT_HEAD);
     for (uint16_t i = 0; i < n->disk->node.shards; i++) {
-        if (n->machines[i])
+        if (runs_shard(n, i))
             buffer_printf(out, "%u %" PRIu64 "\n", i, cut[i]);
     }
 }

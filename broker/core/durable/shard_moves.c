@@ -43,12 +43,8 @@ struct shard_moves {
 };
 
 UNUSED static const uint8_t moves[MOVE_STATES] = {
-    [MOVE_HERE] = 1 << MOVE_RELEASED,
-    [MOVE_RELEASED] = 1 << MOVE_LEFT,
-    [MOVE_LEFT] = 1 << MOVE_REMOVING,
-    [MOVE_REMOVING] = 1 << MOVE_GONE,
-    [MOVE_GONE] = 1 << MOVE_COMING,
-    [MOVE_COMING] = 1 << MOVE_HEARD,
+    [MOVE_HERE] = 1 << MOVE_RELEASED, [MOVE_RELEASED] = 1 << MOVE_LEFT, [MOVE_LEFT] = 1 << MOVE_REMOVING,
+    [MOVE_REMOVING] = 1 << MOVE_GONE, [MOVE_GONE] = 1 << MOVE_COMING,   [MOVE_COMING] = 1 << MOVE_HEARD,
     [MOVE_HEARD] = 1 << MOVE_HERE,
 };
 
@@ -153,7 +149,7 @@ static void add_replica(struct shard_move *m)
     if (!m->replica)    /* likewise */
         return;
     move(m, MOVE_COMING);
-    d->broker->state->machines[m->shard] = shard_machine(m->replica);
+    __atomic_store_n(&d->broker->state->machines[m->shard], shard_machine(m->replica), __ATOMIC_RELEASE);
     cluster_add(d->cluster, m->shard);
 }
 
@@ -308,7 +304,7 @@ static void release_replica(struct shard_move *m)
 static void vacate_replica(struct shard_move *m)
 {
     move(m, MOVE_LEFT);
-    m->durable->broker->state->machines[m->shard] = NULL;
+    __atomic_store_n(&m->durable->broker->state->machines[m->shard], NULL, __ATOMIC_RELEASE);
     shard_vacate(m->replica);
     remove_next(m->durable->moves);
 }
@@ -330,7 +326,8 @@ static void open_departure(struct letter *l, void *owner)
         release_replica(m);
     else if (news->step == CLUSTER_CLOSED)
         vacate_replica(m);
-    else if (m->state == MOVE_HERE && atomic_load_explicit(&d->serving, memory_order_acquire) && shard_release_prepare(d))
+    else if (m->state == MOVE_HERE && atomic_load_explicit(&d->serving, memory_order_acquire) &&
+             shard_release_prepare(d))
         cluster_mute(d->cluster, m->shard);
     free(news);
 }

@@ -497,7 +497,8 @@ static void on_logged(struct message *m, bool is_kept)
 static void on_sought(struct view topic, struct message **found)
 {
     *found = retained_get(store, topic);
-    if (!*found && on_disk)
+    /* A worker asks only while memory has them all, but the node may just have begun to give up a shard. */
+    if (!*found && !this_worker && on_disk)
         *found = retained_read_now(node->durable, topic);
 }
 

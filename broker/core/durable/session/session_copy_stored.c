@@ -1,6 +1,7 @@
 /* session_copy_stored.c - copies a durable session from its rows, on this node or on another one. See session_copy.h. */
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/durable/group/group_place.h"
@@ -9,6 +10,7 @@
 #include "broker/core/durable/session/session_copy_builder.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
+#include "broker/core/node_state.h"
 #include "broker/lib/base/awaited.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -187,7 +189,7 @@ static struct message *find_named(struct session_copy *c, struct durable *d, con
     struct retained_read *r;
     struct message       *m, *found = NULL;
 
-    if (!d->retained_reader)
+    if (!d->retained_reader && !(d->retains && d->broker->state->partial))
         return durable_retained_named(stub);    /* all are in memory */
     r = retained_read_new(d, message_topic(stub), 1);
     do {
