@@ -106,7 +106,8 @@ void client_drop(struct client *c)
     if (c->role == ROLE_SUB)
         COUNT(c, resubscribing);
     c->is_in_storm = true;
-    if (c->worker->phase == PHASE_STORM)    /* a reset: a million sockets in TIME_WAIT would hold the ports that are needed next */
+    /* A reset: a million sockets in TIME_WAIT would hold the ports that are needed next. */
+    if (c->worker->phase == PHASE_STORM)
         (void)setsockopt(c->transport.fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
     close_transport(c);
 }

@@ -153,9 +153,8 @@ static void progress(struct coordinator *c, const struct counters *now)
                   "%5.0fs %-9s connected %" PRIu64 " failed %" PRIu64 " subscribed %" PRIu64 " sent %" PRIu64
                   " (%.0f/s) received %" PRIu64 " (%.0f/s)\n",
                   (double)(now_ns - c->began_ns) * 1e-9, words[shared_phase(c->shared)],
-                  now->connected + now->reconnected - now->dropped,
-                  now->connect_failed + now->disconnected, now->subscribed, now->sent,
-                  (double)(now->sent - c->shown.sent) / seconds, now->received,
+                  now->connected + now->reconnected - now->dropped, now->connect_failed + now->disconnected,
+                  now->subscribed, now->sent, (double)(now->sent - c->shown.sent) / seconds, now->received,
                   (double)(now->received - c->shown.received) / seconds);
     c->shown = *now;
     c->shown_ns = now_ns;
@@ -427,6 +426,6 @@ bool result_ok(const struct plan *p, const struct result *r, const char **why)
            : t->misrouted > 0             ? "messages reached the wrong subscriber"
            : r->lost > 0 && p->qos > 0    ? "messages were lost"
            : t->duplicates > 0 && p->qos == 2 ? "QoS 2 messages came twice"
-                                              : NULL;
+                                                          : NULL;
     return !*why;
 }

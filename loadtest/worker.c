@@ -322,8 +322,7 @@ static uint64_t sleep_ns(const struct worker *w)
     uint64_t most = 10 * 1000000ull;
     uint64_t due = UINT64_MAX;
 
-    if (!list_empty(&w->again) || may_reconnect(w) ||
-        (w->phase == PHASE_SUBSCRIBE && w->subscribe_next < w->count))
+    if (!list_empty(&w->again) || may_reconnect(w) || (w->phase == PHASE_SUBSCRIBE && w->subscribe_next < w->count))
         return 0;
     if (w->phase == PHASE_CONNECT && w->opened < w->count)
         most = min_u64(most, w->plan->processes * 1000000ull);    /* together they wake 1,000 times a second */

@@ -48,7 +48,7 @@ static void tell_again(struct holdings *h)
 
 void holdings_remove(struct holdings *h, uint16_t group)
 {
-    uint8_t others = (uint8_t)~(1u << group % 8);
+    uint8_t others = (uint8_t) ~(1u << group % 8);
 
     h->own[group / 8] &= others;
     h->own[h->bytes + group / 8] &= others;

@@ -209,7 +209,8 @@ enum search_step retained_search_next(struct retained_search *s, unsigned *nodes
         *count = look_in_memory(s, nodes, out, room);
     if (*count > 0 || s->it)
         return SEARCH_ON;
-    if (s->memory_had_all && retainer_topics() && retained_search_restart(s))    /* some were evicted (retained_eviction.h) */
+    /* Some were evicted meanwhile (retained_eviction.h). */
+    if (s->memory_had_all && retainer_topics() && retained_search_restart(s))
         return SEARCH_ON;
     if (!s->read)
         return SEARCH_END;
