@@ -4,8 +4,9 @@
 
 pkg_check_modules(CMOCKA IMPORTED_TARGET cmocka)    # a machine that only runs the broker has none
 
+# Recording whole stacks of allocations costs up to a fifth of the time. To see them, run the test's program by hand.
 set(SANITIZER_ENV
-    "ASAN_OPTIONS=detect_leaks=1:abort_on_error=0"
+    "ASAN_OPTIONS=detect_leaks=1:abort_on_error=0:malloc_context_size=4"
     "UBSAN_OPTIONS=print_stacktrace=1"
     "TSAN_OPTIONS=halt_on_error=1:suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp")
 
@@ -199,7 +200,7 @@ target_compile_options(mainspring-models PRIVATE -O2)    # nothing of the broker
 target_compile_definitions(mainspring-models PRIVATE _GNU_SOURCE)
 set_target_properties(mainspring-models PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
 add_test(NAME sim_models COMMAND mainspring-models)
-set_tests_properties(sim_models PROPERTIES LABELS sim TIMEOUT 300)
+set_tests_properties(sim_models PROPERTIES LABELS "sim;long" TIMEOUT 300)
 
 # ---- house: the layering, the READMEs, and that the checks can fail -------------------------------------------------
 
