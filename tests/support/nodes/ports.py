@@ -5,9 +5,9 @@ import socket
 from pathlib import Path
 
 RANGE = Path("/proc/sys/net/ipv4/ip_local_port_range")
-WORKERS = 8    # of pytest-xdist, "gw0" and so on: each has ports of its own
+WORKERS = max(8, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", 1)))    # of pytest-xdist, "gw0" and so on: each has ports of its own
 
-given = set()    # by this process
+given = set(range(18083, 18090))    # by this process, and the API ports of ./dev run
 
 
 def free_port():
