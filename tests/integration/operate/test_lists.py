@@ -103,14 +103,15 @@ def test_each_subscription_is_on_one_page(api):
         assert len(api.get(f"/clients/{client}/subscriptions").json) == FILTERS
 
 
-def test_each_topic_and_each_retained_message_is_on_one_page(api):
+def test_each_topic_and_each_retained_message_is_on_one_page(node, api):
+    node.advance_clock(1)    # the first tick retains three $SYS messages, which must not arrive between two pages
     topics = [r["topic"] for r in by_number(api, "/topics")]
     assert {f"own/{i}" for i in range(HERE)} <= set(topics) and len(topics) == len(set(topics))
     for i in range(40):
         assert api.post("/publish", {"topic": f"kept/{i % 4}/{i}", "payload": "x", "retain": True}).status in (200, 202)
     assert eventually(lambda: len(by_number(api, "/mqtt/retainer/messages", topic="kept/#")) == 40)
     everything = [r["topic"] for r in by_number(api, "/mqtt/retainer/messages")]
-    assert len(everything) == len(set(everything)) >= 40
+    assert len(everything) == len(set(everything)) == 40 + 3
     assert len(by_number(api, "/mqtt/retainer/messages", topic="kept/1/+")) == 10
 
 
