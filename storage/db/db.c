@@ -15,6 +15,7 @@
 #include "storage/db/file.h"
 #include "storage/db/slow_delete.h"
 #include "storage/db/wal_check.h"
+#include "storage/db/wal_padding.h"
 
 enum { POINT_IN_TIME_RECOVERY = 2, INFO_LOG_FATAL = 4 };    /* of rocksdb/options.h, unnamed in C */
 
@@ -31,6 +32,7 @@ struct db {
     struct db_format         format;
     pthread_mutex_t          staging;             /* a copy is not made in the middle of a staged write */
     struct slow_delete      *deletes;             /* NULL: files go as the file system does it */
+    struct wal_padding      *padding;             /* NULL: the write-ahead log is not padded */
     rocksdb_options_t       *options;
     rocksdb_cache_t         *cache;
     size_t                   cache_bytes;
@@ -345,6 +347,7 @@ enum status db_open(const struct db_options *o, struct db **out)
     enum status st;
 
     assert(o->family_count > 0 && o->family_count < DB_FAMILIES_MAX && o->format->family < o->family_count);
+    assert(!o->pads_wal || (o->always_synced && o->family_count == 1));
     st = file_make_folder(o->path);
     if (st == ST_OK)
         st = manifest_check(o->path);
@@ -361,6 +364,7 @@ enum status db_open(const struct db_options *o, struct db **out)
         db_close(db);
         return st;
     }
+    db->padding = o->pads_wal ? wal_padding_new(db->path) : NULL;
     *out = db;
     return ST_OK;
 }
@@ -376,6 +380,7 @@ void db_close(struct db *db)
     if (db->rocks)
         rocksdb_close(db->rocks);
     slow_delete_stop(db->deletes);
+    wal_padding_free(db->padding);
     for (unsigned i = 0; i < db->family_total; i++) {
         rocksdb_options_destroy(db->families[i].options);
         free(db->families[i].name);
@@ -433,9 +438,16 @@ uint64_t db_property(struct db *db, unsigned family, const char *name)
 
 enum status db_write(struct db *db, rocksdb_writebatch_t *batch, bool synced)
 {
-    char *err = NULL;
+    char       *err = NULL;
+    size_t      bytes = 0;
+    enum status st;
 
+    (void)rocksdb_writebatch_data(batch, &bytes);
+    st = wal_padding_begin_write(db->padding, bytes);
+    if (st != ST_OK)
+        return st;
     rocksdb_write(db->rocks, synced ? db->synced_options : db->write_options, batch, &err);
+    wal_padding_end(db->padding);
     return db_check(db, "write", err);
 }
 
@@ -607,7 +619,9 @@ enum status db_checkpoint(struct db *db, const char *path)
     if (st != ST_OK)
         return st;
     (void)pthread_mutex_lock(&db->staging);
-    rocksdb_checkpoint_create(checkpoint, path, 0, &err);
+    wal_padding_begin_copy(db->padding);
+    rocksdb_checkpoint_create(checkpoint, path, 0, &err);    /* 0: always flushes first */
+    wal_padding_end(db->padding);
     (void)pthread_mutex_unlock(&db->staging);
     rocksdb_checkpoint_object_destroy(checkpoint);
     return db_check(db, "checkpoint", err);

@@ -114,7 +114,12 @@ static void take_fragment(struct wal *w, const struct fragment *f, size_t pos)
         end_record(w);
 }
 
-/* Do good fragments lead from here to the end of the block, and does a record start among them? */
+static bool is_padding(const uint8_t *bytes, size_t len)
+{
+    return bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0;
+}
+
+/* Do good fragments lead from here to the end of the block, or to its padding, and does a record start among them? */
 static bool leads_to_end(const uint8_t *block, size_t len, size_t pos)
 {
     bool starts = false;
@@ -123,7 +128,7 @@ static bool leads_to_end(const uint8_t *block, size_t len, size_t pos)
         struct fragment f = fragment_at(block, len, pos);
 
         if (!f.good)
-            return false;
+            return starts && is_padding(block + pos, len - pos);
         starts |= starts_record(&f);
         pos += f.total;
     }
@@ -267,6 +272,21 @@ enum status wal_check(const char *folder)
     }
     free(names);
     return st;
+}
+
+bool wal_newest(const char *folder, char path[static FILE_PATH_MAX])
+{
+    struct dirent **names = NULL;
+    int             count = scandir(folder, &names, is_wal, by_number);
+
+    if (count > 0)
+        (void)snprintf(path, FILE_PATH_MAX, "%s/%s", folder, names[count - 1]->d_name);
+    else if (count == 0)
+        errno = ENOENT;
+    for (int i = 0; i < count; i++)
+        free(names[i]);
+    free(names);
+    return count > 0;
 }
 
 /* ---- manifest ------------------------------------------------------------------------------------------------------ */

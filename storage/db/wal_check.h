@@ -16,16 +16,20 @@
  *
  * Behind a bad fragment the search goes on where its length says, and else at
  * the next block, where a fragment always starts; inside the last block at any
- * byte from which good fragments lead to the very end of the file. (Rows of
- * the log end in their check, so bytes that a client sent are never that end.)
+ * byte from which good fragments lead to the very end of the file, or to the
+ * zeros of wal_padding.h. (Rows of the log end in their check, so bytes that a
+ * client sent are never that end.)
  *
  * What cannot be told: damage within the last write of the last file. It looks
  * as a torn one does.
  */
 #include "broker/lib/base/status.h"
+#include "storage/db/file.h"
 
 /* Before the database in `folder` is opened. ST_CORRUPT: damage; file and offset are logged. */
 MUST_USE enum status wal_check(const char *folder);
+/* The write-ahead log with the highest number, which is the one that an open database writes. False: errno says why not. */
+MUST_USE bool wal_newest(const char *folder, char path[static FILE_PATH_MAX]);
 
 /*
  * The MANIFEST, RocksDB's list of its own files, is written in the same form,
