@@ -64,6 +64,8 @@ struct guard {
     raft_term               _term;         /* on disk */
     raft_id                 _vote;
     struct guard_request    _request;
+    struct guard_request    _confirmed;    /* the last result that accepted entries; term 0: none */
+    bool                    _repeats;      /* the result of the message being delivered would repeat it */
     struct list             _held;         /* struct held: messages to deliver later, in order */
     size_t                  _held_bytes;
     struct list             _dropped;      /* struct dropped: sends to be completed */

@@ -186,6 +186,45 @@ static void forget_lost_progress(struct guard *g, const struct raft_message *m)
 
 /* ---- delivery ---- */
 
+static void pass_to_libraft(struct guard *g, struct raft_message *m)
+{
+    note_request(g, m);
+    g->_delivering = true;
+    enter(g);
+    if (m->type == RAFT_IO_REQUEST_VOTE)
+        recv_vote_request(g, m);
+    else
+        g->_recv(&g->io, m);
+    g->_depth--;
+    g->_delivering = false;
+}
+
+/* The leader reports the commit of entries that this follower has confirmed to it, and continues right behind them. */
+static bool commits_confirmed_entries(const struct guard *g, const struct raft_message *m)
+{
+    const struct raft                *r = g->raft;
+    const struct raft_append_entries *a = &m->append_entries;
+
+    return m->type == RAFT_IO_APPEND_ENTRIES && r->state == RAFT_FOLLOWER && a->term == r->current_term &&
+           g->_confirmed.term == a->term && g->_confirmed.from == m->server_id &&
+           g->_confirmed.reach == a->prev_log_index && min_u64(a->leader_commit, a->prev_log_index) > r->commit_index;
+}
+
+/* libraft takes the commit index of a message only when its entries are on disk, so a client would wait for the sync of the next
+ * entry. The commit index therefore goes first, as a heartbeat. The leader has the result of that already. It is left out only
+ * once, in case it was lost. */
+static void deliver_commit_index(struct guard *g, const struct raft_message *m)
+{
+    struct raft_message heartbeat = *m;
+
+    heartbeat.append_entries.entries = NULL;
+    heartbeat.append_entries.n_entries = 0;
+    g->_confirmed.term = 0;
+    g->_repeats = true;
+    pass_to_libraft(g, &heartbeat);
+    g->_repeats = false;
+}
+
 static void deliver(struct guard *g, struct raft_message *m)
 {
     raft_index conflict;
@@ -198,19 +237,18 @@ static void deliver(struct guard *g, struct raft_message *m)
         wire_message_free(m);
         return;
     }
-    note_request(g, m);
+    if (commits_confirmed_entries(g, m)) {
+        deliver_commit_index(g, m);
+        if (m->append_entries.n_entries == 0) {
+            wire_message_free(m);
+            return;
+        }
+    }
     if (m->type == RAFT_IO_REQUEST_VOTE_RESULT)
         take_term_of_refusal(g, m);
     if (m->type == RAFT_IO_APPEND_ENTRIES_RESULT)
         forget_lost_progress(g, m);
-    g->_delivering = true;
-    enter(g);
-    if (m->type == RAFT_IO_REQUEST_VOTE)
-        recv_vote_request(g, m);
-    else
-        g->_recv(&g->io, m);
-    g->_depth--;
-    g->_delivering = false;
+    pass_to_libraft(g, m);
 }
 
 static void hold(struct guard *g, const struct raft_message *m)

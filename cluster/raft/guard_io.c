@@ -221,6 +221,10 @@ static int send_result(struct guard *g, struct raft_io_send *req, const struct r
     copy = *m;
     if (result->rejected == 0 && result->last_log_index > g->_request.reach && row_holds(12))
         result->last_log_index = g->_request.reach;    /* row 12: only so far the logs were compared */
+    if (result->rejected == 0 && g->_repeats)
+        return drop_send(g, req, cb);
+    if (result->rejected == 0)
+        g->_confirmed = (struct guard_request){ m->server_id, result->term, result->last_log_index };
     return g->below->send(g->below, req, &copy, cb);
 }
 
