@@ -348,6 +348,8 @@ static void on_tick(evutil_socket_t fd, short events, void *arg)
 
     (void)fd;
     (void)events;
+    if (c->courier)
+        links_cork(c->config.links);    /* until the turn that follows */
     EACH_GROUP(c, i) {
         group_tick(c->members[i].group);
         look_at_age(c, &c->members[i], i, now_ms);
@@ -394,14 +396,27 @@ static bool run_groups(struct consensus *c)
     return more;
 }
 
+/* The messages of all groups leave together, and before this node's own write, so that the peers' disks work at the same time. */
+static bool run_round(struct consensus *c)
+{
+    bool more;
+
+    if (c->courier)
+        links_cork(c->config.links);
+    (void)mailbox_drain(&c->mailbox, c);
+    more = run_groups(c);
+    if (c->courier)
+        links_uncork(c->config.links);
+    return more;
+}
+
 /* What is written on this thread is done when log_dispatch() returns, and the groups go on with it. */
 static void turn(struct consensus *c)
 {
     bool more = true;
 
     for (unsigned round = 0; more; round++) {
-        (void)mailbox_drain(&c->mailbox, c);
-        more = run_groups(c);
+        more = run_round(c);
         more = log_dispatch(c->config.log, c->alone && round < ROUNDS_MAX) || more ||
                (round < ROUNDS_MAX && mailbox_pending(&c->mailbox));
     }

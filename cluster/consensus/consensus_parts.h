@@ -97,6 +97,8 @@ struct consensus {
     struct group          **groups;         /* [config.groups], for the courier: those whose replica here answers wait for */
     atomic_ullong           applied;        /* entries of all groups but our own; any thread */
     atomic_bool             open;           /* messages are taken; any thread */
+    struct letter          *newest_mail;    /* of the thread "links", as the next: received and not posted yet */
+    struct letter          *oldest_mail;
     struct peer_up         *up;             /* connected now, as far as this thread has heard */
     unsigned                up_count;
     unsigned                up_room;

@@ -81,7 +81,20 @@ static void post_mail(struct consensus *c, enum link_kind kind, uint64_t from, s
     *m = (struct mail){ .letter.open = open_mail, .kind = kind, .from = from, .len = message.len };
     if (message.len)
         memcpy(m->bytes, message.p, message.len);
-    mailbox_post(&c->mailbox, &m->letter);
+    m->letter.next = c->newest_mail;
+    c->newest_mail = &m->letter;
+    if (!c->oldest_mail)
+        c->oldest_mail = &m->letter;
+}
+
+/* All that was read together, with one wake-up: the groups then share one sync and one write to each peer. */
+static void flush_mail(void *context)
+{
+    struct consensus *c = context;
+
+    if (c->newest_mail)
+        mailbox_post_chain(&c->mailbox, c->newest_mail, c->oldest_mail);
+    c->newest_mail = c->oldest_mail = NULL;
 }
 
 static void on_raft(void *context, uint64_t from, struct view message)
@@ -230,6 +243,7 @@ static void post_news(struct consensus *c, uint64_t site, uint64_t connection, u
     n->site = site;
     n->connection = connection;
     n->feature = feature;
+    flush_mail(c);    /* what came over a connection precedes its end */
     mailbox_post(&c->mailbox, &n->letter);
 }
 
@@ -250,6 +264,7 @@ void consensus_listen(struct consensus *c, struct links *links)
     links_on(links, LINK_ROSTERS, on_rosters, c);
     links_on(links, LINK_CONFIRMED, on_confirmed, c);
     links_watch(links, on_peer, c);
+    links_on_idle(links, flush_mail, c);
 }
 
 /* ---- the courier's ---- */

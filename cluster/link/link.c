@@ -159,6 +159,18 @@ static ssize_t write_some(struct link *l, struct view v)
     return n >= 0 ? n : errno == EAGAIN || errno == EINTR ? 0 : -1;
 }
 
+/* As write_some(). */
+static ssize_t write_staged(struct link *l)
+{
+    ssize_t n = write_some(l, buffer_view(&l->out));
+
+    if (n > 0) {
+        metric_add(METRIC_CLUSTER_LINKS_BYTES_SENT, n);
+        buffer_consume(&l->out, (size_t)n);
+    }
+    return n;
+}
+
 void link_flush(struct link *l)
 {
     if (!l->open || l->failed)
@@ -171,7 +183,7 @@ void link_flush(struct link *l)
             buffer_release_if_empty(&l->out);
             return;
         }
-        n = write_some(l, buffer_view(&l->out));
+        n = write_staged(l);
         if (n < 0) {
             link_fail(l, "the connection broke while writing");
             return;
@@ -180,9 +192,20 @@ void link_flush(struct link *l)
             (void)event_add(&l->writable, NULL);
             return;
         }
-        metric_add(METRIC_CLUSTER_LINKS_BYTES_SENT, n);
-        buffer_consume(&l->out, (size_t)n);
     }
+}
+
+bool link_try_flush(struct link *l)
+{
+    if (!l->open || l->failed || buffer_len(&l->out) > 0)    /* an event or a flush is due already */
+        return true;
+    stage(l);
+    while (buffer_len(&l->out) > 0) {
+        if (write_staged(l) <= 0)
+            return false;
+    }
+    buffer_release_if_empty(&l->out);
+    return next_lane(l) == LINK_LANES;
 }
 
 void link_queue(struct link *l, struct link_message *m)
@@ -300,22 +323,29 @@ static ssize_t read_some(struct link *l, char *to, size_t size)
     return n > 0 ? n : n < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : -1;
 }
 
+/* After a read of n bytes. If a short read has left something in the socket, its event comes again. */
+static bool may_have_more(const struct link *l, size_t n)
+{
+    return l->ssl ? n == SSL3_RT_MAX_PLAIN_LENGTH || SSL_has_pending(l->ssl) : n == READ_BYTES;
+}
+
 static void read_all(struct link *l)
 {
-    for (unsigned i = 0; i < READS_MAX && !l->failed; i++) {
+    bool more = true;
+
+    for (unsigned i = 0; i < READS_MAX && more && !l->failed; i++) {
         ssize_t n = read_some(l, buffer_reserve(&l->in, READ_BYTES), READ_BYTES);
 
         if (n < 0) {
             link_fail(l, "the other node closed the connection");
             return;
         }
-        if (n == 0)
-            break;
+        more = n > 0 && may_have_more(l, (size_t)n);
         metric_add(METRIC_CLUSTER_LINKS_BYTES_RECEIVED, n);
         buffer_commit(&l->in, (size_t)n);
         take_pieces(l);
     }
-    if (l->ssl && SSL_pending(l->ssl) > 0 && !l->failed)    /* no event of the socket will tell */
+    if (more && l->ssl && !l->failed)    /* no event of the socket will tell */
         event_active(&l->readable, EV_READ, 0);
     buffer_release_if_empty(&l->in);
 }
@@ -371,6 +401,8 @@ static void open_further(struct link *l)
         return;
     }
     l->open = true;
+    if (l->ssl)
+        SSL_set_read_ahead(l->ssl, 1);    /* one system call for a record, instead of two */
     l->ops->opened(l);
     link_flush(l);
 }
@@ -380,6 +412,7 @@ static void on_event(evutil_socket_t fd, short events, void *arg)
     struct link *l = arg;
 
     (void)fd;
+    l->ops->woken(l);
     if (!l->failed && !l->open)
         open_further(l);
     if (!l->failed && l->open && (events & EV_READ))

@@ -12,7 +12,7 @@
  * next turn of the loop.
  *
  * Ownership  link_new() takes over the socket; link_free() closes it.
- * Threads    that of the event loop.
+ * Threads    that of the event loop. link_queue() and link_try_flush(): any, while the owner keeps that thread in woken().
  */
 #include <event2/event_struct.h>
 #include <openssl/ssl.h>
@@ -25,9 +25,9 @@ enum { LINK_PIECE_MAX = 32 * 1024, LINK_HEAD = 8 };
 
 /* A message on its way out; heap. */
 struct link_message {
-    struct letter        letter;        /* links.c's */
+    struct letter        letter;        /* links_send.c's */
     struct link_message *next;
-    uint64_t             site;          /* links.c's, as the next */
+    uint64_t             site;          /* links_send.c's, as the next */
     uint64_t             connection;    /* 0: a word of the links themselves */
     enum link_lane       lane;
     enum link_kind       kind;
@@ -41,6 +41,8 @@ struct link_message *link_message_new(enum link_lane lane, enum link_kind kind, 
 struct link;
 
 struct link_ops {
+    /* An event has come, and nothing of the link was touched yet. */
+    void (*woken)(struct link *l);
     /* Connected, and the handshake of TLS is over. */
     void (*opened)(struct link *l);
     void (*received)(struct link *l, enum link_kind kind, enum link_lane lane, struct view message);
@@ -84,5 +86,7 @@ void link_free(struct link *l);
 /* Takes over the message; it leaves with the next link_flush(). */
 void link_queue(struct link *l, struct link_message *m);
 void link_flush(struct link *l);
+/* Writes a little, and does not touch the event loop. False: link_flush() must follow. */
+MUST_USE bool link_try_flush(struct link *l);
 /* ops->lost() follows in a turn of its own. `reason`: static text. A last word is queued and flushed before. */
 void link_fail(struct link *l, const char *reason);

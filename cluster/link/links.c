@@ -18,52 +18,7 @@ enum {
     FOREIGN_MS = 30000,
 };
 
-/* ---- sending ---- */
-
-void links_gone(struct links *l, const struct link_message *m)
-{
-    if (m->lane == LANE_FORWARD)
-        atomic_fetch_sub_explicit(&l->forwarding, m->len, memory_order_relaxed);
-}
-
-static void open_message(struct letter *letter, void *owner)
-{
-    struct link_message *m = CONTAINER_OF(letter, struct link_message, letter);
-    struct links        *l = owner;
-    struct contact      *c = contact_up(l, m->site);
-
-    if (c && c->number == m->connection) {
-        link_queue(c->link, m);
-        return;
-    }
-    links_gone(l, m);
-    free(m);
-}
-
-enum { NEWEST = 0 };
-
-static bool has_room(const struct contact *c, enum link_lane lane, size_t len)
-{
-    return lane == LANE_BULK || c->waiting[lane] + len <= LINK_QUEUE_MAX;
-}
-
-/* Counts it in; 0: it may not go. */
-static uint64_t reserve(struct links *l, uint64_t site, uint64_t over, enum link_lane lane, bool is_owed, size_t len)
-{
-    uint64_t        connection = 0;
-    struct contact *c;
-
-    (void)pthread_mutex_lock(&l->lock);
-    c = contact_up(l, site);
-    if (c && (over == NEWEST || c->number == over) && (is_owed || has_room(c, lane, len))) {
-        c->waiting[lane] += len;
-        connection = c->number;
-    }
-    (void)pthread_mutex_unlock(&l->lock);
-    if (connection && lane == LANE_FORWARD)
-        atomic_fetch_add_explicit(&l->forwarding, len, memory_order_relaxed);
-    return connection;
-}
+/* ---- peers ---- */
 
 bool links_is_up(struct links *l, uint64_t site)
 {
@@ -79,46 +34,6 @@ void links_set_load(struct links *l, uint32_t clients, uint64_t applied)
 {
     atomic_store_explicit(&l->clients, clients, memory_order_relaxed);
     atomic_store_explicit(&l->applied, applied, memory_order_relaxed);
-}
-
-size_t links_waiting(const struct links *l)
-{
-    return atomic_load_explicit(&l->forwarding, memory_order_relaxed);
-}
-
-/* connection 0: it may not go. */
-static bool post(struct links *l, uint64_t site, uint64_t connection, enum link_lane lane, enum link_kind kind,
-                 struct view message)
-{
-    struct link_message *m;
-
-    assert(kind != LINK_CONTROL && message.len <= (lane == LANE_BULK ? LINK_BULK_MAX : LINK_MESSAGE_MAX));
-    if (!connection) {
-        metric_inc(METRIC_CLUSTER_LINKS_DROPPED);
-        return false;
-    }
-    m = link_message_new(lane, kind, message);
-    m->site = site;
-    m->connection = connection;
-    m->letter.open = open_message;
-    mailbox_post(&l->mailbox, &m->letter);
-    return true;
-}
-
-bool links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
-{
-    return links_send_over(l, site, NEWEST, lane, kind, message);
-}
-
-bool links_send_over(struct links *l, uint64_t site, uint64_t over, enum link_lane lane, enum link_kind kind,
-                     struct view message)
-{
-    return post(l, site, reserve(l, site, over, lane, false, message.len), lane, kind, message);
-}
-
-bool links_send_owed(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
-{
-    return post(l, site, reserve(l, site, NEWEST, lane, true, message.len), lane, kind, message);
 }
 
 int64_t links_clock_ms(struct links *l, uint64_t site)
@@ -254,13 +169,20 @@ const char *links_address(const struct links *l)
 
 /* ---- the thread ---- */
 
+void links_awake(struct links *l)
+{
+    if (!l->is_asleep)
+        return;
+    mailbox_woken(&l->mailbox);
+    (void)pthread_mutex_lock(&l->awake);
+    l->is_asleep = false;
+}
+
 static void on_mailbox(evutil_socket_t fd, short events, void *arg)
 {
-    struct links *l = arg;
-
     (void)fd;
     (void)events;
-    mailbox_clear_event(&l->mailbox);
+    links_awake(arg);
 }
 
 static void on_tick(evutil_socket_t fd, short events, void *arg)
@@ -271,6 +193,7 @@ static void on_tick(evutil_socket_t fd, short events, void *arg)
 
     (void)fd;
     (void)events;
+    links_awake(l);
     if (l->tls && now_ms - l->refreshed_ms > REFRESH_MS) {
         l->refreshed_ms = now_ms;
         link_tls_refresh(l->tls);
@@ -283,6 +206,7 @@ static void on_tick(evutil_socket_t fd, short events, void *arg)
 
 static void flush_links(struct links *l)
 {
+    l->has_unwritten = false;
     LIST_FOREACH(n, &l->contacts) {
         link_flush(NODE_OWNER(n, struct contact, link_in_all)->link);
     }
@@ -296,22 +220,31 @@ static void open_stop(struct letter *letter, void *owner)
     l->stopping = true;
 }
 
+/* The idle handler wakes threads that will want to write, so it comes after the unlock. */
+static void go_idle(struct links *l)
+{
+    l->is_asleep = true;
+    (void)pthread_mutex_unlock(&l->awake);
+    if (l->idle)
+        l->idle(l->idle_context);
+}
+
 static void *links_main(void *arg)
 {
     struct links *l = arg;
 
     metrics_thread_start();
+    (void)pthread_mutex_lock(&l->awake);
     on_tick(-1, 0, l);
     while (!l->stopping) {
-        bool sleep = mailbox_may_sleep(&l->mailbox);
-
-        (void)event_base_loop(l->base, sleep ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
-        if (sleep)
-            mailbox_woken(&l->mailbox);
-        if (mailbox_drain(&l->mailbox, l) > 0)
+        go_idle(l);
+        (void)event_base_loop(l->base, mailbox_may_sleep(&l->mailbox) ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+        links_awake(l);
+        if (mailbox_drain(&l->mailbox, l) > 0 || l->has_unwritten)
             flush_links(l);
     }
     contacts_close(l);
+    go_idle(l);
     return NULL;
 }
 
@@ -333,7 +266,8 @@ struct links *links_new(void)
         return NULL;
     }
     (void)pthread_mutex_init(&l->lock, NULL);
-    (void)event_assign(&l->mailbox_event, l->base, l->mailbox.event_fd, EV_READ | EV_PERSIST, on_mailbox, l);
+    (void)pthread_mutex_init(&l->awake, NULL);
+    (void)event_assign(&l->mailbox_event, l->base, l->mailbox.event_fd, EV_READ | EV_ET | EV_PERSIST, on_mailbox, l);
     (void)event_assign(&l->tick_event, l->base, -1, 0, on_tick, l);
     return l;
 }
@@ -348,6 +282,13 @@ void links_watch(struct links *l, links_peer_fn *fn, void *context)
 {
     assert(!l->running && l->watcher_count < WATCHERS_MAX);
     l->watchers[l->watcher_count++] = (struct watcher){ fn, context };
+}
+
+void links_on_idle(struct links *l, void (*fn)(void *context), void *context)
+{
+    assert(!l->running && !l->idle);
+    l->idle = fn;
+    l->idle_context = context;
 }
 
 static const char *own_text(const char *text)
@@ -429,6 +370,7 @@ void links_free(struct links *l)
     link_tls_free(l->tls);
     buffer_fini(&l->silent_addresses);
     (void)pthread_mutex_destroy(&l->lock);
+    (void)pthread_mutex_destroy(&l->awake);
     free((char *)(uintptr_t)l->config.cluster_name);
     free((char *)(uintptr_t)l->config.name);
     free((char *)(uintptr_t)l->config.host);

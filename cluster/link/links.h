@@ -19,11 +19,14 @@
  * sent over the connection that was up when links_send() was called, or not at all.
  * Between lanes there is no order.
  *
+ * A thread that sends many small messages at a time can cork them. They then leave
+ * with one write for each peer, and usually without a wake-up of the thread "links".
+ *
  * Nodes of another cluster, a copy of this node's volume, and builds that do not
  * understand each other are refused; the reason is in the log of both.
  *
  * Ownership  bytes are copied. The contexts of handlers outlive links_stop().
- * Threads    new, on, watch, start, stop, free: main. The rest: any. Handlers run on the thread "links", which must not
+ * Threads    new, on, watch, on_idle, start, stop, free: main. The rest: any. Handlers run on the thread "links", which must not
  *            wait for anything; they may call what "any" thread may.
  * Units      milliseconds, bytes.
  */
@@ -152,6 +155,8 @@ MUST_USE struct links *links_new(void);
 void links_on(struct links *l, enum link_kind kind, links_message_fn *fn, void *context);
 /* At most 8. Called for a peer that comes before any of its messages, and after the last of one that goes. */
 void links_watch(struct links *l, links_peer_fn *fn, void *context);
+/* At most one. Called before the thread waits for more input: a handler can collect its messages until then. */
+void links_on_idle(struct links *l, void (*fn)(void *context), void *context);
 
 /* Listens. ST_INVALID: certificates, or plain text that would leave the machine; ST_IO: address or thread. Logged. */
 MUST_USE enum status links_start(struct links *l, const struct links_config *config);
@@ -183,6 +188,10 @@ bool links_send_over(struct links *l, uint64_t site, uint64_t connection, enum l
 /* The same however much waits: false only when nobody is there. For what somebody waits for as long as the link is up, and
  * which is no more than he has asked for or made room for. */
 bool links_send_owed(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message);
+/* The calling thread's messages are held from links_cork() until links_uncork(). Both may be called repeatedly. A thread corks
+ * one struct links at a time, and uncorks it before it sleeps. */
+void links_cork(struct links *l);
+void links_uncork(struct links *l);
 /* Bytes of forwarding that wait for all others together: who makes more may want to wait. */
 size_t links_waiting(const struct links *l);
 /* The other node's UTC clock less ours, in ms; 0 when it is not there. */

@@ -70,6 +70,7 @@ static void on_accept(evutil_socket_t fd, short events, void *arg)
     SSL          *ssl = NULL;
 
     (void)events;
+    links_awake(l);
     while (contacts_have_room(l)) {
         client = accept4(fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (client < 0 && (errno == EAGAIN || errno == EINTR || errno == ECONNABORTED))

@@ -1,12 +1,13 @@
 #pragma once
 /*
- * links_parts.h - what links.c, links_peers.c and links_dial.c are to one another. Nobody else includes it.
+ * links_parts.h - what links.c, links_send.c, links_peers.c and links_dial.c are to one another. Nobody else includes it.
  *
  *   target   an address where another node listens ── dialled ──┐
  *                                                               ├──► contact ── hello, ready ──► peer: it is up
  *   a connection from outside ──────────────────────────────────┘
  *
- * Threads    "links", but for what is said to be under the lock.
+ * Threads    "links", but for what is said to be under the lock. While that thread waits for events, another may take `awake`
+ *            and write to the connections. Only "links" touches the event loop.
  */
 #include <event2/event_struct.h>
 #include <pthread.h>
@@ -77,6 +78,12 @@ struct links {
     struct handler      handlers[LINK_KINDS];
     struct watcher      watchers[WATCHERS_MAX];
     unsigned            watcher_count;
+    void              (*idle)(void *context);    /* may be NULL */
+    void               *idle_context;
+
+    pthread_mutex_t     awake;          /* guards the connections; taken before `lock` */
+    bool                is_asleep;      /* of "links" alone: it does not hold `awake` */
+    bool                has_unwritten;  /* another thread could not write all that it queued */
 
     struct mailbox      mailbox;
     struct event_base  *base;
@@ -105,6 +112,11 @@ struct links {
     uint64_t            foreign_ms;     /* links_foreign_peer(); 0: never */
     char                foreign_address[LINK_ADDRESS_MAX + 1];
 };
+
+/* The first call of every event's callback. */
+void links_awake(struct links *l);
+
+/* ---- links_send.c ---- */
 
 /* A message of links_send() was sent, or never will be. */
 void links_gone(struct links *l, const struct link_message *m);

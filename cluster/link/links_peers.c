@@ -339,6 +339,13 @@ void contacts_tick(struct links *l, uint64_t now_ms)
 
 /* ---- of the connection ---- */
 
+static void on_woken(struct link *link)
+{
+    struct contact *c = link->owner;
+
+    links_awake(c->all);
+}
+
 static void on_opened(struct link *link)
 {
     struct contact *c = link->owner;
@@ -401,7 +408,7 @@ static void on_lost(struct link *link, const char *reason)
     forget(c);
 }
 
-static const struct link_ops link_ops = { on_opened, on_received, on_lost, on_gone };
+static const struct link_ops link_ops = { on_woken, on_opened, on_received, on_lost, on_gone };
 
 bool contacts_have_room(const struct links *l)
 {
