@@ -344,15 +344,16 @@ static enum status check_content(struct db *db, const struct db_format *format)
 enum status db_open(const struct db_options *o, struct db **out)
 {
     struct db  *db;
+    uint64_t    log_number = 0;
     enum status st;
 
     assert(o->family_count > 0 && o->family_count < DB_FAMILIES_MAX && o->format->family < o->family_count);
     assert(!o->pads_wal || (o->always_synced && o->family_count == 1));
     st = file_make_folder(o->path);
     if (st == ST_OK)
-        st = manifest_check(o->path);
+        st = manifest_check(o->path, &log_number);
     if (st == ST_OK && o->always_synced)
-        st = wal_check(o->path);
+        st = wal_check(o->path, o->family_count == 1 ? log_number : 0);
     if (st != ST_OK)
         return st;
     db = db_new(o);

@@ -19,6 +19,11 @@
 
 enum { BLOCK = 32 * 1024, HEADER = 7, CRC_LEN = 4, BATCH_HEAD = 12, SECTOR = 512, MANIFEST_MAX = 1024 * MIB };
 
+enum {
+    EDIT_LOG_NUMBER = 2,        /* the tag that an edit of the manifest starts with, if it retires write-ahead logs */
+    ROWS_MAX = 1024 * 1024,     /* more than a block and the largest write before it have */
+};
+
 enum { WHOLE = 1, FIRST = 2, MIDDLE = 3, LAST = 4 };
 
 struct fragment {
@@ -39,6 +44,8 @@ struct wal {
     size_t   head_len;
     uint64_t first_sequence;    /* 0: no good record */
     uint64_t end_sequence;      /* behind the last good one */
+    uint64_t log_number;        /* of a manifest: the highest in its edits */
+    bool     is_manifest;
 };
 
 /* ---- one fragment -------------------------------------------------------------------------------------------------- */
@@ -82,12 +89,23 @@ static void mark_bad(struct wal *w, size_t pos)
     }
 }
 
+static void end_edit(struct wal *w)
+{
+    struct cursor c = cursor_of((struct view){ (const char *)w->head, w->head_len });
+    uint64_t      number = read_u8(&c) == EDIT_LOG_NUMBER ? read_le_varint(&c) : 0;
+
+    if (!cursor_failed(&c))
+        w->log_number = max_u64(w->log_number, number);
+}
+
 static void end_record(struct wal *w)
 {
     uint64_t sequence = le_get(w->head, 8);
 
     w->in_record = false;
-    if (w->head_len < BATCH_HEAD)
+    if (w->is_manifest)
+        end_edit(w);
+    if (w->is_manifest || w->head_len < BATCH_HEAD)
         return;
     if (w->first_sequence == 0)
         w->first_sequence = sequence;
@@ -119,26 +137,36 @@ static bool is_padding(const uint8_t *bytes, size_t len)
     return bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0;
 }
 
-/* Do good fragments lead from here to the end of the block, or to its padding, and does a record start among them? */
-static bool leads_to_end(const uint8_t *block, size_t len, size_t pos)
+/* A payload can hold records of another database, but hardly one with a sequence number that is due here. */
+static bool continues_file(const struct wal *w, const struct fragment *f)
 {
-    bool starts = false;
+    uint64_t sequence = f->payload.len >= BATCH_HEAD ? le_get((const uint8_t *)f->payload.p, 8) : 0;
+
+    return !w->is_manifest && starts_record(f) && sequence > w->end_sequence &&
+           (w->end_sequence == 0 || sequence - w->end_sequence < ROWS_MAX);
+}
+
+/* Do good fragments lead from here to the end of the block, or to its padding, and does a record start among them? */
+static bool leads_to_end(const struct wal *w, const uint8_t *block, size_t len, size_t pos)
+{
+    bool starts = false, continues = false;
 
     while (pos < len && (len < BLOCK || len - pos >= HEADER)) {    /* a full block may end in less than a header */
         struct fragment f = fragment_at(block, len, pos);
 
         if (!f.good)
-            return starts && is_padding(block + pos, len - pos);
+            return continues && is_padding(block + pos, len - pos);
         starts |= starts_record(&f);
+        continues |= continues_file(w, &f);
         pos += f.total;
     }
     return starts;
 }
 
-static bool find_start(const uint8_t *block, size_t len, size_t from)
+static bool find_start(const struct wal *w, const uint8_t *block, size_t len, size_t from)
 {
     for (size_t pos = from; pos + HEADER <= len; pos++) {
-        if (leads_to_end(block, len, pos))
+        if (leads_to_end(w, block, len, pos))
             return true;
     }
     return false;
@@ -162,7 +190,7 @@ static void check_block(struct wal *w, const uint8_t *block, size_t len)
         pos += f.total;
     }
     if (w->bad && !was_bad && !w->damaged)
-        w->damaged = find_start(block, len, (size_t)(w->bad_at - w->offset) + 1);
+        w->damaged = find_start(w, block, len, (size_t)(w->bad_at - w->offset) + 1);
 }
 
 /* ---- files --------------------------------------------------------------------------------------------------------- */
@@ -252,7 +280,7 @@ static int by_number(const struct dirent **a, const struct dirent **b)
     return (x > y) - (x < y);
 }
 
-enum status wal_check(const char *folder)
+enum status wal_check(const char *folder, uint64_t oldest)
 {
     struct dirent **names = NULL;
     struct wal      files[2] = { 0 };    /* the one before, and the one at hand */
@@ -266,7 +294,7 @@ enum status wal_check(const char *folder)
 
         memset(w, 0, sizeof(*w));
         (void)snprintf(w->path, sizeof(w->path), "%s/%s", folder, names[i]->d_name);
-        if (st == ST_OK)
+        if (st == ST_OK && strtoull(names[i]->d_name, NULL, 10) >= oldest)
             st = check_next(w, &files[(i & 1) ^ 1]);
         free(names[i]);
     }
@@ -354,9 +382,9 @@ static enum status check_manifest(struct wal *w)
 }
 
 /* CURRENT holds the name of the manifest in use and a line end. Whatever else it holds RocksDB refuses by itself. */
-enum status manifest_check(const char *folder)
+enum status manifest_check(const char *folder, uint64_t *log_number)
 {
-    struct wal    w = { 0 };
+    struct wal    w = { .is_manifest = true };
     char          path[FILE_PATH_MAX];
     struct buffer name;
     struct view   line;
@@ -371,5 +399,7 @@ enum status manifest_check(const char *folder)
     if (st == ST_OK && view_starts_with(line, VIEW("MANIFEST-")) && file_exists(w.path))
         st = check_manifest(&w);
     buffer_fini(&name);
+    if (log_number)
+        *log_number = w.log_number;
     return st == ST_NOT_FOUND ? ST_OK : st;
 }

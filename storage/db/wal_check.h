@@ -17,8 +17,8 @@
  * Behind a bad fragment the search goes on where its length says, and else at
  * the next block, where a fragment always starts; inside the last block at any
  * byte from which good fragments lead to the very end of the file, or to the
- * zeros of wal_padding.h. (Rows of the log end in their check, so bytes that a
- * client sent are never that end.)
+ * zeros of wal_padding.h. A client's payload can imitate such fragments. If a
+ * power cut tears that very write, the log is refused although it is whole.
  *
  * What cannot be told: damage within the last write of the last file. It looks
  * as a torn one does.
@@ -26,8 +26,9 @@
 #include "broker/lib/base/status.h"
 #include "storage/db/file.h"
 
-/* Before the database in `folder` is opened. ST_CORRUPT: damage; file and offset are logged. */
-MUST_USE enum status wal_check(const char *folder);
+/* Before the database in `folder` is opened. ST_CORRUPT: damage; file and offset are logged. Files with a number below
+ * `oldest` are not read: they are obsolete, and RocksDB deletes them in any order. */
+MUST_USE enum status wal_check(const char *folder, uint64_t oldest);
 /* The write-ahead log with the highest number, which is the one that an open database writes. False: errno says why not. */
 MUST_USE bool wal_newest(const char *folder, char path[static FILE_PATH_MAX]);
 
@@ -38,5 +39,7 @@ MUST_USE bool wal_newest(const char *folder, char path[static FILE_PATH_MAX]);
  * told from a torn one. A file that is never written over has its end missing
  * or zeros in it when a write was torn; an edit that is all there, without an
  * empty sector, and does not fit its sum is damaged.
+ *
+ * *log_number, unless NULL: some family needs no write-ahead log with a lower number.
  */
-MUST_USE enum status manifest_check(const char *folder);
+MUST_USE enum status manifest_check(const char *folder, uint64_t *log_number);

@@ -215,8 +215,9 @@ def filled(b):
 
 def damage(path, rng, spots=3):
     data = bytearray(path.read_bytes())
+    used = len(data.rstrip(b"\0"))    # a write-ahead log ends in padding
     for _ in range(spots):
-        at = rng.randrange(len(data) // 4, len(data) // 2)
+        at = rng.randrange(used // 4, used // 2)
         data[at] ^= 1 << rng.randrange(8)
     path.write_bytes(data)
 

@@ -5,14 +5,19 @@ def log_file(node):
     return max((node.data_dir / "store/log").glob("*.log"), key=lambda path: path.stat().st_size)
 
 
+def middle(content):
+    """Of the records. The file may end in padding."""
+    return len(content.rstrip(b"\0")) // 2
+
+
 def cut_in_half(node):
     path = log_file(node)
     content = path.read_bytes()
-    path.write_bytes(content[:len(content) // 2])
+    path.write_bytes(content[:middle(content)])
 
 
 def flip_a_bit(node):
     path = log_file(node)
     content = bytearray(path.read_bytes())
-    content[len(content) // 2] ^= 1
+    content[middle(content)] ^= 1
     path.write_bytes(content)

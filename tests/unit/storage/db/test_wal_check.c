@@ -101,8 +101,8 @@ static void test_what_rocksdb_wrote_is_whole(void **state)
 {
     (void)state;
     assert_true(last_write_at > 2 * LARGE_ROW);
-    assert_int_equal(wal_check(in_folder("db")), ST_OK);
-    assert_int_equal(wal_check(folder), ST_OK);    /* no file at all */
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);
+    assert_int_equal(wal_check(folder, 0), ST_OK);    /* no file at all */
 }
 
 /* A write reaches the disk up to any byte: that is no damage, wherever the file ends. */
@@ -113,7 +113,7 @@ static void test_a_file_cut_anywhere_is_a_torn_tail(void **state)
     (void)state;
     for (size_t len = 0; len < content.len; len += len < 4000 ? 13 : 1009) {
         leave((struct view){ content.p, len });
-        if (wal_check(in_folder("db")) != ST_OK)
+        if (wal_check(in_folder("db"), 0) != ST_OK)
             fail_msg("cut at %zu is called damage", len);
     }
 }
@@ -124,7 +124,7 @@ static void test_a_bad_byte_before_the_last_write_is_damage(void **state)
     (void)state;
     for (size_t at = 0; at < last_write_at; at += at < 8000 || last_write_at - at < 2000 ? 5 : 479) {
         leave_with_a_bit_turned(at);
-        if (wal_check(in_folder("db")) != ST_CORRUPT)
+        if (wal_check(in_folder("db"), 0) != ST_CORRUPT)
             fail_msg("damage at %zu of %zu is not seen", at, last_write_at);
     }
     assert_true(logged("wal_damaged path="));
@@ -136,7 +136,7 @@ static void test_a_bad_last_write_is_a_torn_one(void **state)
     (void)state;
     for (size_t at = last_write_at; at < buffer_len(&whole); at += at - last_write_at < 60 ? 3 : 997) {
         leave_with_a_bit_turned(at);
-        if (wal_check(in_folder("db")) != ST_OK)
+        if (wal_check(in_folder("db"), 0) != ST_OK)
             fail_msg("a torn last write is called damage at %zu", at);
     }
 }
@@ -153,8 +153,48 @@ static void test_zeros_and_rubbish_behind_the_end_are_a_torn_tail(void **state)
         for (unsigned i = 0; i < 100000; i++)
             buffer_append(&longer, &(char){ (char)(rubbish * i * 2654435761u >> 13) }, 1);
         leave(buffer_view(&longer));
-        assert_int_equal(wal_check(in_folder("db")), ST_OK);
+        assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);
         buffer_fini(&longer);
+    }
+}
+
+/* The file up to `len`, and then the zeros of wal_padding.h. */
+static void leave_padded(size_t len, size_t bad_at)
+{
+    char *bytes = mem_zalloc(len + LARGE_ROW);
+
+    memcpy(bytes, buffer_view(&whole).p, len);
+    if (bad_at < len)
+        bytes[bad_at] ^= 0x04;
+    leave((struct view){ bytes, len + LARGE_ROW });
+    free(bytes);
+}
+
+static void test_a_write_torn_over_padding_is_a_torn_tail(void **state)
+{
+    (void)state;
+    for (size_t len = 0; len < buffer_len(&whole); len += len < 4000 ? 61 : 4093) {
+        leave_padded(len, SIZE_MAX);
+        if (wal_check(in_folder("db"), 0) != ST_OK)
+            fail_msg("cut at %zu is called damage", len);
+    }
+}
+
+/* Also a bad header in the last block, where nothing says where the next record starts. */
+static void test_damage_before_padding_is_seen(void **state)
+{
+    const uint8_t *bytes = (const uint8_t *)buffer_view(&whole).p;
+    size_t         starts[11] = { 0 };    /* of the first records, which lie in one block */
+
+    (void)state;
+    for (size_t i = 1; i < ARRAY_LEN(starts); i++)
+        starts[i] = starts[i - 1] + 7 + bytes[starts[i - 1] + 4] + 256u * bytes[starts[i - 1] + 5];
+    for (size_t i = 0; i < 9; i++) {
+        for (size_t at = starts[i]; at < starts[i] + 10; at++) {
+            leave_padded(starts[10], at);
+            if (wal_check(in_folder("db"), 0) != ST_CORRUPT)
+                fail_msg("damage at %zu is not seen", at);
+        }
     }
 }
 
@@ -167,7 +207,7 @@ static void test_a_torn_tail_opens_with_all_before_it(void **state)
     (void)state;
     buffer_init(&value);
     leave((struct view){ buffer_view(&whole).p, buffer_len(&whole) - 3 });
-    assert_int_equal(wal_check(in_folder("db")), ST_OK);
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);
     assert_int_equal(open_database(&db), ST_OK);
     for (unsigned row = 0; row < ROWS; row++)
         assert_int_equal(db_get(db, 0, (struct view){ (const char *)&row, sizeof(row) }, &value),
@@ -231,12 +271,29 @@ static void test_a_next_file_that_does_not_go_on_there_is_damage(void **state)
     (void)state;
     (void)snprintf(first, sizeof(first), "%s", wal_path());
     write_next_file(SEQUENCE + 1);
-    assert_int_equal(wal_check(in_folder("db")), ST_OK);    /* both are whole */
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);    /* both are whole */
 
     write_file(first, (struct view){ content.p, content.len - 3 });
-    assert_int_equal(wal_check(in_folder("db")), ST_CORRUPT);    /* the write lost is one that was followed by others */
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_CORRUPT);    /* the write lost is one that was followed by others */
     write_next_file(SEQUENCE);
-    assert_int_equal(wal_check(in_folder("db")), ST_OK);    /* torn, and then replayed up to there */
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);    /* torn, and then replayed up to there */
+}
+
+/* The payload is the first record of another database. */
+static void test_a_torn_write_with_a_foreign_record_in_it_is_a_torn_tail(void **state)
+{
+    const char   *bytes = buffer_view(&whole).p;
+    struct buffer file;
+
+    (void)state;
+    buffer_init(&file);
+    buffer_append(&file, bytes, last_write_at + 50);
+    buffer_append(&file, bytes, 7 + (size_t)(uint8_t)bytes[4]);
+    assert_int_equal(last_write_at / 32768, buffer_len(&file) / 32768);    /* in the block of the torn header */
+    buffer_append(&file, (char[LARGE_ROW]){ 0 }, LARGE_ROW);
+    leave(buffer_view(&file));
+    assert_int_equal(wal_check(in_folder("db"), 0), ST_OK);
+    buffer_fini(&file);
 }
 
 /* ---- manifest ------------------------------------------------------------------------------------------------------- */
@@ -264,16 +321,16 @@ static void test_a_manifest_that_ends_anywhere_is_torn(void **state)
     buffer_init(&manifest);
     assert_int_equal(file_read(manifest_path(), MIB, &manifest), ST_OK);
     content = buffer_view(&manifest);
-    assert_int_equal(manifest_check(in_folder("db")), ST_OK);
+    assert_int_equal(manifest_check(in_folder("db"), NULL), ST_OK);
     for (size_t len = 0; len < content.len; len++) {
         write_file(manifest_path(), (struct view){ content.p, len });
-        if (manifest_check(in_folder("db")) != ST_OK)
+        if (manifest_check(in_folder("db"), NULL) != ST_OK)
             fail_msg("a manifest of %zu bytes is called damaged", len);
     }
     buffer_append(&manifest, (char[1024]){ 0 }, 1024);
     write_file(manifest_path(), buffer_view(&manifest));
-    assert_int_equal(manifest_check(in_folder("db")), ST_OK);
-    assert_int_equal(manifest_check(folder), ST_OK);    /* no database */
+    assert_int_equal(manifest_check(in_folder("db"), NULL), ST_OK);
+    assert_int_equal(manifest_check(folder, NULL), ST_OK);    /* no database */
     buffer_fini(&manifest);
 }
 
@@ -287,6 +344,9 @@ int main(void)
         CASE(test_a_bad_byte_before_the_last_write_is_damage),
         CASE(test_a_bad_last_write_is_a_torn_one),
         CASE(test_zeros_and_rubbish_behind_the_end_are_a_torn_tail),
+        CASE(test_a_write_torn_over_padding_is_a_torn_tail),
+        CASE(test_damage_before_padding_is_seen),
+        CASE(test_a_torn_write_with_a_foreign_record_in_it_is_a_torn_tail),
         CASE(test_a_torn_tail_opens_with_all_before_it),
         CASE(test_rocksdb_alone_forgets_what_follows_damage),
         CASE(test_a_manifest_that_ends_anywhere_is_torn),
