@@ -1,6 +1,8 @@
 /* test_group_nodes.c - a group on several nodes: elections, snapshots, membership. */
 #include "tests/unit/cluster/group_fixture.h"
 
+enum { APPEND_ENTRIES = 1, APPEND_ENTRIES_RESULT = 2 };    /* types of frames */
+
 static void pass(struct world *w, uint64_t ms)
 {
     for (uint64_t end = w->now_ms + ms; w->now_ms < end; w->now_ms += TICK_MS, w->unix_ms += TICK_MS) {
@@ -69,6 +71,59 @@ static void test_three_nodes_agree(void **state)
     (void)state;
     propose_many(w, elected(w), "abcdef");
     assert_agree(w, "abcdef");
+    world_free(w);
+}
+
+/* To each follower: the entry, its result, and the commit index. */
+static void test_an_entry_takes_three_messages_for_each_follower(void **state)
+{
+    struct world           *w = three_nodes();
+    struct node_under_test *l = elected(w);
+
+    (void)state;
+    propose_many(w, l, "a");
+    memset(w->frames, 0, sizeof(w->frames));
+    propose_many(w, l, "b");
+    assert_state(node(w, l->site % 3 + 1), "ab");
+    assert_int_equal(w->frames[APPEND_ENTRIES], 4);
+    assert_int_equal(w->frames[APPEND_ENTRIES_RESULT], 2);
+    pass(w, 5000);    /* heartbeats are still answered */
+    assert_true(group_is_leader(l->group));
+    world_free(w);
+}
+
+/* Delivers all messages, and lets no disk finish a write. */
+static void deliver_all(struct world *w)
+{
+    while (deliver_one(w))
+        continue;
+}
+
+static void test_a_follower_applies_a_commit_before_it_has_stored_the_next_entry(void **state)
+{
+    struct world           *w = three_nodes();
+    struct node_under_test *l = elected(w);
+    struct node_under_test *f = node(w, l->site % 3 + 1);
+    struct proposal        *p = proposal_new('a', 1, 8);
+    struct proposal        *q = proposal_new('b', 1, 8);
+
+    (void)state;
+    pass(w, 200);
+    group_propose(l->group, p);
+    group_run(l->group);
+    group_propose(l->group, q);
+    deliver_all(w);
+    for (uint64_t site = 1; site <= 3; site++) {
+        assert_int_equal(memory_log_flush(&node(w, site)->log), 1);
+        group_run(node(w, site)->group);
+    }
+    deliver_all(w);
+    (void)serve_state(f);
+    assert_int_equal(group_last_index(f->group), group_committed_index(f->group) + 1);
+    assert_state(f, "a");
+    assert_agree(w, "ab");
+    proposal_free(p);
+    proposal_free(q);
     world_free(w);
 }
 
@@ -397,6 +452,8 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_three_nodes_agree),
+        cmocka_unit_test(test_an_entry_takes_three_messages_for_each_follower),
+        cmocka_unit_test(test_a_follower_applies_a_commit_before_it_has_stored_the_next_entry),
         cmocka_unit_test(test_a_follower_refuses_and_names_the_leader),
         cmocka_unit_test(test_lost_leadership_leaves_the_outcome_in_doubt),
         cmocka_unit_test(push_from_old_leader_ignored_s),
