@@ -16,6 +16,7 @@
 #include "cluster/consensus/consensus_parts.h"
 #include "cluster/consensus/courier.h"
 #include "cluster/consensus/leases.h"
+#include "cluster/raft/wire.h"
 
 enum {
     TICK_MS = 20,                /* with other voters: what election and heartbeat timers are measured in */
@@ -57,8 +58,11 @@ static void op_send(void *context, uint16_t group, uint64_t to, struct view fram
 {
     struct consensus *c = context;
 
-    if (c->courier && !consensus_is_damaged(c) && peers_is_up(c, to) && steward_may_say(c, group, frame))
-        (void)links_send(c->config.links, to, LANE_CONSENSUS, LINK_RAFT, frame);    /* may be lost */
+    if (!c->courier || consensus_is_damaged(c) || !peers_is_up(c, to) || !steward_may_say(c, group, frame))
+        return;
+    (void)links_send(c->config.links, to, LANE_CONSENSUS, LINK_RAFT, frame);    /* may be lost */
+    if (wire_is_election(frame))    /* the next group's term and vote are synced on this thread */
+        links_push(c->config.links);
 }
 
 static void op_committed(void *context, struct committed *entry)

@@ -63,6 +63,7 @@ void link_free(struct link *l)
         return;
     (void)event_del(&l->readable);
     (void)event_del(&l->writable);
+    (void)event_del(&l->read_more);
     for (unsigned i = 0; i < LINK_LANES; i++) {
         while (l->lanes[i].first) {
             struct link_message *m = l->lanes[i].first;
@@ -345,8 +346,8 @@ static void read_all(struct link *l)
         buffer_commit(&l->in, (size_t)n);
         take_pieces(l);
     }
-    if (more && l->ssl && !l->failed)    /* no event of the socket will tell */
-        event_active(&l->readable, EV_READ, 0);
+    if (more && l->ssl && !l->failed)    /* OpenSSL may have it, and then no event of the socket will tell */
+        (void)event_add(&l->read_more, &(struct timeval){ 0 });
     buffer_release_if_empty(&l->in);
 }
 
@@ -421,6 +422,13 @@ static void on_event(evutil_socket_t fd, short events, void *arg)
     settle(l);
 }
 
+/* A timer, so that other links, heartbeats and mail have their turn first. */
+static void on_read_more(evutil_socket_t fd, short events, void *arg)
+{
+    (void)events;
+    on_event(fd, EV_READ, arg);
+}
+
 struct link *link_new(struct event_base *base, int fd, SSL *ssl, bool dialled, const struct link_ops *ops, void *owner)
 {
     struct link *l = mem_zalloc(sizeof(*l));
@@ -445,6 +453,7 @@ struct link *link_new(struct event_base *base, int fd, SSL *ssl, bool dialled, c
     }
     (void)event_assign(&l->readable, base, fd, EV_READ | EV_PERSIST, on_event, l);
     (void)event_assign(&l->writable, base, fd, EV_WRITE, on_event, l);
+    (void)event_assign(&l->read_more, base, -1, 0, on_read_more, l);
     (void)event_add(&l->readable, NULL);
     (void)event_add(&l->writable, NULL);    /* connected, or the first step of the handshake */
     return l;

@@ -65,6 +65,7 @@ struct link {
     SSL                   *ssl;               /* NULL: plain text */
     struct event           readable;
     struct event           writable;
+    struct event           read_more;
     bool                   connecting;
     bool                   open;
     bool                   known;             /* the owner's: who it is was checked; until then messages are short */

@@ -192,6 +192,8 @@ bool links_send_owed(struct links *l, uint64_t site, enum link_lane lane, enum l
  * one struct links at a time, and uncorks it before it sleeps. */
 void links_cork(struct links *l);
 void links_uncork(struct links *l);
+/* Sends what this thread holds, and leaves it corked if it was. */
+void links_push(struct links *l);
 /* Bytes of forwarding that wait for all others together: who makes more may want to wait. */
 size_t links_waiting(const struct links *l);
 /* The other node's UTC clock less ours, in ms; 0 when it is not there. */

@@ -148,12 +148,18 @@ static bool try_to_write_here(struct links *l, struct letter *newest)
     return may_write;
 }
 
-void links_uncork(struct links *l)
+void links_push(struct links *l)
 {
     struct cork held = cork;
 
     assert(!held.links || held.links == l);
-    cork = (struct cork){ 0 };
+    cork = (struct cork){ .links = held.links };
     if (held.newest && (held.bytes > WRITE_HERE_MAX || !try_to_write_here(l, held.newest)))
         mailbox_post_chain(&l->mailbox, held.newest, held.oldest);
+}
+
+void links_uncork(struct links *l)
+{
+    links_push(l);
+    cork.links = NULL;
 }

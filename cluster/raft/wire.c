@@ -280,6 +280,11 @@ bool wire_is_vote(struct view frame)
     return frame.len > WIRE_HEAD && frame.p[1] == RAFT_IO_REQUEST_VOTE_RESULT;
 }
 
+bool wire_is_election(struct view frame)
+{
+    return wire_is_vote(frame) || (frame.len > WIRE_HEAD && frame.p[1] == RAFT_IO_REQUEST_VOTE);
+}
+
 static bool read_snapshot(struct cursor *c, struct wire_frame *out, raft_term term)
 {
     struct raft_install_snapshot *s = &out->message.install_snapshot;

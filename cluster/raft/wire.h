@@ -54,6 +54,8 @@ void wire_encode_snapshot(struct buffer *out, uint16_t group, uint64_t from, con
 /* Whether it says that it installs a snapshot, or answers a candidate; not whether it is a good one. */
 bool wire_is_snapshot(struct view frame);
 bool wire_is_vote(struct view frame);
+/* A vote, or a request for one. */
+bool wire_is_election(struct view frame);
 /* ST_CORRUPT leaves nothing behind. */
 MUST_USE enum status wire_decode(struct view frame, struct wire_frame *out);
 /* What wire_decode() allocated for it. */

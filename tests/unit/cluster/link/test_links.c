@@ -46,6 +46,8 @@ struct node_of_links {
     unsigned        largest;       /* bytes of a message of the bulk lane */
     unsigned        damaged;       /* bytes of those */
     unsigned        messages_at_bulk;    /* had come when the first message of the bulk lane was there */
+    unsigned        messages_at_idle;    /* had come when the thread last waited */
+    unsigned        most_in_a_turn;
 };
 
 static struct node_of_links nodes[NODES + 1];
@@ -77,6 +79,7 @@ static void on_number(void *context, uint64_t from, struct view message)
     if (read_u32(&c) != n->next[from]++)
         n->out_of_order++;
     n->messages++;
+    n->most_in_a_turn = max_u32(n->most_in_a_turn, n->messages - n->messages_at_idle);
     changed(n);
 }
 
@@ -90,6 +93,15 @@ static void on_large(void *context, uint64_t from, struct view message)
     n->messages_at_bulk = n->messages;
     for (size_t i = 0; i < message.len; i += 4093)
         n->damaged += (uint8_t)message.p[i] != (uint8_t)(i * 7);
+    changed(n);
+}
+
+static void on_idle(void *context)
+{
+    struct node_of_links *n = context;
+
+    (void)pthread_mutex_lock(&n->lock);
+    n->messages_at_idle = n->messages;
     changed(n);
 }
 
@@ -158,6 +170,7 @@ static enum status start(unsigned i, const struct links_config *config)
     (void)pthread_mutex_init(&n->lock, NULL);
     (void)pthread_cond_init(&n->changed, NULL);
     links_watch(n->links, on_peer, n);
+    links_on_idle(n->links, on_idle, n);
     links_on(n->links, LINK_PUBLISH, on_number, n);
     links_on(n->links, LINK_ROUTES, on_large, n);
     links_on(n->links, LINK_QUESTION, hold, n);
@@ -298,6 +311,155 @@ static void test_an_answer_goes_however_much_waits(void **state)
     let_go();
     free(bytes);
 }
+
+/* ---- corking ---- */
+
+static _Thread_local unsigned own_sends;    /* system calls of this thread */
+
+/* In place of the C library's (tests/CMakeLists.txt). */
+ssize_t __wrap_send(int fd, const void *bytes, size_t len, int flags);
+ssize_t __real_send(int fd, const void *bytes, size_t len, int flags);
+
+static _Thread_local bool socket_is_full;    /* for this thread */
+
+ssize_t __wrap_send(int fd, const void *bytes, size_t len, int flags)
+{
+    own_sends++;
+    errno = EAGAIN;
+    return socket_is_full ? -1 : __real_send(fd, bytes, len, flags);
+}
+
+static void connect_two(void)
+{
+    introduce(1, 2);
+    wait_for(&nodes[1], &nodes[1].up, 1);
+    wait_for(&nodes[2], &nodes[2].up, 1);
+}
+
+static void send_corked(uint32_t *next, unsigned count)
+{
+    links_cork(nodes[1].links);
+    for (unsigned i = 0; i < count; i++)
+        send_number(1, 2, (*next)++);
+    links_uncork(nodes[1].links);
+}
+
+/* The thread of the links writes them if it happens to be awake, so this tries until it is not. */
+static void send_corked_until_written_here(uint32_t *next)
+{
+    own_sends = 0;
+    for (unsigned tries = 0; tries < 1000 && own_sends == 0; tries++) {
+        send_corked(next, 16);
+        wait_for(&nodes[2], &nodes[2].messages, *next);
+    }
+    assert_int_equal(own_sends, 1);
+    assert_int_equal(now(&nodes[2], &nodes[2].out_of_order), 0);
+}
+
+static void test_corked_messages_leave_in_one_write_of_their_sender(void **state)
+{
+    uint32_t next = 0;
+
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    connect_two();
+    send_corked_until_written_here(&next);
+}
+
+static void test_the_links_write_what_a_full_socket_has_left(void **state)
+{
+    uint32_t next = 0;
+
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    connect_two();
+    socket_is_full = true;
+    send_corked_until_written_here(&next);
+    socket_is_full = false;
+}
+
+static void test_a_push_sends_without_uncorking(void **state)
+{
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    connect_two();
+    links_cork(nodes[1].links);
+    send_number(1, 2, 0);
+    links_push(nodes[1].links);
+    send_number(1, 2, 1);
+    wait_for(&nodes[2], &nodes[2].messages, 1);
+    links_uncork(nodes[1].links);
+    wait_for(&nodes[2], &nodes[2].messages, 2);
+}
+
+/* Single messages, a few corked ones, and more than their sender writes itself. */
+static void assert_corking_keeps_the_order(void)
+{
+    uint32_t next = 0;
+
+    for (unsigned round = 0; round < 1000; round++) {
+        if (round % 3 == 0)
+            send_number(1, 2, next++);
+        send_corked(&next, round % 250 == 0 ? 10000 : round % 7);
+        send_number(2, 1, round);
+    }
+    wait_for(&nodes[2], &nodes[2].messages, next);
+    wait_for(&nodes[1], &nodes[1].messages, 1000);
+    assert_int_equal(now(&nodes[2], &nodes[2].out_of_order), 0);
+    assert_int_equal(now(&nodes[2], &nodes[2].came), 1);
+}
+
+static void test_corked_messages_keep_their_order(void **state)
+{
+    (void)state;
+    start_plain(1);
+    start_plain(2);
+    connect_two();
+    assert_corking_keeps_the_order();
+}
+
+static void connect_two_over_tls(void)
+{
+    for (unsigned i = 1; i <= 2; i++) {
+        struct links_config config = plain_config(i);
+
+        config.plain = false;
+        config.cookie = "a cookie that both nodes have";
+        assert_int_equal(start(i, &config), ST_OK);
+    }
+    connect_two();
+}
+
+static void test_corked_messages_keep_their_order_over_tls(void **state)
+{
+    (void)state;
+    connect_two_over_tls();
+    assert_corking_keeps_the_order();
+}
+
+/* While node 1 does not read, more records arrive than it reads in one turn. */
+static void test_a_backlog_over_tls_is_read_in_several_turns(void **state)
+{
+    enum { RECORDS = 100 };
+
+    (void)state;
+    connect_two_over_tls();
+    hold_first();
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        links_cork(nodes[2].links);
+        send_number(2, 1, i);
+        links_uncork(nodes[2].links);
+        (void)nanosleep(&(struct timespec){ 0, 200000 }, NULL);    /* a record each, also if the links write them */
+    }
+    let_go();
+    wait_for(&nodes[1], &nodes[1].messages, RECORDS);
+    assert_true(now(&nodes[1], &nodes[1].most_in_a_turn) < RECORDS);
+}
+
+/* ---- coming back ---- */
 
 /* A port that stays this test's while nobody listens there. The kernel gives it to no other listener, nor to a
  * connection: not even to one that dials it, and would find itself. */
@@ -718,6 +880,12 @@ int main(void)
         cmocka_unit_test_teardown(test_messages_keep_their_order, stop_all),
         cmocka_unit_test_teardown(test_urgent_overtakes_bulk, stop_all),
         cmocka_unit_test_teardown(test_an_answer_goes_however_much_waits, stop_all),
+        cmocka_unit_test_teardown(test_corked_messages_leave_in_one_write_of_their_sender, stop_all),
+        cmocka_unit_test_teardown(test_the_links_write_what_a_full_socket_has_left, stop_all),
+        cmocka_unit_test_teardown(test_corked_messages_keep_their_order, stop_all),
+        cmocka_unit_test_teardown(test_corked_messages_keep_their_order_over_tls, stop_all),
+        cmocka_unit_test_teardown(test_a_push_sends_without_uncorking, stop_all),
+        cmocka_unit_test_teardown(test_a_backlog_over_tls_is_read_in_several_turns, stop_all),
         cmocka_unit_test_teardown(test_a_node_that_comes_back_is_found, stop_all),
         cmocka_unit_test_teardown(test_nobody_is_lost_to_a_machine_that_stood_still, stop_all),
         cmocka_unit_test(test_strangers_are_refused),

@@ -148,6 +148,18 @@ static void test_every_message_survives_the_wire(void **state)
     }
 }
 
+static void test_only_votes_and_their_requests_belong_to_an_election(void **state)
+{
+    (void)state;
+    for (unsigned kind = 0; kind < KINDS; kind++) {
+        struct buffer frame;
+
+        encode_any(&frame, kind);
+        assert_int_equal(wire_is_election(buffer_view(&frame)), kind == 1 || kind == 2);
+        buffer_fini(&frame);
+    }
+}
+
 static void test_fields_keep_their_values(void **state)
 {
     struct buffer     b;
@@ -417,6 +429,7 @@ int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_message_survives_the_wire),
+        cmocka_unit_test(test_only_votes_and_their_requests_belong_to_an_election),
         cmocka_unit_test(test_fields_keep_their_values),
         cmocka_unit_test(test_entries_come_as_libraft_wants_them),
         cmocka_unit_test(test_a_long_message_becomes_several),
