@@ -13,7 +13,10 @@
 #include "storage/db/file.h"
 #include "storage/db/wal_check.h"
 
-enum { PAGE_BYTES = 4096, RECORD_HEADER_BYTES = 7 };
+enum {
+    PIECE_BYTES = 16 * KIB,    /* smaller ones cost more CPU; a piece can become one unit of the page cache, dirtied as a whole */
+    RECORD_HEADER_BYTES = 7,
+};
 
 struct wal_padding {
     const char     *folder;
@@ -41,14 +44,13 @@ void wal_padding_free(struct wal_padding *p)
     free(p);
 }
 
-/* One page per call. A larger write makes one large page in the kernel's cache, which each later sync would have to handle. */
 static enum status append_zeros(struct wal_padding *p, int fd, const char *path, size_t size)
 {
-    static const char zeros[PAGE_BYTES];
-    size_t            end = size - size % PAGE_BYTES + WAL_PADDING_BYTES;
+    static const char zeros[PIECE_BYTES];
+    size_t            end = size - size % PIECE_BYTES + WAL_PADDING_BYTES;
 
     while (size < end) {
-        ssize_t n = write(fd, zeros, PAGE_BYTES - size % PAGE_BYTES);
+        ssize_t n = write(fd, zeros, PIECE_BYTES - size % PIECE_BYTES);
 
         if (n < 0 && errno == EINTR)
             continue;
