@@ -14,7 +14,7 @@
 #include "storage/db/wal_check.h"
 
 enum {
-    PIECE_BYTES = 16 * KIB,    /* smaller ones cost more CPU; a piece can become one unit of the page cache, dirtied as a whole */
+    PIECE_BYTES = 16 * KIB,    /* smaller ones cost more CPU; the page cache may dirty a piece as a whole */
     RECORD_HEADER_BYTES = 7,
 };
 
