@@ -13,10 +13,7 @@
 #include "storage/db/file.h"
 #include "storage/db/wal_check.h"
 
-enum {
-    PIECE_BYTES = 16 * KIB,    /* smaller ones cost more CPU; the page cache may dirty a piece as a whole */
-    RECORD_HEADER_BYTES = 7,
-};
+enum { SMALL_PIECE_BYTES = 4 * KIB, LARGE_PIECE_BYTES = 16 * KIB, RECORD_HEADER_BYTES = 7 };
 
 struct wal_padding {
     const char     *folder;
@@ -44,13 +41,19 @@ void wal_padding_free(struct wal_padding *p)
     free(p);
 }
 
-static enum status append_zeros(struct wal_padding *p, int fd, const char *path, size_t size)
+/* Large pieces cost less CPU. But the page cache may keep a piece as one unit, and count all of it for each later write. */
+static size_t piece_for(size_t record_bytes)
 {
-    static const char zeros[PIECE_BYTES];
-    size_t            end = size - size % PIECE_BYTES + WAL_PADDING_BYTES;
+    return record_bytes > SMALL_PIECE_BYTES ? LARGE_PIECE_BYTES : SMALL_PIECE_BYTES;
+}
+
+static enum status append_zeros(struct wal_padding *p, int fd, const char *path, size_t size, size_t piece)
+{
+    static const char zeros[LARGE_PIECE_BYTES];
+    size_t            end = size - size % piece + WAL_PADDING_BYTES;
 
     while (size < end) {
-        ssize_t n = write(fd, zeros, PIECE_BYTES - size % PIECE_BYTES);
+        ssize_t n = write(fd, zeros, piece - size % piece);
 
         if (n < 0 && errno == EINTR)
             continue;
@@ -65,7 +68,7 @@ static enum status append_zeros(struct wal_padding *p, int fd, const char *path,
 }
 
 /* An empty file gets none: a flush would not replace it. */
-static enum status pad_current_file(struct wal_padding *p)
+static enum status pad_current_file(struct wal_padding *p, size_t piece)
 {
     char        path[FILE_PATH_MAX];
     int         fd = wal_newest(p->folder, path) ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOFOLLOW) : -1;
@@ -80,7 +83,7 @@ static enum status pad_current_file(struct wal_padding *p)
     }
     size = lseek(fd, 0, SEEK_END);
     if (size > 0)
-        st = append_zeros(p, fd, path, (size_t)size);
+        st = append_zeros(p, fd, path, (size_t)size, piece);
     (void)close(fd);
     return st;
 }
@@ -95,7 +98,7 @@ enum status wal_padding_begin_write(struct wal_padding *p, size_t bytes)
     (void)pthread_mutex_lock(&p->lock);
     p->small_writes = bytes > WAL_PADDING_WRITE_MAX ? 0 : min_u32(p->small_writes + 1, WAL_PADDING_AFTER_WRITES);
     if (p->small_writes == WAL_PADDING_AFTER_WRITES && p->room_bytes < record_bytes && p->users == 0)
-        st = pad_current_file(p);
+        st = pad_current_file(p, piece_for(record_bytes));
     p->room_bytes -= min_size(p->room_bytes, record_bytes);
     p->users += st == ST_OK;
     (void)pthread_mutex_unlock(&p->lock);
