@@ -483,6 +483,7 @@ enum status membership_form(struct membership *m)
 {
     enum status st;
     bool        formed = false;
+    bool        was_member = m->file.state == CLUSTER_MEMBER;    /* the thread may change the state */
 
     links_on(m->links, LINK_MEMBERSHIP, on_word, m);
     st = link_setup_start(m->links, m->config.conf, m->config.site, m->file.cluster, m->config.incarnation);
@@ -492,7 +493,7 @@ enum status membership_form(struct membership *m)
         return ST_IO;
     (void)pthread_setname_np(m->thread, "membership");
     m->has_thread = true;
-    if (m->file.state == CLUSTER_MEMBER)
+    if (was_member)
         membership_formed(m);
     while (!formed) {
         if (shutdown_is_asked())

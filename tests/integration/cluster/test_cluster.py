@@ -2,6 +2,8 @@
 import contextlib
 import time
 
+import pytest
+
 from support.mqtt import roaming
 from support.waiting import eventually
 from support.nodes.cluster import Cluster, Node
@@ -9,6 +11,7 @@ from support.mqtt.mqtt_raw import DISCONNECT, Client, Silence
 from support.nodes.cluster_steps import DURABLE, PATIENCE, force_leave, has_no_vote, publish_all, removals, running, take, votes
 
 
+@pytest.mark.tsan
 def test_acknowledged_messages_survive_the_death_of_each_node_in_turn(topic):
     with Cluster(3, timeout_scale=1) as (one, two, three):
         subscriber = Client(one.port(), timeout=PATIENCE)
