@@ -44,6 +44,9 @@ def steady(targets):
         conf += t.action(f"key_{label}", port=t.tls_port(), ssl=ssl) if t.has_tls else ""
         conf += t.action(f"poison_{label}") + t.action(f"alone_{label}") if t.poison else ""
     with DataPath(conf) as b:
+        for label in TARGETS:
+            b.publish("device", *records(f"large_{label}", large))
+        b.drained(action_id("kafka", "large"))    # the mock gives its "too large" to whichever request comes next
         for label in REJECTING:
             place, value = TARGETS[label].poison
             for name, others in ((f"poison_{label}", "good"), (f"alone_{label}", "odd")):
@@ -52,7 +55,7 @@ def steady(targets):
                 b.publish("odd", *records(name, [b"third"], 5))
         for label in TARGETS:
             b.publish("device", *records(f"single_{label}", values), *records(f"batch_{label}", values),
-                      *records(f"large_{label}", large), *records(f"key_{label}", [b"secret"]),
+                      *records(f"key_{label}", [b"secret"]),
                       *records(f"number_{label}", [b'{"iccid": 89410123456789012345}']))
         b.values, b.large = values, large
         yield b
