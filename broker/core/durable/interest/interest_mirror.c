@@ -18,7 +18,7 @@ struct mirrored_filter {
     struct table_item item;       /* mirrored_shard.filters, by fid */
     uint64_t          fid;
     void             *kept;
-    uint64_t          stream;     /* that told of it last */
+    uint64_t          stream;     /* that told of it last; 0: adopted */
     uint32_t          readers;
     uint8_t           wants;      /* in force */
     uint8_t           told;       /* by that stream */
@@ -346,7 +346,7 @@ bool interest_mirror_take(struct interest_mirror *m, uint16_t shard, uint64_t fi
 
 void interest_mirror_drop(struct interest_mirror *m, uint16_t shard)
 {
-    m->shards[shard].stream = 0;    /* which told of none */
+    m->shards[shard].stream = ++m->last_stream;    /* a new one, which has told of none */
     settle(m, &m->shards[shard]);
 }
 

@@ -561,6 +561,36 @@ static void test_a_shard_that_comes_takes_what_was_told_of_it(void **state)
     world_free(w);
 }
 
+/* Filter 1 of a shard that has just left the mirror's node. No stream has told of it. */
+static struct world *world_with_an_adopted_filter(void)
+{
+    struct world      *w = world_new();
+    struct told_filter filter = { .fid = 1, .wants = WANTS_QOS12, .text = { text_of(1), TEXT_LEN } };
+
+    interest_mirror_stop(w->mirror, SHARD);
+    interest_mirror_adopt(w->mirror, SHARD, &filter, op_added(w, SHARD, &filter));
+    interest_mirror_resume(w->mirror, SHARD, 0);
+    assert_non_null(w->mirrored[1]);
+    return w;
+}
+
+static void test_an_adopted_filter_is_removed_when_its_shard_returns_without_it(void **state)
+{
+    struct world *w = world_with_an_adopted_filter();
+    (void)state;
+
+    interest_mirror_stop(w->mirror, SHARD);
+    interest_mirror_drop(w->mirror, SHARD);
+    assert_null(w->mirrored[1]);
+    world_free(w);
+}
+
+static void test_an_adopted_filter_is_removed_when_the_node_stops(void **state)
+{
+    (void)state;
+    world_free(world_with_an_adopted_filter());    /* asserts that no filter is left */
+}
+
 static void test_malformed_messages_change_nothing(void **state)
 {
     struct world *w = world_new();
@@ -590,6 +620,8 @@ int main(void)
         cmocka_unit_test(test_what_was_mirrored_is_never_missing),
         cmocka_unit_test(test_a_leader_that_is_behind_takes_nothing_away),
         cmocka_unit_test(test_a_shard_that_comes_takes_what_was_told_of_it),
+        cmocka_unit_test(test_an_adopted_filter_is_removed_when_its_shard_returns_without_it),
+        cmocka_unit_test(test_an_adopted_filter_is_removed_when_the_node_stops),
         cmocka_unit_test(test_malformed_messages_change_nothing),
     };
 
