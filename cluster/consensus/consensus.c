@@ -75,10 +75,7 @@ static void op_committed(void *context, struct committed *entry)
     if (c->courier)
         courier_handed(c->courier, entry->group, entry->index);
     state_thread_address(c->config.state, entry);
-    entry->letter.next = c->newest;
-    c->newest = &entry->letter;
-    if (!c->oldest)
-        c->oldest = &entry->letter;
+    letter_chain_add(&c->entries, &entry->letter);
     c->entry_bytes += entry->commands.len;
 }
 
@@ -100,22 +97,16 @@ static void op_refused(void *context, struct proposal *chain, enum status why)
 
 static void flush_entries(struct consensus *c)
 {
-    if (c->newest)
-        mailbox_post_chain(state_thread_mailbox(c->config.state), c->newest, c->oldest);
-    c->newest = c->oldest = NULL;
+    letter_chain_post(&c->entries, state_thread_mailbox(c->config.state));
     c->entry_bytes = 0;
 }
 
 /* A few small entries are applied here and now. */
 static void apply_or_flush(struct consensus *c)
 {
-    if (!c->newest || !c->alone || c->entry_bytes > APPLY_HERE_MAX ||
-        !state_thread_stand_in(c->config.state, c->newest, c->oldest)) {
-        flush_entries(c);
-        return;
-    }
-    c->newest = c->oldest = NULL;
-    c->entry_bytes = 0;
+    if (c->entries.newest && c->alone && c->entry_bytes <= APPLY_HERE_MAX)
+        state_thread_stand_in(c->config.state, &c->entries);
+    flush_entries(c);
 }
 
 void post_task(struct consensus *c, struct state_task *task, enum state_task_kind kind, uint16_t group,
@@ -224,16 +215,16 @@ void consensus_propose(struct consensus *c, struct proposal *p)
 
 void consensus_propose_together(struct consensus *c, struct proposal *first)
 {
-    struct letter *newest = NULL;
+    struct letter_chain chain = { 0 };
 
     for (struct proposal *p = first, *next; p; p = next) {
         assert(p->group < c->config.groups);
         next = p->next;
         p->next = NULL;
-        p->letter = (struct letter){ .next = newest, .open = open_proposal };
-        newest = &p->letter;
+        p->letter.open = open_proposal;
+        letter_chain_add(&chain, &p->letter);
     }
-    mailbox_post_chain(&c->mailbox, newest, &first->letter);
+    letter_chain_post(&chain, &c->mailbox);
     if (atomic_load_explicit(&c->ended, memory_order_seq_cst))    /* as in consensus_propose() */
         (void)mailbox_drain(&c->mailbox, c);
 }

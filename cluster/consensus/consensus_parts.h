@@ -82,8 +82,7 @@ struct consensus {
     struct member          *members;        /* [config.groups] */
     unsigned                here;           /* of them, those run on this node */
     struct replies          replies;
-    struct letter          *newest;         /* entries on their way to the state thread */
-    struct letter          *oldest;
+    struct letter_chain     entries;        /* on their way to the state thread */
     size_t                  entry_bytes;    /* of them */
     bool                    alone;          /* no other node: nobody misses us while we write or apply */
     struct letter           stop;
@@ -97,8 +96,7 @@ struct consensus {
     struct group          **groups;         /* [config.groups], for the courier: those whose replica here answers wait for */
     atomic_ullong           applied;        /* entries of all groups but our own; any thread */
     atomic_bool             open;           /* messages are taken; any thread */
-    struct letter          *newest_mail;    /* of the thread "links", as the next: received and not posted yet */
-    struct letter          *oldest_mail;
+    struct letter_chain     received;       /* and not posted yet; thread "links" */
     struct peer_up         *up;             /* connected now, as far as this thread has heard */
     unsigned                up_count;
     unsigned                up_room;

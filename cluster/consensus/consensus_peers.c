@@ -81,10 +81,7 @@ static void post_mail(struct consensus *c, enum link_kind kind, uint64_t from, s
     *m = (struct mail){ .letter.open = open_mail, .kind = kind, .from = from, .len = message.len };
     if (message.len)
         memcpy(m->bytes, message.p, message.len);
-    m->letter.next = c->newest_mail;
-    c->newest_mail = &m->letter;
-    if (!c->oldest_mail)
-        c->oldest_mail = &m->letter;
+    letter_chain_add(&c->received, &m->letter);
 }
 
 /* All that was read together, with one wake-up: the groups then share one sync and one write to each peer. */
@@ -92,9 +89,7 @@ static void flush_mail(void *context)
 {
     struct consensus *c = context;
 
-    if (c->newest_mail)
-        mailbox_post_chain(&c->mailbox, c->newest_mail, c->oldest_mail);
-    c->newest_mail = c->oldest_mail = NULL;
+    letter_chain_post(&c->received, &c->mailbox);
 }
 
 static void on_raft(void *context, uint64_t from, struct view message)

@@ -18,15 +18,12 @@ void replies_add(struct replies *r, struct proposal *p)
     struct reply_chain *c = chain_to(r, p->reply_to);
 
     p->letter.open = p->answered;
-    p->letter.next = c->newest;
-    c->newest = &p->letter;
-    if (!c->oldest)
-        c->oldest = &p->letter;
+    letter_chain_add(&c->letters, &p->letter);
 }
 
 void replies_flush(struct replies *r)
 {
     for (unsigned i = 0; i < r->count; i++)
-        mailbox_post_chain(r->chains[i].to, r->chains[i].newest, r->chains[i].oldest);
+        letter_chain_post(&r->chains[i].letters, r->chains[i].to);
     r->count = 0;
 }

@@ -10,9 +10,8 @@
 enum { REPLY_BOXES = 32 };
 
 struct reply_chain {
-    struct mailbox *to;
-    struct letter  *newest;
-    struct letter  *oldest;
+    struct mailbox     *to;
+    struct letter_chain letters;
 };
 
 struct replies {

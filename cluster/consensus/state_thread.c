@@ -45,8 +45,7 @@ struct state_thread {
     bool                      *checkpointing;  /* [groups]: the consensus thread's is under way */
     struct replies             replies;
     unsigned                   replied;        /* not flushed yet */
-    struct letter             *newest;         /* on their way back to the consensus thread */
-    struct letter             *oldest;
+    struct letter_chain        returning;      /* to the consensus thread */
     struct letter              stop;
     struct save                save;
     _Atomic uint64_t           replaced;       /* any thread reads it */
@@ -59,10 +58,7 @@ static _Thread_local struct state_thread *this_thread;
 static void send_back(struct state_thread *t, struct letter *l, void (*open)(struct letter *l, void *owner))
 {
     l->open = open;
-    l->next = t->newest;
-    t->newest = l;
-    if (!t->oldest)
-        t->oldest = l;
+    letter_chain_add(&t->returning, l);
 }
 
 /* Answers first: who waits for them waits longer than the consensus thread does for its memory. */
@@ -70,9 +66,7 @@ static void flush(struct state_thread *t)
 {
     replies_flush(&t->replies);
     t->replied = 0;
-    if (t->newest)
-        mailbox_post_chain(t->config.back, t->newest, t->oldest);
-    t->newest = t->oldest = NULL;
+    letter_chain_post(&t->returning, t->config.back);
 }
 
 /* ---- letters that wait ---- */
@@ -449,17 +443,16 @@ static void turn(struct state_thread *t)
     flush(t);
 }
 
-bool state_thread_stand_in(struct state_thread *t, struct letter *newest, struct letter *oldest)
+void state_thread_stand_in(struct state_thread *t, struct letter_chain *entries)
 {
     if (pthread_mutex_trylock(&t->awake) != 0)
-        return false;
+        return;
     mailbox_woken(&t->mailbox);    /* posting wakes nobody: its owner is awake, and that is us */
-    mailbox_post_chain(&t->mailbox, newest, oldest);
+    letter_chain_post(entries, &t->mailbox);
     turn(t);
     if (!mailbox_may_sleep(&t->mailbox))
         mailbox_wake(&t->mailbox);    /* what came meanwhile is not for us */
     (void)pthread_mutex_unlock(&t->awake);
-    return true;
 }
 
 static void *state_thread_main(void *arg)

@@ -73,5 +73,5 @@ void state_thread_address(struct state_thread *t, struct committed *entry);
 void state_thread_post(struct state_thread *t, struct state_task *task);
 /* To its proposer, behind all entries posted before. */
 void state_thread_reply(struct state_thread *t, struct proposal *p);
-/* Posts the chain and does a turn on this thread, if the state thread sleeps; else nothing, and the answer is false. */
-MUST_USE bool state_thread_stand_in(struct state_thread *t, struct letter *newest, struct letter *oldest);
+/* Posts the chain and does a turn on this thread, if the state thread sleeps; else the chain stays as it is. */
+void state_thread_stand_in(struct state_thread *t, struct letter_chain *entries);

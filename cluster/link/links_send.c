@@ -8,10 +8,9 @@ enum { WRITE_HERE_MAX = 32 * KIB };    /* more is worth a second thread to copy 
 
 /* The messages that this thread holds back. */
 static _Thread_local struct cork {
-    struct links  *links;    /* NULL: not corked */
-    struct letter *newest;
-    struct letter *oldest;
-    size_t         bytes;
+    struct links       *links;    /* NULL: not corked */
+    struct letter_chain messages;
+    size_t              bytes;
 } cork;
 
 void links_gone(struct links *l, const struct link_message *m)
@@ -66,10 +65,7 @@ size_t links_waiting(const struct links *l)
 
 static void hold_back(struct link_message *m)
 {
-    m->letter.next = cork.newest;
-    cork.newest = &m->letter;
-    if (!cork.oldest)
-        cork.oldest = &m->letter;
+    letter_chain_add(&cork.messages, &m->letter);
     cork.bytes += m->len;
 }
 
@@ -154,8 +150,8 @@ void links_push(struct links *l)
 
     assert(!held.links || held.links == l);
     cork = (struct cork){ .links = held.links };
-    if (held.newest && (held.bytes > WRITE_HERE_MAX || !try_to_write_here(l, held.newest)))
-        mailbox_post_chain(&l->mailbox, held.newest, held.oldest);
+    if (held.messages.newest && (held.bytes > WRITE_HERE_MAX || !try_to_write_here(l, held.messages.newest)))
+        letter_chain_post(&held.messages, &l->mailbox);
 }
 
 void links_uncork(struct links *l)

@@ -18,6 +18,12 @@ struct letter {
     void (*open)(struct letter *l, void *owner);
 };
 
+/* Letters that one thread collects, to post them with one wake-up. All zero: empty. */
+struct letter_chain {
+    struct letter *newest;
+    struct letter *oldest;
+};
+
 struct mailbox {
     _Atomic(struct letter *) top;
     atomic_bool              asleep;
@@ -32,6 +38,22 @@ void mailbox_fini(struct mailbox *m);
 void mailbox_post(struct mailbox *m, struct letter *l);
 /* Pushes a chain of letters already linked newest first: last->next is free. */
 void mailbox_post_chain(struct mailbox *m, struct letter *newest, struct letter *oldest);
+
+static inline void letter_chain_add(struct letter_chain *c, struct letter *l)
+{
+    l->next = c->newest;
+    c->newest = l;
+    if (!c->oldest)
+        c->oldest = l;
+}
+
+/* Posts its letters, if it has any, and leaves it empty. */
+static inline void letter_chain_post(struct letter_chain *c, struct mailbox *m)
+{
+    if (c->newest)
+        mailbox_post_chain(m, c->newest, c->oldest);
+    *c = (struct letter_chain){ 0 };
+}
 
 /* Turns a chain that is linked newest first: returns its oldest letter. NULL is an empty one. */
 struct letter *letters_oldest_first(struct letter *newest);
