@@ -8,10 +8,13 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <raft.h>
 
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mailbox.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/consensus/consensus_parts.h"
+#include "cluster/link/links.h"
 #include "tests/unit/cluster/memory_log.h"
 
 enum { GROUPS = 3, PROPOSERS = 4, PER_PROPOSER = 3000, WINDOW = 64, COMMANDS_MAX = 3 };
@@ -506,6 +509,79 @@ static void test_a_damaged_log_stops_the_start(void **state)
     node_free(n);
 }
 
+/* ---- frames for other nodes ---- */
+
+static const struct group_ops *ops_of_groups;
+static unsigned                frames_sent, frames_pushed;
+
+/* In place of these (tests/CMakeLists.txt). A single node calls only the first. */
+struct group *__wrap_group_new(const struct group_config *config);
+struct group *__real_group_new(const struct group_config *config);
+bool          __wrap_peers_is_up(const struct consensus *c, uint64_t site);
+bool          __wrap_steward_may_say(struct consensus *c, uint16_t group, struct view frame);
+bool          __wrap_links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message);
+void          __wrap_links_push(struct links *l);
+
+struct group *__wrap_group_new(const struct group_config *config)
+{
+    ops_of_groups = config->ops;
+    return __real_group_new(config);
+}
+
+bool __wrap_peers_is_up(const struct consensus *c, uint64_t site)
+{
+    (void)c, (void)site;
+    return true;
+}
+
+bool __wrap_steward_may_say(struct consensus *c, uint16_t group, struct view frame)
+{
+    (void)c, (void)group, (void)frame;
+    return true;
+}
+
+bool __wrap_links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
+{
+    (void)l, (void)site, (void)lane, (void)kind, (void)message;
+    frames_sent++;
+    return true;
+}
+
+void __wrap_links_push(struct links *l)
+{
+    (void)l;
+    frames_pushed = frames_sent;
+}
+
+/* Held back, a vote would wait for the syncs of all other groups that vote in the same turn. */
+static void test_only_the_frames_of_an_election_are_sent_at_once(void **state)
+{
+    static const struct {
+        char type;
+        bool at_once;
+    } cases[] = {
+        { RAFT_IO_APPEND_ENTRIES, false },
+        { RAFT_IO_REQUEST_VOTE, true },
+        { RAFT_IO_APPEND_ENTRIES_RESULT, false },
+        { RAFT_IO_REQUEST_VOTE_RESULT, true },
+    };
+    static struct consensus member;
+    struct node_of_test    *n = node_new();
+
+    (void)state;
+    node_start(n, 0);
+    node_stop(n);
+    node_free(n);
+    member.courier = (struct courier *)&member;    /* it has one only in a cluster */
+    for (unsigned i = 0; i < ARRAY_LEN(cases); i++) {
+        char frame[64] = { [1] = cases[i].type };
+
+        ops_of_groups->send(&member, 0, 2, (struct view){ frame, sizeof(frame) });
+        assert_int_equal(frames_sent, i + 1);
+        assert_int_equal(frames_pushed == frames_sent, cases[i].at_once);
+    }
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -514,6 +590,7 @@ int main(void)
         cmocka_unit_test(test_a_restart_continues_where_it_was),
         cmocka_unit_test(test_a_silent_group_is_told),
         cmocka_unit_test(test_a_damaged_log_stops_the_start),
+        cmocka_unit_test(test_only_the_frames_of_an_election_are_sent_at_once),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

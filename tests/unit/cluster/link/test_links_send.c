@@ -19,6 +19,17 @@ ssize_t __wrap_send(int fd, const void *bytes, size_t len, int flags)
     return socket_is_full ? -1 : __real_send(fd, bytes, len, flags);
 }
 
+static atomic_bool heartbeats_are_off;
+
+void __wrap_contacts_tick(struct links *l, uint64_t now_ms);
+void __real_contacts_tick(struct links *l, uint64_t now_ms);
+
+void __wrap_contacts_tick(struct links *l, uint64_t now_ms)
+{
+    if (!heartbeats_are_off)
+        __real_contacts_tick(l, now_ms);
+}
+
 static void connect_two(void)
 {
     introduce(1, 2);
@@ -65,13 +76,24 @@ static void test_the_links_write_what_a_full_socket_has_left(void **state)
     start_plain(1);
     start_plain(2);
     connect_two();
+    heartbeats_are_off = true;    /* a heartbeat would write them, too */
     socket_is_full = true;
     send_corked_until_written_here(&next);
     socket_is_full = false;
+    heartbeats_are_off = false;
 }
 
+static void *send_number_one(void *arg)
+{
+    send_number(1, 2, 1);
+    return arg;
+}
+
+/* The message of another thread overtakes the one that follows the push. */
 static void test_a_push_sends_without_uncorking(void **state)
 {
+    pthread_t other;
+
     (void)state;
     start_plain(1);
     start_plain(2);
@@ -79,10 +101,13 @@ static void test_a_push_sends_without_uncorking(void **state)
     links_cork(nodes[1].links);
     send_number(1, 2, 0);
     links_push(nodes[1].links);
-    send_number(1, 2, 1);
-    wait_for(&nodes[2], &nodes[2].messages, 1);
-    links_uncork(nodes[1].links);
+    send_number(1, 2, 2);
+    assert_int_equal(pthread_create(&other, NULL, send_number_one, NULL), 0);
+    assert_int_equal(pthread_join(other, NULL), 0);
     wait_for(&nodes[2], &nodes[2].messages, 2);
+    links_uncork(nodes[1].links);
+    wait_for(&nodes[2], &nodes[2].messages, 3);
+    assert_int_equal(now(&nodes[2], &nodes[2].out_of_order), 0);
 }
 
 /* Single messages, a few corked ones, and more than their sender writes itself. */

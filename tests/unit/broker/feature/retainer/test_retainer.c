@@ -15,6 +15,17 @@
 #include "tests/unit/broker/core/node.h"
 
 static struct durable durable;
+static unsigned       disk_reads;
+
+/* In place of the real one (tests/CMakeLists.txt). */
+struct message *__wrap_retained_read_now(struct durable *d, struct view topic);
+
+struct message *__wrap_retained_read_now(struct durable *d, struct view topic)
+{
+    (void)d, (void)topic;
+    disk_reads++;
+    return NULL;
+}
 
 static int setup(void **state)
 {
@@ -158,6 +169,21 @@ static void test_a_node_without_shards_counts_what_it_has_itself(void **state)
     message_unref(m);
 }
 
+/* After the test above, so memory does not have all messages. Only the state thread may read the rows. */
+static void test_a_worker_does_not_look_for_a_message_on_disk(void **state)
+{
+    struct worker  *worker = this_worker;
+    struct message *found = NULL;
+    (void)state;
+
+    hook_retained_sought(VIEW("elsewhere"), &found);
+    assert_int_equal(disk_reads, 0);
+    this_worker = NULL;
+    hook_retained_sought(VIEW("elsewhere"), &found);
+    this_worker = worker;
+    assert_int_equal(disk_reads, 1);
+}
+
 static void test_the_delivery_rate_is_the_one_that_was_set(void **state)
 {
     enum { ASKED = 5000 };
@@ -200,6 +226,7 @@ int main(void)
         cmocka_unit_test(test_the_delivery_rate_is_the_one_that_was_set),
         cmocka_unit_test(test_without_a_log_nothing_is_said_to_be_there),
         cmocka_unit_test(test_a_node_without_shards_counts_what_it_has_itself),
+        cmocka_unit_test(test_a_worker_does_not_look_for_a_message_on_disk),
     };
 
     return cmocka_run_group_tests(tests, setup, teardown);    /* hooks are added once */
