@@ -78,7 +78,8 @@ static void test_the_links_write_what_a_full_socket_has_left(void **state)
     connect_two();
     heartbeats_are_off = true;    /* a heartbeat would write them, too */
     socket_is_full = true;
-    send_corked_until_written_here(&next);
+    for (unsigned i = 0; i < 10; i++)    /* and so may the end of the handshake */
+        send_corked_until_written_here(&next);
     socket_is_full = false;
     heartbeats_are_off = false;
 }
