@@ -77,22 +77,37 @@ def paced_pairs(prefix, seconds):
             "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
 
 
+def light_pairs(prefix, seconds):
+    """100 messages a second leave the cores mostly idle, and no message shares its way through the cluster with another."""
+    return ["scenario", "p2p", "--pubs", "10", "--subs", "10", "-q", "1", "-s", str(PAYLOAD), "-R", "100", "-I", "100",
+            "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
+
+
+def paced_rounds(o, c, command, counted_s, after_each=lambda words: None):
+    """The rounds' results, their rate, the sync's p50 and the cost of a message. The counts come from one more round, because
+    counting system calls slows them down."""
+    rounds, syncs = [], []
+    for number in range(o.of(3, 1)):
+        words = command(f"round{number}", o.of(5, 2))
+        syncs += o.disk.probe()
+        rounds.append(load(together(c.nodes), words))
+        after_each(words)
+    counting = c.threads.submit(wakeups.count_after, 1, [node.pid for node in c.nodes], counted_s)
+    load(together(c.nodes), command("counted", 2 * counted_s + 1.5))
+    woken, calls = counting.result()
+    rate = statistics.median(r["measured_acked"] / r["measured_s"] for r in rounds)
+    cost = (f"{woken / rate:.2f}, {f'{calls / rate:.2f}' if calls else 'not counted (needs perf)'}, "
+            f"{statistics.median(map(cpu_us, rounds)):.0f} us")
+    return rounds, rate, statistics.median(syncs), cost
+
+
 def acknowledgements(o):
-    """Medians of the rounds. The counts come from one more round, because counting system calls slows them down. A single node
-    takes the same load by turns, and shows what the machine costs without replication."""
-    rounds, alone, syncs = [], [], []
+    """Medians of the rounds. A single node takes the same load by turns, and shows what the machine costs without replication."""
+    alone = []
     with cluster_of(o) as c, DurableMainspring(None, "tcp", disk=o.disk.folder) as single:
         stolen, ticks = wakeups.cpu_ticks()
-        for number in range(o.of(3, 1)):
-            syncs += o.disk.probe()
-            rounds.append(load(together(c.nodes), paced_pairs(f"round{number}", o.of(5, 2))))
-            alone.append(load(single, paced_pairs(f"round{number}", o.of(5, 2)))["ack_us"])
+        rounds, rate, sync_ms, cost = paced_rounds(o, c, paced_pairs, 1, lambda words: alone.append(load(single, words)["ack_us"]))
         stolen, ticks = (after - before for before, after in zip((stolen, ticks), wakeups.cpu_ticks()))
-        counting = c.threads.submit(wakeups.count_after, 1, [node.pid for node in c.nodes], 1)
-        load(together(c.nodes), paced_pairs("counted", 3.5))
-        woken, calls = counting.result()
-    sync_ms = statistics.median(syncs)
-    rate = statistics.median(r["measured_acked"] / r["measured_s"] for r in rounds)
     lines = []
     for name, most in (("p50", 10), ("p99", 50)):
         times = [r["ack_us"][name] / 1e3 for r in rounds]
@@ -101,36 +116,18 @@ def acknowledgements(o):
                           f"{statistics.median(times):.1f} ({min(times):.1f} to {max(times):.1f}) / {sync_ms:.2f} ms = {ratio:.1f}",
                           f"≤ {most}", ratio <= most))
     return lines + [Line("the same, per message on all nodes: wake-ups, system calls, CPU; CPU time stolen by the host",
-                         f"{cost_per_message(woken, calls, rate, rounds)}; {100 * stolen / ticks:.0f} %"),
+                         f"{cost}; {100 * stolen / ticks:.0f} %"),
                     Line("the same load on a single node: PUBACK p50, p99",
                          ", ".join(f"{statistics.median(us[name] for us in alone) / 1e3:.1f}" for name in ("p50", "p99")) + " ms")]
 
 
-def cost_per_message(woken, calls, rate, rounds):
-    return (f"{woken / rate:.2f}, {f'{calls / rate:.2f}' if calls else 'not counted (needs perf)'}, "
-            f"{statistics.median(map(cpu_us, rounds)):.0f} us")
-
-
 def one_entry_each(o):
-    """100 messages a second leave the cores mostly idle, and no message shares its way through the cluster with another."""
-    def command(prefix, seconds):
-        return ["scenario", "p2p", "--pubs", "10", "--subs", "10", "-q", "1", "-s", str(PAYLOAD), "-R", "100", "-I", "100",
-                "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
-
-    rounds, syncs = [], []
     with cluster_of(o) as c:
-        for number in range(o.of(3, 1)):
-            syncs += o.disk.probe()
-            rounds.append(load(together(c.nodes), command(f"round{number}", o.of(5, 2))))
-        counting = c.threads.submit(wakeups.count_after, 1, [node.pid for node in c.nodes], 2)
-        load(together(c.nodes), command("counted", 5.5))
-        woken, calls = counting.result()
-    sync_ms = statistics.median(syncs)
-    rate = statistics.median(r["measured_acked"] / r["measured_s"] for r in rounds)
+        rounds, rate, sync_ms, cost = paced_rounds(o, c, light_pairs, 2)
     p50, p99 = (statistics.median(r["ack_us"][name] for r in rounds) / 1e3 for name in ("p50", "p99"))
     return [Line(f"durable QoS 1, {rate:,.0f}/s: PUBACK p50, p99 / fsync p50",
                  f"{p50:.1f}, {p99:.1f} / {sync_ms:.2f} ms = {p50 / sync_ms:.1f}, {p99 / sync_ms:.1f}"),
-            Line("the same, per message on all nodes: wake-ups, system calls, CPU", cost_per_message(woken, calls, rate, rounds))]
+            Line("the same, per message on all nodes: wake-ups, system calls, CPU", cost)]
 
 
 def saturated(o):
