@@ -3,7 +3,7 @@
 
     bench.py [--quick] [--only ROW ...] [--peer NAME=COMMAND ...] [--without-mosquitto] [--baseline BINARY] [--list]
 
-Every row starts a fresh broker of each kind in turn (A B A B ...), lets
+Every row starts a fresh broker of each kind in turn (A B, B A, A B ...), lets
 mainspring-bench load it, and reads the broker's CPU time (user and system, all
 threads) and anonymous memory. Printed are medians over the rounds with the
 lowest and the highest, and the median of the rounds' ratios. A run in which a
@@ -362,7 +362,8 @@ def measure(runs, brokers, rounds, quick, certs, disk):
     for run, rows in runs.items():
         first = rows[0]
         for number in range(rounds):
-            for broker_class in brokers:
+            turn = number % len(brokers)    # a place in the order can favour a broker
+            for broker_class in brokers[turn:] + brokers[:turn]:
                 if first.only_ours and not issubclass(broker_class, Mainspring):
                     continue
                 result, why = None, ""
@@ -478,7 +479,7 @@ def compare(args, names, began):
         sys.exit("bench.py: no mosquitto here; --without-mosquitto does without")
     brokers = ([] if args.only_ours else [Mosquitto]) + args.peer
     if args.baseline:
-        Baseline.binary = str(Path(args.baseline).resolve())
+        Baseline.binary = args.baseline
         brokers.append(Baseline)
     if not args.only_mosquitto:
         brokers.append(Mainspring)
@@ -521,7 +522,7 @@ def main():
     parser.add_argument("--without-mosquitto", "--only-ours", dest="only_ours", action="store_true", help="leave mosquitto out")
     parser.add_argument("--seconds", type=seconds_option, help="measured seconds of the saturated and paced rows [5 and 9; quick: 1.5 and 2]")
     parser.add_argument("--only-mosquitto", action="store_true", help="without Mainspring")
-    parser.add_argument("--baseline", metavar="BINARY", help="another mainspring, measured by turns with this one")
+    parser.add_argument("--baseline", type=os.path.abspath, metavar="BINARY", help="another mainspring, measured by turns with this one")
     parser.add_argument("--window", type=int, help="messages of a publisher on their way in the saturated rows [64; fan-in 16]")
     parser.add_argument("--disk", metavar="DIR", help="where the durable rows keep their data [build]")
     parser.add_argument("--backlog", type=float, metavar="GB", help="size of durable-backlog [5; quick: 0.2] and durable-restart [10; 0.1]")
@@ -530,6 +531,7 @@ def main():
     args = parser.parse_args()
     began = time.monotonic()
     Mainspring.more_settings = args.set
+    table_rounds = args.rounds or 1
     if args.list:
         print("\n".join([f"{r.key:<20} {title(r, args.quick)}" for r in ROWS] + rows_of_tables()))
         return 0
@@ -544,7 +546,7 @@ def main():
             names = [name] if everything and name not in ON_REQUEST else [n for n in args.only if any(run.startswith(n) for run in runs)]
             if names:
                 print()
-                figures[name], valid = table.run(about, runs, names, options)
+                figures[name], valid = table.run(about, runs, names, options, args.baseline, table_rounds)
                 failed |= not valid
                 if name == "durable" and disk.times:
                     print(disk)

@@ -2,10 +2,11 @@
 from Options to Lines by the rows' names."""
 import sys
 import time
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from brokers import RunFailed
+from brokers import Mainspring, RunFailed
 
 
 @dataclass
@@ -38,13 +39,30 @@ def print_lines(about, lines):
             print("|" + "|".join("-" * (width + 2) for width in widths) + "|")
 
 
-def run(about, rows, names, options):
+def beside_baseline(row: Callable[[Options], list[Line]], options: Options, baseline: str, rounds: int) -> list[Line]:
+    """Each line of the row for both programs and every round. The programs take turns in going first."""
+    ours = Mainspring.binary
+    results: dict[str, list[list[Line]]] = {"baseline": [], "mainspring": []}
+    programs = [("baseline", baseline), ("mainspring", ours)]
+    try:
+        for _ in range(rounds):
+            for name, program in programs:
+                Mainspring.binary = program
+                results[name].append(row(options))
+            programs.reverse()
+    finally:
+        Mainspring.binary = ours
+    return [line for old, new in zip(zip(*results["baseline"]), zip(*results["mainspring"]))
+            for line in (*new, *(replace(line, work="baseline: " + line.work, target="", met=None) for line in old))]
+
+
+def run(about, rows, names, options, baseline=None, rounds=1):
     """Prints the table of the rows whose names begin so; their lines, and whether all of them count."""
     lines, invalid = [], {}
     for name in (n for n in rows if n.startswith(tuple(names))):
         began = time.monotonic()
         try:
-            lines += rows[name](options)
+            lines += beside_baseline(rows[name], options, baseline, rounds) if baseline else rows[name](options)
         except RunFailed as e:
             invalid[name] = str(e)
         print(f"  {name:<16} {time.monotonic() - began:4.0f} s  {invalid.get(name, '')}", file=sys.stderr, flush=True)

@@ -40,6 +40,29 @@ def test_a_peer_gets_a_column_a_ratio_and_its_target(tmp_path):
     assert row[4].startswith(f"{ratio:.3f} ") and row[5:] == ["≤ 1.0 × flashmq", "met" if ratio <= 1 else "MISSED"]
 
 
+def logging_baseline(tmp_path):
+    script = tmp_path / "baseline"
+    script.write_text(f'#!/bin/sh\necho started >> "{tmp_path}/starts"\nexec "{binary()}" "$@"\n')
+    script.chmod(0o755)
+    return script
+
+
+def test_the_brokers_take_turns_in_going_first(tmp_path):
+    done = bench("--baseline", logging_baseline(tmp_path), "--only", "tail-qos1-p99", "--seconds", "0.5", "--rounds", "2")
+    assert done.returncode == 0, done.stdout + done.stderr
+    order = [line.split()[3] for line in done.stderr.splitlines() if line.startswith("  round")]
+    assert order == ["baseline", "mainspring", "mainspring", "baseline"]
+
+
+def test_a_row_with_its_own_table_is_compared_with_the_baseline(tmp_path):
+    done = bench("--baseline", logging_baseline(tmp_path), "--only", "durable-clean-start", "--rounds", "2",
+                 "--disk", tmp_path, "--json", tmp_path / "figures.json")
+    assert done.returncode == 0, done.stdout + done.stderr
+    lines = json.loads((tmp_path / "figures.json").read_text())["durable"]
+    assert [line["work"].startswith("baseline: ") for line in lines] == [False, False, True, True]
+    assert (tmp_path / "starts").read_text().split() == ["started"] * 2
+
+
 @pytest.mark.parametrize("last_line, reason", [("mosquitto -c mosquitto.conf & wait", "a script must end with exec"),
                                                ("echo no licence; exit 1", "flashmq did not start: no licence")])
 def test_a_peer_that_cannot_be_measured_is_invalid(tmp_path, last_line, reason):
