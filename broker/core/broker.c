@@ -278,6 +278,24 @@ static void join_workers(const struct broker *b)
     }
 }
 
+static bool workers_have_mail(const struct broker *b)
+{
+    for (unsigned i = 0; i < b->worker_count; i++) {
+        if (b->workers[i] && mailbox_pending(&b->workers[i]->mailbox))
+            return true;
+    }
+    return false;
+}
+
+/* A letter that is opened now may post another, to any worker or to the state thread, and it may own memory. */
+static void open_last_letters(const struct broker *b)
+{
+    do {
+        each_worker(b, worker_sweep);
+        durable_stop(b->durable);
+    } while (workers_have_mail(b));
+}
+
 void broker_stop(struct broker *b, unsigned drain_ms)
 {
     uint64_t deadline = clock_monotonic_ms() + drain_ms;
@@ -303,7 +321,7 @@ void broker_stop(struct broker *b, unsigned drain_ms)
     b->stopped = true;
     remove_run_files(b);
     if (MEM_FREED_AT_EXIT)
-        each_worker(b, worker_sweep);
+        open_last_letters(b);
 }
 
 void broker_free(struct broker *b)

@@ -55,7 +55,10 @@ struct feed_reader *feed_reader_new(void)
 
 void feed_reader_post(struct feed_reader *r, struct letter *l)
 {
-    mailbox_post(&r->mailbox, l);
+    if (r)
+        mailbox_post(&r->mailbox, l);
+    else
+        l->open(l, NULL);
 }
 
 static void open_stop(struct letter *l, void *owner)

@@ -15,6 +15,7 @@ struct feed_reader;
 
 /* NULL: no thread; logged. */
 struct feed_reader *feed_reader_new(void);
+/* With r NULL the caller opens the letter: a node that stops ends its readers before it has opened its last letters. */
 void                feed_reader_post(struct feed_reader *r, struct letter *l);
 /* Opens what was posted, and ends. NULL does nothing. */
 void                feed_reader_free(struct feed_reader *r);
