@@ -10,6 +10,7 @@ option(MAINSPRING_TESTS "Build unit tests, fuzz replays and test clients" ON)
 option(MAINSPRING_STATIC "Build mainspring-edge, one static file; use ./dev edge" OFF)
 option(MAINSPRING_TEST_CONTROLS "Barrier, clock advance and timeout scale for tests; never in a shipped program" OFF)
 set(MAINSPRING_SANITIZE "" CACHE STRING "Sanitizers, as after -fsanitize=, e.g. address,undefined")
+set(MAINSPRING_PROFILE "" CACHE STRING "Step of profile-guided optimisation, generate or use; use ./dev build pgo")
 
 set(CMAKE_C_STANDARD 17)
 set(CMAKE_C_STANDARD_REQUIRED ON)
@@ -29,7 +30,7 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 
 find_program(CCACHE ccache)
-if(CCACHE AND NOT CMAKE_C_COMPILER_LAUNCHER)
+if(CCACHE AND NOT CMAKE_C_COMPILER_LAUNCHER AND NOT MAINSPRING_PROFILE)    # no two profiles are the same
     set(CMAKE_C_COMPILER_LAUNCHER ${CCACHE})
 endif()
 
@@ -61,6 +62,17 @@ endif()
 if(MAINSPRING_COVERAGE)
     target_compile_options(ms_flags INTERFACE --coverage -O0)
     target_link_options(ms_flags INTERFACE --coverage)
+endif()
+if(MAINSPRING_PROFILE STREQUAL generate)
+    target_compile_options(ms_flags INTERFACE -fprofile-generate)
+    target_link_options(ms_flags INTERFACE -fprofile-generate)
+elseif(MAINSPRING_PROFILE STREQUAL use)
+    # Threads lose counts, which gcc corrects. Code that the training did not reach is optimised as usual. Warnings depend on the
+    # profile, so only the other builds treat them as errors.
+    target_compile_options(ms_flags INTERFACE -fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile
+        -Wno-error)
+elseif(MAINSPRING_PROFILE)
+    message(FATAL_ERROR "MAINSPRING_PROFILE is \"${MAINSPRING_PROFILE}\"; expected generate or use")
 endif()
 if(MAINSPRING_LIBFUZZER)
     target_compile_options(ms_flags INTERFACE -fsanitize=fuzzer-no-link)
