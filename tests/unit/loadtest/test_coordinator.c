@@ -70,7 +70,7 @@ static const struct result *run(void)
     static struct result result;
     char                *words[] = { (char[]){ "conn" }, (char[]){ "-c" }, (char[]){ "10" }, (char[]){ "--quiet" } };
     struct options       o;
-    struct plan          p;
+    struct plan          p = { 0 };
 
     assert_true(options_parse(&o, ARRAY_LEN(words), words, stderr) && plan_make(&p, &o, stderr));
     assert_int_equal(p.processes, 1);
