@@ -28,8 +28,7 @@ TRAFFIC = ["scenario", "p2p", "--pubs", "100", "--subs", "100", "-q", "1", "-s",
 
 
 class Node(Mainspring):
-    settings = [*Mainspring.settings, 'dashboard.listeners.http.bind = "127.0.0.1:0"', "node.private_fd_tables = true",
-                "node.workers = 4"]
+    settings = [*Mainspring.settings, "node.private_fd_tables = true", "node.workers = 4"]
 
     def api_port(self):
         file = self.folder / "data/dashboard"

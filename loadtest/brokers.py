@@ -192,6 +192,7 @@ class Mainspring(Broker):
         (data / "listeners").unlink(missing_ok=True)
         listener = self.LISTENERS[self.kind]
         lines = ["profile = legacy", f"mqtt.max_inflight = {MAX_INFLIGHT}", "mqtt.max_awaiting_rel = 1000",
+                 'dashboard.listeners.http.bind = "127.0.0.1:0"',    # the profile's default is every address, with a known password
                  'retainer.max_publish_rate = "infinity"', 'retainer.delivery_rate = "infinity"',
                  'retainer.flow_control.batch_deliver_limiter = "infinity"',    # for a baseline of an older release
                  *([] if self.durable else self.settings), *self.more_settings, self.extra]

@@ -42,7 +42,7 @@ def test_a_peer_gets_a_column_a_ratio_and_its_target(tmp_path):
 
 def logging_baseline(tmp_path):
     script = tmp_path / "baseline"
-    script.write_text(f'#!/bin/sh\necho started >> "{tmp_path}/starts"\nexec "{binary()}" "$@"\n')
+    script.write_text(f'#!/bin/sh\necho started >> "{tmp_path}/starts"\ncp "$2" "{tmp_path}/settings"\nexec "{binary()}" "$@"\n')
     script.chmod(0o755)
     return script
 
@@ -52,6 +52,7 @@ def test_the_brokers_take_turns_in_going_first(tmp_path):
     assert done.returncode == 0, done.stdout + done.stderr
     order = [line.split()[3] for line in done.stderr.splitlines() if line.startswith("  round")]
     assert order == ["baseline", "mainspring", "mainspring", "baseline"]
+    assert 'dashboard.listeners.http.bind = "127.0.0.1:0"' in (tmp_path / "settings").read_text().splitlines()
 
 
 def test_a_row_with_its_own_table_is_compared_with_the_baseline(tmp_path):
