@@ -29,13 +29,20 @@ struct kafka_source {
 };
 CONF_SECTION_SCHEMA(kafka_source, SOURCE)
 
-enum { GATHERED_MAX = 500, OFFSETS_TIMEOUT_MS = 5000 };
+enum {
+    GATHERED_MAX = 500,
+    OFFSETS_TIMEOUT_MS = 5000,
+    SESSION_TIMEOUT_MS = 10000,    /* the group reassigns the partitions of a member that is silent for so long */
+    COMMIT_AT_STOP_MS = 2000,
+    POLL_STEP_MS = 100,
+};
 
 struct link_kafka {
     const struct connector_place *place;
     rd_kafka_t                   *consumer;
     struct kafka_service         *service;
     bool                          assigned, closing;
+    bool                          commit_is_pending;    /* commit() gave up, and librdkafka still retries it */
     rd_kafka_resp_err_t           assign_error;
 };
 
@@ -44,12 +51,45 @@ void kafka_consumer_close(void *link)
     struct link_kafka *l = link;
 
     l->closing = true;
-    if (l->consumer) {
+    if (l->commit_is_pending) {
+        /* rd_kafka_consumer_close() would wait for the commit until the server is back. */
+        rd_kafka_destroy_flags(l->consumer, RD_KAFKA_DESTROY_F_NO_CONSUMER_CLOSE);
+    } else if (l->consumer) {
         (void)rd_kafka_consumer_close(l->consumer);    /* others of the group take over at once */
         rd_kafka_destroy(l->consumer);
     }
     l->service->destroy(l->service);
     free(l);
+}
+
+/*
+ * Commits `partitions`, or the current positions if it is NULL. A synchronous rd_kafka_commit() has no time limit while the
+ * coordinator is unreachable, and it would keep kafka_attend() from replacing an expired token.
+ */
+static rd_kafka_resp_err_t commit(struct link_kafka *l, const rd_kafka_topic_partition_list_t *partitions)
+{
+    rd_kafka_queue_t   *replies = rd_kafka_queue_new(l->consumer);
+    rd_kafka_resp_err_t e = rd_kafka_commit_queue(l->consumer, partitions, replies, NULL, NULL);
+    const uint64_t      start_ms = clock_monotonic_ms();
+    char                error[200];
+
+    while (e == RD_KAFKA_RESP_ERR_NO_ERROR) {
+        rd_kafka_event_t *reply = rd_kafka_queue_poll(replies, POLL_STEP_MS);
+        uint64_t          limit_ms = atomic_load(l->place->stopping) ? COMMIT_AT_STOP_MS : SESSION_TIMEOUT_MS;
+
+        if (reply) {
+            e = rd_kafka_event_error(reply);
+            rd_kafka_event_destroy(reply);
+            break;
+        }
+        if (clock_monotonic_ms() - start_ms >= limit_ms)
+            e = RD_KAFKA_RESP_ERR__TIMED_OUT;
+        else if (!kafka_attend(l->service, l->consumer, error, sizeof(error)))
+            e = RD_KAFKA_RESP_ERR__TRANSPORT;    /* kafka_describe() adds the cause */
+        l->commit_is_pending |= e != RD_KAFKA_RESP_ERR_NO_ERROR;
+    }
+    rd_kafka_queue_destroy(replies);
+    return e;
 }
 
 /* ---- receiving ---- */
@@ -117,7 +157,7 @@ bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t e
     while (e == RD_KAFKA_RESP_ERR_NO_ERROR && count < GATHERED_MAX && !inflow_is_full(to) &&
            !atomic_load(l->place->stopping)) {
         /* What is there already comes along; else it is looked every now and then whether the node stops. */
-        rd_kafka_message_t *m = rd_kafka_consumer_poll(l->consumer, count ? 1 : 100);
+        rd_kafka_message_t *m = rd_kafka_consumer_poll(l->consumer, count ? 1 : POLL_STEP_MS);
 
         e = l->assign_error;
         if (!m && (count > 0 || clock_monotonic_ms() >= until_ms))
@@ -137,7 +177,7 @@ bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t e
         return false;
     }
     if (count > 0 && e == RD_KAFKA_RESP_ERR_NO_ERROR)
-        e = rd_kafka_commit(l->consumer, NULL, 0);
+        e = commit(l, NULL);
     (void)kafka_describe(l->service, e, error, error_size);
     return e == RD_KAFKA_RESP_ERR_NO_ERROR;
 }
@@ -197,7 +237,7 @@ static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka
                                              OFFSETS_TIMEOUT_MS);
         p->offset = strcmp(source->offset_reset_policy, "earliest") == 0 ? earliest : latest;
     }
-    return e == RD_KAFKA_RESP_ERR_NO_ERROR ? rd_kafka_commit(l->consumer, partitions, 0) : e;
+    return e == RD_KAFKA_RESP_ERR_NO_ERROR ? commit(l, partitions) : e;
 }
 
 static void on_rebalance(rd_kafka_t *k, rd_kafka_resp_err_t event, rd_kafka_topic_partition_list_t *partitions,
@@ -272,7 +312,7 @@ static rd_kafka_t *open_consumer(struct link_kafka *l, const char *group, char *
     kafka_set(&s, "group.id", group);
     kafka_set(&s, "enable.auto.commit", "false");
     kafka_set(&s, "auto.offset.reset", "earliest");    /* applies only when retention has passed the committed offset */
-    kafka_set_number(&s, "session.timeout.ms", 10000);    /* after a crash nobody has our partitions for so long */
+    kafka_set_number(&s, "session.timeout.ms", SESSION_TIMEOUT_MS);
     kafka_set_number(&s, "queued.max.messages.kbytes", 16 * 1024);    /* fetched, and not taken yet */
     if (source) {
         kafka_set_number(&s, "fetch.wait.max.ms", source->max_wait_time);

@@ -288,15 +288,15 @@ static uint64_t rest_ms(unsigned failures, uint64_t max_ms)
 
 void conduit_failed(struct conduit *l, bool lost, uint64_t wait_ms, const char *why)
 {
+    set_state(l, CONDUIT_DISCONNECTED, why);
+    if (l->_failures > 0)    /* a single reconnect is no outage */
+        raise_alarm(l, why);
     if (lost)
-        close_handle(l);
+        close_handle(l);    /* after the report, because closing may wait for the server */
     l->_next_ms = clock_monotonic_ms() + (wait_ms ? min_u64(wait_ms, ASKED_REST_MAX_MS)
                                                   : rest_ms(l->_failures, conduit_options(l)->max_reconnect_interval));
     l->_failures++;
     l->_open_failed = false;
-    set_state(l, CONDUIT_DISCONNECTED, why);
-    if (l->_failures > 1)    /* a single reconnect is no outage */
-        raise_alarm(l, why);
 }
 
 bool conduit_up(struct conduit *l)

@@ -10,6 +10,7 @@ from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 SOURCE = "azure_event_hub_consumer:orders"
+OFFSET_COMMIT = 8    # Kafka's API key
 
 
 @pytest.fixture(scope="module")
@@ -18,26 +19,30 @@ def cloud():
         yield started
 
 
+def consumer(hubs, server, login):
+    """A broker that posts each event of the hub `orders` to `server`."""
+    return DataPath(f"""
+connectors.azure_event_hub_consumer.orders {{ {hubs.connector(login)} }}
+sources.azure_event_hub_consumer.orders {{ connector = orders, parameters {{ topic = orders, offset_reset_policy = earliest }} }}
+connectors.http.out.url = "{server.url}"
+actions.http.out {{ connector = out, parameters.body = "${{value}}" }}
+""" + rule("orders", f'SELECT value FROM "$bridges/{SOURCE}"', "http:out"))
+
+
+def await_orders(server, *orders):
+    eventually(lambda: list(dict.fromkeys(request[3].decode() for request in server.requests)) == list(orders))
+
+
 def test_the_consumer_loses_nothing_to_an_expired_token_a_revoked_secret_a_proxy_outage_or_kill_9(cloud):
     hubs = EventHubs(cloud)
     hubs.create("orders")
     with EgressProxy("http") as proxy, HttpServer() as server:
-        conf = f"""
-connectors.azure_event_hub_consumer.orders {{ {hubs.connector(cloud.identity("orders"))}, proxy = "{proxy.url}" }}
-sources.azure_event_hub_consumer.orders {{ connector = orders, parameters {{ topic = orders, offset_reset_policy = earliest }} }}
-connectors.http.out.url = "{server.url}"
-actions.http.out {{ connector = out, parameters.body = "${{value}}" }}
-""" + rule("orders", f'SELECT value FROM "$bridges/{SOURCE}"', "http:out")
-
-        def await_orders(*orders):
-            eventually(lambda: list(dict.fromkeys(request[3].decode() for request in server.requests)) == list(orders))
-
-        with DataPath(conf) as b:
+        with consumer(hubs, server, f'{cloud.identity("orders")}, proxy = "{proxy.url}"') as b:
             hubs.write("orders", "1")
-            await_orders("1")
+            await_orders(server, "1")
             cloud.entra.expireTokens("orders")
             hubs.write("orders", "2")
-            await_orders("1", "2")
+            await_orders(server, "1", "2")
             cloud.entra.setApp("orders", {"secret": "the-next-secret"})
             cloud.entra.expireTokens("orders")
             eventually(lambda: "AADSTS7000215" in b.status(SOURCE, "sources")[1])
@@ -48,7 +53,36 @@ actions.http.out {{ connector = out, parameters.body = "${{value}}" }}
             b.kill9()
             proxy.start()
             b.start()
-            await_orders("1", "2", "3")
+            await_orders(server, "1", "2", "3")
+
+
+def test_the_consumer_replaces_a_token_that_expires_during_a_commit(cloud):
+    hubs = EventHubs(cloud)
+    hubs.create("orders")
+    hubs.front.inject({"request": OFFSET_COMMIT, "expire": True})    # the commit of the first position
+    with HttpServer() as server, consumer(hubs, server, cloud.identity("expiring")) as b:
+        b.await_connected(SOURCE, "sources")
+        hubs.front.inject({"request": OFFSET_COMMIT, "expire": True})
+        hubs.write("orders", "1")
+        eventually(lambda: hubs.front.disturbed() == 2)
+        hubs.write("orders", "2")
+        await_orders(server, "1", "2")
+
+
+def test_the_consumer_reports_a_commit_that_cannot_reach_the_server_and_stops(cloud):
+    hubs = EventHubs(cloud)
+    hubs.create("orders")
+    with HttpServer() as server, consumer(hubs, server, cloud.identity("unreachable")) as b:
+        b.await_connected(SOURCE, "sources")
+        hubs.front.inject({"request": OFFSET_COMMIT, "outage": True})
+        hubs.write("orders", "1")
+        eventually(lambda: f"integration_down source={SOURCE}" in b.log_text())
+        b.stop()
+        assert "integration_does_not_end" not in b.log_text()
+        hubs.front.endOutage()
+        hubs.write("orders", "2")
+        b.start()
+        await_orders(server, "1", "2")
 
 
 def test_a_start_waits_only_once_for_a_silent_vault(cloud):

@@ -85,6 +85,7 @@ class Connection {
         const problem = findProblem();
 
         this.isValid = problem ? null : () => !findProblem();
+        this.clientId = token && tokens.check(token, this.hub.audience).clientId;
         return Buffer.concat([int16(problem ? LOGIN_FAILED : 0), problem ? string(problem) : int16(-1), int32(0), Buffer.alloc(version ? 8 : 0)]);
     }
 
@@ -113,10 +114,27 @@ class Connection {
         return fault.cut ? null : answer;
     }
 
+    // A fault is {request (Kafka's API key), times} with one of: expire (the client's tokens), outage (until endOutage()).
+    disturb(key) {
+        const fault = this.hub.faults.find(f => f.times !== 0 && f.request === key);
+
+        if (!fault)
+            return;
+        fault.times--;
+        this.hub.disturbed++;
+        if (fault.expire)
+            tokens.expire(this.clientId);
+        if (fault.outage)
+            this.hub.isDown = true;
+    }
+
     // Returns the body of the answer; null closes the connection.
     async answer(frame) {
         const key = frame.readInt16BE(0), version = frame.readInt16BE(2), body = frame.subarray(skipString(frame, 8));
 
+        this.disturb(key);
+        if (this.hub.isDown)
+            return null;
         if (key === API_VERSIONS)
             return this.apiVersions(frame, version);
         if (key === SASL_HANDSHAKE)
@@ -147,7 +165,7 @@ class Connection {
 
 exports.start = async ({ clusterPort }) => {
     const hub = { clusterPort, audience: 'https://localhost', connectionStrings: new Set(), premiumHubs: new Set(), faults: [],
-                  produced: [], acknowledged: new Map() };
+                  disturbed: 0, isDown: false, produced: [], acknowledged: new Map() };
     const port = await listen(tls.createServer(tlsOptions(), client => new Connection(hub, client).run()));
     const [theirs, ours] = [['127.0.0.1', clusterPort], ['localhost', port]].map(([host, p]) => Buffer.concat([string(host), int32(p)]));
 
@@ -164,6 +182,8 @@ exports.start = async ({ clusterPort }) => {
         makePremium: topic => void hub.premiumHubs.add(topic),
         inject: (...faults) => void hub.faults.push(...faults.map(fault => ({ times: 1, ...fault }))),
         clearFaults: topic => void (hub.faults = hub.faults.filter(fault => fault.topic !== topic)),
+        disturbed: () => hub.disturbed,
+        endOutage: () => void (hub.isDown = false),
         produced: topic => hub.produced.filter(entry => entry.topic === topic),
         stored: topic => hub.produced.reduce((sum, entry) => sum + (entry.isStored && entry.topic === topic ? entry.records : 0), 0),
     };
