@@ -143,18 +143,25 @@ static void test_without_a_log_nothing_is_said_to_be_there(void **state)
     node->durable = &durable;
 }
 
-/* The others are counted where they are. Last: from here on other nodes have the shards. */
+/* Other nodes have the shards from here on. The retainer cannot undo this, so the tests that call it run last. */
+static void become_a_node_without_shards(void)
+{
+    struct node_state partial = { .partial = true };
+
+    node->state = &partial;
+    hook_store_ready(node);
+    node->state = NULL;
+}
+
+/* The others are counted where they are. */
 static void test_a_node_without_shards_counts_what_it_has_itself(void **state)
 {
-    struct node_state     partial = { .partial = true };
     struct publish_request r = { .client = NULL };
     struct message        *m = node_message("new", "x", 0);
     long long             before = metric_get(METRIC_RETAINED_COUNT);
     (void)state;
 
-    node->state = &partial;
-    hook_store_ready(node);
-    node->state = NULL;
+    become_a_node_without_shards();
     hook_retained_applied(VIEW("$foo/x"), NULL);
     assert_int_equal(metric_get(METRIC_RETAINED_COUNT), before);
 
@@ -169,13 +176,14 @@ static void test_a_node_without_shards_counts_what_it_has_itself(void **state)
     message_unref(m);
 }
 
-/* After the test above, so memory does not have all messages. Only the state thread may read the rows. */
+/* Memory does not have all messages, but only the state thread may read the rows. */
 static void test_a_worker_does_not_look_for_a_message_on_disk(void **state)
 {
     struct worker  *worker = this_worker;
     struct message *found = NULL;
     (void)state;
 
+    become_a_node_without_shards();
     hook_retained_sought(VIEW("elsewhere"), &found);
     assert_int_equal(disk_reads, 0);
     this_worker = NULL;
