@@ -8,7 +8,7 @@ from typing import Any
 import bench_iot_hub
 import bench_lake
 from bridge import EACH, per_second, publish
-from brokers import DurableMainspring, RunFailed
+from brokers import DurableMainspring, RunFailed, bench_binary
 from table import Line, Options
 
 from support.azure.cloud import Cloud
@@ -58,7 +58,8 @@ def send_with_kcat(cloud: Any, hubs: Any, count: int) -> float:
 
 def event_hubs(o: Options) -> list[Line]:
     count = o.of(1_000_000, 100_000)
-    os.environ["MAINSPRING_BIN"] = DurableMainspring.binary    # the mock cluster is in the same build
+    os.environ["MAINSPRING_BIN"] = DurableMainspring.binary
+    os.environ["MAINSPRING_BUILD"] = os.path.dirname(bench_binary())    # the mock cluster is built with the load generator
     with Cloud() as cloud, cloud.inside():
         hubs = EventHubs(cloud)
         kcat = send_with_kcat(cloud, hubs, count)

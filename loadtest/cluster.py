@@ -11,14 +11,16 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import wakeups
 from brokers import MAX_INFLIGHT, DurableMainspring, Mainspring, RunFailed, load
 from durable import KEPT, PAYLOAD, cpu_us, leave_sessions, percentile, publish
-from table import Line
+from table import Line, Options
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
@@ -77,13 +79,14 @@ def paced_pairs(prefix, seconds):
             "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
 
 
-def light_pairs(prefix, seconds):
+def light_pairs(prefix: str, seconds: float) -> list[str]:
     """100 messages a second leave the cores mostly idle, and no message shares its way through the cluster with another."""
     return ["scenario", "p2p", "--pubs", "10", "--subs", "10", "-q", "1", "-s", str(PAYLOAD), "-R", "100", "-I", "100",
             "--prefix", prefix, "--duration", str(seconds), "--warmup", "0.5", *KEPT]
 
 
-def paced_rounds(o, c, command, counted_s, after_each=lambda words: None):
+def paced_rounds(o: Options, c: Cluster, command: Callable[[str, float], list[str]], counted_s: float,
+                 after_each: Callable[[list[str]], None] = lambda words: None) -> tuple[list[dict[str, Any]], float, float, str]:
     """The rounds' results, their rate, the sync's p50 and the cost of a message. The counts come from one more round, because
     counting system calls slows them down."""
     rounds, syncs = [], []

@@ -246,8 +246,8 @@ def failing(o):
 
 
 def rules(o):
-    """tests/support/bench_acl.c"""
-    binary = Path(bench_binary()).parent / "tests/support/bench_acl"
+    """tests/support/bench_acl.c, which links the ACL code. The baseline needs the one from its own build folder."""
+    binary = Path(Mainspring.binary if o.is_baseline else bench_binary()).parent / "tests/support/bench_acl"
     if not binary.exists():
         raise RunFailed(f"{binary} is not built")
     try:

@@ -23,6 +23,7 @@ class Options:
     certs: Path
     quick: bool
     backlog_gb: float    # None: what a row has by itself
+    is_baseline: bool = False
 
     def of(self, full, quick):
         return quick if self.quick else full
@@ -48,7 +49,7 @@ def beside_baseline(row: Callable[[Options], list[Line]], options: Options, base
         for _ in range(rounds):
             for name, program in programs:
                 Mainspring.binary = program
-                results[name].append(row(options))
+                results[name].append(row(replace(options, is_baseline=name == "baseline")))
             programs.reverse()
     finally:
         Mainspring.binary = ours

@@ -15,8 +15,12 @@ PATH=$PATH:/usr/sbin
 """
 
 
-def bench(*args):
-    folder = Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)
+def build_folder():
+    return Path(os.environ.get("MAINSPRING_BUILD") or binary().parent)
+
+
+def bench(*args, folder=None):
+    folder = folder or build_folder()
     environment = {**os.environ, "MAINSPRING_BIN": str(binary()), "MAINSPRING_BENCH": str(folder / "mainspring-bench")}
     return subprocess.run(["/usr/bin/python3", "-B", ROOT / "loadtest" / "bench.py", "--quick", "--without-mosquitto", *args],
                           env=environment, capture_output=True, text=True, timeout=120)
@@ -62,6 +66,20 @@ def test_a_row_with_its_own_table_is_compared_with_the_baseline(tmp_path):
     lines = json.loads((tmp_path / "figures.json").read_text())["durable"]
     assert [line["work"].startswith("baseline: ") for line in lines] == [False, False, True, True]
     assert (tmp_path / "starts").read_text().split() == ["started"] * 2
+
+
+def test_the_acl_row_runs_the_benchmark_of_the_baselines_build(tmp_path):
+    for folder, cached, first in (tmp_path / "ours", 11, 22), (tmp_path, 33, 44):
+        program = folder / "tests/support/bench_acl"
+        program.parent.mkdir(parents=True)
+        program.write_text(f"#!/bin/sh\necho 'cached: {cached} ns'\necho 'first: {first} ns'\n")
+        program.chmod(0o755)
+    (tmp_path / "ours/mainspring-bench").symlink_to(build_folder() / "mainspring-bench")
+    done = bench("--baseline", logging_baseline(tmp_path), "--only", "auth-rules", "--json", tmp_path / "figures.json",
+                 folder=tmp_path / "ours")
+    assert done.returncode == 0, done.stdout + done.stderr
+    lines = json.loads((tmp_path / "figures.json").read_text())["auth"]
+    assert [line["measured"] for line in lines] == ["11 ns", "33 ns", "22 ns", "44 ns"]
 
 
 @pytest.mark.parametrize("last_line, reason", [("mosquitto -c mosquitto.conf & wait", "a script must end with exec"),
