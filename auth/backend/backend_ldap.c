@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "auth/backend/backend_driver.h"
@@ -155,6 +156,39 @@ static struct timeval span(uint64_t ms)
     return (struct timeval){ (time_t)(ms / 1000), (suseconds_t)(ms % 1000 * 1000) };
 }
 
+/*
+ * Runs between the TCP connect and the TLS handshake. libldap 2.5 applies its network timeout to the handshake only in
+ * asynchronous mode, and otherwise spins until the server answers. That mode is set only now, because an asynchronous connect
+ * does not try the host's other addresses. The socket's own timeouts end a read or write that blocks.
+ */
+static int limit_handshake(LDAP *ld, Sockbuf *socket, LDAPURLDesc *url, struct sockaddr *address,
+                           struct ldap_conncb *self)
+{
+    struct timeval *timeout = NULL;
+    ber_socket_t    fd = -1;
+    bool            ok;
+
+    (void)url;
+    (void)address;
+    (void)self;
+    (void)ber_sockbuf_ctrl(socket, LBER_SB_OPT_GET_FD, &fd);
+    (void)ldap_get_option(ld, LDAP_OPT_NETWORK_TIMEOUT, &timeout);
+    ok = timeout && setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, timeout, sizeof(*timeout)) == 0 &&
+         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, timeout, sizeof(*timeout)) == 0 &&
+         ldap_set_option(ld, LDAP_OPT_CONNECT_ASYNC, LDAP_OPT_ON) == LDAP_OPT_SUCCESS;
+    ldap_memfree(timeout);
+    return ok ? 0 : -1;
+}
+
+static void ignore_close(LDAP *ld, Sockbuf *socket, struct ldap_conncb *self)
+{
+    (void)ld;
+    (void)socket;
+    (void)self;
+}
+
+static const struct ldap_conncb tls_callbacks = { .lc_add = limit_handshake, .lc_del = ignore_close };
+
 /* A connection that is nobody yet. */
 static LDAP *reach(struct backend *b)
 {
@@ -172,6 +206,8 @@ static LDAP *reach(struct backend *b)
     (void)ldap_set_option(ld, LDAP_OPT_NETWORK_TIMEOUT, &connect);
     (void)ldap_set_option(ld, LDAP_OPT_TIMEOUT, &answer);
     (void)ldap_set_option(ld, LDAP_OPT_REFERRALS, LDAP_OPT_OFF);
+    if (b->o.ssl->enable)
+        (void)ldap_set_option(ld, LDAP_OPT_CONNECT_CB, &tls_callbacks);
     if (!b->o.ssl->enable || set_tls(ld, &b->tls.tls))
         return ld;
     (void)ldap_unbind_ext_s(ld, NULL, NULL);

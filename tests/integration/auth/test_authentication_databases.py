@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from support.servers.gate import Gate
 from support.waiting import eventually
 from support.nodes.login import BAD_PASSWORD, UNAVAILABLE, code, ctl, may_publish, metrics, refused
 from support.nodes.broker import Broker, certificates
@@ -120,6 +121,19 @@ def test_a_database_that_hangs_goes_and_comes_back(node, databases, kind):
     assert "backend_down" in node.log_text()
     db.start()
     assert eventually(lambda: code(node, "u1", "pw1", listener=on) == 0)
+
+
+def test_a_directory_that_never_answers_the_tls_handshake_is_reported(databases):
+    db = databases["ldap"]
+    with Gate(db.tls_port) as gate:
+        gate.freeze()
+        conf = "authentication_settings.ignore_backend_failures = false\nauthentication = " + authenticator(
+            "ldap", db, tls=True, server=f"127.0.0.1:{gate.port}", connect_timeout="1s")
+        with Broker(conf) as b:
+            assert code(b, "u1", "pw1") == UNAVAILABLE
+            eventually(lambda: "backend_down" in b.log_text())
+            gate.thaw()
+            eventually(lambda: code(b, "u1", "pw1") == 0)
 
 
 def test_a_query_that_is_wrong_says_so(databases):

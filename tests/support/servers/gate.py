@@ -12,6 +12,8 @@ class Gate:
         self.host = host
         self.port, self.target, self.delay, self.unbearable = free_port(), target, 0.0, None
         self._listener, self._passing, self._lock = None, set(), threading.Lock()
+        self._flows = threading.Event()
+        self.thaw()
 
     def open(self):
         self._listener = socket.create_server((self.host, self.port), backlog=64)
@@ -20,6 +22,7 @@ class Gate:
 
     def close(self):
         """All connections end at once."""
+        self.thaw()
         if self._listener:
             self._listener.shutdown(socket.SHUT_RDWR)    # or accept() goes on with the old one
             self._listener.close()
@@ -28,6 +31,13 @@ class Gate:
             passing, self._passing = self._passing, set()
         for s in passing:
             self._end(s)
+
+    def freeze(self):
+        """Connections stay open, but nothing passes until thaw()."""
+        self._flows.clear()
+
+    def thaw(self):
+        self._flows.set()
 
     @staticmethod
     def _end(s):
@@ -65,6 +75,7 @@ class Gate:
                 before = data[-64:]
                 if self.delay:
                     time.sleep(self.delay)
+                self._flows.wait()
                 sink.sendall(data)
         except OSError:
             pass
