@@ -35,6 +35,7 @@ struct link_rabbitmq {
     struct inflow                *inflow;
     pn_delivery_t                *taken[GATHERED_MAX];
     size_t                        taken_count;
+    uint64_t                      silent_since_ms;    /* 0: the server has just sent something */
 };
 
 static void close_link(void *link)
@@ -359,6 +360,20 @@ static void take_all(struct link_rabbitmq *l)
     }
 }
 
+/* Asks a server that has been silent for `heartbeat` for a sign of life. False: the connection is lost. */
+static bool watch_silence(struct link_rabbitmq *l)
+{
+    const struct rabbitmq_server *s = l->place->server;
+    uint64_t                      now_ms = clock_monotonic_ms();
+
+    if (l->silent_since_ms == 0)
+        l->silent_since_ms = now_ms;
+    if (s->heartbeat == 0 || now_ms - l->silent_since_ms < s->heartbeat || atomic_load(l->place->stopping))
+        return true;
+    l->silent_since_ms = 0;
+    return amqp_answers(l->amqp, now_ms + l->place->timeout_ms);
+}
+
 static bool receive(void *link, struct inflow *to, char *error, size_t error_size)
 {
     struct link_rabbitmq *l = link;
@@ -373,13 +388,15 @@ static bool receive(void *link, struct inflow *to, char *error, size_t error_siz
     while (st != ST_CLOSED && l->taken_count == 0 && clock_monotonic_ms() < until_ms &&
            !atomic_load(l->place->stopping)) {
         st = amqp_step(l->amqp, until_ms);
+        if (st == ST_OK)
+            l->silent_since_ms = 0;
         take_all(l);
     }
     while (st == ST_OK && has_room(l) && clock_monotonic_ms() < until_ms) {
         st = amqp_step(l->amqp, 0);    /* what is there already comes along */
         take_all(l);
     }
-    if (st == ST_CLOSED) {
+    if (st == ST_CLOSED || (l->taken_count == 0 && !watch_silence(l))) {
         (void)snprintf(error, error_size, "%s", l->amqp->error);
         return false;
     }

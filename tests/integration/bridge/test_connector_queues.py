@@ -7,6 +7,7 @@ import pytest
 
 from support.mqtt.mqtt_raw import Client
 from support.nodes.data_path import DataPath, action, one_batch
+from support.servers.gate import Gate
 from support.servers.targets import KafkaServer
 from support.waiting import eventually
 
@@ -45,6 +46,21 @@ def test_rabbitmq_there_and_back_with_slashes_in_names(targets, label):
         assert (got["payload"], got["queue"], got["routing_key"], got["content_type"], got["headers"]["device"]) == (
             "hello", queue, label, "text/plain", "press")
         assert ":rabbitmq:out:" in got["message_id"]
+
+
+@pytest.mark.parametrize("label", ["rabbitmq", "amqp10"])
+def test_a_rabbitmq_source_notices_a_silent_server(targets, label):
+    rabbit, queue = targets[label], f"silent-{label}"
+    rabbit.channel().queue_declare(queue)
+    with Gate(rabbit.server.port) as gate:
+        conf = source("rabbitmq", "idle", rabbit.connector("", gate.port, False) + ", heartbeat = 1ms", f"queue = {queue}")
+        with DataPath(conf + "sources.rabbitmq.idle.resource_opts.request_timeout = 2s") as b, reader(b) as c:
+            b.await_connected("rabbitmq:idle", "sources")
+            gate.freeze()
+            eventually(lambda: b.status("rabbitmq:idle", "sources")[0] == "disconnected")
+            gate.thaw()
+            rabbit.channel().basic_publish("", queue, "back")
+            assert json.loads(c.message().payload)["payload"] == "back"
 
 
 def test_a_message_that_rabbitmq_cannot_route_is_a_dead_letter(targets):
