@@ -218,6 +218,32 @@ static rd_kafka_resp_err_t adopt_legacy_offsets(struct link_kafka *l, rd_kafka_t
     return e == RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED ? RD_KAFKA_RESP_ERR_NO_ERROR : e;
 }
 
+/* Sets the missing offsets. Unlike rd_kafka_query_watermark_offsets(), this query keeps its timeout during an outage. */
+static rd_kafka_resp_err_t apply_reset_policy(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
+{
+    const struct kafka_source       *source = l->place->parameters;
+    const bool                       is_earliest = strcmp(source->offset_reset_policy, "earliest") == 0;
+    rd_kafka_topic_partition_list_t *missing = rd_kafka_topic_partition_list_new(partitions->cnt);
+    rd_kafka_resp_err_t              e;
+
+    for (int i = 0; i < partitions->cnt; i++) {
+        const rd_kafka_topic_partition_t *p = &partitions->elems[i];
+
+        if (p->offset < 0)
+            rd_kafka_topic_partition_list_add(missing, p->topic, p->partition)->offset =
+                is_earliest ? RD_KAFKA_OFFSET_BEGINNING : RD_KAFKA_OFFSET_END;
+    }
+    e = rd_kafka_offsets_for_times(l->consumer, missing, OFFSETS_TIMEOUT_MS);
+    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < missing->cnt; i++) {
+        const rd_kafka_topic_partition_t *p = &missing->elems[i];
+
+        e = p->err == RD_KAFKA_RESP_ERR_NO_ERROR && p->offset < 0 ? RD_KAFKA_RESP_ERR__NO_OFFSET : p->err;
+        rd_kafka_topic_partition_list_find(partitions, p->topic, p->partition)->offset = p->offset;
+    }
+    rd_kafka_topic_partition_list_destroy(missing);
+    return e;
+}
+
 static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
 {
     const struct kafka_source *source = l->place->parameters;
@@ -227,16 +253,8 @@ static rd_kafka_resp_err_t commit_first_positions(struct link_kafka *l, rd_kafka
         return e;
     if (!*source->group_id && !l->service->default_group)
         e = adopt_legacy_offsets(l, partitions);
-    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
-        rd_kafka_topic_partition_t *p = &partitions->elems[i];
-        int64_t                     earliest = 0, latest = 0;
-
-        if (p->offset >= 0)
-            continue;
-        e = rd_kafka_query_watermark_offsets(l->consumer, p->topic, p->partition, &earliest, &latest,
-                                             OFFSETS_TIMEOUT_MS);
-        p->offset = strcmp(source->offset_reset_policy, "earliest") == 0 ? earliest : latest;
-    }
+    if (e == RD_KAFKA_RESP_ERR_NO_ERROR && lacks_offset(partitions))
+        e = apply_reset_policy(l, partitions);
     return e == RD_KAFKA_RESP_ERR_NO_ERROR ? commit(l, partitions) : e;
 }
 
@@ -248,6 +266,8 @@ static void on_rebalance(rd_kafka_t *k, rd_kafka_resp_err_t event, rd_kafka_topi
 
     if (assigns && partitions->cnt > 0)
         l->assign_error = commit_first_positions(l, partitions);
+    else if (event == RD_KAFKA_RESP_ERR__REVOKE_PARTITIONS && rd_kafka_assignment_lost(k))
+        l->assign_error = RD_KAFKA_RESP_ERR__ASSIGNMENT_LOST;    /* an idle consumer has no other sign of an outage */
     assigns = assigns && l->assign_error == RD_KAFKA_RESP_ERR_NO_ERROR;
     (void)rd_kafka_assign(k, assigns ? partitions : NULL);
     l->assigned |= assigns;

@@ -10,7 +10,7 @@ from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 SOURCE = "azure_event_hub_consumer:orders"
-OFFSET_COMMIT = 8    # Kafka's API key
+LIST_OFFSETS, OFFSET_COMMIT, HEARTBEAT = 2, 8, 12    # Kafka's API keys
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +56,7 @@ def test_the_consumer_loses_nothing_to_an_expired_token_a_revoked_secret_a_proxy
             await_orders(server, "1", "2", "3")
 
 
-def test_the_consumer_replaces_a_token_that_expires_during_a_commit(cloud):
+def test_the_consumer_recovers_from_a_token_that_expires_during_a_commit(cloud):
     hubs = EventHubs(cloud)
     hubs.create("orders")
     hubs.front.inject({"request": OFFSET_COMMIT, "expire": True})    # the commit of the first position
@@ -83,6 +83,21 @@ def test_the_consumer_reports_a_commit_that_cannot_reach_the_server_and_stops(cl
         hubs.write("orders", "2")
         b.start()
         await_orders(server, "1", "2")
+
+
+@pytest.mark.parametrize("request_key", [LIST_OFFSETS, HEARTBEAT], ids=["while_it_joins", "while_it_is_idle"])
+def test_the_consumer_reports_an_outage(cloud, request_key):
+    hubs = EventHubs(cloud)
+    hubs.create("orders")
+    fault = {"request": request_key, "outage": True}
+    if request_key == LIST_OFFSETS:
+        hubs.front.inject(fault)
+    with HttpServer() as server, consumer(hubs, server, cloud.identity(f"outage-{request_key}")) as b:
+        if request_key == HEARTBEAT:
+            b.await_connected(SOURCE, "sources")
+            hubs.front.inject(fault)
+        eventually(hubs.front.disturbed)
+        eventually(lambda: b.status(SOURCE, "sources")[0] == "disconnected")
 
 
 def test_a_start_waits_only_once_for_a_silent_vault(cloud):
