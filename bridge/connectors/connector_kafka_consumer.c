@@ -44,6 +44,7 @@ struct link_kafka {
     bool                          assigned, closing;
     bool                          commit_is_pending;    /* commit() gave up, and librdkafka still retries it */
     rd_kafka_resp_err_t           assign_error;
+    uint64_t                      join_check_ms;    /* when check_while_joining() is due; 0: it has an assignment */
 };
 
 void kafka_consumer_close(void *link)
@@ -145,6 +146,15 @@ static void take(const struct kafka_source *source, struct inflow *to, const rd_
     buffer_fini(&payload);
 }
 
+/* librdkafka retries a join without reporting errors, and a join may take long on a healthy server too. */
+static bool check_while_joining(struct link_kafka *l, char *error, size_t error_size)
+{
+    if (l->join_check_ms == 0 || clock_monotonic_ms() < l->join_check_ms)
+        return true;
+    l->join_check_ms = clock_monotonic_ms() + SESSION_TIMEOUT_MS;
+    return kafka_answers(l->consumer, l->service, error, error_size);
+}
+
 bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t error_size)
 {
     struct link_kafka  *l = link;
@@ -152,7 +162,7 @@ bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t e
     uint64_t            until_ms = clock_monotonic_ms() + 1000;
     unsigned            count = 0;
 
-    if (!kafka_attend(l->service, l->consumer, error, error_size))
+    if (!kafka_attend(l->service, l->consumer, error, error_size) || !check_while_joining(l, error, error_size))
         return false;
     while (e == RD_KAFKA_RESP_ERR_NO_ERROR && count < GATHERED_MAX && !inflow_is_full(to) &&
            !atomic_load(l->place->stopping)) {
@@ -271,6 +281,7 @@ static void on_rebalance(rd_kafka_t *k, rd_kafka_resp_err_t event, rd_kafka_topi
     assigns = assigns && l->assign_error == RD_KAFKA_RESP_ERR_NO_ERROR;
     (void)rd_kafka_assign(k, assigns ? partitions : NULL);
     l->assigned |= assigns;
+    l->join_check_ms = assigns ? 0 : clock_monotonic_ms() + SESSION_TIMEOUT_MS;
 }
 
 /* ---- life ---- */
@@ -353,6 +364,7 @@ static bool subscribe(struct link_kafka *l, char *error, size_t error_size)
         rd_kafka_topic_partition_list_add(topics, source->topic, RD_KAFKA_PARTITION_UA);
     for (uint32_t i = 0; i < mapping_count(source); i++)
         rd_kafka_topic_partition_list_add(topics, mapped_topic(source, i), RD_KAFKA_PARTITION_UA);
+    l->join_check_ms = clock_monotonic_ms() + SESSION_TIMEOUT_MS;
     e = rd_kafka_subscribe(l->consumer, topics);
     rd_kafka_topic_partition_list_destroy(topics);
     (void)snprintf(error, error_size, "%s", rd_kafka_err2str(e));

@@ -10,7 +10,7 @@ from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 SOURCE = "azure_event_hub_consumer:orders"
-LIST_OFFSETS, OFFSET_COMMIT, HEARTBEAT = 2, 8, 12    # Kafka's API keys
+LIST_OFFSETS, OFFSET_COMMIT, JOIN_GROUP, HEARTBEAT = 2, 8, 11, 12    # Kafka's API keys
 
 
 @pytest.fixture(scope="module")
@@ -85,12 +85,12 @@ def test_the_consumer_reports_a_commit_that_cannot_reach_the_server_and_stops(cl
         await_orders(server, "1", "2")
 
 
-@pytest.mark.parametrize("request_key", [LIST_OFFSETS, HEARTBEAT], ids=["while_it_joins", "while_it_is_idle"])
+@pytest.mark.parametrize("request_key", [JOIN_GROUP, LIST_OFFSETS, HEARTBEAT], ids=["joining", "finding_its_start", "idle"])
 def test_the_consumer_reports_an_outage(cloud, request_key):
     hubs = EventHubs(cloud)
     hubs.create("orders")
     fault = {"request": request_key, "outage": True}
-    if request_key == LIST_OFFSETS:
+    if request_key != HEARTBEAT:
         hubs.front.inject(fault)
     with HttpServer() as server, consumer(hubs, server, cloud.identity(f"outage-{request_key}")) as b:
         if request_key == HEARTBEAT:
