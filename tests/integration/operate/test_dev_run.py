@@ -145,7 +145,8 @@ def test_three_nodes_are_one_broker_for_mosquitto_paho_and_mqttjs(three_nodes):
     """MQTT.js finds its session, and what came meanwhile, on the next node when its own is killed."""
     if not (ROOT / "tests/support/js" / "node_modules").is_dir():
         pytest.skip("MQTT.js is not installed: npm ci in tests/support/js")
-    publish("1883", "plant/first", "they run")
+    for port in PORTS:    # two nodes are a majority, and serve before the third one listens
+        publish(port, "plant/first", "they run")
 
     heard = queue.Queue()
     reader = paho.Client("paho", clean_session=False)
