@@ -66,6 +66,7 @@ stands_in(broker/core/routing/topic_index_collisions mem_pages_alloc mem_pages_f
 stands_in(storage/db/db_staged rocksdb_ingest_external_file_cf db_format_record)
 stands_in(storage/state/spool sync_file_range)
 stands_in(cluster/membership/founding links_send links_is_up links_each_up links_silent links_silent_addresses links_address membership_put_site membership_keep membership_formed tables_each)
+stands_in(cluster/membership/membership tables_watch tables_each links_set_level)
 stands_in(cluster/membership/second_opinion links_each_up founding_ask_opinion)
 stands_in(cluster/link/links clock_gettime)
 stands_in(cluster/link/links_send send contacts_tick)

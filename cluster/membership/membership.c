@@ -25,7 +25,7 @@ enum {
     TELL_MS = 10000,       /* between two lines about waiting */
     ASK_MS = 1000,
     ALARMS_MS = 2000,
-    KNOWN_MS = 10000,      /* a new node waits so long at its start to hear what all understand */
+    KNOWN_MS = 10000,      /* the longest wait at a start for the feature level and the node's own row */
 };
 
 /* ---- letters of the thread "links" ---- */
@@ -181,6 +181,7 @@ void membership_read_sites(struct membership *m)
     (void)pthread_mutex_lock(&m->lock);
     m->site_count = 0;
     tables_each(m->tables, TABLES_SITES, VIEW(""), NULL, copy_site, m);
+    (void)pthread_cond_broadcast(&m->changed);
     (void)pthread_mutex_unlock(&m->lock);
 }
 
@@ -591,13 +592,19 @@ enum status membership_open(const struct membership_config *config, struct membe
     return ST_OK;
 }
 
-/* Its clients would be refused what the others may not understand. */
-static void wait_for_level(struct membership *m)
+/* Without the level, clients would be refused what the others may not understand. Without its row, the other nodes would
+ * omit this node and its clients from cluster-wide answers, and would not report it as missing. */
+static bool is_registered(const struct membership *m)
+{
+    return membership_level(m) != 0 && membership_site(m, m->config.site);
+}
+
+static void wait_until_registered(struct membership *m)
 {
     uint64_t until_ms = clock_monotonic_ms() + KNOWN_MS;
 
     (void)pthread_mutex_lock(&m->lock);
-    while (membership_level(m) == 0 && clock_monotonic_ms() < until_ms && !shutdown_is_asked())
+    while (!is_registered(m) && clock_monotonic_ms() < until_ms && !shutdown_is_asked())
         membership_wait_a_second(m);
     (void)pthread_mutex_unlock(&m->lock);
 }
@@ -628,7 +635,7 @@ void membership_run(struct membership *m, struct tables *tables)
     membership_know_level(m);
     atomic_store_explicit(&m->running, true, memory_order_release);
     mailbox_wake(&m->mailbox);
-    wait_for_level(m);
+    wait_until_registered(m);
 }
 
 void membership_stop(struct membership *m)

@@ -95,8 +95,8 @@ bool membership_recovers(const struct membership *m);
 /* Of new groups; count 0: they have leaders elsewhere. */
 const uint64_t *membership_voters(const struct membership *m, size_t *count);
 
-/* The groups run: tells the others about this node, and this one about changes. Returns when membership_level() is known, after
- * 10 s at the latest: no client is to come before. */
+/* The groups run: tells the others about this node, and this one about changes. Returns when membership_level() is known and
+ * membership_each() lists this node, after 10 s at the latest: no client is to come before. */
 void membership_run(struct membership *m, struct tables *tables);
 /* No more calls of tables and cluster. The links stay up until membership_free(). */
 void membership_stop(struct membership *m);
