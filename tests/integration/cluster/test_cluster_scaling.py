@@ -42,7 +42,7 @@ def test_a_seed_that_belongs_to_another_cluster_raises_an_alarm():
         own = re.search(r'cluster.link.bind = (".*")', conf)[1]
         return pod(number, f"{conf}\ncluster.bootstrap_expect = 1\ncluster.static.seeds = [{own}]")
 
-    with Cluster(2, make=alone) as (one, two):
+    with Cluster(2, make=alone, joined=False) as (one, two):
         two.stop()
         two.conf_file.write_text(re.sub(r"\ncluster.static.seeds = .*", "", two.conf_file.read_text()))    # both are seeds now
         two.start()

@@ -6,10 +6,13 @@
 
 Each has a port for the others that stays its own over restarts.
 """
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 from support.nodes.broker import Broker
+from support.nodes.cluster_steps import ctl
 from support.nodes.ports import free_port
+from support.waiting import eventually
 
 
 class Node(Broker):
@@ -37,10 +40,10 @@ class Node(Broker):
 
 
 class Cluster:
-    def __init__(self, count, conf="", *, later=0, make=None, addresses=None, timeout_scale=10):
+    def __init__(self, count, conf="", *, later=0, make=None, addresses=None, timeout_scale=10, joined=True):
         """later: how many of them the first start does not wait for, nor starts. make(number, conf): a node of another kind;
         addresses: where they reach each other, when that is not loopback. timeout_scale: the factor of the failure
-        detectors; tests in which nodes fail or are cut off pass 1."""
+        detectors; tests in which nodes fail or are cut off pass 1. joined: False if the nodes found separate clusters."""
         addresses = addresses or [f"127.0.0.1:{free_port()}" for _ in range(count)]
         seeds = ", ".join(f'"{address}"' for address in addresses)
         self.nodes = [(make or (lambda number, text: Node(text)))(i, f"""
@@ -59,15 +62,25 @@ class Cluster:
             node.env["MAINSPRING_TEST_TIMEOUT_SCALE"] = str(timeout_scale)
             node.cluster = self.nodes
         self.first = self.nodes[:count - later]
+        self.joined = joined
         self.threads = ThreadPoolExecutor(count)    # a process dies with the thread that made it
 
     def __enter__(self):
         try:
             self.start(*self.first)
+            if self.joined:
+                list(self.threads.map(self._wait_for_members, self.first))
         except BaseException:
             self.__exit__(BaseException)
             raise
         return self.nodes
+
+    def _wait_for_members(self, node):
+        """A node serves as soon as a majority knows it. The remaining nodes may learn of it later."""
+        def running():
+            return sum(row["running"] for row in json.loads(ctl(node, "cluster", "nodes", "--json"))["data"])
+
+        eventually(lambda: running() == len(self.first))
 
     def __exit__(self, kind, *_):
         try:    # together: one that is left alone has no majority to tell what it knows
