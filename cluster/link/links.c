@@ -43,7 +43,7 @@ int64_t links_clock_ms(struct links *l, uint64_t site)
 
     (void)pthread_mutex_lock(&l->lock);
     c = contact_up(l, site);
-    clock_ms = c ? c->clock_ms : 0;
+    clock_ms = c ? c->clock_offset_us / 1000 : 0;
     (void)pthread_mutex_unlock(&l->lock);
     return clock_ms;
 }

@@ -41,7 +41,7 @@ struct contact {
     uint64_t          since_ms;
     uint64_t          heard_ms;
     unsigned          round_trip_us;    /* under the lock, as the next */
-    int64_t           clock_ms;
+    int64_t           clock_offset_us;
     uint32_t          clients;
     uint64_t          applied;
 };
@@ -123,6 +123,9 @@ void links_gone(struct links *l, const struct link_message *m);
 
 /* ---- links_peers.c ---- */
 
+/* The peer's UTC clock less ours, after a pong. The peer read its clock at an unknown point of the round trip, so a pong gives
+ * only a range. The estimate moves to the nearest value in that range: a late pong does not distort it. */
+int64_t clock_offset_refine(int64_t offset_us, uint64_t their_us, uint64_t received_us, uint64_t round_trip_us);
 /* A connection that was made or came; ssl as link_new(). */
 void contact_new(struct links *l, int fd, SSL *ssl, struct target *t);
 /* Heartbeats, and an end for who is silent. */

@@ -118,7 +118,7 @@ struct link_peer contact_peer(const struct contact *c)
                                .name = c->hello.name,
                                .address = c->hello.address,
                                .round_trip_us = c->round_trip_us,
-                               .clock_ms = c->clock_ms,
+                               .clock_ms = c->clock_offset_us / 1000,
                                .clients = c->clients,
                                .applied = c->applied };
 }
@@ -264,12 +264,23 @@ static void take_ready(struct contact *c)
 
 /* ---- heartbeats ---- */
 
+int64_t clock_offset_refine(int64_t offset_us, uint64_t their_us, uint64_t received_us, uint64_t round_trip_us)
+{
+    int64_t lowest = (int64_t)(their_us - received_us);
+    int64_t highest = (int64_t)(their_us - received_us + round_trip_us);
+
+    if (offset_us < lowest)
+        return lowest;
+    return offset_us > highest ? highest : offset_us;
+}
+
 static void take_pong(struct contact *c, struct view bytes)
 {
     struct cursor at = cursor_of(bytes);
     uint64_t      asked_us = read_u64(&at), their_us = read_u64(&at);
     uint64_t      clients = cursor_left(&at) ? read_u64(&at) : 0;    /* the first builds do not say */
     uint64_t      applied = cursor_left(&at) ? read_u64(&at) : 0;
+    uint64_t      received_us = clock_unix_us();    /* first, so that the round trip includes a stall between the two */
     uint64_t      now_us = clock_monotonic_ns() / 1000;
 
     if (cursor_failed(&at) || asked_us > now_us)
@@ -278,7 +289,7 @@ static void take_pong(struct contact *c, struct view bytes)
     c->round_trip_us = (unsigned)min_u64(now_us - asked_us, UINT32_MAX);
     c->clients = (uint32_t)min_u64(clients, UINT32_MAX);
     c->applied = applied;
-    c->clock_ms = ((int64_t)(their_us + c->round_trip_us / 2) - (int64_t)clock_unix_us()) / 1000;
+    c->clock_offset_us = clock_offset_refine(c->clock_offset_us, their_us, received_us, now_us - asked_us);
     (void)pthread_mutex_unlock(&c->all->lock);
 }
 
