@@ -334,14 +334,14 @@ void admin_start(struct admin *a)
     monitor_start(conf->durable.small_footprint ? NULL : b->data_dir,
                   (unsigned)(conf->dashboard.sample_interval / 1000));
     conf_unref(conf);
+    shared_settings_start(a, b);
+    elsewhere_start(a);
     a->started = true;
-    health_set_started();
+    health_set_started();    /* requests are served from here on, so every service must be running */
     if (!a->server)
         admin_listen(a);
     if (a->listens)
         write_ports(a, &a->listening);
-    shared_settings_start(a, b);
-    elsewhere_start(a);
 }
 
 static void stop_services(struct admin *a)
