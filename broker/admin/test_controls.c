@@ -13,6 +13,7 @@
 #include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
 
 #if MAINSPRING_TEST_CONTROLS
@@ -79,8 +80,7 @@ static bool barrier(struct broker *b)
 static bool catch_up(struct broker *b)
 {
     (void)run_round(b, 0, durable_barrier_catch_up);
-    /* Deleting a row that does not exist changes nothing, but passes through the log of the metadata group. */
-    return tables_delete_wait(b->state->tables, TABLES_BANNED, VIEW("test barrier")) == ST_OK && barrier(b);
+    return tables_barrier_wait(b->state->tables) == ST_OK && barrier(b);
 }
 
 static void move_clocks(uint64_t ms)
@@ -115,6 +115,9 @@ bool test_controls_answer(struct broker *b, struct view words, struct buffer *te
         done = advance_clock(b, strtoull(words.p + sizeof(advance), NULL, 10));
     } else if (words.len > sizeof(jump) && memcmp(words.p, jump, sizeof(jump)) == 0) {
         move_clocks(strtoull(words.p + sizeof(jump), NULL, 10));
+        done = true;
+    } else if (view_eq(words, VIEW("test\0is-settled\0"))) {
+        buffer_printf(text, "%d\n", !b->state->membership || membership_is_settled(b->state->membership));
         done = true;
     } else if (view_eq(words, VIEW("test\0timeout-scale\0"))) {
         buffer_printf(text, "%u\n", clock_test_timeout_scale);

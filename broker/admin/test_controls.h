@@ -7,6 +7,7 @@
  *   test catch-up           the same, and this node has applied what any node committed before
  *   test advance-clock MS   moves the clocks of clock.h forward and runs the timers that are due
  *   test jump-clock MS      only moves the clocks; for a broker that is stuck, where no barrier returns
+ *   test is-settled         prints 1 if this node has all the votes that the current members place with it, or else 0
  *   test timeout-scale      prints the factor of the failure detectors (clock.h)
  *
  * Only builds with MAINSPRING_TEST_CONTROLS have these commands; `ctl help` does not list them.

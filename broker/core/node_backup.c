@@ -117,7 +117,7 @@ static struct settling *ask_shards(struct node_state *n)
 enum status node_settle(struct node_state *n)
 {
     struct settling *s = ask_shards(n);
-    enum status      tables = tables_delete_wait(n->tables, TABLES_CONFIG, VIEW("settled"));    /* there is no such row */
+    enum status      tables = tables_barrier_wait(n->tables);
     struct timespec  until;
     int              rv = 0;
     bool             settled;

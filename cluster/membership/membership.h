@@ -150,6 +150,8 @@ void membership_withdraw(struct membership *m, bool withdraws);
 
 /* This node is a member, and has taken up the votes that are placed with it. Losing the quorum afterwards does not change that. */
 bool membership_is_ready(struct membership *m, struct buffer *why);
+/* It has the votes that are placed with it at this moment. A ready node may not have them: others join and leave. */
+bool membership_is_settled(struct membership *m);
 bool membership_all_groups_are_led(struct membership *m, struct buffer *why);
 /* Every group has a leader, which reports that the site has no vote. */
 bool membership_has_no_votes(struct membership *m, uint64_t site, struct buffer *why);

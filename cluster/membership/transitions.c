@@ -152,11 +152,16 @@ static bool has_settled_now(struct membership *m, struct buffer *why)
     return all_groups_pass(m, m->config.site, has_taken_its_place, "voters are still changing in", why);
 }
 
+bool membership_is_settled(struct membership *m)
+{
+    return has_settled_now(m, NULL);
+}
+
 void transitions_note_settled(struct membership *m)
 {
     if (!is_member(m) || atomic_load(&m->withdraws))
         atomic_store(&m->has_settled, false);
-    else if (!atomic_load(&m->has_settled) && has_settled_now(m, NULL))
+    else if (!atomic_load(&m->has_settled) && membership_is_settled(m))
         atomic_store(&m->has_settled, true);
 }
 

@@ -15,6 +15,7 @@
 
 enum {
     ROW_HEAD = 9,              /* condition, what, table, two lengths */
+    BARRIER_TRIES = 5,
     LEADER_MS = 10000,         /* what a waiting request gives a group to find a leader */
     LEADER_STEP_MS = 50,
 };
@@ -351,4 +352,14 @@ enum status tables_put_wait(struct tables *t, enum tables_id table, struct view 
 enum status tables_delete_wait(struct tables *t, enum tables_id table, struct view key)
 {
     return tables_commit_wait(t, one_delete(table, key));
+}
+
+/* Deleting a row that never exists changes nothing, so it can be repeated after an election. */
+enum status tables_barrier_wait(struct tables *t)
+{
+    enum status st = ST_IN_DOUBT;
+
+    for (unsigned tries = 0; tries < BARRIER_TRIES && st == ST_IN_DOUBT; tries++)
+        st = tables_delete_wait(t, TABLES_CONFIG, VIEW("settled"));
+    return st;
 }

@@ -86,6 +86,8 @@ void tables_delete(struct tables *t, enum tables_id table, struct view key, stru
  * state or consensus thread. */
 MUST_USE enum status tables_put_wait(struct tables *t, enum tables_id table, struct view key, struct view value);
 MUST_USE enum status tables_delete_wait(struct tables *t, enum tables_id table, struct view key);
+/* ST_OK: this node has applied every change that was committed before the call. It survives a change of leader. Thread: as above. */
+MUST_USE enum status tables_barrier_wait(struct tables *t);
 
 /* ---- several rows, or conditions: all of it or nothing --------------------------------------------------------------- */
 

@@ -63,6 +63,24 @@ static void node_stop(void)
     node_close();
 }
 
+static unsigned lost_elections;    /* so many proposals end in doubt */
+
+/* In place of that of cluster.h (tests/CMakeLists.txt). */
+void __wrap_cluster_propose(struct cluster *c, struct proposal *p);
+void __real_cluster_propose(struct cluster *c, struct proposal *p);
+
+void __wrap_cluster_propose(struct cluster *c, struct proposal *p)
+{
+    if (lost_elections == 0) {
+        __real_cluster_propose(c, p);
+        return;
+    }
+    lost_elections--;
+    p->status = ST_IN_DOUBT;
+    p->letter.open = p->answered;
+    mailbox_post(p->reply_to, &p->letter);
+}
+
 static enum status put(enum tables_id table, const char *key, const char *value)
 {
     return tables_put_wait(node.tables, table, view_of(key), view_of(value));
@@ -363,6 +381,18 @@ static void test_another_replica_takes_the_rows_over(void **state)
     buffer_fini(&rows);
 }
 
+static void test_a_barrier_is_repeated_after_an_election_but_not_without_limit(void **state)
+{
+    (void)state;
+    node_start(0);
+    lost_elections = 2;
+    assert_int_equal(tables_barrier_wait(node.tables), ST_OK);
+    lost_elections = 1000;
+    assert_int_equal(tables_barrier_wait(node.tables), ST_IN_DOUBT);
+    lost_elections = 0;
+    node_stop();
+}
+
 #define IN_FOLDER(test) cmocka_unit_test_setup_teardown(test, folder_setup, folder_teardown)
 
 int main(void)
@@ -376,6 +406,7 @@ int main(void)
         IN_FOLDER(test_a_thread_that_does_not_wait_gets_a_letter),
         IN_FOLDER(test_memory_follows_what_is_there),
         IN_FOLDER(test_another_replica_takes_the_rows_over),
+        IN_FOLDER(test_a_barrier_is_repeated_after_an_election_but_not_without_limit),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
