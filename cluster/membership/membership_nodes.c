@@ -2,9 +2,12 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/membership/membership_parts.h"
+
+enum { LISTED_MS = 10000 };
 
 /* ---- who leads nothing ---- */
 
@@ -207,6 +210,18 @@ static bool is_gone(struct membership *m, uint64_t site)
     return gone;
 }
 
+/* The thread "membership" copies the table. Until it has, this node would still report the site as a member. */
+static void wait_until_listed_as_leaving(struct membership *m, uint64_t site)
+{
+    uint64_t               until_ms = clock_monotonic_ms() + LISTED_MS;
+    const struct site_row *row;
+
+    (void)pthread_mutex_lock(&m->lock);
+    while ((row = membership_site(m, site)) && !row->leaves && clock_monotonic_ms() < until_ms)
+        membership_wait_a_second(m);
+    (void)pthread_mutex_unlock(&m->lock);
+}
+
 enum status membership_remove(struct membership *m, struct view name, uint64_t *site)
 {
     struct site_row row;
@@ -227,5 +242,7 @@ enum status membership_remove(struct membership *m, struct view name, uint64_t *
     site_row_put(&value, &row);
     st = tables_put_wait(m->tables, TABLES_SITES, site_key(row.site, room), buffer_view(&value));
     buffer_fini(&value);
+    if (st == ST_OK)
+        wait_until_listed_as_leaving(m, row.site);
     return st;
 }
