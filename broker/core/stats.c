@@ -30,6 +30,7 @@ struct stat_value stats_get(size_t i)
 {
     struct stat_value v = { rows[i].name, now(&rows[i]), atomic_load_explicit(&marks[i], memory_order_relaxed) };
 
+    while (v.count > v.max && !atomic_compare_exchange_weak(&marks[i], &v.max, v.count)) {}
     if (v.count > v.max)
         v.max = v.count;
     return v;
@@ -38,5 +39,5 @@ struct stat_value stats_get(size_t i)
 void stats_sample(void)
 {
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        atomic_store_explicit(&marks[i], stats_get(i).max, memory_order_relaxed);
+        (void)stats_get(i);
 }

@@ -2,8 +2,8 @@
 /*
  * stats.h - gauges under EMQX's names, with their high-water marks.
  *
- * Marks are taken once a second, so a peak of less than that may be missed.
- * Thread: stats_get any; stats_sample one.
+ * Marks are taken once a second and at each reading, so a shorter peak may be missed. A mark never falls.
+ * Thread: any.
  */
 #include <stddef.h>
 

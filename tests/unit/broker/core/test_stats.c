@@ -32,7 +32,7 @@ static void test_the_mark_stays_where_the_number_was_highest(void **state)
     metric_add(METRIC_TOPICS_COUNT, 8);
     assert_int_equal(stat_of("topics").max, 10);    /* never below the number, sampled or not */
     metric_add(METRIC_TOPICS_COUNT, -10);
-    assert_int_equal(stat_of("topics").max, 5);
+    assert_int_equal(stat_of("topics").max, 10);    /* never below what was reported */
 }
 
 static void test_names_are_told_apart(void **state)
