@@ -25,11 +25,11 @@ void sender_refuse(struct sender *s, struct pending *p, const char *why)
     p->outcome = DELIVERY_REFUSED;
     free(p->why);
     p->why = mem_strdup(why);
-    sink_count(&s->sink->failed, 1);
-    if (p->attempts > 1)
-        sink_count(&s->sink->retried_failed, 1);
     log_limited(LOG_WARN, NULL, "action_record_refused action=%s record=%llu attempts=%u reason=\"%s\"", s->sink->id,
                 (unsigned long long)p->n, p->attempts, why);
+    sink_count(&s->sink->failed, 1);    /* after the log line, so that a counted failure has its reason */
+    if (p->attempts > 1)
+        sink_count(&s->sink->retried_failed, 1);
     if (fallback_publish(s->fallback, p->record) && s->fallback_count == 0)
         p->outcome = DELIVERY_DONE;    /* somebody has it */
     if (s->queue->replicated && fallback_forward(s->link, s->fallbacks, s->fallback_count, p->record))
