@@ -176,13 +176,13 @@ def test_mqtt_4_3_3_6_after_pubrel_the_publish_is_not_sent_again(connect, client
     assert [p.type for p in back(connect, client_id).drain()] == [raw.PUBREL]
 
 
-def test_mqtt_4_3_3_7_a_message_once_sent_does_not_expire(connect, client_id, topic):
+def test_mqtt_4_3_3_7_a_message_once_sent_does_not_expire(broker, connect, client_id, topic):
     c = connect(client_id, properties=KEEP)
     c.subscribe(topic, qos=2)
-    c.publish(topic, b"1", qos=2, properties={"message_expiry_interval": 1})
+    c.publish(topic, b"1", qos=2, properties={"message_expiry_interval": 20})
     m = c.message(acknowledge=False)
     c.close()
-    time.sleep(1.3)
+    broker.advance_clock(21)
     c = back(connect, client_id)
     again = c.message()    # the whole exchange completes
     assert (again.packet_id, again.payload) == (m.packet_id, b"1")

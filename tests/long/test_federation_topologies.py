@@ -65,7 +65,9 @@ def test_cluster_feeds_a_standby_through_the_loss_of_the_linking_node(authority)
                 assert max(send_all(client(node, ""), sent[100 * i:100 * i + 100], retain=True)) < 0x80
 
             def has_link(node):
-                return node.log_text().count("federation_connected") > node.log_text().count("federation_disconnected")
+                """An attempt that fails also logs federation_disconnected, so only the last event counts."""
+                log = node.log_text()
+                return log.rfind("federation_connected") > log.rfind("federation_disconnected")
 
             eventually(lambda: next(filter(has_link, nodes), None)).kill9()
             last = numbered("data", 300, 5)

@@ -97,6 +97,7 @@ def test_no_certificate_is_a_reason_of_its_own(gate):
     before = metrics(gate)
     for name in ("ssl:default", "wss:default"):
         assert code(gate, ssl.create_default_context(cafile=certificates().ca), name=name) is None
+    gate.barrier()    # the worker counts after OpenSSL has sent the alert
     assert since(gate, before) == {"refused.missing": 2}
 
 

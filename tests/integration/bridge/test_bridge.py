@@ -521,6 +521,7 @@ def test_over_the_api():
         assert "no connector http:b" in api.post("/actions", {**action, "connector": "b"}).text
         assert api.post("/actions", action).json["parameters"]["method"] == "post"
         assert eventually(lambda: api.get("/actions/http:x").json["status"] == "connected")
+        assert eventually(lambda: api.get("/connectors/http:a").json["status"] == "connected")
         assert api.get("/connectors/http:a").json["actions"] == ["x"] and api.delete("/connectors/http:a").status == 400
 
         assert api.post("/rules", {"id": "r", "sql": 'SELECT payload FROM "t"', "actions": ["http:x"]}).status == 201

@@ -32,7 +32,7 @@ def test_new_nodes_wait_for_a_silent_one_that_may_have_a_cluster():
             future.result()
         wait_until_ready(two, three)
         assert "cluster_founded" not in two.log_text() + three.log_text()
-        assert sorted(members(three)) == [1, 2, 3]
+        eventually(lambda: sorted(members(three)) == [1, 2, 3])
         one.kill9()
         backlog.check(three)
 

@@ -316,8 +316,8 @@ def test_queue_full_counts_and_keeps_newest_p():
         crash(b)
         with come(b, "reader", present=True) as c:
             assert payloads(all_messages(c, 10)) == numbered(10, 20)
-        dropped = [line.split() for line in b.ctl("broker", "metrics").splitlines() if "dropped.queue_full" in line]
-        assert dropped and int(dropped[0][-1]) == 20, dropped
+            # The session's count is on disk. The metric is split between the process before the crash and this one.
+            assert "send_msg.dropped.queue_full=20" in b.ctl("clients", "show", "reader")
 
 
 @pytest.mark.parametrize("keep", (True, False))

@@ -36,7 +36,7 @@ def test_a_volume_of_256_mib_fills_up_refuses_and_loses_nothing():
             while (code := w.publish("t", b"%06d" % count + BODY, 1).code) == 0:
                 count += 1
         assert code == QUOTA_EXCEEDED and count * len(BODY) > 100e6
-        assert "disk_reserve_reached" in b.log_text()
+        eventually(lambda: "disk_reserve_reached" in b.log_text())
         b.kill9()
         b.start()
         with come(b, "reader") as c:

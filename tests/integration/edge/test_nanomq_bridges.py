@@ -109,6 +109,8 @@ def test_a_transparent_bridge_follows_local_subscriptions_and_tells_its_state():
             def next_state():
                 return json.loads(watcher.message().payload)["status"]
             eventually(lambda: next_state() == "online")
+            b.barrier()
+            watcher.drain()    # a subscriber may get the retained and the live copy of one message
             up.stop()
             assert eventually(next_state) == "offline"
 

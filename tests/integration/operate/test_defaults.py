@@ -33,7 +33,7 @@ def started(folder, conf=None):
         process = subprocess.Popen([*WITH_ETC, etc, binary()], cwd=folder, env={**os.environ, **SANITIZERS},
                                    stdin=subprocess.DEVNULL, preexec_fn=_die_with_parent)
         try:
-            assert eventually((folder / "data" / "listeners").exists)
+            assert eventually((folder / "data" / "dashboard").exists)    # the last step of a start
             assert int((folder / "data" / "pid").read_text()) == process.pid
             yield dict(line.split() for line in (folder / "data" / "listeners").read_text().splitlines())
         finally:

@@ -26,10 +26,7 @@ def node():
                 here.append(c)
             else:
                 c.disconnect()
-        api = Api(b).login()
-        # who is away has a name again when the session has left the memory for the disk; one on its way may be on two pages
-        assert eventually(lambda: sum(api.get("/clients", username=name, limit=1).json["meta"]["count"] for name in ("even", "odd")) ==
-                          HERE + AWAY)
+        b.barrier()    # a session that is moving from memory to disk may be on two pages
         yield b
         for c in here:
             c.close()

@@ -347,7 +347,7 @@ def test_killed_again_and_again_under_load(client_id, topic):
 def reload(b, conf, *words):
     """Replaces what was appended to the configuration, sends SIGHUP, waits until the log says something with words."""
     lines = b.conf_file.read_text().split("# changed\n")[0]
-    b.conf_file.write_text(lines + "# changed\n" + conf + "\n")
+    b.write_conf(lines + "# changed\n" + conf + "\n")
     size = len(b.log_text())
     b.process.send_signal(signal.SIGHUP)
 

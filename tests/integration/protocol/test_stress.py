@@ -227,11 +227,11 @@ listeners.tcp.default.tcp_options.send_timeout = 10m
         loop.run(lambda: quick.peer.subacks and pub.ready, "SUBACK")
         for i in range(1500):
             pub.publish("slow/t", b"%08d" % i + b"." * 20000, 1 if i % 3 else 0)
-            if i % 20 == 0:
-                loop.run(lambda: len(pub.outstanding) < 40, "PUBACK")
+            if i % 21 == 1:    # a QoS 1 message. The quick subscriber has the same queue limit, so it sets the pace
+                loop.run(lambda: i in got, "delivery to the quick subscriber")
         loop.run(lambda: not pub.outstanding, "PUBACK of everything")
         loop.run(lambda: 1499 in got, lambda: f"{len(got)} arrived at the quick one")
-        assert len(got) > 500 and len(set(got)) == len(got)
+        assert set(got) >= {n for n in range(1500) if n % 3} and len(set(got)) == len(got)
         assert memory_mb(b) < (600 if SANITIZED else 150)
         numbers, end = [], time.monotonic() + 60
         while 1499 not in numbers and time.monotonic() < end:    # the newest is always kept

@@ -228,11 +228,17 @@ class Broker:
     def log_text(self):
         return self.log_file.read_text(errors="replace") if self.log_file.exists() else ""
 
+    def write_conf(self, text):
+        """Replaces the configuration file in one step, because a reload may be reading it."""
+        new = self.conf_file.with_suffix(".new")
+        new.write_text(text)
+        new.replace(self.conf_file)
+
     def change(self, before, after):
         """Replaces a piece of the configuration file and tells the broker to read it again."""
         text = self.conf_file.read_text()
         assert before in text
-        self.conf_file.write_text(text.replace(before, after))
+        self.write_conf(text.replace(before, after))
         self.process.send_signal(signal.SIGHUP)
 
     def stop(self, check=True):
