@@ -335,10 +335,10 @@ void shared_settings_start(struct admin *a, struct broker *b)
     tables_watch(b->state->tables, TABLES_CONFIG, changed, b->state->tables);
     if (is_alone())
         tell_table();
-    shared_settings_follow();
     (void)pthread_mutex_lock(&shared.lock);
-    shared.awake = true;
+    shared.awake = true;    /* first, so that a revision that arrives during the next call raises the signal */
     (void)pthread_mutex_unlock(&shared.lock);
+    shared_settings_follow();
 }
 
 void shared_settings_stop(void)

@@ -1,25 +1,28 @@
-/* test_membership.c - a starting node waits for its own row in the table SITES. The test replaces the table. */
+/* test_membership.c - a start and a removal wait for the node's copy of the table SITES. The test replaces the table. */
 #include <setjmp.h>
 #include <stdarg.h>
-#include <stdlib.h>
+#include <stddef.h>
 #include <unistd.h>
 
 #include <cmocka.h>
 
 #include "cluster/membership/membership_parts.h"
 
-enum { OTHER_SITE = 1, OWN_SITE = 2, REGISTRATION_US = 100 * 1000 };
+enum { OTHER_SITE = 1, OWN_SITE = 2, DELAY_US = 100 * 1000 };
 
 static struct membership membership = { .config.site = OWN_SITE,
                                         .lock = PTHREAD_MUTEX_INITIALIZER,
                                         .changed = PTHREAD_COND_INITIALIZER };
 static atomic_uint       last_site = OTHER_SITE;
+static atomic_bool       own_site_leaves;
+static pthread_t         reader;
 
 /* In place of those of tables.h and links.h (tests/CMakeLists.txt). */
 void __wrap_tables_watch(struct tables *t, enum tables_id table, tables_changed_fn *changed, void *arg);
 void __wrap_tables_each(struct tables *t, enum tables_id table, struct view prefix, const struct view *after,
-                        tables_row_fn *fn, void *arg);
+                               tables_row_fn *fn, void *arg);
 void __wrap_links_set_level(struct links *l, uint16_t level);
+enum status __wrap_tables_put_wait(struct tables *t, enum tables_id table, struct view key, struct view value);
 
 void __wrap_tables_watch(struct tables *t, enum tables_id table, tables_changed_fn *changed, void *arg)
 {
@@ -35,7 +38,7 @@ void __wrap_tables_each(struct tables *t, enum tables_id table, struct view pref
         char          room[8];
 
         buffer_init(&value);
-        site_row_put(&value, &(struct site_row){ .site = site, .feature = LINK_FEATURE_VOTERS, .name = "n" });
+        site_row_put(&value, &(struct site_row){ .site = site, .feature = LINK_FEATURE_VOTERS, .name = "n", .leaves = site == OWN_SITE && atomic_load(&own_site_leaves) });
         (void)fn(arg, site_key(site, room), buffer_view(&value));
         buffer_fini(&value);
     }
@@ -50,7 +53,7 @@ void __wrap_links_set_level(struct links *l, uint16_t level)
 static void *register_slowly(void *unused)
 {
     membership_read_sites(&membership);
-    (void)usleep(REGISTRATION_US);
+    (void)usleep(DELAY_US);
     atomic_store(&last_site, OWN_SITE);
     membership_read_sites(&membership);
     return unused;
@@ -68,15 +71,47 @@ static void test_the_row_of_another_node_does_not_end_the_start(void **state)
     last_site_at_return = atomic_load(&last_site);
     assert_int_equal(pthread_join(thread, NULL), 0);
     mailbox_fini(&membership.mailbox);
-    free(membership.sites);
     assert_int_equal(last_site_at_return, OWN_SITE);
     assert_int_equal(membership_level(&membership), LINK_FEATURE_VOTERS);
+}
+
+static void *read_slowly(void *unused)
+{
+    (void)usleep(DELAY_US);
+    membership_read_sites(&membership);
+    return unused;
+}
+
+enum status __wrap_tables_put_wait(struct tables *t, enum tables_id table, struct view key, struct view value)
+{
+    (void)t, (void)table, (void)key, (void)value;
+    atomic_store(&own_site_leaves, true);
+    return pthread_create(&reader, NULL, read_slowly, NULL) == 0 ? ST_OK : ST_IO;
+}
+
+static void test_a_node_is_not_ready_when_its_removal_returns(void **state)
+{
+    uint64_t      site;
+    struct buffer why;
+    bool          is_ready;
+    (void)state;
+
+    atomic_store(&last_site, OWN_SITE);
+    atomic_store(&membership.has_settled, true);
+    membership_read_sites(&membership);
+    assert_int_equal(membership_remove(&membership, VIEW("0000000000000002"), &site), ST_OK);
+    buffer_init(&why);
+    is_ready = membership_is_ready(&membership, &why);
+    buffer_fini(&why);
+    assert_int_equal(pthread_join(reader, NULL), 0);
+    assert_false(is_ready);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_row_of_another_node_does_not_end_the_start),
+        cmocka_unit_test(test_a_node_is_not_ready_when_its_removal_returns),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
