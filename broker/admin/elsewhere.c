@@ -7,6 +7,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/http/crew.h"
 #include "broker/core/broker.h"
+#include "broker/core/health.h"
 #include "broker/core/node_state.h"
 #include "broker/core/peers/node_ask.h"
 #include "broker/lib/base/little_endian.h"
@@ -450,7 +451,9 @@ static void run_errand(struct crew_job *job)
 
     buffer_init(&r.headers);
     buffer_init(&r.body);
-    if (read_question(e, &q)) {
+    if (health_is_starting(NULL)) {
+        node_answer(serving.asks, e->from, e->number, VIEW(""));    /* the asking node names this one as missing */
+    } else if (read_question(e, &q)) {
         route_answer(serving.admin, &q, &r);
         write_reply(&r, &answer);
         node_answer(serving.asks, e->from, e->number, buffer_view(&answer));
