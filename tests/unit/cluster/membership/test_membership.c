@@ -24,9 +24,20 @@ void __wrap_tables_each(struct tables *t, enum tables_id table, struct view pref
 void __wrap_links_set_level(struct links *l, uint16_t level);
 enum status __wrap_tables_put_wait(struct tables *t, enum tables_id table, struct view key, struct view value);
 
+/* Acts as the thread "membership" when the commit of the node's row is slow. */
+static void *register_slowly(void *unused)
+{
+    membership_read_sites(&membership);
+    (void)usleep(DELAY_US);
+    atomic_store(&last_site, OWN_SITE);
+    membership_read_sites(&membership);
+    return unused;
+}
+
 void __wrap_tables_watch(struct tables *t, enum tables_id table, tables_changed_fn *changed, void *arg)
 {
     (void)t, (void)table, (void)changed, (void)arg;
+    assert_int_equal(pthread_create(&reader, NULL, register_slowly, NULL), 0);
 }
 
 void __wrap_tables_each(struct tables *t, enum tables_id table, struct view prefix, const struct view *after,
@@ -49,27 +60,15 @@ void __wrap_links_set_level(struct links *l, uint16_t level)
     (void)l, (void)level;
 }
 
-/* Acts as the thread "membership" when the commit of the node's row is slow. */
-static void *register_slowly(void *unused)
-{
-    membership_read_sites(&membership);
-    (void)usleep(DELAY_US);
-    atomic_store(&last_site, OWN_SITE);
-    membership_read_sites(&membership);
-    return unused;
-}
-
 static void test_the_row_of_another_node_does_not_end_the_start(void **state)
 {
-    pthread_t thread;
-    unsigned  last_site_at_return;
+    unsigned last_site_at_return;
     (void)state;
 
     assert_true(mailbox_init(&membership.mailbox));
-    assert_int_equal(pthread_create(&thread, NULL, register_slowly, NULL), 0);
     membership_run(&membership, NULL);
     last_site_at_return = atomic_load(&last_site);
-    assert_int_equal(pthread_join(thread, NULL), 0);
+    assert_int_equal(pthread_join(reader, NULL), 0);
     mailbox_fini(&membership.mailbox);
     assert_int_equal(last_site_at_return, OWN_SITE);
     assert_int_equal(membership_level(&membership), LINK_FEATURE_VOTERS);
