@@ -602,11 +602,18 @@ static bool is_registered(const struct membership *m)
 static void wait_until_registered(struct membership *m)
 {
     uint64_t until_ms = clock_monotonic_ms() + KNOWN_MS;
+    bool     registered;
 
     (void)pthread_mutex_lock(&m->lock);
     while (!is_registered(m) && clock_monotonic_ms() < until_ms && !shutdown_is_asked())
         membership_wait_a_second(m);
+    registered = is_registered(m);
     (void)pthread_mutex_unlock(&m->lock);
+    if (!registered && !shutdown_is_asked())
+        log_warn(
+            NULL,
+            "cluster_registration_late waited_ms=%d effect=\"other nodes may omit this node until it is registered\"",
+            KNOWN_MS);
 }
 
 /* Thread: any. */

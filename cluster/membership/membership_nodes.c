@@ -215,11 +215,18 @@ static void wait_until_listed_as_leaving(struct membership *m, uint64_t site)
 {
     uint64_t               until_ms = clock_monotonic_ms() + LISTED_MS;
     const struct site_row *row;
+    bool                   is_late;
 
     (void)pthread_mutex_lock(&m->lock);
     while ((row = membership_site(m, site)) && !row->leaves && clock_monotonic_ms() < until_ms)
         membership_wait_a_second(m);
+    is_late = row && !row->leaves;
     (void)pthread_mutex_unlock(&m->lock);
+    if (is_late)
+        log_warn(NULL,
+                 "cluster_member_list_late site=%016" PRIx64
+                 " effect=\"this node still lists the removed node as a member\"",
+                 site);
 }
 
 enum status membership_remove(struct membership *m, struct view name, uint64_t *site)
