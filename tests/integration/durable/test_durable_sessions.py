@@ -320,6 +320,20 @@ def test_queue_full_counts_and_keeps_newest_p():
             assert "send_msg.dropped.queue_full=20" in b.ctl("clients", "show", "reader")
 
 
+def test_drops_after_a_crash_are_counted_in_the_metric():
+    """The limit is lowered at the restart, so the new process drops all 20."""
+    with DurableBroker("durable_sessions.max_queue_len = 100\n") as b:
+        subscribed(b, "reader", "a/b", 1)
+        send(b, "a/b", numbered(30))
+        b.write_conf(b.conf_file.read_text().replace("max_queue_len = 100", "max_queue_len = 10"))
+        crash(b)
+        with come(b, "reader", present=True) as c:
+            assert payloads(all_messages(c, 10)) == numbered(10, 20)
+        b.barrier()
+        dropped = [line.split() for line in b.ctl("broker", "metrics").splitlines() if "dropped.queue_full" in line]
+        assert dropped and int(dropped[0][-1]) == 20, dropped
+
+
 @pytest.mark.parametrize("keep", (True, False))
 def test_qos0_offline_kept_or_dropped_by_policy_p(keep):
     """mqtt.mqueue_store_qos0: what is QoS 0 waits for a client that is away, also over a crash, or is counted."""

@@ -43,7 +43,7 @@ class Cluster:
     def __init__(self, count, conf="", *, later=0, make=None, addresses=None, timeout_scale=10, joined=True):
         """later: how many of them the first start does not wait for, nor starts. make(number, conf): a node of another kind;
         addresses: where they reach each other, when that is not loopback. timeout_scale: the factor of the failure
-        detectors; tests in which nodes fail or are cut off pass 1. joined: False if the nodes found separate clusters."""
+        detectors; tests in which nodes fail or are cut off pass 1. joined: False if the nodes form separate clusters."""
         addresses = addresses or [f"127.0.0.1:{free_port()}" for _ in range(count)]
         seeds = ", ".join(f'"{address}"' for address in addresses)
         self.nodes = [(make or (lambda number, text: Node(text)))(i, f"""

@@ -45,11 +45,13 @@ void __wrap_tables_each(struct tables *t, enum tables_id table, struct view pref
 {
     (void)t, (void)table, (void)prefix, (void)after;
     for (unsigned site = OTHER_SITE; site <= atomic_load(&last_site); site++) {
-        struct buffer value;
-        char          room[8];
+        struct site_row row = { .site = site, .feature = LINK_FEATURE_VOTERS, .name = "n" };
+        struct buffer   value;
+        char            room[8];
 
+        row.leaves = site == OWN_SITE && atomic_load(&own_site_leaves);
         buffer_init(&value);
-        site_row_put(&value, &(struct site_row){ .site = site, .feature = LINK_FEATURE_VOTERS, .name = "n", .leaves = site == OWN_SITE && atomic_load(&own_site_leaves) });
+        site_row_put(&value, &row);
         (void)fn(arg, site_key(site, room), buffer_view(&value));
         buffer_fini(&value);
     }
