@@ -11,6 +11,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/session/durable_receipts.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hold.h"
 #include "broker/core/routing/publish.h"
@@ -216,6 +217,8 @@ static void submit(struct worker *w, uint16_t shard, struct pub_item *item, cons
 
     item->stream = w->replay.stream;
     item->position = w->replay.position;
+    if (r && r->packet_id && r->client_qos == 1)
+        durable_fence_item(r->session, item);
     if (UNLIKELY(in_parts != NULL))
         log_channel_upload_to_lanes(channel, item, hold_join_as_ack(w), in_parts,
                                     r && r->session ? r->session->connection : NULL);

@@ -102,7 +102,7 @@ void pub_begin(struct buffer *b, struct producer p, uint64_t number)
     put_le(b, number, 8);
 }
 
-enum { ID_FOLLOWS = 0xFF };    /* no item has all flags */
+enum { ID_FOLLOWS = 0xFF, FENCE_FOLLOWS = 0xFE };    /* no item has these flags */
 enum { TOLD_ID_TIME = 1 << 30, TOLD_ID_NONCE = 1 << 29 };    /* beside the number of an item */
 
 void pub_add(struct buffer *b, const struct pub_item *item)
@@ -113,6 +113,11 @@ void pub_add(struct buffer *b, const struct pub_item *item)
         put_le(b, ID_FOLLOWS, 1);
         put_le(b, item->id.time_ms, 6);
         put_le(b, item->id.nonce, 8);
+    } else if (item->fence) {
+        put_le(b, FENCE_FOLLOWS, 1);
+        put_le(b, item->fence, 1);
+        put_le(b, item->sid, 8);
+        put_le(b, item->epoch, 4);
     }
     put_le(b, item->flags | (is_federated ? PUB_FEDERATED : 0), 1);
     if (item->flags & PUB_RECEIPT) {
@@ -154,6 +159,13 @@ bool pub_next(struct cursor *c, struct pub_item *item)
         item->id.nonce = read_le(c, 8);
         item->flags = read_u8(c);
         if (item->id.time_ms == 0 || !(item->flags & PUB_RECEIPT))
+            return command_refuse(c);
+    } else if (item->flags == FENCE_FOLLOWS) {
+        item->fence = read_u8(c);
+        item->sid = read_le(c, 8);
+        item->epoch = (uint32_t)read_le(c, 4);
+        item->flags = read_u8(c);
+        if ((item->fence != FENCE_CHECK && item->fence != FENCE_RAISE) || item->flags & PUB_RECEIPT)
             return command_refuse(c);
     }
     if ((item->flags & PUB_RECEIPT_ONLY) && !(item->flags & PUB_RECEIPT))

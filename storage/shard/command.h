@@ -140,8 +140,16 @@ struct message_id {
     uint64_t nonce;
 };
 
+/* For a QoS 1 message of a durable session, which has no receipt. From cluster level 12 on. */
+enum pub_fence {
+    FENCE_NONE,
+    FENCE_CHECK,    /* sid and epoch are meant: the item is PUB_FENCED if the shard knows a later epoch */
+    FENCE_RAISE,    /* the same, and the shard records the epoch */
+};
+
 struct pub_item {
     uint8_t               flags;
+    uint8_t               fence;       /* enum pub_fence; never with PUB_RECEIPT */
     uint64_t              sid;
     uint32_t              epoch;
     uint16_t              packet_id;
@@ -176,8 +184,8 @@ enum pub_result {
     PUB_UNRETAINED = 1 << 4,    /* a bit beside them: it was PUB_REPLACES, and there was none */
 };
 
-/* kind1 site8 inc4 lane4 number8 | items: [FF time6 nonce8] flags1 [sid8 epoch4 pid2] [due6] [len2 groups]
- *                                          [stream8 position8 len2 lanes] (message | len4 record) ... */
+/* kind1 site8 inc4 lane4 number8 | items: [FF time6 nonce8 | FE fence1 sid8 epoch4] flags1 [sid8 epoch4 pid2] [due6]
+ *                                          [len2 groups] [stream8 position8 len2 lanes] (message | len4 record) ... */
 void pub_begin(struct buffer *b, struct producer p, uint64_t number);
 void pub_add(struct buffer *b, const struct pub_item *item);
 MUST_USE bool pub_get(struct cursor *c, struct producer *p, uint64_t *number);

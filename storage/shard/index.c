@@ -307,6 +307,8 @@ static enum pub_result take_item(struct shard *s, const struct apply_context *at
         return PUB_DUPLICATE;
     if (item->flags & PUB_RECEIPT)
         receipt = receipts_take(s, at, item);
+    else if (item->fence && !receipts_pass_fence(s, at, item))
+        return PUB_FENCED;
     if (receipt != PUB_NOBODY || (item->flags & PUB_RECEIPT_ONLY))
         return receipt;
     if (item->flags & PUB_DUE)
@@ -347,6 +349,8 @@ static uint8_t apply_to_lanes(struct shard *s, const struct apply_context *at, c
 
     if (item->flags & PUB_RECEIPT)
         receipt = item->flags & PUB_RECEIPT_ONLY ? receipts_check(s, item) : receipts_take(s, at, item);
+    else if (item->fence && !receipts_pass_fence(s, at, item))
+        return PUB_FENCED;
     if (receipt != PUB_NOBODY)
         return (uint8_t)receipt;
     lanes_append(s, appends, item);
@@ -412,6 +416,8 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
 
         if (out->value == PUB_APPLIED)
             result = item.lanes.len ? apply_to_lanes(s, at, &item, &appends) : apply_replacing(s, at, &item);
+        else if (item.fence && receipts_is_fenced(s, &item))    /* it may have been fenced the first time, too */
+            result = PUB_FENCED;
         if (!out->more)
             continue;
         if (item.id.time_ms && (out->value == PUB_ALREADY || (result & ~PUB_UNRETAINED) == PUB_DUPLICATE))

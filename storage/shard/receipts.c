@@ -188,6 +188,26 @@ enum pub_result receipts_check(struct shard *s, const struct pub_item *item)
     return has_id(&row, place_of(&row, item->packet_id), item->packet_id) ? PUB_DUPLICATE : PUB_NOBODY;
 }
 
+bool receipts_is_fenced(struct shard *s, const struct pub_item *item)
+{
+    return receipts_check(s, item) == PUB_FENCED;
+}
+
+bool receipts_pass_fence(struct shard *s, const struct apply_context *at, const struct pub_item *item)
+{
+    struct receipts_row row = { .ids = (const uint8_t *)"" };
+
+    if (load(s, item->sid, &row) && row.epoch >= item->epoch)
+        return row.epoch == item->epoch;
+    if (item->fence == FENCE_RAISE) {
+        forget_will(&row, item->epoch);
+        row.epoch = item->epoch;
+        row.used_ms = at->time_ms;
+        put_same(s, item->sid, &row);
+    }
+    return true;
+}
+
 static enum pub_result take_result(struct shard *s, struct receipts_row *row, const struct pub_item *item)
 {
     uint64_t       number = IS_RESULT | (item->position & (IS_RESULT - 1));

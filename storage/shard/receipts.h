@@ -18,6 +18,10 @@ enum pub_result receipts_take(struct shard *s, const struct apply_context *at, c
 struct message_id receipts_message_id(struct shard *s, const struct pub_item *item);
 /* What receipts_take() would answer. */
 enum pub_result receipts_check(struct shard *s, const struct pub_item *item);
+/* For an item with a fence: whether the shard knows a later owner of its session. */
+bool receipts_is_fenced(struct shard *s, const struct pub_item *item);
+/* The opposite answer, for an item that is being applied. With FENCE_RAISE, earlier owners are fenced from now on. */
+bool            receipts_pass_fence(struct shard *s, const struct apply_context *at, const struct pub_item *item);
 void            receipts_rrel(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void receipts_rlist(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void            receipts_rdrop(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);

@@ -112,6 +112,7 @@ struct durable_session {
     bool            pumping;
     bool            heads_known;        /* since it was attached */
     bool            receipts_known;     /* likewise: the log has no receipt of an earlier epoch but `stored_receipts` */
+    bool            has_resent;         /* likewise: its client has sent a PUBLISH with DUP */
     struct receipts *stored_receipts;   /* NULL: none */
 };
 

@@ -656,6 +656,8 @@ enum mqtt_reason handle_publish(struct connection *c, const struct frame *f, str
     in.is_retry = false;
     in.taken = false;
     in.screening = NULL;
+    if (UNLIKELY(p->dup))
+        durable_note_resend(c->session);
     if (p->qos == 2)
         remove_stale_receipt(c->session, p);
     if (UNLIKELY(first_copy_is_pending(c, p))) {

@@ -287,6 +287,7 @@ static void wait_for_log(struct worker *w, struct publish_request *r, struct log
     if (r->packet_id) {
         p->ack = ack_defer(r->session->connection, r->client_qos == 1 ? PACKET_PUBACK : PACKET_PUBREC, r->packet_id);
         p->packet_id = r->client_qos == 2 && r->session->durable ? r->packet_id : 0;
+        p->wants_fence = r->client_qos == 1 && r->session->durable;
         if (r->id_request && !p->packet_id)
             id_request_answer_from_memory(r);
         p->id_request = r->id_request;

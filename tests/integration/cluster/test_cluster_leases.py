@@ -127,6 +127,38 @@ def test_pub_leader_killed_after_commit_no_second_copy_b(nodes, topic):
     three.start()
 
 
+def test_a_late_copy_from_the_previous_node_does_not_follow_newer_messages(nodes, topic):
+    """The first copy waits on a node that stands still. One resend is refused, because its topic has an invalid delay."""
+    one, two, three = nodes
+    subscriber = connected(two, f"{topic}-subscriber", **DURABLE)
+    subscriber.subscribe(f"{topic}/+", qos=1)
+    resends = {f"{topic}/taken": f"{topic}/taken", f"{topic}/refused": "$delayed/never/x"}
+    left = {name: connected(three, name, **DURABLE) for name in resends}
+    three.stand_still()
+    try:
+        for name, resend in resends.items():
+            left[name].send_bytes(publish(name, b"old", 1, 1, 5, retain=True))
+            with connected(one, name, **DURABLE) as moved:
+                assert (moved.publish(resend, b"old", 1, dup=True, retain=True).code == 0) == (resend == name)
+                assert moved.publish(name, b"new", 1, retain=True).code == 0
+    finally:
+        three.go_on()
+    for client in left.values():
+        assert PUBACK not in [packet.type for packet in client.expect_close()]
+    three.barrier()
+    with connected_at_last(three, f"{topic}-reader") as reader:
+        reader.subscribe(f"{topic}/+", qos=0)
+        assert [reader.message(timeout=PATIENCE).payload for _ in resends] == [b"new", b"new"]
+    with connected(three, f"{topic}-marker") as marker:
+        for name in resends:
+            marker.publish(name, b"end", 1)
+    heard = collections.defaultdict(list)
+    for message in (subscriber.message(timeout=PATIENCE) for _ in range(5)):
+        heard[message.topic].append(message.payload)
+    assert heard == {f"{topic}/taken": [b"old", b"new", b"end"], f"{topic}/refused": [b"new", b"end"]}
+    subscriber.disconnect()
+
+
 def test_takeover_owner_silent_b(nodes, topic):
     """Who does not answer is not waited for: its session goes on elsewhere, with its packet identifiers."""
     one, two, three = nodes

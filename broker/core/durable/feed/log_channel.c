@@ -10,6 +10,7 @@
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/durable/feed/log_upload.h"
+#include "broker/core/durable/session/durable_receipts.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/stored.h"
@@ -1026,6 +1027,8 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
         item.packet_id = p->packet_id;
         item.id = p->id_request ? p->id_request->id : item.id;
         entry.id_request = p->id_request;
+    } else if (p->wants_fence) {
+        durable_fence_item(p->session, &item);
     }
     if (UNLIKELY(item.stream))
         result_mark(&item, ch->shard);

@@ -29,6 +29,7 @@ struct log_publish {
     struct session     *session;       /* the publisher's, or NULL */
     uint16_t            packet_id;     /* of a QoS 2 PUBLISH of a durable session: a receipt is wanted; else 0 */
     struct id_request  *id_request;    /* with that; or NULL */
+    bool                wants_fence;   /* it is a QoS 1 PUBLISH of a durable session: durable_fence_item() */
     bool                receipt_only;
     bool                matched;       /* somebody took it already: never 0x10 */
     bool                again;         /* DUP was set */

@@ -132,6 +132,28 @@ void durable_load_receipts(struct session *s, void (*done)(struct connection *c,
     ask_shards(s->durable, (struct receipt_query){ .end = end_load, .loaded = done }, RECEIPT_ANYWHERE);
 }
 
+/* ---- QoS 1: the epoch without a receipt ---- */
+
+void durable_note_resend(struct session *s)
+{
+    if (s->durable)
+        s->durable->has_resent = true;
+}
+
+/* With durable_sessions.unsure = accept, a late copy can be the only one of an acknowledged message. */
+void durable_fence_item(const struct session *s, struct pub_item *item)
+{
+    const struct durable_session *ds = s->durable;
+    const struct worker          *w = s->worker;
+
+    if (!ds || !w->broker->durable->membership || w->conf->durable_sessions.unsure == CONF_UNSURE_ACCEPT ||
+        !node_state_all_know(w->broker->state, LINK_FEATURE_RECEIPT_LISTS))
+        return;
+    item->fence = ds->has_resent ? FENCE_RAISE : FENCE_CHECK;
+    item->sid = ds->sid;
+    item->epoch = ds->epoch;
+}
+
 /* ---- removal ---- */
 
 static void end_release(struct receipt_query *q, struct connection *c)

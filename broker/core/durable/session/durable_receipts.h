@@ -11,6 +11,7 @@
 
 struct connection;
 struct pending_ack;
+struct pub_item;
 struct session;
 
 enum stored_receipt {
@@ -33,3 +34,10 @@ void durable_release_receipt(struct session *s, uint16_t packet_id, uint32_t sha
 
 /* The same for a PUBREC that refuses the identifier: ack_release(refusal) follows instead of PUBCOMP. */
 void durable_remove_receipt(struct session *s, struct pending_ack *refusal);
+
+/* The client has sent a PUBLISH with DUP, so another node may still hold the first copy. The session need not be durable. */
+void durable_note_resend(struct session *s);
+
+/* For a message that the session's client has published at QoS 1, and whose PUBACK waits for `item`. Sets the item's fence, so that
+ * a copy from an earlier connection cannot be stored after it (sessions.md §7.1). The session need not be durable. */
+void durable_fence_item(const struct session *s, struct pub_item *item);

@@ -214,6 +214,7 @@ void durable_attach(struct session *s, const struct claim *claim)
     ds->attached_s = s->worker->now_s;
     ds->heads_known = false;
     ds->receipts_known = !claim->present;
+    ds->has_resent = false;
     receipts_free(ds->stored_receipts);
     ds->stored_receipts = NULL;
     buffer_fini(&ds->last_attributes);

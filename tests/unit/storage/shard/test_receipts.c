@@ -50,6 +50,34 @@ static void q2in_late_copy_of_fenced_node_dropped_s(void **state)
     bench_free(b);
 }
 
+static int take_qos1(struct bench *b, struct producer p, uint64_t number, uint32_t epoch, enum pub_fence fence,
+                     const char *payload)
+{
+    struct pub_item item = { .fence = (uint8_t)fence, .sid = sid, .epoch = epoch, .message = text_message("a", payload) };
+
+    return publish_item(b, p, number, &item);
+}
+
+static void test_a_late_qos1_copy_is_dropped_once_the_new_owner_has_raised_the_fence(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    uint64_t      fid = add_interest(b, "a", 1, NULL);
+    (void)state;
+
+    assert_int_equal(take_qos1(b, node_b, 1, 2, FENCE_CHECK, "new"), PUB_STORED);
+    assert_int_equal(take_qos1(b, node_a, 1, 1, FENCE_CHECK, "unfenced"), PUB_STORED);
+    assert_int_equal(take_qos1(b, node_b, 2, 2, FENCE_RAISE, "resent"), PUB_STORED);
+    bench_checkpoint(b);
+    bench_crash(b);
+    assert_int_equal(take_qos1(b, node_a, 2, 1, FENCE_RAISE, "late"), PUB_FENCED);
+    (void)take_qos1(b, node_a, 2, 1, FENCE_RAISE, "late");    /* the batch is repeated */
+    assert_int_equal(b->answer.value, PUB_ALREADY);
+    assert_int_equal(buffer_view(b->answer.more).p[0], PUB_FENCED);
+    assert_int_equal(take_qos1(b, node_a, 3, 3, FENCE_CHECK, "next"), PUB_STORED);
+    assert_string_equal(list_filter(b, fid), "1:new 2:unfenced 3:resent 4:next");
+    bench_free(b);
+}
+
 static void test_a_receipt_drops_the_same_identifier_until_it_is_released(void **state)
 {
     struct bench *b = bench_new(NULL, NULL);
@@ -241,6 +269,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(q2in_late_copy_of_fenced_node_dropped_s),
+        cmocka_unit_test(test_a_late_qos1_copy_is_dropped_once_the_new_owner_has_raised_the_fence),
         cmocka_unit_test(test_a_receipt_drops_the_same_identifier_until_it_is_released),
         cmocka_unit_test(test_a_receipt_keeps_the_first_message_id_until_it_is_released),
         cmocka_unit_test(test_a_list_of_receipts_fences_copies_that_are_on_their_way),
