@@ -1,7 +1,9 @@
 /* state_db_rocks.c - the state database on RocksDB. */
+#include <fcntl.h>
 #include <rocksdb/c.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -38,6 +40,7 @@ struct state_file {
     rocksdb_sstfilewriter_t *writer;
     char                    *path;
     struct rocks_db         *owner;
+    size_t                   unwritten_bytes;    /* put since the last write_behind() */
 };
 
 static struct rocks_db *rocks(struct state_db *db)
@@ -229,7 +232,7 @@ static void rocks_write(struct state_db *db, struct state_batch *b)
 static struct state_file *rocks_file_new(struct state_db *db)
 {
     struct rocks_db   *r = rocks(db);
-    struct state_file *f = mem_alloc(sizeof(*f));
+    struct state_file *f = mem_zalloc(sizeof(*f));
     char               path[FILE_PATH_MAX];
     char              *err = NULL;
 
@@ -242,12 +245,29 @@ static struct state_file *rocks_file_new(struct state_db *db)
     return f;
 }
 
+/* RocksDB's bytes_per_sync does not apply to these files, so the log's next sync would wait behind a whole one. This gives the disk
+ * one piece at a time. An error also reaches RocksDB's own descriptor, whose sync reports it. */
+static void write_behind(struct state_file *f)
+{
+    int fd = open(f->path, O_RDONLY | O_CLOEXEC);
+
+    f->unwritten_bytes = 0;
+    if (fd < 0)
+        return;
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
+    (void)close(fd);
+}
+
 static void rocks_file_put(struct state_file *f, struct view key, struct view value)
 {
+    enum { PIECE_BYTES = 512 * KIB };
     char *err = NULL;
 
     rocksdb_sstfilewriter_put(f->writer, key.p, key.len, value.p, value.len, &err);
     must_rocks(f->owner, "file_put", err);
+    f->unwritten_bytes += key.len + value.len;
+    if (f->unwritten_bytes >= PIECE_BYTES)
+        write_behind(f);
 }
 
 static void file_free(struct state_file *f)
@@ -265,6 +285,7 @@ static void rocks_ingest(struct state_db *db, struct state_file **files, size_t 
     char            *err = NULL;
 
     for (size_t i = 0; i < count; i++) {
+        write_behind(files[i]);
         rocksdb_sstfilewriter_finish(files[i]->writer, &err);
         must_rocks(r, "file_finish", err);
         paths[i] = files[i]->path;
