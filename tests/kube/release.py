@@ -1,6 +1,7 @@
 """A namespace, and releases of the chart in it."""
 import base64
 import json
+import socket
 import ssl
 import subprocess
 import time
@@ -185,6 +186,12 @@ class Release:
             return opener.open(urllib.request.Request(f"https://{self.address}:18084/api/v5{path}", body and json.dumps(body).encode(),
                                                       {"Content-Type": "application/json", **headers}), timeout=60)
 
+        def is_routed():    # kube-proxy learns of a replaced pod after Helm does
+            with socket.socket() as probe:
+                probe.settimeout(5)
+                return probe.connect_ex((self.address, 18084)) == 0
+
+        eventually(is_routed, pause=1)
         token = json.load(request("/login", {"username": "admin", "password": self.secret("admin")["admin-password"].decode()}))["token"]
         answered = set()
         eventually(lambda: answered.add(request("/nodes", Authorization=f"Bearer {token}").headers["X-Node"]) or
