@@ -19,6 +19,8 @@ enum {
     LARGEST_RECORDS = 1024,
     PROBE_EVERY = 8,            /* slices; such a one is the smallest, and measures what the disk takes anyway */
     ALLOWANCE_NS = 300 * 1000,
+    PAUSE_FACTOR = 3,           /* the pause after a slice, relative to the time that the slice took */
+    PAUSE_MAX_NS = 50 * 1000 * 1000,
     PRESSURE_MAX = 5,           /* doublings of the smallest slice; with this many nothing is paced */
     PRESSURE_STEP_MS = 10 * 1000,
     PRESSURE_LASTS_MS = 60 * 1000,
@@ -67,6 +69,7 @@ static _Thread_local struct {
     unsigned records;          /* of the next slice; 0: none was paced yet */
     unsigned count;
     uint64_t began_ns;         /* 0: none is on its way */
+    uint64_t resume_ns;        /* no slice begins earlier */
     uint64_t base_ns;          /* what the smallest slices take, smoothed */
     unsigned pressure;
     uint64_t pressed_ms, drained_ms;
@@ -82,9 +85,16 @@ static bool is_probe(void)
     return local.count % PROBE_EVERY == 1;
 }
 
+uint64_t fed_pacing_pause_ms(void)
+{
+    uint64_t now_ns = clock_monotonic_ns();
+
+    return now_ns < local.resume_ns ? (local.resume_ns - now_ns) / 1000000 + 1 : 0;
+}
+
 bool fed_pacing_is_busy(void)
 {
-    return local.began_ns != 0;
+    return local.began_ns != 0 || fed_pacing_pause_ms() > 0;
 }
 
 unsigned fed_pacing_begin(void)
@@ -99,6 +109,7 @@ void fed_pacing_end(void)
 {
     uint64_t took_ns = clock_monotonic_ns() - local.began_ns;
 
+    local.resume_ns = local.began_ns + took_ns + (min_u64(PAUSE_FACTOR * took_ns, PAUSE_MAX_NS) >> local.pressure);
     local.began_ns = 0;
     if (is_probe())
         local.base_ns = local.base_ns ? (3 * local.base_ns + min_u64(took_ns, 2 * local.base_ns)) / 4 : took_ns;

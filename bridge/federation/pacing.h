@@ -4,8 +4,9 @@
  *
  * A lane is draining if the peer's first heartbeat reported a backlog in it, until that has arrived. While some node has clients that
  * publish, each worker has one slice of such lanes on its way to the disk at a time. The slice is as large as it can be without taking
- * much longer than the smallest one, so a client's write never queues behind much more than itself. If that is too slow and backlogs
- * grow, the slices grow too. A node's only backlog is not paced: one slice at a time would leave the cluster idle between commits.
+ * much longer than the smallest one, so a client's write never queues behind much more than itself. A pause follows each slice, so
+ * that backlogs do not fill the cores or the disk. If that is too slow and backlogs grow, the slices grow and the pauses shrink.
+ * A node's only backlog is not paced: one slice at a time would leave the cluster idle between commits.
  *
  * Threads    a worker.
  */
@@ -23,8 +24,10 @@ void fed_pacing_note_end(struct fed_session *s);
 /* Whether what the session would deliver next has to be paced. */
 MUST_USE bool fed_pacing_applies(const struct fed_session *s);
 
-/* Whether a paced slice of this worker is on its way. */
+/* Whether a paced slice of this worker is on its way, or the pause after one lasts. */
 MUST_USE bool fed_pacing_is_busy(void);
+/* What is left of that pause, rounded up; 0: there is none. */
+MUST_USE uint64_t fed_pacing_pause_ms(void);
 /* A paced slice begins, and may have so many records. */
 MUST_USE unsigned fed_pacing_begin(void);
 /* It is stored, or has failed. */

@@ -593,7 +593,7 @@ static uint64_t run_link(struct fed_session *s)
 static void on_timer(evutil_socket_t fd, short events, void *arg)
 {
     struct fed_session *s = arg;
-    uint64_t            wait_ms;
+    uint64_t            wait_ms, pause_ms;
 
     (void)fd, (void)events;
     worker_awake(s->worker);
@@ -610,6 +610,9 @@ static void on_timer(evutil_socket_t fd, short events, void *arg)
     if (s->link.phase == FED_LINK_CLOSED && !s->has_ended)
         end_link(s);
     queue_for_turn(s);
+    pause_ms = fed_pacing_pause_ms();
+    if (pause_ms > 0)
+        wait_ms = min_u64(wait_ms, pause_ms);
     post_delivery(s->worker);
     if (!fed_link_is_idle(&s->link) || s->pending > 0) {
         (void)event_add(&s->timer, &(struct timeval){ .tv_usec = (suseconds_t)wait_ms * 1000 });
