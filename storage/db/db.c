@@ -18,6 +18,7 @@
 #include "storage/db/wal_padding.h"
 
 enum { POINT_IN_TIME_RECOVERY = 2, INFO_LOG_FATAL = 4, PERF_DISABLED = 1 };    /* of RocksDB's C++ headers, unnamed in C */
+enum { SYNC_PIECE_BYTES = 256 * KIB };    /* one operation of a cloud disk */
 
 struct family {
     char                           *name;
@@ -121,7 +122,8 @@ static void set_database(rocksdb_options_t *to, const struct db_options *o, cons
     rocksdb_options_set_wal_recovery_mode(to, POINT_IN_TIME_RECOVERY);
     rocksdb_options_set_max_background_jobs(to, (int)or_else(o->jobs, p->jobs));
     rocksdb_options_set_max_open_files(to, o->max_open_files ? o->max_open_files : p->max_open_files);
-    rocksdb_options_set_bytes_per_sync(to, 1 * MIB);    /* see strict_about_syncs() */
+    rocksdb_options_set_bytes_per_sync(to, SYNC_PIECE_BYTES);    /* see strict_about_syncs() */
+    rocksdb_options_set_writable_file_max_buffer_size(to, SYNC_PIECE_BYTES);
     if (o->wal_ahead_bytes)
         rocksdb_options_set_max_total_wal_size(to, o->wal_ahead_bytes);    /* with one family it limits nothing else */
     rocksdb_options_set_avoid_unnecessary_blocking_io(to, 1);

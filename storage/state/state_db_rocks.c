@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/disk_failure.h"
@@ -249,12 +250,19 @@ static struct state_file *rocks_file_new(struct state_db *db)
  * one piece at a time. An error also reaches RocksDB's own descriptor, whose sync reports it. */
 static void write_behind(struct state_file *f)
 {
-    int fd = open(f->path, O_RDONLY | O_CLOEXEC);
+    enum { SLOW_PIECE_MS = 10, PAUSE_MAX_MS = 20 };
+    int      fd = open(f->path, O_RDONLY | O_CLOEXEC);
+    uint64_t began_ms = clock_monotonic_ms();
+    uint64_t waited_ms;
 
     f->unwritten_bytes = 0;
     if (fd < 0)
         return;
-    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE);
+    waited_ms = clock_monotonic_ms() - began_ms;
+    if (waited_ms >= SLOW_PIECE_MS)    /* the log catches up, so that no message waits behind two pieces */
+        (void)usleep((useconds_t)min_u64(waited_ms / 2, PAUSE_MAX_MS) * 1000);
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     (void)close(fd);
 }
 
@@ -286,6 +294,7 @@ static void rocks_ingest(struct state_db *db, struct state_file **files, size_t 
 
     for (size_t i = 0; i < count; i++) {
         write_behind(files[i]);
+        write_behind(files[i]);    /* waits for the piece that the first call began */
         rocksdb_sstfilewriter_finish(files[i]->writer, &err);
         must_rocks(r, "file_finish", err);
         paths[i] = files[i]->path;

@@ -2,7 +2,9 @@
 #include "storage/state/body_store.h"
 
 #include <dirent.h>
+#include <fcntl.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 
 #include "storage/state/removal.h"
@@ -401,6 +403,42 @@ static void test_a_group_that_went_leaves_nothing(void **state)
     buffer_fini(&room);
 }
 
+static struct { off_t given, largest_piece; } disk;
+
+/* In place of the C library's (tests/CMakeLists.txt). */
+int __wrap_sync_file_range(int fd, off_t from, off_t count, unsigned flags);
+int __wrap_sync_file_range(int fd, off_t from, off_t count, unsigned flags)
+{
+    struct stat file;
+
+    (void)from, (void)count;
+    if (!(flags & SYNC_FILE_RANGE_WRITE) || fstat(fd, &file) != 0)
+        return 0;
+    if (file.st_size - disk.given > disk.largest_piece)
+        disk.largest_piece = file.st_size - disk.given;
+    disk.given = file.st_size;
+    return 0;
+}
+
+static void test_a_large_file_goes_to_the_disk_in_pieces(void **state)
+{
+    struct state_store *s = open_store((struct value_cipher){ 0 }, true);
+    struct state_db    *db = state_store_db(s);
+    struct state_file  *f = db->ops->file_new(db);
+    char                key[16], body[BODY];
+
+    (void)state;
+    disk.given = disk.largest_piece = 0;
+    for (unsigned n = 0; n < 5 * MIB / BODY; n++) {
+        (void)snprintf(key, sizeof(key), "%08u", n);
+        db->ops->file_put(f, view_of(key), body_of(1, n, body));
+    }
+    db->ops->ingest(db, &f, 1);
+    assert_true(disk.given > (off_t)(3 * MIB));
+    assert_true(disk.largest_piece <= (off_t)MIB);
+    state_store_close(s);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -412,6 +450,7 @@ int main(int argc, char **argv)
                                         folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_damaged_body_is_told_and_not_served, folder_setup, folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_dead_generation_gives_its_room_back, folder_setup, folder_teardown),
+        cmocka_unit_test_setup_teardown(test_a_large_file_goes_to_the_disk_in_pieces, folder_setup, folder_teardown),
         cmocka_unit_test_setup_teardown(test_a_reader_keeps_what_is_dropped, folder_setup, folder_teardown),
     };
 
