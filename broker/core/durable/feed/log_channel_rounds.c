@@ -1,0 +1,161 @@
+/* log_channel_rounds.c - a worker's part in the commit rounds of a single node (commit_rounds.h). */
+#include <event2/event.h>
+#include <stdlib.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/feed/commit_rounds.h"
+#include "broker/core/durable/feed/log_channel_parts.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+
+void log_channels_withdraw_offer(struct log_channels *all)
+{
+    struct worker *w = all->in_rounds;
+
+    if (!all->has_offered)
+        return;
+    all->has_offered = false;
+    for (struct proposal *p = commit_rounds_withdraw(w->broker->durable->rounds, w->index); p; p = p->next) {
+        struct batch       *b = CONTAINER_OF(p, struct batch, request.proposal);
+        struct log_channel *ch = b->channel;
+
+        log_channel_remove_oldest(ch);
+        b->next = ch->waiting;
+        ch->waiting = b;
+        if (!ch->last)
+            ch->last = b;
+        log_channel_mark_filled(ch);
+    }
+}
+
+static struct round_offer make_offer(struct log_channels *all)
+{
+    uint64_t           now_ns = clock_monotonic_ns();
+    struct round_offer offer = { .is_unanswered = all->under_way > 0, .made_ns = now_ns };
+    struct node       *n;
+
+    while ((n = list_pop_front(&all->filled)) != NULL) {
+        struct log_channel *ch = NODE_OWNER(n, struct log_channel, filled);
+        struct batch       *b;
+
+        if (ch->under_way || !ch->waiting)
+            continue;
+        b = log_channel_take_next(ch);
+        log_channel_set_under_way(ch, b, now_ns);
+        durable_prepare(ch->worker, &b->request);
+        b->request.proposal.next = offer.proposals;
+        offer.proposals = &b->request.proposal;
+        offer.bytes += b->bytes;
+        offer.messages += b->count;
+    }
+    return offer;
+}
+
+/* So that durable_drained() is false while a batch waits for a round. */
+static void count_as_outstanding(struct log_channels *all, bool is_counted)
+{
+    atomic_ullong *outstanding = &all->in_rounds->broker->durable->outstanding;
+
+    if (is_counted && !all->is_counted)
+        atomic_fetch_add_explicit(outstanding, 1, memory_order_relaxed);
+    else if (!is_counted && all->is_counted)
+        atomic_fetch_sub_explicit(outstanding, 1, memory_order_relaxed);
+    all->is_counted = is_counted;
+}
+
+/* Without the timer, the delay lasts until the round is overdue, and then counts as a wait in vain. */
+static void start_delay_timer(const struct log_channels *all, uint64_t delay_ns)
+{
+    struct itimerspec after = { .it_value.tv_nsec = (long)delay_ns };
+
+    if (all->delay_timer)
+        (void)timerfd_settime(event_get_fd(all->delay_timer), 0, &after, NULL);
+}
+
+void log_channels_offer(struct log_channels *all)
+{
+    struct worker     *w = all->in_rounds;
+    struct round_offer offer;
+    struct round_start round;
+
+    if (list_empty(&all->filled) && !all->has_offered && !all->delay_is_over)
+        return;
+    all->delay_is_over = false;
+    log_channels_withdraw_offer(all);
+    offer = make_offer(all);
+    count_as_outstanding(all, all->under_way > 0);
+    round = commit_rounds_offer(w->broker->durable->rounds, w->index, offer, w->now_ms);
+    all->has_offered = offer.proposals && !round.proposals;
+    if (round.proposals)
+        durable_propose_prepared(w->broker->durable, round.proposals);
+    if (round.delay_ns)
+        start_delay_timer(all, round.delay_ns);
+    if (all->has_offered && !evtimer_pending(all->overdue, NULL))
+        (void)evtimer_add(all->overdue, &((struct timeval){ .tv_usec = (suseconds_t)ROUND_OVERDUE_MS * 1000 }));
+}
+
+/* The end of this turn makes the offer again. */
+static void on_overdue(evutil_socket_t fd, short events, void *worker)
+{
+    (void)fd;
+    (void)events;
+    worker_awake(worker);
+}
+
+static void on_delay_over(evutil_socket_t fd, short events, void *arg)
+{
+    struct log_channels *all = arg;
+
+    (void)fd;
+    (void)events;
+    worker_awake(all->in_rounds);
+    all->delay_is_over = true;
+}
+
+/* libevent's own timers are too coarse. The event is edge-triggered, so the descriptor is never read. */
+static struct event *delay_timer_new(struct log_channels *all)
+{
+    int           fd = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+    struct event *timer;
+
+    if (fd < 0)
+        return NULL;
+    timer = event_new(all->in_rounds->base, fd, EV_READ | EV_ET | EV_PERSIST, on_delay_over, all);
+    if (!timer)
+        abort();    /* out of memory */
+    (void)event_add(timer, NULL);
+    return timer;
+}
+
+static void delay_timer_free(struct event *timer)
+{
+    int fd;
+
+    if (!timer)
+        return;
+    fd = event_get_fd(timer);
+    event_free(timer);
+    (void)close(fd);
+}
+
+void log_channels_join_rounds(struct log_channels *all, struct worker *w)
+{
+    all->in_rounds = w;
+    all->delay_timer = delay_timer_new(all);
+    all->overdue = evtimer_new(w->base, on_overdue, w);
+    if (!all->overdue)
+        abort();    /* out of memory */
+}
+
+void log_channels_leave_rounds(struct log_channels *all)
+{
+    if (!all->in_rounds)
+        return;
+    log_channels_withdraw_offer(all);
+    count_as_outstanding(all, false);
+    event_free(all->overdue);
+    delay_timer_free(all->delay_timer);
+    all->in_rounds = NULL;
+}
