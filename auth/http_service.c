@@ -16,6 +16,8 @@
 enum { ANSWER_MAX = 1024 * 1024 };
 
 struct http_service {
+    atomic_uint           refs;       /* its owner's, and one for each question that was sent */
+    atomic_bool           is_closed;  /* only by_status and shown remain */
     enum conf_by_status   by_status;
     bool                  is_get;
     bool                  is_form;    /* the body, not JSON */
@@ -36,8 +38,17 @@ static const struct {
     const char *name, *value;
 } default_headers[] = { { "accept", "application/json" }, { "content-type", "application/json" }, { "cache-control", "no-cache" } };
 
+static void service_unref(struct http_service *s)
+{
+    if (!s || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
+        return;
+    free(s->shown);
+    free(s);
+}
+
 void http_service_close(struct http_service *s)
 {
+    atomic_store_explicit(&s->is_closed, true, memory_order_relaxed);
     http_client_free(s->http);
     server_health_fini(&s->health);
     tls_files_fini(&s->tls);
@@ -45,8 +56,7 @@ void http_service_close(struct http_service *s)
     fields_fini(&s->body);
     template_free(s->path);
     free(s->origin);
-    free(s->shown);
-    free(s);
+    service_unref(s);
 }
 
 enum conf_by_status http_service_by_status(const struct http_service *s)
@@ -81,6 +91,7 @@ enum status http_service_open(const struct http_service_options *o, struct conf 
     const struct field *type;
     char                name[300];
 
+    atomic_init(&s->refs, 1);
     fields_read(o->headers, &s->headers);
     fields_read(o->body, &s->body);
     tls_files_init(&s->tls, o->ssl, conf);
@@ -206,6 +217,7 @@ void http_question_fini(struct http_question *q)
     http_request_fini(&q->request);
     buffer_fini(&q->body);
     buffer_fini(&q->url);
+    service_unref(q->_service);
 }
 
 enum status http_question_init(struct http_question *q, const struct http_service *s, placeholder_fn *lookup, void *arg,
@@ -249,6 +261,8 @@ enum status http_question_init(struct http_question *q, const struct http_servic
 
 bool http_question_send(struct http_service *s, struct http_question *q)
 {
+    atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
+    q->_service = s;
     return http_client_send(s->http, &q->request);
 }
 
@@ -258,6 +272,8 @@ void http_service_note_result(struct http_service *s, const struct http_request 
 {
     char error[40];
 
+    if (atomic_load_explicit(&s->is_closed, memory_order_relaxed))
+        return;
     (void)snprintf(error, sizeof(error), "it answers with status %u", r->code);
     if (r->st == ST_IO && r->code == 0)
         server_health_connected(&s->health, r->error);

@@ -41,6 +41,8 @@ enum { HTTP_HEADERS_MAX = 64 };
 
 struct http_question {
     struct http_request request;    /* letter.open is the caller's */
+    struct http_service
+                 *_service; /* a reference, once it is sent: its letter may be opened after the service is closed */
     struct buffer       url, body;
     char               *headers[HTTP_HEADERS_MAX];
 };
