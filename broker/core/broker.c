@@ -13,6 +13,7 @@
 #include "broker/core/broker_listeners.h"
 #include "broker/core/data_dir.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable_store.h"
 #include "broker/core/edge_disk.h"
 #include "broker/core/health.h"
@@ -175,7 +176,8 @@ static unsigned connections_left(const struct broker *b)
 /* Until no worker has connections or a session on its way to another. */
 static void wait_until_quiet(const struct broker *b, uint64_t deadline_ms)
 {
-    while ((connections_left(b) > 0 || registry_pending(b->registry) > 0 || screening_postponed_count() > 0) &&
+    while ((connections_left(b) > 0 || registry_pending(b->registry) > 0 || screening_postponed_count() > 0 ||
+            will_review_count() > 0) &&
            clock_monotonic_ms() < deadline_ms)
         (void)nanosleep(&(struct timespec){ 0, 5000000 }, NULL);
 }

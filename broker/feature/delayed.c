@@ -21,12 +21,12 @@
 #include "broker/core/durable/delayed_review.h"
 #include "broker/core/durable/delayed_sender.h"
 #include "broker/core/hook.h"
+#include "broker/core/node_state.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/topic_index.h"
 #include "broker/core/session/leftover.h"
 #include "broker/core/session/session.h"
-#include "broker/core/transport/client_certificate.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
 #include "broker/feature/retainer/retainer.h"
@@ -37,6 +37,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/link/links.h"
 
 #define INTERVAL_MAX 42949670u    /* seconds; from there on a number is a date */
 
@@ -44,15 +45,16 @@ struct waiting {
     struct node     link;     /* in `lists`, then in `due_queues` */
     struct timer    timer;
     struct message *message;  /* one reference; the real topic with its mountpoint */
-    uint64_t        due_ms;   /* monotonic; set when the timer fires */
 };
 
 /* A worker's messages that are due, in order. */
 struct due_queue {
     struct list           messages;
+    struct list           postponed; /* by the current pass; they return to the front of `messages` */
+    struct delayed_pass   pass;
     struct delayed_check *checks; /* of the first `count`, while they are reviewed; else NULL */
     size_t                count;
-    uint32_t              retry_s; /* not 0: the first one is postponed until then */
+    uint32_t              retry_s; /* the next pass does not start before then */
 };
 
 enum { REVIEW_MAX = 500 };
@@ -83,6 +85,13 @@ static void publish_due(struct worker *w, const struct message *m)
 
 static void review_due(struct worker *w, void *queue);
 
+static void end_pass(struct worker *w, struct due_queue *q)
+{
+    list_splice_back(&q->postponed, &q->messages);
+    list_splice_back(&q->messages, &q->postponed);
+    q->retry_s = w->now_s + delayed_pass_end(&q->pass);
+}
+
 static void on_reviewed(struct worker *w, void *queue)
 {
     struct due_queue *q = queue;
@@ -96,8 +105,9 @@ static void on_reviewed(struct worker *w, void *queue)
             leftover_report_delayed(check->sender, check->topic);
             forget(d);
         } else if (check->verdict == DELAYED_POSTPONE || w->stopping) {
-            q->retry_s = w->now_s + DELAYED_REVIEW_RETRY_S;
-        } else if (!q->retry_s) {
+            list_remove(n);
+            list_push_back(&q->postponed, n);
+        } else {
             publish_due(w, d->message);
             forget(d);
         }
@@ -106,8 +116,10 @@ static void on_reviewed(struct worker *w, void *queue)
     }
     free(q->checks);
     q->checks = NULL;
-    if (!q->retry_s && !list_empty(&q->messages))
+    if (q->count == REVIEW_MAX && !list_empty(&q->messages) && !w->stopping)
         worker_call(w, review_due, q);
+    else
+        end_pass(w, q);
 }
 
 static void review_due(struct worker *w, void *queue)
@@ -118,22 +130,20 @@ static void review_due(struct worker *w, void *queue)
         return;
     q->checks = mem_alloc(REVIEW_MAX * sizeof(*q->checks));
     q->count = 0;
-    q->retry_s = 0;
     LIST_FOREACH(n, &q->messages) {
         const struct waiting *d = NODE_OWNER(n, struct waiting, link);
         const struct message *m = d->message;
 
-        q->checks[q->count] = (struct delayed_check){ .sender = { message_sender_bytes(m).p, m->sender_len },
-                                                      .topic = message_topic(m),
-                                                      .overdue_ms = w->now_ms - d->due_ms };
+        q->checks[q->count] = (struct delayed_check){ .sender = delayed_sender_of(m), .topic = message_topic(m) };
         if (++q->count == REVIEW_MAX)
             break;
     }
-    delayed_review_start(w, q->checks, q->count, on_reviewed, q);
+    delayed_review_start(w, &q->pass, q->checks, q->count, on_reviewed, q);
 }
 
 static void on_tick(struct worker *w)
 {
+    delayed_reviews_tick(w);
     review_due(w, &due_queues[w->index]);
 }
 
@@ -142,7 +152,6 @@ static void on_timer(struct timer *t, void *owner)
     struct waiting *d = CONTAINER_OF(t, struct waiting, timer);
     struct worker  *w = owner;
 
-    d->due_ms = w->now_ms;
     list_remove(&d->link);
     list_push_back(&due_queues[w->index].messages, &d->link);
 }
@@ -177,25 +186,41 @@ static struct view mounted(struct worker *w, struct view mountpoint, struct view
     return mountpoint.len ? arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(mountpoint), VIEW_ARG(topic)) : topic;
 }
 
-/* The message as it waits: under its real topic, and with its sender, who may be gone when it is due. */
-static struct message_parts parts_of(struct worker *w, struct publish_request *r, const struct auth_access *granted)
+/* Sets r->parts.sender to the sender record. Wills and imports bring their own. False: it is too large. */
+static bool record_sender(struct worker *w, struct publish_request *r, struct auth_access granted)
 {
-    struct message_parts parts;
-    struct buffer        chain = { 0 };
+    struct buffer sender = { 0 };
+    bool          fits = true;
 
-    if (r->session && r->session->connection)
-        client_certificate_put_chain(r->session->connection, &chain);
-    publish_name_sender(w, r);
-    parts = r->parts;
-    parts.sender = delayed_sender(w, r, granted, buffer_view(&chain));
-    buffer_fini(&chain);
+    if (!r->client || ((r->parts.flags & MESSAGE_WILL) && r->parts.sender.len > 0))
+        return true;
+    if (r->session && r->session->connection) {
+        /* A request that is denied now is not the one that was authorized: a topic policy may have cleared RETAIN. */
+        if (w->conf->authorization.recheck_sessions && auth_review_locally(r->client, &granted) == REVIEW_DENIED)
+            granted.topic = VIEW("");
+        fits = delayed_sender_put(&sender, r->session->connection, granted);
+    } else {
+        delayed_sender_put_origin(&sender, r->client);
+    }
+    r->parts.sender = arena_copy(&w->arena, buffer_view(&sender));
+    buffer_fini(&sender);
+    return fits;
+}
+
+/* The message as it waits: under its real topic. Nodes of an earlier release expect only the names of its sender. */
+static struct message_parts parts_of(struct worker *w, const struct publish_request *r)
+{
+    struct message_parts parts = r->parts;
+
+    if (w->broker->durable && !node_state_all_know(w->broker->state, LINK_FEATURE_DELAYED_ORIGINS))
+        parts.sender = delayed_sender_names(parts.sender);
     parts.topic = mounted(w, r->mountpoint, parts.topic);
     return parts;
 }
 
-static void put_aside(struct worker *w, struct publish_request *r, const struct auth_access *granted, uint32_t delay_s)
+static void put_aside(struct worker *w, struct publish_request *r, uint32_t delay_s)
 {
-    struct message_parts parts = parts_of(w, r, granted);
+    struct message_parts parts = parts_of(w, r);
     struct waiting      *d = mem_alloc(sizeof(*d));
 
     d->message = message_new(&parts);
@@ -207,9 +232,9 @@ static void put_aside(struct worker *w, struct publish_request *r, const struct 
 }
 
 /* False: larger than the log takes. */
-static bool put_in_log(struct worker *w, struct publish_request *r, const struct auth_access *granted, uint32_t delay_s)
+static bool put_in_log(struct worker *w, struct publish_request *r, uint32_t delay_s)
 {
-    struct message_parts parts = parts_of(w, r, granted);
+    struct message_parts parts = parts_of(w, r);
     struct message      *m;
     bool                 ok;
 
@@ -228,6 +253,25 @@ static bool refuse(struct publish_request *r, enum drop_reason cause, enum mqtt_
     log_limited(LOG_WARN, client_info_log(r->client), "delayed_refused reason=%s topic=\"%.*s\"", why,
                 VIEW_ARG(r->parts.topic));
     return publish_refuse(r, cause, reason);
+}
+
+/* MQTT 3 has no reason codes, and an acknowledgement would promise the message. */
+static bool refuse_large_sender(struct publish_request *r)
+{
+    if (r->client_qos > 0 && r->client->version != MQTT_5_0)
+        r->disconnect = "sender_too_large";
+    return refuse(r, DROPPED_TOO_LARGE, RC_IMPLEMENTATION_SPECIFIC_ERROR, "sender_too_large");
+}
+
+/* Returns false, for the hook message_arriving. */
+static bool take_over(struct worker *w, struct publish_request *r, uint32_t delay_s)
+{
+    if (!w->broker->durable)
+        put_aside(w, r, delay_s);
+    else if (!put_in_log(w, r, delay_s))
+        return refuse(r, DROPPED_DISK_RESERVE, RC_QUOTA_EXCEEDED, "disk_reserve");
+    r->handled = true;    /* nobody has it yet: the publisher hears "no matching subscribers", as from EMQX */
+    return false;
 }
 
 bool delayed_intercept(struct worker *w, struct publish_request *r, struct view original_topic)
@@ -256,17 +300,31 @@ bool delayed_intercept(struct worker *w, struct publish_request *r, struct view 
         return false;
     if (!r->taken && table_full(w->conf))
         return refuse(r, DROPPED_DELAYED_FULL, RC_QUOTA_EXCEEDED, "max_delayed_messages");
-    if (!w->broker->durable)
-        put_aside(w, r, &granted, delay_s);
-    else if (!put_in_log(w, r, &granted, delay_s))
-        return refuse(r, DROPPED_DISK_RESERVE, RC_QUOTA_EXCEEDED, "disk_reserve");
-    r->handled = true;    /* nobody has it yet: the publisher hears "no matching subscribers", as from EMQX */
-    return false;
+    if (!record_sender(w, r, granted) && !r->taken)
+        return refuse_large_sender(r);
+    return take_over(w, r, delay_s);
+}
+
+/* A postponed will (will_review.c) was accepted at CONNECT, so the settings of delayed messages do not refuse it. Any other
+ * will goes on without its sender record. */
+static bool intercept_will(struct worker *w, struct publish_request *r)
+{
+    if (!delayed_sender_is_postponed(r->parts.sender)) {
+        r->parts.sender = delayed_sender_names(r->parts.sender);
+        return true;
+    }
+    if (!publish_judge(w, r))
+        return false;
+    if (r->mountpoint.len + r->parts.topic.len > TOPIC_MAX_BYTES)
+        return refuse(r, DROPPED_TOPIC_TOO_LONG, RC_TOPIC_NAME_INVALID, "topic_invalid");
+    return take_over(w, r, 0);
 }
 
 static bool on_arriving(struct worker *w, struct publish_request *r)
 {
-    return LIKELY(r->parts.topic.p[0] != '$') || delayed_intercept(w, r, r->parts.topic);
+    if (UNLIKELY(r->parts.topic.p[0] == '$') && !delayed_intercept(w, r, r->parts.topic))
+        return false;
+    return LIKELY(!(r->parts.flags & MESSAGE_WILL)) || intercept_will(w, r);
 }
 
 static void on_started(struct worker *w)
@@ -276,7 +334,8 @@ static void on_started(struct worker *w)
 
 static void on_stopped(struct worker *w)
 {
-    delayed_reviews_stop();
+    sender_queries_stop(w);
+    end_pass(w, &due_queues[w->index]);
     list_splice_back(&lists[w->index], &due_queues[w->index].messages);
     LIST_FOREACH(n, &lists[w->index]) {
         struct waiting *d = NODE_OWNER(n, struct waiting, link);
@@ -292,6 +351,8 @@ void delayed_start(struct broker *b)
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
         list_init(&lists[i]);
         list_init(&due_queues[i].messages);
+        list_init(&due_queues[i].postponed);
+        due_queues[i].retry_s = 0;
     }
     hook_add_worker_tick(on_tick);
     hook_add_worker_started(on_started);

@@ -7,6 +7,8 @@
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
 
+enum { DUE_BYTES = 6, SEQ_BYTES = 8, ROW_BYTES = DUE_BYTES + SEQ_BYTES };
+
 static void count(struct shard *s, long long by)
 {
     s->delayed += by;
@@ -43,13 +45,14 @@ static void tell_fired(struct shard *s, const struct apply_context *at, const st
 }
 
 /* The row goes and the message is published, in one command: never neither, never twice. */
-static void fire_one(struct shard *s, const struct apply_context *at, const struct state_key *key, struct view value)
+static void fire_one(struct shard *s, const struct apply_context *at, const struct state_key *key, struct cursor c)
 {
-    struct cursor         c = cursor_of(value);
-    uint8_t               layout = read_u8(&c);
+    struct buffer         copy = { 0 };
     struct stored_message m;
 
-    if (!stored_message_get(&c, &m) || layout != STATE_LAYOUT)
+    buffer_append_view(&copy, read_bytes(&c, cursor_left(&c))); /* publishing changes rows */
+    c = cursor_of(buffer_view(&copy));
+    if (!stored_message_get(&c, &m))
         state_db_fatal("fire a delayed message", ST_CORRUPT);
     rows_delete(s->rows, state_key_view(key));
     count(s, -1);
@@ -57,6 +60,7 @@ static void fire_one(struct shard *s, const struct apply_context *at, const stru
     tell_fired(s, at, &m);
     if (m.flags & STORED_BLOB)
         blobs_let_go(s, &m);
+    buffer_fini(&copy);
 }
 
 /* When the next one is due, if there is one. */
@@ -75,32 +79,61 @@ static void tell_next(struct shard *s)
     rows_iter_close(it);
 }
 
-void delayed_fire(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
+static unsigned fire_oldest(struct shard *s, const struct apply_context *at, uint64_t until_ms)
 {
     struct state_key  prefix = key_table(TABLE_D, s->t);
-    struct rows_iter *it;
-    struct buffer     copy;
+    struct rows_iter *it = rows_iter_open(s->rows, state_key_view(&prefix));
     struct view       row;
     struct view       value;
-    uint64_t          due_ms;
+    unsigned          fired = 0;
 
-    if (!fire_get(body, &due_ms)) {
+    for (; fired < DELAYED_FIRE_MAX && rows_iter_next(it, &row, &value) && key_due_ms(row) <= until_ms; fired++) {
+        struct state_key key = key_d(s->t, key_due_ms(row), key_d_seq(row));
+        struct cursor    c = cursor_of(value);
+
+        if (read_u8(&c) != STATE_LAYOUT)
+            state_db_fatal("fire a delayed message", ST_CORRUPT);
+        fire_one(s, at, &key, c);
+    }
+    rows_iter_close(it);
+    return fired;
+}
+
+void fire_add(struct buffer *b, const struct ddrop *row)
+{
+    put_le(b, row->due_ms, DUE_BYTES);
+    put_le(b, row->seq, SEQ_BYTES);
+}
+
+static unsigned fire_named(struct shard *s, const struct apply_context *at, uint64_t until_ms, struct cursor *rows)
+{
+    unsigned fired = 0;
+
+    while (cursor_left(rows) > 0) {
+        uint64_t         due_ms = read_le(rows, DUE_BYTES);
+        struct state_key key = key_d(s->t, due_ms, read_le(rows, SEQ_BYTES));
+        struct cursor    value;
+
+        if (due_ms <= until_ms && shard_get(s, state_key_view(&key), &value)) {
+            fire_one(s, at, &key, value);
+            fired++;
+        }
+    }
+    return fired;
+}
+
+void delayed_fire(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
+{
+    struct cursor head = cursor_of(read_bytes(body, DUE_BYTES));
+    size_t        named = cursor_left(body) / ROW_BYTES;
+    uint64_t      due_ms;
+
+    if (!fire_get(&head, &due_ms) || cursor_left(body) % ROW_BYTES != 0 || named > DELAYED_FIRE_MAX) {
         out->status = ST_INVALID;
         return;
     }
     due_ms = min_u64(due_ms, at->time_ms);
-    buffer_init(&copy);
-    it = rows_iter_open(s->rows, state_key_view(&prefix));
-    while (out->value < DELAYED_FIRE_MAX && rows_iter_next(it, &row, &value) && key_due_ms(row) <= due_ms) {
-        struct state_key key = key_d(s->t, key_due_ms(row), key_d_seq(row));
-
-        buffer_clear(&copy);    /* publishing changes rows */
-        buffer_append_view(&copy, value);
-        fire_one(s, at, &key, buffer_view(&copy));
-        out->value++;
-    }
-    rows_iter_close(it);
-    buffer_fini(&copy);
+    out->value = named > 0 ? fire_named(s, at, due_ms, body) : fire_oldest(s, at, due_ms);
     tell_next(s);
 }
 
@@ -157,12 +190,19 @@ void delayed_unload(struct shard *s)
 
 void delayed_each(struct shard *s, delayed_row_fn *fn, void *arg)
 {
+    delayed_each_from(s, &(struct ddrop){ 0 }, fn, arg);
+}
+
+void delayed_each_from(struct shard *s, const struct ddrop *first, delayed_row_fn *fn, void *arg)
+{
+    struct state_key  from = key_d(s->t, first->due_ms, first->seq);
     struct state_key  prefix = key_table(TABLE_D, s->t);
     struct rows_iter *it = rows_iter_open(s->rows, state_key_view(&prefix));
     struct view       row;
     struct view       value;
     bool              more = true;
 
+    rows_iter_seek(it, state_key_view(&from));
     while (more && rows_iter_next(it, &row, &value)) {
         struct cursor         c = cursor_of(value);
         struct stored_message m;

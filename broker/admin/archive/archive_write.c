@@ -18,6 +18,7 @@
 #include "broker/admin/shared_settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/delayed_list.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/session/session_copy.h"
@@ -333,6 +334,8 @@ static json_t *pending_fields(const struct message *m, uint32_t expiry_s)
 
     if (m->flags & MESSAGE_EXPIRES)
         (void)json_object_set_new(o, "expires_in", json_integer(expiry_s));
+    if (m->sender_len > 0)
+        (void)json_object_set_new(o, "sender", base64_json(delayed_sender_of(m)));
     return o;
 }
 

@@ -6,9 +6,11 @@
 
 #include "broker/admin/ask.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/session/durable_import.h"
+#include "broker/core/node_state.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/router.h"
 #include "broker/core/session/registry.h"
@@ -18,6 +20,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
+#include "cluster/link/links.h"
 
 enum { BATCH_MAX = 256, STORED_MS = 30000 };
 
@@ -81,6 +84,8 @@ static void publish_delayed(struct worker *w, struct message *m, uint64_t due_ms
     struct publish_request r = { .parts = parts_of(w, m) };
     int64_t                stored_due_ms;
 
+    if (!w->broker->durable || node_state_all_know(w->broker->state, LINK_FEATURE_DELAYED_ORIGINS))
+        r.parts.sender = delayed_sender_of(m);
     if (!w->broker->durable) {
         r.parts.topic = arena_printf(&w->arena, "$delayed/%llu/%.*s", (unsigned long long)((due_ms + 999) / 1000),
                                      VIEW_ARG(r.parts.topic));
@@ -88,10 +93,12 @@ static void publish_delayed(struct worker *w, struct message *m, uint64_t due_ms
         (void)publish_request(w, &r);
         return;
     }
+    m = message_new(&r.parts);
     if (retainer_would_take(w, &r, m))
         m->flags |= MESSAGE_RETAINED;
     stored_due_ms = (int64_t)due_ms - store_clock_offset_ms();
     (void)!publish_later(w, &r, m, stored_due_ms > 0 ? (uint64_t)stored_due_ms : 1); /* it refuses clients only */
+    message_unref(m);
 }
 
 static void run_on_worker(struct worker *w, struct question *question)

@@ -9,6 +9,7 @@
 
 #include "broker/admin/ask.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/session/session_copy.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/transport/listener.h"
@@ -221,7 +222,8 @@ static void put_will(struct connect_will *to, struct buffer *props, const struct
         props_put_u32(props, PROP_MESSAGE_EXPIRY, m->expiry_s);
 }
 
-/* MQTT 5.0, no clean start, no keep alive. The password is the owner: session_identity_of(). */
+/* MQTT 5.0, no clean start, no keep alive. The password is the owner (session_identity_of()), followed by the
+ * will's sender record (will_put_sender()). */
 static bool send_connect(int fd, const struct inside_session *s)
 {
     struct connect packet = { .protocol_name = VIEW("MQTT"), .version = MQTT_5_0, .client_id = s->client_id };
@@ -233,6 +235,8 @@ static bool send_connect(int fd, const struct inside_session *s)
     buffer_init(&will_props);
     buffer_init(&b);
     put_le(&owner, s->owner, 8);
+    if (s->will && buffer_len(&owner) + s->will->sender_len <= UINT16_MAX)
+        buffer_append_view(&owner, delayed_sender_of(s->will));
     packet.has_password = true;
     packet.password = buffer_view(&owner);
     props_put_u32(&props, PROP_SESSION_EXPIRY, s->expiry_s);

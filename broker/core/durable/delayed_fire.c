@@ -6,15 +6,19 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/delayed_review.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/node_state.h"
 #include "broker/core/session/leftover.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
+#include "storage/shard/collection/annex.h"
 #include "storage/shard/command.h"
 #include "storage/shard/delayed.h"
 
-/* One shard's messages that are due: read on the state thread, then reviewed, dropped and fired on the worker. */
+/* One shard's messages that are due: read on the state thread, then reviewed, dropped and fired on the worker.
+ * A round that has postponed some goes on page by page, to reach the messages of other senders. */
 struct round {
     struct letter          letter;
     struct durable_request fire;
@@ -22,7 +26,9 @@ struct round {
     uint64_t               until_ms; /* FIRE publishes what is due by then */
     uint16_t               shard;
     bool                   is_held_up; /* FIRE is left to a later round */
-    bool                   has_postponed;
+    bool                   names_rows; /* all nodes know fire_add() */
+    struct delayed_pass    pass;
+    struct ddrop           first; /* of the page */
     unsigned               count;
     unsigned               waiting; /* for answers to DDROP */
     struct arena           text;    /* of the checks */
@@ -53,9 +59,8 @@ static bool collect_message(void *arg, uint64_t due_ms, uint64_t seq, const stru
         return false;
     }
     r->rows[r->count] = (struct ddrop){ .due_ms = due_ms, .seq = seq };
-    r->checks[r->count] = (struct delayed_check){ .sender = arena_copy(&r->text, m->sender),
-                                                  .topic = arena_copy(&r->text, m->topic),
-                                                  .overdue_ms = r->until_ms - due_ms };
+    r->checks[r->count] = (struct delayed_check){ .sender = arena_copy(&r->text, annex_of(m->sender).sender),
+                                                  .topic = arena_copy(&r->text, m->topic) };
     return ++r->count < DELAYED_FIRE_MAX;
 }
 
@@ -66,27 +71,68 @@ static void end_round(struct round *r, bool has_fired)
 
     if (!has_fired)
         atomic_store_explicit(&d->next_due_ms[r->shard], 0, memory_order_relaxed);
-    d->next_round_s[r->shard] = r->has_postponed ? r->worker->now_s + DELAYED_REVIEW_RETRY_S : 0;
+    d->next_round_s[r->shard] = r->worker->now_s + delayed_pass_end(&r->pass);
     arena_fini(&r->text);
     free(r);
 }
 
-static void on_fired(struct durable_request *request, UNUSED struct worker *w)
-{
-    bool has_fired = request->proposal.status == ST_OK;
+static void open_on_state_thread(struct letter *l, void *owner);
 
-    durable_request_fini(request);
-    end_round(CONTAINER_OF(request, struct round, fire), has_fired);
+static void end_page(struct round *r, bool has_fired)
+{
+    if (!r->names_rows || r->count < DELAYED_FIRE_MAX || !delayed_pass_has_postponed(&r->pass) || r->worker->stopping) {
+        end_round(r, has_fired);
+        return;
+    }
+    r->first = r->rows[r->count - 1];
+    r->first.seq++;
+    r->count = 0;
+    arena_reset(&r->text);
+    r->letter.open = open_on_state_thread;
+    durable_post_state(r->worker->broker->durable, &r->letter);
 }
 
+static void on_fired(struct durable_request *request, UNUSED struct worker *w)
+{
+    struct round *r = CONTAINER_OF(request, struct round, fire);
+    bool          has_fired = request->proposal.status == ST_OK;
+
+    durable_request_fini(request);
+    if (has_fired)
+        end_page(r, true);
+    else
+        end_round(r, false);
+}
+
+static bool has_allowed_message(const struct round *r)
+{
+    for (unsigned i = 0; i < r->count; i++) {
+        if (r->checks[i].verdict == DELAYED_PUBLISH)
+            return true;
+    }
+    return false;
+}
+
+/* Without messages, FIRE publishes nothing and only tells when the next one is due. */
 static void propose_fire(struct round *r)
 {
+    struct buffer *command;
+
     if (r->is_held_up || r->worker->stopping || !cluster_leads(r->worker->broker->durable->cluster, r->shard)) {
         end_round(r, false);
         return;
     }
+    if (r->count > 0 && !has_allowed_message(r)) {
+        end_page(r, false);
+        return;
+    }
     durable_request_init(&r->fire, r->shard, on_fired);
-    fire_put(durable_command(&r->fire), r->until_ms);
+    command = durable_command(&r->fire);
+    fire_put(command, r->count > 0 ? r->until_ms : 0);
+    for (unsigned i = 0; r->names_rows && i < r->count; i++) {
+        if (r->checks[i].verdict == DELAYED_PUBLISH)
+            fire_add(command, &r->rows[i]);
+    }
     durable_propose(r->worker, &r->fire);
 }
 
@@ -109,7 +155,7 @@ static void propose_drop(struct round *r, unsigned i)
 {
     struct drop *d = mem_alloc(sizeof(*d));
 
-    if (r->count == DELAYED_FIRE_MAX) /* else FIRE would publish an unchecked message in its place */
+    if (!r->names_rows && r->count == DELAYED_FIRE_MAX) /* else FIRE would publish an unchecked message in its place */
         fire_only_before(r, r->rows[r->count - 1].due_ms);
     *d = (struct drop){ .round = r, .check = &r->checks[i] };
     r->waiting++;
@@ -126,9 +172,8 @@ static void on_reviewed(struct worker *w, void *round)
     for (unsigned i = 0; i < r->count && !w->stopping; i++) {
         if (r->checks[i].verdict == DELAYED_DROP) {
             propose_drop(r, i);
-        } else if (r->checks[i].verdict == DELAYED_POSTPONE) {
+        } else if (r->checks[i].verdict == DELAYED_POSTPONE && !r->names_rows) {
             fire_only_before(r, r->rows[i].due_ms);
-            r->has_postponed = true;
         }
     }
     if (--r->waiting == 0)
@@ -139,7 +184,7 @@ static void open_on_worker(struct letter *l, void *owner)
 {
     struct round *r = CONTAINER_OF(l, struct round, letter);
 
-    delayed_review_start(owner, r->checks, r->count, on_reviewed, r);
+    delayed_review_start(owner, &r->pass, r->checks, r->count, on_reviewed, r);
 }
 
 static void open_on_state_thread(struct letter *l, UNUSED void *owner)
@@ -148,7 +193,7 @@ static void open_on_state_thread(struct letter *l, UNUSED void *owner)
     struct durable *d = r->worker->broker->durable;
 
     if (durable_has(d, r->shard))
-        delayed_each(d->shards[r->shard], collect_message, r);
+        delayed_each_from(d->shards[r->shard], &r->first, collect_message, r);
     r->letter.open = open_on_worker;
     mailbox_post(&r->worker->mailbox, &r->letter);
 }
@@ -168,6 +213,7 @@ void delayed_fire_tick(struct worker *w)
         d->next_round_s[t] = UINT32_MAX;
         r = mem_alloc(sizeof(*r));
         *r = (struct round){ .letter.open = open_on_state_thread, .worker = w, .until_ms = now_ms, .shard = t };
+        r->names_rows = node_state_all_know(w->broker->state, LINK_FEATURE_DELAYED_ORIGINS);
         arena_init(&r->text);
         durable_post_state(d, &r->letter);
     }

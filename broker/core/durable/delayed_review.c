@@ -3,241 +3,141 @@
 
 #include <stdlib.h>
 
-#include "auth/x509/revocation.h"
-#include "broker/core/broker.h"
 #include "broker/core/durable/delayed_sender.h"
-#include "broker/core/durable/session/last_connection.h"
-#include "broker/core/hook.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
 
 enum {
-    POSTPONE_MAX_MS = 5 * 60 * 1000,
-    SLOTS = 8,                /* concurrent checks of a review; the servers also have to answer for connected clients */
-    FAILURES_MAX = 2 * SLOTS, /* after so many in a row, a review waits for no further timeout */
-    CHAINS_PER_TURN = 8,      /* parsing certificates is slow, and the worker has clients */
-    REVOCATION_WAITS_MAX = 8, /* answers can expire faster than those for a whole chain arrive */
+    ALARM_TICKS = 10, /* the alarm outlasts the pause between two passes */
+    LONG_PASS_PAUSE_S = 2,
 };
 
-/* A check in progress. */
-struct slot {
-    struct review          *review;
-    struct delayed_check   *check; /* NULL: the slot is free */
-    struct delayed_grant    grant;
-    struct revocation_wait *revocation;
-    struct auth_question   *question;
-    unsigned                revocation_waits;
-    const char             *missing; /* the answer that did not come, for the log; or NULL */
+struct open_check {
+    struct sender_waiter  waiter;
+    struct review        *review;
+    struct delayed_check *check;
 };
 
 struct review {
-    struct node           link; /* in own_reviews() */
-    struct worker        *worker;
-    struct delayed_check *next, *end;
-    delayed_review_fn    *done;
-    void                 *arg;
-    struct event         *next_turn;
-    unsigned              failures; /* in a row */
-    struct slot           slots[SLOTS];
+    struct delayed_pass *pass;
+    delayed_review_fn   *done;
+    void                *arg;
+    size_t               count;
+    size_t               waiting;
+    struct open_check    checks[];
 };
 
-static struct list *own_reviews(void)
-{
-    static _Thread_local struct list reviews;
-    static _Thread_local bool        is_initialized;
+static atomic_uint alarm_ticks_left;
 
-    if (!is_initialized)
-        list_init(&reviews);
-    is_initialized = true;
-    return &reviews;
+/* ---- the order of each client's messages ---- */
+
+static struct view client_id_of(const struct delayed_check *check)
+{
+    return check->sender.len ? (struct view){ check->sender.p, view_find(check->sender, '\0') } : VIEW("");
 }
 
-static void advance_review(struct review *r);
-
-/* ---- one message ---- */
-
-static void end_check(struct slot *s, enum delayed_verdict verdict)
+static bool matches_by_hash(UNUSED const struct table_item *item, UNUSED const void *key)
 {
-    s->check->verdict = verdict;
-    revocation_cancel(s->revocation);
-    auth_question_cancel(s->question);
-    client_info_free(s->grant.client);
-    *s = (struct slot){ 0 };
+    return true;
 }
 
-/* Time during which the node was down does not count, because the servers may be starting too. */
-static enum delayed_verdict verdict_without_answer(const struct slot *s)
+static bool follows_postponed(const struct delayed_pass *pass, const struct delayed_check *check)
 {
-    const struct worker      *w = s->review->worker;
-    const struct log_context *ctx = client_info_log(s->grant.client);
-
-    if (s->check->overdue_ms < POSTPONE_MAX_MS || w->now_ms < w->broker->started_ms + POSTPONE_MAX_MS) {
-        log_limited(LOG_WARN, ctx, "delayed_postponed reason=%s topic=\"%.*s\"", s->missing, VIEW_ARG(s->check->topic));
-        return DELAYED_POSTPONE;
-    }
-    log_limited(LOG_WARN, ctx, "delayed_unchecked reason=%s topic=\"%.*s\"", s->missing, VIEW_ARG(s->check->topic));
-    return DELAYED_PUBLISH;
+    return table_find(&pass->postponed, hash_view(client_id_of(check)), matches_by_hash, NULL) != NULL;
 }
 
-static bool waits_for_servers(const struct review *r)
+static void keep_client_order(struct delayed_pass *pass, struct delayed_check *check)
 {
-    return r->failures < FAILURES_MAX;
-}
-
-static void apply_authorization(struct slot *s, enum auth_review answer)
-{
-    if (answer == REVIEW_UNKNOWN || answer == REVIEW_SOURCE_FAILED)
-        s->missing = "authorization_unavailable";
-    if (waits_for_servers(s->review))
-        s->review->failures = s->missing ? s->review->failures + 1 : 0;
-    if (answer == REVIEW_DENIED)
-        end_check(s, DELAYED_DROP);
-    else
-        end_check(s, s->missing ? verdict_without_answer(s) : DELAYED_PUBLISH);
-}
-
-static void on_authorization(void *slot, enum auth_review answer)
-{
-    struct slot   *s = slot;
-    struct review *r = s->review;
-
-    s->question = NULL;
-    apply_authorization(s, answer);
-    advance_review(r);
-}
-
-static void check_authorization(struct slot *s)
-{
-    struct worker      *w = s->review->worker;
-    struct auth_access *a = &s->grant.access;
-    enum auth_review    answer;
-
-    a->now_ms = w->now_ms;
-    a->home = &w->mailbox;
-    if (!w->conf->authorization.recheck_sessions || a->topic.len == 0)
-        answer = REVIEW_ALLOWED;
-    else if (waits_for_servers(s->review))
-        answer = auth_review(s->grant.client, a, on_authorization, s, &s->question);
-    else
-        answer = auth_review_locally(s->grant.client, a);
-    if (answer != REVIEW_ASKING)
-        apply_authorization(s, answer);
-}
-
-static void on_revocation_answer(void *slot);
-
-static void check_revocation(struct slot *s)
-{
-    struct worker                 *w = s->review->worker;
-    const struct conf_listener    *l = last_connection_listener(w->conf, s->grant.client->listener);
-    const struct revocation_waiter who = { &w->mailbox, on_revocation_answer, s };
-    bool            may_wait = waits_for_servers(s->review) && s->revocation_waits < REVOCATION_WAITS_MAX;
-    enum revocation status = REVOCATION_GOOD;
-
-    if (s->grant.chain.len > 0 && l && revocation_is_wanted(&l->ssl_options))
-        status = revocation_check_stored(s->grant.chain, &l->ssl_options, may_wait ? &who : NULL, &s->revocation);
-    if (s->revocation)
+    if (check->verdict == DELAYED_DROP)
         return;
-    if (status == REVOCATION_REVOKED) {
-        end_check(s, DELAYED_DROP);
+    if (follows_postponed(pass, check))
+        check->verdict = DELAYED_POSTPONE;
+    else if (check->verdict == DELAYED_POSTPONE)
+        table_add(&pass->postponed, mem_zalloc(sizeof(struct table_item)), hash_view(client_id_of(check)));
+}
+
+static void free_item(struct table_item *item)
+{
+    free(item);
+}
+
+uint32_t delayed_pass_end(struct delayed_pass *pass)
+{
+    uint32_t pause_s = delayed_pass_has_postponed(pass) && pass->reviews > 1 ? LONG_PASS_PAUSE_S : 0;
+
+    table_drain(&pass->postponed, free_item);
+    pass->reviews = 0;
+    return pause_s;
+}
+
+/* ---- reviews ---- */
+
+static void release_review(struct worker *w, struct review *r)
+{
+    if (--r->waiting > 0)
         return;
+    for (size_t i = 0; i < r->count; i++) {
+        keep_client_order(r->pass, r->checks[i].check);
+        if (r->checks[i].check->verdict == DELAYED_POSTPONE && !w->stopping) {
+            metric_inc(METRIC_DELAYED_POSTPONED);
+            atomic_store_explicit(&alarm_ticks_left, ALARM_TICKS, memory_order_relaxed);
+        }
     }
-    if (status != REVOCATION_GOOD && w->conf->crl_cache.when_unknown != CONF_UNKNOWN_ALLOW)
-        s->missing = "certificate_status_unknown";
-    check_authorization(s);
-}
-
-static void on_revocation_answer(void *slot)
-{
-    struct slot   *s = slot;
-    struct review *r = s->review;
-
-    s->revocation = NULL;
-    s->revocation_waits++;
-    check_revocation(s);
-    advance_review(r);
-}
-
-/* Returns whether the message has a certificate chain. */
-static bool begin_next_check(struct review *r, struct slot *s)
-{
-    const struct conf    *conf = r->worker->conf;
-    struct delayed_check *check = r->next++;
-    struct delayed_grant  grant = delayed_sender_grant(check->sender);
-
-    *s = (struct slot){ .review = r, .check = check, .grant = grant };
-    if (!delayed_sender_has_access(conf, check->sender) ||
-        (grant.client && !hook_sender_has_access(conf, grant.client)))
-        end_check(s, DELAYED_DROP);
-    else if (grant.client)
-        check_revocation(s);
-    else
-        end_check(s, DELAYED_PUBLISH);
-    return grant.chain.len > 0;
-}
-
-/* ---- all messages of a review ---- */
-
-static void end_review(struct review *r)
-{
-    for (struct slot *s = r->slots; s < r->slots + SLOTS; s++) {
-        if (s->check)
-            end_check(s, DELAYED_POSTPONE);
-    }
-    if (r->next_turn)
-        event_free(r->next_turn);
-    list_remove(&r->link);
-    r->done(r->worker, r->arg);
+    r->done(w, r->arg);
     free(r);
 }
 
-static void on_next_turn(UNUSED evutil_socket_t fd, UNUSED short events, void *review)
+static void on_verdict(struct worker *w, struct sender_waiter *waiter)
 {
-    struct review *r = review;
+    struct open_check *c = CONTAINER_OF(waiter, struct open_check, waiter);
+    struct log_context ctx = { .client_id = client_id_of(c->check) };
 
-    worker_awake(r->worker);
-    advance_review(r);
+    c->check->verdict = waiter->verdict;
+    if (waiter->verdict == DELAYED_POSTPONE && !w->stopping)
+        log_limited(LOG_WARN, &ctx, "delayed_postponed reason=%s topic=\"%.*s\"", waiter->reason,
+                    VIEW_ARG(c->check->topic));
+    release_review(w, c->review);
 }
 
-static void advance_review(struct review *r)
+static void begin_check(struct worker *w, struct open_check *c)
 {
-    unsigned chains = 0;
-    bool     is_waiting = false;
+    struct delayed_check *check = c->check;
 
-    for (struct slot *s = r->slots; s < r->slots + SLOTS; s++) {
-        while (!s->check && r->next < r->end && chains < CHAINS_PER_TURN)
-            chains += begin_next_check(r, s);
-        is_waiting |= s->check != NULL;
-    }
-    if (r->next == r->end && !is_waiting) {
-        end_review(r);
-    } else if (chains == CHAINS_PER_TURN) {
-        if (!r->next_turn)
-            r->next_turn = evtimer_new(r->worker->base, on_next_turn, r);
-        (void)evtimer_add(r->next_turn, &(struct timeval){ 0 });
-    }
+    if (follows_postponed(c->review->pass, check))
+        check->verdict = delayed_sender_has_access(w->conf, check->sender) ? DELAYED_POSTPONE : DELAYED_DROP;
+    else if (sender_query_start(w, check->sender, &c->waiter))
+        c->review->waiting++;
+    else
+        check->verdict = c->waiter.verdict;
 }
 
-void delayed_review_start(struct worker *w, struct delayed_check *checks, size_t count, delayed_review_fn *done,
-                          void *arg)
+void delayed_review_start(struct worker *w, struct delayed_pass *pass, struct delayed_check *checks, size_t count,
+                          delayed_review_fn *done, void *arg)
 {
-    struct review *r;
+    struct review *r = mem_alloc(sizeof(*r) + count * sizeof(r->checks[0]));
 
-    for (size_t i = 0; i < count; i++)
-        checks[i].verdict = DELAYED_POSTPONE;
-    if (w->stopping) {
-        done(w, arg);
+    *r = (struct review){ .pass = pass, .done = done, .arg = arg, .count = count, .waiting = 1 };
+    pass->reviews++;
+    for (size_t i = 0; i < count; i++) {
+        r->checks[i] = (struct open_check){ .waiter.done = on_verdict, .review = r, .check = &checks[i] };
+        begin_check(w, &r->checks[i]);
+    }
+    release_review(w, r);
+}
+
+void delayed_reviews_tick(struct worker *w)
+{
+    sender_queries_tick(w);
+    if (w->index != 0 || atomic_load_explicit(&alarm_ticks_left, memory_order_relaxed) == 0)
         return;
-    }
-    r = mem_alloc(sizeof(*r));
-    *r = (struct review){ .worker = w, .next = checks, .end = checks + count, .done = done, .arg = arg };
-    list_push_back(own_reviews(), &r->link);
-    advance_review(r);
-}
-
-void delayed_reviews_stop(void)
-{
-    LIST_FOREACH(n, own_reviews())
-        end_review(NODE_OWNER(n, struct review, link));
+    if (atomic_fetch_sub_explicit(&alarm_ticks_left, 1, memory_order_relaxed) == 1)
+        (void)alarm_deactivate("delayed_postponed");
+    else
+        (void)alarm_activate("delayed_postponed", NULL,
+                             "wills or delayed messages wait because their sender's access cannot be checked; "
+                             "restore the authorization source, CRL server or OCSP responder");
 }

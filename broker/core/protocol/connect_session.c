@@ -11,6 +11,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/durable/session/durable_will.h"
 #include "broker/core/hook.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/peers/session_query.h"
@@ -162,6 +163,8 @@ static void set_session(struct session *s, struct connection *c, const struct pe
     }
     session_attach(s, c);
     replace_will(s, p);
+    if (s->will)
+        will_note_connect(s->will, c);
 }
 
 /* Nobody is there to take it: it waits for its expiry like any detached session. */
@@ -234,8 +237,10 @@ static void claim_in_store(struct claim *claim)
             stop_timers(claim->worker, claim->session);
         if (!c || !will_order_defers(claim->worker->broker->durable, claim))
             durable_claim(claim);    /* ‖ before CONNACK */
-    } else {
+    } else if (!c || !will_order_defers(NULL, claim)) {
         connect_claimed(claim);
+    } else if (claim->session) {
+        stop_timers(claim->worker, claim->session);
     }
 }
 
@@ -346,6 +351,10 @@ void connect_claim(struct connection *c)
         return;
     }
     c->client->is_partial = listener_is_inside(c->listener);    /* an import does not bring the login */
+    if (!will_sender_fits(c)) {
+        connect_refuse(c, RC_IMPLEMENTATION_SPECIFIC_ERROR, "will_sender_too_large");
+        return;
+    }
     claim = mem_zalloc(sizeof(*claim));
     claim->worker = c->worker;
     claim->connection = c;

@@ -169,7 +169,7 @@ static void part_with_session(struct connection *c)
     hook_client_disconnected(c, s, c->close_text);
     if (c->flags & CONN_CLEAN_CLOSE)
         will_delete(s);
-    will_keep_client(s, c->client);
+    will_keep_client(s, c);
     durable_keep_client(s, c);
     if (c->extra && c->extra->waits)
         ack_queue_doubt_receipts(&c->extra->waits->acks, s->receipts, s->durable != NULL);

@@ -4,7 +4,6 @@
 #include "auth/auth.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
-#include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
@@ -25,23 +24,10 @@ static void report_drop(const struct log_context *ctx, const char *kind, struct 
                 VIEW_ARG(topic));
 }
 
-static void report_will(const struct client_info *ci, struct view topic, uint8_t qos)
+void leftover_report_will(const struct client_info *ci, struct view topic, uint8_t qos)
 {
     report_drop(client_info_log(ci), "will",
                 (struct publish_request){ .client = ci, .mountpoint = client_info_mountpoint(ci), .parts = { .topic = topic, .qos = qos } });
-}
-
-bool leftover_will_is_allowed(struct worker *w, const struct client_info *ci, struct view topic, uint8_t qos,
-                              bool retain)
-{
-    const struct auth_access a = { AUTH_PUBLISH, w->conf->delayed.enable ? delayed_real_topic(topic) : topic,
-                                   qos,          retain,
-                                   w->now_ms,    NULL };
-
-    if (!ci || (hook_sender_has_access(w->conf, ci) && auth_review_locally(ci, &a) != REVIEW_DENIED))
-        return true;
-    report_will(ci, topic, qos);
-    return false;
 }
 
 void leftover_drop_will(struct connection *c)
@@ -49,7 +35,7 @@ void leftover_drop_will(struct connection *c)
     const struct will *will = c->session ? c->session->will : NULL;
 
     if (will && will->topic.len > 0)
-        report_will(c->client, will->topic, will->qos);
+        leftover_report_will(c->client, will->topic, will->qos);
     c->flags |= CONN_CLEAN_CLOSE;
 }
 

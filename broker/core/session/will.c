@@ -7,8 +7,8 @@
 #include "auth/client_info.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/peers/nodes.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/routing/publish.h"
-#include "broker/core/session/leftover.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -62,6 +62,7 @@ void will_free(struct will *w)
         return;
     timer_stop(&w->session->worker->wheel, &w->timer);
     client_info_free(w->client);
+    free(w->sender);
     free(w);
 }
 
@@ -75,14 +76,14 @@ void will_send_on(struct worker *w)
     nodes_turn_end(w);
 }
 
-void will_publish(struct session *s)
+static void publish_will(struct session *s, bool has_waited)
 {
     struct will           *w = s->will;
     struct worker         *worker = s->worker;
     struct will_receipt   *receipt;
     struct publish_request r;
 
-    if (!w || w->topic.len == 0 || !leftover_will_is_allowed(worker, w->client, w->topic, w->qos, w->retain)) {
+    if (!w || w->topic.len == 0) {
         will_delete(s);
         return;
     }
@@ -90,10 +91,12 @@ void will_publish(struct session *s)
     s->will = NULL;
     r = (struct publish_request){
         .client = w->client,
+        .will = receipt,
         .mountpoint = session_mountpoint(s),
         .parts = { .topic = w->topic,
                    .payload = w->payload,
                    .props = w->props,
+                   .sender = { w->sender, w->sender_len },
                    .qos = w->qos,
                    .flags =
                        (uint8_t)(MESSAGE_WILL | (w->retain ? MESSAGE_RETAIN : 0) | (w->expires ? MESSAGE_EXPIRES : 0)),
@@ -101,12 +104,14 @@ void will_publish(struct session *s)
                    .publisher = session_publisher(s),
                    .now_ms = worker->now_ms },
     };
-    if (receipt)
-        will_receipt_publish(receipt, &r);
-    else
-        (void)publish_request(worker, &r);
+    will_review_and_publish(worker, w->client, &r, has_waited);
     will_send_on(worker);
     will_free(w);
+}
+
+void will_publish(struct session *s)
+{
+    publish_will(s, true);
 }
 
 void will_delete(struct session *s)
@@ -121,10 +126,12 @@ void will_delete(struct session *s)
 
 /* ---- when ---- */
 
-void will_keep_client(struct session *s, const struct client_info *client)
+void will_keep_client(struct session *s, struct connection *c)
 {
-    if (s->will && !s->will->client)
-        s->will->client = client_info_copy(client);
+    if (!s->will || s->will->client)
+        return;
+    s->will->client = client_info_copy(c->client);
+    will_keep_sender(s->will, c);
 }
 
 void will_start(struct session *s, uint32_t session_expiry_s)
@@ -132,7 +139,7 @@ void will_start(struct session *s, uint32_t session_expiry_s)
     if (!s->will)
         return;
     if (s->will->delay_s == 0 || session_expiry_s == 0) {
-        will_publish(s);
+        publish_will(s, s->will->is_imported);
         return;
     }
     /* The session's end comes first if it is nearer [MQTT-3.1.3-9]; session_end() publishes then. One that is in a row

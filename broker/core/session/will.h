@@ -10,6 +10,7 @@
 
 struct client_info;
 struct connect_will;
+struct connection;
 struct session;
 struct worker;
 
@@ -17,13 +18,16 @@ struct will {
     struct timer    timer;
     struct session *session;
     struct client_info *client;    /* who has left it; owned. NULL while the client is connected */
+    char           *sender;     /* its sender record (delayed_sender.h), or NULL; owned */
     uint64_t        sid;        /* of the row it is in, too; 0: none */
     uint32_t        epoch;
     uint32_t        delay_s;
     uint32_t        expiry_s;
+    uint16_t        sender_len;
     bool            expires;
     bool            retain;
     bool            alone;      /* the row is there for the will: the session is not durable */
+    bool            is_imported; /* it has waited in an archive */
     uint8_t         qos;
     struct view     topic;      /* the session's mountpoint goes before it */
     struct view     payload;
@@ -42,7 +46,7 @@ void will_delete(struct session *s);
  * $delayed/<n>/<topic> waits. */
 void will_publish(struct session *s);
 /* Its connection ends: the will remembers whose it is. */
-void will_keep_client(struct session *s, const struct client_info *client);
+void will_keep_client(struct session *s, struct connection *c);
 /* Passes what the worker has routed to other workers and nodes now, not at the end of the iteration: the client's next
  * connection may publish from another worker before then. */
 void will_send_on(struct worker *w);

@@ -1,12 +1,13 @@
 """Withdrawn access stays withdrawn: across restarts, on every node, and for what a client has left behind."""
 import json
 import threading
-from contextlib import contextmanager
+import time
+from contextlib import ExitStack, contextmanager
 from itertools import groupby
 
 import pytest
 
-from support.mqtt.mqtt_raw import DISCONNECT, Client
+from support.mqtt.mqtt_raw import DISCONNECT, Client, publish
 from support.nodes.api import Api, basic
 from support.nodes.broker import Broker, not_in_static_file
 from support.nodes.cluster import Cluster, Node
@@ -211,13 +212,25 @@ def test_a_delayed_message_is_authorized_again_unless_the_rules_of_its_login_dec
             eventually(lambda: metrics(b)["messages.dropped.access_withdrawn"] == 1)
 
 
+def http_source(server, on_disk=True):
+    return f"""
+        durable.shards = 2, node.workers = 1, durable_sessions.enable = {json.dumps(on_disk)}
+        authorization {{ recheck_sessions = true, no_match = deny, sources = [{{
+            type = http, url = "{server.url}/acl", request_timeout = 1m, body {{ user = "${{username}}" }} }}] }}\n"""
+
+
+def withdrawn(b):
+    return metrics(b)["messages.dropped.access_withdrawn"]
+
+
+def has_postponed_alarm(b):
+    return any(a["name"] == "delayed_postponed" for a in Api(b).login().get("/alarms", activated="true").json["data"])
+
+
 @contextmanager
 def delayed_by_http_source(on_disk, *usernames):
     """Each of the users has sent its name to one topic, due in 600 s."""
-    with HttpAuth({"/acl": (204, None)}) as server, Broker(f"""
-            durable.shards = 2, node.workers = 1, durable_sessions.enable = {json.dumps(on_disk)}
-            authorization {{ recheck_sessions = true, no_match = deny, sources = [{{
-                type = http, url = "{server.url}/acl", request_timeout = 1m, body {{ user = "${{username}}" }} }}] }}""") as b, \
+    with HttpAuth({"/acl": (204, None)}) as server, Broker(http_source(server, on_disk)) as b, \
             connected(b, "watcher", "watcher", keepalive=0) as watcher:
         watcher.subscribe("left", 1)
         for name, messages in groupby(usernames):
@@ -239,8 +252,8 @@ def test_a_delayed_message_waits_for_the_answer_of_an_external_source(on_disk):
         b.advance_clock(610)
         eventually(lambda: "delayed_postponed reason=authorization_unavailable" in b.log_text())
         server.answers["/acl"] = deny_mallory
-        assert [watcher.message().payload for _ in range(2)] == [b"anna", b"bob"]
-        assert metrics(b)["messages.dropped.access_withdrawn"] == 30
+        assert sorted(watcher.message().payload for _ in range(2)) == [b"anna", b"bob"]
+        eventually(lambda: withdrawn(b) == 30)
 
 
 @pytest.mark.slow
@@ -252,15 +265,176 @@ def test_more_delayed_messages_than_one_review_takes_are_all_checked(on_disk):
         assert [watcher.message().payload for _ in range(2)] == [b"anna", b"bob"]
 
 
+def fail_for_anna(request):
+    return (503, None) if b"anna" in request[3] else deny_mallory(request)
+
+
 @pytest.mark.parametrize("on_disk", [True, False])
-def test_a_source_that_stays_down_loses_no_delayed_message(on_disk):
-    with delayed_by_http_source(on_disk, "anna") as (server, b, watcher):
-        server.answers["/acl"] = (503, None)
+@pytest.mark.parametrize("count", [1, pytest.param(510, marks=pytest.mark.slow)])
+def test_a_source_that_stays_down_holds_back_only_the_messages_that_need_it(on_disk, count):
+    with delayed_by_http_source(on_disk, *["anna"] * count, "bob") as (server, b, watcher):
+        server.answers["/acl"] = fail_for_anna
         b.advance_clock(610)
-        eventually(lambda: "delayed_postponed" in b.log_text())
-        b.advance_clock(300)
+        assert watcher.message().payload == b"bob"
+        watcher.publish("$delayed/3000/left", "later", 1)
+        b.advance_clock(3600)
+        assert watcher.message().payload == b"later"
+        b.hurry_until(lambda: has_postponed_alarm(b))
+        assert metrics(b)["delayed.postponed"] >= count
+        server.answers["/acl"] = (204, None)
+        assert [watcher.message().payload for _ in range(count)] == [b"anna"] * count
+        b.hurry_until(lambda: not has_postponed_alarm(b))
+
+
+@pytest.mark.slow
+def test_a_silent_source_holds_up_no_other_sender_and_keeps_the_order_of_each():
+    answers = threading.Event()
+
+    def hang_for_anna(request):
+        if b"anna" in request[3]:
+            answers.wait(60)
+        return 204, None
+
+    with delayed_by_http_source(True, "anna", "bob") as (server, b, watcher):
+        with connected(b, "anna", "renamed") as c:
+            c.publish("$delayed/600/left", "second", 1)
+        server.answers["/acl"] = hang_for_anna
+        b.advance_clock(610)
+        assert watcher.message().payload == b"bob"
+        answers.set()
+        assert [watcher.message().payload for _ in range(2)] == [b"anna", b"second"]
+
+
+def with_will(b, name, topic="left", delay=600, version=5):
+    will = {"topic": topic, "payload": name.encode(), "qos": 1}
+    if version == 5:
+        will["properties"] = {"will_delay_interval": delay}
+    return connected(b, name, name, version, durable=True, will=will, keepalive=0)
+
+
+def leave_wills(b, *names, **how):
+    for name in names:
+        with with_will(b, name, **how):
+            pass
+    b.barrier()
+
+
+@contextmanager
+def watching(b, topic="left", **how):
+    with connected(b, "watcher", "watcher", keepalive=0, **how) as watcher:
+        watcher.subscribe(topic, 1)
+        yield watcher
+
+
+@pytest.mark.parametrize("on_disk", [True, False])
+@pytest.mark.parametrize("how", [{}, {"delay": 9000}, {"topic": "$delayed/600/left", "version": 4}],
+                         ids=["will delay", "session end", "delayed topic"])
+def test_an_external_source_is_asked_about_a_will_that_has_waited(on_disk, how):
+    with delayed_by_http_source(on_disk) as (server, b, watcher):
+        leave_wills(b, "mallory", "bob", **how)
+        server.answers["/acl"] = deny_mallory
+        b.advance_clock(3610 if "delay" in how else 610)
+        assert watcher.message().payload == b"bob"
+        eventually(lambda: withdrawn(b) >= 1)
+
+
+@pytest.mark.tsan
+@pytest.mark.parametrize("on_disk", [True, False])
+def test_a_clean_start_waits_for_the_check_of_the_will_but_not_for_a_failed_source(on_disk):
+    def slow_for_bob(request):
+        time.sleep(0.2 if b"bob" in request[3] else 0)
+        return fail_for_anna(request)
+
+    with HttpAuth({"/acl": (204, None)}) as server, Broker(http_source(server, on_disk) + "delayed.enable = false") as b, \
+            watching(b) as watcher:
+        leave_wills(b, "mallory", "anna", "bob")
+        server.answers["/acl"] = slow_for_bob
+        for name in ("mallory", "anna", "bob"):
+            with connected(b, name, name):
+                pass
+        send(b, "left")
+        assert [watcher.message().payload for _ in range(2)] == [b"bob", b"left"]
+        assert withdrawn(b) == 1
+        server.answers["/acl"] = (204, None)
         assert watcher.message().payload == b"anna"
-        eventually(lambda: "delayed_unchecked" in b.log_text())
+
+
+@pytest.mark.slow
+def test_wills_are_checked_after_a_crash_and_outlast_a_stop_during_the_check():
+    asked, stopped = threading.Event(), threading.Event()
+
+    def answer_after_the_stop(_):
+        asked.set()
+        stopped.wait(60)
+        return 503, None
+
+    with HttpAuth({"/acl": (204, None)}) as server, Broker(http_source(server)) as b:
+        with watching(b, durable=True), with_will(b, "mallory", version=4), with_will(b, "bob", version=4):
+            b.kill9()
+        server.answers["/acl"] = answer_after_the_stop
+        b.start()
+        b.hurry_until(asked.is_set, step=5)
+        b.stop()
+        stopped.set()
+        server.answers["/acl"] = deny_mallory
+        with watching(b.start(), durable=True) as watcher:
+            assert watcher.message().payload == b"bob"
+            eventually(lambda: withdrawn(b) == 1)
+
+
+@pytest.mark.slow
+def test_the_other_nodes_check_what_the_clients_of_a_failed_node_left():
+    with HttpAuth({"/acl": (204, None)}) as server, Cluster(3, http_source(server), timeout_scale=1) as (one, two, three), \
+            watching(one, durable=True) as watcher, ExitStack() as clients:
+        for name in ("mallory", "anna", "bob"):
+            clients.enter_context(with_will(three, name, version=4)).publish("$delayed/600/left", name, 1)
+        server.answers["/acl"] = fail_for_anna
+        three.kill9()
+        assert watcher.message(timeout=90).payload == b"bob"
+        one.advance_clock(610)
+        assert watcher.message().payload == b"bob"
+        server.answers["/acl"] = deny_mallory
+        assert [watcher.message().payload for _ in range(2)] == [b"anna"] * 2
+        eventually(lambda: withdrawn(one) + withdrawn(two) >= 2)
+
+
+@pytest.mark.parametrize("on_disk", [True, False])
+def test_imported_wills_and_delayed_messages_are_authorized_again(tmp_path, on_disk):
+    with delayed_by_http_source(True, "mallory", "bob") as (server, old, _):
+        leave_wills(old, "mallory", "bob")
+        ok(old, "data", "export", str(tmp_path / "export"))
+        server.answers["/acl"] = deny_mallory
+        with Broker(http_source(server, on_disk)) as b, watching(b) as watcher:
+            ok(b, "data", "import", str(tmp_path / "export"))
+            b.advance_clock(610)
+            assert [watcher.message().payload for _ in range(2)] == [b"bob"] * 2
+            eventually(lambda: withdrawn(b) == 2)
+
+
+@pytest.mark.parametrize("on_disk", [True, False])
+def test_large_client_attributes_are_checked_again_or_refused(on_disk):
+    def login(request):
+        name = json.loads(request[3])["user"]
+        return 200, {"result": "allow", "client_attrs": {"line": name + "x" * (33000 if name == "huge" else 20000)}}
+
+    with HttpAuth({"/acl": (204, None), "/login": login}) as server, Broker(
+            http_source(server, on_disk).replace("${username}", "${client_attrs.line}") + f"""authentication = [{{
+                mechanism = password_based, backend = http, method = post, url = "{server.url}/login"
+                body {{ user = "${{username}}" }} }}]""") as b, watching(b) as watcher:
+        with connected(b, "huge", "huge") as c, Client(b.port()) as refused:
+            assert c.publish("$delayed/600/left", "huge", 1).code == 0x83
+            assert refused.connect("refused", username="huge", password="pw", will={"topic": "left"}).code == 0x83
+        with connected(b, "huge", "huge", version=4) as c:
+            c.send_bytes(publish("$delayed/600/left", b"huge", qos=1, packet_id=1, version=4))
+            assert c.expect_close() == []
+        for name in ("mallory", "bob"):
+            with with_will(b, name) as c:
+                assert c.publish("$delayed/600/left", name, 1).code < 0x80
+        b.barrier()
+        server.answers["/acl"] = deny_mallory
+        b.advance_clock(610)
+        assert [watcher.message().payload for _ in range(2)] == [b"bob"] * 2
+        eventually(lambda: withdrawn(b) == 2)
 
 
 @pytest.mark.parametrize("on_disk", [True, False])

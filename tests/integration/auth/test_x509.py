@@ -1,6 +1,7 @@
 """Certificates of clients: each wrong one is refused for its own reason, and one that is revoked or ends is worth nothing."""
 import json
 import re
+import shutil
 import signal
 import ssl
 import subprocess
@@ -413,10 +414,23 @@ def test_a_responder_drops_the_will_and_delayed_messages_of_a_revoked_client(tmp
         assert_only_good_leftovers_arrive(b, dropped=2)
 
 
+@pytest.mark.parametrize("check", ["ocsp.check_clients = true", pytest.param("enable_crl_check = true", marks=pytest.mark.slow)])
+def test_a_node_without_the_listener_asks_about_waiting_wills_and_delayed_messages(tmp_path, check):
+    with told(tmp_path) as t, Broker((tls := listener("default", t.ca.pem, check)) + "durable.shards = 2") as b:
+        leave(b, t.client("good"), "good")
+        leave(b, t.client("bad"), "bad")
+        b.stop()
+        t.revoke("bad")
+        t.publish()
+        shutil.rmtree(b.data_dir / "crl", ignore_errors=True)
+        b.conf_file.write_text(b.conf_file.read_text().replace(tls, ""))
+        assert_only_good_leftovers_arrive(b.start(), dropped=2)
+
+
 def send_delayed(b, tls, payload):
-    """All have one topic, so they are published in order."""
+    """All have one topic and one client ID, so they are published in order."""
     with Client(b.port("ssl:default"), tls=tls) as c:
-        assert c.connect("").code == 0
+        assert c.connect("sender").code == 0
         assert c.publish("$delayed/600/left", payload, 1).code < 0x80
 
 

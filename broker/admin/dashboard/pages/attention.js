@@ -19,6 +19,7 @@ const CAUSES = [
     ["device_clock_", "warn", "The times of its readings are wrong.", "Set the device's clock, preferably by NTP."],
     ["device_", "warn", "Readings are missing or marked bad.", "Open Devices for the reason."],
     ["exhook_unavailable", "bad", "If the server's failures deny, logins and messages are refused.", "Restore the server, or disable it under ExHook."],
+    ["delayed_postponed", "warn", "Wills and delayed messages are kept, but not published, until their sender can be checked.", "Restore the authorization source, CRL server or OCSP responder."],
     ["managed_certs", "bad", "Listeners and connections that use the bundle do not work.", "Upload the bundle under Certificates."],
     ["sso_provider", "warn", "Only local users can log in to the dashboard.", "Open Single sign-on for the last error."],
     ["file_export_failing", "warn", "Finished files wait on disk.", "Repair the target that the alarm names, or discard the file under File transfer."],

@@ -49,7 +49,7 @@ static uint16_t shard_of(const struct claim *claim)
 /* ---- what a session needs to be made again without its client ---- */
 
 /* Of `a`, the names are not read: they are the connection's. */
-static void put_attributes(struct buffer *b, const struct connection *c, struct session_attributes a)
+static void put_attributes(struct buffer *b, const struct connection *c, struct session_attributes a, bool is_large)
 {
     enum { BEHIND_NAMES = 2 + 1 + 8 + 8 };
     struct view username = c->client->has_username ? c->client->username : VIEW_NONE;
@@ -61,12 +61,12 @@ static void put_attributes(struct buffer *b, const struct connection *c, struct 
     put_le(b, a.clean_start, 1);
     put_le(b, a.owner, 8);
     put_le(b, a.unrecorded_ms, 8);
-    last_connection_put(b, c);
+    last_connection_put(b, c, is_large);
 }
 
-void last_connection_put_attributes(struct buffer *attributes, const struct connection *c)
+void last_connection_put_attributes(struct buffer *attributes, const struct connection *c, bool is_large)
 {
-    put_attributes(attributes, c, (struct session_attributes){ 0 });
+    put_attributes(attributes, c, (struct session_attributes){ 0 }, is_large);
 }
 
 void durable_keep_client(struct session *s, const struct connection *c)
@@ -74,7 +74,7 @@ void durable_keep_client(struct session *s, const struct connection *c)
     if (!s->durable)
         return;
     buffer_clear(&s->durable->last_attributes);
-    put_attributes(&s->durable->last_attributes, c, (struct session_attributes){ .clean_start = s->clean_start });
+    put_attributes(&s->durable->last_attributes, c, (struct session_attributes){ .clean_start = s->clean_start }, false);
 }
 
 struct view durable_last_attributes(const struct session *s)
@@ -195,14 +195,15 @@ static void propose_claim(struct claim *claim)
 
     buffer_init(&will);
     buffer_init(&attributes);
-    if (p->will.present)
-        will_put_stored(&will, &p->will);
     if (claim->session && claim->session->durable)
         claim->unrecorded_ms = claim->session->durable->unrecorded_ms;
     put_attributes(&attributes, c,
                    (struct session_attributes){ .clean_start = p->clean_start,
                                                 .owner = claim->identity.owner,
-                                                .unrecorded_ms = claim->unrecorded_ms });
+                                                .unrecorded_ms = claim->unrecorded_ms },
+                   false);
+    if (p->will.present)
+        will_put_stored(&will, c, buffer_view(&attributes));
     claim_put(durable_command(&r->request),
               &(struct claim_command){ .client_id = registry_client_id(claim->entry),
                                        .site = d->site,
@@ -334,6 +335,13 @@ static bool will_is_due(const struct claim *claim, const struct session_row *row
     return row->state == SESSION_ROW_DETACHED || (claim->connection && is_on_live_peer(claim->worker, row));
 }
 
+/* The client's old node may still have the will, or the shard's leader may be waiting for its access check. */
+static bool may_be_published_elsewhere(const struct durable *d, const struct session_row *row)
+{
+    return durable_hands_over(d) && ((row->state != SESSION_ROW_DETACHED && row->owner_site != d->site) ||
+                                     (row->will_due_ms != 0 && row->will_due_ms <= store_clock_ms()));
+}
+
 static void settle_will(struct claim *claim, const struct session_row *row)
 {
     struct worker *w = claim->worker;
@@ -343,8 +351,7 @@ static void settle_will(struct claim *claim, const struct session_row *row)
         row_will_publish(w, row_will_new(shard_of(claim), client_id, row), go_on, claim);
         return;
     }
-    if (row->will.len && row->state != SESSION_ROW_DETACHED && claim->connection &&
-        durable_hands_over(w->broker->durable) && row->owner_site != w->broker->durable->site)
+    if (row->will.len && claim->connection && may_be_published_elsewhere(w->broker->durable, row))
         row_will_cancel(w, row_will_new(shard_of(claim), client_id, row));
     go_on(claim);
 }

@@ -5,25 +5,32 @@
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/will_order.h"
+#include "broker/core/node_state.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/handle.h"
 #include "broker/core/routing/publish.h"
-#include "broker/core/session/leftover.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 
-void will_put_stored(struct buffer *b, const struct connect_will *from)
+void will_put_stored(struct buffer *b, struct connection *c, struct view attributes)
 {
-    struct buffer props;
+    const struct connect_will *from = &connect_packet(c)->will;
+    struct buffer props = { 0 }, sender = { 0 };
 
-    buffer_init(&props);
+    if ((c->client->is_partial || delayed_sender_exceeds(c, attributes)) &&
+        node_state_all_know(c->worker->broker->state, LINK_FEATURE_SENDERS))
+        (void)!will_put_sender(&sender, c); /* will_sender_fits() has passed */
     props_forwardable(from->props.raw, &props);
     stored_message_put(
         b, &(struct stored_message){
@@ -31,7 +38,9 @@ void will_put_stored(struct buffer *b, const struct connect_will *from)
                .deadline_ms = props_has(&from->props, PROP_MESSAGE_EXPIRY) ? from->props.message_expiry_s + 1ull : 0,
                .topic = from->topic,
                .props = buffer_view(&props),
-               .payload = from->payload });
+               .payload = from->payload,
+               .sender = buffer_view(&sender) });
+    buffer_fini(&sender);
     buffer_fini(&props);
 }
 
@@ -183,16 +192,6 @@ void row_will_cancel(struct worker *worker, struct row_will *w)
     row_will_free(w);
 }
 
-static bool is_allowed(struct worker *worker, const struct row_will *w, const struct stored_message *m)
-{
-    struct client_info *ci = last_connection_client(receipt_client_id(w->receipt), buffer_view(&w->attributes));
-    bool                allowed =
-        leftover_will_is_allowed(worker, ci, m->topic, m->flags & STORED_QOS, (m->flags & STORED_RETAIN) != 0);
-
-    client_info_free(ci);
-    return allowed;
-}
-
 void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(void *arg), void *arg)
 {
     struct cursor              c = cursor_of(buffer_view(&w->stored));
@@ -200,24 +199,36 @@ void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(vo
     struct stored_message      m;
     struct publish_request     r;
 
+    if (!then && will_order_has(worker->broker->durable, receipt_client_id(w->receipt))) { /* an earlier round has it */
+        free(w->receipt);
+        row_will_free(w);
+        return;
+    }
     w->receipt->worker = worker;
     w->receipt->then = then;
     w->receipt->arg = arg;
-    if (stored_message_get(&c, &m) && is_allowed(worker, w, &m)) {
+    if (stored_message_get(&c, &m)) {
+        struct client_info *ci = last_connection_client(receipt_client_id(w->receipt), buffer_view(&w->attributes));
+        struct buffer       sender = { 0 };
+
+        row_will_put_sender(&sender, worker->conf, ci->client_id, buffer_view(&w->attributes), &m);
         r = (struct publish_request){
+            .will = w->receipt,
             .mountpoint = attributes.mountpoint,
             .listener = last_connection_get(buffer_view(&w->attributes)).listener,
             .parts = { .topic = m.topic,
                        .payload = m.payload,
                        .props = m.props,
-                       .sender = publish_sender(worker, receipt_client_id(w->receipt), attributes.username),
+                       .sender = buffer_view(&sender),
                        .qos = m.flags & STORED_QOS,
                        .flags = (uint8_t)(MESSAGE_WILL | (m.flags & STORED_RETAIN ? MESSAGE_RETAIN : 0) |
                                           (m.deadline_ms ? MESSAGE_EXPIRES : 0)),
                        .expiry_s = m.deadline_ms ? (uint32_t)(m.deadline_ms - 1) : 0,
                        .now_ms = worker->now_ms },
         };
-        will_receipt_publish(w->receipt, &r);
+        will_review_and_publish(worker, ci, &r, true);
+        buffer_fini(&sender);
+        client_info_free(ci);
     } else {
         will_receipt_done(w->receipt);
     }

@@ -15,17 +15,21 @@
 
 struct buffer;
 struct claim;
-struct connect_will;
+struct client_info;
+struct conf;
+struct connection;
 struct durable_session;
 struct log_publish;
 struct publish_request;
 struct session;
 struct session_row;
+struct stored_message;
+struct will;
 struct worker;
 
 /* As the session's row keeps it, where the deadline is the Message Expiry Interval plus one (it counts from when the
- * will is published). */
-void will_put_stored(struct buffer *b, const struct connect_will *from);
+ * will is published). It has a sender record only if the row's `attributes` are not enough to make one. */
+void will_put_stored(struct buffer *b, struct connection *c, struct view attributes);
 
 /* A will on its way into the log. */
 struct will_receipt {
@@ -68,3 +72,24 @@ void row_will_publish(struct worker *worker, struct row_will *w, void (*then)(vo
 /* The client is back, but its old node is out of reach and may still publish the will. Stores the receipt without the
  * message, so that a late copy is dropped. Frees w. */
 void row_will_cancel(struct worker *worker, struct row_will *w);
+
+/* ---- the access check of any will, also on a node without a log: will_review.c ---- */
+
+/* Writes the sender record (delayed_sender.h) for the will of a pending CONNECT. False: it is too large. */
+MUST_USE bool will_put_sender(struct buffer *sender, struct connection *c);
+/* False: the pending CONNECT has a will whose access could not be checked later. */
+MUST_USE bool will_sender_fits(struct connection *c);
+/* At CONNECT: sets will->sender if it cannot be made later. */
+void will_note_connect(struct will *will, struct connection *c);
+/* When the connection ends: sets will->sender unless that has been done. */
+void will_keep_sender(struct will *will, struct connection *c);
+/* Writes the sender record for the will `m` of a row. conf NULL: the default settings. Thread: any. */
+void row_will_put_sender(struct buffer *sender, const struct conf *conf, struct view client_id, struct view attributes,
+                         const struct stored_message *m);
+/* Publishes the will unless its client has lost its access. Servers are asked only if it has waited, because connected
+ * clients are checked as things change. r->parts.sender is the sender record. Takes over r->will and copies the rest.
+ * ci NULL: nothing is checked. */
+void will_review_and_publish(struct worker *w, const struct client_info *ci, struct publish_request *r,
+                             bool has_waited);
+/* The wills of all workers that wait for a server's answer. Thread: any. */
+MUST_USE unsigned will_review_count(void);

@@ -12,6 +12,7 @@
 #include "conf/conf.h"
 
 enum { MARK = 0xc1, LOGIN_MARK = 0xc2, FOOTER = 3, TRAILER_MAX = 1800, ATTRS_MAX = 1024, CERTIFICATE_MAX = 8192 };
+enum { LARGE_MAX = 32 * 1024 };
 enum {
     LOGIN_WHOLE = 1,
     LOGIN_HAS_USERNAME = 2,
@@ -22,7 +23,7 @@ enum {
 };
 
 /* Returns false, and appends nothing, if the fields are too long. */
-static bool put_certificate(struct buffer *b, const struct client_tls *tls)
+static bool put_certificate(struct buffer *b, const struct client_tls *tls, bool is_large)
 {
     const struct client_san san = tls->san ? *tls->san : (struct client_san){ 0 };
     const struct view fields[] = { tls->common_name, tls->subject, tls->issuer, tls->serial, tls->fingerprint,
@@ -31,7 +32,7 @@ static bool put_certificate(struct buffer *b, const struct client_tls *tls)
 
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         size += fields[i].len;
-    if (size > CERTIFICATE_MAX)
+    if (size > (is_large ? (size_t)LARGE_MAX : CERTIFICATE_MAX))
         return false;
     for (size_t i = 0; size > 0 && i < ARRAY_LEN(fields); i++)
         put_le_view(b, fields[i], 2);
@@ -48,26 +49,32 @@ static void read_certificate(struct cursor *c, struct client_tls *tls, struct cl
     tls->san = san;
 }
 
+static size_t attrs_max(bool is_large)
+{
+    return is_large ? (size_t)LARGE_MAX : ATTRS_MAX;
+}
+
 /* Whether the attributes will hold all that access rules can know about the client. */
-static bool is_stored_whole(const struct connection *c)
+static bool is_stored_whole(const struct connection *c, bool is_large)
 {
     const struct client_info *ci = c->client;
     size_t                    attrs = 0;
 
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next)
-        attrs += a->name.len > UINT8_MAX ? ATTRS_MAX + 1 : 1 + a->name.len + 2 + a->value.len;
+        attrs += a->name.len > UINT8_MAX ? LARGE_MAX + 1 : 1 + a->name.len + 2 + a->value.len;
     if (ci->tls && ci->tls->sni.len > UINT8_MAX)
         return false;
-    return attrs <= ATTRS_MAX && view_of(ci->listener).len <= UINT8_MAX && !ci->is_partial;
+    return attrs <= attrs_max(is_large) && view_of(ci->listener).len <= UINT8_MAX && !ci->is_partial;
 }
 
-static void put_login(struct buffer *b, const struct connection *c)
+static void put_login(struct buffer *b, const struct connection *c, bool is_large)
 {
     const struct client_info *ci = c->client;
     size_t                    begin = buffer_len(b);
     struct buffer             certificate = { 0 };
     bool                      has_room = begin + TRAILER_MAX + CERTIFICATE_MAX <= UINT16_MAX;
-    bool is_whole = (!ci->tls || (has_room && put_certificate(&certificate, ci->tls))) && is_stored_whole(c);
+    bool                      is_whole =
+        (!ci->tls || (has_room && put_certificate(&certificate, ci->tls, is_large))) && is_stored_whole(c, is_large);
 
     put_le(b,
            (is_whole ? LOGIN_WHOLE : 0u) | (ci->has_username ? LOGIN_HAS_USERNAME : 0u) |
@@ -83,10 +90,8 @@ static void put_login(struct buffer *b, const struct connection *c)
     put_le(b, LOGIN_MARK, 1);
 }
 
-static void put_client_attrs(struct buffer *b, const struct client_info *ci)
+static void put_client_attrs(struct buffer *b, const struct client_info *ci, size_t room)
 {
-    size_t room = ATTRS_MAX;
-
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next) {
         size_t size = 1 + a->name.len + 2 + a->value.len;
 
@@ -119,7 +124,7 @@ static bool listener_authenticates(const struct conf *conf, const char *id)
     return l && l->enable_authn != CONF_AUTHN_OFF;
 }
 
-void last_connection_put(struct buffer *attributes, const struct connection *c)
+void last_connection_put(struct buffer *attributes, const struct connection *c, bool is_large)
 {
     const struct client_info *ci = c->client;
     struct view               listener = view_of(ci->listener ? ci->listener : "");
@@ -128,7 +133,7 @@ void last_connection_put(struct buffer *attributes, const struct connection *c)
 
     if (begin + TRAILER_MAX > UINT16_MAX)
         return;
-    put_login(attributes, c);
+    put_login(attributes, c, is_large);
     begin = buffer_len(attributes);
     listener.len = min_size(listener.len, UINT8_MAX);
     put_le_view(attributes, (struct view){ host, client_info_peer_host(ci, host, sizeof(host)) }, 1);
@@ -137,7 +142,7 @@ void last_connection_put(struct buffer *attributes, const struct connection *c)
     put_le(attributes, c->keep_alive_s, 2);
     put_le(attributes, ci->connected_unix_ms ? ci->connected_unix_ms : clock_unix_ms(), 8);
     put_le(attributes, listener_authenticates(c->worker->conf, ci->listener), 1);
-    put_client_attrs(attributes, ci);
+    put_client_attrs(attributes, ci, attrs_max(is_large));
     put_le(attributes, buffer_len(attributes) - begin, 2);
     put_le(attributes, MARK, 1);
 }

@@ -34,10 +34,11 @@ struct last_connection {
     bool        authenticated;
 };
 
-/* Appends the trailer, unless the attributes would grow beyond 64 KiB. Client attributes beyond 1 KiB are left out. */
-void last_connection_put(struct buffer *attributes, const struct connection *c);
+/* Appends the trailer, unless the attributes would grow beyond 64 KiB. Client attributes beyond 1 KiB and a
+ * certificate beyond 8 KiB are left out; with `is_large`, both limits are 32 KiB and the caller limits the total. */
+void last_connection_put(struct buffer *attributes, const struct connection *c, bool is_large);
 /* Whole attributes, for last_connection_client(), of a client that need not have a stored session. In durable_claim.c. */
-void last_connection_put_attributes(struct buffer *attributes, const struct connection *c);
+void last_connection_put_attributes(struct buffer *attributes, const struct connection *c, bool is_large);
 /* All zero if the session was stored without it. */
 struct last_connection last_connection_get(struct view attributes);
 MUST_USE bool          last_connection_next_attr(struct view *client_attrs, struct view *name, struct view *value);

@@ -75,6 +75,7 @@ static void copy_will(struct session_copy *c, const struct session *s)
                  .topic = w->topic,
                  .payload = w->payload,
                  .props = w->props,
+                 .sender = { w->sender, w->sender_len },
                  .qos = w->qos,
                  .flags = (uint8_t)((w->retain ? MESSAGE_RETAIN : 0) | (w->expires ? MESSAGE_EXPIRES : 0)),
                  .expiry_s = w->expiry_s },

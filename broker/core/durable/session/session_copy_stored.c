@@ -6,6 +6,7 @@
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/durable/group/group_place.h"
 #include "broker/core/durable/session/durable_import.h"
+#include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_copy_builder.h"
 #include "broker/core/durable/session/session_far.h"
@@ -242,6 +243,7 @@ static void open_window(struct session_copy *c, struct durable *d, const struct 
 static void open_will(struct session_copy *c, const struct session_row *row, struct view mountpoint)
 {
     struct cursor         bytes = cursor_of(row->will);
+    struct buffer         sender = { 0 };
     struct stored_message m;
     uint64_t              now_ms = store_clock_ms();
     uint64_t              due_ms = row->will_due_ms ? row->will_due_ms : now_ms + (uint64_t)row->will_delay_s * 1000;
@@ -249,8 +251,10 @@ static void open_will(struct session_copy *c, const struct session_row *row, str
     c->has_live_will = row->will.len && row->state == SESSION_ROW_ATTACHED;
     if (c->has_live_will || row->will.len == 0 || !stored_message_get(&bytes, &m))
         return;
+    row_will_put_sender(&sender, NULL, c->client_id, row->attributes, &m);
     set_will(c, mountpoint,
              &(struct message_parts){ .topic = m.topic,
+                                      .sender = buffer_view(&sender),
                                       .payload = m.payload,
                                       .props = m.props,
                                       .qos = m.flags & STORED_QOS,
@@ -258,6 +262,7 @@ static void open_will(struct session_copy *c, const struct session_row *row, str
                                                          (m.deadline_ms ? MESSAGE_EXPIRES : 0)),
                                       .expiry_s = m.deadline_ms ? (uint32_t)(m.deadline_ms - 1) : 0 },
              due_ms - min_u64(now_ms, due_ms));
+    buffer_fini(&sender);
 }
 
 /* The answer is good until ask_end(). */

@@ -17,6 +17,13 @@ struct will_order {
     struct table    wills GUARDED_BY(lock);    /* struct will_receipt, by client identifier */
 };
 
+static struct will_order *order_of(struct durable *d)
+{
+    static struct will_order without_log = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+    return d ? d->wills : &without_log;
+}
+
 struct will_order *will_order_new(void)
 {
     struct will_order *o = mem_zalloc(sizeof(*o));
@@ -76,9 +83,26 @@ void will_order_remove(struct will_order *o, struct will_receipt *r)
     (void)pthread_mutex_unlock(&o->lock);
 }
 
+struct will_receipt *will_order_reserve(struct durable *d, struct view client_id)
+{
+    struct will_receipt *place = mem_zalloc(sizeof(*place) + client_id.len);
+
+    place->publisher = stable_hash(client_id);
+    place->client_id_len = client_id.len;
+    memcpy(place->client_id, client_id.p, client_id.len);
+    will_order_add(order_of(d), place);
+    return place;
+}
+
+void will_order_release(struct durable *d, struct will_receipt *place)
+{
+    will_order_remove(order_of(d), place);
+    free(place);
+}
+
 static bool has_no_majority(const struct durable *d, const struct will_receipt *r)
 {
-    return d->membership && durable_is_cut_off(d, r->topic_shard);
+    return d && r->taken && d->membership && durable_is_cut_off(d, r->topic_shard);
 }
 
 static bool is_will_of(const struct table_item *item, const void *client_id)
@@ -88,9 +112,20 @@ static bool is_will_of(const struct table_item *item, const void *client_id)
     return view_eq((struct view){ r->client_id, r->client_id_len }, *(const struct view *)client_id);
 }
 
+bool will_order_has(struct durable *d, struct view client_id)
+{
+    struct will_order *o = order_of(d);
+    bool               has;
+
+    (void)pthread_mutex_lock(&o->lock);
+    has = table_find(&o->wills, stable_hash(client_id), is_will_of, &client_id) != NULL;
+    (void)pthread_mutex_unlock(&o->lock);
+    return has;
+}
+
 bool will_order_defers(struct durable *d, struct claim *claim)
 {
-    struct will_order   *o = d->wills;
+    struct will_order   *o = order_of(d);
     struct view          client_id = registry_client_id(claim->entry);
     struct table_item   *found;
     struct will_receipt *r;

@@ -285,6 +285,28 @@ static void test_a_delayed_message_can_be_dropped(void **state)
     bench_free(b);
 }
 
+static void test_fire_publishes_only_the_rows_that_it_names(void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    uint64_t      t0 = b->time_ms;
+    struct ddrop  row = { 0 };
+    (void)state;
+
+    assert_int_equal(delay(b, 1, "postponed", t0 + 1000, 0), PUB_STORED);
+    assert_int_equal(delay(b, 2, "allowed", t0 + 2000, 0), PUB_STORED);
+    delayed_each_from(b->shard, &(struct ddrop){ .due_ms = t0 + 1001 }, keep_place, &row);
+    for (uint64_t i = 0; i < 3; i++) { /* too early, due, repeated */
+        b->time_ms = t0 + 1500 + i * 1000;
+        fire_put(&b->command, UINT64_MAX >> 16);
+        fire_add(&b->command, &row);
+        bench_apply(b);
+        assert_int_equal(b->answer.value, i == 1);
+    }
+    delayed_each(b->shard, keep_place, &row);
+    assert_int_equal(row.due_ms, t0 + 1000);
+    bench_free(b);
+}
+
 /* Before the image, in it, and above it: fired once, whichever. */
 static void test_a_delayed_message_fires_once_over_crashes(void **state)
 {
@@ -350,6 +372,7 @@ int main(void)
         cmocka_unit_test(test_those_that_wait_are_counted),
         cmocka_unit_test(test_a_delayed_message_can_be_dropped),
         cmocka_unit_test(test_a_delayed_message_fires_once_over_crashes),
+        cmocka_unit_test(test_fire_publishes_only_the_rows_that_it_names),
         cmocka_unit_test(test_a_fire_is_bounded),
         cmocka_unit_test(test_a_delayed_message_with_a_receipt_is_stored_once),
     };
