@@ -29,7 +29,8 @@ enum {
     AUDITED_VALUE_MAX = 4 * KIB,
     UNDER_WAY_MAX = 10000,
     QUEUED_MAX_MS = 60000, /* at the device, however late its exp is */
-    RESTORE_DOUBT_MS = 300000,
+    UNDATED_LIFE_MAX_MS = 15 * 60000, /* how far ahead the exp of a command without iat may be */
+    CLOCK_SKEW_MAX_MS = 5000, /* how far ahead an iat may be */
 };
 
 struct command {
@@ -41,9 +42,10 @@ struct command {
     json_t             *body;   /* or NULL */
     json_t             *record; /* the "command" of the audit record */
     struct buffer       key;    /* of command_log.h; empty: it has no valid id */
-    int64_t             exp_ms; /* 0: none */
+    int64_t             exp_ms, iat_ms; /* 0: none */
     uint64_t            began_ms;
     bool                is_repeat, is_recorded;
+    bool                is_refused; /* by the first check, so its reason does not come from the device */
     enum command_result result;
     char               *detail, *output;
 };
@@ -116,7 +118,7 @@ static void write_audit_record(struct job *job)
 static bool has_public_reason(const struct command *c)
 {
     return c->result != COMMAND_OK && c->result != COMMAND_DENIED && c->result != COMMAND_OFFLINE &&
-           c->result != COMMAND_UNKNOWN && *c->detail && strlen(c->detail) <= KIB &&
+           (c->result != COMMAND_UNKNOWN || c->is_refused) && *c->detail && strlen(c->detail) <= KIB &&
            utf8_valid(view_of(c->detail), true);
 }
 
@@ -259,13 +261,13 @@ static enum command_result refuse(const char **detail, enum command_result resul
 }
 
 /* A backup lacks the ids of later commands. One of those can come again from a queue, where it has kept its time, or from its
- * sender, and then only its exp tells that it may be old. */
+ * sender. The limits on iat and exp give the earliest time at which this broker can have accepted it. */
 static bool may_predate_restore(const struct command *c)
 {
     int64_t restored_ms = restored_commands_started_unix_ms();
+    int64_t earliest_ms = c->iat_ms ? c->iat_ms - CLOCK_SKEW_MAX_MS : c->exp_ms - UNDATED_LIFE_MAX_MS;
 
-    return restored_ms && (c->exp_ms <= restored_ms + RESTORE_DOUBT_MS ||
-                           (int64_t)message_published_unix_ms(c->in->message) < restored_ms);
+    return restored_ms && (earliest_ms <= restored_ms || (int64_t)message_published_unix_ms(c->in->message) < restored_ms);
 }
 
 /* COMMAND_OK: `out` is the request, whose text lies in `raw`. */
@@ -293,6 +295,10 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(detail, COMMAND_EXPIRED, "its exp, which counts milliseconds since 1970, has passed");
     if (store_clock_age_is_unknown(1))
         return refuse(detail, COMMAND_FAILED, "the broker's clock has not been set, so exp cannot be checked");
+    if (!c->iat_ms && left_ms > UNDATED_LIFE_MAX_MS)
+        return refuse(detail, COMMAND_INVALID, "an exp more than 15 minutes ahead needs iat, the time at which the command was made");
+    if (c->iat_ms > (int64_t)clock_unix_ms() + CLOCK_SKEW_MAX_MS)
+        return refuse(detail, COMMAND_INVALID, "its iat is more than 5 seconds ahead of the broker's clock");
     t = &d->settings->tags[out->tag];
     if (!t->writable)
         return refuse(detail, COMMAND_NOT_WRITABLE, "the tag lacks writable = true");
@@ -303,7 +309,7 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(
             detail, COMMAND_UNKNOWN,
             "the broker was restored from a backup, and may have executed it before; a new command needs a new "
-            "id, and an exp more than 5 minutes after the restored broker's first start");
+            "id, and an iat more than 5 seconds after the restored broker's first start");
     if (d->model->state == DEVICE_OFFLINE)
         return refuse(detail, COMMAND_OFFLINE, d->model->detail);
     out->text = buffer_view(raw);
@@ -348,6 +354,7 @@ static void begin_command(struct command *c, struct live_device *d)
     buffer_fini(&raw);
     open_command(c);
     if (result != COMMAND_OK) {
+        c->is_refused = true;
         record_result(c, result, detail, VIEW(""));
         return;
     }
@@ -387,19 +394,25 @@ static json_t *audited_value(const json_t *value)
     return shown;
 }
 
+/* 0: the field is no number. */
+static int64_t read_time(const json_t *body, const char *name)
+{
+    const json_t *time = json_object_get(body, name);
+
+    return json_is_number(time) ? (int64_t)fmin(fmax(json_number_value(time), 1), 9e15) : 0;
+}
+
 static void read_message(struct command *c, const struct live_device *d)
 {
-    struct view   payload = message_payload(c->in->message), id;
-    const json_t *exp;
+    struct view payload = message_payload(c->in->message), id;
 
     if (payload.len <= PAYLOAD_MAX)
         c->body = json_text_read(payload, JSON_REJECT_DUPLICATES | JSON_TEXT_KEEP_NUMBERS, NULL);
     id = json_string_view(json_object_get(c->body, "id"));
     if (id.len > 0 && id.len <= ID_MAX && strlen(id.p) == id.len)
         buffer_printf(&c->key, "%s%c%s", d->settings->name, '\0', id.p);
-    exp = json_object_get(c->body, "exp");
-    if (json_is_number(exp))
-        c->exp_ms = (int64_t)fmin(fmax(json_number_value(exp), 1), 9e15);
+    c->exp_ms = read_time(c->body, "exp");
+    c->iat_ms = read_time(c->body, "iat");
     c->record = json_pack("{s:s, s:s, s:s*, s:o*, s:o*, s:o*, s:o*, s:s*, s:o*}", "device", d->settings->name, "topic",
                           d->settings->topic, "id", buffer_len(&c->key) ? id.p : NULL, "tag",
                           audited_value(json_object_get(c->body, "tag")), "value",

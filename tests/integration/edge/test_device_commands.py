@@ -3,6 +3,7 @@ import json
 import os
 import shutil
 import signal
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -134,15 +135,20 @@ def test_a_write_without_an_answer_is_unknown_and_never_repeated(relay):
 def test_a_command_that_a_backup_lacks_is_not_executed_again(relay, tmp_path):
     with Broker(USERS + device(relay, "scada")) as broker:
         ok(broker, "data", "backup", str(tmp_path / "backup"))
-        first = command("a", "speed", 1, 290)
-        assert session(broker).send(first)["result"] == "ok"
+        scada, now_ms = session(broker), time.time() * 1000
+        earlier = [command("a", "speed", 1, 890), command("dated", "speed", 2, 86400, iat=now_ms + 4000)]
+        too_far_ahead = [command("exp", "speed", 9, 86400), command("iat", "speed", 9, iat=now_ms + 500_000)]
+        assert [scada.send(payload)["result"] for payload in earlier + too_far_ahead] == ["ok", "ok", "invalid", "invalid"]
         broker.stop()
         shutil.rmtree(broker.data_dir / "store")
         assert run("restore", tmp_path / "backup", "--data", broker.data_dir).returncode == 0
         broker.start()
         scada = session(broker)
-        assert [scada.send(payload)["result"] for payload in (first, command("b", "speed", 2, 301))] == ["unknown", "ok"]
-        assert [request.count for request in relay.writes()] == [1, 2]
+        reasons = login(broker, "reasons", ANSWERS)
+        new = [command("b", "speed", 3, 900), command("c", "speed", 4, 60, iat=time.time() * 1000 + 5000)]
+        assert [scada.send(payload)["result"] for payload in earlier + new] == ["unknown", "unknown", "ok", "ok"]
+        assert "restored from a backup" in str(reasons.message().properties)
+        assert [request.count for request in relay.writes()] == [1, 2, 3, 4]
 
 
 def test_new_commands_run_at_once_after_a_planned_move(relay, tmp_path):

@@ -41,8 +41,8 @@ class Watcher:
         return message
 
 
-def command(command_id, tag, value, in_seconds=600):
-    return json.dumps({"id": command_id, "tag": tag, "value": value, "exp": int((time.time() + in_seconds) * 1000)}).encode()
+def command(command_id, tag, value, in_seconds=600, **fields):
+    return json.dumps({"id": command_id, "tag": tag, "value": value, "exp": int((time.time() + in_seconds) * 1000), **fields}).encode()
 
 
 def without_times(reading):
