@@ -15,6 +15,7 @@
 #include "bridge/federation/queue_alarms.h"
 #include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
+#include "bridge/federation/route_barrier.h"
 #include "bridge/federation/routes.h"
 #include "bridge/federation/site_status.h"
 #include "bridge/federation/store.h"
@@ -31,6 +32,7 @@ static void on_tick(struct worker *w)
     if (w->index != 0 || w->stopping)
         return;
     fed_peers_tick(w);
+    fed_route_barrier_tick(w);
     fed_store_tick(w);
     fleet_retirement_tick(w);
     fed_interest_tick(w);
@@ -46,8 +48,10 @@ static void on_worker_stopped(struct worker *w)
 {
     fed_sessions_worker_stopped();
     fed_capture_worker_stopped();
-    if (w->index == 0)
-        fed_interest_stop();
+    if (w->index != 0)
+        return;
+    fed_interest_stop();
+    fed_route_barrier_stop();
 }
 
 static void attach(struct broker *b)
@@ -68,10 +72,11 @@ static void turn_on(struct broker *b)
     hook_add_worker_tick(on_tick);
 }
 
-static void choose_broker_id(struct worker *w, void *arg)
+static void prepare_for_peers(struct worker *w, void *arg)
 {
     (void)arg;
     fed_peers_tick(w);
+    fed_route_barrier_tick(w);
 }
 
 static void on_conf_changed(struct broker *b, const struct conf *before, const struct conf *after)
@@ -114,7 +119,7 @@ void federation_open(struct broker *b)
     if (!fed_is_on())
         return;
     fed_dialers_start();
-    worker_call(b->workers[0], choose_broker_id, NULL);
+    worker_call(b->workers[0], prepare_for_peers, NULL);
 }
 
 void federation_close(void)

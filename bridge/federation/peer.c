@@ -7,6 +7,7 @@
 
 #include "bridge/federation/fleet/cloud/record.h"
 #include "bridge/federation/policy.h"
+#include "bridge/federation/route_barrier.h"
 #include "bridge/federation/routes.h"
 #include "bridge/federation/session.h"
 #include "broker/core/broker.h"
@@ -356,7 +357,7 @@ void fed_peer_publish_report(struct fed_peer *p, struct worker *w)
         put_peer_row(w, p, 'r', (struct view){ (const char *)&report, sizeof(report) });
 }
 
-void fed_peer_publish(struct fed_peer *p, struct worker *w)
+void fed_peer_publish_contract(struct fed_peer *p, struct worker *w)
 {
     struct buffer contract = { 0 };
 
@@ -367,8 +368,13 @@ void fed_peer_publish(struct fed_peer *p, struct worker *w)
     put_le_view(&contract, buffer_view(&p->contract.interest), 4);
     fed_unlock();
     put_peer_row(w, p, 'c', buffer_view(&contract));
-    fed_peer_publish_report(p, w);
     buffer_fini(&contract);
+}
+
+void fed_peer_publish(struct fed_peer *p, struct worker *w)
+{
+    fed_peer_publish_contract(p, w);
+    fed_peer_publish_report(p, w);
 }
 
 void fed_peer_count_duplicate(struct fed_peer *p, struct worker *w)
@@ -481,6 +487,7 @@ static void read_contract(struct fed_peer *p, struct cursor *c)
         return;
     set_contract(p, broker_id, inbound, outbound);
     fed_peer_set_interest(p, interest);
+    fed_route_barrier_contract_read(p);
 }
 
 static void read_report(struct fed_peer *p, struct view value)
@@ -537,7 +544,7 @@ static void on_row(void *arg, struct view key, const struct view *value)
     (void)arg;
     if (view_eq_str(key, "b"))
         atomic_store(&fed.broker_id, read_le(&c, 8));
-    if (!value || name.len == 0)
+    if (!value || name.len == 0 || (key.p[1] != FED_SITE && key.p[1] != FED_LINK))
         return;
     if (key.p[0] == 'i') {
         (void)atomic_fetch_add(&fed.interest_version, 1);

@@ -10,6 +10,7 @@
  *   'i'  interest   followed by NUL and a node: that node's subscriptions for on_demand topics (interest.h)
  *   'k'  known      the link is or was configured, so it may have a backlog: "1", and the site name that it had at its last start
  *   'g'  grants     what it was allowed to send when its backlog was queued (grants.h)
+ *   'q'             with a key of its own: the filters that a node routes for a site (route_barrier.h)
  *   'a'             alone: until when the cluster counts as busy with clients of its own (pacing.h)
  *   'u'             alone: the retained topics that were sent without being stored (retained_unstored.h)
  *   'b'             alone: the broker ID of this cluster
@@ -209,6 +210,7 @@ void fed_peer_set_interest(struct fed_peer *p, struct view interest);
 void fed_peer_set_report(struct fed_peer *p, const struct fed_report *report);
 void fed_peer_publish(struct fed_peer *p, struct worker *w);
 void fed_peer_publish_report(struct fed_peer *p, struct worker *w);    /* without the contract */
+void fed_peer_publish_contract(struct fed_peer *p, struct worker *w);  /* without the report */
 void fed_peer_count_duplicate(struct fed_peer *p, struct worker *w);
 
 struct fed_report fed_peer_report(struct fed_peer *p);

@@ -13,6 +13,7 @@
 #include "bridge/federation/policy.h"
 #include "bridge/federation/priorities.h"
 #include "bridge/federation/retained_sync.h"
+#include "bridge/federation/route_barrier.h"
 #include "bridge/federation/sent_events.h"
 #include "bridge/federation/store.h"
 #include "broker/core/broker.h"
@@ -211,6 +212,11 @@ static void claim_peer(struct fed_session *s)
     buffer_fini(&s->hello);
     fed_priorities_offer_change(s->worker, s->peer);
     fed_kept_parts_take(s);
+    s->stage = FED_CLAIMED;
+}
+
+static void open_lanes(struct fed_session *s)
+{
     s->stage = FED_OPENING;
     s->pending++;
     fed_store_open(s->worker, s->peer, on_opened, s);
@@ -571,10 +577,12 @@ static uint64_t run_link(struct fed_session *s)
         fed_link_close(&s->link, "the disk has failed");
     if (s->policy != fed_policy(s->peer))
         close_for_policy(s);
-    if (s->stage == FED_CLAIMING && s->link.phase != FED_LINK_CLOSED) {
+    if (s->stage == FED_CLAIMING && s->link.phase != FED_LINK_CLOSED)
         claim_peer(s);
+    if (s->stage == FED_CLAIMED && s->link.phase != FED_LINK_CLOSED && fed_route_barrier_has_passed(s))
+        open_lanes(s);
+    if (s->stage == FED_CLAIMING || s->stage == FED_CLAIMED)
         due_ms = now_ms + POLL_MS;
-    }
     if (s->link.phase == FED_LINK_RUNNING)
         leave_full_node(s);
     if (s->link.phase == FED_LINK_RUNNING) {
@@ -619,7 +627,7 @@ static void on_timer(evutil_socket_t fd, short events, void *arg)
         return;
     }
     (void)event_del(&s->timer);
-    if (s->stage >= FED_OPENING) {
+    if (s->stage >= FED_CLAIMED) {
         fed_kept_parts_leave(s);
         atomic_store(&s->peer->lacks_parts, false);
         s->peer->session = NULL;

@@ -48,7 +48,7 @@ struct fed_endpoint {
     struct fleet_login       login;
 };
 
-enum fed_session_stage { FED_AWAITING_HELLO, FED_CLAIMING, FED_OPENING, FED_OPEN };
+enum fed_session_stage { FED_AWAITING_HELLO, FED_CLAIMING, FED_CLAIMED, FED_OPENING, FED_OPEN };
 
 struct fed_session {
     struct fed_link        link;
@@ -82,6 +82,9 @@ struct fed_session {
     struct buffer          hello;          /* a site's HELLO frame, until the peer is claimed */
     uint64_t               heartbeat_due_ms;
     uint64_t               poll_due_ms;
+    struct fed_route_barrier {
+        uint64_t until_ms, publish_due_ms;
+    } barrier;                             /* route_barrier.c */
     uint64_t               held_since_ms;  /* a message has waited for this node's disk since; 0: none does */
     struct fed_rate {
         uint64_t messages, at_ms;
