@@ -6,6 +6,7 @@
 #include "bridge/federation/priorities.h"
 #include "bridge/federation/queue_size.h"
 #include "bridge/federation/retained_sync.h"
+#include "bridge/federation/retained_tombstones.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/store.h"
 #include "broker/core/broker.h"
@@ -424,11 +425,20 @@ static void capture(struct worker *w, struct publish_request *r, struct message 
     append_record(w, r, m, list, NULL);
 }
 
+static void note_deletion(struct worker *w, const struct publish_request *r, const struct message *m)
+{
+    if (!(r && r->again) && publish_is_retained_by_log(w, m) && fed_routes_are_two_way(message_topic(m)))
+        fed_tombstones_add(w, (struct fed_tombstone){ message_topic(m), message_published_unix_ms(m) });
+}
+
 static bool on_published(struct worker *w, struct publish_request *r, struct message *m)
 {
-    struct fed_route_list list = fed_routes_find(message_topic(m));
+    struct fed_route_list list;
     bool                  waits;
 
+    if (UNLIKELY(m->flags & MESSAGE_RETAIN) && m->payload_len == 0)
+        note_deletion(w, r, m);
+    list = fed_routes_find(message_topic(m));
     if (r && r->session)
         fed_pacing_note_client(w);
     if (r && r->dup)    /* its first copy may have left a receipt with a lane that it does not go to now */

@@ -22,7 +22,8 @@ struct fed_arrival {
 void fed_capture_start(void);
 /* NULL: the publication is over. */
 void fed_capture_set_arrival(struct fed_arrival *arrival);
-/* Queues a retained message for one peer, unless its topic has a retained record at or after `since`. Joins the open hold. */
+/* Queues a retained message for one peer, unless its topic has a retained record at or after `since`, which may be NULL.
+ * Joins the open hold. */
 void fed_capture_retained(struct worker *w, const struct fed_route *route, struct message *m,
                           const uint64_t since[LANES]);
 /* Whether a list of broker IDs, as in struct lane_record, has this one. */

@@ -102,6 +102,8 @@ static bool is_redundant(const struct fed_session *s, const struct lane_record *
         return true;
     if (!has_been_here && r->id && came_by_another_route(s->peer, r))
         return true;
+    if (r->is_sync && !has_been_here && fed_retained_outlives(s->peer, r))
+        return true;
     if (r->retain && !has_been_here)
         fed_retained_received(s->peer, r);
     return r->is_sync && fed_retained_is_current(r);

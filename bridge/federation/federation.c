@@ -14,6 +14,7 @@
 #include "bridge/federation/progress.h"
 #include "bridge/federation/queue_alarms.h"
 #include "bridge/federation/retained_sync.h"
+#include "bridge/federation/retained_tombstones.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/route_barrier.h"
 #include "bridge/federation/routes.h"
@@ -38,6 +39,7 @@ static void on_tick(struct worker *w)
     fed_interest_tick(w);
     fed_pacing_tick(w);
     fed_unstored_tick(w);
+    fed_tombstones_tick(w);
     fed_kept_parts_tick(w);
     fed_outage_alarms_tick();
     fed_queue_alarms_tick(w);
@@ -136,6 +138,7 @@ void federation_stop(void)
     fed_dialers_free();
     fed_deliver_stop();
     fed_retained_stop();
+    fed_tombstones_stop();
     fed_kept_parts_stop();
     fed_routes_free();
     fed_peers_stop();

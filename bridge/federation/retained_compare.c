@@ -2,12 +2,15 @@
  * retained_compare.c - see retained_compare.h.
  *
  *   entry of a LISTING   shared rest hash8       the topic shares so many bytes with the one before it; both lengths are varints
+ *
+ * A tombstone has its time in place of the hash.
  */
 #include "bridge/federation/retained_compare.h"
 
 #include <stdlib.h>
 
 #include "bridge/federation/capture.h"
+#include "bridge/federation/retained_tombstones.h"
 #include "bridge/federation/retained_unstored.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
@@ -15,14 +18,18 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/lib/mqtt/utf8.h"
 #include "storage/shard/placement.h"
 
-enum { PORTION_ROWS = 500 };
+enum {
+    PORTION_ROWS = 500,
+    SAME_DELETION_MS = 5, /* the conversions between clocks round the time of a tombstone */
+};
 
-enum list_flags { LIST_FIRST = 1 << 0, LIST_YOU_WERE_RESTORED = 1 << 1 };
+enum list_flags { LIST_FIRST = 1 << 0, LIST_YOU_WERE_RESTORED = 1 << 1, LIST_TOMBSTONES = 1 << 2 };
 enum listing_flags { LISTING_LAST = 1 << 0, LISTING_WAS_RESTORED = 1 << 1 };
 
 /* The low bits of a content hash: in a listing, and in the index. */
@@ -47,6 +54,11 @@ struct fed_comparison {
     fed_compared_fn *done;
     struct walk      walk;
     struct index     own;
+    struct index     deleted;    /* the own topics that the peer lacks; `content` is the time of its tombstone */
+    uint64_t         began_ms;   /* store time */
+    uint64_t         backlog_end[LANES];
+    bool             awaits_backlog, has_awaited_backlog;
+    bool             is_at_tombstones;
     bool             is_indexed;
     bool             awaits_listing, has_new_listing;
     struct buffer    listing;    /* the latest */
@@ -58,6 +70,8 @@ struct fed_lister {
     bool        has_begun;
     bool        marks_sent;            /* only this side was restored */
     uint64_t    backlog_end[LANES];    /* what has to be acknowledged first */
+    bool        lists_tombstones;
+    struct buffer position;            /* among those */
 };
 
 static uint64_t content_hash(const struct message *m)
@@ -167,13 +181,13 @@ static void grow_index(struct index *index)
     free(old.slots);
 }
 
-static void index_add(struct index *index, const struct message *m)
+static void index_add(struct index *index, struct view topic_name, uint64_t content)
 {
-    uint64_t topic = stable_hash(message_topic(m)) | 1;
+    uint64_t topic = stable_hash(topic_name) | 1;
 
     if (4 * index->count >= 3 * index->capacity)
         grow_index(index);
-    *slot_of(index, topic) = (struct slot){ topic, content_hash(m) };
+    *slot_of(index, topic) = (struct slot){ topic, content };
     index->count++;
 }
 
@@ -251,6 +265,72 @@ static bool was_sent_on_two_way_topic(const struct fed_session *s, const struct 
            always_crosses(&contract->inbound, &s->policy->may_send, topic) && !fed_unstored_may_have(topic);
 }
 
+/* ---- tombstones ---- */
+
+/* If this side may have a message that it has not stored, its tombstone proves nothing. */
+static bool may_list_tombstone(const struct fed_session *s, struct view topic)
+{
+    const struct fed_contract *contract = &s->peer->contract;
+    bool                       is_two_way;
+
+    if (!fed_rules_match(buffer_view(&s->policy->may_receive), topic) || !fed_rules_match(buffer_view(&s->policy->may_send), topic))
+        return false;
+    fed_lock();
+    is_two_way = fed_rules_match(buffer_view(&contract->inbound), topic) && fed_rules_match(buffer_view(&contract->outbound), topic);
+    fed_unlock();
+    return is_two_way && s->worker->conf->retainer.enable && fed.conf->retainer.backend.storage_type == CONF_RETAINER_DISC && !fed_unstored_may_have(topic);
+}
+
+/* A restored broker takes back the tombstones that it has lost, for its other peers. */
+static void take_tombstone(struct fed_session *s, struct fed_tombstone t)
+{
+    struct fed_comparison *c = s->comparison;
+    const struct slot     *own = index_find(&c->own, t.topic);
+
+    if (!fed_rules_match(buffer_view(&s->policy->may_send), t.topic))
+        return;
+    if (own && !(own->content & HASH_LISTED) && !index_find(&c->deleted, t.topic))
+        index_add(&c->deleted, t.topic, t.deleted_ms);
+    else if (!own && was_restored(s, LANES_RESTORED_HERE) && fed_tombstones_find(t.topic) < t.deleted_ms)
+        fed_tombstones_add(s->worker, t);
+}
+
+/* The clocks decide only if the order of events does not. A message that has outlived the same deletion here is newer. */
+static bool precedes_deletion(const struct fed_session *s, const struct message *m, uint64_t deleted_ms)
+{
+    if (message_stored_ms(m) >= s->comparison->began_ms)
+        return false;
+    if (was_only_restored(s, LANES_RESTORED_HERE) && (m->publisher == s->peer->id || was_sent_on_two_way_topic(s, m)))
+        return true;
+    if (was_restored(s, LANES_RESTORED_HERE) && message_stored_ms(m) >= fed.started_ms)
+        return false;
+    return message_published_unix_ms(m) < deleted_ms && fed_tombstones_find(message_topic(m)) + SAME_DELETION_MS < deleted_ms;
+}
+
+uint64_t fed_compare_deleted_ms(const struct fed_session *s, const struct message *m)
+{
+    const struct slot *tombstone = s->comparison ? index_find(&s->comparison->deleted, message_topic(m)) : NULL;
+
+    return tombstone && precedes_deletion(s, m, tombstone->content) ? tombstone->content : 0;
+}
+
+/* ---- this side's backlog ---- */
+
+static void note_backlog_end(const struct fed_session *s, uint64_t end[LANES])
+{
+    for (unsigned lane = 0; lane < LANES; lane++)
+        end[lane] = s->link.stored.out[lane].next;
+}
+
+static bool backlog_has_arrived(const struct fed_session *s, const uint64_t end[LANES])
+{
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        if (max_u64(s->link.progress.acked[lane] + 1, s->link.stored.out[lane].head) < end[lane])
+            return false;
+    }
+    return true;
+}
+
 /* ---- comparing ---- */
 
 /* Whether the peer is right about the topic. If both sides were restored, the accepting one is. */
@@ -295,6 +375,8 @@ static void delete_at_peer(struct fed_session *s, struct view topic)
     if (topic.p[0] == '$' || !s->worker->conf->retainer.enable || yields_to_peer(s, topic) ||
         !fed_route_to(s->peer, topic, &route) || fed_unstored_may_have(topic))
         return;
+    if (was_only_restored(s, LANES_RESTORED_THERE) && fed_tombstones_find(topic) && may_list_tombstone(s, topic))
+        return; /* the peer's own scan deletes it */
     deletion = message_new(&(struct message_parts){
         .topic = topic, .payload = VIEW(""), .qos = 1, .flags = MESSAGE_RETAIN, .now_ms = s->worker->now_ms });
     fed_capture_retained(s->worker, &route, deletion, s->scan.since);
@@ -329,7 +411,9 @@ static bool compare_entries(struct fed_session *s, struct view entries)
         topic.end = topic.start + (is_valid ? (size_t)shared : 0);
         buffer_append_view(&topic, rest);
         is_valid = is_valid && topic_name_valid(buffer_view(&topic)) && utf8_valid(buffer_view(&topic), false);
-        if (is_valid)
+        if (is_valid && s->comparison->is_at_tombstones)
+            take_tombstone(s, (struct fed_tombstone){ buffer_view(&topic), hash });
+        else if (is_valid)
             compare_entry(s, buffer_view(&topic), hash);
     }
     buffer_fini(&topic);
@@ -344,6 +428,24 @@ static void ask_peer(struct fed_session *s, unsigned flags)
     fed_link_send(&s->link, &(struct fed_frame){ .type = FED_LIST, .bytes = { &byte, 1 } });
 }
 
+static void continue_comparison(struct fed_session *s)
+{
+    struct fed_comparison *c = s->comparison;
+    bool                   is_last = buffer_view(&c->listing).p[0] & LISTING_LAST;
+
+    if (is_last && c->has_awaited_backlog && !c->is_at_tombstones) {
+        c->is_at_tombstones = true;
+        ask_peer(s, LIST_FIRST | LIST_TOMBSTONES);
+    } else if (is_last) {
+        c->done(s);
+    } else if (!c->has_awaited_backlog && s->link.progress.notes.restored && topics_cross_both_ways(s->peer)) {
+        c->awaits_backlog = true;
+        note_backlog_end(s, c->backlog_end);
+    } else {
+        ask_peer(s, 0);
+    }
+}
+
 static void on_deletions_stored(void *session, bool is_stored)
 {
     struct fed_session *s = session;
@@ -352,12 +454,8 @@ static void on_deletions_stored(void *session, bool is_stored)
     s->pending--;
     if (!is_stored)
         fed_link_close(&s->link, "the retained messages cannot be read or queued");
-    if (!s->comparison || s->link.phase != FED_LINK_RUNNING)
-        return;
-    if (buffer_view(&s->comparison->listing).p[0] & LISTING_LAST)
-        s->comparison->done(s);
-    else
-        ask_peer(s, 0);
+    if (s->comparison && s->link.phase == FED_LINK_RUNNING)
+        continue_comparison(s);
 }
 
 static void compare_listing(struct fed_session *s)
@@ -384,8 +482,9 @@ static void on_portion_to_index(struct worker *w, void *session)
     if (!portion_is_whole(s, &s->comparison->walk))
         return;
     for (struct message *m; (m = walk_take(&s->comparison->walk, w->now_ms)) != NULL; message_unref(m)) {
-        if (fed_rules_match(buffer_view(&s->policy->may_receive), message_topic(m))) /* a site may ask for more */
-            index_add(&s->comparison->own, m);
+        if (fed_rules_match(buffer_view(&s->policy->may_receive), message_topic(m)) ||
+            fed_rules_match(buffer_view(&s->policy->may_send), message_topic(m))) /* a site may ask for more */
+            index_add(&s->comparison->own, message_topic(m), content_hash(m));
     }
     index_next_portion(s);
 }
@@ -420,6 +519,11 @@ static void run_comparison(struct fed_session *s)
 {
     struct fed_comparison *c = s->comparison;
 
+    if (c && c->awaits_backlog && backlog_has_arrived(s, c->backlog_end)) {
+        c->awaits_backlog = false;
+        c->has_awaited_backlog = true;
+        ask_peer(s, 0);
+    }
     if (!c || !c->has_new_listing)
         return;
     c->has_new_listing = false;
@@ -434,6 +538,7 @@ void fed_compare_start(struct fed_session *s, fed_compared_fn *done)
     assert(!s->comparison);
     s->comparison = mem_zalloc(sizeof(*s->comparison));
     s->comparison->done = done;
+    s->comparison->began_ms = store_clock_ms();
     walk_init(&s->comparison->walk, &s->peer->contract.outbound);
     ask_peer(s, LIST_FIRST);
 }
@@ -445,6 +550,7 @@ void fed_compare_forget(struct fed_session *s)
     walk_fini(&s->comparison->walk);
     buffer_fini(&s->comparison->listing);
     free(s->comparison->own.slots);
+    free(s->comparison->deleted.slots);
     free(s->comparison);
     s->comparison = NULL;
 }
@@ -453,8 +559,10 @@ void fed_compare_forget(struct fed_session *s)
 
 static void free_lister(struct fed_session *s)
 {
-    if (s->lister)
-        walk_fini(&s->lister->walk);
+    if (!s->lister)
+        return;
+    walk_fini(&s->lister->walk);
+    buffer_fini(&s->lister->position);
     free(s->lister);
     s->lister = NULL;
 }
@@ -523,13 +631,25 @@ static void on_portion_to_list(struct worker *w, void *session)
     buffer_fini(&previous);
 }
 
-static bool backlog_has_arrived(const struct fed_session *s)
+static void list_tombstones(struct fed_session *s)
 {
-    for (unsigned lane = 0; lane < LANES; lane++) {
-        if (max_u64(s->link.progress.acked[lane] + 1, s->link.stored.out[lane].head) < s->lister->backlog_end[lane])
-            return false;
+    struct buffer        portion = { 0 }, entries = { 0 }, previous = { 0 };
+    struct fed_tombstone t;
+    bool                 has_more = fed_tombstones_read(&s->lister->position, PORTION_ROWS, &portion);
+
+    for (struct cursor c = cursor_of(buffer_view(&portion)); fed_tombstone_next(&c, &t);) {
+        if (may_list_tombstone(s, t.topic))
+            put_entry(&entries, &previous, t.topic, t.deleted_ms);
     }
-    return true;
+    if (buffer_len(&entries) > 0)
+        send_listing(s, has_more ? 0 : LISTING_LAST, buffer_view(&entries));
+    else if (has_more)
+        fed_session_touch(s);
+    else
+        send_listing(s, LISTING_LAST, VIEW(""));
+    buffer_fini(&portion);
+    buffer_fini(&entries);
+    buffer_fini(&previous);
 }
 
 /* A site that has not yet received a deletion would send its copy back. In the other direction the echo corrects that. */
@@ -538,25 +658,29 @@ static bool listing_awaits_backlog(const struct fed_session *s)
     return was_restored(s, LANES_RESTORED_HERE) || (s->peer->role == FED_SITE && topics_cross_both_ways(s->peer));
 }
 
-/* It begins regardless of the rate, because the end of this side's own scan clears the note of the restore. */
+/* It begins regardless of the rate, because the end of this side's own scan clears the note of the restore.
+ * With two-way topics the first listing is empty, so that the peer can wait for its own backlog. */
 static void run_lister(struct fed_session *s)
 {
     struct fed_lister *l = s->lister;
 
     if (!l || !l->is_asked || l->is_reading)
         return;
-    if (!l->has_begun && listing_awaits_backlog(s)) {
-        for (unsigned lane = 0; lane < LANES; lane++)
-            l->backlog_end[lane] = s->link.stored.out[lane].next;
+    if (l->lists_tombstones) {
+        if (fed_link_is_within_rate(&s->link))
+            list_tombstones(s);
+        return;
     }
-    if (!l->has_begun && was_restored(s, LANES_RESTORED_HERE)) {
+    if (!l->has_begun && listing_awaits_backlog(s))
+        note_backlog_end(s, l->backlog_end);
+    if (!l->has_begun && (was_restored(s, LANES_RESTORED_HERE) || topics_cross_both_ways(s->peer))) {
         l->has_begun = true;
         l->marks_sent = was_only_restored(s, LANES_RESTORED_HERE);
-        send_listing(s, LISTING_WAS_RESTORED, VIEW(""));
+        send_listing(s, was_restored(s, LANES_RESTORED_HERE) ? LISTING_WAS_RESTORED : 0, VIEW(""));
         return;
     }
     l->has_begun = true;
-    if (!backlog_has_arrived(s) || !fed_link_is_within_rate(&s->link))
+    if (!backlog_has_arrived(s, l->backlog_end) || !fed_link_is_within_rate(&s->link))
         return;
     l->is_reading = !walk_has_ended(&l->walk);
     if (l->is_reading)
@@ -573,6 +697,7 @@ static bool take_request(struct fed_session *s, unsigned flags)
     }
     if (flags & LIST_FIRST) {
         s->lister = mem_zalloc(sizeof(*s->lister));
+        s->lister->lists_tombstones = flags & LIST_TOMBSTONES;
         walk_init(&s->lister->walk, &s->peer->contract.inbound);
     }
     s->lister->is_asked = true;

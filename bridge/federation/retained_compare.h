@@ -10,8 +10,12 @@
  * Each side is right about what it sends. Where a topic crosses both ways, the side that was not restored is right. The restored side
  * lists its topics when its backlog has arrived, so that its newest changes are not undone. It marks the messages that it has sent, and
  * the other side deletes those that it no longer has. The restored side only adds the messages that it may never have sent.
- * Nothing is deleted that has not crossed this link. The flags of both frames say who was restored.
+ * That deletes nothing that has not crossed this link. The flags of both frames say who was restored.
  * Without a restore, a copy goes back to the side that it came from only if that side has lost it.
+ *
+ * After a restore of either side, a second listing has the peer's tombstones (retained_tombstones.h). The scan deletes the messages
+ * that they outdate (retained_removal.h). The peer queues no deletion for such a topic, because it could hit a newer message.
+ * Both listings follow the sender's backlog, so a new message that has crossed is listed, and stays whatever the clocks say.
  *
  * Threads    the session's worker.
  */
@@ -28,6 +32,8 @@ uint32_t fed_compare_two_way_rules(const struct fed_session *s);
 void fed_compare_start(struct fed_session *s, fed_compared_fn *done);
 /* Whether the scan has to send this retained message. True without a comparison. */
 MUST_USE bool fed_compare_wants(const struct fed_session *s, const struct message *m);
+/* If the scan has to delete this retained message, the time of the peer's tombstone; else 0. */
+uint64_t fed_compare_deleted_ms(const struct fed_session *s, const struct message *m);
 /* The scan is over. */
 void fed_compare_forget(struct fed_session *s);
 

@@ -6,6 +6,7 @@
 #include "bridge/federation/capture.h"
 #include "bridge/federation/queue_size.h"
 #include "bridge/federation/retained_compare.h"
+#include "bridge/federation/retained_removal.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"
@@ -98,8 +99,11 @@ static void on_portion(struct worker *w, void *arg)
     while ((m = retained_read_take(s->scan.read)) != NULL) {
         struct fed_route route;
         uint32_t         left_s;
+        uint64_t         deleted_ms = fed_compare_deleted_ms(s, m);
 
-        if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
+        if (deleted_ms)
+            fed_retained_remove(w, s->peer, m, deleted_ms);
+        else if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
             (s->scan.is_partial ? is_newly_demanded(s, message_topic(m)) : fed_compare_wants(s, m)))
             fed_capture_retained(w, &route, m, s->scan.since);
         message_unref(m);
@@ -291,7 +295,7 @@ void fed_retained_interest_changed(struct fed_session *s)
         return;
     if (s->scan.is_active)
         s->scan.is_outdated = true;
-    else
+    else if (!s->scan.follows_restore) /* that scan covers the new interest, and knows the tombstones */
         scan_for_interest(s);
 }
 
@@ -424,6 +428,19 @@ bool fed_retained_is_current(const struct lane_record *r)
         m ? view_eq(message_payload(m), r->payload) && view_eq(message_props(m), r->props) : r->payload.len == 0;
     message_unref(m);
     return is_current;
+}
+
+bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r)
+{
+    struct message *m = NULL;
+    bool            is_newer;
+
+    if (r->payload.len > 0 || !memory_has_all() || !fed_routes_are_two_way(r->topic))
+        return false;
+    hook_retained_sought(r->topic, &m);
+    is_newer = m && m->publisher != p->id && message_published_unix_ms(m) > r->time_ms;
+    message_unref(m);
+    return is_newer;
 }
 
 void fed_retained_stop(void)

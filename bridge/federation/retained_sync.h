@@ -33,4 +33,6 @@ void fed_retained_received(const struct fed_peer *p, const struct lane_record *r
 bool fed_retained_wants_echo(const struct fed_peer *p, const struct lane_record *r);
 /* Whether this broker retains exactly this, as far as it can tell without its disk. */
 bool fed_retained_is_current(const struct lane_record *r);
+/* Whether the record is a deletion on a two-way topic that has a later message from elsewhere, as far as the memory tells. */
+bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r);
 void fed_retained_stop(void);

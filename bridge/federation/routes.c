@@ -18,6 +18,7 @@ struct entry {
     struct view      filter;
     bool             on_demand;
     struct view      interest;
+    struct view      inbound;     /* the rules of the opposite direction */
     struct view      earlier;     /* the layout in force, if it is not that of the rules */
     struct fed_route route;
 };
@@ -62,6 +63,7 @@ static void add_peer(struct snapshot *s, struct fed_peer *p)
 {
     struct cursor   rules = cursor_of(arena_copy(&s->arena, buffer_view(&p->contract.outbound)));
     struct view     interest = arena_copy(&s->arena, buffer_view(&p->contract.interest));
+    struct view     inbound = arena_copy(&s->arena, buffer_view(&p->contract.inbound));
     struct view     earlier = VIEW_NONE;
     struct fed_rule rule;
     uint64_t        layout;
@@ -75,6 +77,7 @@ static void add_peer(struct snapshot *s, struct fed_peer *p)
                                      .filter = rule.filter,
                                      .on_demand = rule.on_demand,
                                      .interest = interest,
+                                     .inbound = inbound,
                                      .earlier = earlier,
                                      .route = { p, p->contract.broker_id, rule.lane, layout } });
 }
@@ -204,6 +207,16 @@ bool fed_route_to(const struct fed_peer *p, struct view topic, struct fed_route 
             *out = list.routes[i];
             return true;
         }
+    }
+    return false;
+}
+
+bool fed_routes_are_two_way(struct view topic)
+{
+    (void)fed_routes_find(topic);
+    for (size_t i = 0; i < found.count; i++) {
+        if (fed_rules_match(found.matches[i]->inbound, topic))
+            return true;
     }
     return false;
 }

@@ -22,6 +22,8 @@ struct fed_route_list {
 struct fed_route_list fed_routes_find(struct view topic);
 /* The route to one peer; false if it does not get the topic. Thread: a worker. */
 MUST_USE bool fed_route_to(const struct fed_peer *p, struct view topic, struct fed_route *out);
+/* Whether some peer sends and wants the topic, whatever its subscriptions are. Ends the last list's validity. Thread: a worker. */
+MUST_USE bool fed_routes_are_two_way(struct view topic);
 void          fed_routes_worker_stopped(void);
 
 /* After a contract has changed. The caller holds fed.lock. */

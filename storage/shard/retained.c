@@ -5,7 +5,11 @@
 
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
+#include "storage/shard/command_bytes.h"
 #include "storage/shard/shard_state.h"
+
+/* CMD_TEND time6 TEND_IF_TIME1 topic. The other form has retained_life.overrides in that byte. */
+enum { TEND_IF_TIME = 2 };
 
 static void tell_gone(struct shard *s, struct view topic, uint64_t time_ms)
 {
@@ -63,6 +67,13 @@ static uint64_t end_of(struct cursor row, const struct retained_life *life)
     return life->ms ? time_ms + life->ms : 0;
 }
 
+static void delete_row(struct shard *s, struct view key, struct view topic, uint64_t now_ms)
+{
+    s->retained -= s->counts_retained;
+    rows_delete(s->rows, key);
+    tell_gone(s, topic, now_ms);
+}
+
 static bool end_one(struct shard *s, uint64_t now_ms, const struct retained_life *life, struct view topic)
 {
     char         *room = mem_alloc(STATE_PREFIX_LEN + topic.len);
@@ -71,16 +82,13 @@ static bool end_one(struct shard *s, uint64_t now_ms, const struct retained_life
     uint64_t      end_ms = shard_get(s, key, &row) ? end_of(row, life) : 0;
     bool          is_over = end_ms && end_ms <= now_ms;
 
-    if (is_over) {
-        s->retained -= s->counts_retained;
-        rows_delete(s->rows, key);
-        tell_gone(s, topic, now_ms);
-    }
+    if (is_over)
+        delete_row(s, key, topic, now_ms);
     free(room);
     return is_over;
 }
 
-void retained_end(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
+static void end_expired(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
 {
     struct retained_life life;
     struct cursor        check;
@@ -95,6 +103,45 @@ void retained_end(struct shard *s, const struct apply_context *at, struct cursor
     }
     while (tend_next(body, &topic))
         out->value += end_one(s, at->time_ms, &life, topic);
+}
+
+void retained_put_conditional_delete(struct buffer *command, struct view topic, uint64_t time_ms)
+{
+    command_put_kind(command, CMD_TEND);
+    put_le(command, time_ms, 6);
+    put_le(command, TEND_IF_TIME, 1);
+    tend_add(command, topic);
+}
+
+static bool delete_if_time(struct shard *s, uint64_t now_ms, struct view topic, uint64_t time_ms)
+{
+    char         *room = mem_alloc(STATE_PREFIX_LEN + topic.len);
+    struct view   key = key_named(TABLE_T, s->t, topic, room);
+    struct cursor row;
+    bool          matches = shard_get(s, key, &row);
+
+    if (matches) {
+        (void)read_le(&row, 8); /* seq */
+        matches = read_le(&row, 6) == time_ms;
+    }
+    if (matches)
+        delete_row(s, key, topic, now_ms);
+    free(room);
+    return matches;
+}
+
+void retained_end(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out)
+{
+    struct cursor c = *body;
+    uint64_t      time_ms = read_le(&c, 6);
+    struct view   topic;
+
+    if (read_u8(&c) != TEND_IF_TIME)
+        end_expired(s, at, body, out);
+    else if (tend_next(&c, &topic) && cursor_left(&c) == 0)
+        out->value = delete_if_time(s, at->time_ms, topic, time_ms);
+    else
+        out->status = ST_INVALID;
 }
 
 bool retained_row_get(struct view value, struct retained_row *out)

@@ -11,6 +11,7 @@
 
 struct answer;
 struct apply_context;
+struct buffer;
 struct cursor;
 struct shard;
 
@@ -30,6 +31,8 @@ static inline bool retained_wants(const struct stored_message *m)
 /* Puts the row, or deletes it when the payload is empty [MQTT-3.3.1-6]. */
 void retained_set(struct shard *s, const struct stored_message *m, const struct stored *one);
 MUST_USE bool retained_has(struct shard *s, struct view topic);
+/* Writes the form of CMD_TEND that deletes the topic's message only if that has this time. From feature level 12 on. Thread: any. */
+void retained_put_conditional_delete(struct buffer *command, struct view topic, uint64_t time_ms);
 /* CMD_TEND. */
 void retained_end(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 /* Tells shard_events.retained of each row there is. False: damaged; logged. */

@@ -247,6 +247,50 @@ def test_the_restored_side_loses_only_those_of_its_own_retained_messages_that_we
         eventually(lambda: state(other) == both and state(restored) == {**both, **unstored})
 
 
+@pytest.mark.parametrize("side, doubt", (("cloud", "on demand"), ("site", "changed filters"), ("site", "both restored")))
+def test_a_tombstone_deletes_a_message_that_may_never_have_crossed(tmp_path, side, doubt):
+    authority = Authority(tmp_path, "sites")
+    topics = TOPICS if doubt == "changed filters" else TOPICS.replace('both/#"', 'both/#", on_demand = true')
+    with Broker(accepting(authority) + SMALL) as cloud, Site(authority, "basel", cloud, topics) as site:
+        restored, other = (cloud, site.broker) if side == "cloud" else (site.broker, cloud)
+
+        def exchange(sender, values):
+            put(sender, values)
+            eventually(lambda: state(restored) == state(other))
+
+        def restore_side(broker, name):
+            if broker is cloud:
+                restore(cloud, site, tmp_path / name)
+            else:
+                restore_site(site, tmp_path / name)
+
+        for broker in (restored, other):
+            client(broker, "demand", "plant/basel/both/#", durable=True).disconnect()
+        site.connect()
+        exchange(other, {"both/copy": b"1"})
+        exchange(restored, {"both/here": b"1", "both/there": b"1", "both/again": b"1", "both/kept": b"1"})
+        ok(restored, "data", "backup", str(tmp_path / "older"))
+        exchange(restored, {"both/here": b"", "both/again": b"", "both/there": b"2"})
+        exchange(other, {"both/there": b"", "both/copy": b"", "both/end": b"1"})
+        await_acknowledged(cloud, site, up=4, down=4)
+        ok(other, "data", "backup", str(tmp_path / "newer"))
+        site.cut()
+        if doubt == "changed filters":
+            site.broker.write_conf(site.broker.conf_file.read_text().replace("both/#", "both/+"))
+        restore_side(restored, "older")
+        if doubt == "both restored":
+            restore_side(other, "newer")
+        put(restored, {"both/again": b"1"})
+        restored.stop()    # the new message is now as much from an earlier run as those of the backup
+        restored.start()
+        site.gate.target = cloud.port("ssl:sites")
+        watcher = client(restored, "")
+        watcher.subscribe("plant/basel/both/here", 1, retain_handling=2)
+        site.connect()
+        eventually(lambda: state(restored) == state(other) == {"both/kept": b"1", "both/end": b"1", "both/again": b"1"})
+        assert watcher.message().payload == b""
+
+
 def test_a_restored_site_keeps_the_retained_messages_of_topics_that_it_had_not_sent(pair, tmp_path):
     cloud, site = pair
     edge = site.broker

@@ -6,6 +6,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -13,6 +14,7 @@
 #include "broker/lib/base/mem.h"
 #include "cluster/link/links.h"
 #include "storage/shard/placement.h"
+#include "storage/shard/retained.h"
 
 enum {
     NOTED_MAX = 4 * MIB,
@@ -133,4 +135,34 @@ void retained_ended_forget(void)
     buffer_fini(&noted.fresh);
     buffer_fini(&noted.due);
     (void)pthread_mutex_unlock(&noted.lock);
+}
+
+/* ---- conditional deletion ---- */
+
+struct deletion {
+    struct durable_request request;
+    void (*done)(void *arg, bool is_applied);
+    void *arg;
+};
+
+static void on_deletion_applied(struct durable_request *r, UNUSED struct worker *w)
+{
+    struct deletion *d = CONTAINER_OF(r, struct deletion, request);
+
+    hook_watch_retained_applied(false);
+    d->done(d->arg, r->proposal.status == ST_OK && r->answer.status == ST_OK);
+    durable_request_fini(r);
+    free(d);
+}
+
+void retained_delete_if_unchanged(struct worker *w, struct view topic, uint64_t stored_ms, void (*done)(void *arg, bool is_applied), void *arg)
+{
+    struct deletion *d = mem_alloc(sizeof(*d));
+
+    durable_request_init(&d->request, placement_topic(&w->broker->durable->placement, topic), on_deletion_applied);
+    d->done = done;
+    d->arg = arg;
+    retained_put_conditional_delete(durable_command(&d->request), topic, stored_ms);
+    hook_watch_retained_applied(true); /* else the memory of a single node does not follow its log */
+    durable_propose(w, &d->request);
 }

@@ -1,5 +1,6 @@
 /* test_retained_delayed.c - retained messages, and those that wait for their time. */
 #include "storage/shard/delayed.h"
+#include "storage/shard/retained.h"
 #include "tests/unit/storage/shard/topic_fixture.h"
 
 static const struct producer worker = { .site = 1, .incarnation = 1, .lane = 0 };
@@ -156,6 +157,27 @@ static void retain_until(struct bench *b, uint64_t number, const char *topic, ui
     item.message.time_ms = b->time_ms;
     item.message.deadline_ms = deadline_ms;
     assert_int_equal(publish_item(b, worker, number, &item), PUB_STORED);
+}
+
+static void test_a_conditional_delete_spares_a_message_that_was_published_since(void **state)
+{
+    struct told   told = { .text = "" };
+    struct bench *b = bench_new(&telling, &told);
+    uint64_t      t0 = b->time_ms;
+    (void)state;
+
+    retain_until(b, 1, "a", 0);
+    retain_until(b, 2, "b", 0);
+    b->time_ms++;
+    retain_until(b, 3, "a", 0);
+    told.text[0] = '\0';
+    for (const char *topic = "abc"; *topic; topic++) {
+        retained_put_conditional_delete(&b->command, (struct view){ topic, 1 }, t0);
+        bench_apply(b);
+        assert_int_equal(b->answer.status, ST_OK);
+    }
+    assert_string_equal(told.text, "gone b -; ");
+    bench_free(b);
 }
 
 /* Whoever says so may be late: the topic may have a newer message. */
@@ -366,6 +388,7 @@ int main(void)
         cmocka_unit_test(test_the_newest_retained_message_of_a_topic_is_kept),
         cmocka_unit_test(test_what_the_retained_store_refused_leaves_the_one_before),
         cmocka_unit_test(test_in_a_full_store_a_message_takes_the_place_of_its_topics),
+        cmocka_unit_test(test_a_conditional_delete_spares_a_message_that_was_published_since),
         cmocka_unit_test(test_retained_messages_go_when_their_life_is_over),
         cmocka_unit_test(test_a_retained_message_is_also_delivered),
         cmocka_unit_test(test_delayed_messages_fire_in_the_order_of_their_time),

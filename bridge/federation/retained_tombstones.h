@@ -1,0 +1,33 @@
+#pragma once
+/*
+ * retained_tombstones.h - when the retained messages of two-way topics were deleted. After a restore, a tombstone tells a deleted
+ * message from one that has never arrived (retained_compare.h).
+ *
+ * A tombstone is a replicated row, shared by all peers. It stays when its topic gets a new message. The oldest ones are evicted.
+ * The deletion's acknowledgement does not wait for the row.
+ *
+ * Units      Unix milliseconds, by the clock of the broker where the deletion was published.
+ * Threads    a worker; fed_tombstones_stop(): main.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/cursor.h"
+
+struct worker;
+
+struct fed_tombstone {
+    struct view topic;
+    uint64_t    deleted_ms;
+};
+
+/* Replaces the topic's tombstone. Does nothing below feature level 12, or for a topic above 512 bytes. */
+void fed_tombstones_add(struct worker *w, struct fed_tombstone t);
+/* When the topic was deleted; 0: it has no tombstone. */
+uint64_t fed_tombstones_find(struct view topic);
+/* Appends up to `count` tombstones to `out`, and advances `position`, which is empty at first. False: no more follow. */
+MUST_USE bool fed_tombstones_read(struct buffer *position, unsigned count, struct buffer *out);
+/* Decodes the next of those. False at the end. */
+MUST_USE bool fed_tombstone_next(struct cursor *c, struct fed_tombstone *out);
+
+/* Once a second on worker 0: repeats a failed write, and evicts. */
+void fed_tombstones_tick(struct worker *w);
+void fed_tombstones_stop(void);

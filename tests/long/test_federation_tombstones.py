@@ -1,0 +1,75 @@
+"""Tombstones of retained messages: a restored cluster with several sites, and their limit."""
+import shutil
+
+from support.nodes.broker import Broker
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok, run
+from support.nodes.federation_peers import Site, accepting, await_log, client, retained, send_all
+from support.servers.authority import Authority
+from support.waiting import eventually
+
+GRANT = 'federation.accept { up = ["all/#"], down = ["all/#"], sites = [%s] }'
+DOWN = 'down = [{ topic = "all/#" }]'
+BOTH = DOWN + ', up = [{ topic = "all/#", on_demand = true }]'
+
+
+def put(broker, values):
+    with client(broker, "") as c:
+        assert max(send_all(c, values.items(), retain=True)) < 0x80
+
+
+def await_state(brokers, values):
+    eventually(lambda: all(retained(broker, "all/#") == values for broker in brokers))
+
+
+def test_the_tombstone_of_one_site_reaches_a_restored_cluster_and_its_other_site(tmp_path):
+    authority = Authority(tmp_path, "sites")
+    cluster = Cluster(3, accepting(authority, GRANT % "basel, bern"))
+    with cluster as nodes, Site(authority, "basel", nodes[0], BOTH) as basel, Site(authority, "bern", nodes[0], DOWN) as bern:
+        everywhere = (*nodes, basel.broker, bern.broker)
+        basel.connect()
+        bern.connect()
+        old = {"all/deleted": b"1", "all/again": b"1", "all/kept": b"1"}
+        put(nodes[1], old)
+        await_state(everywhere, old)
+        ok(nodes[0], "data", "backup", str(tmp_path / "backup"))
+        put(nodes[2], {"all/deleted": b"", "all/again": b""})
+        await_state(everywhere, {"all/kept": b"1"})
+        basel.cut()
+        bern.cut()
+        for node in nodes:
+            node.kill9()
+            shutil.rmtree(node.data_dir)
+        assert run("restore", tmp_path / "backup", "--data", nodes[0].data_dir).returncode == 0
+        cluster.start(nodes[0])
+        put(nodes[0], {"all/again": b"2"})
+        cluster.start(*nodes[1:])
+        bern.gate.target, basel.gate.target = nodes[1].port("ssl:sites"), nodes[2].port("ssl:sites")
+        bern.connect()
+        await_state([bern.broker], {**old, "all/again": b"2"})
+        basel.connect()
+        await_state(everywhere, {"all/again": b"2", "all/kept": b"1"})
+
+
+def test_the_oldest_tombstones_are_evicted(tmp_path):
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority, GRANT % "basel")) as cloud, Site(authority, "basel", cloud, BOTH) as site:
+        site.connect()
+        old = {"all/oldest": b"1", "all/newest": b"1"}
+        put(cloud, old)
+        await_state([site.broker], old)
+        ok(cloud, "data", "backup", str(tmp_path / "backup"))
+        put(cloud, {"all/oldest": b""})
+        await_state([site.broker], {"all/newest": b"1"})
+        put(site.broker, {f"all/{i}": b"" for i in range(10_600)})
+        put(cloud, {"all/newest": b""})
+        await_state([site.broker], {})
+        await_log(site.broker, "federation_tombstones_evicted")
+        site.cut()
+        cloud.stop()
+        shutil.rmtree(cloud.data_dir)
+        assert run("restore", tmp_path / "backup", "--data", cloud.data_dir).returncode == 0
+        cloud.start()
+        site.gate.target = cloud.port("ssl:sites")
+        site.connect()
+        await_state([cloud, site.broker], {"all/oldest": b"1"})
