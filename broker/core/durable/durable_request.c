@@ -3,10 +3,17 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/progress_fence.h"
+#include "broker/core/hold.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/consensus/cluster.h"
+
+static _Thread_local struct {
+    unsigned         count;
+    struct proposals waiting; /* they count as outstanding */
+} fences;
 
 void durable_request_init(struct durable_request *r, uint16_t group,
                           void (*done)(struct durable_request *r, struct worker *w))
@@ -69,8 +76,66 @@ void durable_requests_retry(struct worker *w)
     }
 }
 
+/* All commands of a client shard wait, so that they keep their order. */
+static bool waits_at_fence(const struct durable_request *r)
+{
+    uint8_t kind = (uint8_t)buffer_view(&r->commands).p[COMMAND_HEAD];
+
+    return kind >= CMD_CLAIM || kind == CMD_GDONE || kind == CMD_GASSIGN;
+}
+
+/* NULL: none waits. */
+static struct proposal *take_fenced(void)
+{
+    struct proposal *p = fences.waiting.first;
+
+    fences.waiting.first = p ? p->next : NULL;
+    if (!fences.waiting.first)
+        fences.waiting.last = NULL;
+    if (p)
+        p->next = NULL;
+    return p;
+}
+
+/* A write fails only if the node stops or its disk has failed, and then the progress is not stored either. */
+static void lift_fence(void *worker, UNUSED bool is_stored)
+{
+    struct worker *w = worker;
+
+    if (!w->durable || fences.count == 0 || --fences.count > 0)
+        return;
+    for (struct proposal *p; (p = take_fenced()) != NULL;)
+        cluster_propose(w->broker->durable->cluster, p);
+}
+
+struct progress_fence progress_fence_open(struct worker *w)
+{
+    struct progress_fence fence = { ._was_holding = w->holding };
+
+    fence._hold = hold_close(w);
+    hold_open(w);
+    return fence;
+}
+
+void progress_fence_close(struct worker *w, struct progress_fence fence)
+{
+    struct hold *h = hold_close(w);
+
+    if (h) {
+        fences.count += w->durable != NULL;
+        hold_then(h, lift_fence, w);
+    }
+    if (fence._was_holding)
+        hold_resume(w, fence._hold);
+}
+
 void durable_requests_stop(struct worker *w)
 {
+    fences.count = 0;
+    for (struct proposal *p; (p = take_fenced()) != NULL;) {
+        p->letter.next = w->durable->retries;
+        w->durable->retries = &p->letter;
+    }
     while (w->durable->retries) {
         struct durable_request *r = CONTAINER_OF(proposal_of(w->durable->retries), struct durable_request, proposal);
 
@@ -104,7 +169,10 @@ void durable_propose(struct worker *w, struct durable_request *r)
 
     durable_prepare(w, r);
     atomic_fetch_add_explicit(&d->outstanding, 1, memory_order_relaxed);
-    cluster_propose(d->cluster, &r->proposal);
+    if (UNLIKELY(fences.count > 0) && waits_at_fence(r))
+        proposals_push(&fences.waiting, &r->proposal);
+    else
+        cluster_propose(d->cluster, &r->proposal);
 }
 
 void durable_propose_prepared(struct durable *d, struct proposal *first)

@@ -412,3 +412,27 @@ def test_a_withheld_command_is_listed_once_although_its_client_does_not_answer(p
         edge.start()
     eventually(lambda: "federation:restored" in ok(edge, "alarms", "list"))
     assert withheld(edge) == [("plc", topic, b"step")] * 2
+
+
+def test_commands_are_withheld_although_the_first_start_could_not_write_the_marker(pair):
+    cloud, site = pair
+    edge, topic = site.broker, "plant/basel/cmd"
+    client(edge, "plc", topic, qos=2, durable=True).disconnect()
+    logger = client(edge, "logger", topic, durable=True)
+    client(cloud, "").publish(topic, b"step", 2)
+    until(logger, b"step")
+    site.cut()
+    edge.stop()
+    (edge.data_dir / "store/restored").touch()
+    obstacle = edge.data_dir / "store/restored.new"
+    obstacle.mkdir()
+    edge.start()
+    edge.stop()
+    obstacle.rmdir()
+    edge.start()
+    client(edge, "").publish(topic, b"end", 2)
+    assert until(client(edge, "plc", durable=True), b"end") == []
+    edge.kill9()
+    edge.start()
+    eventually(lambda: "federation:restored" in ok(edge, "alarms", "list"))
+    assert set(withheld(edge)) == {("plc", topic, b"step")}
