@@ -273,12 +273,15 @@ static bool may_list_tombstone(const struct fed_session *s, struct view topic)
     const struct fed_contract *contract = &s->peer->contract;
     bool                       is_two_way;
 
-    if (!fed_rules_match(buffer_view(&s->policy->may_receive), topic) || !fed_rules_match(buffer_view(&s->policy->may_send), topic))
+    if (!fed_rules_match(buffer_view(&s->policy->may_receive), topic) ||
+        !fed_rules_match(buffer_view(&s->policy->may_send), topic))
         return false;
     fed_lock();
-    is_two_way = fed_rules_match(buffer_view(&contract->inbound), topic) && fed_rules_match(buffer_view(&contract->outbound), topic);
+    is_two_way = fed_rules_match(buffer_view(&contract->inbound), topic) &&
+                 fed_rules_match(buffer_view(&contract->outbound), topic);
     fed_unlock();
-    return is_two_way && s->worker->conf->retainer.enable && fed.conf->retainer.backend.storage_type == CONF_RETAINER_DISC && !fed_unstored_may_have(topic);
+    return is_two_way && s->worker->conf->retainer.enable &&
+           fed.conf->retainer.backend.storage_type == CONF_RETAINER_DISC && !fed_unstored_may_have(topic);
 }
 
 /* A restored broker takes back the tombstones that it has lost, for its other peers. */
@@ -304,7 +307,8 @@ static bool precedes_deletion(const struct fed_session *s, const struct message 
         return true;
     if (was_restored(s, LANES_RESTORED_HERE) && message_stored_ms(m) >= fed.started_ms)
         return false;
-    return message_published_unix_ms(m) < deleted_ms && fed_tombstones_find(message_topic(m)) + SAME_DELETION_MS < deleted_ms;
+    return message_published_unix_ms(m) < deleted_ms &&
+           fed_tombstones_find(message_topic(m)) + SAME_DELETION_MS < deleted_ms;
 }
 
 uint64_t fed_compare_deleted_ms(const struct fed_session *s, const struct message *m)

@@ -104,7 +104,7 @@ static void on_portion(struct worker *w, void *arg)
         if (deleted_ms)
             fed_retained_remove(w, s->peer, m, deleted_ms);
         else if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
-            (s->scan.is_partial ? is_newly_demanded(s, message_topic(m)) : fed_compare_wants(s, m)))
+                 (s->scan.is_partial ? is_newly_demanded(s, message_topic(m)) : fed_compare_wants(s, m)))
             fed_capture_retained(w, &route, m, s->scan.since);
         message_unref(m);
     }

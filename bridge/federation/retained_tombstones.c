@@ -149,7 +149,8 @@ uint64_t fed_tombstones_find(struct view topic)
     uint64_t      deleted_ms = 0;
 
     put_key(&key, topic);
-    if (topic.len <= LONGEST_TOPIC_BYTES && tables_get(fed.broker->state->tables, TABLES_FEDERATION, buffer_view(&key), &value))
+    if (topic.len <= LONGEST_TOPIC_BYTES &&
+        tables_get(fed.broker->state->tables, TABLES_FEDERATION, buffer_view(&key), &value))
         deleted_ms = deleted_ms_of(buffer_view(&value));
     buffer_fini(&key);
     buffer_fini(&value);
@@ -177,7 +178,8 @@ bool fed_tombstones_read(struct buffer *position, unsigned count, struct buffer 
     struct view after = buffer_view(position);
 
     assert(count > 0);
-    tables_each(fed.broker->state->tables, TABLES_FEDERATION, KEY_PREFIX, after.len ? &after : NULL, add_to_page, &page);
+    tables_each(fed.broker->state->tables, TABLES_FEDERATION, KEY_PREFIX, after.len ? &after : NULL, add_to_page,
+                &page);
     buffer_fini(position);
     *position = page.last_key;
     return page.left == 0;

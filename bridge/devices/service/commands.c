@@ -267,7 +267,8 @@ static bool may_predate_restore(const struct command *c)
     int64_t restored_ms = restored_commands_started_unix_ms();
     int64_t earliest_ms = c->iat_ms ? c->iat_ms - CLOCK_SKEW_MAX_MS : c->exp_ms - UNDATED_LIFE_MAX_MS;
 
-    return restored_ms && (earliest_ms <= restored_ms || (int64_t)message_published_unix_ms(c->in->message) < restored_ms);
+    return restored_ms &&
+           (earliest_ms <= restored_ms || (int64_t)message_published_unix_ms(c->in->message) < restored_ms);
 }
 
 /* COMMAND_OK: `out` is the request, whose text lies in `raw`. */
@@ -296,7 +297,8 @@ static enum command_result check_command(const struct command *c, struct live_de
     if (store_clock_age_is_unknown(1))
         return refuse(detail, COMMAND_FAILED, "the broker's clock has not been set, so exp cannot be checked");
     if (!c->iat_ms && left_ms > UNDATED_LIFE_MAX_MS)
-        return refuse(detail, COMMAND_INVALID, "an exp more than 15 minutes ahead needs iat, the time at which the command was made");
+        return refuse(detail, COMMAND_INVALID,
+                      "an exp more than 15 minutes ahead needs iat, the time at which the command was made");
     if (c->iat_ms > (int64_t)clock_unix_ms() + CLOCK_SKEW_MAX_MS)
         return refuse(detail, COMMAND_INVALID, "its iat is more than 5 seconds ahead of the broker's clock");
     t = &d->settings->tags[out->tag];

@@ -155,7 +155,8 @@ static void on_deletion_applied(struct durable_request *r, UNUSED struct worker 
     free(d);
 }
 
-void retained_delete_if_unchanged(struct worker *w, struct view topic, uint64_t stored_ms, void (*done)(void *arg, bool is_applied), void *arg)
+void retained_delete_if_unchanged(struct worker *w, struct view topic, uint64_t stored_ms,
+                                  void (*done)(void *arg, bool is_applied), void *arg)
 {
     struct deletion *d = mem_alloc(sizeof(*d));
 

@@ -18,4 +18,5 @@ void retained_ended_forget(void);
 
 /* Deletes the topic's message from disk and memory, if its message_stored_ms() is still `stored_ms` when the log applies this.
  * Subscribers are not told. `is_applied` false: the node stops. Needs feature level 12. Thread: w. */
-void retained_delete_if_unchanged(struct worker *w, struct view topic, uint64_t stored_ms, void (*done)(void *arg, bool is_applied), void *arg);
+void retained_delete_if_unchanged(struct worker *w, struct view topic, uint64_t stored_ms,
+                                  void (*done)(void *arg, bool is_applied), void *arg);
