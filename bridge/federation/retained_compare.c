@@ -10,8 +10,8 @@
 #include <stdlib.h>
 
 #include "bridge/federation/capture.h"
-#include "bridge/federation/retained_tombstones.h"
 #include "bridge/federation/retained_unstored.h"
+#include "bridge/federation/tombstones/retained_tombstones.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"

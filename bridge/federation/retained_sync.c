@@ -6,7 +6,7 @@
 #include "bridge/federation/capture.h"
 #include "bridge/federation/queue_size.h"
 #include "bridge/federation/retained_compare.h"
-#include "bridge/federation/retained_removal.h"
+#include "bridge/federation/tombstones/retained_removal.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"

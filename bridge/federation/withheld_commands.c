@@ -4,6 +4,7 @@
 #include "bridge/federation/peer.h"
 #include "bridge/queue/sink.h"
 #include "bridge/sql/record.h"
+#include "broker/core/durable/progress_fence.h"
 #include "broker/core/session/session.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
@@ -64,13 +65,17 @@ static void keep_part(struct session *s, const struct message *m, size_t offset)
 /* A command in flight comes here at every load of its session until the client answers. Its origin makes the queue take it once. */
 bool fed_withheld_keep(struct session *s, const struct message *m, uint16_t packet_id)
 {
+    struct progress_fence fence; /* after a crash, the command is in its session or in the dead letters */
+
     if (!is_link(m->publisher))
         return false;
+    fence = progress_fence_open(s->worker);
     if (packet_id)
         outbox_set_origin(hash_mix(stable_hash(session_client_id(s)), message_stored_ms(m) << 16 | packet_id) | 1, 1);
     for (size_t offset = 0; offset == 0 || offset < m->payload_len; offset += PART_BYTES)
         keep_part(s, m, offset);
     if (packet_id)
         outbox_set_origin(0, 0);
+    progress_fence_close(s->worker, fence);
     return true;
 }

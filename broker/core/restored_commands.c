@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "broker/core/broker.h"
-#include "broker/core/durable/progress_fence.h"
 #include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/core/session/session.h"
@@ -99,21 +98,11 @@ static bool may_be_restored_command(const struct message *m)
            message_stored_ms(m) < started_ms;
 }
 
-/* After a crash, the command is either in its session or in the dead letters. */
-static bool keep_before_progress(restored_keep_fn *keep, struct session *s, const struct message *m, uint16_t packet_id)
-{
-    struct progress_fence fence = progress_fence_open(s->worker);
-    bool                  is_kept = keep(s, m, packet_id);
-
-    progress_fence_close(s->worker, fence);
-    return is_kept;
-}
-
 bool restored_commands_withhold(struct session *s, struct message *m, uint16_t packet_id)
 {
     restored_keep_fn *keep = atomic_load(&restore.keep);
 
-    if (!keep || !may_be_restored_command(m) || !keep_before_progress(keep, s, m, packet_id))
+    if (!keep || !may_be_restored_command(m) || !keep(s, m, packet_id))
         return false;
     s->dropped++;
     metric_inc(METRIC_DELIVERY_DROPPED);

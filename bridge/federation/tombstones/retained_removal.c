@@ -1,10 +1,10 @@
 /* retained_removal.c - see retained_removal.h. */
-#include "bridge/federation/retained_removal.h"
+#include "bridge/federation/tombstones/retained_removal.h"
 
 #include <stdlib.h>
 
 #include "bridge/federation/capture.h"
-#include "bridge/federation/retained_tombstones.h"
+#include "bridge/federation/tombstones/retained_tombstones.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/durable/feed/retained_reader.h"

@@ -3,7 +3,7 @@
  *
  *   "t-" topic  →  deleted6 written6       `written` is this broker's store time, and orders the eviction
  */
-#include "bridge/federation/retained_tombstones.h"
+#include "bridge/federation/tombstones/retained_tombstones.h"
 
 #include <stdlib.h>
 
