@@ -23,6 +23,7 @@
 enum {
     STEP_MS = 250,
     FIND_MS = 2000,        /* between two looks at the seeds or the DNS, while somebody is missing */
+    FIRST_ANSWER_MS = 1000, /* before an address is reported as silent */
     USUAL_WAIT_MS = 30000, /* for the other nodes of a first start; a longer wait is a warning */
     TELL_MS = 10000,       /* between two lines about waiting */
     ASK_MS = 1000,
@@ -330,6 +331,8 @@ static void append_silent(struct membership *m, const char *before, struct buffe
     buffer_init(&addresses);
     links_silent_addresses(m->links, &addresses);
     for (struct view rest = buffer_view(&addresses); rest.len > 0; rest = view_skip(rest, strlen(rest.p) + 1)) {
+        if (strcmp(rest.p, links_address(m->links)) == 0)
+            continue;
         buffer_printf(text, "%s%s", before, rest.p);
         before = ", ";
     }
@@ -340,11 +343,13 @@ static void tell_waiting(struct membership *m, uint64_t now_ms)
 {
     struct buffer silent;
 
-    buffer_init(&silent);
-    append_silent(m, "", &silent);
-    buffer_append(&silent, "", 1);
     if (!m->waits_since_ms)
         m->waits_since_ms = now_ms;
+    buffer_init(&silent);
+    /* A seed may be another name of this node, which the node learns only when it has connected to it. */
+    if (now_ms - m->waits_since_ms >= FIRST_ANSWER_MS)
+        append_silent(m, "", &silent);
+    buffer_append(&silent, "", 1);
     if (m->told_ms && now_ms - m->told_ms < TELL_MS && buffer_len(&silent) == m->told_silent_len) {
         buffer_fini(&silent);
         return;

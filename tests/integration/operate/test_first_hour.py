@@ -130,9 +130,11 @@ def test_a_first_node_says_that_it_waits_for_the_others(tmp_path):
     (tmp_path / "c.conf").write_text(first_of_two_nodes())
     with open(tmp_path / "log", "w") as log, subprocess.Popen([binary(), "-c", "c.conf"], cwd=tmp_path, stdout=log, stderr=log) as node:
         try:
-            eventually(lambda: "waiting for the other nodes: 1 of 2 connected" in (tmp_path / "log").read_text())
+            eventually(lambda: "waiting for the other nodes: 1 of 2 connected; no answer" in (tmp_path / "log").read_text())
         finally:
             node.kill()
+    other = re.search(r'"([^"]+)"\]', (tmp_path / "c.conf").read_text()).group(1)
+    assert set(re.findall("no answer yet from (.*)", (tmp_path / "log").read_text())) == {other}
 
 
 @pytest.mark.parametrize("name, text, is_advised", [("nanomq.conf", "log.level = warn", True), ("gateway.conf", 'listeners.tcp.bind = "127.0.0.1:0"', True),
