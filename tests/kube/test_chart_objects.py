@@ -24,6 +24,15 @@ def test_helm_lint_accepts_the_chart(values):
     run("helm", "lint", CHART, "--values", "-", stdin=json.dumps(values))
 
 
+def test_the_backup_values_are_an_alias_of_the_export_values():
+    values = {"enabled": True, "keep": 3, "size": "1Gi"}
+    old, new = (render({name: values, "metrics": EVERYTHING["metrics"]}) for name in ("backup", "export"))
+    assert ("CronJob", "m-backup") in new and old.keys() == new.keys()
+    assert all(old[kind, name] == new[kind, name] for kind, name in new if name == "m-backup" or kind == "ConfigMap")
+    assert ("CronJob", "m-backup") not in render({"backup": values, "export": {"enabled": False}})
+    assert ("CronJob", "m-backup") in render({"backup": values, "export": None})    # as with --reuse-values
+
+
 def test_the_defaults_protect_the_cluster():
     objects = render({})
     pod = objects["StatefulSet", "m"]["spec"]["template"]["spec"]

@@ -21,7 +21,7 @@ def test_the_values_fit_the_schema(name):
 
 
 @pytest.mark.parametrize("values", ({"replicas": 3}, {"profile": "open"}, {"persistence": {"size": "ten"}},
-                                    {"autoscaling": {"minReplicas": 1}}, {"tls": {"deviceCa": {}}}))
+                                    {"autoscaling": {"minReplicas": 1}}, {"tls": {"deviceCa": {}}}, {"export": {"keep": 0}}, {"backup": {"keep": 0}}))
 def test_the_schema_refuses_mistakes(values):
     with pytest.raises(jsonschema.ValidationError):
         jsonschema.validate(values, SCHEMA)

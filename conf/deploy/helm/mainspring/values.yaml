@@ -117,6 +117,10 @@ metrics:
   prometheusRule: { enabled: false }
   grafanaDashboard: { enabled: false }
 
+# A CronJob that saves an export of the cluster, such as { enabled: true, keep: 14 }. It takes the keys that are listed under `backup`.
+export: {}
+
+# An alias of `export`, and its defaults. A key that is set under `export` wins.
 backup:
   enabled: false
   schedule: "17 2 * * *"

@@ -24,7 +24,7 @@ dashboard.listeners.https {
   ssl_options { certfile = "/opt/emqx/secrets/server/tls.crt", keyfile = "/opt/emqx/secrets/server/tls.key" }
 }
 {{- end }}
-{{- if .Values.backup.enabled }}
+{{- if (include "mainspring.export" . | fromJson).enabled }}
 api_key.bootstrap_file = "/opt/emqx/secrets/admin/backup-api-key"
 {{- end }}
 {{ range list "ssl" "wss" }}

@@ -25,6 +25,13 @@ labels:
   app.kubernetes.io/managed-by: {{ $root.Release.Service }}
 {{- end }}
 
+{{/* The values of the scheduled export, as JSON: those of `export`, over those of its alias `backup`. */}}
+{{- define "mainspring.export" -}}
+{{- $values := deepCopy .Values.backup -}}
+{{- range $key, $value := .Values.export }}{{ $_ := set $values $key $value }}{{ end -}}
+{{ toJson $values }}
+{{- end }}
+
 {{- define "mainspring.image" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default "dev" }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}

@@ -73,7 +73,7 @@ conflicts. serverSide: Helm applies on the server, and may then omit a field tha
 {{- $claim := ($live.spec.volumeClaimTemplates | default (list dict) | first).spec | default dict -}}
 {{- $now := ternary (list (first ($claim.accessModes | default (list ""))) ($claim.storageClassName | default "")) list (not (empty $claim)) -}}
 {{- if ne (toJson $now) (ternary (list .Values.persistence.accessMode .Values.persistence.storageClassName) list .Values.persistence.enabled | toJson) -}}
-{{- fail "persistence.enabled, accessMode and storageClassName cannot change in an existing release. Restore a backup into a new release instead" -}}
+{{- fail "persistence.enabled, accessMode and storageClassName cannot change in an existing release. Import an export into a new release instead" -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

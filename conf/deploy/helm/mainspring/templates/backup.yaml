@@ -14,9 +14,10 @@ spec:
   volumes: [{ name: backup, persistentVolumeClaim: { claimName: {{ include "mainspring.fullname" . }}-backup } }]
 {{- end }}
 
-{{- if .Values.backup.enabled }}
-{{- $claim := .Values.backup.existingClaim | default (printf "%s-backup" (include "mainspring.fullname" .)) }}
-{{- if not .Values.backup.existingClaim }}
+{{- $export := include "mainspring.export" . | fromJson }}
+{{- if $export.enabled }}
+{{- $claim := $export.existingClaim | default (printf "%s-backup" (include "mainspring.fullname" .)) }}
+{{- if not $export.existingClaim }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -24,10 +25,10 @@ metadata:
   annotations: { helm.sh/resource-policy: keep }
 spec:
   accessModes: [ReadWriteOnce]
-  {{- with .Values.backup.storageClassName }}
+  {{- with $export.storageClassName }}
   storageClassName: {{ . }}
   {{- end }}
-  resources: { requests: { storage: {{ .Values.backup.size }} } }
+  resources: { requests: { storage: {{ $export.size }} } }
 {{- if ne (dig "status" "phase" "" (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim)) "Bound" }}
 {{- $pod := include "mainspring.bindPod" . }}
 ---
@@ -47,7 +48,7 @@ kind: CronJob
 metadata:
   {{- include "mainspring.metadata" (list . "-backup") | nindent 2 }}
 spec:
-  schedule: {{ .Values.backup.schedule | quote }}
+  schedule: {{ $export.schedule | quote }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
@@ -75,7 +76,7 @@ spec:
                   # Without a CA in the Secret, the certificate's own chain is trusted.
                   awk 1 /server/*.crt >/tmp/trusted.crt
                   echo 'connect-to = "::{{ include "mainspring.headless" . }}:"' >/tmp/.curlrc
-                  exec mainspring-backup {{ include "mainspring.apiScheme" . }}://$name:{{ include "mainspring.apiPort" . }} /backup {{ int .Values.backup.keep }}
+                  exec mainspring-backup {{ include "mainspring.apiScheme" . }}://$name:{{ include "mainspring.apiPort" . }} /backup {{ int $export.keep }}
               env:
                 - name: API_KEY
                   valueFrom: { secretKeyRef: { name: {{ include "mainspring.adminSecret" . }}, key: backup-api-key } }

@@ -35,7 +35,7 @@ metadata:
     {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   {{- .Files.Get "files/alerts.yml" | nindent 2 }}
-{{- if .Values.backup.enabled }}
+{{- if (include "mainspring.export" . | fromJson).enabled }}
 {{- $job := printf "{namespace=%q, cronjob=\"%s-backup\"}" .Release.Namespace (include "mainspring.fullname" .) }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -54,8 +54,8 @@ spec:
           for: 1h
           labels: { severity: warning }
           annotations:
-            summary: the last scheduled backup of {{ include "mainspring.fullname" . }} has not succeeded
-            action: read the log of the newest backup Job, and check that its claim has room
+            summary: the last scheduled export of {{ include "mainspring.fullname" . }} has not succeeded
+            action: read the log of the newest export Job, and check that its claim has room
 {{- end }}
 {{- end }}
 {{- if .Values.metrics.grafanaDashboard.enabled }}
