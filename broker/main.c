@@ -57,6 +57,8 @@
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/base/release/version.h"
 #include "broker/lib/base/shutdown.h"
+#include "broker/lib/base/text/data_error.h"
+#include "broker/lib/base/text/log_recall.h"
 #include "conf/origins.h"
 
 #define DEFAULT_FILE "/etc/mainspring/mainspring.conf"
@@ -302,6 +304,21 @@ static enum status import_data(struct broker *b, const char *path, struct buffer
     return st;
 }
 
+static enum status check_export(struct broker *b, const char *path, struct buffer *out)
+{
+    char        logged[LOG_RECALL_BYTES];
+    enum status st;
+
+    log_recall_begin(logged);
+    st = archive_check(b, path);
+    log_recall_end();
+    if (st == ST_OK)
+        buffer_printf(out, "It is a complete export of Mainspring.\n");
+    else
+        data_error_describe(DATA_IMPORT, path, st, logged, out);
+    return st;
+}
+
 static enum status import_emqx(struct broker *b, const char *path, bool dry_run, struct view leave_out, bool as_json,
                                struct buffer *out)
 {
@@ -309,11 +326,8 @@ static enum status import_emqx(struct broker *b, const char *path, bool dry_run,
     enum status st;
     char       *text;
 
-    if (!emqx_archive_is_at(path)) {
-        st = archive_check(b, path);
-        buffer_printf(out, "%s", st == ST_OK ? "It is a complete export of Mainspring.\n" : status_text(st));
-        return st;
-    }
+    if (!emqx_archive_is_at(path))
+        return check_export(b, path, out);
     st = emqx_import(admin, path, dry_run, leave_out, &report, out);
     text = report && as_json ? json_dumps(report, JSON_INDENT(2)) : NULL;
     if (text)
@@ -719,13 +733,14 @@ static int ping(const struct options *o)
 
 /* ---- a node that does not run ---- */
 
-static const char *restore_failure(enum status st)
+/* The log of a restore is on the terminal already. */
+static void print_restore_error(const char *path, enum status st)
 {
-    return st == ST_BUSY          ? "a node runs on that data folder"
-           : st == ST_EXISTS      ? "the data folder has a store already"
-           : st == ST_NOT_FOUND   ? "there is no whole backup at that path"
-           : st == ST_UNSUPPORTED ? "a newer version made that backup"
-                                  : status_text(st);
+    struct buffer why = { 0 };
+
+    data_error_describe(DATA_RESTORE, path, st, "", &why);
+    (void)printf("Error: %.*s.\n", VIEW_ARG(buffer_view(&why)));
+    buffer_fini(&why);
 }
 
 /* To standard error, because scripts compare the output with "ok". */
@@ -756,7 +771,7 @@ static int restore_from_blob(const struct options *o)
     if (st == ST_OK && o->delivers_commands)
         st = restored_commands_unmark(conf->data_dir);
     if (st != ST_OK && buffer_len(&why) == 0)
-        buffer_printf(&why, "%s", restore_failure(st));
+        data_error_describe(DATA_RESTORE, o->words[0], st, "", &why);
     (void)printf(st == ST_OK ? "ok%.*s\n" : "Error: %.*s\n", VIEW_ARG(buffer_view(&why)));
     if (st == ST_OK)
         print_restore_note();
@@ -781,8 +796,9 @@ static int restore(const struct options *o)
         return restore_from_blob(o);
     if (stat(o->words[0], &file) == 0 && S_ISREG(file.st_mode)) {
         (void)printf(
-            "Error: a backup is a folder, and this is a file. If it is an export, such as the dashboard's, start "
-            "the node and use `mainspring ctl data import`.\n");
+            "Error: a backup is a folder, and %s is a file. If it is an export, such as the dashboard's, start "
+            "the node and use `mainspring ctl data import`.\n",
+            o->words[0]);
         return status_exit_code(ST_IO);
     }
     dir = data_dir_of(o);
@@ -790,7 +806,7 @@ static int restore(const struct options *o)
     if (st == ST_OK && o->delivers_commands)
         st = restored_commands_unmark(dir);
     if (dir && st != ST_OK)
-        (void)printf("Error: %s\n", restore_failure(st));
+        print_restore_error(o->words[0], st);
     else if (dir)
         (void)printf("ok\n");
     if (st == ST_OK)

@@ -9,6 +9,7 @@
 #include "broker/admin/access/current_tables.h"
 #include "broker/admin/access/node_files.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/error_code.h"
 #include "broker/admin/assets.h"
 #include "broker/admin/audit.h"
 #include "broker/admin/gzip.h"
@@ -92,7 +93,7 @@ void reply_error(struct call *c, int status, const char *code, const char *fmt, 
     reply_json(c, status, json_pack("{s:s, s:o}", "code", code, "message", message ? message : json_string("not UTF-8")));
 }
 
-void reply_status(struct call *c, enum status st, const char *what)
+const char *error_code_of_status(enum status st)
 {
     static const char *const codes[ST_COUNT] = {
         [ST_NOT_FOUND] = "NOT_FOUND",     [ST_EXISTS] = "ALREADY_EXISTS",   [ST_INVALID] = "BAD_REQUEST",
@@ -100,7 +101,12 @@ void reply_status(struct call *c, enum status st, const char *what)
         [ST_BUSY] = "SERVICE_UNAVAILABLE", [ST_AGAIN] = "SERVICE_UNAVAILABLE", [ST_CLOSED] = "SERVICE_UNAVAILABLE",
     };
 
-    reply_error(c, status_http(st), codes[st] ? codes[st] : "INTERNAL_ERROR", "%s: %s", what, status_text(st));
+    return codes[st] ? codes[st] : "INTERNAL_ERROR";
+}
+
+void reply_status(struct call *c, enum status st, const char *what)
+{
+    reply_error(c, status_http(st), error_code_of_status(st), "%s: %s", what, status_text(st));
 }
 
 json_t *json_text(struct view v)

@@ -1,81 +1,92 @@
 /* command_data.c - `data ...`: copies of what the node has, as files. */
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "broker/ctl/command.h"
 #include "broker/ctl/node_path.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/data_error.h"
+#include "broker/lib/base/text/log_recall.h"
 
-static const char *backup_failure(enum status st)
+static void fail_operation(struct ctl_reply *reply, enum data_operation operation, const char *path, enum status st,
+                           const char *logged)
 {
-    return st == ST_EXISTS        ? "there is something at that path already"
-           : st == ST_AGAIN       ? "this node takes over rows of another one at the moment; try again when it has them"
-           : st == ST_IN_DOUBT    ? "no majority of the nodes answers, and what they have is unknown"
-           : st == ST_UNSUPPORTED ? "this node has not all shards; `ctl data export` writes what all nodes have"
-                                  : status_text(st);
+    buffer_printf(&reply->text, "Error: ");
+    data_error_describe(operation, path, st, logged, &reply->text);
+    ctl_fail(reply, ".");
 }
 
-/* The node makes the files, and its working folder is not the operator's. */
-void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
+/* The node opens the files, and its working folder is not the operator's. */
+static bool require_absolute(struct ctl_reply *reply, const char *path)
 {
-    const char   *path = r->args[0];
-    bool          to_blob = r->node->backup_to_blob && view_starts_with(view_of(path), VIEW("azblob://"));
+    if (path[0] == '/')
+        return true;
+    buffer_printf(&reply->text, "Error: the path must be absolute, such as \"$PWD/%s\".\n", path);
+    reply->exit_code = 1;
+    return false;
+}
+
+static void back_up_to(const struct ctl_request *r, struct ctl_reply *reply, const char *path, bool to_blob)
+{
     struct buffer why = { 0 };
+    char          logged[LOG_RECALL_BYTES];
     enum status   st;
 
-    if (!to_blob && path[0] != '/') {
-        ctl_fail(reply, "Error: the path must be absolute.");
-        return;
-    }
-    if (!to_blob && !ctl_path_is_usable(reply, path, true))
-        return;
+    log_recall_begin(logged);
     st = to_blob ? r->node->backup_to_blob(r->node->broker, path, &why) : r->node->backup(r->node->broker, path);
+    log_recall_end();
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
         if (r->node->backup_lacks)
             r->node->backup_lacks(r->node->broker, &reply->text);
+    } else if (buffer_len(&why) > 0) {
+        buffer_printf(&reply->text, "Error: cannot back up to %s: %.*s.\n", path, VIEW_ARG(buffer_view(&why)));
+        reply->exit_code = 1;
+    } else {
+        fail_operation(reply, DATA_BACKUP, path, st, logged);
+    }
+    buffer_fini(&why);
+}
+
+void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    struct view given = view_of(r->args[0]);
+    char       *path;
+
+    if (r->node->backup_to_blob && view_starts_with(given, VIEW("azblob://"))) {
+        back_up_to(r, reply, r->args[0], true);
         return;
     }
-    if (buffer_len(&why) > 0)
-        buffer_printf(&reply->text, "Error: %.*s.\n", VIEW_ARG(buffer_view(&why)));
-    else
-        buffer_printf(&reply->text, "Error: %s; the log says more.\n", backup_failure(st));
-    buffer_fini(&why);
-    reply->exit_code = 1;
+    while (given.len > 1 && given.p[given.len - 1] == '/') /* PATH.part must lie beside the backup, not in it */
+        given.len--;
+    path = mem_strndup(given);
+    if (require_absolute(reply, path) && ctl_path_is_usable(reply, path, true))
+        back_up_to(r, reply, path, false);
+    free(path);
 }
 
-static const char *export_failure(enum status st)
+static void export_or_import(const struct ctl_request *r, struct ctl_reply *reply, enum data_operation operation,
+                             const char *path)
 {
-    return st == ST_EXISTS   ? "there is something at that path already"
-           : st == ST_AGAIN  ? "a part of the data is on other nodes, and none of them answers; try again when they do"
-           : st == ST_CLOSED ? "the node stops"
-                             : status_text(st);
-}
-
-/* What `how` does with the file, whose failures `why` puts in words. */
-static void carry(const struct ctl_request *r, struct ctl_reply *reply,
-                  enum status (*how)(struct broker *b, const char *path, struct buffer *counts), const char *done,
-                  const char *(*why)(enum status st))
-{
-    struct buffer counts;
+    bool          exports = operation == DATA_EXPORT;
+    struct buffer counts = { 0 };
+    char          logged[LOG_RECALL_BYTES];
     enum status   st;
 
-    if (r->args[0][0] != '/') {
-        ctl_fail(reply, "Error: the path must be absolute.");
+    if (!require_absolute(reply, path) || (exports && !ctl_path_is_usable(reply, path, true)))
         return;
-    }
-    if (how == r->node->export_data && !ctl_path_is_usable(reply, r->args[0], true))
-        return;
-    buffer_init(&counts);
-    st = how(r->node->broker, r->args[0], &counts);
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, "%s %s.\n%.*s\n", done, r->args[0], (int)buffer_len(&counts),
-                      buffer_view(&counts).p);
-    } else {
-        buffer_printf(&reply->text, "Error: %s; the log says more.\n", why(st));
-        reply->exit_code = 1;
-    }
+    log_recall_begin(logged);
+    st = (exports ? r->node->export_data : r->node->import_data)(r->node->broker, path, &counts);
+    log_recall_end();
+    if (st == ST_OK)
+        buffer_printf(&reply->text, "Data has been %s %s.\n%.*s\n",
+                      exports ? "successfully exported to" : "imported successfully from", path,
+                      VIEW_ARG(buffer_view(&counts)));
+    else
+        fail_operation(reply, operation, path, st, logged);
     buffer_fini(&counts);
 }
 
@@ -123,19 +134,17 @@ static void export_to_backup(const struct ctl_request *r, struct ctl_reply *repl
 
 void ctl_data_export(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    struct ctl_request to_file = *r;
-    char               in_folder[PATH_MAX];
-    const char        *path = in_folder;
+    char in_folder[PATH_MAX];
 
     if (r->arg_count == 2 && strcmp(r->args[0], "--dir") == 0) {
         (void)snprintf(in_folder, sizeof(in_folder), "%s/mainspring-export-%llu.jsonl", r->args[1],
                        (unsigned long long)clock_unix_ms());
-        to_file.args = &path;
+        export_or_import(r, reply, DATA_EXPORT, in_folder);
     } else if (r->arg_count != 1 || r->args[0][0] == '-') {
         export_to_backup(r, reply);
-        return;
+    } else {
+        export_or_import(r, reply, DATA_EXPORT, r->args[0]);
     }
-    carry(&to_file, reply, r->node->export_data, "Data has been successfully exported to", export_failure);
 }
 
 struct import_options {
@@ -184,22 +193,20 @@ static void import_with_report(const struct ctl_request *r, struct ctl_reply *re
 
 static void import_file(const struct ctl_request *r, struct ctl_reply *reply, const struct import_options *o)
 {
-    struct ctl_request of_path = *r;
-    char               in_backup[PATH_MAX];
-    const char        *path = o->path;
+    char        in_backup[PATH_MAX];
+    const char *path = o->path;
 
     (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->node->data_dir, path);
     if (!strchr(path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
         path = in_backup;
     if (!ctl_path_is_usable(reply, path, false))
         return;
-    of_path.args = &path;
-    if (buffer_len(&o->leave_out) > 0 && !r->node->is_emqx_archive(path))
+    if (buffer_len(&o->leave_out) > 0 && access(path, F_OK) == 0 && !r->node->is_emqx_archive(path))
         ctl_fail(reply, "Error: --leave-out and --tables-only need an export of EMQX.");
     else if (o->dry_run || r->node->is_emqx_archive(path))
         import_with_report(r, reply, path, o);
     else
-        carry(&of_path, reply, r->node->import_data, "Data has been imported successfully from", backup_failure);
+        export_or_import(r, reply, DATA_IMPORT, path);
 }
 
 void ctl_data_import(const struct ctl_request *r, struct ctl_reply *reply)

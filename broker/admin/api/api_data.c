@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/error_code.h"
 #include "broker/admin/api/upload.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/elsewhere.h"
@@ -18,6 +19,8 @@
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/data_error.h"
+#include "broker/lib/base/text/log_recall.h"
 #include "conf/edit.h"
 #include "conf/schema.h"
 
@@ -70,6 +73,18 @@ static bool are_known(struct call *c, const json_t *names, bool (*is_known)(cons
     return true;
 }
 
+static void reply_failure(struct call *c, enum data_operation operation, const char *path, enum status st,
+                          const char *logged)
+{
+    bool          is_bad_file = operation == DATA_IMPORT && (st == ST_NOT_FOUND || st == ST_CORRUPT);
+    struct buffer why = { 0 };
+
+    data_error_describe(operation, path, st, logged, &why);
+    reply_error(c, is_bad_file ? 400 : status_http(st), is_bad_file ? "BAD_REQUEST" : error_code_of_status(st), "%.*s",
+                VIEW_ARG(buffer_view(&why)));
+    buffer_fini(&why);
+}
+
 void api_data_export(struct call *c)
 {
     uint64_t              now_ms = clock_unix_ms();
@@ -77,6 +92,7 @@ void api_data_export(struct call *c)
     struct tm             utc;
     char                  date[32];
     char                  name[80];
+    char                  logged[LOG_RECALL_BYTES];
     char                 *path;
     struct archive_counts counts;
     struct stat           st;
@@ -92,14 +108,16 @@ void api_data_export(struct call *c)
     (void)strftime(date, sizeof(date), "%Y-%m-%d-%H-%M-%S", &utc);
     (void)snprintf(name, sizeof(name), "mainspring-export-%s.%03u.jsonl", date, (unsigned)(now_ms % 1000));
     path = path_of(c, name);
+    log_recall_begin(logged);
     result = archive_export_part(c->broker, path, &selection, &counts);
+    log_recall_end();
     if (result == ST_OK && stat(path, &st) == 0) {
         json_t *row = file_row(c, name, &st);
 
         (void)json_object_set_new(row, "omitted", archive_omissions(&counts));
         reply_json(c, 200, row);
     } else {
-        reply_status(c, result == ST_OK ? ST_IO : result, "export");
+        reply_failure(c, DATA_EXPORT, path, result == ST_OK ? ST_IO : result, logged);
     }
     free(path);
 }
@@ -243,23 +261,18 @@ static void import_emqx_archive(struct call *c, const char *path, bool dry_run, 
 static void import_own_archive(struct call *c, const char *path, bool dry_run)
 {
     struct archive_counts n;
-    enum status           st = !path     ? ST_NOT_FOUND
-                               : dry_run ? archive_check(c->broker, path)
-                                         : archive_import(c->broker, path, &n);
+    char                  logged[LOG_RECALL_BYTES];
+    enum status           st;
 
+    log_recall_begin(logged);
+    st = dry_run ? archive_check(c->broker, path) : archive_import(c->broker, path, &n);
+    log_recall_end();
     if (st == ST_OK && dry_run)
         reply_json(c, 200, json_pack("{s:b}", "dry_run", 1));
     else if (st == ST_OK)
         reply_nothing(c);
-    else if (st == ST_NOT_FOUND)
-        reply_error(c, 400, "BAD_REQUEST", "no such file or directory");
-    else if (st == ST_CORRUPT)
-        reply_error(c, 400, "BAD_REQUEST",
-                    "It is damaged, of another format, or has settings that cannot be used here; the log has the line");
-    else if (st == ST_IO)
-        reply_error(c, 500, "INTERNAL_ERROR", "This node could not read or write a file; the log says which");
     else
-        reply_status(c, st, "import");
+        reply_failure(c, DATA_IMPORT, path, st, logged);
 }
 
 static void list_left_out(const struct call *c, struct buffer *names)
@@ -284,7 +297,10 @@ void api_data_import(struct call *c)
     path = path_of(c, name);
     buffer_init(&leave_out);
     list_left_out(c, &leave_out);
-    if (path && emqx_archive_is_at(path))
+    if (!path)
+        reply_error(c, 400, "BAD_REQUEST", "cannot import \"%s\": not a file name. Use a name from GET /data/files",
+                    name);
+    else if (emqx_archive_is_at(path))
         import_emqx_archive(c, path, dry_run, buffer_view(&leave_out));
     else if (buffer_len(&leave_out) > 0)
         reply_error(c, 400, "BAD_REQUEST", "leave_out and tables_only need the file name of an EMQX export");

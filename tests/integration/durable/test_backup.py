@@ -215,11 +215,26 @@ def test_files_that_do_not_change_are_hard_links(node, tmp_path):
 
 
 def test_a_backup_is_refused_with_its_reason(node, tmp_path):
-    assert refused(node, "data", "backup", "here") == "Error: the path must be absolute.\n"
+    assert refused(node, "data", "backup", "here") == 'Error: the path must be absolute, such as "$PWD/here".\n'
     ok(node, "data", "backup", str(tmp_path / "one"))
     assert "there is something at that path" in refused(node, "data", "backup", str(tmp_path / "one"))
     assert "Error: " in refused(node, "data", "backup", "/proc/none/of/that")
     assert "mkdir" in node.log_text() and not os.path.exists("/proc/none")
+
+
+def test_errors_name_the_path_the_cause_and_the_next_step(node, tmp_path):
+    for verb, path in (("backup", "/proc/none/b"), ("export", f"{tmp_path}/none/e")):
+        assert f"{path}: its folder does not exist. Create the folder" in refused(node, "data", verb, path)
+    folder, api = node.data_dir / "backup", Api(node).login()
+    folder.touch()
+    assert all(text in api.post("/data/export").json["message"] for text in (f"cannot export to {folder}/", "Not a directory", "Check the path"))
+    folder.unlink()
+    ok(node, "data", "backup", f"{folder}/whole/")
+    (folder / "cut").write_text("{\n")
+    for name, cause, advice in (("none", "no such file", "Check the name"), ("cut", "it is damaged", "line=1"), ("whole", "an export is a file", "mainspring restore")):
+        answers = [refused(node, "data", "import", *more, str(folder / name)) for more in ([], ["--dry-run"])]
+        answers += [api.post("/data/import", {"filename": name}, dry_run=dry_run).json["message"] for dry_run in ("false", "true")]
+        assert all(f"cannot import {folder / name}: {cause}" in answer and advice in answer for answer in answers), answers
 
 
 def test_there_is_a_store_without_durable_sessions(tmp_path):
@@ -234,12 +249,12 @@ def test_a_restore_wants_a_node_that_is_stopped_and_has_no_store(node, tmp_path)
     path = tmp_path / "backup"
     ok(node, "data", "backup", str(path))
     assert (restore(node, path).returncode, restore(node, path).stdout) == (
-        1, "Error: a node runs on that data folder\n")
+        1, f"Error: cannot restore {path}: a node runs on the data folder. Stop it, or name another folder with --data.\n")
     node.stop()
-    assert restore(node, path).stdout == "Error: the data folder has a store already\n"
+    assert restore(node, path).stdout.startswith(f"Error: cannot restore {path}: the data folder has a store already. Move")
     node.start()
     with elsewhere() as b:
-        assert restore(b, tmp_path / "nothing").stdout == "Error: there is no whole backup at that path\n"
+        assert restore(b, tmp_path / "nothing").stdout.startswith(f"Error: cannot restore {tmp_path}/nothing: there is no whole backup at that path. Name")
         assert subprocess.run([binary(), "restore"], capture_output=True, timeout=60).returncode == 2
         restored(b, path)
 
