@@ -41,6 +41,7 @@
 #include "broker/core/node_backup.h"
 #include "broker/core/node_state.h"
 #include "broker/core/peers/node_departure.h"
+#include "broker/core/pending_restart.h"
 #include "broker/core/restored_commands.h"
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/transport/tls_watch.h"
@@ -535,6 +536,7 @@ static int run(const struct options *o)
     (void)pthread_sigmask(SIG_BLOCK, &signals, NULL);
 
     started_with = conf_ref(conf);
+    pending_restart_start(started_with);
     b = broker_new(conf, &source);
     hook_add_store_ready(restored_commands_start);
     managed_certs_start(b);
@@ -582,6 +584,7 @@ static int run(const struct options *o)
     broker_free(b);
     managed_certs_stop();
     key_vault_stop();
+    pending_restart_stop();
     conf_unref(started_with);
     return end_run(st, &signals);
 }

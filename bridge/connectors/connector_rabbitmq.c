@@ -158,7 +158,7 @@ static bool receive(void *link, struct inflow *to, char *error, size_t error_siz
 
 const struct connector_type connector_rabbitmq = {
     .name = "rabbitmq",
-    .title = "RabbitMQ, AMQP 1.0",
+    .title = "RabbitMQ (AMQP 0-9-1 or 1.0)",
     .server = rabbitmq_server_schema,
     .action = rabbitmq_action_schema,
     .source = rabbitmq_source_schema,

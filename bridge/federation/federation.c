@@ -23,6 +23,7 @@
 #include "bridge/federation/withheld_commands.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
+#include "broker/core/pending_restart.h"
 #include "broker/core/restored_commands.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -90,6 +91,7 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
         return;
     if (!b->durable) {
         log_warn(NULL, "setting_needs_restart key=federation before=\"off\" after=\"on\"");
+        pending_restart_add("federation");
         return;
     }
     if (!was_on) {

@@ -13,6 +13,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/node_state.h"
+#include "broker/core/pending_restart.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -112,11 +113,13 @@ static void add_new_links(const struct conf *conf)
         const struct conf_federation_link *link = &conf->federation.links[i];
         struct fed_peer                   *p = find_peer(FED_LINK, view_of(link->name));
 
-        if (!p && fed.broker->state && fed.conf->node.private_fd_tables)
+        if (!p && fed.broker->state && fed.conf->node.private_fd_tables) {
             log_warn(NULL, "setting_needs_restart key=federation.links.%s before=\"\" after=\"%s\"", link->name,
                      link->server);
-        else if (!p)
+            pending_restart_add("federation.links");
+        } else if (!p) {
             p = add_peer(FED_LINK, view_of(link->name), fed_policy_of_link(conf, link));
+        }
         if (p && !p->report.is_connected)
             fed_copy_text(p->report.address, sizeof(p->report.address), view_of(link->server));
     }

@@ -10,6 +10,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/limiter.h"
 #include "broker/core/node_state.h"
+#include "broker/core/pending_restart.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 
@@ -51,6 +52,7 @@ void broker_put_in_force(struct broker *b, struct conf *conf)
     (void)pthread_mutex_unlock(&conf_lock);
     for (unsigned i = 0; i < b->worker_count; i++)
         worker_call(b->workers[i], take_conf, conf_ref(conf));
+    pending_restart_update(conf);
     zone_limits_change(b->zone_limits, conf);
     hook_conf_changing(b);
     auth_reload(old, conf);

@@ -170,3 +170,14 @@ def test_the_sites_page_adds_a_site_and_follows_a_rollout(fleet):
     assert join(second, re.search(r"ms1_\S+", seen["command"])[0]).returncode == 0
     fleet.enter_context(second)
     fleet.await_connected("bern")
+
+
+def test_the_history_of_a_slow_site_has_its_rate(fleet):
+    def rates():
+        return [sample["up_rate"] for sample in fleet.api.get("/federation/sites/basel/history").json["hour"]]
+
+    edge = fleet.gateway("basel")
+    eventually(rates)
+    with mqtt(edge.port(), "plc7") as plc:
+        plc.publish("plant/basel/press/state", b"1", 1)
+    assert eventually(lambda: sum(rates())) == 0.1

@@ -48,6 +48,8 @@ void api_monitor_current(struct call *c)
         { "shared_subscriptions", METRIC_SUBSCRIPTIONS_SHARED_COUNT },
         { "retained_msg_count", METRIC_RETAINED_COUNT },
         { "durable_kept_bytes", METRIC_DURABLE_KEPT_BYTES },
+        { "received_msg_count", METRIC_MESSAGES_RECEIVED },
+        { "sent_msg_count", METRIC_MESSAGES_SENT },
     };
     static const struct {
         const char         *field;
@@ -57,6 +59,7 @@ void api_monitor_current(struct call *c)
         { "received_msg_rate", MONITOR_received },
         { "sent_msg_rate", MONITOR_sent },
         { "dropped_msg_rate", MONITOR_dropped },
+        { "rejected_msg_rate", MONITOR_rejected },
         { "persisted_rate", MONITOR_persisted },
         { "validation_succeeded_rate", MONITOR_validation_succeeded },
         { "validation_failed_rate", MONITOR_validation_failed },
@@ -79,6 +82,7 @@ void api_monitor_current(struct call *c)
         (void)json_object_set_new(o, gauges[i].field, json_integer(metric_get(gauges[i].gauge)));
     for (size_t i = 0; i < ARRAY_LEN(figures); i++)
         (void)json_object_set_new(o, figures[i].field, json_integer(monitor_now(figures[i].figure)));
+    (void)json_object_set_new(o, "rejected_msg_count", json_integer(monitor_rejected_messages()));
     if (is_of_one(c))
         (void)json_object_set_new(o, "connections", json_integer(stats_node_sessions()));
     else

@@ -14,6 +14,7 @@
 #include "broker/core/inspect/inspect.h"
 #include "broker/core/node_state.h"
 #include "broker/core/peers/node_departure.h"
+#include "broker/core/pending_restart.h"
 #include "broker/core/stats.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
@@ -76,6 +77,7 @@ static json_t *node_row(const struct call *c)
     (void)json_object_set_new(row, "load15", json_real(rounded(load[2])));
     (void)json_object_set_new(row, "sys_path", json_string(b->data_dir));
     (void)json_object_set_new(row, "log_path", json_string(c->conf->log_dir));
+    (void)json_object_set_new(row, "pending_restart", pending_restart_keys());
     return row;
 }
 

@@ -37,9 +37,10 @@ function valueAxis(fromZero) {
 }
 
 // names: one or two series. element.show(points, spanMs) draws points, each [time in ms, value, ...], on an axis that ends
-// with the newest.
+// with the newest. The line is interrupted at a point whose value is unknown (NaN).
 export function chart(title, names, unit = "", { fromZero = true } = {}) {
     let points = [];
+    let afterGap = new Set();
     let spanMs = 60000;
     let pointed = -1;
     let plot;
@@ -61,6 +62,7 @@ export function chart(title, names, unit = "", { fromZero = true } = {}) {
             plot.data.datasets.forEach((series, i) => Object.assign(series, {
                 data: points.map((point) => ({ x: point[0], y: point[i + 1] })), pointRadius: points.length === 1 ? 2 : 0,
                 borderColor: colour(`--series-${i + 1}`), backgroundColor: colour(`--series-${i + 1}`),
+                segment: { borderColor: ({ p1DataIndex }) => afterGap.has(points[p1DataIndex]) ? "transparent" : undefined },
             }));
             Object.assign(plot.options.scales.x, { min: to - spanMs, max: to });
             plot.update();
@@ -110,6 +112,7 @@ export function chart(title, names, unit = "", { fromZero = true } = {}) {
     new ResizeObserver(followElement).observe(element);
     element.show = (newPoints, newSpanMs) => {
         points = newPoints.filter((point) => point.every(Number.isFinite));
+        afterGap = new Set(newPoints.filter((_, i) => i > 0 && !newPoints[i - 1].every(Number.isFinite)));
         spanMs = newSpanMs;
         draw();
     };

@@ -5,7 +5,7 @@
 import { chooseAlternatives, followSelectors, hasEffect, requiredIn, startOf } from "./alternatives.js";
 import { AS_DEFINED, TYPE_NAMES, columnOf, fieldOf, proposedFields, recordOf } from "./columns.js";
 import { h } from "./dom.js";
-import { labelOf, titleOf } from "./labels.js";
+import { itemOf, labelOf, titleOf } from "./labels.js";
 
 export { labelOf };
 
@@ -128,7 +128,7 @@ function rowList(title, entries, makeRow, ordered) {
         renumber();
         rows.dispatchEvent(new Event("input", { bubbles: true }));
     };
-    const adder = h("button", { type: "button", onclick: () => add().querySelector("input, select, textarea")?.focus() }, `Add to ${title}`);
+    const adder = h("button", { type: "button", onclick: () => add().querySelector("input, select, textarea")?.focus() }, `Add ${itemOf(title)}`);
 
     function add(entry) {
         const made = makeRow(entry);

@@ -45,6 +45,20 @@ export function labelOf(name) {
     return words.charAt(0).toUpperCase() + words.slice(1);
 }
 
+// What one row of a list is called, where that is not the singular of the list's title.
+const ITEMS = {
+    Authentication: "authenticator", "Client attributes init": "client attribute", External: "external registry", File: "log file",
+    "Headers template": "header", "Properties template": "property", Match: "condition", QoS: "QoS rule", Republish: "republish action", Retain: "retain rule",
+    Rewrite: "rewrite rule", "Shared subscription group": "group", "Static client IDs": "node", "Topic mapping": "topic mapping", "Topic metrics": "topic",
+    "Topics sent down": "topic to send down", "Topics sent up": "topic to send up", "Kafka extra headers": "header",
+};
+
+export function itemOf(title) {
+    if (Object.hasOwn(ITEMS, title)) return ITEMS[title];
+    if (!/[^su]s$/.test(title)) return "entry";
+    return title.replace(/ies$/, "y").replace(/(?<=ss|x)es$|s$/, "").replace(/^[A-Z](?=[a-z]+\b)/, (first) => first.toLowerCase());
+}
+
 export function titleOf(name, { title, description = "" }) {
     return title ?? MEANINGS.find(([key, pattern]) => key === name && pattern.test(description))?.[2] ?? labelOf(name);
 }

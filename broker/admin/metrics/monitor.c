@@ -15,6 +15,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/view.h"
 
 #define FILE_MAGIC 0x3130726f74696e6du    /* "mnitor01" */
 
@@ -50,6 +51,19 @@ long long monitor_memory_bytes(void)
 }
 
 static long long memory_bytes(void) { return monitor_memory_bytes(); }
+
+/* The reasons are added up, because the difference of two counters that grow meanwhile would not be exact. */
+long long monitor_rejected_messages(void)
+{
+    long long sum = 0;
+
+    for (enum metric m = 0; m < METRIC_COUNT; m++) {
+        if (m != METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS &&
+            view_starts_with(view_of(metric_table[m].name), VIEW("messages.dropped.")))
+            sum += metric_get(m);
+    }
+    return sum;
+}
 
 static long long syncs(void)
 {
@@ -124,11 +138,11 @@ static struct {
     atomic_llong    now[MONITOR_FIGURES];
 } monitor = { .lock = PTHREAD_MUTEX_INITIALIZER, .fd = -1 };
 
-static uint64_t check_of(const struct sample *s)
+static uint64_t check_of(const struct sample *s, unsigned figure_count)
 {
     uint64_t h = s->time_ms;
 
-    for (unsigned i = 0; i < MONITOR_FIGURES; i++)
+    for (unsigned i = 0; i < figure_count; i++)
         h = (h ^ (uint64_t)s->value[i]) * 0x9e3779b97f4a7c15u + (h >> 29);
     return h;
 }
@@ -161,26 +175,47 @@ static void write_sample(unsigned tier, unsigned slot, const struct sample *s)
         file_failed("write");
 }
 
-/* Goes on where the newest sample is. */
-static void read_tier(unsigned tier)
+/* Reads the next tier of a file whose samples have `figure_count` figures, and goes on where the newest sample is. */
+static void read_tier(unsigned tier, unsigned figure_count)
 {
     struct tier *t = &monitor.tiers[tier];
-    size_t       bytes = tiers[tier].count * sizeof(struct sample);
+    size_t       sample_bytes = offsetof(struct sample, value) + figure_count * sizeof(long long);
+    size_t       bytes = tiers[tier].count * sample_bytes;
+    char        *stored = mem_alloc(bytes);
+    bool         is_whole = read(monitor.fd, stored, bytes) == (ssize_t)bytes;
     uint64_t     newest = 0;
 
-    if (pread(monitor.fd, t->ring, bytes, place_of(tier, 0)) != (ssize_t)bytes)
-        memset(t->ring, 0, bytes);
-    for (unsigned i = 0; i < tiers[tier].count; i++) {
-        if (t->ring[i].check != check_of(&t->ring[i]))
+    for (unsigned i = 0; is_whole && i < tiers[tier].count; i++) {
+        memcpy(&t->ring[i], stored + i * sample_bytes, sample_bytes);
+        if (t->ring[i].check != check_of(&t->ring[i], figure_count))
             t->ring[i].time_ms = 0;
+        if (figure_count <= MONITOR_rejected)
+            t->ring[i].value[MONITOR_rejected] = t->ring[i].value[MONITOR_dropped];
+        t->ring[i].check = check_of(&t->ring[i], MONITOR_FIGURES);
         if (t->ring[i].time_ms && t->ring[i].time_ms >= newest) {
             newest = t->ring[i].time_ms;
             t->next = (i + 1) % tiers[tier].count;
         }
     }
+    free(stored);
 }
 
-/* One of other figures, or another interval, is begun anew. */
+static void rewrite_file(const struct file_head *head)
+{
+    if (ftruncate(monitor.fd, 0) != 0 || pwrite(monitor.fd, head, sizeof(*head), 0) != sizeof(*head) ||
+        ftruncate(monitor.fd, place_of(TIERS, 0)) != 0) {
+        file_failed("begin");
+        return;
+    }
+    for (unsigned tier = 0; tier < TIERS; tier++) {
+        for (unsigned i = 0; i < tiers[tier].count; i++) {
+            if (monitor.tiers[tier].ring[i].time_ms)
+                write_sample(tier, i, &monitor.tiers[tier].ring[i]);
+        }
+    }
+}
+
+/* A file with fewer figures is converted. One with more figures, or another interval, is begun anew. */
 static void open_file(const char *data_dir)
 {
     struct file_head head = { FILE_MAGIC, MONITOR_FIGURES, monitor.sample_s };
@@ -195,13 +230,13 @@ static void open_file(const char *data_dir)
         file_failed("open");
         return;
     }
-    if (pread(monitor.fd, &there, sizeof(there), 0) == sizeof(there) && memcmp(&there, &head, sizeof(head)) == 0) {
+    if (read(monitor.fd, &there, sizeof(there)) == sizeof(there) && there.magic == head.magic &&
+        there.sample_s == head.sample_s && there.figures <= head.figures) {
         for (unsigned i = 0; i < TIERS; i++)
-            read_tier(i);
-    } else if (ftruncate(monitor.fd, 0) != 0 || pwrite(monitor.fd, &head, sizeof(head), 0) != sizeof(head) ||
-               ftruncate(monitor.fd, place_of(TIERS, 0)) != 0) {
-        file_failed("begin");
+            read_tier(i, there.figures);
     }
+    if (memcmp(&there, &head, sizeof(head)) != 0)
+        rewrite_file(&head);
 }
 
 /* ---- taking them ---- */
@@ -226,7 +261,7 @@ static void keep(const struct sample *s)
         join(&t->growing, s);
         if (++t->grown < tiers[i].every)
             continue;
-        t->growing.check = check_of(&t->growing);
+        t->growing.check = check_of(&t->growing, MONITOR_FIGURES);
         t->ring[t->next] = t->growing;
         write_sample(i, t->next, &t->growing);
         t->next = (t->next + 1) % tiers[i].count;

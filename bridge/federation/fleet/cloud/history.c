@@ -1,6 +1,7 @@
 /* history.c - see history.h. */
 #include "bridge/federation/fleet/cloud/history.h"
 
+#include <math.h>
 #include <stdlib.h>
 
 #include "bridge/federation/fleet/cloud/operator.h"
@@ -16,13 +17,15 @@ enum {
     SAMPLES = 360,
     CLOSE_MS = 10 * 1000,
     CLOSE_PER_COARSE = 24,
+    FAST_RATE = 5, /* from here on, whole messages per second are exact enough */
     OUTAGES_KEPT = 50,
     OUTAGE_MIN_MS = 1000, /* a shorter gap is a change of the connection */
 };
 
 struct sample {
     uint64_t time_ms;
-    uint32_t up_backlog, down_backlog, up_rate, down_rate;
+    uint32_t up_backlog, down_backlog;
+    float    up_rate, down_rate;
     bool     is_connected;
 };
 
@@ -31,10 +34,16 @@ struct ring {
     uint64_t      count;
 };
 
+/* The messages delivered in each direction. */
+struct totals {
+    uint64_t up, down;
+};
+
 struct series {
     struct series         *next;
     const struct fed_peer *peer;
     struct ring            close, coarse;
+    struct totals          totals; /* at the latest sample */
 };
 
 static struct {
@@ -59,7 +68,7 @@ static uint32_t capped(uint64_t n)
     return (uint32_t)min_u64(n, UINT32_MAX);
 }
 
-static struct sample sample_of(struct fed_peer *p)
+static struct sample sample_of(struct fed_peer *p, struct totals *totals)
 {
     struct fed_report report = fed_peer_report(p);
     struct sample     s = { .time_ms = clock_unix_ms(), .is_connected = fed_report_is_live(&report) };
@@ -69,9 +78,10 @@ static struct sample sample_of(struct fed_peer *p)
         s.up_backlog = capped((uint64_t)s.up_backlog + capped(report.remote.backlog[lane].messages));
         s.down_backlog = capped(s.down_backlog + p->stored.out[lane].messages);
     }
+    *totals = (struct totals){ p->stored.in.totals.messages, report.remote.received.messages };
     fed_unlock();
-    s.up_rate = s.is_connected ? capped(report.receive_rate) : 0;
-    s.down_rate = s.is_connected ? capped(report.send_rate) : 0;
+    s.up_rate = s.is_connected ? (float)report.receive_rate : 0;
+    s.down_rate = s.is_connected ? (float)report.send_rate : 0;
     return s;
 }
 
@@ -79,7 +89,7 @@ static struct sample sample_of(struct fed_peer *p)
 static struct sample summary_of(const struct ring *close)
 {
     struct sample sum = close->samples[(close->count - 1) % SAMPLES];
-    uint64_t      up_rate = 0, down_rate = 0;
+    float         up_rate = 0, down_rate = 0;
 
     for (uint64_t i = close->count - CLOSE_PER_COARSE; i < close->count; i++) {
         const struct sample *s = &close->samples[i % SAMPLES];
@@ -90,14 +100,23 @@ static struct sample summary_of(const struct ring *close)
         up_rate += s->up_rate;
         down_rate += s->down_rate;
     }
-    sum.up_rate = capped(up_rate / CLOSE_PER_COARSE);
-    sum.down_rate = capped(down_rate / CLOSE_PER_COARSE);
+    sum.up_rate = up_rate / CLOSE_PER_COARSE;
+    sum.down_rate = down_rate / CLOSE_PER_COARSE;
     return sum;
+}
+
+/* A heartbeat reports whole messages per second, which is 0 for a slow site. Its rate comes from the totals instead. */
+static float exact_rate(float reported, uint64_t before, uint64_t now)
+{
+    float counted = now > before ? (float)(now - before) * 1000 / CLOSE_MS : 0;
+
+    return reported < FAST_RATE && counted < FAST_RATE ? counted : reported;
 }
 
 static void add_sample(struct fed_peer *p)
 {
-    struct sample  sample = sample_of(p);
+    struct totals  totals;
+    struct sample  sample = sample_of(p, &totals);
     struct series *s;
 
     (void)pthread_mutex_lock(&history.lock);
@@ -107,7 +126,11 @@ static void add_sample(struct fed_peer *p)
         s->peer = p;
         s->next = history.all;
         history.all = s;
+    } else {
+        sample.up_rate = exact_rate(sample.up_rate, s->totals.up, totals.up);
+        sample.down_rate = exact_rate(sample.down_rate, s->totals.down, totals.down);
     }
+    s->totals = totals;
     s->close.samples[s->close.count++ % SAMPLES] = sample;
     if (s->close.count % CLOSE_PER_COARSE == 0)
         s->coarse.samples[s->coarse.count++ % SAMPLES] = summary_of(&s->close);
@@ -195,6 +218,11 @@ void fleet_history_note_outage(struct fed_peer *p, const struct fed_report *befo
 
 /* ---- for operators ---- */
 
+static double rounded_rate(float rate)
+{
+    return round((double)rate * 1000) / 1000;
+}
+
 static json_t *ring_json(const struct ring *ring)
 {
     json_t *list = json_array();
@@ -202,10 +230,10 @@ static json_t *ring_json(const struct ring *ring)
     for (uint64_t i = ring ? ring->count - min_u64(ring->count, SAMPLES) : 0; ring && i < ring->count; i++) {
         const struct sample *s = &ring->samples[i % SAMPLES];
 
-        (void)json_array_append_new(list, json_pack("{s:I, s:b, s:I, s:I, s:I, s:I}", "time_ms", (json_int_t)s->time_ms, "connected",
+        (void)json_array_append_new(list, json_pack("{s:I, s:b, s:I, s:I, s:f, s:f}", "time_ms", (json_int_t)s->time_ms, "connected",
                                                     s->is_connected, "up_backlog", (json_int_t)s->up_backlog, "down_backlog",
-                                                    (json_int_t)s->down_backlog, "up_rate", (json_int_t)s->up_rate, "down_rate",
-                                                    (json_int_t)s->down_rate));
+                                                    (json_int_t)s->down_backlog, "up_rate", rounded_rate(s->up_rate), "down_rate",
+                                                    rounded_rate(s->down_rate)));
     }
     return list;
 }

@@ -7,6 +7,7 @@ const SHOWN = 8;
 const CAUSES = [
     ["quorum", "bad", "Durable messages wait, and settings cannot be changed.", "Start the stopped nodes, or repair the network between them."],
     ["nodes", "bad", "The other nodes serve its clients. Losing another may cost the quorum.", "Start the node, or remove it with ctl cluster force-leave."],
+    ["pending_restart", "warn", "The old values are still in force.", "Restart each of these nodes, one at a time, or undo the change."],
     ["peer/", "bad", "Messages for the other side wait on disk until the queue is full.", "Open the site or link for its last error, and restore the line."],
     ["link/", "warn", "The link works, but falls behind or will fail.", "Open the site or link for the figures."],
     ["target/", "bad", "Records wait on disk until the action's queue is full.", "Restore the server, or correct the connector's settings."],

@@ -29,7 +29,7 @@ async function listExports(place, _, query) {
         ["File", (f) => f.filename], ["Node", (f) => f.node], ["Created", (f) => when(f.created_at)], ["Bytes", (f) => number(f.size), "number"],
         ["", (f) => [h("button", { onclick: act(place, () => download(path(f), f.filename)) }, "Download"), " ", h("button", { onclick: importFile(f) }, "Import"), " ",
             button(place, "Delete", () => api("DELETE", path(f)), { kind: "danger", sure: `Delete ${f.filename}?` })]],
-    ], data, "There are no exports."), pages("backup", query, meta)));
+    ], data, "There are no exports."), pages("export", query, meta)));
 }
 
 function importReport({ version, counts, settings = {}, left_out: leftOut = {}, changed = {} }) {
@@ -69,6 +69,6 @@ function emqxImport(place) {
 }
 
 export default [
-    { path: "backup", title: "Export and import", needs: "GET /data/files", adminOnly: true, show: listExports },
+    { path: "export", formerPath: "backup", title: "Export and import", needs: "GET /data/files", adminOnly: true, show: listExports },
     { path: "import", title: "Import from EMQX", needs: "POST /data/import", adminOnly: true, show: emqxImport },
 ];

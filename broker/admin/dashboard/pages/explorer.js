@@ -2,6 +2,7 @@
 import { get } from "../api.js";
 import { chart } from "../chart.js";
 import { card, duration, facts, field, goTo, h, number, payloadText, pill, poll, update, values } from "../dom.js";
+import { perSecond } from "../rates.js";
 
 const EVERY_MS = 1000;
 const RATE_WINDOW_MS = 10000;
@@ -91,7 +92,7 @@ function topicTree(onSelect) {
             const [since, before] = row.counts[0];
 
             row.value.textContent = payloadText(message.payload, message.payload_bytes);
-            row.rate.textContent = now > since ? `${number((message.count - before) * 1000 / (now - since))}/s` : "";
+            row.rate.textContent = now > since && message.count > before ? perSecond((message.count - before) * 1000 / (now - since)) : "";
             if (message.retain) update(row.flag, message.payload_bytes > 0 ? pill("retained") : "");
         },
         search(text) {

@@ -1,6 +1,7 @@
 // federation.js - the sites that connect to this cluster, and the links that it opens.
 import { get, has } from "../api.js";
 import { card, crumbs, duration, facts, h, number, pill, poll, table, update, when } from "../dom.js";
+import { peerRate, perSecond } from "../rates.js";
 
 const EVERY_MS = 2000;
 const BACKLOG_WARNING_MS = 300000;
@@ -72,7 +73,7 @@ function peerTable(kind, peers) {
         ["Last seen", lastSeen],
         ["Backlog up", (p) => backlog(p.up), "number"],
         ["Oldest", (p) => marked(oldest(p.up), p.up.oldest_age_ms > BACKLOG_WARNING_MS), "number"],
-        ["Drain rate", (p) => `${number(p.up.rate)}/s`, "number"],
+        ["Drain rate", (p) => perSecond(peerRate(kind, p, "up")), "number"],
         ["Backlog down", (p) => backlog(p.down), "number"],
         ["Gaps", (p) => marked(number(p.up.gaps + p.down.gaps), p.up.gaps + p.down.gaps > 0), "number"],
         ["Disk free", (p) => p.disk_total_bytes ? marked(size(p.disk_free_bytes), isDiskLow(p)) : undefined, "number"],
@@ -91,7 +92,7 @@ async function list() {
 
 const topics = (filters) => filters.length ? filters.join(", ") : "none";
 
-function directionCard(title, peer, direction) {
+function directionCard(title, kind, peer, direction) {
     const queue = peer[direction];
     const dropped = Object.entries(queue.dropped).filter(([, count]) => count > 0);
 
@@ -99,7 +100,7 @@ function directionCard(title, peer, direction) {
         ["Topics of the link", topics(peer.filters[direction])],
         ["Granted", peer.grants ? topics(peer.grants[direction]) : null],
         ["Delivered", number(queue.messages)],
-        ["Drain rate", `${number(queue.rate)} per second`],
+        ["Drain rate", perSecond(peerRate(kind, peer, direction))],
         ["Compression", queue.wire_bytes ? `${size(queue.raw_bytes)} to ${size(queue.wire_bytes)}` : null],
         ["Publishes rejected", number(queue.rejected)],
         ["Gaps", number(queue.gaps)],
@@ -133,7 +134,7 @@ async function one(kind, name) {
             ["Duplicates refused", number(peer.duplicates_refused)],
             ["History", kind === "sites" && has("GET /federation/rollouts") ? h("a", { href: `#/sites/site/${encodeURIComponent(name)}` }, "Graphs and outages") : null],
         ])),
-        h("div.charts", {}, Object.entries(DIRECTIONS).map(([key, title]) => directionCard(title, peer, key)))];
+        h("div.charts", {}, Object.entries(DIRECTIONS).map(([key, title]) => directionCard(title, kind, peer, key)))];
 }
 
 function show(place, [kind, name]) {

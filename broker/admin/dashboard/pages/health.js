@@ -15,8 +15,12 @@ const isCertificateAlarm = (alarm) => /^(certificate_expiry|device_certificate_e
 async function nodes() {
     const all = await get("/nodes");
     const down = all.filter((node) => node.node_status !== "running");
+    const lost = down.filter((node) => !node.planned_stop || all.filter((other) => !other.planned_stop).length < 3);
 
-    return verdict(`${all.length - down.length} of ${all.length} running`, down.filter((node) => !node.planned_stop || all.filter((other) => !other.planned_stop).length < 3).map((node) => [`Node ${node.node} is ${node.node_status}.`, "nodes", "nodes"]));
+    return verdict(`${all.length - down.length} of ${all.length} running`, [
+        ...lost.map((node) => [`Node ${node.node} is ${node.node_status}.`, "nodes", "nodes"]),
+        ...all.filter((node) => node.pending_restart?.length).map((node) => [`Node ${node.node} needs a restart to apply ${node.pending_restart.join(", ")}.`, "nodes", "pending_restart"]),
+    ], lost.length ? "bad" : "warn");
 }
 
 async function quorum() {

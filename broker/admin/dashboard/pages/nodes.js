@@ -20,7 +20,7 @@ async function list(place) {
     place.append(h("section.card", {}, table([
         ["Node", (n) => h("a", { href: `#/nodes/${encodeURIComponent(n.node)}` }, n.node)],
         ["Status", (n) => pill(n.node_status, n.node_status === "running" ? "good" : "bad")],
-        ["Settings", (n) => state(told(n))],
+        ["Settings", (n) => n.pending_restart?.length ? [state(told(n)), " ", pill("restart needed", "warn"), h("div.details", {}, n.pending_restart.join(", "))] : state(told(n))],
         ["Version", (n) => n.version && h("span", { title: `Build ${told(n)?.build ?? "unknown"}` }, n.version)],
         ["Commit", (n) => n.commit && h("code", {}, n.commit)],
         ["Uptime", (n) => n.uptime === undefined ? undefined : duration(n.uptime)],

@@ -2,6 +2,7 @@
 import { get, severalNodes } from "../api.js";
 import { chart } from "../chart.js";
 import { field, h, number, poll, tile, update } from "../dom.js";
+import { brokerRate } from "../rates.js";
 import { firstStep } from "./admit.js";
 import { showHealth } from "./health.js";
 import { showPicture } from "./picture.js";
@@ -18,8 +19,8 @@ const tiles = [
 
 // title, series, unit, the values from GET /monitor_current, the values from a sample of GET /monitor that covers t seconds
 const charts = [
-    ["Messages", ["received", "sent"], "per second", (n) => [n.received_msg_rate, n.sent_msg_rate], (s, t) => [s.received / t, s.sent / t]],
-    ["Dropped messages", ["dropped"], "per second", (n) => [n.dropped_msg_rate], (s, t) => [s.dropped / t]],
+    ["Messages", ["received", "sent"], "per second", (n, scope) => [brokerRate(n, "received", scope), brokerRate(n, "sent", scope)], (s, t) => [s.received / t, s.sent / t]],
+    ["Dropped messages", ["dropped"], "per second", (n, scope) => [brokerRate(n, "rejected", scope)], (s, t) => [s.rejected / t]],
     ["Connections", ["connected"], "clients", (n) => [n.live_connections], (s) => [s.live_connections]],
     ["CPU", ["used"], "% of a core", (n) => [n.cpu_use], (s, t) => [s.cpu_ms / 10 / t]],
     ["Memory", ["used"], "MB", (n) => [n.memory_bytes / MB], (s) => [s.memory_bytes / MB]],
@@ -45,7 +46,7 @@ async function show(place) {
     const drawn = charts.map(([title, names, unit]) => chart(title, names, unit));
 
     drawn[charts.findIndex(([title]) => title === "Dropped messages")].append(
-        h("p", {}, h("small", {}, "Includes messages that only rules read. ", h("a", { href: "#/refusals" }, "See the reasons"))));
+        h("p", {}, h("small", {}, "Messages that the broker did not take. ", h("a", { href: "#/refusals" }, "See the reasons"))));
     place.append(step);
     const stopPicture = showPicture(place);
     const stopHealth = showHealth(place, place.lastElementChild);
@@ -67,7 +68,7 @@ async function show(place) {
 
             if (!isCurrent()) return;
             update(counts, tiles.map(([name, key]) => tile(name, number(now[key]))));
-            if (spanS === LIVE_S) points = points.map((some, i) => [...some.filter(([time]) => time > Date.now() - LIVE_S * 1000), [Date.now(), ...charts[i][3](now)]]);
+            if (spanS === LIVE_S) points = points.map((some, i) => [...some.filter(([time]) => time > Date.now() - LIVE_S * 1000), [Date.now(), ...charts[i][3](now, scope)]]);
             drawn.forEach((one, i) => one.show(points[i], spanS * 1000));
         });
     }

@@ -2,6 +2,7 @@
 import { get, has } from "../api.js";
 import { chart } from "../chart.js";
 import { duration, h, number, poll, update } from "../dom.js";
+import { actionRate, brokerRate, peerRate, perSecond, ruleRate } from "../rates.js";
 import { isInService, isManaged } from "./federation.js";
 import { actionsWithMetrics, at, idOf } from "./integration.js";
 
@@ -21,8 +22,8 @@ function peerPart(kind, peer) {
 
     // Only the site knows what waits there during an outage.
     if (!isUp && kind === "sites") return { ...part, kind: "bad", state: `${peer.state}, backlog unknown`, rate: 0, backlog: NaN };
-    return { ...part, kind: isUp ? "good" : "bad", state: isUp && peer.up.backlog_messages > peer.up.rate ? "draining" : peer.state,
-        rate: isUp ? peer.up.rate : 0, backlog: peer.up.backlog_messages, age: peer.up.oldest_age_ms };
+    return { ...part, kind: isUp ? "good" : "bad", state: isUp && peer.up.backlog_messages > Math.max(1, peer.up.rate) ? "draining" : peer.state,
+        rate: peerRate(kind, peer, "up"), backlog: peer.up.backlog_messages, age: peer.up.oldest_age_ms };
 }
 
 const counted = (n, noun) => `${number(n)} ${noun}${n === 1 ? "" : "s"}`;
@@ -39,7 +40,7 @@ function atSites(all) {
 // The broker's counters include the messages of sites, links and devices, so they are the clients' rates only without those.
 async function devices(now, peers) {
     const listed = has("GET /devices") ? await get("/devices") : [];
-    const rate = listed.length + peers.sites.length === 0 ? now.received_msg_rate : undefined;
+    const rate = listed.length + peers.sites.length === 0 ? brokerRate(now, "received") : undefined;
     const clients = Math.max(0, now.live_connections - peers.sites.filter((site) => site.state === "connected").length);
 
     return [...atSites(peers.sites), { key: "clients", name: "MQTT clients", kind: clients ? "good" : "soft", state: `${number(clients)} connected`, rate, page: "clients" },
@@ -51,7 +52,7 @@ async function broker(now) {
     const running = nodes.filter((node) => node.node_status === "running").length;
 
     return [{ key: "broker", name: nodes.length > 1 ? "Cluster" : "This broker", kind: running < nodes.length ? "bad" : "good",
-        state: nodes.length > 1 ? `${running} of ${nodes.length} nodes` : "running", rate: now.received_msg_rate, page: "nodes" }];
+        state: nodes.length > 1 ? `${running} of ${nodes.length} nodes` : "running", rate: brokerRate(now, "received"), page: "nodes" }];
 }
 
 async function rules() {
@@ -62,7 +63,7 @@ async function rules() {
         const fails = nodes.some((node) => node.failures?.some((failure) => Date.now() - failure.last_at < 60000));
 
         return { key: `rule/${rule.id}`, name: rule.id, kind: !rule.enable ? "soft" : fails ? "warn" : "good", state: !rule.enable ? "disabled" : fails ? "failing" : "running",
-            rate: metrics["matched.rate"], page: `rules/${encodeURIComponent(rule.id)}` };
+            rate: ruleRate(rule.id, metrics), page: `rules/${encodeURIComponent(rule.id)}` };
     }));
 }
 
@@ -71,13 +72,13 @@ async function targets(now, { links }) {
 
     return [...links.map((link) => peerPart("links", link)),
         ...actions.map((a) => ({ key: `action/${idOf(a)}`, name: a.name, type: a.type, kind: !a.enable ? "soft" : a.status === "connected" ? "good" : "bad", state: a.enable ? a.status : "disabled",
-            rate: a.metrics.rate, backlog: a.metrics.queuing, age: a.backlogMs, page: `connectors${at("actions", idOf(a))}` })),
+            rate: actionRate(a), backlog: a.metrics.queuing, age: a.backlogMs, page: `connectors${at("actions", idOf(a))}` })),
         { key: "subscribers", name: "Subscribers", kind: now.subscriptions ? "good" : "soft", state: counted(now.subscriptions, "subscription"),
-            rate: links.length === 0 ? now.sent_msg_rate : undefined, page: "subscriptions" }];
+            rate: links.length === 0 ? brokerRate(now, "sent") : undefined, page: "subscriptions" }];
 }
 
 const sites = (_, peers) => peers.sites.map((site) => peerPart("sites", site));
-const COLUMNS = [["Devices", devices, "clients"], ["Sites", sites, "federation"], ["Broker", broker, "nodes"], ["Rules", rules, "rules"], ["Targets", targets, "connectors"]];
+const COLUMNS = [["Devices", devices], ["Sites", sites], ["Broker", broker], ["Rules", rules], ["Targets", targets]];
 
 function remember(parts) {
     const now = Date.now();
@@ -87,17 +88,18 @@ function remember(parts) {
 }
 
 function partBox(part, selectedKey, select) {
-    const flow = [part.state, part.rate !== undefined && `${number(part.rate)}/s`, part.backlog > 0 && `${number(part.backlog)} waiting for ${duration(part.age)}`].filter(Boolean).join(", ");
+    const flow = [part.state, part.rate !== undefined && perSecond(part.rate), part.backlog > 0 && `${number(part.backlog)} waiting for ${duration(part.age)}`].filter(Boolean).join(", ");
 
     return h(`button.part.${part.kind}`, { type: "button", "aria-pressed": String(part.key === selectedKey), onclick: () => select(part) },
         h("span", {}, h("strong", {}, part.name), part.type && [" ", h("small", {}, part.type)]), h("small", {}, flow));
 }
 
-function column([title, , page], parts, selectedKey, select) {
+// A column mixes parts from several pages, so it unfolds in place.
+function column(title, parts, box, isUnfolded, toggle) {
     const sorted = [...parts].sort((a, b) => URGENCY[a.kind] - URGENCY[b.kind]);
 
-    return h("div.column", {}, h("h3", {}, title), sorted.slice(0, SHOWN).map((part) => partBox(part, selectedKey, select)),
-        parts.length === 0 && h("small", {}, "none"), parts.length > SHOWN && h("a", { href: `#/${page}` }, `${parts.length - SHOWN} more`));
+    return h("div.column", {}, h("h3", {}, title), sorted.slice(0, isUnfolded ? undefined : SHOWN).map(box), parts.length === 0 && h("small", {}, "none"),
+        parts.length > SHOWN && h("button", { type: "button", "aria-expanded": String(isUnfolded), onclick: toggle }, isUnfolded ? "Show fewer" : `Show ${parts.length - SHOWN} more`));
 }
 
 // Appends the picture and keeps it current. Returns the function that stops it.
@@ -107,7 +109,13 @@ export function showPicture(place) {
     let parts = [];
     let selectedKey;
     let drawHistory = () => {};
-    const drawColumns = () => update(columns, COLUMNS.map((c, i) => column(c, parts[i], selectedKey, select)));
+    const unfolded = COLUMNS.map(() => false);
+    const drawColumns = () => update(columns, COLUMNS.map(([title], i) => column(title, parts[i], (part) => partBox(part, selectedKey, select), unfolded[i], () => toggle(i))));
+
+    function toggle(i) {
+        unfolded[i] = !unfolded[i];
+        drawColumns();
+    }
 
     function select(part) {
         const graphs = part.rate === undefined ? [] : [chart(`${part.name}: rate`, ["messages"], "per second"), ...part.backlog === undefined ? [] : [chart(`${part.name}: backlog`, ["waiting"], "messages")]];

@@ -12,7 +12,12 @@ const COUNTED = [
     ["Messages that a subscriber did not get", ["delivery.dropped."]],
     ["Messages that were not retained", ["retained.dropped."]],
 ];
-const HARMLESS = { no_local: "as the subscriber asked", no_subscribers: "no client subscribes; rules still get them" };
+// The API counts these as dropped, as EMQX does, although no subscriber misses them.
+const UNWANTED = {
+    "messages.dropped.no_subscribers": "No other client subscribes; rules still get them",
+    "delivery.dropped.no_local": "The subscriber excludes its own messages (No Local)",
+    "delivery.dropped.filter": "The subscription's message filter excludes them",
+};
 const EVENTS = {
     auth_refused: "Login refused", client_banned: "Banned", client_disconnected: "Disconnected", connect_refused: "Login refused",
     connection_refused: "Connection refused", federation_site_refused: "Site refused",
@@ -27,16 +32,20 @@ export const refusalTable = (rows, nothing) => table([
     ["Client", (r) => [r.clientid, h("div.details", {}, [r.username, r.peername].filter(Boolean).join(", "))]], ["Reason", (r) => h("code", {}, r.details)],
 ], rows, nothing);
 
+const countTable = (rows) => table([["Reason", ([reason]) => reason], ["Since the start", ([, count]) => number(count), "number"]], rows, "None.");
+
 function countCard(title, prefixes, metrics) {
     const rows = Object.entries(metrics).flatMap(([name, count]) => {
         const prefix = prefixes.find((p) => name.startsWith(p));
 
-        return prefix && count > 0 ? [[name.slice(prefix.length), count]] : [];
+        return prefix && count > 0 && !UNWANTED[name] ? [[words(name.slice(prefix.length)), count]] : [];
     }).sort((a, b) => b[1] - a[1]);
 
-    return card(title, table([["Reason", ([reason]) => [words(reason), HARMLESS[reason] && h("div.details", {}, HARMLESS[reason])]],
-        ["Since the start", ([, count]) => number(count), "number"]], rows, "None."));
+    return card(title, countTable(rows));
 }
+
+const unwantedCard = (metrics) => card("Messages that no subscriber asked for",
+    countTable(Object.entries(UNWANTED).map(([name, reason]) => [reason, metrics[name]]).filter(([, count]) => count > 0)));
 
 function show(place, _, { clientid = "" }) {
     const form = h("form.bar", { onsubmit: (event) => { event.preventDefault(); goTo(`refusals?${new URLSearchParams(values(form))}`); } },
@@ -49,7 +58,7 @@ function show(place, _, { clientid = "" }) {
 
         update(content, card("Latest", refusalTable(latest.data, "Nothing has been refused."),
             h("small", {}, "Each node keeps its last 500, and leaves out events that repeat quickly. The counts below are of all clients, and miss none.")),
-        h("div.columns", {}, COUNTED.map(([title, prefixes]) => countCard(title, prefixes, metrics))));
+        h("div.columns", {}, COUNTED.map(([title, prefixes]) => countCard(title, prefixes, metrics)), unwantedCard(metrics)));
     });
 }
 

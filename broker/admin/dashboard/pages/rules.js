@@ -2,6 +2,7 @@
 import { api, get } from "../api.js";
 import { breakable, button, card, createLink, duration, h, number, pill, poll, table, update } from "../dom.js";
 import { loadLocks, lockWithin } from "../locks.js";
+import { actionRate, perSecond, ruleRate } from "../rates.js";
 import { actionsWithMetrics, at, idOf, partLink, state } from "./integration.js";
 import { RULE_COUNTERS, editRule } from "./rule-editor.js";
 
@@ -42,10 +43,10 @@ function actionBox(named, actions) {
     const action = actions.find((a) => idOf(a) === named);
 
     if (!action) return h("div.box", {}, named, " ", pill("missing", "bad"));
-    const { rate, queuing, failed_records: dead } = action.metrics;
+    const { queuing, failed_records: dead } = action.metrics;
 
     return h("div.box", {}, partLink("actions", action), " ", state(action),
-        h("small", {}, `${number(rate)}/s, ${number(queuing)} queued${queuing ? ` for ${duration(action.backlogMs)}` : ""}, ${number(dead)} dead letters`));
+        h("small", {}, `${perSecond(actionRate(action))}, ${number(queuing)} queued${queuing ? ` for ${duration(action.backlogMs)}` : ""}, ${number(dead)} dead letters`));
 }
 
 function flowRow(rule, actions) {
@@ -54,7 +55,7 @@ function flowRow(rule, actions) {
     return h("div.flow", {},
         h("div", {}, rule.from.map((topic) => h("div.box", {}, h("code", {}, breakable(topic))))), arrow(),
         h("div.box", {}, ruleLink(rule), " ", ruleState(rule, actions),
-            h("small", {}, `${number(rule.metrics["matched.rate"])}/s, ${RULE_COUNTERS.slice(1).map(([title, key]) => `${title.toLowerCase()}: ${number(rule.metrics[key])}`).join(", ")}`)), arrow(),
+            h("small", {}, `${perSecond(ruleRate(rule.id, rule.metrics))}, ${RULE_COUNTERS.slice(1).map(([title, key]) => `${title.toLowerCase()}: ${number(rule.metrics[key])}`).join(", ")}`)), arrow(),
         h("div", {}, rule.actions.length ? rule.actions.map((named) => actionBox(named, actions)) : h("div.box", {}, "No action")));
 }
 
