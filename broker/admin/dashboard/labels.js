@@ -50,7 +50,7 @@ const ITEMS = {
     Authentication: "authenticator", "Client attributes init": "client attribute", External: "external registry", File: "log file",
     "Headers template": "header", "Properties template": "property", Match: "condition", QoS: "QoS rule", Republish: "republish action", Retain: "retain rule",
     Rewrite: "rewrite rule", "Shared subscription group": "group", "Static client IDs": "node", "Topic mapping": "topic mapping", "Topic metrics": "topic",
-    "Topics sent down": "topic to send down", "Topics sent up": "topic to send up", "Kafka extra headers": "header",
+    "Topics sent down": "topic to send down", "Topics sent up": "topic to send up", "Kafka extra headers": "header", "Verify claims": "claim",
 };
 
 export function itemOf(title) {

@@ -22,6 +22,8 @@ run(async () => {
   seen.nodes = await page.locator('tbody').innerText()
   await go(page, 'Refusals and drops')
   seen.noLocal = await page.locator('.card', { hasText: /No Local/i }).locator('h2').innerText()
+  await go(page, 'Audit log')
+  await page.getByText('The audit log is off.').waitFor()
   console.log(JSON.stringify(seen))
   await browser.close()
 })

@@ -70,7 +70,7 @@ async function slow(place) {
         data.length > 0 && button(place, "Clear", () => api("DELETE", "/slow_subscriptions"), { sure: "Clear the list of slow subscriptions?" })),
     h("section.card", {}, table([
         ["Client", (s) => link(s.clientid)], ["Topic", (s) => s.topic], ["Latency", (s) => `${number(s.timespan)} ms`, "number"], ["Last", (s) => when(s.last_update_time)],
-    ], data, "No subscription is slow.")));
+    ], data, settings.enable ? "No subscription is slow." : "There are no measurements.")));
 }
 
 async function topics(place) {
@@ -87,7 +87,15 @@ async function topics(place) {
 }
 
 async function audit(place, _, query) {
-    const { data, meta } = await get("/audit", { limit: 50, ...query });
+    const { data, meta } = await get("/audit", { limit: 50, ...query }).catch((error) => {
+        if (!error.message.startsWith("Audit is disabled")) throw error;
+        return {};
+    });
+
+    if (!data) {
+        place.append(h("section.card", {}, h("p.empty", {}, "The audit log is off. Turn it on in the ", h("a", { href: "#/settings/log?find=audit.enable" }, "log settings"), ".")));
+        return;
+    }
     const detail = (a) => !a.http_request ? (a.args ?? []).join(" ") : JSON.stringify({ ...a.http_request.bindings, ...a.http_request.query_string, ...(typeof a.http_request.body === "string" ? { body: a.http_request.body } : a.http_request.body) });
 
     place.append(h("section.card", {}, table([
