@@ -14,6 +14,7 @@
  * Little-endian. count 0: a probe.
  */
 enum { FRAME_BYTES = 1024 * 1024, ANSWERS_MAX = 4096 };
+enum { STALLED_TICKS = 500 };    /* ten seconds */
 
 /* While it is under way p->index is its number. */
 struct lane {
@@ -25,6 +26,7 @@ struct lane {
     uint64_t     leader;
     uint64_t     term;
     uint64_t     handed;
+    unsigned     stalled_ticks;  /* for so long something in `committed` has waited, and no entry was handed over */
     bool         held;           /* until the next tick */
 };
 
@@ -397,19 +399,19 @@ static void send_elsewhere(struct courier *c, struct lane *l, uint16_t group, st
     buffer_fini(&frame);
 }
 
-/* No leader: those that cannot wait are told so. */
-static void wait_for_leader(struct courier *c, struct lane *l)
+/* Ends those that cannot wait without a limit. */
+static void refuse_unrepeatable(struct courier *c, struct proposals *chain, enum status why)
 {
     struct proposals     rest = { NULL, NULL };
     struct proposal *p;
 
-    while ((p = pop(&l->waiting)) != NULL) {
+    while ((p = pop(chain)) != NULL) {
         if (p->again)
             proposals_push(&rest, p);
         else
-            refuse(c, p, ST_AGAIN);
+            refuse(c, p, why);
     }
-    l->waiting = rest;
+    *chain = rest;
 }
 
 static bool all_may_repeat(const struct proposals *c)
@@ -437,7 +439,7 @@ static bool is_blocked(struct courier *c, struct lane *l, uint64_t term)
 static void move_on(struct courier *c, struct lane *l, uint16_t g, struct whereabout to)
 {
     if (to.leader == 0 || to.leader == c->config.site || !c->config.connection(c->config.context, to.leader))
-        wait_for_leader(c, l);
+        refuse_unrepeatable(c, &l->waiting, ST_AGAIN);
     else
         send_elsewhere(c, l, g, to);
 }
@@ -478,8 +480,10 @@ static bool move(struct courier *c, uint16_t g)
  */
 static void pass_on(struct courier *c, struct lane *l, const struct group *group)
 {
-    while (l->committed.first && l->committed.first->index <= max_u64(l->handed, group_handed_index(group)))
+    while (l->committed.first && l->committed.first->index <= max_u64(l->handed, group_handed_index(group))) {
+        l->stalled_ticks = 0;
         c->config.applied(c->config.context, pop(&l->committed));
+    }
 }
 
 bool courier_run(struct courier *c)
@@ -503,10 +507,16 @@ bool courier_run(struct courier *c)
     return proposed;
 }
 
+/* A replica that was removed or cut off may never get an entry that the leader has confirmed. Its proposer can be a thread that
+ * blocks, and that the node needs in order to stop. */
 void courier_tick(struct courier *c)
 {
-    for (unsigned g = 0; g < c->config.groups; g++)
-        c->lanes[g].held = false;
+    for (struct lane *l = c->lanes; l < c->lanes + c->config.groups; l++) {
+        l->held = false;
+        l->stalled_ticks = l->committed.first ? l->stalled_ticks + 1 : 0;
+        if (l->stalled_ticks >= STALLED_TICKS)
+            refuse_unrepeatable(c, &l->committed, ST_IN_DOUBT);
+    }
 }
 
 /* ---- from the consensus ---- */
@@ -532,6 +542,7 @@ void courier_refused(struct courier *c, struct proposal *chain, enum status why)
 void courier_handed(struct courier *c, uint16_t group, uint64_t index)
 {
     c->lanes[group].handed = max_u64(c->lanes[group].handed, index);
+    c->lanes[group].stalled_ticks = 0;
 }
 
 /* ---- life ---- */

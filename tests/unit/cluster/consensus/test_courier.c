@@ -362,6 +362,32 @@ static void test_an_answer_about_an_entry_without_commands_is_passed_on(void **s
     courier_free(c);
 }
 
+static void test_a_replica_that_gets_no_entries_does_not_block_its_proposer_for_ever(void **state)
+{
+    struct courier *c = new_courier();
+
+    (void)state;
+    propose(c, "ab");
+    proposals[1].again = false;
+    world.answer_index = 9;
+    answer(c, 0, ST_OK);
+    answer(c, 1, ST_OK);
+    for (uint64_t index = 1; index <= 2; index++) {    /* it still catches up */
+        courier_handed(c, 0, index);
+        for (unsigned tick = 1; tick < STALLED_TICKS; tick++)
+            pass_time(c);
+    }
+    assert_int_equal(world.answered, 0);
+    pass_time(c);
+    assert_int_equal(world.answered, 1);
+    assert_int_equal(proposals[1].status, ST_IN_DOUBT);
+    courier_handed(c, 0, 9);
+    pass_time(c);
+    assert_ptr_equal(world.last_answered, &proposals[0]);
+    assert_int_equal(proposals[0].status, ST_OK);
+    courier_free(c);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -376,6 +402,7 @@ int main(void)
         cmocka_unit_test(test_without_a_replica_here_an_answer_is_passed_on_at_once),
         cmocka_unit_test(test_what_is_proposed_to_a_node_without_the_group_is_refused),
         cmocka_unit_test(test_an_answer_about_an_entry_without_commands_is_passed_on),
+        cmocka_unit_test(test_a_replica_that_gets_no_entries_does_not_block_its_proposer_for_ever),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
