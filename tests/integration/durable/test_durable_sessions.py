@@ -240,6 +240,7 @@ def test_no_local_after_restart_p(b):
         c.publish("a/b", b"mine", 1)
         send(b, "a/b", [b"other"])
         assert payloads(all_messages(c, 1)) == [b"other"]
+        assert Api(b).login().get("/clients/reader").json["mqueue_dropped"] == 0
         c.publish("a/b", b"mine again", 1)
         crash(b, c)
     with come(b, "reader", present=True) as c:

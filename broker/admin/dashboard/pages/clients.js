@@ -2,9 +2,6 @@
 import { api, get, mayChange, severalNodes } from "../api.js";
 import { act, button, card, choice, crumbs, duration, facts, field, h, number, payloadText, pill, problem, submit, table, values, when } from "../dom.js";
 
-// A durable session's counter also has the messages that its subscriptions exclude.
-const dropped = (c) => [number(c.mqueue_dropped), c.durable && c.mqueue_dropped > 0 && h("div", {}, h("small", {}, "includes No Local"))];
-
 export const link = (clientid) => h("a", { href: `#/clients/${encodeURIComponent(clientid)}` }, clientid || "(empty)");
 
 const state = (c) => c.connected ? pill("connected", "good") : pill("disconnected", "warn");
@@ -53,7 +50,7 @@ async function list(place, query) {
         ...(nodes.length > 0 ? [["Node", (c) => c.node]] : []),
         ["Subscriptions", (c) => number(c.subscriptions_cnt), "number"],
         ["Queued", (c) => number(c.mqueue_len), "number"],
-        ["Dropped", dropped, "number"],
+        ["Dropped", (c) => number(c.mqueue_dropped), "number"],
         ["Since", (c) => when(c.connected ? c.connected_at : c.disconnected_at)],
     ], data, "No clients found."), pages("clients", query, meta)));
 }
@@ -97,7 +94,7 @@ function sessionFacts(c) {
         [c.connected ? "Connected at" : "Disconnected at", when(c.connected ? c.connected_at : c.disconnected_at)], ["Session created at", when(c.created_at)],
         ["Clean start", yesNo(c.clean_start)], ["Session expiry", c.expiry_interval === 0xFFFFFFFF ? "never" : duration(c.expiry_interval * 1000)], ["Durable", yesNo(c.durable)],
         ["Mountpoint", c.mountpoint || undefined], ["In flight", `${number(c.inflight_cnt)} of ${number(c.inflight_max)}`],
-        ["Queued", c.durable ? number(c.mqueue_len) : `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", dropped(c)],
+        ["Queued", c.durable ? number(c.mqueue_len) : `${number(c.mqueue_len)} of ${number(c.mqueue_max)}`], ["Dropped", number(c.mqueue_dropped)],
         ["Received", traffic(c.recv_msg, c.recv_oct)], ["Sent", traffic(c.send_msg, c.send_oct)],
         ...Object.entries(c.client_attrs ?? {}).map(([name, value]) => [`Attribute ${name}`, value]),
     ]);

@@ -417,7 +417,7 @@ static void drop(struct durable_cursor *c, const struct feed_message *fm, enum m
     struct session *s = c->sub->owner->session;
 
     hook_delivery_dropped(s, fm->message, metric_table[why].name + sizeof("delivery.dropped.") - 1);
-    s->dropped++;
+    s->dropped += why != METRIC_DELIVERY_DROPPED_NO_LOCAL;
     metric_inc(METRIC_DELIVERY_DROPPED);
     metric_inc(why);
     message_unref(fm->message);
