@@ -9,6 +9,7 @@
 #include "bridge/federation/grants.h"
 #include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
+#include "bridge/federation/withheld_commands.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/core/routing/admission.h"
@@ -237,6 +238,10 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
     request.screening = slot->screening;
     request.is_retry = s->held_since_ms != 0;
     begin_replayable(s, STREAM_MESSAGES, lane, seq);
+    if (UNLIKELY(r->time_ms < s->withhold_before_ms) && fed_withheld_take(w, &request.parts)) {
+        end_replayable(w);
+        return FED_IGNORED;
+    }
     fed_capture_set_arrival(&arrival);
     outcome = publish_request(w, &request);
     fed_capture_set_arrival(NULL);

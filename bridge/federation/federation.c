@@ -41,6 +41,7 @@ static void on_tick(struct worker *w)
     fed_pacing_tick(w);
     fed_unstored_tick(w);
     fed_tombstones_tick(w);
+    fed_withheld_tick(w);
     fed_kept_parts_tick(w);
     fed_outage_alarms_tick();
     fed_queue_alarms_tick(w);
@@ -79,6 +80,7 @@ static void prepare_for_peers(struct worker *w, void *arg)
 {
     (void)arg;
     fed_peers_tick(w);
+    fed_withheld_tick(w);
     fed_route_barrier_tick(w);
 }
 

@@ -16,6 +16,7 @@
 #include "bridge/federation/route_barrier.h"
 #include "bridge/federation/sent_events.h"
 #include "bridge/federation/store.h"
+#include "bridge/federation/withheld_commands.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/hold.h"
@@ -251,6 +252,8 @@ static void link_received(struct fed_link *l, const struct fed_frame *f)
         fed_progress_note_heartbeat(s, &f->heartbeat);
     } else if (f->type == FED_CONTROL) {
         fleet_channel_received(s, f->bytes);
+    } else if (f->type == FED_RESTORED) {
+        fed_withheld_note_restore(s, f->bytes);
     } else if (f->type == FED_FILE) {
         fed_file_channel_received(s, f->bytes);
     } else {
@@ -271,6 +274,7 @@ static void link_started(struct fed_link *l, const struct lanes_inbound *before)
         fed_report_new_incarnation(s, before);
     }
     fed_heartbeat_start(s);
+    fed_withheld_announce_restore(s);
     atomic_store(&s->peer->lacks_parts, !fed_link_can(l, FED_CAN_PARTS));
     fleet_channel_start(s);
     fed_file_channel_start(s);

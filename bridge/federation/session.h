@@ -111,6 +111,7 @@ struct fed_session {
         uint64_t sampled[LANES], sampled_ms;
         bool     is_counted;
     } draining;                            /* pacing.c */
+    uint64_t               withhold_before_ms;    /* withheld_commands.c; the peer's time of day, or 0 */
     struct fed_comparison *comparison;     /* retained_compare.c; both may be NULL */
     struct fed_lister     *lister;
     struct fed_retained_scan {

@@ -22,6 +22,7 @@
 static struct {
     _Atomic(restored_keep_fn *) keep;
     atomic_ullong               started_ms; /* store time; 0: the store was not restored */
+    atomic_ullong               cluster_started_ms;
 } restore;
 
 enum status restored_commands_mark(const char *data_dir)
@@ -64,7 +65,8 @@ void restored_commands_start(struct broker *b)
 
     (void)snprintf(path, sizeof(path), MARKER_PATH, b->data_dir);
     if (b->state->membership) {
-        (void)unlink(path);
+        if (unlink(path) == 0)
+            atomic_store(&restore.cluster_started_ms, store_clock_ms());
     } else if (file_exists(path)) {
         uint64_t started_ms = 0;
 
@@ -88,6 +90,11 @@ int64_t restored_commands_started_unix_ms(void)
     uint64_t started_ms = atomic_load(&restore.started_ms);
 
     return started_ms ? (int64_t)started_ms + store_clock_offset_ms() : 0;
+}
+
+uint64_t restored_commands_cluster_started_ms(void)
+{
+    return atomic_load(&restore.cluster_started_ms);
 }
 
 static bool may_be_restored_command(const struct message *m)

@@ -21,6 +21,7 @@ uint64_t fed_frame_needs(enum fed_frame_type type)
     case FED_CONTROL: return FED_CAN_CONTROL;
     case FED_RECEIPTS:
     case FED_TIMELINE:
+    case FED_RESTORED:
     case FED_LIST:
     case FED_LISTING: return FED_CAN_TIMELINES;
     case FED_PART:
@@ -186,6 +187,7 @@ void fed_frame_put(struct buffer *out, const struct fed_frame *f)
         put_le(out, f->of_lane.number, number_width(f->type));
         break;
     case FED_RECEIPTS:
+    case FED_RESTORED:
     case FED_LIST:
     case FED_LISTING:
     case FED_FILE:
@@ -290,6 +292,7 @@ static const char *get_body(struct cursor *c, struct fed_frame *f)
         f->of_lane.lane = (enum lane)read_u8(c);
         f->of_lane.number = read_le(c, number_width(f->type));
         return f->of_lane.lane < LANES ? NULL : "no such priority";
+    case FED_RESTORED:
     case FED_LIST:
     case FED_LISTING:
     case FED_FILE:

@@ -17,6 +17,7 @@
  *   LIST       flags1                    asks for the next LISTING (bridge/federation/retained_compare.h)
  *   LISTING    flags1 | retained topics
  *   FILE       compressed1 raw_length4 | a message of file transfer (bridge/federation/file_channel.h)
+ *   RESTORED   restored6 unix6           to a site, before any batch: the first start after the sender's restore, and its clock
  *
  * Release 0.2.0 refuses a HELLO with capabilities. A site therefore sends them only if the CONNACK has the user property
  * FED_CAPABILITIES_PROPERTY, and the accepting side only in answer to a HELLO that has them. Fields of a capability follow in the
@@ -61,6 +62,7 @@ enum fed_frame_type {
     FED_LIST,
     FED_LISTING,
     FED_FILE,
+    FED_RESTORED,
 };
 
 /* The capabilities without which a frame of this type is neither sent nor accepted. */

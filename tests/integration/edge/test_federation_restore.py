@@ -395,6 +395,32 @@ def test_a_restored_gateway_reports_the_commands_in_its_backup_instead_of_repeat
             eventually(lambda: "federation:restored" not in ok(edge, "alarms", "list"))
 
 
+def test_a_command_in_the_cloud_s_backup_is_withheld_if_both_sides_were_restored(pair, tmp_path):
+    cloud, site = pair
+    edge, topic = site.broker, "plant/basel/cmd"
+    plc = client(edge, "plc", topic, qos=2, durable=True)
+    site.cut()
+    client(cloud, "").publish(topic, b"step", 2)
+    client(cloud, "").publish(topic, b"qos 1", 1)
+    ok(edge, "data", "backup", str(tmp_path / "edge-backup"))
+    ok(cloud, "data", "backup", str(tmp_path / "cloud-backup"))
+    site.connect()
+    assert payloads(until(plc, b"qos 1")) == [b"step"]
+
+    site.cut()
+    cloud.stop()
+    shutil.rmtree(cloud.data_dir)
+    assert run("restore", tmp_path / "cloud-backup", "--data", cloud.data_dir).returncode == 0
+    cloud.start()
+    site.gate.target = cloud.port("ssl:sites")
+    client(cloud, "").publish(topic, b"new", 2)
+    restore_site(site, tmp_path / "edge-backup")
+    site.connect()
+    assert payloads(until(client(edge, "plc", durable=True), b"new")) == [b"qos 1"]
+    eventually(lambda: "federation:restored" in ok(edge, "alarms", "list"))
+    assert withheld(edge) == [("", topic, b"step")]
+
+
 def test_a_withheld_command_is_listed_once_although_its_client_does_not_answer(pair, tmp_path):
     cloud, site = pair
     edge, topic = site.broker, "plant/basel/cmd"
