@@ -36,6 +36,7 @@ struct disk_batch {
     unsigned             count;
     struct log_request **requests;
     struct write        *writes;     /* from the end of BATCH_WRITING to the end of BATCH_SYNCING */
+    uint64_t number;    /* disk.writes_done once it is synced */
 };
 
 static void start_batch(struct disk *d);
@@ -261,7 +262,7 @@ static void batch_synced(struct disk_batch *b)
 
     trace_note(&d->run->trace, TRACE_SYNC, d->node, 0, b->count, 0, 0);
     apply_writes(b, b->count);
-    d->writes_done++;
+    b->number = ++d->writes_done;
     d->current = NULL;
     d->reported_us = max_u64(d->reported_us, report_us);
     b->stage = BATCH_REPORTING;
@@ -298,6 +299,10 @@ static void batch_fire(struct event *e)
     case BATCH_REPORTING:
         if (life_sleeps(d->life, d->run->timeline.now_us)) {
             timeline_add(&d->run->timeline, e, life_sleeps(d->life, d->run->timeline.now_us));
+            return;
+        }
+        if (b->number != d->writes_done - d->reporting + 1) {    /* an earlier one waits for a pause that was changed */
+            timeline_add(&d->run->timeline, e, REPORT_US_MAX);
             return;
         }
         d->reporting--;
