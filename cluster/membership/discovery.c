@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/mem.h"
 
 enum { NODES_OF_A_SERVICE = 3, ANSWER_MAX = 64 * 1024, NAME_MAX_LEN = 1024 };
 
@@ -70,14 +71,15 @@ static void from_addresses(const struct finder *f, const char *name, int family)
 /* priority2 weight2 port2 target */
 static void from_services(const struct finder *f, const char *name)
 {
-    static _Thread_local unsigned char answer[ANSWER_MAX];
-    int                                len = res_search(name, ns_c_in, ns_t_srv, answer, sizeof(answer));
-    ns_msg                             message;
-    ns_rr                              record;
-    char                               target[NAME_MAX_LEN];
+    unsigned char *answer = mem_alloc(ANSWER_MAX);
+    int            len = res_search(name, ns_c_in, ns_t_srv, answer, ANSWER_MAX);
+    ns_msg         message;
+    ns_rr          record;
+    char           target[NAME_MAX_LEN];
 
     if (len < 0 || ns_initparse(answer, len, &message) != 0) {
         log_limited(LOG_DEBUG, NULL, "cluster_name_not_found name=%s record=srv", name);
+        free(answer);
         return;
     }
     for (int i = 0; i < ns_msg_count(message, ns_s_an); i++) {
@@ -86,6 +88,7 @@ static void from_services(const struct finder *f, const char *name)
         if (dn_expand(ns_msg_base(message), ns_msg_end(message), ns_rr_rdata(record) + 6, target, sizeof(target)) > 0)
             found(f, target, NULL);
     }
+    free(answer);
 }
 
 void discovery_service_name(const struct conf_cluster_k8s *k, char *out, size_t size)
