@@ -9,6 +9,7 @@
 #include "bridge/federation/grants.h"
 #include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
+#include "bridge/federation/tombstones/stale_copies.h"
 #include "bridge/federation/withheld_commands.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
@@ -95,10 +96,12 @@ static bool came_by_another_route(const struct fed_peer *p, const struct lane_re
     return is_copy;
 }
 
-static bool is_redundant(const struct fed_session *s, const struct lane_record *r)
+static bool is_redundant(struct fed_session *s, const struct lane_record *r)
 {
     bool has_been_here = fed_ids_contain(r->visited, atomic_load(&fed.broker_id));
 
+    if (r->retain && fed_stale_copy_refuse(s, r))
+        return true;
     if (has_been_here && !(r->is_sync && fed_retained_wants_echo(s->peer, r)))
         return true;
     if (!has_been_here && r->id && came_by_another_route(s->peer, r))

@@ -12,6 +12,7 @@
 #include "bridge/federation/capture.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/tombstones/retained_tombstones.h"
+#include "bridge/federation/tombstones/stale_copies.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"
@@ -74,9 +75,14 @@ struct fed_lister {
     struct buffer position;            /* among those */
 };
 
+uint64_t fed_content_hash(struct view payload, struct view props)
+{
+    return (stable_hash(payload) + 31 * stable_hash(props)) & ~(uint64_t)HASH_FLAGS;
+}
+
 static uint64_t content_hash(const struct message *m)
 {
-    return (stable_hash(message_payload(m)) + 31 * stable_hash(message_props(m))) & ~(uint64_t)HASH_FLAGS;
+    return fed_content_hash(message_payload(m), message_props(m));
 }
 
 static bool was_restored(const struct fed_session *s, enum lanes_restored side)
@@ -361,6 +367,8 @@ bool fed_compare_wants(const struct fed_session *s, const struct message *m)
         return true;
     if (is_listed && slot->content & HASH_EQUAL && (slot->content & ~(uint64_t)HASH_FLAGS) == content_hash(m))
         return false;
+    if (fed_stale_copy_find(s->peer, message_topic(m)))
+        return true;
     if (is_needless_copy(s, m, slot))
         return false;
     if (!yields_to_peer(s, message_topic(m)))
@@ -370,21 +378,33 @@ bool fed_compare_wants(const struct fed_session *s, const struct message *m)
     return was_restored(s, LANES_RESTORED_THERE) || !was_sent_on_two_way_topic(s, m);
 }
 
-/* The index lacks the broker's own topics, which are retained in memory. While the retainer is off it lacks all new ones. */
-static void delete_at_peer(struct fed_session *s, struct view topic)
+/* Its time is not before the peer's clock, because the peer keeps a later message. */
+static void queue_deletion(struct fed_session *s, struct view topic, const uint64_t since[LANES])
 {
     struct fed_route route;
     struct message  *deletion;
 
+    if (!fed_route_to(s->peer, topic, &route))
+        return;
+    deletion = message_new(&(struct message_parts){ .topic = topic,
+                                                    .payload = VIEW(""),
+                                                    .qos = 1,
+                                                    .flags = MESSAGE_RETAIN,
+                                                    .now_ms = s->worker->now_ms,
+                                                    .stored_ms = store_clock_ms() + s->peer_ahead_ms });
+    fed_capture_retained(s->worker, &route, deletion, since);
+    message_unref(deletion);
+}
+
+/* The index lacks the broker's own topics, which are retained in memory. While the retainer is off it lacks all new ones. */
+static void delete_at_peer(struct fed_session *s, struct view topic)
+{
     if (topic.p[0] == '$' || !s->worker->conf->retainer.enable || yields_to_peer(s, topic) ||
-        !fed_route_to(s->peer, topic, &route) || fed_unstored_may_have(topic))
+        fed_unstored_may_have(topic))
         return;
     if (was_only_restored(s, LANES_RESTORED_THERE) && fed_tombstones_find(topic) && may_list_tombstone(s, topic))
         return; /* the peer's own scan deletes it */
-    deletion = message_new(&(struct message_parts){
-        .topic = topic, .payload = VIEW(""), .qos = 1, .flags = MESSAGE_RETAIN, .now_ms = s->worker->now_ms });
-    fed_capture_retained(s->worker, &route, deletion, s->scan.since);
-    message_unref(deletion);
+    queue_deletion(s, topic, s->scan.since);
 }
 
 static void compare_entry(struct fed_session *s, struct view topic, uint64_t hash)
@@ -393,6 +413,8 @@ static void compare_entry(struct fed_session *s, struct view topic, uint64_t has
 
     if (own)
         own->content |= HASH_LISTED | ((own->content ^ hash) <= HASH_FLAGS ? HASH_EQUAL : 0);
+    else if (hash > HASH_FLAGS && fed_stale_copy_find(s->peer, topic) == (hash & ~(uint64_t)HASH_FLAGS))
+        queue_deletion(s, topic, s->scan.began_at);
     else if ((hash & HASH_FROM_PEER && s->link.progress.notes.restored) ||
              (hash & HASH_SENT_TO_PEER && was_only_restored(s, LANES_RESTORED_THERE)))
         delete_at_peer(s, topic);

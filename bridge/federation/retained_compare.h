@@ -25,6 +25,8 @@ struct message;
 
 typedef void fed_compared_fn(struct fed_session *s);
 
+/* Identifies a message in a listing. */
+uint64_t fed_content_hash(struct view payload, struct view props);
 /* A hash of the rules and grants that decide which topics cross both ways. 0: none does, or the peer cannot compare. */
 uint32_t fed_compare_two_way_rules(const struct fed_session *s);
 

@@ -7,6 +7,7 @@
 #include "bridge/federation/queue_size.h"
 #include "bridge/federation/retained_compare.h"
 #include "bridge/federation/tombstones/retained_removal.h"
+#include "bridge/federation/tombstones/stale_copies.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"
@@ -64,7 +65,7 @@ static void scan_next_rule(struct fed_session *s)
             scan_for_interest(s);
             return;
         }
-        s->link.progress.in.synced = s->scan.follows_gap ? 0 : s->scan.token;
+        s->link.progress.in.synced = s->scan.follows_gap || s->scan.follows_restore ? 0 : s->scan.token;
         fed_link_save(&s->link);
         return;
     }
@@ -105,7 +106,8 @@ static void on_portion(struct worker *w, void *arg)
             fed_retained_remove(w, s->peer, m, deleted_ms);
         else if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
                  (s->scan.is_partial ? is_newly_demanded(s, message_topic(m)) : fed_compare_wants(s, m)))
-            fed_capture_retained(w, &route, m, s->scan.since);
+            fed_capture_retained(w, &route, m,
+                                 fed_stale_copy_find(s->peer, message_topic(m)) ? s->scan.began_at : s->scan.since);
         message_unref(m);
     }
     h = hold_close(w);
@@ -130,6 +132,8 @@ static void note_contract(struct fed_session *s)
 
 static void begin_scan(struct fed_session *s)
 {
+    for (unsigned lane = 0; lane < LANES; lane++)
+        s->scan.began_at[lane] = s->link.stored.out[lane].next;
     s->scan.is_active = true;
     s->link.progress.in.synced = 0;
     fed_link_save(&s->link);
@@ -446,4 +450,5 @@ bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r
 void fed_retained_stop(void)
 {
     table_drain(&overwritten, free_changed);
+    fed_stale_copies_stop();
 }

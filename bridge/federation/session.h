@@ -112,6 +112,8 @@ struct fed_session {
         bool     is_counted;
     } draining;                            /* pacing.c */
     uint64_t               withhold_before_ms;    /* withheld_commands.c; the peer's time of day, or 0 */
+    uint64_t               peer_restored_ms;      /* from RESTORED; the peer's time of day, or 0 */
+    uint64_t               peer_ahead_ms;         /* ... and how far its clock was ahead then */
     struct fed_comparison *comparison;     /* retained_compare.c; both may be NULL */
     struct fed_lister     *lister;
     struct fed_retained_scan {
@@ -123,6 +125,7 @@ struct fed_session {
         struct retained_read *read;
         struct buffer         rules;       /* those that are left */
         uint64_t              since[LANES];
+        uint64_t              began_at[LANES];    /* `since` for a topic whose earlier records a stale copy has replaced */
         struct buffer         interest;    /* the peer's, when the latest scan began */
         struct buffer         covered;     /* the part of it that needs no scan */
         bool                  is_partial;  /* only on_demand topics */

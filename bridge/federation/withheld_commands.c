@@ -17,6 +17,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/utf8.h"
 #include "cluster/tables/tables.h"
@@ -129,6 +130,8 @@ void fed_withheld_announce_restore(struct fed_session *s)
 
     if (own_ms > 0)
         restored_ms = (uint64_t)own_ms;
+    if (restored_ms == 0 && s->link.progress.notes.restored & LANES_RESTORED_HERE) /* a disk image has no marker */
+        restored_ms = store_clock_to_unix_ms(fed.started_ms);
     if (restored_ms == 0 || s->peer->role != FED_SITE || !fed_link_can(&s->link, fed_frame_needs(FED_RESTORED)))
         return;
     (void)le_put(body, restored_ms, TIME_BYTES);
@@ -146,7 +149,11 @@ void fed_withheld_note_restore(struct fed_session *s, struct view body)
 
     if (cursor_failed(&c))
         fed_link_fail(&s->link, "frame has the wrong length");
-    else if (s->peer->role == FED_LINK && own_ms != 0 && own_ms + ahead_ms > 0)
+    if (cursor_failed(&c) || s->peer->role != FED_LINK)
+        return;
+    s->peer_restored_ms = peer_restored_ms;
+    s->peer_ahead_ms = ahead_ms > 0 ? (uint64_t)ahead_ms : 0;
+    if (own_ms != 0 && own_ms + ahead_ms > 0)
         s->withhold_before_ms = min_u64(peer_restored_ms, (uint64_t)(own_ms + ahead_ms));
 }
 

@@ -1,6 +1,8 @@
 """Tombstones of retained messages: a restored cluster with several sites, and their limit."""
 import shutil
 
+import pytest
+
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, run
@@ -49,6 +51,50 @@ def test_the_tombstone_of_one_site_reaches_a_restored_cluster_and_its_other_site
         await_state([bern.broker], {**old, "all/again": b"2"})
         basel.connect()
         await_state(everywhere, {"all/again": b"2", "all/kept": b"1"})
+
+
+@pytest.mark.parametrize("size, source, order", [(3, "backup", "stale first"), (1, "image", "stale first"), (1, "backup", "together")])
+def test_a_site_that_missed_changes_does_not_undo_them_in_a_restored_cloud(tmp_path, size, source, order):
+    authority = Authority(tmp_path, "sites")
+    cluster, link = Cluster(size, accepting(authority, GRANT % "basel, bern")), DOWN + ', up = [{ topic = "all/#" }]'
+    with cluster as nodes, Site(authority, "basel", nodes[0], link) as basel, Site(authority, "bern", nodes[0], link) as bern:
+        everywhere = (*nodes, basel.broker, bern.broker)
+        basel.connect()
+        bern.connect()
+        put(nodes[0], {"all/old": b"1"})
+        await_state(everywhere, {"all/old": b"1"})
+        if source == "backup":
+            ok(nodes[0], "data", "backup", str(tmp_path / "backup"))
+        else:
+            nodes[0].kill9()
+            shutil.copytree(nodes[0].data_dir / "store", tmp_path / "image")
+            cluster.start(nodes[0])
+            basel.gate.target = bern.gate.target = nodes[0].port("ssl:sites")
+        stale = {"all/old": b"1", "all/deleted": b"1", "all/replaced": b"1", "all/again": b"1", "all/kept": b"1"}
+        put(nodes[0], stale)
+        await_state(everywhere, stale)
+        bern.cut()
+        put(nodes[0], {"all/deleted": b"", "all/replaced": b"2", "all/again": b""})
+        current = {"all/old": b"1", "all/replaced": b"2", "all/kept": b"1"}
+        await_state([basel.broker], current)
+        basel.cut()
+        for node in nodes:
+            node.kill9()
+            shutil.rmtree(node.data_dir if source == "backup" else node.data_dir / "store")
+        if source == "backup":
+            assert run("restore", tmp_path / "backup", "--data", nodes[0].data_dir).returncode == 0
+        else:
+            (tmp_path / "image").rename(nodes[0].data_dir / "store")
+        cluster.start(nodes[0])
+        cluster.start(*nodes[1:])
+        bern.gate.target, basel.gate.target = nodes[0].port("ssl:sites"), nodes[-1].port("ssl:sites")
+        bern.connect()
+        if order == "stale first":
+            await_state(nodes, stale)
+            current["all/again"] = b"1"
+            put(nodes[0], {"all/again": b"1"})
+        basel.connect()
+        await_state(everywhere, current)
 
 
 def test_the_oldest_tombstones_are_evicted(tmp_path):
