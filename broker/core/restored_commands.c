@@ -64,17 +64,14 @@ void restored_commands_start(struct broker *b)
     char          path[FILE_PATH_MAX];
 
     (void)snprintf(path, sizeof(path), MARKER_PATH, b->data_dir);
-    if (b->state->membership) {
-        if (unlink(path) == 0)
-            atomic_store(&restore.cluster_started_ms, store_clock_ms());
-    } else if (file_exists(path)) {
+    if (file_exists(path)) {
         uint64_t started_ms = 0;
 
         if (file_read(path, KIB, &text) == ST_OK) {
             buffer_append(&text, "", 1);
             started_ms = strtoull(buffer_view(&text).p, NULL, 10);
         }
-        atomic_store(&restore.started_ms,
+        atomic_store(b->state->membership ? &restore.cluster_started_ms : &restore.started_ms,
                      started_ms ? min_u64(started_ms, store_clock_ms()) : record_first_start(path));
     }
     buffer_fini(&text);

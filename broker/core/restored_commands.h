@@ -30,7 +30,7 @@ void restored_commands_start(struct broker *b);
 void restored_commands_set_keeper(restored_keep_fn *keep);
 /* The first start after the restore, in milliseconds since 1970 by the clock as it is now. 0: there was none. Thread: any. */
 int64_t restored_commands_started_unix_ms(void);
-/* The same for a node of a cluster, but only in the process of that start. Thread: any. */
+/* The same for the restored node of a cluster, as a store time. Thread: any. */
 uint64_t restored_commands_cluster_started_ms(void);
 /* For a delivery from the log at QoS 2; `packet_id` is 0 unless it is in flight. True: it must not be sent, and has been copied, counted
  * and reported. The caller keeps its reference. Thread: the session's worker. */
