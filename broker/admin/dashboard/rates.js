@@ -21,6 +21,16 @@ export function rateOf(key, reported, count, now = performance.now()) {
     return mean > 2 * FAST || (reported > 0 && now - since < SHORTEST_MS) ? reported : mean;
 }
 
+const latest = new Map();    // key → [time, count]
+
+// The same for a counter that has no reported rate.
+export function growthOf(key, count, now = performance.now()) {
+    const [since, before] = latest.get(key) ?? [now, count];
+
+    latest.set(key, [now, count]);
+    return rateOf(key, now > since ? Math.floor(Math.max(0, count - before) * 1000 / (now - since)) : 0, count, now);
+}
+
 // `name` is received, sent or rejected; `current` is the answer of GET /monitor_current followed by `scope`.
 export const brokerRate = (current, name, scope = "") => rateOf(`broker${scope}/${name}`, current[`${name}_msg_rate`], current[`${name}_msg_count`]);
 export const ruleRate = (id, metrics) => rateOf(`rule/${id}`, metrics["matched.rate"], metrics.matched);

@@ -15,18 +15,19 @@ from support.nodes.data_path import DataPath, rule
 from support.nodes.ports import free_port
 
 RATES = """
-import { perSecond, rateOf } from "./rates.mjs";
+import { growthOf, perSecond, rateOf } from "./rates.mjs";
 const last = (key, samples) => samples.map(([s, reported, count]) => perSecond(rateOf(key, reported, count, s * 1000))).at(-1);
 console.log(last("slow", [[0, 0, 7], [30, 0, 7], [60, 0, 8]]), last("idle", [[0, 0, 7], [30, 0, 8], [90, 0, 8]]),
     last("stopped", [[0, 0, 0], [2, 50, 100], [4, 0, 150], [20, 0, 150]]), last("restarted", [[0, 0, 900], [2, 0, 0], [22, 0, 4]]),
     last("node is back", [[0, 0, 0], [20, 0, 9000], [22, 0, 9000]]), last("fast", [[0, 1200, 5]]));
+console.log(...[[0, 50], [2, 450], [4, 0], [24, 4]].map(([s, count]) => perSecond(growthOf("device", count, s * 1000))));
 """
 
 
 def test_a_slow_rate_comes_from_its_counter(tmp_path):
     shutil.copy(ROOT / "broker/admin/dashboard/rates.js", tmp_path / "rates.mjs")
     said = subprocess.check_output(["node", "--input-type=module", "-e", RATES], cwd=tmp_path, text=True, timeout=60)
-    assert said.split() == ["0.02/s", "0/s", "0/s", "0.2/s", "0/s", "1,200/s"]
+    assert said.split() == ["0.02/s", "0/s", "0/s", "0.2/s", "0/s", "1,200/s", "0/s", "200/s", "0/s", "0.2/s"]
 
 
 def test_a_restart_is_pending_until_it_happens_or_the_change_is_undone():
@@ -72,6 +73,6 @@ def test_the_overview_of_a_quiet_broker():
             seen = json.loads(browser.stdout.read())
         c.publish("short", "m", 1)
         assert b.api.get("/monitor_current").json["rejected_msg_count"] == 1
-    assert seen["findings"] == [] and seen["devices"] == 7
+    assert seen["findings"] == [] and seen["devices"] == seen["devicesWithRate"] == 7
     assert seen["dropped"].split() == ["dropped", "0", "peak", "0"] and seen["noLocal"] == "Messages that no subscriber asked for"
     assert "needs a restart to apply dashboard.listeners.http.backlog" in seen["attention"] and "restart needed" in seen["nodes"]

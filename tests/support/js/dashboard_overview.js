@@ -13,6 +13,7 @@ run(async () => {
   await page.keyboard.press('Enter')
   await page.getByRole('button', { name: 'Show 1 more' }).dispatchEvent('click') // it is replaced whenever a rate changes
   seen.devices = await page.locator('.picture .column').first().locator('.part').count()
+  seen.devicesWithRate = await page.locator('.picture .column').first().locator('.part', { hasText: /\d\/s/ }).count()
   console.log('open')
   for (const name of ['This broker', 'slow']) await page.locator('.part', { hasText: name }).getByText(/ 0\.\d+\/s/).waitFor()
   await page.locator('.chart .legend', { hasText: /received 0\.\d/ }).waitFor()

@@ -2,7 +2,7 @@
 import { get, has } from "../api.js";
 import { chart } from "../chart.js";
 import { duration, h, number, poll, update } from "../dom.js";
-import { actionRate, brokerRate, peerRate, perSecond, ruleRate } from "../rates.js";
+import { actionRate, brokerRate, growthOf, peerRate, perSecond, ruleRate } from "../rates.js";
 import { isInService, isManaged } from "./federation.js";
 import { actionsWithMetrics, at, idOf } from "./integration.js";
 
@@ -15,7 +15,7 @@ const URGENCY = { bad: 0, warn: 1, good: 2, soft: 3 };
 // It outlives the page, so that a look at another one loses nothing. key → [[time, rate, backlog], …]
 const histories = new Map();
 
-// A part is { key, name, type, kind, state, rate, backlog, age, page }. Its rate and backlog are those of the edge that leads on from it, or to a target.
+// A part is { key, name, type, kind, state, rate, counts, backlog, age, page }. Its rate and backlog are those of the edge that leads on from it, or to a target.
 function peerPart(kind, peer) {
     const isUp = peer.state === "connected";
     const part = { key: `${kind}/${peer.name}`, name: peer.name, page: `federation/${kind}/${encodeURIComponent(peer.name)}` };
@@ -37,14 +37,17 @@ function atSites(all) {
         state: `${counted(count, "device")}${offline ? ` (${number(offline)} offline)` : ""}, ${counted(clients, "client")}` }];
 }
 
-// The broker's counters include the messages of sites, links and devices, so they are the clients' rates only without those.
+// The broker's counters include the messages of sites, links and devices, so the clients' rates then come from their packets.
+const packetRate = async (name) => growthOf(`packets/${name}`, (await get("/metrics", { aggregate: true }))[`packets.publish.${name}`]);
+
 async function devices(now, peers) {
     const listed = has("GET /devices") ? await get("/devices") : [];
-    const rate = listed.length + peers.sites.length === 0 ? brokerRate(now, "received") : undefined;
+    const rate = listed.length + peers.sites.length === 0 ? brokerRate(now, "received") : await packetRate("received");
     const clients = Math.max(0, now.live_connections - peers.sites.filter((site) => site.state === "connected").length);
 
     return [...atSites(peers.sites), { key: "clients", name: "MQTT clients", kind: clients ? "good" : "soft", state: `${number(clients)} connected`, rate, page: "clients" },
-        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, kind: d.state === "online" ? "good" : "bad", state: d.state, page: `devices/${encodeURIComponent(d.name)}` }))];
+        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, kind: d.state === "online" ? "good" : "bad", state: d.state,
+            rate: growthOf(`device/${d.name}`, d.readings), counts: "readings", page: `devices/${encodeURIComponent(d.name)}` }))];
 }
 
 async function broker(now) {
@@ -74,7 +77,7 @@ async function targets(now, { links }) {
         ...actions.map((a) => ({ key: `action/${idOf(a)}`, name: a.name, type: a.type, kind: !a.enable ? "soft" : a.status === "connected" ? "good" : "bad", state: a.enable ? a.status : "disabled",
             rate: actionRate(a), backlog: a.metrics.queuing, age: a.backlogMs, page: `connectors${at("actions", idOf(a))}` })),
         { key: "subscribers", name: "Subscribers", kind: now.subscriptions ? "good" : "soft", state: counted(now.subscriptions, "subscription"),
-            rate: links.length === 0 ? brokerRate(now, "sent") : undefined, page: "subscriptions" }];
+            rate: links.length === 0 ? brokerRate(now, "sent") : await packetRate("sent"), page: "subscriptions" }];
 }
 
 const sites = (_, peers) => peers.sites.map((site) => peerPart("sites", site));
@@ -118,7 +121,7 @@ export function showPicture(place) {
     }
 
     function select(part) {
-        const graphs = part.rate === undefined ? [] : [chart(`${part.name}: rate`, ["messages"], "per second"), ...part.backlog === undefined ? [] : [chart(`${part.name}: backlog`, ["waiting"], "messages")]];
+        const graphs = part.rate === undefined ? [] : [chart(`${part.name}: rate`, [part.counts ?? "messages"], "per second"), ...part.backlog === undefined ? [] : [chart(`${part.name}: backlog`, ["waiting"], "messages")]];
 
         detail.replaceChildren(h("p", {}, h("a", { href: `#/${part.page}` }, `Open ${part.name}`), graphs.length > 0 && " · The graphs cover the time that this page has been open, up to 15 minutes."), h("div.charts", {}, graphs));
         drawHistory = () => {
