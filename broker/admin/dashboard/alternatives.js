@@ -6,6 +6,7 @@ const ALWAYS_FIRST = ["username", "keyfile", "database", "qos", "time_interval"]
 const NEVER_FIRST = ["enable", "description", "tags", "resource_opts", "fallback_actions", "ssl", "oauth2", "will", "connect_properties", "identities", "tcp", "topology"];
 const FORMATS = new Map([["CSV", { type: { enum: ["", "csv"] } }], ["Parquet", { type: { enum: ["parquet"] } }]]);
 
+export const appliesAt = (field) => field.description?.includes("Fixed when the store is created") ? "new_store" : field["x-applies"];
 export const hasEffect = (field) => !/^(No effect|Accepted)\b/.test(field.description ?? "");
 
 // Whether the value says more than the default does.

@@ -2,7 +2,7 @@
 //
 // A control is { element, read() }. read() returns undefined for a setting that was absent and was left alone, so that the
 // server's default applies. Each element has data-name, from which form.js finds the field of an error.
-import { chooseAlternatives, followSelectors, hasEffect, requiredIn, startOf } from "./alternatives.js";
+import { appliesAt, chooseAlternatives, followSelectors, hasEffect, requiredIn, startOf } from "./alternatives.js";
 import { AS_DEFINED, TYPE_NAMES, columnOf, fieldOf, proposedFields, recordOf } from "./columns.js";
 import { h } from "./dom.js";
 import { itemOf, labelOf, titleOf } from "./labels.js";
@@ -42,7 +42,7 @@ export async function uploadedPem(file, isKey = false) {
 function helpOf(schema) {
     const preset = schema.default === undefined || String(schema.default) === "" ? "" : `Default: ${schema.default}.`;
 
-    return [schema.description, schema["x-kind"] === "strings" || !preset ? EXAMPLES[schema["x-kind"]] : "", preset, APPLIES[schema["x-applies"]]].filter(Boolean).join(" ");
+    return [schema.description, schema["x-kind"] === "strings" || !preset ? EXAMPLES[schema["x-kind"]] : "", preset, APPLIES[appliesAt(schema)]].filter(Boolean).join(" ");
 }
 
 function labelled(name, schema, input, ...more) {

@@ -1,4 +1,5 @@
 // form.js - the form for anything that has a JSON Schema, with a second tab for JSON or HOCON. fields.js makes the inputs.
+import { appliesAt } from "./alternatives.js";
 import { api, get, mayChange } from "./api.js";
 import { act, field, h } from "./dom.js";
 import { isObject, sectionControl } from "./fields.js";
@@ -70,11 +71,13 @@ function merged(base, over) {
     return { ...base, ...Object.fromEntries(Object.entries(over).map(([key, item]) => [key, merged(base[key], item)])) };
 }
 
-// The labels of the changed settings that apply only after a restart of the node.
-function awaitingRestart(schema, before, after) {
+const PENDING = { restart: "Restart each node to apply", new_store: "An existing store cannot change" };
+
+// The labels of the changed settings that apply only at `occasion`, a key of PENDING.
+function awaiting(occasion, schema, before, after) {
     return Object.entries(schema.properties ?? {}).flatMap(([name, child]) => {
         if (JSON.stringify(before?.[name]) === JSON.stringify(after?.[name])) return [];
-        return child["x-applies"] === "restart" ? [titleOf(name, child)] : awaitingRestart(child, before?.[name], after?.[name]);
+        return appliesAt(child) === occasion ? [titleOf(name, child)] : awaiting(occasion, child, before?.[name], after?.[name]);
     });
 }
 
@@ -131,11 +134,11 @@ export function schemaForm({ schema, value = {}, first, save, test, configKey, d
 
     form.addEventListener("submit", attempt(async () => {
         const current = await read();
-        const pending = awaitingRestart(schema, value, current);
+        const pending = Object.entries(PENDING).map(([occasion, text]) => [text, awaiting(occasion, schema, value, current).join(", ")]);
 
         saved = await save(current);
         markSaved(form);
-        return pending.length ? `Saved. Restart each node to apply: ${pending.join(", ")}.` : "Saved.";
+        return ["Saved.", ...pending.filter(([, labels]) => labels).map(([text, labels]) => `${text}: ${labels}.`)].join(" ");
     }, () => done?.(saved)));
     form.append(h("div.tabs", {}, tabs), body, isEditable ? h("div.bar.middle.submit", {}, h("button.main", {}, saveText),
         test && h("button", { type: "button", onclick: attempt(async () => test(await read()).then(() => "The test succeeded.")) }, "Test"), status) : "");

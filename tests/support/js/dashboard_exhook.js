@@ -29,6 +29,7 @@ run(async () => {
   await check('connected')
   await click('link', 'gate')
   await check('in/#')
+  await check('connected')
   await field('On failure').selectOption('ignore')
   await click('button', 'Save')
   await click('button', 'Disable')

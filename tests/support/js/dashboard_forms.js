@@ -140,6 +140,12 @@ async function settings() {
   await fill({ 'Sample interval': '20s' })
   await press('Save')
   seen.savedForRestart = await page.getByRole('status').filter({ hasText: 'Saved' }).textContent()
+  await field('Section').selectOption('Statistics')
+  await page.getByText('The settings of this section have no effect.').waitFor()
+  await field('Section').selectOption('durable')
+  await fill({ Shards: '7' })
+  await press('Save')
+  await page.getByText('Saved. An existing store cannot change: Shards.', { exact: true }).waitFor()
 }
 
 run(async () => {

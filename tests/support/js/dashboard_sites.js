@@ -19,6 +19,7 @@ run(async () => {
   seen.command = await page.locator('main pre', { hasText: 'ms1_' }).textContent()
   await page.locator('main a[href^="#/sites/rollout/"]').first().click()
   await page.getByRole('columnheader', { name: 'Stage' }).waitFor()
+  await page.getByText('Sites done', { exact: true }).waitFor()
   seen.rollout = await page.locator('main').innerText()
   await page.locator('main').getByRole('link', { name: site, exact: true }).click()
   await page.getByRole('heading', { name: 'Outages' }).waitFor()

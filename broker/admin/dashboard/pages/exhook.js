@@ -19,10 +19,11 @@ function status({ node_status: nodes }) {
 
 async function edit(place, name) {
     const schema = (await schemas()).settings.properties.exhook.properties.servers.items;
+    const server = name && await get(pathOf(name));
 
-    place.append(crumbs("exhook", "ExHook", name || "New server"), schemaForm({
+    place.append(crumbs("exhook", "ExHook", name || "New server"), name ? card("Status", status(server)) : "", schemaForm({
         schema: name ? { ...schema, properties: without(schema.properties, ["name"]) } : withFields(schema, { name: NAME_FIELD }),
-        value: name ? without(await get(pathOf(name)), [...STATE_FIELDS, "name"]) : {}, first: ["name", "url", "failed_action", "request_timeout"],
+        value: name ? without(server, [...STATE_FIELDS, "name"]) : {}, first: ["name", "url", "failed_action", "request_timeout"],
         configKey: KEY, saveText: name ? "Save" : "Create", done: () => goTo("exhook"),
         save: (settings) => name ? api("PUT", pathOf(name), settings) : api("POST", "/exhooks", settings),
     }), name ? card("Hooks", table([["Hook", (hook) => hook.name], ["Topics", (hook) => hook.params.topics?.join(", ") || (hook.name.startsWith("message.") ? "all" : undefined)], ...COUNTERS],

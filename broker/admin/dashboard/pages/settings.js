@@ -1,5 +1,5 @@
 // settings.js - listeners, the sections of the configuration as forms, and topic rewrite.
-import { essentialsOf } from "../alternatives.js";
+import { essentialsOf, hasEffect } from "../alternatives.js";
 import { api, get, mayChange } from "../api.js";
 import { act, button, card, createLink, crumbs, field, goTo, h, number, pill, table } from "../dom.js";
 import { labelOf } from "../fields.js";
@@ -74,6 +74,7 @@ export async function rootForm(root, omit = [], done = undefined) {
 
     if (FILE_ONLY.includes(root)) return h("div", {}, h("p", {}, "These settings can be changed only in the configuration file."), schemaForm({ schema, value }));
     if (schema.properties) {
+        if (!Object.values(schema.properties).some(hasEffect)) return h("p", {}, "The settings of this section have no effect.");
         return schemaForm({ schema: { properties: without(schema.properties, omit) }, value, first: declared["x-fields"] ? essentialsOf(schema, value) : SECTION_FIRST[root],
             configKey: root, done, save: (settings) => api("PUT", path, settings) });
     }

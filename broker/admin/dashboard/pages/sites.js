@@ -119,7 +119,8 @@ function oneRollout(place, id) {
     return poll(place, EVERY_MS, async () => {
         const rollout = await get(path);
 
-        update(content, card("", facts([["State", badge(rollout.state)], ["Kind", rollout.kind], ["Version", rollout.version]]),
+        update(content, card("", facts([["State", badge(rollout.state)], ["Kind", rollout.kind], ["Version", rollout.version],
+            ["For", targetOf(rollout)], ["Sites done", progressOf(rollout)]]),
             rollout.state === "halted" && button(place, "Resume", () => api("POST", `${path}/resume`))), card("Sites", table([
             ["Site", (s) => siteLink(s.name)],
             ["Stage", (s) => [badge(s.stage), s.stage === "downloading" && ` ${s.percent}%`]],

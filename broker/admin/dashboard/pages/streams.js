@@ -38,7 +38,7 @@ async function replays(place, name) {
     submit(place, form, (v) => confirm(`Send the stored messages through ${v.rule}, and its results to its actions?`) && api("POST", `${pathOf("stream", name)}/replays`, {
         rule: v.rule, from: v.from ? new Date(v.from).toISOString() : "earliest", until: v.until ? new Date(v.until).toISOString() : "latest",
     }));
-    place.append(card("Replay", h("p", {}, "Runs one rule over the stream's past. Only that rule's actions get the results."), form, list));
+    place.append(card("Replay", h("p", {}, "Runs one rule over the stream's past. Only that rule's actions get the results.", !rules.length && " First create or enable a rule."), form, list));
     await refresh();
     poll(place, 1000, refresh);
 }
