@@ -171,7 +171,10 @@ def test_bad_frame_closes_its_own_link_only(authority, cloud):
             assert clone.next_frame(REFUSE) == b"its data directory is a copy of that of site good"
         for i, (reason, data) in enumerate(BAD_FRAMES.items()):
             with HandmadeSite(authority, "bad", cloud) as bad:
+                logged = len(cloud.log_text())
                 bad.greet(i + 1)
+                if reason.startswith("acknowledgement"):    # a sender ignores those until it has resumed
+                    eventually(lambda: "federation_retained_scan_complete peer=bad" in cloud.log_text()[logged:])
                 bad.send_frames(data)
                 bad.expect_close()
             await_log(cloud, f'reason="{reason}"')
