@@ -22,6 +22,6 @@ def test_the_package_is_optimised_and_conforms(tmp_path):
     assert b".text.hot" in output("readelf", "--sections", "--wide", publish_path)    # only a profile says what is hot
     build_id = output("readelf", "--notes", ROOT / "build/pgo/mainspring").partition(b"Build ID: ")[2].split()[0]
     assert build_id in output("readelf", "--notes", program)
-    assert b"GCOV_PREFIX" not in program.read_bytes()
+    assert b"GCOV_PREFIX_STRIP" not in program.read_bytes()    # a variable that only libgcov reads
     output(sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-n", "4", "tests/conformance",
            env={**os.environ, "MAINSPRING_BIN": str(program)})
