@@ -37,12 +37,15 @@ function atSites(all) {
         state: `${counted(count, "device")}${offline ? ` (${number(offline)} offline)` : ""}, ${counted(clients, "client")}` }];
 }
 
-// The broker's counters include the messages of sites, links and devices, so the clients' rates then come from their packets.
-const packetRate = async (name) => growthOf(`packets/${name}`, (await get("/metrics", { aggregate: true }))[`packets.publish.${name}`]);
+// The broker's counters include the messages of links and devices, so the clients' rates then come from their packets.
+// The frames of sites count as packets too, so no counter has the clients' rate alone on a broker with sites.
+async function packetRate(name, peers) {
+    return peers.sites.length > 0 ? undefined : growthOf(`packets/${name}`, (await get("/metrics", { aggregate: true }))[`packets.publish.${name}`]);
+}
 
 async function devices(now, peers) {
     const listed = has("GET /devices") ? await get("/devices") : [];
-    const rate = listed.length + peers.sites.length === 0 ? brokerRate(now, "received") : await packetRate("received");
+    const rate = listed.length + peers.sites.length === 0 ? brokerRate(now, "received") : await packetRate("received", peers);
     const clients = Math.max(0, now.live_connections - peers.sites.filter((site) => site.state === "connected").length);
 
     return [...atSites(peers.sites), { key: "clients", name: "MQTT clients", kind: clients ? "good" : "soft", state: `${number(clients)} connected`, rate, page: "clients" },
@@ -70,14 +73,15 @@ async function rules() {
     }));
 }
 
-async function targets(now, { links }) {
+async function targets(now, peers) {
+    const { links } = peers;
     const actions = await actionsWithMetrics();
 
     return [...links.map((link) => peerPart("links", link)),
         ...actions.map((a) => ({ key: `action/${idOf(a)}`, name: a.name, type: a.type, kind: !a.enable ? "soft" : a.status === "connected" ? "good" : "bad", state: a.enable ? a.status : "disabled",
             rate: actionRate(a), backlog: a.metrics.queuing, age: a.backlogMs, page: `connectors${at("actions", idOf(a))}` })),
         { key: "subscribers", name: "Subscribers", kind: now.subscriptions ? "good" : "soft", state: counted(now.subscriptions, "subscription"),
-            rate: links.length === 0 ? brokerRate(now, "sent") : await packetRate("sent"), page: "subscriptions" }];
+            rate: links.length === 0 ? brokerRate(now, "sent") : await packetRate("sent", peers), page: "subscriptions" }];
 }
 
 const sites = (_, peers) => peers.sites.map((site) => peerPart("sites", site));
