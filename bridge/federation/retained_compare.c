@@ -367,7 +367,7 @@ bool fed_compare_wants(const struct fed_session *s, const struct message *m)
         return true;
     if (is_listed && slot->content & HASH_EQUAL && (slot->content & ~(uint64_t)HASH_FLAGS) == content_hash(m))
         return false;
-    if (fed_stale_copy_find(s->peer, message_topic(m)))
+    if (fed_stale_copy_find(s, message_topic(m)))
         return true;
     if (is_needless_copy(s, m, slot))
         return false;
@@ -413,7 +413,7 @@ static void compare_entry(struct fed_session *s, struct view topic, uint64_t has
 
     if (own)
         own->content |= HASH_LISTED | ((own->content ^ hash) <= HASH_FLAGS ? HASH_EQUAL : 0);
-    else if (hash > HASH_FLAGS && fed_stale_copy_find(s->peer, topic) == (hash & ~(uint64_t)HASH_FLAGS))
+    else if (hash > HASH_FLAGS && fed_stale_copy_find(s, topic) == (hash & ~(uint64_t)HASH_FLAGS))
         queue_deletion(s, topic, s->scan.began_at);
     else if ((hash & HASH_FROM_PEER && s->link.progress.notes.restored) ||
              (hash & HASH_SENT_TO_PEER && was_only_restored(s, LANES_RESTORED_THERE)))

@@ -107,7 +107,7 @@ static void on_portion(struct worker *w, void *arg)
         else if (message_remaining(m, w->now_ms, &left_s) && fed_route_to(s->peer, message_topic(m), &route) &&
                  (s->scan.is_partial ? is_newly_demanded(s, message_topic(m)) : fed_compare_wants(s, m)))
             fed_capture_retained(w, &route, m,
-                                 fed_stale_copy_find(s->peer, message_topic(m)) ? s->scan.began_at : s->scan.since);
+                                 fed_stale_copy_find(s, message_topic(m)) ? s->scan.began_at : s->scan.since);
         message_unref(m);
     }
     h = hold_close(w);
@@ -450,5 +450,4 @@ bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r
 void fed_retained_stop(void)
 {
     table_drain(&overwritten, free_changed);
-    fed_stale_copies_stop();
 }

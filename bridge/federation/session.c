@@ -16,6 +16,7 @@
 #include "bridge/federation/route_barrier.h"
 #include "bridge/federation/sent_events.h"
 #include "bridge/federation/store.h"
+#include "bridge/federation/tombstones/stale_copies.h"
 #include "bridge/federation/withheld_commands.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
@@ -273,6 +274,7 @@ static void link_started(struct fed_link *l, const struct lanes_inbound *before)
         fed_retained_incarnation_changed(s);
         fed_report_new_incarnation(s, before);
     }
+    fed_stale_copies_load(s);
     fed_heartbeat_start(s);
     fed_withheld_announce_restore(s);
     atomic_store(&s->peer->lacks_parts, !fed_link_can(l, FED_CAN_PARTS));
@@ -422,6 +424,7 @@ static bool link_seal(struct fed_link *l, uint64_t slice)
     *wait = (struct slice_wait){ s, slice, local.slice_bytes, local.is_slice_paced };
     local.unstored_bytes += local.slice_bytes;
     local.slice_bytes = 0;
+    fed_stale_copies_store(s);
     s->sealed = hold_join(s->worker);
     hold_then(hold_close(s->worker), on_slice_stored, wait);
     return true;
@@ -530,6 +533,7 @@ static void session_free(struct fed_session *s)
     fed_link_fini(&s->link);
     fed_events_fini(s);
     fed_deliver_fini(s);
+    fed_stale_copies_fini(s);
     buffer_fini(&s->hello);
     buffer_fini(&s->peer_interest);
     buffer_fini(&s->control.bulk);

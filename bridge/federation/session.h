@@ -18,11 +18,13 @@
 #include "bridge/federation/peer.h"
 #include "bridge/federation/progress.h"
 #include "broker/lib/base/list.h"
+#include "broker/lib/base/table.h"
 
 struct fed_comparison;
 struct fed_lister;
 struct hold;
 struct retained_read;
+struct tables_request;
 
 /* The MQTT client ID of a link begins with this. Its PUBLISH packets have the topic below. */
 #define FED_CLIENT_ID_PREFIX "$federation/"
@@ -114,6 +116,10 @@ struct fed_session {
     uint64_t               withhold_before_ms;    /* withheld_commands.c; the peer's time of day, or 0 */
     uint64_t               peer_restored_ms;      /* from RESTORED; the peer's time of day, or 0 */
     uint64_t               peer_ahead_ms;         /* ... and how far its clock was ahead then */
+    struct fed_stale_copies {
+        struct table           copies;
+        struct tables_request *changes;    /* of the slice that is being delivered, or NULL */
+    } stale;                               /* stale_copies.c */
     struct fed_comparison *comparison;     /* retained_compare.c; both may be NULL */
     struct fed_lister     *lister;
     struct fed_retained_scan {

@@ -1,4 +1,5 @@
 """Tombstones of retained messages: a restored cluster with several sites, and their limit."""
+import random
 import shutil
 
 import pytest
@@ -7,6 +8,7 @@ from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, run
 from support.nodes.federation_peers import Site, accepting, await_log, client, retained, send_all
+from support.nodes.plant_and_cloud import federation_of
 from support.servers.authority import Authority
 from support.waiting import eventually
 
@@ -53,7 +55,26 @@ def test_the_tombstone_of_one_site_reaches_a_restored_cluster_and_its_other_site
         await_state(everywhere, {"all/again": b"2", "all/kept": b"1"})
 
 
-@pytest.mark.parametrize("size, source, order", [(3, "backup", "stale first"), (1, "image", "stale first"), (1, "backup", "together")])
+def crash_before_the_correction(cloud, site):
+    """The site acknowledges the stale copies, and is killed while its scan still waits for the backlog behind them."""
+    def backlog():
+        return next(s for s in federation_of(cloud)["sites"] if s["name"] == "basel")["down"]["backlog_messages"]
+
+    with client(cloud, "") as c:
+        assert max(send_all(c, (("all/filler", random.randbytes(64_000)) for _ in range(200)))) < 0x80
+    eventually(lambda: backlog() > 200)
+    site.gate.delay = 0.2
+    site.connect()
+    eventually(lambda: backlog() < 200)
+    site.broker.kill9()
+    site.gate.close()
+    site.gate.delay = 0
+    assert retained(cloud, "all/deleted") == {"all/deleted": b"1"}
+    site.broker.start()
+
+
+@pytest.mark.parametrize("size, source, order", [(3, "backup", "stale first"), (1, "image", "stale first"), (1, "backup", "together"),
+                                                 (1, "backup", "crash")])
 def test_a_site_that_missed_changes_does_not_undo_them_in_a_restored_cloud(tmp_path, size, source, order):
     authority = Authority(tmp_path, "sites")
     cluster, link = Cluster(size, accepting(authority, GRANT % "basel, bern")), DOWN + ', up = [{ topic = "all/#" }]'
@@ -88,13 +109,20 @@ def test_a_site_that_missed_changes_does_not_undo_them_in_a_restored_cloud(tmp_p
         cluster.start(nodes[0])
         cluster.start(*nodes[1:])
         bern.gate.target, basel.gate.target = nodes[0].port("ssl:sites"), nodes[-1].port("ssl:sites")
+        scans = bern.broker.log_text().count("federation_retained_scan_complete")
         bern.connect()
-        if order == "stale first":
+        if order != "together":
             await_state(nodes, stale)
             current["all/again"] = b"1"
             put(nodes[0], {"all/again": b"1"})
+        if order == "crash":
+            crash_before_the_correction(nodes[0], basel)
         basel.connect()
-        await_state(everywhere, current)
+        await_log(bern.broker, "federation_retained_scan_complete", scans + 1)
+        put(bern.broker, {"all/after the stale copies": b"1"})
+        await_state(everywhere, {**current, "all/after the stale copies": b"1"})
+        if order == "stale first":
+            assert "federation_stale_copy_refused peer=cloud topic=" in basel.broker.log_text()
 
 
 def test_the_oldest_tombstones_are_evicted(tmp_path):
