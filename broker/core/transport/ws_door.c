@@ -10,6 +10,7 @@
 #include <libwebsockets.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include <uv.h>
 
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_verify.h"
@@ -104,6 +105,31 @@ static void door_free(struct ws_door *door)
     free(door);
 }
 
+/* The event pipe is the only descriptor that a new context watches. */
+static void find_event_pipe(uv_handle_t *handle, void *arg)
+{
+    struct ws_door *door = arg;
+
+    if (handle->type == UV_POLL && !uv_is_closing(handle) && lws_get_context(handle->data) == door->context)
+        door->event_pipe = handle->data;
+}
+
+/* libwebsockets 4.1 closes the event pipe in lws_context_destroy(), and again in libuv's next turn, when the number may
+ * belong to another thread's file or socket. The library has no setter for the descriptor and its struct is private, so the
+ * field is identified by its effect on the getter. */
+static void prevent_second_close(struct lws *event_pipe)
+{
+    int fd = lws_get_socket_fd(event_pipe);
+
+    for (int *field = (int *)event_pipe; lws_get_socket_fd(event_pipe) >= 0; field++) {
+        if (*field != fd)
+            continue;
+        *field = -1;
+        if (lws_get_socket_fd(event_pipe) >= 0)
+            *field = fd;
+    }
+}
+
 static bool open_context(struct ws_loop *loop, struct ws_door *door)
 {
     static const lws_retry_bo_t      no_pings = { .secs_since_valid_ping = 0 };    /* keep alive is MQTT's */
@@ -126,6 +152,7 @@ static bool open_context(struct ws_loop *loop, struct ws_door *door)
     ws_memory_trim();
     if (!door->context)
         return false;
+    uv_walk(loop->uv, find_event_pipe, door);
 
     info.port = CONTEXT_PORT_NO_LISTEN_SERVER;
     info.vhost_name = listener_id(door->listener);
@@ -146,6 +173,8 @@ static void close_context(struct ws_loop *loop, struct ws_door *door)
     if (!door->context)
         return;
     lws_context_destroy(door->context);
+    if (LWS_LIBRARY_VERSION_MAJOR == 4 && LWS_LIBRARY_VERSION_MINOR == 1 && door->event_pipe)
+        prevent_second_close(door->event_pipe);
     ws_loop_spin(loop, WS_CLOSING_ROUNDS);
     lws_context_destroy(door->context);
     door->context = NULL;

@@ -34,6 +34,7 @@ struct ws_door {
     struct node           link;         /* ws_loop.doors */
     struct listener      *listener;     /* one reference */
     struct lws_context   *context;
+    struct lws           *event_pipe;   /* of the context */
     struct lws_vhost     *vhost;
     struct lws_protocols *protocols;    /* one per subprotocol, all with our call-back; ends with an empty one */
     size_t                protocol_count;

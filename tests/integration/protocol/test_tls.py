@@ -14,7 +14,8 @@ from support.mqtt.clients import EVERY_WAY
 from support.waiting import eventually
 from support.nodes.login import metrics
 from support.nodes.api import Api
-from support.nodes.broker import Broker, certificates
+from support.nodes.broker import Broker, binary, certificates, shim
+from support.faults.power_cut import preload
 from support.mqtt.mqtt_raw import Client
 from support.mqtt.ws_raw import Stream
 from support.mqtt.tls_context import context
@@ -337,6 +338,18 @@ def test_all_certificates_are_reloaded_without_dropping_connections(tmp_path, cl
                 assert eventually(lambda: [shown(port, n) for n in names] == ["wild after", "oven after"]), kind
             assert old.is_open()
             assert old_ws.is_open()
+
+
+def test_a_reload_and_a_stop_close_each_descriptor_once(tmp_path):
+    library = shim("double_close")
+    for stem in ("wild", "oven", "own"):
+        sign(tmp_path, stem, "before")
+    b = Broker(SNI.format(kind="wss", folder=tmp_path), listeners=("ws", "wss"))
+    b.env["LD_PRELOAD"] = preload(library, binary())
+    with b:
+        sign(tmp_path, "oven", "after")
+        b.process.send_signal(signal.SIGHUP)
+        assert eventually(lambda: shown(b.port("wss:default"), "oven.plant.example") == "after")
 
 
 @pytest.mark.slow
