@@ -51,8 +51,9 @@ static enum mqtt_reason pubrec(struct connection *c, const struct ack *a)
 static enum mqtt_reason pubrel(struct connection *c, const struct ack *a)
 {
     struct session *s = c->session;
-    bool            known = receipts_has(s->receipts, a->packet_id);
-    uint32_t        shard = known ? receipts_shard(s->receipts, a->packet_id) : RECEIPT_ANYWHERE;
+    struct receipt *receipt = receipts_find(s->receipts, a->packet_id);
+    bool            known = receipt != NULL;
+    uint32_t        shard = known ? receipt->shard : RECEIPT_ANYWHERE;
 
     (void)receipts_remove(s->receipts, a->packet_id);
     if (s->durable) {

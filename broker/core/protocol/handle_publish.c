@@ -447,11 +447,16 @@ static enum mqtt_reason take(struct connection *c, struct incoming *in)
 
 /* ---- a packet that waited ---- */
 
+static inline bool repeats_stored_message(const struct connection *c, const struct publish *p)
+{
+    return may_be_repetition(c, p) && durable_stored_receipt(c->session, p->packet_id) == STORED_RECEIPT_YES;
+}
+
 /* It still passes authorization and the hooks, because the queues of actions and links may lack the first copy. */
 static bool repeats_taken_message(const struct connection *c, const struct publish *p)
 {
-    return may_be_repetition(c, p) && (receipts_state(c->session->receipts, p->packet_id) == RECEIPT_UNCONFIRMED ||
-                                       durable_stored_receipt(c->session, p->packet_id) == STORED_RECEIPT_YES);
+    return (may_be_repetition(c, p) && receipts_state(c->session->receipts, p->packet_id) == RECEIPT_UNCONFIRMED) ||
+           repeats_stored_message(c, p);
 }
 
 /* It goes on as if it had just been read. */
@@ -572,13 +577,10 @@ static bool has_too_many_levels(struct view topic, uint32_t max_levels)
     return topic.len >= max_levels && topic_levels(topic) > max_levels;
 }
 
-static enum mqtt_reason admit(struct connection *c, struct incoming *in)
+static inline enum mqtt_reason admit(struct connection *c, struct incoming *in)
 {
     const struct publish *p = &in->p;
 
-    if (may_be_repetition(c, p) && receipts_state(c->session->receipts, p->packet_id) == RECEIPT_HELD)
-        return acknowledge_repetition(c, p);    /* behind the PUBREC of its first copy */
-    in->taken = repeats_taken_message(c, p);
     if (UNLIKELY(has_too_many_levels(p->topic, c->zone->mqtt.max_topic_levels)))
         return refuse_for(c, in, REFUSED_TOPIC_LEVELS, RC_TOPIC_NAME_INVALID);
     if (UNLIKELY(!in->taken && !within_quota(c, in->body.len)))
@@ -586,6 +588,16 @@ static enum mqtt_reason admit(struct connection *c, struct incoming *in)
     if (UNLIKELY(p->dup) && awaits_receipts(c, in))
         return RC_SUCCESS;
     return take_if_authorized(c, in);
+}
+
+static enum mqtt_reason admit_with_used_id(struct connection *c, struct incoming *in)
+{
+    const struct publish *p = &in->p;
+
+    if (may_be_repetition(c, p) && receipts_state(c->session->receipts, p->packet_id) == RECEIPT_HELD)
+        return acknowledge_repetition(c, p);    /* behind the PUBREC of its first copy */
+    in->taken = repeats_taken_message(c, p);
+    return admit(c, in);
 }
 
 /* Confirms the receipt if the first copy has been stored meanwhile. */
@@ -616,7 +628,7 @@ static void on_first_copy_poll(evutil_socket_t fd, short what, void *arg)
     in = incoming_of_held(c, h);
     if (!first_copy_is_pending(c, &in.p)) {
         h = packet_release(c);
-        end_held(c, h, admit(c, &in));
+        end_held(c, h, admit_with_used_id(c, &in));
     } else if (c->worker->now_ms - h->since_ms > c->zone->durable_sessions.ack_timeout) {
         metric_inc(METRIC_CONNECTIONS_ACK_TIMEOUT);
         connection_close(c, RC_SERVER_BUSY, "ack_timeout");
@@ -658,11 +670,13 @@ enum mqtt_reason handle_publish(struct connection *c, const struct frame *f, str
     in.screening = NULL;
     if (UNLIKELY(p->dup))
         durable_note_resend(c->session);
-    if (p->qos == 2)
-        remove_stale_receipt(c->session, p);
-    if (UNLIKELY(first_copy_is_pending(c, p))) {
-        await_first_copy(c, &in);
-        return RC_SUCCESS;
+    if (LIKELY(p->qos != 2 || !receipts_has(c->session->receipts, p->packet_id))) {
+        in.taken = repeats_stored_message(c, p);
+        return admit(c, &in);
     }
-    return admit(c, &in);
+    remove_stale_receipt(c->session, p);
+    if (!first_copy_is_pending(c, p))
+        return admit_with_used_id(c, &in);
+    await_first_copy(c, &in);
+    return RC_SUCCESS;
 }

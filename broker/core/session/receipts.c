@@ -1,4 +1,8 @@
-/* receipts.c - open addressing, backward-shift deletion. */
+/*
+ * receipts.c - Robin Hood hashing with backward-shift deletion.
+ *
+ * An identifier is its own hash. Clients count upwards, so their receipts lie side by side, and an operation reads one or two slots.
+ */
 #include "broker/core/session/receipts.h"
 
 #include <stdlib.h>
@@ -28,39 +32,59 @@ void receipts_free(struct receipts *r)
     free(r);
 }
 
-static uint32_t home(const struct receipts *r, uint16_t packet_id)
+/* How far the receipt in slot i lies behind its home slot. */
+static uint32_t distance(const struct receipts *r, uint32_t i)
 {
-    return (packet_id * 0x9e3779b1u >> 7) & (r->capacity - 1);
+    return (i - r->slots[i].packet_id) & (r->capacity - 1);
 }
 
-static uint32_t find(const struct receipts *r, uint16_t packet_id)
+/* The slot in which the identifier is, or would be inserted. */
+static inline uint32_t find(const struct receipts *r, uint16_t packet_id)
 {
-    uint32_t i = home(r, packet_id);
+    uint32_t i = packet_id & (r->capacity - 1);
 
-    while (r->slots[i].packet_id != 0 && r->slots[i].packet_id != packet_id)
+    for (uint32_t d = 0; r->slots[i].packet_id != 0 && r->slots[i].packet_id != packet_id && distance(r, i) >= d; d++)
         i = (i + 1) & (r->capacity - 1);
     return i;
 }
 
+struct receipt *receipts_find(const struct receipts *r, uint16_t packet_id)
+{
+    struct receipt *slot = r && packet_id ? &r->slots[find(r, packet_id)] : NULL;
+
+    return slot && slot->packet_id == packet_id ? slot : NULL;
+}
+
 bool receipts_has(const struct receipts *r, uint16_t packet_id)
 {
-    return r && packet_id && r->slots[find(r, packet_id)].packet_id == packet_id;
+    return receipts_find(r, packet_id) != NULL;
 }
 
 enum receipt_state receipts_state(const struct receipts *r, uint16_t packet_id)
 {
-    return r ? (enum receipt_state)r->slots[find(r, packet_id)].state : RECEIPT_NONE;
-}
+    const struct receipt *receipt = receipts_find(r, packet_id);
 
-struct receipt *receipts_find(const struct receipts *r, uint16_t packet_id)
-{
-    return receipts_has(r, packet_id) ? &r->slots[find(r, packet_id)] : NULL;
+    return receipt ? (enum receipt_state)receipt->state : RECEIPT_NONE;
 }
 
 void receipts_set_state(struct receipts *r, uint16_t packet_id, enum receipt_state state)
 {
-    if (receipts_has(r, packet_id))
-        r->slots[find(r, packet_id)].state = (uint8_t)state;
+    struct receipt *receipt = receipts_find(r, packet_id);
+
+    if (receipt)
+        receipt->state = (uint8_t)state;
+}
+
+/* Makes room for an identifier that is not there. The caller overwrites the slot. */
+static inline struct receipt *open_slot(struct receipts *r, uint16_t packet_id)
+{
+    uint32_t mask = r->capacity - 1, place = find(r, packet_id), i = place;
+
+    while (r->slots[i].packet_id)
+        i = (i + 1) & mask;
+    for (; i != place; i = (i - 1) & mask)
+        r->slots[i] = r->slots[(i - 1) & mask];
+    return &r->slots[place];
 }
 
 static void grow(struct receipts *r)
@@ -72,34 +96,27 @@ static void grow(struct receipts *r)
     r->slots = mem_zalloc(r->capacity * sizeof(*r->slots));
     for (uint32_t i = 0; i < capacity; i++) {
         if (old[i].packet_id)
-            r->slots[find(r, old[i].packet_id)] = old[i];
+            *open_slot(r, old[i].packet_id) = old[i];
     }
     free(old);
 }
 
-void receipts_add(struct receipts *r, uint16_t packet_id, uint32_t now_s)
+struct receipt *receipts_add(struct receipts *r, uint16_t packet_id, uint32_t now_s)
 {
-    uint32_t i;
+    struct receipt *receipt = receipts_find(r, packet_id);
 
     assert(packet_id != 0);
-    if ((r->count + 1) * 4 > r->capacity * 3)
-        grow(r);
-    i = find(r, packet_id);
-    if (r->slots[i].state == RECEIPT_HELD)
-        return;
-    r->count += r->slots[i].packet_id == 0;
-    first_copy_unref(r->slots[i].first_copy);
-    r->slots[i] = (struct receipt){ .packet_id = packet_id, .since_s = now_s, .state = RECEIPT_HELD };
-}
-
-void receipts_set_shard(struct receipts *r, uint16_t packet_id, uint16_t shard)
-{
-    r->slots[find(r, packet_id)].shard = shard;
-}
-
-uint16_t receipts_shard(const struct receipts *r, uint16_t packet_id)
-{
-    return r->slots[find(r, packet_id)].shard;
+    if (receipt && receipt->state == RECEIPT_HELD)
+        return receipt;
+    if (receipt) {
+        first_copy_unref(receipt->first_copy);
+    } else {
+        if (++r->count * 4 > r->capacity * 3)
+            grow(r);
+        receipt = open_slot(r, packet_id);
+    }
+    *receipt = (struct receipt){ .packet_id = packet_id, .since_s = now_s, .state = RECEIPT_HELD };
+    return receipt;
 }
 
 void receipts_mark_inherited(struct receipts *r)
@@ -113,12 +130,9 @@ static void remove_at(struct receipts *r, uint32_t hole)
     uint32_t mask = r->capacity - 1;
 
     first_copy_unref(r->slots[hole].first_copy);
-    for (uint32_t i = (hole + 1) & mask; r->slots[i].packet_id; i = (i + 1) & mask) {
-        /* May the entry at i move back into the hole? Only if its home is not after the hole. */
-        if (((i - home(r, r->slots[i].packet_id)) & mask) >= ((i - hole) & mask)) {
-            r->slots[hole] = r->slots[i];
-            hole = i;
-        }
+    for (uint32_t i = (hole + 1) & mask; r->slots[i].packet_id && distance(r, i) > 0; i = (i + 1) & mask) {
+        r->slots[hole] = r->slots[i];
+        hole = i;
     }
     r->slots[hole] = (struct receipt){ 0 };
     r->count--;

@@ -45,10 +45,7 @@ void receipts_set_state(struct receipts *r, uint16_t packet_id, enum receipt_sta
 /* NULL: it is not there. Valid until the next change. */
 struct receipt *receipts_find(const struct receipts *r, uint16_t packet_id);
 /* As RECEIPT_HELD. It replaces one that is there in another state. */
-void             receipts_add(struct receipts *r, uint16_t packet_id, uint32_t now_s);
-/* Of one that is there. */
-void             receipts_set_shard(struct receipts *r, uint16_t packet_id, uint16_t shard);
-uint16_t         receipts_shard(const struct receipts *r, uint16_t packet_id);
+struct receipt  *receipts_add(struct receipts *r, uint16_t packet_id, uint32_t now_s);
 /* NULL does nothing. */
 void             receipts_mark_inherited(struct receipts *r);
 /* False: it was not there. */

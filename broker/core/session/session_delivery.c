@@ -645,7 +645,6 @@ void session_await_release(struct session *s, uint16_t packet_id, uint16_t shard
 {
     if (!s->receipts)
         s->receipts = receipts_new();
-    receipts_add(s->receipts, packet_id, s->worker->now_s);
-    receipts_set_shard(s->receipts, packet_id, shard);
+    receipts_add(s->receipts, packet_id, s->worker->now_s)->shard = shard;
     housekeeping_start(s);
 }

@@ -19,6 +19,7 @@ static void assert_same(const struct receipts *r, const uint32_t *since)
 
     for (uint32_t id = 0; id < IDS; id++) {
         assert_int_equal(receipts_has(r, (uint16_t)id), since[id] != 0);
+        assert_int_equal(receipts_state(r, (uint16_t)id), since[id] ? RECEIPT_HELD : RECEIPT_NONE);
         count += since[id] != 0;
     }
     assert_int_equal(r->count, count);
