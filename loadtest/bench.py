@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Mainspring against Debian's mosquitto and any other broker, by turns, on this machine.
 
-    bench.py [--quick] [--only ROW ...] [--peer NAME=COMMAND ...] [--without-mosquitto] [--baseline BINARY] [--list]
+    bench.py [--quick] [--only ROW ...] [--peer NAME=COMMAND ...] [--without-mosquitto] [--baseline BINARY] [--together] [--list]
 
 Every row starts a fresh broker of each kind in turn (A B, B A, A B ...), lets
 mainspring-bench load it, and reads the broker's CPU time (user and system, all
@@ -37,7 +37,10 @@ import statistics
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import admin
@@ -54,7 +57,7 @@ import rules
 import streams
 import scale
 import table
-from brokers import (MAX_INFLIGHT, MAX_QUEUED, MOSQUITTO, ROOT, Baseline, Mainspring, Mosquitto, Peer, RunFailed, load,
+from brokers import (MAX_INFLIGHT, MAX_QUEUED, MOSQUITTO, ROOT, Baseline, Broker, Mainspring, Mosquitto, Peer, RunFailed, load,
                      make_certificates)
 from loads import subscribing
 from plantsim import bench_factory
@@ -401,7 +404,27 @@ def say(text):
     print(text, file=sys.stderr, flush=True)
 
 
-def measure(runs, brokers, rounds, quick, certs, disk):
+def run_once(row: Row, quick: bool, certs: Path, disk: Path, broker_class: type[Broker]) -> tuple[dict | None, str]:
+    """The result of one run with a fresh broker, or why it does not count."""
+    try:
+        with broker_class(certs, row.kind, row.extra, disk if row.on_disk else None, row.on_disk) as broker:
+            if row.prepare:
+                row.prepare(broker, quick)
+            result = row.drive(broker, quick)
+            if row.check:
+                row.check(broker, result, quick)
+            return result, ""
+    except RunFailed as e:
+        return None, str(e)
+
+
+def map_together(run: Callable, brokers: list[type[Broker]]) -> list:
+    """All at the same time on one core, so that a change of the machine's speed affects them alike."""
+    with ThreadPoolExecutor(len(brokers) or 1, initializer=os.sched_setaffinity, initargs=(0, {min(os.sched_getaffinity(0))})) as pool:
+        return list(pool.map(run, brokers))
+
+
+def measure(runs, brokers, rounds, quick, certs, disk, together):
     """runs: {run: [rows]} -> {row key: {broker: [figure or None per round]}}, {(row key, broker): why not}"""
     figures = {row.key: {b.name: [] for b in brokers} for rows in runs.values() for row in rows}
     reasons = {}
@@ -409,20 +432,9 @@ def measure(runs, brokers, rounds, quick, certs, disk):
         first = rows[0]
         for number in range(rounds):
             turn = number % len(brokers)    # a place in the order can favour a broker
-            for broker_class in brokers[turn:] + brokers[:turn]:
-                if first.only_ours and not issubclass(broker_class, Mainspring):
-                    continue
-                result, why = None, ""
-                try:
-                    with broker_class(certs, first.kind, first.extra, disk if first.on_disk else None, first.on_disk) as broker:
-                        if first.prepare:
-                            first.prepare(broker, quick)
-                        done = first.drive(broker, quick)
-                        if first.check:
-                            first.check(broker, done, quick)
-                        result = done
-                except RunFailed as e:
-                    why = str(e)
+            order = [b for b in brokers[turn:] + brokers[:turn] if not first.only_ours or issubclass(b, Mainspring)]
+            results = (map_together if together else map)(partial(run_once, first, quick, certs, disk), order)
+            for broker_class, (result, why) in zip(order, results):
                 shown = []
                 for row in rows:
                     figure = None
@@ -498,7 +510,8 @@ def print_table(rows, figures, reasons, brokers, quick):
 def print_footer(args, began):
     window = args.window or "64 (fan-in: 16)"
     print(f"""
-Medians [lowest–highest] of {args.rounds} rounds by turns, a fresh broker each; ratios are medians of the rounds' ratios.
+Medians [lowest–highest] of {args.rounds} rounds {"together on one core" if args.together else "by turns"}, a fresh broker each; \
+ratios are medians of the rounds' ratios.
 CPU is user+system of the broker, all threads. {os.cpu_count()} cores shared by broker and load generator; load average now \
 {os.getloadavg()[0]:.1f}; {time.monotonic() - began:.0f} s in all{"; --quick: small counts, not to be quoted" if args.quick else ""}.
 Mainspring and mosquitto: max_inflight {MAX_INFLIGHT}, queue {MAX_QUEUED} messages, TCP_NODELAY, no persistence unless the row says so.
@@ -536,7 +549,7 @@ def compare(args, names, began):
     for row in rows:
         runs.setdefault(row.run, []).append(row)
     with certificates() as certs, durable.Disk(Path(args.disk or ROOT / "build").resolve()) as disk:
-        figures, reasons = measure(runs, brokers, args.rounds, args.quick, certs, disk.folder)
+        figures, reasons = measure(runs, brokers, args.rounds, args.quick, certs, disk.folder, args.together)
     print()
     print_table(rows, figures, reasons, brokers, args.quick)
     print_footer(args, began)
@@ -569,6 +582,7 @@ def main():
     parser.add_argument("--seconds", type=seconds_option, help="measured seconds of the saturated and paced rows [5 and 9; quick: 1.5 and 2]")
     parser.add_argument("--only-mosquitto", action="store_true", help="without Mainspring")
     parser.add_argument("--baseline", type=os.path.abspath, metavar="BINARY", help="another mainspring, measured by turns with this one")
+    parser.add_argument("--together", action="store_true", help="run the compared brokers at the same time on one core, not by turns")
     parser.add_argument("--window", type=int, help="messages of a publisher on their way in the saturated rows [64; fan-in 16]")
     parser.add_argument("--disk", metavar="DIR", help="where the durable rows keep their data [build]")
     parser.add_argument("--backlog", type=float, metavar="GB", help="size of durable-backlog [5; quick: 0.2] and durable-restart [10; 0.1]")

@@ -62,6 +62,17 @@ def test_the_brokers_take_turns_in_going_first(tmp_path):
 
 
 @pytest.mark.slow
+def test_together_runs_the_brokers_at_the_same_time_on_one_core(tmp_path):
+    command = peer(tmp_path, f"""grep Cpus_allowed_list /proc/self/status >> "{tmp_path}/cores"
+until test "$(wc -l < "{tmp_path}/cores")" = 2; do sleep 0.05; done
+exec mosquitto -c mosquitto.conf""")
+    done = bench("--together", "--peer", command, "--peer", "second" + command, "--only-mosquitto", "--only", "tail-qos1-p99",
+                 "--seconds", "0.5")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert (tmp_path / "cores").read_text().split()[1::2] == [str(min(os.sched_getaffinity(0)))] * 2
+
+
+@pytest.mark.slow
 def test_a_row_with_its_own_table_is_compared_with_the_baseline(tmp_path):
     done = bench("--baseline", logging_baseline(tmp_path), "--only", "durable-clean-start", "--rounds", "2",
                  "--disk", tmp_path, "--json", tmp_path / "figures.json")
