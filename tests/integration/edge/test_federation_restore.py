@@ -395,7 +395,8 @@ def test_a_restored_gateway_reports_the_commands_in_its_backup_instead_of_repeat
             eventually(lambda: "federation:restored" not in ok(edge, "alarms", "list"))
 
 
-def test_a_command_in_the_cloud_s_backup_is_withheld_if_both_sides_were_restored(pair, tmp_path):
+@pytest.mark.parametrize("source", ["backup", "image"])
+def test_a_command_in_the_cloud_s_backup_is_withheld_if_both_sides_were_restored(pair, tmp_path, source):
     cloud, site = pair
     edge, topic = site.broker, "plant/basel/cmd"
     plc = client(edge, "plc", topic, qos=2, durable=True)
@@ -403,14 +404,24 @@ def test_a_command_in_the_cloud_s_backup_is_withheld_if_both_sides_were_restored
     client(cloud, "").publish(topic, b"step", 2)
     client(cloud, "").publish(topic, b"qos 1", 1)
     ok(edge, "data", "backup", str(tmp_path / "edge-backup"))
-    ok(cloud, "data", "backup", str(tmp_path / "cloud-backup"))
+    if source == "backup":
+        ok(cloud, "data", "backup", str(tmp_path / "cloud-backup"))
+    else:
+        cloud.stop()
+        shutil.copytree(cloud.data_dir, tmp_path / "cloud-image")
+        cloud.start()
+        site.gate.target = cloud.port("ssl:sites")
     site.connect()
     assert payloads(until(plc, b"qos 1")) == [b"step"]
 
     site.cut()
     cloud.stop()
     shutil.rmtree(cloud.data_dir)
-    assert run("restore", tmp_path / "cloud-backup", "--data", cloud.data_dir).returncode == 0
+    if source == "backup":
+        assert run("restore", tmp_path / "cloud-backup", "--data", cloud.data_dir).returncode == 0
+    else:
+        (tmp_path / "cloud-image").rename(cloud.data_dir)
+        (cloud.data_dir / "store/restored").touch()
     cloud.start()
     site.gate.target = cloud.port("ssl:sites")
     client(cloud, "").publish(topic, b"new", 2)
