@@ -19,7 +19,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("federation-restore")]
 
 SMALL = "node.workers = 1\ndurable.shards = 2\n"
 TOPICS = """up = [{ topic = "plant/basel/alarm/#", priority = high }, { topic = "plant/basel/up/#" }, { topic = "plant/basel/both/#" }]
-            down = [{ topic = "plant/basel/cmd" }, { topic = "plant/basel/down/#" }, { topic = "plant/basel/both/#" }]"""
+            down = [{ topic = "plant/basel/cmd" }, { topic = "plant/basel/down/#" }, { topic = "plant/basel/both/#" }]
+            heartbeat = 3s"""    # await_acknowledged() reads counts that arrive with heartbeats
 
 
 @pytest.fixture(name="pair")
