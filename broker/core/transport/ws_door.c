@@ -10,7 +10,6 @@
 #include <libwebsockets.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include <uv.h>
 
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_verify.h"
@@ -105,15 +104,6 @@ static void door_free(struct ws_door *door)
     free(door);
 }
 
-/* The event pipe is the only descriptor that a new context watches. */
-static void find_event_pipe(uv_handle_t *handle, void *arg)
-{
-    struct ws_door *door = arg;
-
-    if (handle->type == UV_POLL && !uv_is_closing(handle) && lws_get_context(handle->data) == door->context)
-        door->event_pipe = handle->data;
-}
-
 /* libwebsockets 4.1 closes the event pipe in lws_context_destroy(), and again in libuv's next turn, when the number may
  * belong to another thread's file or socket. The library has no setter for the descriptor and its struct is private, so the
  * field is identified by its effect on the getter. */
@@ -152,7 +142,7 @@ static bool open_context(struct ws_loop *loop, struct ws_door *door)
     ws_memory_trim();
     if (!door->context)
         return false;
-    uv_walk(loop->uv, find_event_pipe, door);
+    ws_loop_find_event_pipe(loop, door);
 
     info.port = CONTEXT_PORT_NO_LISTEN_SERVER;
     info.vhost_name = listener_id(door->listener);

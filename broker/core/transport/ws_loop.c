@@ -100,6 +100,15 @@ static struct ws_loop *loop_new(struct worker *w)
     return loop;
 }
 
+/* The event pipe is the only descriptor that a new context watches. */
+static void find_event_pipe(uv_handle_t *handle, void *arg)
+{
+    struct ws_door *door = arg;
+
+    if (handle->type == UV_POLL && !uv_is_closing(handle) && lws_get_context(handle->data) == door->context)
+        door->event_pipe = handle->data;
+}
+
 /* ---- public ---- */
 
 struct ws_loop *ws_loop_of(struct worker *w)
@@ -113,6 +122,11 @@ void ws_loop_spin(struct ws_loop *loop, unsigned rounds)
 {
     for (unsigned i = 0; i < rounds; i++)
         (void)uv_run(loop->uv, UV_RUN_NOWAIT);
+}
+
+void ws_loop_find_event_pipe(struct ws_loop *loop, struct ws_door *door)
+{
+    uv_walk(loop->uv, find_event_pipe, door);
 }
 
 void ws_loop_turn(struct worker *w)

@@ -76,6 +76,8 @@ struct ws_session {
 MUST_USE struct ws_loop *ws_loop_of(struct worker *w);
 /* Runs libuv, without waiting, that often. */
 void ws_loop_spin(struct ws_loop *loop, unsigned rounds);
+/* Sets door->event_pipe. The context must be new. */
+void ws_loop_find_event_pipe(struct ws_loop *loop, struct ws_door *door);
 /* Looks after held sessions again, soon. */
 void ws_loop_recheck_held(struct ws_loop *loop);
 
