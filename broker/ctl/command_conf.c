@@ -265,11 +265,16 @@ static void name_restart_key(void *text, const char *key, const char *before, co
         buffer_printf(text, "%s takes effect after a restart of the node\n", key);
 }
 
-/* The node goes on with a wrong value, so the reload succeeds. */
+/* The node goes on with a wrong value or an unusable file, so the reload succeeds. */
 static void name_wrong_value(const struct alarm *a, void *text)
 {
-    if (view_starts_with(view_of(a->name), VIEW("invalid_setting/")))
-        buffer_printf(text, "Warning: %s\n", a->message);
+    static const char *const prefixes[] = { "invalid_setting/", "listener_certificate/", "authenticator_unavailable",
+                                            "authorization_unusable" };
+
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++) {
+        if (view_starts_with(view_of(a->name), view_of(prefixes[i])))
+            buffer_printf(text, "Warning: %s\n", a->message);
+    }
 }
 
 void ctl_conf_reload(const struct ctl_request *r, struct ctl_reply *reply)
@@ -300,4 +305,5 @@ void ctl_certificates_reload(const struct ctl_request *r, struct ctl_reply *repl
         return;
     buffer_clear(&reply->text);
     buffer_printf(&reply->text, "PEM cache clean OK\n");
+    alarms_each(true, name_wrong_value, &reply->text);
 }

@@ -13,6 +13,7 @@ import pytest
 from support.mqtt.clients import EVERY_WAY
 from support.waiting import eventually
 from support.nodes.login import metrics
+from support.nodes.ctl import ok
 from support.nodes.api import Api
 from support.nodes.broker import Broker, binary, certificates, shim
 from support.faults.power_cut import preload
@@ -338,6 +339,17 @@ def test_all_certificates_are_reloaded_without_dropping_connections(tmp_path, cl
                 assert eventually(lambda: [shown(port, n) for n in names] == ["wild after", "oven after"]), kind
             assert old.is_open()
             assert old_ws.is_open()
+
+
+def test_a_reload_warns_of_a_certificate_that_it_could_not_use(tmp_path):
+    for stem in ("wild", "oven", "own"):
+        sign(tmp_path, stem, "before")
+    with Broker(SNI.format(kind="ssl", folder=tmp_path), listeners=("ssl",)) as b:
+        shutil.copy(tmp_path / "oven.key", tmp_path / "own.key")
+        assert ok(b, "conf", "reload").startswith("ok\nWarning: listener ssl:default: ")
+        assert ok(b, "pem_cache", "clean", "all").startswith("PEM cache clean OK\nWarning: listener ssl:default: ")
+        sign(tmp_path, "own", "after")
+        assert ok(b, "conf", "reload") == "ok\n"
 
 
 def test_a_reload_and_a_stop_close_each_descriptor_once(tmp_path):
