@@ -342,9 +342,10 @@ def test_all_certificates_are_reloaded_without_dropping_connections(tmp_path, cl
 
 
 def test_a_reload_warns_of_a_certificate_that_it_could_not_use(tmp_path):
-    for stem in ("wild", "oven", "own"):
+    for stem in ("oven", "own"):
         sign(tmp_path, stem, "before")
-    with Broker(SNI.format(kind="ssl", folder=tmp_path), listeners=("ssl",)) as b:
+    conf = f'listeners.ssl.default.ssl_options {{ certfile = "{tmp_path}/own.pem", keyfile = "{tmp_path}/own.key" }}'
+    with Broker(conf, listeners=("ssl",)) as b:
         shutil.copy(tmp_path / "oven.key", tmp_path / "own.key")
         assert ok(b, "conf", "reload").startswith("ok\nWarning: listener ssl:default: ")
         assert ok(b, "pem_cache", "clean", "all").startswith("PEM cache clean OK\nWarning: listener ssl:default: ")
