@@ -54,12 +54,13 @@ static void on_tick(struct worker *w)
 /* What rules republish belongs to the publication of its cause. A will that is published meanwhile does not. */
 static void run_rules_for_client(struct worker *w, struct publish_request *r, struct rule_event *event)
 {
-    struct publication *p = publication_new(w, r);
+    struct publication *p = r->client_qos == 2 ? publication_new(w, r) : NULL;
     struct publication *outer = publication_switch(p);
 
     rules_run(w, event);
     (void)publication_switch(outer);
-    publication_ask_for_id(p, r);
+    if (p)
+        publication_ask_for_id(p, r);
 }
 
 static bool on_published(struct worker *w, struct publish_request *r, struct message *m)

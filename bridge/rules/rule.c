@@ -277,7 +277,7 @@ static void find_for_event(const struct rule_set *set, const struct rule_event *
     }
 }
 
-void rules_find_for_message(const struct rule_set *set, const struct message *m, struct rules_found *f)
+extern inline void rules_find_for_message(const struct rule_set *set, const struct message *m, struct rules_found *f)
 {
     struct view topic = message_topic(m);
     int         known = rule_memo_find(set->number, topic, m->topic_hash, f->rules);

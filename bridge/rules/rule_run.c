@@ -26,7 +26,7 @@ static _Thread_local struct {
     unsigned           ready;      /* evals that have memory */
 } running;
 
-static struct eval *eval_take(size_t allowed)
+static inline struct eval *eval_take(size_t allowed)
 {
     struct eval *e = &running.evals[running.at_work.count];
 
@@ -189,7 +189,8 @@ static bool is_no_input(const struct rule *r)
 }
 
 /* The depth goes with the rows, so that rules with state cannot cause one another for ever. */
-static void gather_rows(const struct rule_set *set, const struct rule_pass *p, struct sql_input *in, struct eval *e)
+__attribute__((noinline)) static void gather_rows(const struct rule_set *set, const struct rule_pass *p,
+                                                  struct sql_input *in, struct eval *e)
 {
     struct gathered_record *record = &running.record;
     unsigned                depth = running.inherited + running.at_work.count - 1;
@@ -209,9 +210,10 @@ static void gather_rows(const struct rule_set *set, const struct rule_pass *p, s
     }
 }
 
-static void run_rule(const struct rule_set *set, const struct rule_pass *p, struct sql_input *in, struct eval *e)
+static inline void run_rule(const struct rule_set *set, const struct rule_pass *p, struct sql_input *in, struct eval *e)
 {
     const struct rule *r = p->rule;
+    enum sql_outcome   outcome;
 
     if (r->input && is_no_input(r))
         return;
@@ -223,8 +225,10 @@ static void run_rule(const struct rule_set *set, const struct rule_pass *p, stru
         gather_rows(set, p, in, e);
     else if (UNLIKELY(sql_is_slow(r->sql)))
         rule_run_aside(set, p, e, &running.at_work, NULL);
+    else if ((outcome = sql_run(r->sql, e, in, rule_act, (void *)(uintptr_t)p)) == SQL_PASSED)
+        rule_count(r->counters, RULE_PASSED);
     else
-        rule_settle(p, sql_run(r->sql, e, in, rule_act, (void *)(uintptr_t)p), e->error);
+        rule_settle(p, outcome, e->error);
 }
 
 void rules_run_one(const struct rule_set *set, const struct rule_pass *p)

@@ -329,6 +329,7 @@ static bool eval_path(struct eval *e, const struct step *path, struct value *out
 
     if (!run_count_step(e))
         return false;
+#pragma GCC unroll 3    /* `places` then stays in registers */
     for (size_t i = 0; i < ARRAY_LEN(places); i++) {
         bool                any = places[i] && places[i]->type == VALUE_MAP && places[i]->count > 0;
         const struct value *found = any ? map_find(places[i], path->key) : NULL;

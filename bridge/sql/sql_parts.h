@@ -161,10 +161,10 @@ struct sql {
 
 /* What struct eval's context is while a statement runs. */
 struct run {
-    struct sql_input        *in;
     const struct value      *scope;       /* while an index of payload.a[i] is read: the payload; or NULL */
     struct value             selected;    /* so far; looked at first */
     struct value             extra;       /* FOREACH: its other fields and the item */
+    struct sql_input        *in;
     const struct row        *row;         /* on the owner of a statement with state; else NULL */
     bool                     has_nulls;   /* null is unknown, as in standard SQL: it spreads, and compares as false */
     bool                     iterated;    /* FOREACH: WHERE held, so the items were looked at */

@@ -169,8 +169,8 @@ void run_begin(struct run *run, const struct sql *s, struct eval *e, struct sql_
     e->status = ST_OK;
 }
 
-static enum sql_outcome run_statement(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result,
-                                      void *arg)
+static inline enum sql_outcome run_statement(const struct sql *s, struct eval *e, struct sql_input *in,
+                                             sql_result_fn *result, void *arg)
 {
     if (UNLIKELY(s->is_stateful))
         return dry_run_one(s, e, in, result, arg);

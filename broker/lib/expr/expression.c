@@ -73,11 +73,18 @@ void text_begin(struct eval *e)
     buffer_clear(&e->text);
 }
 
-bool text_add(struct eval *e, struct view v)
+/* Inline, because most pieces of JSON are one constant byte. */
+extern inline bool text_add(struct eval *e, struct view v)
 {
-    if (v.len > e->allowed - min_size(e->allowed, buffer_len(&e->text)))
+    struct buffer *text = &e->text;
+
+    if (UNLIKELY(v.len > e->allowed - min_size(e->allowed, buffer_len(text))))
         return over_limit(e);
-    buffer_append_view(&e->text, v);
+    if (v.len == 0)
+        return true;
+    memcpy(LIKELY(text->capacity - text->end >= v.len) ? text->data + text->end : buffer_reserve(text, v.len), v.p,
+           v.len);
+    text->end += v.len;
     return true;
 }
 
@@ -90,8 +97,7 @@ bool text_keep(struct eval *e, struct value *out)
         return false;
     memcpy(p, buffer_view(&e->text).p, len);
     p[len] = '\0';
-    *out = value_string((struct view){ p, len });
-    return true;
+    return give_string((struct view){ p, len }, out);
 }
 
 /* Its digits, up to `end`. */

@@ -165,9 +165,13 @@ static inline struct value value_float(double d)
     return (struct value){ .type = VALUE_FLOAT, .real = d };
 }
 
+/* Field by field: gcc would build the struct on the stack, and the processor stalls when it is read back. */
 static inline bool give_string(struct view v, struct value *out)
 {
-    *out = value_string(v);
+    out->type = VALUE_STRING;
+    out->digit_count = 0;
+    out->string.p = v.p;
+    out->string.len = v.len;
     return true;
 }
 
