@@ -51,7 +51,8 @@ static void on_tick(struct worker *w)
     rule_owners_tick(w);
 }
 
-/* What rules republish belongs to the publication of its cause. A will that is published meanwhile does not. */
+/* What rules republish belongs to the publication of its cause. A will that is published meanwhile does not.
+ * Only QoS 2 has a publication; the checks here save the other messages two calls. */
 static void run_rules_for_client(struct worker *w, struct publish_request *r, struct rule_event *event)
 {
     struct publication *p = r->client_qos == 2 ? publication_new(w, r) : NULL;

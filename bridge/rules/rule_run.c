@@ -188,7 +188,8 @@ static bool is_no_input(const struct rule *r)
     return is_recursive(r->id) || (publication_was_seen() && !rule_inputs_are_stored());
 }
 
-/* The depth goes with the rows, so that rules with state cannot cause one another for ever. */
+/* The depth goes with the rows, so that rules with state cannot cause one another for ever.
+ * Not inlined, so that run_rule() stays small for rules without state. */
 __attribute__((noinline)) static void gather_rows(const struct rule_set *set, const struct rule_pass *p,
                                                   struct sql_input *in, struct eval *e)
 {
@@ -226,7 +227,7 @@ static inline void run_rule(const struct rule_set *set, const struct rule_pass *
     else if (UNLIKELY(sql_is_slow(r->sql)))
         rule_run_aside(set, p, e, &running.at_work, NULL);
     else if ((outcome = sql_run(r->sql, e, in, rule_act, (void *)(uintptr_t)p)) == SQL_PASSED)
-        rule_count(r->counters, RULE_PASSED);
+        rule_count(r->counters, RULE_PASSED); /* what rule_settle() would do, without the call */
     else
         rule_settle(p, outcome, e->error);
 }
