@@ -266,7 +266,7 @@ static void name_restart_key(void *text, const char *key, const char *before, co
 }
 
 /* The node goes on with a wrong value or an unusable file, so the reload succeeds. */
-static void name_wrong_value(const struct alarm *a, void *text)
+static void print_reload_warning(const struct alarm *a, void *text)
 {
     static const char *const prefixes[] = { "invalid_setting/", "listener_certificate/", "authenticator_unavailable",
                                             "authorization_unusable" };
@@ -286,7 +286,7 @@ void ctl_conf_reload(const struct ctl_request *r, struct ctl_reply *reply)
     if (st == ST_OK) {
         buffer_printf(&reply->text, "ok\n");
         (void)conf_diff(before, after, name_restart_key, &reply->text);
-        alarms_each(true, name_wrong_value, &reply->text);
+        alarms_each(true, print_reload_warning, &reply->text);
     }
     conf_unref(before);
     conf_unref(after);
@@ -305,5 +305,5 @@ void ctl_certificates_reload(const struct ctl_request *r, struct ctl_reply *repl
         return;
     buffer_clear(&reply->text);
     buffer_printf(&reply->text, "PEM cache clean OK\n");
-    alarms_each(true, name_wrong_value, &reply->text);
+    alarms_each(true, print_reload_warning, &reply->text);
 }

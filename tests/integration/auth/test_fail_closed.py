@@ -38,6 +38,8 @@ node.process_limit = 7
         assert not may_publish(b, "t")
         alarms = ctl(b, "alarms", "list")
         assert "authenticator_unavailable" in alarms and "acl_rule_attribute" in alarms and "authorization_unusable" in alarms
+        warnings = [line for line in ctl(b, "conf", "reload").splitlines() if line.startswith("Warning: ")]
+        assert any("acl_rule_attribute" in w for w in warnings) and any("flie" in w for w in warnings), warnings
         assert "setting_ignored key=connectors.http.c.haeders" in b.log_text()
         assert "node.process_limit: No effect" in b.log_text()
 
