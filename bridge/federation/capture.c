@@ -2,10 +2,10 @@
 #include "bridge/federation/capture.h"
 
 #include "auth/client_info.h"
+#include "bridge/federation/conflicts/retained_echo.h"
 #include "bridge/federation/pacing.h"
 #include "bridge/federation/priorities.h"
 #include "bridge/federation/queue_size.h"
-#include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/store.h"
 #include "bridge/federation/tombstones/retained_tombstones.h"
@@ -348,7 +348,7 @@ void fed_capture_retained(struct worker *w, const struct fed_route *route, struc
 /* ---- loops ---- */
 
 /* Continues the path of a message from another broker, and removes the peers that have it or will get it. A retained message
- * that a site also receives is echoed to it (retained_sync.h). */
+ * that a site also receives is echoed to it (retained_echo.h). */
 static void continue_path(struct worker *w, const struct fed_arrival *a, struct message *m, struct lane_record *record,
                           struct fed_route_list *list)
 {
@@ -421,14 +421,14 @@ static void capture(struct worker *w, struct publish_request *r, struct message 
         note_fan_out(&record, list);
     encode_or_drop(w, r, m, &record, &list);
     for (size_t i = 0; i < list.count && record.retain; i++)
-        fed_retained_sent(list.routes[i].peer, record.topic);
+        fed_echo_note_sent(list.routes[i].peer, record.topic);
     append_record(w, r, m, list, NULL);
 }
 
 static void note_deletion(struct worker *w, const struct publish_request *r, const struct message *m)
 {
     if (!(r && r->again) && publish_is_retained_by_log(w, m) && fed_routes_are_two_way(message_topic(m)))
-        fed_tombstones_add(w, (struct fed_tombstone){ message_topic(m), message_published_unix_ms(m) });
+        fed_tombstones_add(w, (struct fed_tombstone){ message_topic(m), message_published_unix_ms(m), m->publisher });
 }
 
 static bool on_published(struct worker *w, struct publish_request *r, struct message *m)

@@ -6,8 +6,9 @@
 #include <stdlib.h>
 
 #include "bridge/federation/capture.h"
+#include "bridge/federation/conflicts/retained_echo.h"
+#include "bridge/federation/conflicts/retained_lookup.h"
 #include "bridge/federation/grants.h"
-#include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/tombstones/stale_copies.h"
 #include "bridge/federation/withheld_commands.h"
@@ -96,21 +97,54 @@ static bool came_by_another_route(const struct fed_peer *p, const struct lane_re
     return is_copy;
 }
 
-static bool is_redundant(struct fed_session *s, const struct lane_record *r)
-{
-    bool has_been_here = fed_ids_contain(r->visited, atomic_load(&fed.broker_id));
+/* The retained message that a record would replace. */
+struct current_retained {
+    bool            is_known;
+    struct message *message; /* a reference, or NULL */
+};
 
-    if (r->retain && fed_stale_copy_refuse(s, r))
+static bool has_been_here(const struct lane_record *r)
+{
+    return fed_ids_contain(r->visited, atomic_load(&fed.broker_id));
+}
+
+/* False: the lane has to wait. Only a site reads its disk for this, because it resolves the conflicts. */
+static bool find_current(struct fed_session *s, enum lane lane, const struct lane_record *r,
+                         struct current_retained *out)
+{
+    if (has_been_here(r) && !fed_echo_may_be_wanted(s, r))
         return true;
-    if (has_been_here && !(r->is_sync && fed_retained_wants_echo(s->peer, r)))
+    if (!fed_echo_applies_to(s->peer, r)) {
+        out->is_known = r->is_sync && fed_lookup_in_memory(r->topic, &out->message);
         return true;
-    if (!has_been_here && r->id && came_by_another_route(s->peer, r))
+    }
+    out->is_known = fed_lookup(s, lane, r->topic, &out->message);
+    return out->is_known;
+}
+
+static bool changes_nothing(const struct lane_record *r, const struct message *m)
+{
+    return m ? view_eq(message_payload(m), r->payload) && view_eq(message_props(m), r->props) : r->payload.len == 0;
+}
+
+/* A two-way topic keeps a later message that has come from elsewhere. */
+static bool is_outdated_deletion(const struct fed_peer *p, const struct lane_record *r, const struct message *m)
+{
+    return r->payload.len == 0 && m && m->publisher != p->id && message_published_unix_ms(m) > r->time_ms &&
+           fed_routes_are_two_way(r->topic);
+}
+
+static bool is_redundant(struct fed_session *s, const struct lane_record *r, struct current_retained current)
+{
+    const struct message *m = current.message;
+
+    if (r->retain && fed_stale_copy_refuse(s, r, m))
         return true;
-    if (r->is_sync && !has_been_here && fed_retained_outlives(s->peer, r))
+    if (has_been_here(r))
+        return !current.is_known || !fed_echo_is_wanted(s, r, m) || changes_nothing(r, m);
+    if (r->id && came_by_another_route(s->peer, r))
         return true;
-    if (r->retain && !has_been_here)
-        fed_retained_received(s->peer, r);
-    return r->is_sync && fed_retained_is_current(r);
+    return r->is_sync && current.is_known && (is_outdated_deletion(s->peer, r, m) || changes_nothing(r, m));
 }
 
 static bool is_valid_sender(struct view sender)
@@ -209,16 +243,53 @@ void fed_deliver_fini(struct fed_session *s)
         end_screening(&s->screenings[lane]);
 }
 
+static enum fed_delivery publish_record(struct fed_session *s, enum lane lane, uint64_t seq,
+                                        const struct lane_record *r, struct publish_request *request,
+                                        const struct message *current)
+{
+    struct worker         *w = s->worker;
+    struct fed_arrival     arrival = { request, s->peer, s->broker_id, r, false };
+    struct fed_screening  *slot = &s->screenings[lane];
+    struct publish_outcome outcome;
+
+    request->link = s->peer->name;
+    request->screening = slot->screening;
+    request->is_retry = s->held_since_ms != 0;
+    begin_replayable(s, STREAM_MESSAGES, lane, seq);
+    if (UNLIKELY(r->time_ms < s->withhold_before_ms) && fed_withheld_take(w, &request->parts)) {
+        end_replayable(w);
+        return FED_IGNORED;
+    }
+    fed_capture_set_arrival(&arrival);
+    outcome = publish_request(w, request);
+    fed_capture_set_arrival(NULL);
+    end_replayable(w);
+    if (UNLIKELY(outcome.is_pending)) {
+        *slot = (struct fed_screening){ s, request->screening, record_identity(seq, r) };
+        request->screening->done = on_screened;
+        request->screening->arg = slot;
+    }
+    if (outcome.disk_full || outcome.is_pending)
+        return FED_BUSY;
+    end_screening(slot);
+    if (r->retain && !arrival.is_retained)
+        fed_unstored_note_record(&s->peer->contract.outbound, r);
+    if (arrival.is_retained && fed_echo_applies_to(s->peer, r))
+        fed_echo_note_applied(s, r, current);
+    if (outcome.reason >= RC_UNSPECIFIED_ERROR)
+        return FED_REFUSED;
+    return w->replay.is_uploading ? FED_DELIVERED_SLOWLY : FED_DELIVERED;
+}
+
 enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t seq, const struct lane_record *r,
                               uint64_t left_ms)
 {
     struct worker         *w = s->worker;
     struct publish_request request = { .parts = parts_of(s, r, left_ms), .origin = ORIGIN_LINK, .refusable = true, .without_rules = r->is_sync };
-    struct fed_arrival     arrival = { &request, s->peer, s->broker_id, r, false };
-    struct fed_screening  *slot = &s->screenings[lane];
-    struct publish_outcome outcome;
+    struct current_retained current = { 0 };
+    enum fed_delivery result;
 
-    if (awaits_screening(slot, seq, r))
+    if (awaits_screening(&s->screenings[lane], seq, r))
         return FED_BUSY;
     if (!is_well_formed(r)) {
         request.parts.topic = VIEW("");    /* neither may reach an event's readers */
@@ -235,33 +306,11 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
         fed_unstored_note_record(&s->peer->contract.outbound, r);
         return FED_NOT_AUTHORIZED;
     }
-    if (is_redundant(s, r))
-        return FED_IGNORED;
-    request.link = s->peer->name;
-    request.screening = slot->screening;
-    request.is_retry = s->held_since_ms != 0;
-    begin_replayable(s, STREAM_MESSAGES, lane, seq);
-    if (UNLIKELY(r->time_ms < s->withhold_before_ms) && fed_withheld_take(w, &request.parts)) {
-        end_replayable(w);
-        return FED_IGNORED;
-    }
-    fed_capture_set_arrival(&arrival);
-    outcome = publish_request(w, &request);
-    fed_capture_set_arrival(NULL);
-    end_replayable(w);
-    if (UNLIKELY(outcome.is_pending)) {
-        *slot = (struct fed_screening){ s, request.screening, record_identity(seq, r) };
-        request.screening->done = on_screened;
-        request.screening->arg = slot;
-    }
-    if (outcome.disk_full || outcome.is_pending)
+    if (r->retain && !find_current(s, lane, r, &current))
         return FED_BUSY;
-    end_screening(slot);
-    if (r->retain && !arrival.is_retained)
-        fed_unstored_note_record(&s->peer->contract.outbound, r);
-    if (outcome.reason >= RC_UNSPECIFIED_ERROR)
-        return FED_REFUSED;
-    return w->replay.is_uploading ? FED_DELIVERED_SLOWLY : FED_DELIVERED;
+    result = is_redundant(s, r, current) ? FED_IGNORED : publish_record(s, lane, seq, r, &request, current.message);
+    message_unref(current.message);
+    return result;
 }
 
 void fed_deliver_stop(void)

@@ -3,6 +3,7 @@
 
 #include "bridge/federation/acceptor.h"
 #include "bridge/federation/capture.h"
+#include "bridge/federation/conflicts/retained_echo.h"
 #include "bridge/federation/deliver.h"
 #include "bridge/federation/dialer.h"
 #include "bridge/federation/fleet/cloud/retirement.h"
@@ -13,7 +14,6 @@
 #include "bridge/federation/pacing.h"
 #include "bridge/federation/progress.h"
 #include "bridge/federation/queue_alarms.h"
-#include "bridge/federation/retained_sync.h"
 #include "bridge/federation/retained_unstored.h"
 #include "bridge/federation/route_barrier.h"
 #include "bridge/federation/routes.h"
@@ -141,7 +141,7 @@ void federation_stop(void)
     fed_sessions_free();
     fed_dialers_free();
     fed_deliver_stop();
-    fed_retained_stop();
+    fed_echoes_stop();
     fed_tombstones_stop();
     fed_kept_parts_stop();
     fed_routes_free();

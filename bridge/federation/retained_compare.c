@@ -438,7 +438,7 @@ static bool compare_entries(struct fed_session *s, struct view entries)
         buffer_append_view(&topic, rest);
         is_valid = is_valid && topic_name_valid(buffer_view(&topic)) && utf8_valid(buffer_view(&topic), false);
         if (is_valid && s->comparison->is_at_tombstones)
-            take_tombstone(s, (struct fed_tombstone){ buffer_view(&topic), hash });
+            take_tombstone(s, (struct fed_tombstone){ buffer_view(&topic), hash, s->peer->id });
         else if (is_valid)
             compare_entry(s, buffer_view(&topic), hash);
     }

@@ -1,7 +1,5 @@
-/* retained_sync.c - the scan of existing retained messages, and the memory that echoes need. */
+/* retained_sync.c - the scan of existing retained messages. */
 #include "bridge/federation/retained_sync.h"
-
-#include <stdlib.h>
 
 #include "bridge/federation/capture.h"
 #include "bridge/federation/queue_size.h"
@@ -11,14 +9,8 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hold.h"
-#include "broker/core/hook.h"
-#include "broker/core/node_state.h"
 #include "broker/core/worker.h"
-#include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
-#include "broker/lib/base/mem.h"
-#include "broker/lib/base/table.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/placement.h"
 
@@ -26,8 +18,6 @@ enum {
     SCAN_ROWS = 500,
     REPEAT_MS = 60 * 1000,    /* between scans after gaps: a scan may fill a small queue itself */
 };
-
-/* ---- the scan ---- */
 
 static void on_portion(struct worker *w, void *arg);
 static void scan_for_interest(struct fed_session *s);
@@ -315,139 +305,4 @@ void fed_retained_scan_stop(struct fed_session *s)
     buffer_fini(&s->scan.rules);
     buffer_fini(&s->scan.interest);
     buffer_fini(&s->scan.covered);
-}
-
-/* ---- echoes ---- */
-
-/* The topics that cross a link both ways, and whose last change came from the other side. Under fed.lock. */
-static struct table overwritten;
-
-struct changed_topic {
-    struct table_item item;
-    uint64_t          key;
-    uint64_t          own, theirs;    /* hashes of this side's last payload, and of the one that replaced it */
-};
-
-static uint64_t key_of(const struct fed_peer *p, struct view topic)
-{
-    return p->id ^ hash_view(topic);
-}
-
-static bool has_key(const struct table_item *item, const void *key)
-{
-    return CONTAINER_OF(item, const struct changed_topic, item)->key == *(const uint64_t *)key;
-}
-
-static void free_changed(struct table_item *item)
-{
-    free(CONTAINER_OF(item, struct changed_topic, item));
-}
-
-static struct changed_topic *find_changed(const struct fed_peer *p, struct view topic)
-{
-    uint64_t           key = key_of(p, topic);
-    struct table_item *item = table_find(&overwritten, key, has_key, &key);
-
-    return item ? CONTAINER_OF(item, struct changed_topic, item) : NULL;
-}
-
-static bool memory_has_all(void)
-{
-    return fed.conf->retainer.backend.ram_copies && !fed.broker->state->partial;
-}
-
-static uint64_t current_payload_hash(struct view topic)
-{
-    struct message *m = NULL;
-    uint32_t        left_s;
-    uint64_t        hash;
-
-    hook_retained_sought(topic, &m);
-    hash = stable_hash(m && message_remaining(m, clock_monotonic_ms(), &left_s) ? message_payload(m) : VIEW(""));
-    message_unref(m);
-    return hash;
-}
-
-void fed_retained_sent(const struct fed_peer *p, struct view topic)
-{
-    struct changed_topic *t;
-
-    if (p->role != FED_LINK || !fed_rules_match(buffer_view(&fed_policy(p)->may_send), topic))
-        return;
-    fed_lock();
-    t = find_changed(p, topic);
-    if (t)
-        table_remove(&overwritten, &t->item);
-    fed_unlock();
-    free(t);
-}
-
-void fed_retained_received(const struct fed_peer *p, const struct lane_record *r)
-{
-    struct changed_topic *t;
-    uint64_t              current;
-
-    if (p->role != FED_LINK || !memory_has_all() ||
-        !fed_rules_match(buffer_view(&fed_policy(p)->may_receive), r->topic))
-        return;
-    current = current_payload_hash(r->topic);
-    fed_lock();
-    t = find_changed(p, r->topic);
-    if (!t) {
-        t = mem_alloc(sizeof(*t));
-        *t = (struct changed_topic){ .key = key_of(p, r->topic), .own = current };
-        table_add(&overwritten, &t->item, t->key);
-    } else if (t->theirs != current) {    /* an echo or another node has changed it */
-        t->own = current;
-    }
-    t->theirs = stable_hash(r->payload);
-    fed_unlock();
-}
-
-bool fed_retained_wants_echo(const struct fed_peer *p, const struct lane_record *r)
-{
-    const struct changed_topic *t;
-    uint64_t                    current;
-    bool                        wants;
-
-    if (!memory_has_all())
-        return false;
-    current = current_payload_hash(r->topic);
-    fed_lock();
-    t = find_changed(p, r->topic);
-    wants = t && t->theirs == current && t->own == stable_hash(r->payload);
-    fed_unlock();
-    return wants;
-}
-
-bool fed_retained_is_current(const struct lane_record *r)
-{
-    struct message *m = NULL;
-    bool            is_current;
-
-    if (!memory_has_all())
-        return false;
-    hook_retained_sought(r->topic, &m);
-    is_current =
-        m ? view_eq(message_payload(m), r->payload) && view_eq(message_props(m), r->props) : r->payload.len == 0;
-    message_unref(m);
-    return is_current;
-}
-
-bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r)
-{
-    struct message *m = NULL;
-    bool            is_newer;
-
-    if (r->payload.len > 0 || !memory_has_all() || !fed_routes_are_two_way(r->topic))
-        return false;
-    hook_retained_sought(r->topic, &m);
-    is_newer = m && m->publisher != p->id && message_published_unix_ms(m) > r->time_ms;
-    message_unref(m);
-    return is_newer;
-}
-
-void fed_retained_stop(void)
-{
-    table_drain(&overwritten, free_changed);
 }

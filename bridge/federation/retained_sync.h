@@ -6,10 +6,9 @@
  *
  *   scan   A peer that is new, has a new disk, was restored or wants other topics gets the retained messages that exist
  *          already, unless it has them (retained_compare.h). New interest in on_demand topics starts a scan of those topics.
- *   echo   Both sides may change one topic during an outage. The accepting side's order decides: it echoes a site's change back,
- *          and the site applies the echo of its last change if the other side has overwritten that in the meantime.
+ *   echo   Both sides may change one topic during an outage (conflicts/retained_echo.h).
  *
- * Threads    a worker; fed_retained_stop(): main.
+ * Threads    the session's worker.
  */
 #include "bridge/federation/session.h"
 
@@ -26,13 +25,3 @@ void fed_retained_frame_received(struct fed_session *s, const struct fed_frame *
 /* Does what is due, whenever the session looks at its state. */
 void fed_retained_run(struct fed_session *s);
 void fed_retained_scan_stop(struct fed_session *s);
-
-/* A retained message of the topic is queued for the peer, or has come from it. */
-void fed_retained_sent(const struct fed_peer *p, struct view topic);
-void fed_retained_received(const struct fed_peer *p, const struct lane_record *r);
-bool fed_retained_wants_echo(const struct fed_peer *p, const struct lane_record *r);
-/* Whether this broker retains exactly this, as far as it can tell without its disk. */
-bool fed_retained_is_current(const struct lane_record *r);
-/* Whether the record is a deletion on a two-way topic that has a later message from elsewhere, as far as the memory tells. */
-bool fed_retained_outlives(const struct fed_peer *p, const struct lane_record *r);
-void fed_retained_stop(void);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bridge/federation/conflicts/retained_lookup.h"
 #include "bridge/federation/deliver.h"
 #include "bridge/federation/file_channel.h"
 #include "bridge/federation/grants.h"
@@ -513,6 +514,7 @@ static void end_link(struct fed_session *s)
     if (transport.context)
         transport.close(transport.context);
     fed_retained_scan_stop(s);
+    fed_lookups_stop(s);
     fed_grants_end(s);
     fed_pacing_note_end(s);
     fleet_channel_end(s);
@@ -721,6 +723,7 @@ void fed_sessions_worker_stopped(void)
         list_remove(&s->turn);
         fed_link_close(&s->link, "the node stops");
         fed_retained_scan_stop(s);
+        fed_lookups_stop(s);
     }
     fed_lock();
     list_splice_back(&stopped, &local.sessions);

@@ -22,6 +22,7 @@
 
 struct fed_comparison;
 struct fed_lister;
+struct fed_lookup;
 struct hold;
 struct retained_read;
 struct tables_request;
@@ -103,6 +104,7 @@ struct fed_session {
         struct screening   *screening;     /* NULL: none */
         uint64_t            record;        /* a hash that identifies it */
     } screenings[LANES];
+    struct fed_lookup *lookups[LANES];     /* retained_lookup.c; NULL: none */
     struct fed_grant_watch {
         uint64_t left[LANES];              /* messages of the backlog that the connection began with */
         bool     has_heartbeat;

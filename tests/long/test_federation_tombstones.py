@@ -73,12 +73,14 @@ def crash_before_the_correction(cloud, site):
     site.broker.start()
 
 
-@pytest.mark.parametrize("size, source, order", [(3, "backup", "stale first"), (1, "image", "stale first"), (1, "backup", "together"),
-                                                 (1, "backup", "crash")])
-def test_a_site_that_missed_changes_does_not_undo_them_in_a_restored_cloud(tmp_path, size, source, order):
+@pytest.mark.parametrize("size, source, order, ram_copies", [
+    (3, "backup", "stale first", "true"), (1, "image", "stale first", "true"), (1, "backup", "together", "true"),
+    (1, "backup", "crash", "true"), (1, "backup", "stale first", "false")])
+def test_a_site_that_missed_changes_does_not_undo_them_in_a_restored_cloud(tmp_path, size, source, order, ram_copies):
     authority = Authority(tmp_path, "sites")
     cluster, link = Cluster(size, accepting(authority, GRANT % "basel, bern")), DOWN + ', up = [{ topic = "all/#" }]'
-    with cluster as nodes, Site(authority, "basel", nodes[0], link) as basel, Site(authority, "bern", nodes[0], link) as bern:
+    conf = f"retainer.backend.ram_copies = {ram_copies}"
+    with cluster as nodes, Site(authority, "basel", nodes[0], link, conf) as basel, Site(authority, "bern", nodes[0], link) as bern:
         everywhere = (*nodes, basel.broker, bern.broker)
         basel.connect()
         bern.connect()

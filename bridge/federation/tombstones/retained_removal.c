@@ -99,7 +99,7 @@ static void announce_state(struct removal *r, struct message *m)
     bool has_changed = version_of(m) != r->announced, is_first = r->reads == 1;
 
     if (!is_first && (!has_changed || r->reads == READS_MAX)) {
-        fed_tombstones_add(r->worker, (struct fed_tombstone){ message_topic(m), message_published_unix_ms(r->deletion) });
+        fed_tombstones_add(r->worker, (struct fed_tombstone){ message_topic(m), message_published_unix_ms(r->deletion), r->from->id });
         end_removal(r, true);
         return;
     }

@@ -1,7 +1,7 @@
 /*
  * retained_tombstones.c - see retained_tombstones.h.
  *
- *   "t-" topic  →  deleted6 written6       `written` is this broker's store time, and orders the eviction
+ *   "t-" topic  →  deleted6 written6 publisher8    `written` is this broker's store time, and orders the eviction
  */
 #include "bridge/federation/tombstones/retained_tombstones.h"
 
@@ -29,7 +29,7 @@ enum {
 
 /* One write is in flight at a time, so a burst of deletions shares log entries. Under fed.lock. */
 static struct {
-    struct buffer tombstones;
+    struct buffer tombstones;      /* each is followed by its publisher */
     size_t        in_flight_bytes; /* at their front */
 } unwritten;
 
@@ -58,22 +58,24 @@ bool fed_tombstone_next(struct cursor *c, struct fed_tombstone *out)
         return false;
     out->topic = read_le_view(c, 2);
     out->deleted_ms = read_le(c, TIME_BYTES);
+    out->publisher = 0;
     return true;
 }
 
-static uint64_t deleted_ms_of(struct view value)
+struct row {
+    uint64_t deleted_ms, written_ms, publisher;
+};
+
+/* Missing fields read as 0. */
+static struct row row_of(struct view value)
 {
     struct cursor c = cursor_of(value);
+    struct row    row;
 
-    return read_le(&c, TIME_BYTES);
-}
-
-static uint64_t written_ms_of(struct view value)
-{
-    struct cursor c = cursor_of(value);
-
-    (void)read_le(&c, TIME_BYTES);
-    return read_le(&c, TIME_BYTES);
+    row.deleted_ms = read_le(&c, TIME_BYTES);
+    row.written_ms = read_le(&c, TIME_BYTES);
+    row.publisher = read_le(&c, 8);
+    return row;
 }
 
 /* ---- writing ---- */
@@ -99,12 +101,13 @@ static struct tables_request *take_batch(void)
     struct cursor          c = cursor_of(buffer_view(&unwritten.tombstones));
     struct buffer          key = { 0 };
     struct fed_tombstone   t;
-    uint8_t                value[2 * TIME_BYTES];
+    uint8_t                value[2 * TIME_BYTES + 8];
 
     (void)le_put(value + TIME_BYTES, store_clock_ms(), TIME_BYTES);
     while (tables_request_has_room(r, TABLES_KEY_MAX, sizeof(value)) && fed_tombstone_next(&c, &t)) {
         put_key(&key, t.topic);
         (void)le_put(value, t.deleted_ms, TIME_BYTES);
+        (void)le_put(value + sizeof(value) - 8, read_le(&c, 8), 8);
         tables_request_put(r, TABLES_FEDERATION, TABLES_ALWAYS, buffer_view(&key), (struct view){ (const char *)value, sizeof(value) });
     }
     unwritten.in_flight_bytes = buffer_len(&unwritten.tombstones) - cursor_left(&c);
@@ -132,8 +135,10 @@ void fed_tombstones_add(struct worker *w, struct fed_tombstone t)
         return;
     fed_lock();
     has_room = buffer_len(&unwritten.tombstones) < UNWRITTEN_MAX_BYTES;
-    if (has_room)
+    if (has_room) {
         put_tombstone(&unwritten.tombstones, t);
+        put_le(&unwritten.tombstones, t.publisher, 8);
+    }
     fed_unlock();
     if (has_room)
         write_next_batch(w);
@@ -143,18 +148,30 @@ void fed_tombstones_add(struct worker *w, struct fed_tombstone t)
 
 /* ---- reading ---- */
 
-uint64_t fed_tombstones_find(struct view topic)
+static struct row find_row(struct view topic)
 {
     struct buffer key = { 0 }, value = { 0 };
-    uint64_t      deleted_ms = 0;
+    struct row    row = { 0 };
 
     put_key(&key, topic);
     if (topic.len <= LONGEST_TOPIC_BYTES &&
         tables_get(fed.broker->state->tables, TABLES_FEDERATION, buffer_view(&key), &value))
-        deleted_ms = deleted_ms_of(buffer_view(&value));
+        row = row_of(buffer_view(&value));
     buffer_fini(&key);
     buffer_fini(&value);
-    return deleted_ms;
+    return row;
+}
+
+uint64_t fed_tombstones_find(struct view topic)
+{
+    return find_row(topic).deleted_ms;
+}
+
+uint64_t fed_tombstones_received_ms(struct view topic, uint64_t peer_id)
+{
+    struct row row = find_row(topic);
+
+    return row.publisher == peer_id ? store_clock_to_unix_ms(row.written_ms) : 0;
 }
 
 struct page {
@@ -166,7 +183,7 @@ static bool add_to_page(void *arg, struct view key, struct view value)
 {
     struct page *page = arg;
 
-    put_tombstone(page->out, (struct fed_tombstone){ view_skip(key, KEY_PREFIX.len), deleted_ms_of(value) });
+    put_tombstone(page->out, (struct fed_tombstone){ view_skip(key, KEY_PREFIX.len), row_of(value).deleted_ms, 0 });
     if (--page->left == 0)
         buffer_append_view(&page->last_key, key);
     return page->left > 0;
@@ -195,7 +212,7 @@ struct surplus {
 
 static bool collect_time(void *times, UNUSED struct view key, struct view value)
 {
-    put_le(times, written_ms_of(value), 8);
+    put_le(times, row_of(value).written_ms, 8);
     return true;
 }
 
@@ -209,10 +226,10 @@ static int compare_times(const void *a, const void *b)
 static bool collect_surplus(void *arg, struct view key, struct view value)
 {
     struct surplus *surplus = arg;
-    bool            is_tie = written_ms_of(value) == surplus->until_ms && surplus->ties > 0;
+    bool            is_tie = row_of(value).written_ms == surplus->until_ms && surplus->ties > 0;
 
     surplus->ties -= is_tie;
-    if (is_tie || written_ms_of(value) < surplus->until_ms)
+    if (is_tie || row_of(value).written_ms < surplus->until_ms)
         put_le_view(&surplus->keys, key, 2);
     return true;
 }

@@ -17,12 +17,15 @@ struct worker;
 struct fed_tombstone {
     struct view topic;
     uint64_t    deleted_ms;
+    uint64_t    publisher; /* as in struct message; a listing does not have it */
 };
 
 /* Replaces the topic's tombstone. Does nothing below feature level 12, or for a topic above 512 bytes. */
 void fed_tombstones_add(struct worker *w, struct fed_tombstone t);
 /* When the topic was deleted; 0: it has no tombstone. */
 uint64_t fed_tombstones_find(struct view topic);
+/* When this broker stored the topic's tombstone, by its own clock, if the deletion came from this peer; else 0. */
+uint64_t fed_tombstones_received_ms(struct view topic, uint64_t peer_id);
 /* Appends up to `count` tombstones to `out`, and advances `position`, which is empty at first. False: no more follow. */
 MUST_USE bool fed_tombstones_read(struct buffer *position, unsigned count, struct buffer *out);
 /* Decodes the next of those. False at the end. */

@@ -13,7 +13,6 @@
 #include "bridge/federation/tombstones/retained_tombstones.h"
 #include "broker/core/broker.h"
 #include "broker/core/hold.h"
-#include "broker/core/hook.h"
 #include "broker/core/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -132,20 +131,16 @@ static void change_row(struct fed_session *s, uint64_t topic_hash, uint64_t cont
 /* ---- refusing ---- */
 
 /* Whether the topic has changed here after the record's message, and before the peer's restore. */
-static bool has_missed_change(const struct fed_session *s, const struct lane_record *r, uint64_t content)
+static bool has_missed_change(const struct fed_session *s, const struct lane_record *r, uint64_t content,
+                              const struct message *m)
 {
-    struct message *m = NULL;
-    uint64_t        changed_ms;
-    bool            differs;
+    uint64_t changed_ms = m ? message_published_unix_ms(m) : fed_tombstones_find(r->topic);
+    bool     differs = !m || fed_content_hash(message_payload(m), message_props(m)) != content;
 
-    hook_retained_sought(r->topic, &m);
-    changed_ms = m ? message_published_unix_ms(m) : fed_tombstones_find(r->topic);
-    differs = !m || fed_content_hash(message_payload(m), message_props(m)) != content;
-    message_unref(m);
     return differs && r->time_ms < changed_ms && changed_ms < s->peer_restored_ms;
 }
 
-bool fed_stale_copy_refuse(struct fed_session *s, const struct lane_record *r)
+bool fed_stale_copy_refuse(struct fed_session *s, const struct lane_record *r, const struct message *current)
 {
     struct fed_route route;
     uint64_t         content = 0, refused;
@@ -157,7 +152,7 @@ bool fed_stale_copy_refuse(struct fed_session *s, const struct lane_record *r)
     if (r->is_sync && r->payload.len > 0 && !fed_ids_contain(r->visited, atomic_load(&fed.broker_id)))
         content = fed_content_hash(r->payload, r->props);
     is_stale = content && fed_route_to(s->peer, r->topic, &route) &&
-               (refused == content || (r->visited.len > 0 && has_missed_change(s, r, content)));
+               (refused == content || (r->visited.len > 0 && has_missed_change(s, r, content, current)));
     if (refused != (is_stale ? content : 0))
         change_row(s, stable_hash(r->topic), is_stale ? content : 0);
     if (is_stale) {

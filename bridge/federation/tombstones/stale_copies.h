@@ -11,10 +11,12 @@
  */
 #include "bridge/federation/session.h"
 
+struct message;
+
 /* Before the first record of a connection. */
 void fed_stale_copies_load(struct fed_session *s);
-/* For each retained record that has arrived. True: it is such a copy, and a scan is due. */
-MUST_USE bool fed_stale_copy_refuse(struct fed_session *s, const struct lane_record *r);
+/* For each retained record that has arrived, with the message that it would replace. True: it is such a copy, and a scan is due. */
+MUST_USE bool fed_stale_copy_refuse(struct fed_session *s, const struct lane_record *r, const struct message *current);
 /* At the end of each slice of records. Joins the open hold. */
 void fed_stale_copies_store(struct fed_session *s);
 /* fed_content_hash() of the refused copy, if that is the peer's latest record of the topic; else 0. */

@@ -13,6 +13,7 @@
 struct pending_topic {
     struct table_item item;
     unsigned          count;         /* not answered */
+    bool              is_deletion;   /* the last that has changed the memory */
     bool              is_watched;    /* a lone node's log tells what it applies: one of them may not be the last */
     bool              is_told;       /* it did, or another node's did: */
     struct message   *applied;       /* the last; NULL: a deletion */
@@ -82,6 +83,8 @@ bool retained_pending_begin(const struct message *m, bool may_be_known)
     (void)pthread_mutex_lock(&p->lock);
     t = find_or_add(p, m->topic_hash);
     others = t->count++ > 0;
+    if (!may_be_known)
+        t->is_deletion = m->payload_len == 0;
     if (others || may_be_known)
         watch(t);
     (void)pthread_mutex_unlock(&p->lock);
@@ -121,6 +124,20 @@ void retained_pending_end(const struct message *m, retained_change_fn *change)
         free_topic(&t->item);
     }
     (void)pthread_mutex_unlock(&p->lock);
+}
+
+bool retained_pending_is_deletion(struct view topic)
+{
+    uint64_t                    topic_hash = hash_view(topic);
+    struct place               *p = place_of(topic_hash);
+    const struct pending_topic *t;
+    bool                        is_deletion;
+
+    (void)pthread_mutex_lock(&p->lock);
+    t = find(p, topic_hash);
+    is_deletion = t && t->is_deletion;
+    (void)pthread_mutex_unlock(&p->lock);
+    return is_deletion;
 }
 
 void retained_pending_forget(void)

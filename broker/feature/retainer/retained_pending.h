@@ -27,5 +27,7 @@ bool retained_pending_begin(const struct message *m, bool may_be_known);
 void retained_pending_applied(struct view topic, struct message *m, retained_change_fn *change);
 /* The log has answered, or is not told of it after all: m is one that began. */
 void retained_pending_end(const struct message *m, retained_change_fn *change);
+/* Whether the topic's last change is a deletion that the log has not answered yet. */
+bool retained_pending_is_deletion(struct view topic);
 /* The node stops: no answer comes any more. */
 void retained_pending_forget(void);

@@ -504,9 +504,13 @@ static void on_logged(struct message *m, bool is_kept)
 static void on_sought(struct view topic, struct message **found)
 {
     *found = retained_get(store, topic);
-    /* A worker asks only while memory has them all, but the node may just have begun to give up a shard. */
     if (!*found && !this_worker && on_disk)
         *found = retained_read_now(node->durable, topic);
+}
+
+static void check_disk(struct view topic, bool *may_be)
+{
+    *may_be = on_disk && retained_topics_has(on_disk, hash_view(topic)) && !retained_pending_is_deletion(topic);
 }
 
 /* ---- life ---- */
@@ -557,6 +561,7 @@ void retainer_start(struct broker *b)
     hook_add_retained_applied(on_restored);
     hook_add_retained_logged(on_logged);
     hook_add_retained_sought(on_sought);
+    hook_add_retained_may_be_on_disk(check_disk);
     hook_add_worker_tick(on_tick);
     hook_add_worker_stopped(on_stopped);
     hook_add_conf_changed(on_conf_changed);
