@@ -261,8 +261,9 @@ def load(broker, command, timeout=60, whole=True):
         raise RunFailed((done.stderr.strip().splitlines() or ["the load gave no result"])[-1])
     result = json.loads(out.read_text())
     if not result["ok"]:
+        reasons = "".join(f"; {failure['count']} x {failure['reason']}" for failure in result["failures"])
         raise RunFailed(f"{result['why']} ({result['lost']} messages lost, {result['counters']['connect_failed']} "
-                        f"connections failed, {result['counters']['disconnected']} ended)")
+                        f"connections failed, {result['counters']['disconnected']} ended){reasons}")
     if whole and result["lost"]:
         raise RunFailed(f"{result['lost']} messages lost")
     return result

@@ -52,6 +52,8 @@ def beside_baseline(row: Callable[[Options], list[Line]], options: Options, base
                 Mainspring.binary = program
                 results[name].append(row(replace(options, is_baseline=name == "baseline")))
             programs.reverse()
+    except RunFailed as e:
+        raise RunFailed(f"{name}: {e}") from e
     finally:
         Mainspring.binary = ours
     return [line for old, new in zip(zip(*results["baseline"]), zip(*results["mainspring"]))
