@@ -454,14 +454,22 @@ static void move_far(struct courier *c, uint16_t g)
         move_on(c, l, g, to);
 }
 
+static bool has_proposals_to_move(const struct lane *l)
+{
+    return l->waiting.first || l->sent.first || l->returned.first || l->guests.first;
+}
+
 static bool move(struct courier *c, uint16_t g)
 {
     struct lane  *l = &c->lanes[g];
     struct group *group = c->config.group[g];
-    uint64_t      leader = group_leader(group);
+    uint64_t      leader;
     bool          blocked, proposed = false;
 
     group_return_waiting(group);
+    if (!has_proposals_to_move(l))
+        return false;
+    leader = group_leader(group);
     blocked = is_blocked(c, l, group_term(group));
     if (group_is_leader(group)) {
         proposed = propose_here(c, l, &l->guests, group);

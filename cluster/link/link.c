@@ -348,7 +348,8 @@ static void read_all(struct link *l)
     }
     if (more && l->ssl && !l->failed)    /* OpenSSL may have it, and then no event of the socket will tell */
         (void)event_add(&l->read_more, &(struct timeval){ 0 });
-    buffer_release_if_empty(&l->in);
+    if (!l->known) /* a node keeps its buffer: the allocator does not cache blocks of this size */
+        buffer_release_if_empty(&l->in);
 }
 
 /* ---- opening ---- */

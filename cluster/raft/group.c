@@ -410,7 +410,7 @@ static void tell_leading(struct group *g)
 
 static bool may_lead(const struct group *g)
 {
-    return raft_state((struct raft *)&g->raft) == RAFT_LEADER && !g->restart;
+    return g->raft.state == RAFT_LEADER && !g->restart;
 }
 
 /* Entries stay in memory, with the rows that they change, until a checkpoint has them. */
@@ -452,7 +452,7 @@ static bool submit_waiting(struct group *g)
  * state is read, too. Under load a follower that catches up is left out, because each heartbeat repeats all that it lacks. */
 static bool announce_commit(struct group *g)
 {
-    if (g->raft.commit_index <= g->announced || raft_state(&g->raft) != RAFT_LEADER || g->restart)
+    if (g->raft.commit_index <= g->announced || g->raft.state != RAFT_LEADER || g->restart)
         return false;
     g->announced = g->raft.commit_index;
     if (g->raft.configuration.n <= 1)
@@ -473,7 +473,7 @@ void group_run(struct group *g)
         more = raft_io_run(&g->io) || more;
         more = guard_run(&g->guard) || more;
         more = restart(g) || more;
-        if (raft_state(&g->raft) != RAFT_LEADER)
+        if (g->raft.state != RAFT_LEADER)
             group_forget_change(g);
         more = group_submit_change(g) || more;
         more = submit_waiting(g) || more;
@@ -507,7 +507,7 @@ void group_propose(struct group *g, struct proposal *p)
 
 void group_return_waiting(struct group *g)
 {
-    if (g->started && !may_lead(g))
+    if (g->waiting.first && g->started && !may_lead(g))
         (void)refuse(g, &g->waiting, ST_AGAIN);
 }
 

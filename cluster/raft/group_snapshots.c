@@ -123,14 +123,14 @@ void group_hold_log(struct group *g, bool hold)
 /* libraft looks whether to take a snapshot when it applies an entry; an idle group gets an empty one. */
 bool group_see_to_snapshot(struct group *g)
 {
-    bool new_entries = raft_last_applied(&g->raft) > g->raft.log.snapshot.last_index;
+    bool new_entries = g->raft.last_applied > g->raft.log.snapshot.last_index;
 
     note_snapshot(g);
-    if (!g->raft.snapshot.put.data)
-        raft_set_snapshot_trailing(&g->raft, trailing(g));
     raft_set_install_snapshot_timeout(&g->raft, g->holding ? INT_MAX : g->config.install_timeout_ms);
     if (g->log_bytes - g->snapshot_bytes > g->config.log_budget)
         g->want_snapshot = true;
+    if ((g->want_snapshot || g->holding) && !g->raft.snapshot.put.data) /* trailing() walks the log */
+        raft_set_snapshot_trailing(&g->raft, trailing(g));
     raft_set_snapshot_threshold(&g->raft, g->want_snapshot && !g->checkpointing ? 1 : UINT_MAX);
     if (!g->want_snapshot || !new_entries || g->checkpointing || g->nudging || g->waiting.first ||
         g->raft.snapshot.put.data || !guard_may_submit(&g->guard))

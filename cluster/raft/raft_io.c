@@ -1,7 +1,6 @@
 /* raft_io.c - libraft's disk and network of one group, on a struct log and on frames. */
 #include "cluster/raft/raft_io.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "broker/lib/base/log.h"
@@ -294,7 +293,9 @@ void raft_io_saved(struct log_io *io, enum status st, uint64_t index, struct vie
 
 void raft_io_address(uint64_t site, char out[static 32])
 {
-    (void)snprintf(out, 32, "%016" PRIx64, site);
+    for (unsigned i = 0; i < 16; i++) /* for each message that arrives, so not by snprintf() */
+        out[i] = "0123456789abcdef"[site >> (60 - 4 * i) & 15];
+    out[16] = '\0';
 }
 
 static bool take_rows(struct log_io *io, const struct wire_frame *f, bool snapshot_waits)
