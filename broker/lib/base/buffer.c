@@ -61,17 +61,18 @@ void buffer_append_view(struct buffer *b, struct view v)
 void buffer_printf(struct buffer *b, const char *fmt, ...)
 {
     va_list args;
+    size_t  room = b->capacity - b->end;
     int     n;
 
     va_start(args, fmt);
-    n = vsnprintf(NULL, 0, fmt, args);
+    n = vsnprintf(room ? b->data + b->end : NULL, room, fmt, args);
     va_end(args);
     assert(n >= 0);
-    char *out = buffer_reserve(b, (size_t)n + 1);
-
-    va_start(args, fmt);
-    (void)vsnprintf(out, (size_t)n + 1, fmt, args);
-    va_end(args);
+    if ((size_t)n >= room) {
+        va_start(args, fmt);
+        (void)vsnprintf(buffer_reserve(b, (size_t)n + 1), (size_t)n + 1, fmt, args);
+        va_end(args);
+    }
     b->end += (size_t)n;
 }
 

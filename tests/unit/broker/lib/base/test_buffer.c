@@ -105,6 +105,20 @@ static void test_a_full_buffer_is_not_copied_for_every_byte(void **state)
     buffer_fini(&b);
 }
 
+static void test_formatted_text_is_whole_at_every_fill_level(void **state)
+{
+    (void)state;
+    for (int filled = 0; filled < 140; filled++) {
+        struct buffer b = { 0 };
+
+        buffer_printf(&b, "%*s", filled, "");
+        buffer_printf(&b, "%d", 1234);
+        assert_int_equal(buffer_len(&b), filled + 4);
+        assert_string_equal(buffer_view(&b).p + filled, "1234");
+        buffer_fini(&b);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -112,6 +126,7 @@ int main(void)
         cmocka_unit_test(test_an_empty_buffer_owns_nothing),
         cmocka_unit_test(test_random_traffic_keeps_the_order),
         cmocka_unit_test(test_a_full_buffer_is_not_copied_for_every_byte),
+        cmocka_unit_test(test_formatted_text_is_whole_at_every_fill_level),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
