@@ -217,6 +217,9 @@ class Mainspring(Broker):
                 self.port = int(address.strip().rpartition(":")[2])
         if not self.port:
             raise RunFailed(f"{self.binary}: no listener {listener}:default")
+        for line in (self.folder / "log").read_text(errors="replace").splitlines():
+            if "unknown key" in line:    # not an error, because a baseline may be older than the setting
+                print(f"{self.binary} ignores a setting: {line}", file=sys.stderr, flush=True)
 
 
 class Baseline(Mainspring):

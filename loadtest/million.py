@@ -29,7 +29,7 @@ def check_memory(connections: int) -> None:
 def broker_settings(connections: int) -> str:
     """More workers than cores only where the descriptor limit demands them."""
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    settings = ["listeners.tcp.default.backlog = 4096", "log.console.level = warning"]
+    settings = ["listeners.tcp.default.tcp_options.backlog = 4096", "log.console.level = warning"]
     if connections > limit * TABLE_FILL:
         settings += ["node.private_fd_tables = true", f"node.workers = {math.ceil(connections / (limit * TABLE_FILL))}"]
     return "\n".join(settings)

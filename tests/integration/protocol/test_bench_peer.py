@@ -108,3 +108,12 @@ def test_a_peer_that_cannot_be_measured_is_invalid(tmp_path, last_line, reason):
 def test_a_wrong_peer_option_is_refused(option, reason):
     done = bench("--peer", option, "--only", "pairs-qos1")
     assert done.returncode != 0 and reason in done.stderr and not done.stdout
+
+
+@pytest.mark.slow
+def test_only_a_misspelt_setting_is_reported_in_the_row_of_a_million_connections():
+    script = ("import brokers, million\n"
+              "with brokers.Mainspring(None, 'tcp', million.broker_settings(10) + '\\nmqtt.max_inflihgt = 1'): pass")
+    done = subprocess.run(["/usr/bin/python3", "-B", "-c", script], cwd=ROOT / "loadtest", env={**os.environ, "MAINSPRING_BIN": str(binary())},
+                          capture_output=True, text=True, timeout=120, check=True)
+    assert done.stderr.count("ignores a setting") == 1 and "mqtt.max_inflihgt" in done.stderr
