@@ -33,13 +33,13 @@ def await_state(brokers, values):
 class Outage(ExitStack):
     """A cloud and a site whose link has been cut after each topic has crossed."""
 
-    def __init__(self, folder, kind):
+    def __init__(self, folder, kind, more=""):
         super().__init__()
         authority, (size, conf) = Authority(folder, "sites"), SITES[kind]
         with ExitStack() as stack:
             self.cloud = stack.enter_context(Broker(accepting(authority) + "node.workers = 1\ndurable.shards = 2"))
             self.gate = stack.enter_context(Gate(self.cloud.port("ssl:sites")))
-            conf += linking(authority, "basel", f"127.0.0.1:{self.gate.port}", TOPICS) + "durable.shards = 8"
+            conf += linking(authority, "basel", f"127.0.0.1:{self.gate.port}", TOPICS) + "durable.shards = 8\n" + more
             self.nodes = stack.enter_context(Cluster(size, conf)) if size > 1 else [stack.enter_context(Broker(conf))]
             self.site = self.nodes[0]
             await_log(self.cloud, "federation_retained_scan_complete")
@@ -96,3 +96,15 @@ def test_a_conflict_is_resolved_if_the_site_restarts_before_its_change_has_cross
         assert not retained(o.site, BOTH + "expired there")
         assert not {"calm", "calmly deleted"} & o.end().keys()
         await_state([o.cloud, o.site], {**FINAL, "expired there": b"1"})
+
+
+def test_a_tombstone_from_before_a_restart_does_not_count_as_the_last_change_of_the_site(tmp_path):
+    """The expiry removes the site's message without a tombstone, as a crash can."""
+    with Outage(tmp_path, "memory", "retainer.msg_expiry_interval = 10m") as o:
+        put(o.site, [("replaced", b"")])
+        put(o.site, [("replaced", b"2")])
+        put(o.cloud, [("replaced", b"")])
+        o.site.restart()
+        o.site.advance_clock(700)
+        await_state([o.site], {})
+        assert o.end()["replaced"] == [b"", b"2"]

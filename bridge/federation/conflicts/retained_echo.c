@@ -9,6 +9,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
@@ -85,9 +86,11 @@ void fed_echo_note_sent(const struct fed_peer *p, struct view topic)
     free(o);
 }
 
+/* A tombstone from before this start proves nothing, because a crash may have lost a later one. */
 static bool was_deleted_here(const struct fed_peer *p, struct view topic)
 {
-    return fed_tombstones_find(topic) && !fed_tombstones_received_ms(topic, p->id);
+    return fed_tombstones_find(topic) > store_clock_to_unix_ms(fed.started_ms) &&
+           !fed_tombstones_received_ms(topic, p->id);
 }
 
 void fed_echo_note_applied(struct fed_session *s, const struct lane_record *r, const struct message *current)
