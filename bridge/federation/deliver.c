@@ -134,6 +134,14 @@ static bool is_outdated_deletion(const struct fed_peer *p, const struct lane_rec
            fed_routes_are_two_way(r->topic);
 }
 
+static bool is_redundant_echo(struct fed_session *s, const struct lane_record *r, const struct message *m)
+{
+    if (fed_echo_is_wanted(s, r, m) && !changes_nothing(r, m))
+        return false;
+    fed_echo_note_ignored(s, r, m);
+    return true;
+}
+
 static bool is_redundant(struct fed_session *s, const struct lane_record *r, struct current_retained current)
 {
     const struct message *m = current.message;
@@ -141,7 +149,7 @@ static bool is_redundant(struct fed_session *s, const struct lane_record *r, str
     if (r->retain && fed_stale_copy_refuse(s, r, m))
         return true;
     if (has_been_here(r))
-        return !current.is_known || !fed_echo_is_wanted(s, r, m) || changes_nothing(r, m);
+        return !current.is_known || is_redundant_echo(s, r, m);
     if (r->id && came_by_another_route(s->peer, r))
         return true;
     return r->is_sync && current.is_known && (is_outdated_deletion(s->peer, r, m) || changes_nothing(r, m));

@@ -27,7 +27,6 @@
 
 enum {
     PORTION_ROWS = 500,
-    SAME_DELETION_MS = 5, /* the conversions between clocks round the time of a tombstone */
 };
 
 enum list_flags { LIST_FIRST = 1 << 0, LIST_YOU_WERE_RESTORED = 1 << 1, LIST_TOMBSTONES = 1 << 2 };
@@ -314,7 +313,7 @@ static bool precedes_deletion(const struct fed_session *s, const struct message 
     if (was_restored(s, LANES_RESTORED_HERE) && message_stored_ms(m) >= fed.started_ms)
         return false;
     return message_published_unix_ms(m) < deleted_ms &&
-           fed_tombstones_find(message_topic(m)) + SAME_DELETION_MS < deleted_ms;
+           fed_tombstones_find(message_topic(m)) + FED_SAME_DELETION_MS < deleted_ms;
 }
 
 uint64_t fed_compare_deleted_ms(const struct fed_session *s, const struct message *m)

@@ -98,13 +98,15 @@ def test_a_conflict_is_resolved_if_the_site_restarts_before_its_change_has_cross
         await_state([o.cloud, o.site], {**FINAL, "expired there": b"1"})
 
 
-def test_a_tombstone_from_before_a_restart_does_not_count_as_the_last_change_of_the_site(tmp_path):
+@pytest.mark.parametrize("of_the_cloud", [[b""], []])
+def test_a_tombstone_from_before_a_restart_does_not_count_as_the_last_change_of_the_site(tmp_path, of_the_cloud):
     """The expiry removes the site's message without a tombstone, as a crash can."""
     with Outage(tmp_path, "memory", "retainer.msg_expiry_interval = 10m") as o:
         put(o.site, [("replaced", b"")])
         put(o.site, [("replaced", b"2")])
-        put(o.cloud, [("replaced", b"")])
+        for value in of_the_cloud:
+            put(o.cloud, [("replaced", value)])
         o.site.restart()
         o.site.advance_clock(700)
         await_state([o.site], {})
-        assert o.end()["replaced"] == [b"", b"2"]
+        assert o.end() == {"replaced": [*of_the_cloud, b"2"]}

@@ -145,6 +145,17 @@ bool fed_echo_is_wanted(const struct fed_session *s, const struct lane_record *r
            (current || fed_tombstones_received_ms(r->topic, s->peer->id) >= r->time_ms);
 }
 
+/* A crash may have lost the tombstone of an echoed deletion that was applied. That echo then comes again and changes nothing. The topic
+ * is empty, so whatever follows the echo of this side's last deletion is missing here. */
+void fed_echo_note_ignored(struct fed_session *s, const struct lane_record *r, const struct message *current)
+{
+    if (current || r->payload.len > 0 || r->time_ms > store_clock_to_unix_ms(fed.started_ms) ||
+        r->time_ms + FED_SAME_DELETION_MS < fed_tombstones_find(r->topic))
+        return;
+    fed_tombstones_add(s->worker, (struct fed_tombstone){ r->topic, r->time_ms, s->peer->id });
+    fed_echo_note_applied(s, r, NULL);
+}
+
 void fed_echoes_stop(void)
 {
     table_drain(&overwrites, free_overwrite);

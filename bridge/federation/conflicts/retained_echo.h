@@ -27,4 +27,6 @@ void fed_echo_note_applied(struct fed_session *s, const struct lane_record *r, c
 MUST_USE bool fed_echo_may_be_wanted(const struct fed_session *s, const struct lane_record *r);
 MUST_USE bool fed_echo_is_wanted(const struct fed_session *s, const struct lane_record *r,
                                  const struct message *current);
+/* For an echo that may be wanted, and is not published. */
+void fed_echo_note_ignored(struct fed_session *s, const struct lane_record *r, const struct message *current);
 void fed_echoes_stop(void);

@@ -14,6 +14,8 @@
 
 struct worker;
 
+enum { FED_SAME_DELETION_MS = 5 }; /* the conversions between clocks round the time of a tombstone */
+
 struct fed_tombstone {
     struct view topic;
     uint64_t    deleted_ms;
