@@ -191,8 +191,8 @@ static void act_everywhere(struct call *c, void (*here)(struct call *c), void (*
     settings_change(c, here);
     if (c->response->status != 200 || c->request->relayed)
         return;
-    elsewhere_change(c, "listener", c->path[0].p);
-    settings_change(c, store);
+    if (elsewhere_change(c, "listener", c->path[0].p))
+        settings_change(c, store);
 }
 
 void api_listener_start(struct call *c) { act_everywhere(c, start, store_enabled); }

@@ -149,7 +149,8 @@ void api_trace_add(struct call *c)
         reply_refusal(c, st, &s);
         return;
     }
-    elsewhere_change(c, "trace", s.name);    /* wherever its client is, or will be */
+    if (!elsewhere_change(c, "trace", s.name))    /* wherever its client is, or will be */
+        return;
     made = trace_list(s.name);
     reply_json(c, 200, trace_json(c, json_array_get(made, 0)));
     json_decref(made);
@@ -165,8 +166,8 @@ static void no_such_trace(struct call *c)
 void api_trace_stop(struct call *c)
 {
     if (trace_end(c->path[0].p) == ST_OK) {
-        elsewhere_change(c, "trace", c->path[0].p);
-        reply_json(c, 200, json_pack("{s:s, s:b}", "name", c->path[0].p, "enable", 0));
+        if (elsewhere_change(c, "trace", c->path[0].p))
+            reply_json(c, 200, json_pack("{s:s, s:b}", "name", c->path[0].p, "enable", 0));
     } else if (!elsewhere_has(c)) {
         no_such_trace(c);
     }
@@ -175,8 +176,8 @@ void api_trace_stop(struct call *c)
 void api_trace_delete(struct call *c)
 {
     if (trace_delete(c->path[0].p) == ST_OK) {
-        elsewhere_change(c, "trace", c->path[0].p);
-        reply_nothing(c);
+        if (elsewhere_change(c, "trace", c->path[0].p))
+            reply_nothing(c);
     } else if (!elsewhere_has(c)) {
         no_such_trace(c);
     }
@@ -185,8 +186,8 @@ void api_trace_delete(struct call *c)
 void api_traces_clear(struct call *c)
 {
     (void)!trace_delete(NULL);
-    elsewhere_change(c, "trace", "");
-    reply_nothing(c);
+    if (elsewhere_change(c, "trace", ""))
+        reply_nothing(c);
 }
 
 /* ---- reading ---- */

@@ -367,20 +367,31 @@ void elsewhere_too(struct call *c)
     round_fini(&round);
 }
 
-void elsewhere_change(struct call *c, const char *kind, const char *subject)
+static void describe_refusal(const char *node, const struct reply *r, struct buffer *message)
+{
+    json_t     *error = json_text_read(r->body, 0, NULL);
+    const char *cause = json_text_at(error, "message");
+
+    buffer_printf(message, " On node %s: %s (HTTP status %d).", node, *cause ? cause : "refused", r->status);
+    json_decref(error);
+}
+
+bool elsewhere_change(struct call *c, const char *kind, const char *subject)
 {
     struct round  round = ask(c, list_others(c), NULL, NULL);
     struct buffer message = { 0 };
     size_t        head_len;
+    bool          is_refused;
 
     buffer_printf(&message, "not every node has made the change of %.*s.", VIEW_ARG(c->request->head.path));
     head_len = buffer_len(&message);
     for (size_t i = 0; i < round.others->count; i++) {
-        int status = read_reply(&round.questions[i]).status;
+        struct reply reply = read_reply(&round.questions[i]);
 
-        if (status >= 400 && status != 404)
-            buffer_printf(&message, " On node %s: HTTP status %d.", round.others->of[i].name, status);
+        if (reply.status >= 400 && reply.status != 404)
+            describe_refusal(round.others->of[i].name, &reply, &message);
     }
+    is_refused = buffer_len(&message) > head_len;
     for (size_t i = 0; i < json_array_size(c->missing_nodes); i++)
         buffer_printf(&message, " Not on node %s: it does not answer.",
                       json_string_value(json_array_get(c->missing_nodes, i)));
@@ -388,8 +399,11 @@ void elsewhere_change(struct call *c, const char *kind, const char *subject)
         buffer_append(&message, "", 1);
         admin_note_partial_change(c->admin, kind, subject, buffer_view(&message).p);
     }
+    if (is_refused)
+        reply_error(c, 500, "INTERNAL_ERROR", "%s", buffer_view(&message).p);
     buffer_fini(&message);
     round_fini(&round);
+    return !is_refused;
 }
 
 void elsewhere_notify(struct call *c, struct view notice, unsigned wait_ms, struct buffer *pending)

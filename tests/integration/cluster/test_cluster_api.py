@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import time
 from pathlib import Path
@@ -18,6 +19,7 @@ from support.nodes.cluster import Cluster, Node
 from support.mqtt.mqtt_raw import DISCONNECT, Client, Silence
 from support.nodes.cluster_steps import ctl as ctl_once
 from support.nodes.ctl import run as run_program
+from support.nodes.ports import free_port
 
 pytestmark = pytest.mark.xdist_group("cluster_api")    # one cluster for all of them
 PATIENCE = 60.0    # a loaded machine elects slowly
@@ -292,7 +294,8 @@ def test_a_change_that_fails_on_another_node_has_an_alarm_until_the_nodes_agree(
     one, two, three = cluster[0]
     for name in ("first", "second"):
         ctl(two, "traces", "start", name, "topic", f"other/{name}", "--here")
-    assert Api.request(apis[0], "POST", "/trace", {"name": "first", "type": "topic", "topic": "wanted/first"}).status == 200
+    answer = Api.request(apis[0], "POST", "/trace", {"name": "first", "type": "topic", "topic": "wanted/first"})
+    assert answer.status == 500 and f"On node {NAMES[1]}: Trace already exists: first" in answer.json["message"]
     ctl(one, "traces", "start", "second", "topic", "wanted/second", code=1, without=True)
     for name in ("first", "second"):
         assert f"node {NAMES[1]}" in partial_changes(one)[f"trace/{name}"]
@@ -304,6 +307,20 @@ def test_a_change_that_fails_on_another_node_has_an_alarm_until_the_nodes_agree(
     for node, name in itertools.product(cluster[0], ("first", "second")):
         ctl_once(node, "traces", "delete", name, "--here")
     soon(lambda: "trace/first" not in partial_changes(one))
+
+
+@pytest.mark.slow
+def test_a_listener_that_another_node_cannot_start_is_an_error():
+    ports = [free_port() for _ in NAMES]
+    with Cluster(3, make=lambda number, text: Node(f'{text}\nlisteners.tcp.plant.bind = "127.0.0.1:{ports[number]}"'), timeout_scale=1) as (one, _, _):
+        api = Whole(one).login()
+        assert api.post("/listeners/tcp:plant/stop").status == 200
+        with socket.create_server(("127.0.0.1", ports[1])):
+            answer = api.post("/listeners/tcp:plant/start")
+            assert answer.status == 500 and f"On node {NAMES[1]}: tcp:plant" in answer.json["message"]
+            assert "listener/tcp:plant" in partial_changes(one)
+        assert api.post("/listeners/tcp:plant/start").status == 200
+        soon(lambda: not partial_changes(one))
 
 
 @pytest.mark.slow
