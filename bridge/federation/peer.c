@@ -497,11 +497,18 @@ static void read_contract(struct fed_peer *p, struct cursor *c)
     fed_route_barrier_contract_read(p);
 }
 
-static void read_report(struct fed_peer *p, struct view value)
+struct fed_report fed_report_of_row(struct view value)
 {
     struct fed_report report = { .connects = 0 };
 
     memcpy(&report, value.p, min_size(value.len, sizeof(report)));
+    return report;
+}
+
+static void read_report(struct fed_peer *p, struct view value)
+{
+    struct fed_report report = fed_report_of_row(value);
+
     if (report.is_connected && !atomic_load(&p->worker) && strcmp(report.node, fed.broker->node_name) == 0) {
         report.is_connected = false;
         report.since_ms = report.last_seen_ms;

@@ -231,6 +231,8 @@ void fed_peer_publish_contract(struct fed_peer *p, struct worker *w);  /* withou
 void fed_peer_count_duplicate(struct fed_peer *p, struct worker *w);
 
 struct fed_report fed_peer_report(struct fed_peer *p);
+/* Decodes a row "r". The fields that an older release did not write are zero. */
+struct fed_report fed_report_of_row(struct view value);
 /* Whether the report says that the peer is connected, and is younger than three heartbeats. */
 bool fed_report_is_live(const struct fed_report *report);
 /* "connected", "disconnected", or "unknown" if it says connected and is not live. */

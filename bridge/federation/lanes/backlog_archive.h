@@ -13,9 +13,6 @@
 
 struct broker;
 
-/* The row of the table FEDERATION that an import sets itself (bridge/federation/status/rollback.h). An export's copy is ignored. */
-#define FED_ROLLBACK_ROW VIEW("y")
-
 struct fed_backlog_piece {
     struct lane_target target;
     struct view        state;   /* if it is set, only target.peer counts besides */
@@ -35,6 +32,9 @@ MUST_USE bool fed_backlog_piece_check(const struct fed_backlog_piece *piece, uns
 /* Stores a checked piece. Adds to *refused the messages that are left out because their queue is in use. */
 MUST_USE enum status fed_backlog_import(struct broker *b, const struct fed_backlog_piece *piece,
                                         unsigned long *refused);
+
+/* Whether an import takes an export's row of the table FEDERATION. It leaves out those that describe this broker's own history. */
+MUST_USE bool fed_backlog_imports_row(const struct broker *b, struct view key);
 
 /* For the two files: converts the times of a record that are on this broker's clock. */
 void fed_backlog_convert_times(struct lane_record *r, uint64_t (*convert)(uint64_t ms));

@@ -2,14 +2,17 @@
 #include <stdlib.h>
 
 #include "bridge/federation/lanes/backlog_archive.h"
+#include "bridge/federation/peer.h"
 #include "bridge/federation/status/rollback.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_upload.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/awaited.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
+#include "cluster/tables/tables.h"
 #include "storage/shard/lane/lane_import.h"
 
 enum { COMMAND_OVERHEAD = 64 };
@@ -117,6 +120,17 @@ static void begin_import(struct worker *w, void *arg)
 }
 
 /* ---- on the importing thread ---- */
+
+/* The report of another broker may count more connections. It would then outrank all reports of the present connection. */
+bool fed_backlog_imports_row(const struct broker *b, struct view key)
+{
+    struct buffer row = { 0 };
+    bool          has_connected = key.len > 0 && key.p[0] == 'r' && tables_get(b->state->tables, TABLES_FEDERATION, key, &row) &&
+                         fed_report_of_row(buffer_view(&row)).connects > 0;
+
+    buffer_fini(&row);
+    return !has_connected && !view_eq(key, FED_ROLLBACK_ROW);
+}
 
 enum status fed_backlog_import(struct broker *b, const struct fed_backlog_piece *piece, unsigned long *refused)
 {

@@ -111,7 +111,10 @@ static bool is_watched(const struct fed_session *s)
 
 void fed_progress_note_incarnation(struct fed_session *s, const struct lanes_inbound *before)
 {
-    if (before->incarnation && before->incarnation != s->link.progress.in.incarnation)
+    bool has_new_disk = before->incarnation ? before->incarnation != s->link.progress.in.incarnation
+                                            : fed_link_peer_knows_another(&s->link);
+
+    if (has_new_disk)
         known_gaps_add(&s->report.gaps, s->report.complete_until_ms, clock_unix_ms(), KNOWN_GAP_NEW_DISK);
 }
 

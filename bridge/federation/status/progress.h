@@ -35,7 +35,8 @@ void fed_progress_tick(void);
 
 void fed_progress_note_message(struct fed_session *s, enum lane lane, uint64_t seq, const struct lane_record *r);
 void fed_progress_note_heartbeat(struct fed_session *s, const struct fed_heartbeat *h);
-/* With a new disk, the site has lost what it had not sent yet. */
+/* With a new disk, the site has lost what it had not sent yet. If instead this broker is new to a site that has had another one, it
+ * cannot know what became of the messages that went there. */
 void fed_progress_note_incarnation(struct fed_session *s, const struct lanes_inbound *before);
 /* A restored site has lost what it had not sent since its backup. `restored_ms` is by this broker's clock. */
 void fed_progress_note_restore(struct fed_session *s, int64_t restored_ms);

@@ -1,7 +1,6 @@
 /* rollback.c - see rollback.h. */
 #include "bridge/federation/status/rollback.h"
 
-#include "bridge/federation/lanes/backlog_archive.h"
 #include "bridge/federation/lanes/store.h"
 #include "broker/core/backup/store_origin.h"
 #include "broker/core/broker.h"

@@ -14,6 +14,8 @@
 struct broker;
 struct worker;
 
+#define FED_ROLLBACK_ROW VIEW("y")
+
 /* Checks whether the store is a copy. Thread: main, before the first connection. */
 void fed_rollback_start(const struct broker *b);
 /* Once a second on worker 0: stores the result of that check in the row. */

@@ -76,7 +76,7 @@ static json_t *describe_node(const struct broker *b)
 
 /* ---- the cluster ---- */
 
-/* The answers of describe_node(). NULL: one is missing. */
+/* The answers of describe_node(). A null stands for the missing ones. */
 static json_t *ask_nodes(struct call *c)
 {
     json_t *members = read_route(c, "/nodes"), *nodes = json_pack("[o]", describe_node(c->broker)), *one;
@@ -85,10 +85,8 @@ static json_t *ask_nodes(struct call *c)
 
     json_array_foreach(others, i, one)
         (void)json_array_append(nodes, json_object_get(one, "document"));
-    if (!members || json_array_size(nodes) < json_array_size(members)) {
-        json_decref(nodes);
-        nodes = NULL;
-    }
+    if (!members || json_array_size(nodes) < json_array_size(members))
+        (void)json_array_append_new(nodes, json_null());
     json_decref(others);
     json_decref(members);
     return nodes;
@@ -119,7 +117,7 @@ static struct backlog backlog_of(const json_t *action, const char *id, const jso
 {
     struct backlog b = { .rules_until_ms = UINT64_MAX };
     const json_t  *rules = json_object_get(action, "rules");
-    bool           is_reported = nodes != NULL, has_sender = false, needs_margin = json_array_size(nodes) > 1;
+    bool           is_reported = true, has_sender = false, needs_margin = json_array_size(nodes) > 1;
 
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         const json_t *queue = json_object_get(json_object_get(json_array_get(nodes, i), "actions"), id);
@@ -194,6 +192,9 @@ static json_t *row_of(const json_t *site)
                                   json_object_get(up, "dropped"), "actions");
 
     put_complete_until(row, (uint64_t)number_at(site, "complete_until_ms"));
+    if (!json_object_get(row, "complete_until"))
+        (void)json_object_set_new(row, "reason",
+                                  json_string("no heartbeat of the site has confirmed its progress yet"));
     return row;
 }
 

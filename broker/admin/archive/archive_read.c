@@ -287,7 +287,7 @@ static enum status take_row(struct reader *r, const json_t *o)
 
         if (table == TABLES_BANNED)
             row = banned_row_shift(row, -(store_clock_offset_ms() / 1000), &ban);
-        if (table != TABLES_FEDERATION || !view_eq(buffer_view(&key), FED_ROLLBACK_ROW)) {
+        if (table != TABLES_FEDERATION || fed_backlog_imports_row(r->broker, buffer_view(&key))) {
             r->rows = r->rows ? r->rows : tables_request_new();
             tables_request_put(r->rows, table, TABLES_ALWAYS, buffer_view(&key), row);
         }

@@ -10,7 +10,7 @@ from support.nodes.action_queues import action_settings
 from support.nodes.api import Api
 from support.nodes.broker import Broker, binary, shim
 from support.nodes.ctl import ok, run
-from support.nodes.federation_peers import Site, accepting, client
+from support.nodes.federation_peers import HandmadeSite, Site, accepting, client
 from support.servers.authority import Authority
 from support.servers.targets import HttpServer
 from support.waiting import eventually
@@ -225,6 +225,44 @@ def test_an_unmarked_image_from_before_the_last_message_that_crossed_has_a_gap(l
     before_ms = linked.row()["complete_until_ms"]
     linked.catch_up()
     assert assert_one_gap(linked, lost)["from_ms"] == before_ms
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("imports_late", (False, True))
+def test_a_cloud_with_a_new_disk_lists_the_time_before_it_as_a_gap(tmp_path, imports_late):
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority)) as cloud, Site(authority, "a", cloud, 'up = [{ topic = "plant/a/#" }], heartbeat = 1s') as site:
+        plant = Plant(cloud, site)
+        site.connect()
+        site.cut()    # so the export counts more connections than the new disk will
+        acknowledged = plant.publish()
+        plant.catch_up()
+        assert plant.row()["known_gaps"] == []
+        save_export(cloud, tmp_path / "export")
+        site.cut()
+        cloud.stop()
+        shutil.rmtree(cloud.data_dir)
+        cloud.start()
+        site.gate.target = cloud.port("ssl:sites")
+        plant, now = Plant(cloud, site), time.time()
+        site.connect()
+        eventually(lambda: any(row.get("complete_until_ms", 0) > now * 1000 for row in plant.api.get("/federation/completeness").json))
+        if imports_late:
+            ok(cloud, "data", "import", str(tmp_path / "export"))
+            plant, now = Plant(cloud, site), time.time()
+            eventually(lambda: plant.until() > now)
+            assert plant.api.get("/federation/sites/a").json["state"] == "connected"
+        [gap] = plant.row()["known_gaps"]
+        assert gap["reasons"] == ["new_incarnation"] and gap["from_ms"] / 1000 < acknowledged < gap["to_ms"] / 1000
+
+
+def test_a_site_without_a_time_has_a_reason(tmp_path):
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority)) as cloud, HandmadeSite(authority, "a", cloud) as site:
+        site.greet(1, sends=["plant/a/#"])
+        api = Api(cloud).login()
+        row, = eventually(lambda: api.get("/federation/completeness").json)
+        assert "complete_until" not in row and "heartbeat" in row["reason"]
 
 
 @pytest.mark.slow
