@@ -11,7 +11,7 @@
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
 
-enum { REFUSALS_SHOWN = 20, SUBSCRIBERS_CHECKED = 100 };
+enum { TEXTS_LISTED = 20, REFUSALS_SHOWN = 20, SUBSCRIBERS_CHECKED = 100 };
 
 static const char *const finding_names[] = { "not_involved", "passes", "unknown", "check", "stops" };
 
@@ -55,6 +55,23 @@ const char *diagnosis_page(struct diagnosis *d, const char *prefix, const char *
 const char *diagnosis_escaped(struct diagnosis *d, const char *text)
 {
     return diagnosis_page(d, "", text);
+}
+
+const char *diagnosis_listed(struct diagnosis *d, const json_t *list, const char *key)
+{
+    struct buffer text = { 0 };
+    json_t       *kept;
+
+    for (size_t i = 0; i < min_size(json_array_size(list), TEXTS_LISTED); i++) {
+        const json_t *item = json_array_get(list, i);
+
+        buffer_printf(&text, "%s%s", i > 0 ? ", " : "", key ? json_text_at(item, key) : json_string_value(item));
+    }
+    if (json_array_size(list) > TEXTS_LISTED)
+        buffer_printf(&text, " and %zu more", json_array_size(list) - TEXTS_LISTED);
+    kept = keep(d, json_text(buffer_len(&text) > 0 ? buffer_view(&text) : VIEW("empty")));
+    buffer_fini(&text);
+    return json_string_value(kept);
 }
 
 static void note_missing_nodes(struct diagnosis *d, const json_t *answer)
@@ -132,6 +149,13 @@ bool diagnosis_covers(const json_t *filters, const char *topic)
 
 /* ---- facts ---- */
 
+static json_t *client_of_user(struct diagnosis *d, const char *escaped_name, const char *state)
+{
+    json_t *answer = diagnosis_get(d, "/clients?username=%s&conn_state=%s&limit=1", escaped_name, state);
+
+    return json_array_get(json_object_get(answer, "data"), 0);
+}
+
 /* Many devices make up their client ID, so a name that is no client's ID counts as a user name. */
 static void find_client(struct diagnosis *d)
 {
@@ -140,8 +164,9 @@ static void find_client(struct diagnosis *d)
     d->client_id = d->name;
     if (!*name || (d->client = diagnosis_get(d, "/clients/%s", name)) != NULL)
         return;
-    d->client = json_array_get(
-        json_object_get(diagnosis_get(d, "/clients?username=%s&conn_state=connected&limit=1", name), "data"), 0);
+    d->client = client_of_user(d, name, "connected");
+    if (!d->client)
+        d->client = client_of_user(d, name, "disconnected");
     if (d->client)
         d->client_id = json_text_at(d->client, "clientid");
 }
@@ -336,8 +361,10 @@ void api_diagnosis(struct call *c)
     find_refusals(&d);
     find_peers(&d, "sites");
     find_peers(&d, "links");
-    if (*d.topic)
+    if (*d.topic) {
         find_receivers(&d);
+        diagnosis_find_message(&d);
+    }
     reply_json(c, 200, run_stages(&d));
     json_decref(d.answers);
 }

@@ -3,7 +3,7 @@
  * diagnosis.h - follows the messages of a client, topic or device along their path, for GET /diagnosis.
  *
  *   device ─► login ─► access rule ─► policy ─► links ─► messages ─► subscribers ─► rules ─► actions
- *   └────────────────── sources.c ──────────────────┘   └───────────────── targets.c ─────────────┘
+ *   └────────────────── sources.c ──────────────────┘   └────── targets.c ─────┘   └─── rules.c ──┘
  *
  * After the messages, sources.c also checks the named client's session, and whether the messages concern the named client or device.
  * Each stage reads other routes of the API, so it speaks for all nodes. A stage passes only on evidence; without any, it is unknown.
@@ -28,13 +28,15 @@ struct diagnosis {
     uint64_t     now_ms;                   /* since 1970 */
     uint64_t     seen_ms;                  /* the latest message on the topic, if it is recent; else 0 */
     const char  *publisher;                /* the client ID of that message */
+    json_t      *payload;                  /* of that message, borrowed; NULL: it is no text, or not known whole */
+    uint64_t     retained_ms;              /* when the topic's retained message was published; 0: there is none */
 
     enum device_match name_match, device_match; /* of `name` and of `device` */
 
     /* Borrowed from `answers`. */
     json_t *client;           /* NULL: there is no such session */
     json_t *refusals;         /* of this client and topic, the newest first */
-    json_t *rules;            /* that select the topic */
+    json_t *rules;            /* that select the topic; after the stage of rules, those that take part */
     json_t *subscriptions;    /* that match it */
     json_t *streams, *queues; /* that keep it */
     json_t *peers;            /* sites and links */
@@ -65,6 +67,10 @@ MUST_USE bool diagnosis_is_recent(const struct diagnosis *d, uint64_t time_ms);
 MUST_USE bool diagnosis_covers(const json_t *filters, const char *topic);
 /* Whether the link of a peer takes the topic "up" or "down". */
 MUST_USE bool diagnosis_carries(const json_t *peer, const char *direction, const char *topic);
+/* Sets the four fields about the latest message. Waits for one as long as the request says. */
+void diagnosis_find_message(struct diagnosis *d);
+/* Joins the texts of a list; `key` selects a field of its objects, or is NULL. Valid until the diagnosis ends. */
+const char *diagnosis_listed(struct diagnosis *d, const json_t *list, const char *key);
 
 typedef void diagnosis_stage_fn(struct diagnosis *d);
 diagnosis_stage_fn diagnose_devices, diagnose_login, diagnose_access, diagnose_policy, diagnose_links;

@@ -91,8 +91,11 @@ void diagnose_devices(struct diagnosis *d)
     json_array_foreach(d->peers, i, one)
         judge_devices_of_site(d, one);
     if (*d->device && d->device_match == NO_DEVICE)
-        diagnosis_say(d, DOUBTFUL, "devices", 0, "No device here, or at a site that has reported, has the name %s.",
-                      d->device);
+        diagnosis_say(d, DOUBTFUL, "devices", 0, "No device here, or at a site that has reported, has the name %s.%s",
+                      d->device,
+                      json_array_size(d->peers) > 0
+                          ? " Only managed sites report; for another site, repeat the diagnosis on its gateway."
+                          : "");
     else if (*d->device && *d->topic && d->device_match == DEVICE_EXISTS)
         diagnosis_say(d, UNKNOWN, "devices", 0, "Nothing shows that the device %s publishes this topic.", d->device);
 }
@@ -129,13 +132,16 @@ static const json_t *latest_refusal(const struct diagnosis *d, enum refusal_kind
     return NULL;
 }
 
-/* An old refusal may have been remedied since. */
+/* An old refusal may have been remedied since. A topic does not stop at one client's refusal while another's messages arrive. */
 static void say_refusal(struct diagnosis *d, const json_t *refusal, const char *page, const char *what)
 {
-    uint64_t time_ms = diagnosis_time_ms(refusal, "time");
+    uint64_t    time_ms = diagnosis_time_ms(refusal, "time");
+    const char *client = *d->name ? "" : json_text_at(refusal, "clientid");
+    bool        is_of_another = *client && d->seen_ms && *d->publisher && strcmp(client, d->publisher) != 0;
 
-    diagnosis_say(d, diagnosis_is_recent(d, time_ms) ? STOPS : DOUBTFUL, page, time_ms, "%s: %s (count %lld since %s)",
-                  what, json_text_at(refusal, "details"), diagnosis_number(refusal, "count"),
+    diagnosis_say(d, diagnosis_is_recent(d, time_ms) && !is_of_another ? STOPS : DOUBTFUL, page, time_ms,
+                  "%s: %s%s%s%s (count %lld since %s)", what, *client ? "clientid=" : "", client, *client ? " " : "",
+                  json_text_at(refusal, "details"), diagnosis_number(refusal, "count"),
                   json_text_at(refusal, "first_time"));
 }
 
@@ -265,6 +271,9 @@ static bool uses_topic(const struct diagnosis *d)
 /* Messages that flow between other clients prove nothing about the named one. */
 static void say_no_evidence(struct diagnosis *d)
 {
+    const json_t *filters =
+        d->client ? diagnosis_get(d, "/clients/%s/subscriptions", diagnosis_escaped(d, d->client_id)) : NULL;
+
     if (d->name_match == DEVICE_EXISTS)
         diagnosis_say(d, UNKNOWN, "devices", 0, "Nothing shows that the device %s publishes this topic.", d->name);
     else if (diagnosis_number(d->client, "recv_msg") > 0)
@@ -272,6 +281,9 @@ static void say_no_evidence(struct diagnosis *d)
                       "%s has published messages, but the latest one on this topic came from \"%s\". The client does "
                       "not subscribe to the topic.",
                       d->client_id, d->publisher);
+    else if (json_array_size(filters) > 0)
+        diagnosis_say(d, DOUBTFUL, "subscriptions", 0, "No filter of %s matches this topic. It subscribes to %s.",
+                      d->client_id, diagnosis_listed(d, filters, "topic"));
     else if (may_be_behind_a_link(d))
         diagnosis_say(d, UNKNOWN, "federation", 0,
                       "%s has no session here, and the latest message came from \"%s\". If the client uses a linked "
@@ -316,20 +328,6 @@ bool diagnosis_carries(const json_t *peer, const char *direction, const char *to
            (!is_site(peer) || diagnosis_covers(filters_of(peer, "grants", direction), topic));
 }
 
-/* Valid until the diagnosis ends. */
-static const char *listed(struct diagnosis *d, const json_t *filters)
-{
-    struct buffer text = { 0 };
-    json_t       *kept;
-
-    for (size_t i = 0; i < json_array_size(filters); i++)
-        buffer_printf(&text, "%s%s", i > 0 ? ", " : "", json_string_value(json_array_get(filters, i)));
-    kept = json_text(buffer_len(&text) > 0 ? buffer_view(&text) : VIEW("empty"));
-    (void)json_array_append_new(d->answers, kept);
-    buffer_fini(&text);
-    return json_string_value(kept);
-}
-
 static const char *page_of(struct diagnosis *d, const json_t *peer)
 {
     return diagnosis_page(d, is_site(peer) ? "federation/sites/" : "federation/links/", json_text_at(peer, "name"));
@@ -349,7 +347,8 @@ static void judge_trouble(struct diagnosis *d, const json_t *peer)
 
     if (strcmp(json_text_at(peer, "state"), "connected") != 0)
         diagnosis_say(d, DOUBTFUL, page_of(d, peer), (uint64_t)diagnosis_number(peer, "last_seen_ms"),
-                      "%s %s is %s; messages that cross it wait.", kind, name, json_text_at(peer, "state"));
+                      "%s %s is %s (%s); messages that cross it wait.", kind, name, json_text_at(peer, "state"),
+                      *json_text_at(peer, "reason") ? json_text_at(peer, "reason") : "no answer");
     else if (gaps > 0)
         diagnosis_say(d, DOUBTFUL, page_of(d, peer), 0, "%s %s has reported %lld gaps, which may concern other topics.",
                       kind, name, gaps);
@@ -399,6 +398,8 @@ static void judge_warnings(struct diagnosis *d, const json_t *site)
 static void judge_mismatch(struct diagnosis *d, const json_t *peer)
 {
     const json_t *sent = filters_of(peer, "filters", "up"), *granted = filters_of(peer, "grants", "up");
+    const char   *up = diagnosis_listed(d, sent, NULL),
+               *down = diagnosis_listed(d, filters_of(peer, "filters", "down"), NULL);
     const char   *name = json_text_at(peer, "name");
     bool is_used_here = json_array_size(d->rules) + json_array_size(d->subscriptions) + json_array_size(d->streams) +
                             json_array_size(d->queues) >
@@ -406,13 +407,14 @@ static void judge_mismatch(struct diagnosis *d, const json_t *peer)
 
     if (!is_site(peer))
         diagnosis_say(d, is_used_here ? DOUBTFUL : STOPS, page_of(d, peer), 0,
-                      "Link %s does not carry this topic; its up is %s.", name, listed(d, sent));
+                      "Link %s does not carry this topic; its up is %s, and its down is %s.", name, up, down);
     else if (diagnosis_covers(sent, d->topic))
         diagnosis_say(d, STOPS, page_of(d, peer), 0, "%s is outside the grant of %s (%s).", d->topic, name,
-                      listed(d, granted));
+                      diagnosis_listed(d, granted, NULL));
     else if (diagnosis_covers(granted, d->topic) && diagnosis_number(peer, "connects") > 0)
         diagnosis_say(d, STOPS, page_of(d, peer), 0,
-                      "%s is granted this topic, but its link does not send it; its up is %s.", name, listed(d, sent));
+                      "%s is granted this topic, but its link does not carry it; its up is %s, and its down is %s.",
+                      name, up, down);
 }
 
 /* A site keeps a topic that its link does not select, so this broker has no trace of such a message. */
@@ -428,7 +430,7 @@ static void say_uncarried(struct diagnosis *d)
         diagnosis_say(d, DOUBTFUL, "federation", 0,
                       "No site sends this topic. If the device is at a site, its messages stay there. Examples of what "
                       "sites send: %s.",
-                      listed(d, examples));
+                      diagnosis_listed(d, examples, NULL));
     json_decref(examples);
 }
 

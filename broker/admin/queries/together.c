@@ -116,6 +116,8 @@ static void add_status(json_t *to, const json_t *from)
     if (json_is_string(own)) {
         if (!json_equal(own, theirs))
             (void)json_object_set_new(to, "status", json_string("inconsistent"));
+        if (*json_text_at(from, "status_reason") && !*json_text_at(to, "status_reason"))
+            (void)json_object_set(to, "status_reason", json_object_get(from, "status_reason"));
         return;
     }
     if (!json_is_object(own) || !json_is_object(theirs))

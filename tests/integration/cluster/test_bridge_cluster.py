@@ -44,6 +44,8 @@ rule_engine.rules.all {{ sql = "SELECT payload.machine AS machine, payload.seq A
             assert eventually(lambda: api[two].get("/connectors/http:split").json["status"] == "inconsistent")
             assert eventually(lambda: {row["status"] for row in api[one].get("/connectors/http:split").json["node_status"]}
                               == {"connected", "disconnected"})
+            for node in (one, two):
+                assert eventually(lambda node=node: api[node].get("/connectors/http:split").json["status_reason"])
             assert eventually(lambda: "http:split enable=true status=inconsistent" in ctl(one, "connectors", "list"))
 
             with Client(one.port(), timeout=PATIENCE) as there, Client(two.port(), timeout=PATIENCE) as here:

@@ -55,6 +55,16 @@ def test_an_offline_device_is_found_by_its_name_or_topic(plant):
     assert diagnose(plant, "--topic", "plant/pressure/level")[0].startswith("Unknown")
 
 
+def test_an_offline_session_is_found_by_its_user_name(plant):
+    with Client(plant.port()) as logger:
+        assert logger.connect("auto-7f3a", username="logger", clean=False, properties={"session_expiry_interval": 300}).code == 0
+        assert logger.subscribe("plant/saw/#", 1).codes == [1]
+    plant.barrier()
+    headline, stages = diagnose(plant, "--client", "logger", "--topic", "plant/saw/level")
+    assert headline == "The messages stop at: Login"
+    assert stages["login"]["steps"][0]["text"] == "auto-7f3a has a session, but is not connected."
+
+
 def test_a_noisy_client_does_not_hide_another(plant):
     with client(plant, "oven") as oven:
         assert oven.publish("other/oven", b"x", 1).code == 0x87
@@ -169,6 +179,71 @@ def test_a_rule_that_has_seen_no_message_gets_no_all_clear(plant):
         saw.publish("plant/saw/speed", b"{}", 1, retain=True)
     assert Api(plant).login().post("/rules", {"id": "speed", "sql": 'SELECT * FROM "plant/+/speed"', "actions": []}).status == 201
     assert diagnose(plant, "--topic", "plant/saw/speed")[0] == "Unknown: no evidence at: Rules"
+
+
+def test_a_rule_is_judged_by_the_latest_message_of_the_topic(plant):
+    def add_rule(name, condition):
+        assert api.post("/rules", {"id": name, "sql": f'SELECT * FROM "plant/+/t" WHERE {condition}', "actions": []}).status == 201
+
+    def publish_both():
+        saw.publish("plant/oven/t", b'{"t": 90}', 1, retain=True)
+        saw.publish("plant/saw/t", b'{"t": 20}', 1, retain=True)
+
+    api = Api(plant).login()
+    add_rule("hot", "payload.t > 80")
+    with client(plant, "saw") as saw:
+        publish_both()
+        assert diagnose(plant, "--topic", "plant/oven/t")[0] == "Nothing on this broker stops the messages"
+        headline, stages = diagnose(plant, "--topic", "plant/saw/t")
+        assert headline == "Some messages may stop at: Rules" and "hot gives no result" in stages["rules"]["steps"][0]["text"]
+        add_rule("frost", "payload.t < 0")
+        publish_both()
+        headline, stages = diagnose(plant, "--topic", "plant/oven/t")
+        assert headline == "Nothing on this broker stops the messages"
+        assert sorted(step["state"] for step in stages["rules"]["steps"]) == ["not_involved", "passes"]
+        saw.publish("plant/oven/t", b'{"t": 90, "note": "%s"}' % (b"x" * 5000), 1, retain=True)    # more than the broker records
+        assert diagnose(plant, "--topic", "plant/oven/t")[1]["rules"]["state"] != "passes"
+
+
+def test_a_reading_of_bad_quality_gets_no_all_clear(plant):
+    with client(plant, "gateway") as gateway:
+        for quality, headline in (("bad", "Some messages may stop at: Messages"), ("good", "Nothing on this broker stops the messages")):
+            gateway.publish("plant/saw/level", json.dumps({"value": None, "quality": quality}).encode(), 1, retain=True)
+            assert diagnose(plant, "--topic", "plant/saw/level")[0] == headline
+
+
+def test_a_topic_does_not_stop_at_the_refusal_of_another_client():
+    with Broker("""authorization { no_match = deny, sources = [] }
+                   authorization.roles.saw { match.clientid = saw, rules = [{ permission = allow, action = all, topic = "plant/#" }] }""") as b, \
+            client(b, "saw", "plant/#") as saw, client(b, "stranger") as stranger:
+        assert stranger.publish("plant/saw/level", b"{}", 1).code == 0x87
+        assert diagnose(b, "--topic", "plant/saw/level")[0] == "The messages stop at: Access rule"
+        saw.publish("plant/saw/level", b"{}", 1, retain=True)
+        headline, stages = diagnose(b, "--topic", "plant/saw/level")
+        assert headline == "Some messages may stop at: Access rule" and "clientid=stranger" in stages["access"]["steps"][0]["text"]
+
+
+def test_a_reader_with_a_mistyped_filter_is_shown_its_filters(plant):
+    with client(plant, "saw") as saw, client(plant, "reader", "plant/Saw/#"):
+        saw.publish("plant/saw/level", b"{}", 1, retain=True)
+        step, = diagnose(plant, "--client", "reader", "--topic", "plant/saw/level")[1]["session"]["steps"]
+        assert step["text"] == "No filter of reader matches this topic. It subscribes to plant/Saw/#."
+
+
+def test_a_link_shows_both_lists_of_topics_and_why_it_is_down(tmp_path):
+    def links(broker, topic):
+        return diagnose(broker, "--topic", topic)[1]["links"]["steps"][0]["text"]
+
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority)) as cloud, \
+            Site(authority, "a", cloud, 'up = [{ topic = "plant/a/data/#" }], down = [{ topic = "plant/a/cmd/#" }]') as site:
+        site.connect()
+        eventually(lambda: "connected" in ok(cloud, "federation"))
+        for broker in (cloud, site.broker):
+            assert links(broker, "plant/a/recipe").endswith("its up is plant/a/data/#, and its down is plant/a/cmd/#.")
+        site.cut()
+        eventually(lambda: "disconnected" in links(cloud, "plant/a/data/t"))
+        assert f'({Api(cloud).login().get("/federation/sites/a").json["reason"]})' in links(cloud, "plant/a/data/t")
 
 
 def test_many_subscribers_hide_no_offline_one(plant):
