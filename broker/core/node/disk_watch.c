@@ -23,7 +23,8 @@
 enum {
     WINDOW_MS = 300000, /* the rate is that of the last one or two */
     RATE_AFTER_MS = 2000,
-    HELD_MIN_BYTES = 16 * MIB,
+    WAITING_MIN_BYTES = 16 * MIB,
+    HELD_MIN_BYTES = 64 * MIB, /* a store without backlogs has tens of MB between its checkpoints and compactions */
     SOON_S = 6 * 3600,
     LATER_S = 7 * 86400,
     NAMED_MAX = 3,
@@ -59,12 +60,13 @@ uint64_t disk_trend_seconds_left(struct disk_trend *t, struct disk_account accou
 }
 
 /* An active alarm has limits twice as wide, so that it does not flap. */
-bool disk_is_filling(struct disk_account account, uint64_t seconds_left, bool was_filling)
+bool disk_is_filling(struct disk_account account, uint64_t waiting_bytes, uint64_t seconds_left, bool was_filling)
 {
     uint64_t slack = was_filling ? 2 : 1, held = account.held_bytes * slack;
 
-    return held >= HELD_MIN_BYTES && ((held >= account.room_bytes / 9 && seconds_left <= SOON_S * slack) ||
-                                      (held >= account.room_bytes && seconds_left <= LATER_S * slack));
+    return (held >= HELD_MIN_BYTES || waiting_bytes * slack >= WAITING_MIN_BYTES) &&
+           ((held >= account.room_bytes / 9 && seconds_left <= SOON_S * slack) ||
+            (held >= account.room_bytes && seconds_left <= LATER_S * slack));
 }
 
 static void describe_backlogs(const json_t *backlogs, struct buffer *out)
@@ -96,6 +98,23 @@ static void describe_backlogs(const json_t *backlogs, struct buffer *out)
     buffer_printf(out, ". `ctl data backlogs` lists them");
 }
 
+static uint64_t largest_bytes(const json_t *backlogs)
+{
+    return (uint64_t)json_integer_value(json_object_get(json_array_get(backlogs, 0), "bytes"));
+}
+
+/* Backlogs can share messages, so the sum may be too high. */
+static uint64_t waiting_bytes_of(struct broker *b)
+{
+    json_t  *backlogs = backlogs_list(b);
+    uint64_t bytes = watch.file_bytes;
+
+    for (size_t i = 0; i < json_array_size(backlogs); i++)
+        bytes += (uint64_t)json_integer_value(json_object_get(json_array_get(backlogs, i), "bytes"));
+    json_decref(backlogs);
+    return bytes;
+}
+
 /* Takes over `message`. */
 static void update_alarm(struct broker *b, const char *name, struct buffer *message, uint64_t seconds_left)
 {
@@ -108,7 +127,7 @@ static void update_alarm(struct broker *b, const char *name, struct buffer *mess
     other_bytes = space.total_bytes - min_u64(space.total_bytes, space.free_bytes + state_bytes + watch.file_bytes);
     while (json_array_size(backlogs) > NAMED_MAX)
         (void)json_array_remove(backlogs, NAMED_MAX);
-    if (json_array_size(backlogs) > 0)
+    if (largest_bytes(backlogs) >= MIB) /* deleting a smaller one loses messages and frees nothing */
         describe_backlogs(backlogs, message);
     if (watch.file_bytes >= MIB)
         buffer_printf(message, ". Transferred files hold %llu MB", (unsigned long long)(watch.file_bytes / MIB));
@@ -130,7 +149,8 @@ static void watch_room(struct broker *b, struct disk_account account)
     bool                       is_low = disk_reserve_is_low(reserve);
     struct buffer              message = { 0 };
 
-    watch.is_filling = !is_low && disk_is_filling(account, left_s, watch.is_filling);
+    watch.is_filling =
+        !is_low && left_s != UINT64_MAX && disk_is_filling(account, waiting_bytes_of(b), left_s, watch.is_filling);
     if (watch.is_filling) {
         buffer_printf(&message, "stored messages fill the disk: durable messages will be refused in about %llu %s",
                       (unsigned long long)(left_s < 7200 ? left_s / 60 + 1 : left_s / 3600),

@@ -19,7 +19,8 @@ struct disk_trend {
 
 /* Takes a sample, and returns the time until the reserve is reached; UINT64_MAX: the store does not grow. */
 uint64_t disk_trend_seconds_left(struct disk_trend *t, struct disk_account account, uint64_t now_ms);
-/* The store has a tenth of its space and six hours left, or half of it and a week. */
-bool disk_is_filling(struct disk_account account, uint64_t seconds_left, bool was_filling);
+/* The store has a tenth of its space and six hours left, or half of it and a week. A small store counts only if backlogs or
+ * transferred files, the `waiting_bytes`, make it grow. */
+bool disk_is_filling(struct disk_account account, uint64_t waiting_bytes, uint64_t seconds_left, bool was_filling);
 /* In this run, or in an earlier one whose damaged parts were still kept at the start. Thread: any. */
 bool disk_watch_has_seen_damage(void);

@@ -36,9 +36,17 @@ static void test_a_volume_fills_when_the_store_is_large_and_grows(void **state U
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++)
-        assert_int_equal(disk_is_filling(with_mib(cases[i].held_mib, cases[i].room_mib), cases[i].hours_left * 3600,
+        assert_int_equal(disk_is_filling(with_mib(cases[i].held_mib, cases[i].room_mib), 0, cases[i].hours_left * 3600,
                                          cases[i].was_filling),
                          cases[i].is_filling);
+}
+
+static void test_a_small_store_fills_only_with_a_backlog(void **state UNUSED)
+{
+    assert_false(disk_is_filling(with_mib(24, 150), MIB, 60, false));
+    assert_false(disk_is_filling(with_mib(24, 150), MIB, 60, true));
+    assert_true(disk_is_filling(with_mib(24, 150), 20 * MIB, 60, false));
+    assert_true(disk_is_filling(with_mib(70, 100), 0, 60, false));
 }
 
 int main(void)
@@ -46,6 +54,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_time_left_follows_the_growth_of_the_store),
         cmocka_unit_test(test_a_volume_fills_when_the_store_is_large_and_grows),
+        cmocka_unit_test(test_a_small_store_fills_only_with_a_backlog),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
