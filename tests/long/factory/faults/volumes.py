@@ -12,6 +12,7 @@ QUOTA_EXCEEDED = 0x97
 BODY = os.urandom(100_000)
 BATCH = 20
 ANSWER_S = 60
+FULL_S = 3    # after the first refusal, a checkpoint can still free the log's copy of the last messages
 
 
 def connect(run, broker, client_id, **how):
@@ -34,15 +35,19 @@ def has_alarm(broker, name):
 
 def fill(run, broker):
     """Returns how many messages were acknowledged. It is slow until the broker has seen the trend."""
-    stored, is_warned = 0, False
+    stored, is_warned, stored_at = 0, False, run.clock.now
     with connect(run, broker, "camera") as camera:
         for number in itertools.count():
             codes = send_all(camera, ((f"bulk/{number}/{i}", BODY) for i in range(BATCH)))
             assert set(codes) <= {0, QUOTA_EXCEEDED}, codes
             stored += codes.count(0)
+            if 0 in codes:
+                stored_at = run.clock.now
             if QUOTA_EXCEEDED in codes:
                 assert is_warned, f"{broker.name} refuses without the alarm disk_filling before"
-                return stored
+                if run.clock.now > stored_at + FULL_S:
+                    return stored
+                run.sleep(0.2)
             if not is_warned:
                 run.sleep(0.2)
                 is_warned = has_alarm(broker, "disk_filling")
