@@ -85,7 +85,7 @@ struct job {
     size_t                  count;
     char                   *filter;    /* as the client wrote it */
     char                   *topics;    /* what it searches for */
-    struct message         *found[FOUND_MAX];
+    struct message        **found;     /* FOUND_MAX, allocated with `search`: many jobs may wait for a round */
 };
 
 struct turn {
@@ -95,6 +95,7 @@ struct turn {
     struct list    resumed;    /* their sessions have room again; run_resumed() has been posted */
     struct list    asleep;
     uint64_t       passed;     /* what retained_fence_poll() said last */
+    size_t         fenced;     /* jobs that have begun with a wait since the last turn */
     struct table   askers;     /* retained_asked.h */
 };
 
@@ -154,6 +155,7 @@ static void job_free(struct job *j)
     retained_search_free(j->search);
     retained_order_free(j->order);
     durable_walk_leave(&j->walk);
+    free(j->found);
     free(j->filter);
     free(j->topics);
     free(j);
@@ -246,8 +248,10 @@ static enum step job_step(struct worker *w, struct job *j)
 
     if (must_wait(w, j))
         return STEP_PAUSED;
-    if (!j->search)
+    if (!j->search) {
         j->search = retained_search_new(retainer_store(), view_of(j->topics));
+        j->found = mem_alloc(FOUND_MAX * sizeof(struct message *));
+    }
     renew(j);
     for (;;) {
         while (j->at < j->count) {
@@ -345,15 +349,18 @@ static void wake_in(struct turn *t, int ms)
     (void)event_add(&t->timer, &delay);
 }
 
+/* A turn takes more jobs when more have begun to wait, or a burst of subscriptions would pile them up. */
 static void take_turn(struct turn *t)
 {
     const struct node *last = t->running.head.prev;
     const struct node *n = NULL;
+    size_t             most = JOBS_PER_TURN + 2 * t->fenced;
     bool               again = false;
 
+    t->fenced = 0;
     if (t->worker->broker->nodes)
         t->passed = retained_fence_poll(t->worker);
-    for (unsigned i = 0; i < JOBS_PER_TURN && n != last && (n = list_turn(&t->running)); i++) {    /* each once */
+    for (size_t i = 0; i < most && n != last && (n = list_turn(&t->running)); i++) {    /* each once */
         struct job *j = NODE_OWNER(n, struct job, link);
         enum step   step = j->is_ordered ? step_in_order(t->worker, j) : job_step(t->worker, j);
 
@@ -452,6 +459,7 @@ static struct job *job_start(struct session *s, const struct topic_filter *f, co
     j->filter = mem_strndup(f->full);
     j->topics = mem_strndup(f->filter);
     j->fence = fence;
+    t->fenced += fence != 0;
     if (needs_late_shard(s->worker, f->filter))
         log_limited(LOG_WARN, NULL, "retained_delayed clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
                     VIEW_ARG(f->filter));
