@@ -54,7 +54,9 @@ def print_lines(about, lines):
 
 
 def results_of(row: str, lines: list[Line]) -> list[results_page.Result]:
-    return [results_page.result(row, line.work, line.measured, line.peer, line.target, line.met) for line in lines]
+    """A row that was not run leaves its earlier figures in the page."""
+    return [results_page.result(row, line.work, line.measured, line.peer, line.target, line.met) for line in lines
+            if not line.measured.startswith("not run")]
 
 
 def beside_peers(row: Callable[[Options], list[Line]]) -> Callable[[Options], list[Line]]:

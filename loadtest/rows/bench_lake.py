@@ -34,6 +34,7 @@ from support.nodes.memory import peak_memory  # noqa: E402
 from support.servers.authority import Authority  # noqa: E402
 from support.waiting import eventually  # noqa: E402
 
+EDGE_PROGRAM = os.environ.pop("MAINSPRING_EDGE", None)    # a broker that inherited it would read it as the setting `edge`
 OBJECTS = 3
 MEMORY_MIB_MAX = 64
 SECONDS_MAX = 600
@@ -117,7 +118,7 @@ def measure_file(lake: Any, nodes: Any, site: Any, size: int) -> list[Line]:
 
 def make_site(link: str, disk: Path) -> Any:
     broker = Broker(f"log.console.level = info\n{link}{exporter('federation.link = cloud')}", disk=disk)
-    broker.program = os.environ.get("MAINSPRING_EDGE")
+    broker.program = EDGE_PROGRAM
     return broker
 
 

@@ -84,6 +84,14 @@ def test_a_row_that_the_manual_shows_stays_out_of_the_results_page(tmp_path):
         assert lines == [f"| `{row}` | work | 2 us |  |  | {release}, run 1 |"]
 
 
+def test_a_row_that_is_not_run_and_the_program_of_the_site_leave_no_trace():
+    script = ("import os, table, rows.bench_lake as lake\n"
+              "print(table.results_of('row', [table.Line('work', 'not run: NAB is not set')]), lake.EDGE_PROGRAM, 'MAINSPRING_EDGE' in os.environ)")
+    done = subprocess.run(["/usr/bin/python3", "-B", "-c", script], cwd=ROOT / "loadtest", env={**os.environ, "MAINSPRING_EDGE": "static"},
+                          capture_output=True, text=True, timeout=60, check=True)
+    assert done.stdout == "[] static False\n"
+
+
 @pytest.mark.slow
 def test_a_cluster_row_starts_three_nodes_of_a_peer(tmp_path):
     command = peer(tmp_path, f'echo "$BENCH_NODE $BENCH_CLUSTER_PORTS" >> "{tmp_path}/nodes"\nexec mosquitto -c mosquitto.conf')
