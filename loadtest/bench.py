@@ -18,7 +18,7 @@ the rows with a target relative to the peer of that name, and memory per filter;
 those of the first table in docs/evaluate/performance.md.
 
 Rows that begin with "durable" measure what is on disk, in a table of their own
-(durable.py); "--only durable" is all of them, in a quarter of an hour. So do
+(durable.py); "--only durable" is all of them, in twenty minutes. So do
 those that begin with "auth" what logins cost (login.py), in seven, and with
 "bridge" how fast records leave for other servers (bridge.py), in one, with "rules" what rules do (rules.py), in four, and with
 "cluster" what three nodes do together (cluster.py), in seven. Those with "azure" measure the Azure connectors (bench_azure.py).
