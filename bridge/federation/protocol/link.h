@@ -250,7 +250,7 @@ static inline bool fed_link_peer_knows_us(const struct fed_link *l)
 {
     return l->_peer.known_incarnation == l->stored.incarnation;
 }
-/* Whether the peer's last connection was with other lanes, such as those of a lost disk. Valid as long. */
+/* Whether the peer's last connection was with other lanes, such as those of a lost disk. Valid from `started` on. */
 static inline bool fed_link_peer_knows_another(const struct fed_link *l)
 {
     return l->_peer.known_incarnation != 0 && !fed_link_peer_knows_us(l);

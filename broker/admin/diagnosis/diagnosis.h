@@ -67,7 +67,7 @@ MUST_USE bool diagnosis_is_recent(const struct diagnosis *d, uint64_t time_ms);
 MUST_USE bool diagnosis_covers(const json_t *filters, const char *topic);
 /* Whether the link of a peer takes the topic "up" or "down". */
 MUST_USE bool diagnosis_carries(const json_t *peer, const char *direction, const char *topic);
-/* Sets the four fields about the latest message. Waits for one as long as the request says. */
+/* Sets seen_ms, publisher, payload and retained_ms. Waits for a message as long as the request says. */
 void diagnosis_find_message(struct diagnosis *d);
 /* Joins the texts of a list; `key` selects a field of its objects, or is NULL. Valid until the diagnosis ends. */
 const char *diagnosis_listed(struct diagnosis *d, const json_t *list, const char *key);

@@ -398,8 +398,8 @@ static void judge_warnings(struct diagnosis *d, const json_t *site)
 static void judge_mismatch(struct diagnosis *d, const json_t *peer)
 {
     const json_t *sent = filters_of(peer, "filters", "up"), *granted = filters_of(peer, "grants", "up");
-    const char   *up = diagnosis_listed(d, sent, NULL),
-               *down = diagnosis_listed(d, filters_of(peer, "filters", "down"), NULL);
+    const char   *up = diagnosis_listed(d, sent, NULL);
+    const char   *down = diagnosis_listed(d, filters_of(peer, "filters", "down"), NULL);
     const char   *name = json_text_at(peer, "name");
     bool is_used_here = json_array_size(d->rules) + json_array_size(d->subscriptions) + json_array_size(d->streams) +
                             json_array_size(d->queues) >
