@@ -152,12 +152,34 @@ static void put_complete_until(json_t *object, uint64_t until_ms)
     (void)json_object_set_new(object, "complete_until_ms", json_integer((json_int_t)until_ms));
 }
 
-static void add_action(json_t *rows, const json_t *action, const json_t *nodes, uint64_t asked_ms)
+/* The messages of a disabled rule do not reach the target. The caller's; NULL: all rules of the action are enabled. */
+static json_t *name_disabled_rule(const struct conf *conf, const json_t *action)
+{
+    const json_t *name;
+    size_t        i;
+
+    for (size_t r = 0; r < conf->rule_engine.rules_count; r++) {
+        const struct conf_rule *rule = &conf->rule_engine.rules[r];
+
+        if (rule->enable)
+            continue;
+        json_array_foreach(json_object_get(action, "rules"), i, name) {
+            if (view_eq_str(json_string_view(name), rule->id))
+                return json_sprintf("its rule %s is disabled", rule->id);
+        }
+    }
+    return NULL;
+}
+
+static void add_action(const struct call *c, json_t *rows, const json_t *action, const json_t *nodes, uint64_t asked_ms)
 {
     json_t        *id = json_sprintf("%s:%s", json_text_at(action, "type"), json_text_at(action, "name")), *row;
+    json_t        *disabled = name_disabled_rule(c->conf, action);
     struct backlog b = backlog_of(action, json_string_value(id), nodes, asked_ms);
     size_t         i;
 
+    if (disabled)
+        b.unknown = json_string_value(disabled);
     json_array_foreach(rows, i, row) {
         uint64_t site_ms = min_u64(progress_history_recall(PROGRESS_OF_SITE, json_text_at(row, "site"), b.age_ms),
                                       (uint64_t)number_at(row, "complete_until_ms"));
@@ -169,6 +191,7 @@ static void add_action(json_t *rows, const json_t *action, const json_t *nodes, 
         put_complete_until(entry, reason ? 0 : min_u64(site_ms, b.rules_until_ms));
         (void)json_array_append_new(json_object_get(row, "actions"), entry);
     }
+    json_decref(disabled);
     json_decref(id);
 }
 
@@ -212,7 +235,7 @@ static json_t *describe_cluster(struct call *c)
     nodes = json_array_size(actions) > 0 ? ask_nodes(c) : NULL;
     json_array_foreach(actions, i, one) {
         if (json_array_size(json_object_get(one, "rules")) > 0)
-            add_action(rows, one, nodes, asked_ms);
+            add_action(c, rows, one, nodes, asked_ms);
     }
     json_decref(nodes);
     json_decref(actions);

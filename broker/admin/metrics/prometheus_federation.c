@@ -168,15 +168,16 @@ static void put_alarms(struct peers *p)
     }
 }
 
-/* An unknown time has no sample. */
+/* An unknown time is 0, as that of a site is, so that the alert also fires for it. */
 static void put_actions(struct peers *p)
 {
     json_t *rows = completeness_watch_last(), *peer, *row, *action;
     size_t  i, k, n;
     char    more[LABELS_MAX] = ",";
 
-    begin_family(p, "action_complete_until_timestamp_seconds", "gauge",
-                 "All that the site acknowledged before then has reached the action's target, or is a gap.");
+    begin_family(
+        p, "action_complete_until_timestamp_seconds", "gauge",
+        "All that the site acknowledged before then has reached the action's target, or is a gap. 0 is unknown.");
     json_array_foreach(p->all, i, peer) {
         json_array_foreach(rows, k, row) {
             if (!json_equal(json_object_get(row, "site"), json_object_get(peer, "name")))
@@ -184,8 +185,7 @@ static void put_actions(struct peers *p)
             json_array_foreach(json_object_get(row, "actions"), n, action) {
                 (void)figures_label(more + 1, sizeof(more) - 1, "action",
                                     json_string_value(json_object_get(action, "id")));
-                if (number_at(action, "complete_until_ms") > 0)
-                    put_sample(p, peer, more, floor(number_at(action, "complete_until_ms") / 1000));
+                put_sample(p, peer, more, floor(number_at(action, "complete_until_ms") / 1000));
             }
         }
     }

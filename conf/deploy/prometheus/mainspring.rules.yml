@@ -264,14 +264,15 @@ groups:
           summary: "site {{ $labels.site }}: its data is not complete for the last hour"
           action: "`mainspring ctl federation` shows its line and its backlog"
       - alert: MainspringActionIncomplete
-        # An action for files sends one for each period, which is an hour by default.
+        # An action for files sends one for each period, which is an hour by default. An unknown time is 0, as while a node restarts.
         expr: >-
           max by (site) (emqx_federation_site_complete_until_timestamp_seconds) - on (site) group_right
           max by (site, action) (emqx_federation_site_action_complete_until_timestamp_seconds) > 7200
+        for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "action {{ $labels.action }}: its target is over two hours behind site {{ $labels.site }}"
-          action: "`mainspring ctl alarms list` names the action's fault; a rule with state also waits for the slowest site"
+          summary: "action {{ $labels.action }}: its target is not known to be within two hours of site {{ $labels.site }}"
+          action: "the site's page in the dashboard gives the time or why there is none; `mainspring ctl alarms list` names the action's fault"
       - alert: MainspringSiteQueueAlmostFull
         expr: max by (site, direction, priority) (emqx_federation_site_queue_fill_ratio) > 0.8
         labels: { severity: warning }

@@ -2,13 +2,13 @@
 rule_files: [mainspring.rules.yml]
 evaluation_interval: 1m
 tests:
-  - interval: 10m
+  - interval: 5m
     input_series:
-      - { series: 'emqx_federation_site_complete_until_timestamp_seconds{site="basel", instance="a"}', values: "0+600x18" }
-      - { series: 'emqx_federation_site_complete_until_timestamp_seconds{site="bern", instance="a"}', values: "0x18" }
-      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="basel", action="http:a", instance="a"}', values: "0x18" }
-      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="basel", action="http:b", instance="a"}', values: "0+600x18" }
-      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="bern", action="http:a", instance="a"}', values: "0x18" }
+      - { series: 'emqx_federation_site_complete_until_timestamp_seconds{site="basel", instance="a"}', values: "0+300x36" }
+      - { series: 'emqx_federation_site_complete_until_timestamp_seconds{site="bern", instance="a"}', values: "0x36" }
+      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="basel", action="http:a", instance="a"}', values: "0x36" }
+      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="basel", action="http:b", instance="a"}', values: "0+300x27 0x3 9600+300x4" }
+      - { series: 'emqx_federation_site_action_complete_until_timestamp_seconds{site="bern", action="http:a", instance="a"}', values: "0x36" }
     alert_rule_test:
       - { eval_time: 60m, alertname: MainspringSiteIncomplete }
       - eval_time: 70m
@@ -18,14 +18,14 @@ tests:
             exp_annotations:
               summary: "site bern: its data is not complete for the last hour"
               action: "`mainspring ctl federation` shows its line and its backlog"
-      - { eval_time: 120m, alertname: MainspringActionIncomplete }
-      - eval_time: 130m
+      - { eval_time: 150m, alertname: MainspringActionIncomplete }
+      - eval_time: 170m
         alertname: MainspringActionIncomplete
         exp_alerts:
           - exp_labels: { severity: warning, site: basel, action: "http:a" }
             exp_annotations:
-              summary: "action http:a: its target is over two hours behind site basel"
-              action: "`mainspring ctl alarms list` names the action's fault; a rule with state also waits for the slowest site"
+              summary: "action http:a: its target is not known to be within two hours of site basel"
+              action: "the site's page in the dashboard gives the time or why there is none; `mainspring ctl alarms list` names the action's fault"
   - interval: 1m
     input_series:
       - { series: 'emqx_federation_site_disk_total_bytes{site="basel", instance="a"}', values: "100x31" }

@@ -101,6 +101,23 @@ def test_the_event_and_the_metric_give_the_time_of_an_action_with_a_backlog_that
                    plant.api.get("/prometheus/stats").text)
 
 
+def test_an_action_has_no_time_while_one_of_its_rules_is_disabled(tmp_path, server):
+    def metric_is_zero():
+        cloud.advance_clock(30)
+        return 'site_action_complete_until_timestamp_seconds{site="a",action="http:a"} 0\n' in plant.api.get("/prometheus/stats").text
+
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority) + rules(server)) as cloud, Site(authority, "a", cloud, 'up = [{ topic = "plant/a/#" }], heartbeat = 1s') as site:
+        plant = Plant(cloud, site)
+        assert plant.api.post("/rules", {"id": "more", "sql": 'SELECT * FROM "plant/b/#"', "actions": ["http:a"], "enable": False}).status == 201
+        plant.catch_up()
+        [action] = plant.row()["actions"]
+        assert "complete_until" not in action and action["reason"] == "its rule more is disabled"
+        eventually(metric_is_zero)
+        assert plant.api.put("/rules/more", {"enable": True}).status == 200
+        eventually(lambda: plant.until("http:a") > 0)
+
+
 @pytest.mark.slow
 def test_an_action_of_a_rule_with_state_waits_for_its_windows(tmp_path, server):
     authority = Authority(tmp_path, "sites")
