@@ -5,6 +5,8 @@ const { open, run } = require('./browser')
 const { accessibility, layout } = require('./page_checks')
 
 const [, , url, site, folder] = process.argv
+const gaps = [{ from_ms: Date.UTC(2018, 5), to_ms: Date.UTC(2018, 6), reasons: ['queue_full'] }]
+const action = { id: 'http:lake', dropped: 0, dead_letters: 2, rule_failures: 0 }
 
 run(async () => {
   const { browser, page, errors } = await open()
@@ -19,9 +21,11 @@ run(async () => {
     }
   }
 
-  // The note of the overview's tile when the sites are complete until these times.
-  async function noteForTimes(times) {
-    await page.route('**/federation/sites', (route) => route.fulfill({ json: sites.map((one, i) => ({ ...one, complete_until_ms: times[i] })) }))
+  // The note of the overview's tile when the sites are complete until these times, and each has these actions.
+  async function noteForTimes(times, actions = []) {
+    const rows = sites.map((one, i) => ({ site: one.name, complete_until_ms: times[i], known_gaps: gaps, actions }))
+
+    await page.route('**/federation/completeness', (route) => route.fulfill({ json: rows }))
     await page.goto(`${url}#/overview`)
     await page.reload()
     await tile.waitFor()
@@ -55,6 +59,13 @@ run(async () => {
   await page.getByRole('heading', { name: 'Outages' }).waitFor()
   seen.history = await page.locator('main').innerText()
   seen.completeUntil = [await noteForTimes([Date.UTC(2021, 5), Date.UTC(2020, 5)]), await noteForTimes([Date.UTC(2021, 5), undefined])]
+  seen.withActions = [await noteForTimes([Date.UTC(2021, 5), Date.UTC(2020, 5)], [{ ...action, complete_until_ms: Date.UTC(2019, 5) }]),
+    await noteForTimes([Date.UTC(2021, 5), Date.UTC(2020, 5)], [{ ...action, reason: 'its rule lake is disabled' }])]
+  await page.goto(`${url}#/sites/site/${site}`)
+  const completeness = page.locator('section.card', { has: page.getByRole('heading', { name: 'Complete until' }) })
+
+  seen.completeness = await completeness.innerText()
+  await check('federation-completeness')
   console.log(JSON.stringify(seen))
   await browser.close()
 })

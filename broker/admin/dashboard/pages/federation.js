@@ -11,7 +11,7 @@ const DIRECTIONS = { up: "Up: from the site", down: "Down: to the site" };
 const NOUNS = { sites: "Site", links: "Link" };
 const REASONS = {
     queue_full: "queue full", max_age: "too old", superseded: "replaced by a newer value", expired: "expired", not_authorized: "outside the grant",
-    refused: "refused", too_large: "too large", lost: "lost with a disk",
+    refused: "refused", too_large: "too large", lost: "lost with a disk", new_incarnation: "a disk was replaced or restored",
 };
 
 function size(bytes) {
@@ -51,17 +51,25 @@ async function allPeers() {
     return Object.entries({ sites, links }).filter(([, peers]) => peers.length);
 }
 
+// The earliest time up to which these sites are complete, here and at the target of every action.
+async function completeUntil(sites) {
+    const rows = (await get("/federation/completeness").catch(() => [])).filter((row) => sites.some((site) => site.name === row.site));
+    const earliest = Math.min(...rows.flatMap((row) => [row, ...row.actions]).map((part) => part.complete_until_ms ?? 0));
+
+    return rows.length > 0 && earliest > 0 ? `Complete until ${when(earliest)}` : "Complete until: unknown";
+}
+
 // The overview's tiles, as [title, page, result]. There are none without federation.
 export async function federationHealth() {
-    return (await allPeers()).map(([kind, all]) => {
+    return Promise.all((await allPeers()).map(async ([kind, all]) => {
         const peers = all.filter(isInService);
         const connected = peers.filter((peer) => peer.state === "connected").length;
-        const completeUntil = peers.length && Math.min(...peers.map((peer) => peer.complete_until_ms ?? 0));
+        const note = kind === "sites" && peers.length > 0 && await completeUntil(peers);
         const problems = peers.flatMap((peer) => problemsOf(kind, peer).map((text) => [text, pageOf(kind, peer), `${peer.state === "connected" ? "link" : "peer"}/${peer.name}`]));
 
         return [`${NOUNS[kind]}s`, "sites",
-            { text: `${connected} of ${peers.length} connected`, note: completeUntil > 0 && `Complete until ${when(completeUntil)}`, problems, kind: connected < peers.length ? "bad" : problems.length ? "warn" : "good" }];
-    });
+            { text: `${connected} of ${peers.length} connected`, note, problems, kind: connected < peers.length ? "bad" : problems.length ? "warn" : "good" }];
+    }));
 }
 
 // `more` has further columns.
@@ -129,3 +137,20 @@ export function peerSummary(kind, peer, more = [], actions = "") {
 }
 
 export const peerQueues = (kind, peer) => h("div.charts", {}, Object.entries(DIRECTIONS).map(([key, title]) => directionCard(title, kind, peer, key)));
+
+// `row` is the site's part of GET /federation/completeness.
+export function completenessCard(row) {
+    const count = (key) => (part) => part.id ? marked(number(part[key]), part[key] > 0) : undefined;
+
+    return card("Complete until", table([
+        ["Arrived at", (part) => part.id ? `the target of ${part.id}` : "this broker"],
+        ["Complete until", (part) => part.complete_until_ms ? when(part.complete_until_ms) : [pill("unknown", "warn"), h("div.details", {}, part.reason)]],
+        ["Dropped", count("dropped"), "number"],
+        ["Dead letters", count("dead_letters"), "number"],
+        ["Rule failures", count("rule_failures"), "number"],
+    ], [row, ...row.actions]), table([
+        ["Gap from", (gap) => gap.from_ms ? when(gap.from_ms) : "the beginning"],
+        ["To", (gap) => when(gap.to_ms)],
+        ["Reasons", (gap) => gap.reasons.map((reason) => REASONS[reason] ?? reason).join(", ")],
+    ], row.known_gaps, "No known gaps."));
+}

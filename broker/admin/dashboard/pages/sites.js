@@ -3,7 +3,7 @@ import { api, get, has, mayChange } from "../api.js";
 import { chart } from "../chart.js";
 import { act, button, card, crumbs, duration, facts, field, goTo, h, number, pill, poll, table, update, values, when } from "../dom.js";
 import { manualLink } from "../manual.js";
-import { isManaged, peerQueues, peerSummary, peerTable } from "./federation.js";
+import { completenessCard, isManaged, peerQueues, peerSummary, peerTable } from "./federation.js";
 
 const EVERY_MS = 2000;
 const MINUTE_MS = 60000;
@@ -91,7 +91,7 @@ function oneSite(place, name) {
 
     place.append(crumbs("sites", "Sites", name), summary, h("div.charts", {}, Object.values(charts)), lists);
     return poll(place, EVERY_MS, async () => {
-        const [site, history, devices, log] = await Promise.all(["", "/history", "/devices", "/log"].map((part) => get(path + part)));
+        const [completeness, site, history, devices, log] = await Promise.all([get("/federation/completeness"), ...["", "/history", "/devices", "/log"].map((part) => get(path + part))]);
         const spanMs = Math.max(MINUTE_MS, (history.hour.at(-1)?.time_ms ?? 0) - (history.hour[0]?.time_ms ?? 0));
 
         update(summary, peerSummary("sites", site, [
@@ -100,7 +100,7 @@ function oneSite(place, name) {
             ["Clients", isManaged(site) ? number(site.health.clients) : null],
         ], siteActions(place, path, site)));
         for (const [what, element] of Object.entries(charts)) element.show(history.hour.map((s) => [s.time_ms, what === "backlog" && s.connected === false ? NaN : s[`up_${what}`], s[`down_${what}`]]), spanMs);
-        update(lists, peerQueues("sites", site), card("Outages", table([["From", (o) => when(o.from_ms)], ["Duration", (o) => duration((o.to_ms || Date.now()) - o.from_ms)], ["Reason", (o) => o.reason]],
+        update(lists, completeness.filter((row) => row.site === name).map(completenessCard), peerQueues("sites", site), card("Outages", table([["From", (o) => when(o.from_ms)], ["Duration", (o) => duration((o.to_ms || Date.now()) - o.from_ms)], ["Reason", (o) => o.reason]],
             history.outages, "No outages.")), !isManaged(site) ? card("", h("p.empty", {}, "This site has not reported its alarms, devices and warnings. A gateway reports them once it has joined with a token, or has the setting federation.gateway.link.")) : [
             card("Alarms", table([["Alarm", (a) => a.name], ["Message", (a) => a.message]], site.health.alarms, "No alarms.")),
             card("Devices", table([["Device", (d) => d.name], ["Driver", (d) => d.driver], ["State", (d) => badge(d.state)], ["Reason", (d) => d.reason || undefined]],
