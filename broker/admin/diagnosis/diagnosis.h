@@ -32,6 +32,7 @@ struct diagnosis {
     uint64_t     retained_ms;              /* when the topic's retained message was published; 0: there is none */
 
     enum device_match name_match, device_match; /* of `name` and of `device` */
+    bool              has_own_device;           /* a device that this broker reads publishes the topic */
 
     /* Borrowed from `answers`. */
     json_t *client;           /* NULL: there is no such session */

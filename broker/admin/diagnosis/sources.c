@@ -43,6 +43,7 @@ static void judge_device(struct diagnosis *d, const json_t *device, const char *
     const char *why = json_text_at(device, *json_text_at(device, "detail") ? "detail" : "reason");
     uint64_t    seen_ms = latest_reading_ms(device);
 
+    d->has_own_device |= !*site && publishes_topic(d, device);
     note_device(d, device, d->name, &d->name_match);
     note_device(d, device, d->device, &d->device_match);
     if (strcmp(state, "online") != 0)
@@ -150,7 +151,16 @@ static bool is_connected(const struct diagnosis *d)
     return json_is_true(json_object_get(d->client, "connected"));
 }
 
-/* A client that this broker does not know may be at a site. */
+static bool is_subscriber(const struct diagnosis *d)
+{
+    for (size_t i = 0; i < json_array_size(d->subscriptions); i++) {
+        if (strcmp(json_text_at(json_array_get(d->subscriptions, i), "clientid"), d->client_id) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* A client that this broker does not know may be at a site. The stage of subscribers judges a reader that is offline. */
 void diagnose_login(struct diagnosis *d)
 {
     const json_t *latest = json_array_get(d->refusals, 0);
@@ -164,7 +174,7 @@ void diagnose_login(struct diagnosis *d)
     else if (latest && kind_of(latest) == OF_LOGIN)
         say_refusal(d, latest, "refusals", "The client was refused");
     else if (d->client && !latest)
-        diagnosis_say(d, STOPS, page, diagnosis_time_ms(d->client, "disconnected_at"),
+        diagnosis_say(d, is_subscriber(d) ? UNKNOWN : STOPS, page, diagnosis_time_ms(d->client, "disconnected_at"),
                       "%s has a session, but is not connected.", d->client_id);
     else if (latest)
         diagnosis_say(d, UNKNOWN, NULL, diagnosis_time_ms(latest, "time"),
@@ -211,15 +221,6 @@ static bool explain_access(struct diagnosis *d)
     json_decref(answer);
     buffer_fini(&text);
     return json_array_size(d->steps) > 0;
-}
-
-static bool is_subscriber(const struct diagnosis *d)
-{
-    for (size_t i = 0; i < json_array_size(d->subscriptions); i++) {
-        if (strcmp(json_text_at(json_array_get(d->subscriptions, i), "clientid"), d->client_id) == 0)
-            return true;
-    }
-    return false;
 }
 
 /* The named client may be the topic's reader, which needs no right to publish. */
@@ -417,6 +418,13 @@ static void judge_mismatch(struct diagnosis *d, const json_t *peer)
                       name, up, down);
 }
 
+static bool is_published_here(const struct diagnosis *d)
+{
+    if (d->client || d->has_own_device)
+        return true;
+    return d->seen_ms && !*d->device && (!*d->name || strcmp(d->publisher, d->client_id) == 0);
+}
+
 /* A site keeps a topic that its link does not select, so this broker has no trace of such a message. */
 static void say_uncarried(struct diagnosis *d)
 {
@@ -424,7 +432,7 @@ static void say_uncarried(struct diagnosis *d)
 
     for (size_t i = 0; i < json_array_size(d->peers) && json_array_size(examples) < FILTERS_SHOWN; i++)
         (void)json_array_append(examples, json_array_get(filters_of(json_array_get(d->peers, i), "filters", "up"), 0));
-    if (d->client)
+    if (is_published_here(d))
         diagnosis_say(d, NOT_INVOLVED, "federation", 0, "No site sends or receives this topic.");
     else
         diagnosis_say(d, DOUBTFUL, "federation", 0,

@@ -61,8 +61,9 @@ def test_an_offline_session_is_found_by_its_user_name(plant):
         assert logger.subscribe("plant/saw/#", 1).codes == [1]
     plant.barrier()
     headline, stages = diagnose(plant, "--client", "logger", "--topic", "plant/saw/level")
-    assert headline == "The messages stop at: Login"
+    assert headline.endswith("stop at: Subscribers")
     assert stages["login"]["steps"][0]["text"] == "auto-7f3a has a session, but is not connected."
+    assert diagnose(plant, "--client", "logger", "--topic", "plant/logger/state")[0] == "The messages stop at: Login"
 
 
 def test_a_noisy_client_does_not_hide_another(plant):
@@ -156,6 +157,22 @@ def test_a_link_that_carries_the_topic_clears_only_the_client_that_has_published
         historian.message()
         assert headline("absent") == "Unknown: no evidence at: Session"
         assert headline("saw") == headline("historian") == "Nothing on this broker stops the messages"
+
+
+def test_links_are_not_doubted_for_a_topic_that_is_published_on_this_broker(tmp_path):
+    def links(*words):
+        return diagnose(cloud, *words)[1]["links"]["state"]
+
+    authority = Authority(tmp_path, "sites")
+    press = f'devices.press {{ driver = modbus, topic = "lab/press", tcp = "127.0.0.1:{free_port()}", tags.level.address = 0 }}\n'
+    with Broker(accepting(authority) + press) as cloud, Site(authority, "a", cloud, 'up = [{ topic = "plant/a/#" }]') as site:
+        site.connect()
+        eventually(lambda: "connected" in ok(cloud, "federation"))
+        doubt = links("--topic", "lab/oven/t")
+        with client(cloud, "oven") as oven:
+            oven.publish("lab/oven/t", b"1", 1, retain=True)
+        assert links("--topic", "lab/oven/t") == links("--topic", "lab/press/level") == "not_involved" != doubt
+        assert links("--client", "absent", "--topic", "lab/oven/t") == doubt
 
 
 def test_a_device_gets_no_all_clear_from_the_messages_of_another():
