@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "storage/shard/lane/lanes.h"
+
 enum { JOIN_MS = 1000 };
 
 static struct known_gap join_gaps(struct known_gap a, struct known_gap b)
@@ -41,6 +43,8 @@ static json_t *reasons_json(uint64_t reasons)
         if (reasons >> reason & 1)
             (void)json_array_append_new(names, json_string(gap_reason_name((enum gap_reason)reason)));
     }
+    if (reasons >> KNOWN_GAP_RULE_DISABLED & 1)
+        (void)json_array_append_new(names, json_string("rule_disabled"));
     if (reasons >> KNOWN_GAP_NEW_DISK & 1)
         (void)json_array_append_new(names, json_string("new_incarnation"));
     return names;

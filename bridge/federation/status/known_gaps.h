@@ -9,16 +9,16 @@
  */
 #include <jansson.h>
 
-#include "storage/shard/lane/lanes.h"
+#include "broker/lib/base/base.h"
 
-enum { KNOWN_GAPS_MAX = 8, KNOWN_GAP_NEW_DISK = 63 };
+enum { KNOWN_GAPS_MAX = 8, KNOWN_GAP_RULE_DISABLED = 62, KNOWN_GAP_NEW_DISK = 63 };
 
 /* Stored as it is. */
 struct known_gaps {
     struct known_gap {
         uint64_t from_ms, to_ms;
         uint64_t
-            reasons; /* a bit for each enum gap_reason, and KNOWN_GAP_NEW_DISK; 0: this one and the next are unused */
+            reasons; /* a bit for each enum gap_reason, and each KNOWN_GAP_…; 0: this one and the next are unused */
     } items[KNOWN_GAPS_MAX];
 };
 

@@ -9,7 +9,9 @@
 #include "bridge/federation/status/federation_status.h"
 #include "bridge/queue/progress_history.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/rule_gaps.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/settings/settings.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/expr/json_text.h"
 #include "storage/queue/queues.h"
@@ -152,52 +154,10 @@ static void put_complete_until(json_t *object, uint64_t until_ms)
     (void)json_object_set_new(object, "complete_until_ms", json_integer((json_int_t)until_ms));
 }
 
-/* The messages of a disabled rule do not reach the target. The caller's; NULL: all rules of the action are enabled. */
-static json_t *name_disabled_rule(const struct conf *conf, const json_t *action)
+/* Adds `from` and `to` to each gap, and returns the list. */
+static json_t *with_times(json_t *gaps)
 {
-    const json_t *name;
-    size_t        i;
-
-    for (size_t r = 0; r < conf->rule_engine.rules_count; r++) {
-        const struct conf_rule *rule = &conf->rule_engine.rules[r];
-
-        if (rule->enable)
-            continue;
-        json_array_foreach(json_object_get(action, "rules"), i, name) {
-            if (view_eq_str(json_string_view(name), rule->id))
-                return json_sprintf("its rule %s is disabled", rule->id);
-        }
-    }
-    return NULL;
-}
-
-static void add_action(const struct call *c, json_t *rows, const json_t *action, const json_t *nodes, uint64_t asked_ms)
-{
-    json_t        *id = json_sprintf("%s:%s", json_text_at(action, "type"), json_text_at(action, "name")), *row;
-    json_t        *disabled = name_disabled_rule(c->conf, action);
-    struct backlog b = backlog_of(action, json_string_value(id), nodes, asked_ms);
-    size_t         i;
-
-    if (disabled)
-        b.unknown = json_string_value(disabled);
-    json_array_foreach(rows, i, row) {
-        uint64_t site_ms = min_u64(progress_history_recall(PROGRESS_OF_SITE, json_text_at(row, "site"), b.age_ms),
-                                      (uint64_t)number_at(row, "complete_until_ms"));
-        const char *reason =
-            b.unknown || site_ms > 0 ? b.unknown : "no progress of the site is known from before its oldest record";
-        json_t     *entry = json_pack("{s:O, s:s*, s:I, s:I, s:I}", "id", id, "reason", reason, "dropped", b.dropped,
-                                  "dead_letters", b.dead_letters, "rule_failures", b.rule_failures);
-
-        put_complete_until(entry, reason ? 0 : min_u64(site_ms, b.rules_until_ms));
-        (void)json_array_append_new(json_object_get(row, "actions"), entry);
-    }
-    json_decref(disabled);
-    json_decref(id);
-}
-
-static json_t *known_gaps_of(const char *site)
-{
-    json_t *gaps = federation_site_gaps(site), *gap;
+    json_t *gap;
     size_t  i;
 
     json_array_foreach(gaps, i, gap) {
@@ -207,11 +167,77 @@ static json_t *known_gaps_of(const char *site)
     return gaps;
 }
 
+/* What the settings say about the rules of an action. The caller owns both members. */
+struct rule_facts {
+    json_t *disabled; /* a text that names a disabled rule, or NULL */
+    json_t *metadata; /* a list with that of each rule */
+};
+
+static struct rule_facts rule_facts_of(const struct conf *conf, const json_t *action)
+{
+    struct rule_facts facts = { .metadata = json_array() };
+    const json_t     *name;
+    size_t            i;
+
+    json_array_foreach(json_object_get(action, "rules"), i, name) {
+        for (size_t r = 0; r < conf->rule_engine.rules_count; r++) {
+            const struct conf_rule *rule = &conf->rule_engine.rules[r];
+
+            if (!view_eq_str(json_string_view(name), rule->id))
+                continue;
+            if (!rule->enable && !facts.disabled)
+                facts.disabled = json_sprintf("its rule %s is disabled", rule->id);
+            (void)json_array_append_new(facts.metadata, settings_json(rule->metadata, true));
+        }
+    }
+    return facts;
+}
+
+/* Those of the site, and then the periods in which a rule was disabled. */
+static json_t *gaps_of_action(const json_t *row, const struct rule_facts *rules)
+{
+    struct known_gaps periods = { 0 };
+    json_t           *gaps = json_deep_copy(json_object_get(row, "known_gaps")), *of_rules;
+
+    for (size_t i = 0; i < json_array_size(rules->metadata); i++)
+        rule_gaps_add(&periods, json_array_get(rules->metadata, i), json_text_at(row, "site"));
+    of_rules = with_times(known_gaps_json(&periods));
+    (void)json_array_extend(gaps, of_rules);
+    json_decref(of_rules);
+    return gaps;
+}
+
+static void add_action(const struct call *c, json_t *rows, const json_t *action, const json_t *nodes, uint64_t asked_ms)
+{
+    json_t           *id = json_sprintf("%s:%s", json_text_at(action, "type"), json_text_at(action, "name")), *row;
+    struct rule_facts rules = rule_facts_of(c->conf, action);
+    struct backlog    b = backlog_of(action, json_string_value(id), nodes, asked_ms);
+    size_t            i;
+
+    if (rules.disabled)
+        b.unknown = json_string_value(rules.disabled);
+    json_array_foreach(rows, i, row) {
+        uint64_t site_ms = min_u64(progress_history_recall(PROGRESS_OF_SITE, json_text_at(row, "site"), b.age_ms),
+                                      (uint64_t)number_at(row, "complete_until_ms"));
+        const char *reason =
+            b.unknown || site_ms > 0 ? b.unknown : "no progress of the site is known from before its oldest record";
+        json_t     *entry = json_pack("{s:O, s:s*, s:I, s:I, s:I}", "id", id, "reason", reason, "dropped", b.dropped,
+                                  "dead_letters", b.dead_letters, "rule_failures", b.rule_failures);
+
+        (void)json_object_set_new(entry, "known_gaps", gaps_of_action(row, &rules));
+        put_complete_until(entry, reason ? 0 : min_u64(site_ms, b.rules_until_ms));
+        (void)json_array_append_new(json_object_get(row, "actions"), entry);
+    }
+    json_decref(rules.disabled);
+    json_decref(rules.metadata);
+    json_decref(id);
+}
+
 static json_t *row_of(const json_t *site)
 {
     const json_t *up = json_object_get(site, "up");
     json_t       *row = json_pack("{s:s, s:I, s:o, s:O, s:[]}", "site", json_text_at(site, "name"), "gaps", number_at(up, "gaps"),
-                                  "known_gaps", known_gaps_of(json_text_at(site, "name")), "dropped",
+                                  "known_gaps", with_times(federation_site_gaps(json_text_at(site, "name"))), "dropped",
                                   json_object_get(up, "dropped"), "actions");
 
     put_complete_until(row, (uint64_t)number_at(site, "complete_until_ms"));

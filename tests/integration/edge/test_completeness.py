@@ -118,6 +118,37 @@ def test_an_action_has_no_time_while_one_of_its_rules_is_disabled(tmp_path, serv
         eventually(lambda: plant.until("http:a") > 0)
 
 
+def test_the_time_in_which_a_rule_was_disabled_is_a_gap_of_its_action(tmp_path, server):
+    def enable(is_enabled):
+        assert plant.api.put("/rules/more", {"enable": is_enabled}).status == 200
+
+    def gaps():
+        return next(action["known_gaps"] for action in plant.row()["actions"] if action["id"] == "http:a")
+
+    authority = Authority(tmp_path, "sites")
+    with Broker(accepting(authority) + rules(server)) as cloud, Site(authority, "a", cloud, 'up = [{ topic = "plant/a/#" }], heartbeat = 1s') as site:
+        plant = Plant(cloud, site)
+        assert plant.api.post("/rules", {"id": "more", "sql": 'SELECT * FROM "plant/a/#"', "actions": ["http:a"]}).status == 201
+        plant.catch_up()
+        site.cut()
+        acknowledged = plant.publish()
+        assert gaps() == []
+        cloud.advance_clock(600)    # the message arrives long after it was acknowledged
+        plant = Plant(cloud, site)
+        enable(False)
+        plant.catch_up()
+        enable(True)
+        [gap] = gaps()
+        assert gap["reasons"] == ["rule_disabled"] and acknowledged - 60 < gap["from_ms"] / 1000 < acknowledged < gap["to_ms"] / 1000
+        assert plant.row()["known_gaps"] == []
+        for is_enabled in (False, True) * 9:
+            enable(is_enabled)
+        cloud.restart()
+        plant = Plant(cloud, site)
+        assert len(plant.api.get("/rules/more").json["metadata"]["disabled_periods"]) == 8
+        assert [later["from_ms"] for later in gaps()] == [gap["from_ms"]]
+
+
 @pytest.mark.slow
 def test_an_action_of_a_rule_with_state_waits_for_its_windows(tmp_path, server):
     authority = Authority(tmp_path, "sites")

@@ -6,7 +6,7 @@ const { accessibility, layout } = require('./page_checks')
 
 const [, , url, site, folder] = process.argv
 const gaps = [{ from_ms: Date.UTC(2018, 5), to_ms: Date.UTC(2018, 6), reasons: ['queue_full'] }]
-const action = { id: 'http:lake', dropped: 0, dead_letters: 2, rule_failures: 0 }
+const action = { id: 'http:lake', known_gaps: [...gaps, { from_ms: Date.UTC(2017, 5), to_ms: Date.UTC(2017, 6), reasons: ['rule_disabled'] }], dropped: 0, dead_letters: 2, rule_failures: 0 }
 
 run(async () => {
   const { browser, page, errors } = await open()

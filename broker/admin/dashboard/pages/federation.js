@@ -54,9 +54,11 @@ async function allPeers() {
 // The earliest time up to which these sites are complete, here and at the target of every action.
 async function completeUntil(sites) {
     const rows = (await get("/federation/completeness").catch(() => [])).filter((row) => sites.some((site) => site.name === row.site));
-    const earliest = Math.min(...rows.flatMap((row) => [row, ...row.actions]).map((part) => part.complete_until_ms ?? 0));
+    const parts = rows.flatMap((row) => [row, ...row.actions]);
+    const unknown = parts.find((part) => !part.complete_until_ms);
 
-    return rows.length > 0 && earliest > 0 ? `Complete until ${when(earliest)}` : "Complete until: unknown";
+    if (unknown) return `Complete until: unknown for ${unknown.id ?? unknown.site}`;
+    return parts.length ? `Complete until ${when(Math.min(...parts.map((part) => part.complete_until_ms)))}` : "Complete until: unknown";
 }
 
 // The overview's tiles, as [title, page, result]. There are none without federation.
@@ -140,6 +142,7 @@ export const peerQueues = (kind, peer) => h("div.charts", {}, Object.entries(DIR
 
 // `row` is the site's part of GET /federation/completeness.
 export function completenessCard(row) {
+    const ofRules = row.actions.flatMap(({ id, known_gaps: gaps }) => gaps.filter((gap) => gap.reasons.includes("rule_disabled")).map((gap) => ({ ...gap, id })));
     const count = (key) => (part) => part.id ? marked(number(part[key]), part[key] > 0) : undefined;
 
     return card("Complete until", table([
@@ -151,6 +154,6 @@ export function completenessCard(row) {
     ], [row, ...row.actions]), table([
         ["Gap from", (gap) => gap.from_ms ? when(gap.from_ms) : "the beginning"],
         ["To", (gap) => when(gap.to_ms)],
-        ["Reasons", (gap) => gap.reasons.map((reason) => REASONS[reason] ?? reason).join(", ")],
-    ], row.known_gaps, "No known gaps."));
+        ["Reasons", (gap) => gap.id ? `a rule of ${gap.id} was disabled` : gap.reasons.map((reason) => REASONS[reason] ?? reason).join(", ")],
+    ], [...row.known_gaps, ...ofRules], "No known gaps."));
 }
