@@ -41,6 +41,14 @@ def test_refusals_are_listed_with_their_client_and_reason():
         assert ["reason=bad_password" in r["details"] for r in b.api.get("/refusals", clientid="stranger").json["data"]] == [True]
 
 
+@pytest.mark.slow
+def test_a_connector_and_its_action_count_as_one_failure():
+    with plant() as b:
+        seen = json.loads(subprocess.check_output(["node", WALK.with_name("dashboard_health.js"), f"http://127.0.0.1:{b.api_port()}/"],
+                                                  stdin=subprocess.DEVNULL, timeout=300))
+    assert seen["tiles"]["Connectors"] == "1 not connected"
+
+
 @pytest.mark.bulk
 def test_an_operator_finds_where_messages_stop():
     with plant() as b, Client(b.port()) as device:

@@ -57,8 +57,9 @@ async function connectors(actions) {
     const kinds = { connectors: await get("/connectors"), actions: await actions, sources: await get("/sources") };
     const enabled = Object.entries(kinds).flatMap(([kind, parts]) => parts.filter((part) => part.enable).map((part) => ({ kind, ...part })));
     const down = enabled.filter((part) => part.status !== "connected");
+    const targets = new Set(down.map((part) => `${part.type}:${part.connector ?? part.name}`));    // an action fails with its connector
 
-    return verdict(down.length ? `${down.length} not connected` : enabled.length ? "all connected" : "none", down.map((part) =>
+    return verdict(down.length ? `${targets.size} not connected` : enabled.length ? "all connected" : "none", down.map((part) =>
         [`The ${part.kind.slice(0, -1)} ${idOf(part)} is ${part.status}${part.status_reason ? `: ${part.status_reason}` : "."}`, `connectors${at(part.kind, idOf(part))}`,
             `target/${part.type}:${part.connector ?? part.name}`]));
 }
