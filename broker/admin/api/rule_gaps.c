@@ -7,7 +7,10 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/expr/json_text.h"
 
-enum { USUAL_LAG_MS = 60000 }; /* a period begins so much earlier, so that it need not list the sites that keep up */
+enum {
+    USUAL_LAG_MS = 60000, /* a period begins so much earlier, so that it need not list the sites that keep up */
+    APPLY_MS = 10000,     /* and ends so much later, because the nodes have yet to apply the change */
+};
 
 static json_int_t from_ms_of(const json_t *object)
 {
@@ -54,7 +57,7 @@ static json_t *end_period(const json_t *earlier, const json_t *begun)
 {
     json_t *periods = json_is_array(earlier) ? json_deep_copy(earlier) : json_array(), *period = json_deep_copy(begun);
 
-    (void)json_object_set_new(period, "to_ms", json_integer((json_int_t)clock_unix_ms()));
+    (void)json_object_set_new(period, "to_ms", json_integer((json_int_t)clock_unix_ms() + APPLY_MS));
     (void)json_array_append_new(periods, period);
     if (json_array_size(periods) > KNOWN_GAPS_MAX) {
         uint64_t from_ms = beginning_for(json_array_get(periods, 0), NULL);

@@ -2,6 +2,7 @@
 import json
 import shutil
 import time
+from datetime import datetime
 
 import pytest
 
@@ -138,7 +139,9 @@ def test_the_time_in_which_a_rule_was_disabled_is_a_gap_of_its_action(tmp_path, 
         enable(False)
         plant.catch_up()
         enable(True)
+        enabled_ms = datetime.fromisoformat(plant.api.get("/rules/more").json["last_modified_at"]).timestamp() * 1000
         [gap] = gaps()
+        assert gap["to_ms"] > enabled_ms + 5000    # other nodes apply the change later
         assert gap["reasons"] == ["rule_disabled"] and acknowledged - 60 < gap["from_ms"] / 1000 < acknowledged < gap["to_ms"] / 1000
         assert plant.row()["known_gaps"] == []
         for is_enabled in (False, True) * 9:
