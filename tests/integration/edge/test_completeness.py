@@ -10,6 +10,7 @@ from support.faults.power_cut import preload
 from support.nodes.action_queues import action_settings
 from support.nodes.api import Api
 from support.nodes.broker import Broker, binary, shim
+from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, run
 from support.nodes.federation_peers import HandmadeSite, Site, accepting, client
 from support.servers.authority import Authority
@@ -150,6 +151,24 @@ def test_the_time_in_which_a_rule_was_disabled_is_a_gap_of_its_action(tmp_path, 
         plant = Plant(cloud, site)
         assert len(plant.api.get("/rules/more").json["metadata"]["disabled_periods"]) == 8
         assert [later["from_ms"] for later in gaps()] == [gap["from_ms"]]
+
+
+@pytest.mark.slow
+def test_every_node_lists_the_gap_of_a_rule_that_other_nodes_have_switched(tmp_path, server):
+    def reasons(plant):
+        return [gap["reasons"] for action in plant.row()["actions"] for gap in action["known_gaps"]]
+
+    authority = Authority(tmp_path, "sites")
+    with Cluster(3, accepting(authority) + rules(server)) as nodes, \
+            Site(authority, "a", nodes[0], 'up = [{ topic = "plant/a/#" }], heartbeat = 1s') as site:
+        plants = [Plant(node, site) for node in nodes]
+        plants[0].catch_up()
+        [rule] = plants[1].api.get("/rules").json["data"]
+        for plant, is_enabled in ((plants[1], False), (plants[2], True)):
+            nodes[0].barrier()
+            assert plant.api.put(f"/rules/{rule['id']}", {"enable": is_enabled}).status == 200
+        for plant in plants:
+            eventually(lambda plant=plant: reasons(plant) == [["rule_disabled"]] and plant.until("http:a") > 0)
 
 
 @pytest.mark.slow
