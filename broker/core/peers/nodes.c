@@ -431,6 +431,7 @@ static bool read_message(struct worker *w, struct parcel *parcel, struct cursor 
     if (cursor_failed(c) || p.qos > 2 || p.topic.len == 0)
         return false;
     m = message_new(&p);
+    m->is_forwarded = true;
     if (for_group) {
         if (!router_deliver_to_group(w, m, group, what == FOR_GROUP_BY))
             delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_NO_MEMBER, 1);
@@ -442,7 +443,7 @@ static bool read_message(struct worker *w, struct parcel *parcel, struct cursor 
         if (p.flags & MESSAGE_RETAIN && !publish_is_retained_by_log(w, m))
             hook_retained_restored(message_topic(m), m->payload_len ? m : NULL);
         if (UNLIKELY(router_deliver(w, m) >= OVERLAP_MIN_FILTERS) && !w->stopping)
-            parcel->pause_ms = overlap_budget_pause_ms();
+            parcel->pause_ms = overlap_budget_pause_ms(w->now_ms);
     }
     message_unref(m);
     return good;

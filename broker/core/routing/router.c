@@ -35,18 +35,13 @@ static bool is_publisher(const struct session *s, const struct message *m)
     return m->flags & MESSAGE_STORED ? durable_is_publisher(s, m) : m->publisher == session_publisher(s);
 }
 
-/* For another node a durable session always counts as absent. */
-static bool is_from_this_node(const struct session *s, const struct message *m)
-{
-    return m->publisher || !s->worker->broker->nodes;
-}
-
-/* The client has only just left, so the publisher has neither stored this QoS 0 message for it nor counted a drop. */
+/* The client has only just left, so the publisher has neither stored this QoS 0 message for it nor counted a drop. For another
+ * node, a durable session always counts as absent. */
 static bool was_missed_by_publisher(const struct subscription *sub, const struct message *m)
 {
     struct sub_options o = subscription_options(sub);
 
-    if (m->absent_are_counted || !is_from_this_node(sub->session, m) || (m->qos > 0 && o.qos > 0))
+    if (m->absent_are_counted || m->is_forwarded || (m->qos > 0 && o.qos > 0))
         return false;
     return !(o.no_local && is_publisher(sub->session, m)) && subscription_takes(sub, m);
 }
@@ -59,7 +54,7 @@ static void deliver_to(struct subscription *sub, struct message *m, struct overl
     struct delivery    d;
 
     if (o.log_fed && m->flags & MESSAGE_STORED) {    /* it comes from the log */
-        if ((m->qos == 0 || m->is_for_absent) && is_from_this_node(s, m))
+        if ((m->qos == 0 || m->is_for_absent) && !m->is_forwarded)
             qos0_order_note_stored(s, m);
         message_unref(m);
         return;
@@ -434,7 +429,7 @@ static unsigned deliver_here(struct worker *w, struct message *m, const struct g
         if (groups && here & 1ull << TOPIC_SLOT_GLOBAL)
             dispatch_groups(w, route->entries[i], groups);
     }
-    cost = UNLIKELY(matched >= OVERLAP_MIN_FILTERS) ? overlap_budget_cost(matched, w->now_ms) : 0;
+    cost = UNLIKELY(matched >= OVERLAP_MIN_FILTERS) ? matched : 0;
     slots &= ~(own | 1ull << TOPIC_SLOT_GLOBAL);
     while (slots) {
         unsigned          target = (unsigned)__builtin_ctzll(slots);
@@ -459,8 +454,8 @@ static unsigned publish(struct worker *w, const struct group_message *gm)
     struct message *m = gm->message;
     unsigned        matched = deliver_here(w, m, gm);
 
-    if (UNLIKELY(matched >= OVERLAP_MIN_FILTERS) && overlap_budget_pause_ms() > 0)
-        forward_throttle_mark(m->publisher, w->now_ms + overlap_budget_pause_ms(), SLOWED_BY_OVERLAP);
+    if (UNLIKELY(matched >= OVERLAP_MIN_FILTERS) && overlap_budget_pause_ms(w->now_ms) > 0)
+        forward_throttle_mark(m->publisher, w->now_ms + overlap_budget_pause_ms(w->now_ms), SLOWED_BY_OVERLAP);
     if (!(m->flags & MESSAGE_SYS))
         metric_inc(METRIC_MESSAGES_PUBLISH);
     if (LIKELY(!w->broker->nodes))

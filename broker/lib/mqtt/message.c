@@ -51,7 +51,7 @@ struct message *message_new(const struct message_parts *parts)
     m->has_time = time_len > 0;
     m->has_store_time = parts->stored_ms != 0;
     m->sender_is_local = false;
-    m->is_for_absent = m->absent_are_counted = false;
+    m->is_for_absent = m->absent_are_counted = m->is_forwarded = false;
     m->expiry_s = parts->expiry_s;
     m->received_ms = parts->now_ms;
     m->topic_hash = hash_view(parts->topic);

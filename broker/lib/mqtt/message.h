@@ -49,6 +49,7 @@ struct message {
     bool        sender_is_local : 1; /* its sender goes neither into the log nor to other nodes */
     bool        is_for_absent : 1;   /* MESSAGE_STORED only because a session that gets it at QoS 0 is offline or catching up */
     bool        absent_are_counted : 1; /* it is not stored for such sessions, and its publisher has counted their drops */
+    bool        is_forwarded : 1;    /* another node has sent it */
     uint64_t    received_ms;    /* monotonic; expiry counts from here */
     uint64_t    topic_hash;     /* hash_view(topic), computed once */
     uint64_t    publisher;      /* who published it: session_publisher(); 0: the broker */

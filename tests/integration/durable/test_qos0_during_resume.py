@@ -9,10 +9,12 @@ from support.faults.power_cut import preload
 from support.mqtt.durable_steps import KEPT, come, numbered, subscribed
 from support.mqtt.mqtt_raw import CONNACK, PUBLISH, Client, connect, disconnect, publish
 from support.nodes.broker import Broker, binary, shim
+from support.nodes.cluster import Cluster
 from support.nodes.federation_peers import until
 from support.nodes.login import metrics
 
 SYNC_MS, HUNG_MS = 100, 60_000
+ONE_WORKER = "node.workers = 1\ndurable.shards = 1\n"
 
 
 def set_sync_ms(file, ms):
@@ -72,13 +74,12 @@ def test_a_large_message_that_was_given_up_holds_nothing_back(tmp_path):
                 assert laptop.message().payload == b"live"
 
 
-@pytest.mark.parametrize("published_qos, granted_qos", [(0, 1), (1, 0)])
-def test_a_message_that_meets_the_disconnect_is_delivered_or_counted(published_qos, granted_qos):
+def assert_delivered_or_counted(b, topic, published_qos, granted_qos):
     """The broker is stopped meanwhile, so that it reads the DISCONNECT and the messages in one turn."""
     rounds, readings, received = 10, numbered(10), 0
-    with Broker("node.workers = 1\ndurable.shards = 1") as b, come(b, "plc", clean=True, properties=()) as plc:
+    with come(b, "plc", clean=True, properties=()) as plc:
         def send(payloads):
-            plc.send_bytes(*(publish("plant/t", payload, published_qos, plc.next_id() if published_qos else None, 5) for payload in payloads))
+            plc.send_bytes(*(publish(topic, payload, published_qos, plc.next_id() if published_qos else None, 5) for payload in payloads))
 
         subscribed(b, "laptop", "plant/#", granted_qos)
         for _ in range(rounds):
@@ -95,3 +96,16 @@ def test_a_message_that_meets_the_disconnect_is_delivered_or_counted(published_q
                 received += len(until(laptop, b"end"))
                 laptop.disconnect()
         assert received + metrics(b)["delivery.dropped.qos0_msg"] == rounds * len(readings)
+
+
+@pytest.mark.parametrize("published_qos, granted_qos", [(0, 1), (1, 0)])
+def test_a_message_that_meets_the_disconnect_is_delivered_or_counted(published_qos, granted_qos):
+    with Broker(ONE_WORKER) as b:
+        assert_delivered_or_counted(b, "plant/t", published_qos, granted_qos)
+
+
+def test_so_is_the_message_of_a_rule_in_a_cluster():
+    rule = """rule_engine.rules.copy { sql = "SELECT payload FROM \\"raw\\""
+              actions = [{ function = republish, args { topic = "plant/t", payload = "${payload}", qos = 0 } }] }"""
+    with Cluster(1, ONE_WORKER + rule) as nodes:
+        assert_delivered_or_counted(nodes[0], "raw", 0, 1)
