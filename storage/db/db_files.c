@@ -156,42 +156,53 @@ void db_keep_spares(struct db *db)
     rocksdb_livefiles_destroy(files);
 }
 
-/* RocksDB allocates the blocks of a table before it writes them. The rounding to whole blocks is left out, as in the live size. */
-static uint64_t claimed_bytes(const struct stat *facts)
+/* RocksDB allocates the blocks of a table before it writes them. 0: the file is gone. */
+static uint64_t claimed_bytes(DIR *folder, const char *name)
 {
-    enum { STAT_BLOCK_BYTES = 512, ROUNDING_BYTES = 64 * KIB };
-    uint64_t size = (uint64_t)facts->st_size, allocated = (uint64_t)facts->st_blocks * STAT_BLOCK_BYTES;
+    enum { STAT_BLOCK_BYTES = 512 };
+    struct stat facts;
 
-    return allocated > size + ROUNDING_BYTES ? allocated : size;
+    if (fstatat(dirfd(folder), name, &facts, 0) != 0)
+        return 0;
+    return max_u64((uint64_t)facts.st_size, (uint64_t)facts.st_blocks * STAT_BLOCK_BYTES);
 }
 
-static uint64_t table_file_bytes(const char *path)
+static uint64_t live_table_bytes(struct db *db, DIR *folder)
 {
-    DIR           *folder = opendir(path);
+    const rocksdb_livefiles_t *files = rocksdb_livefiles(db->rocks);
+    uint64_t                   bytes = 0;
+
+    for (int i = 0; i < rocksdb_livefiles_count(files); i++)
+        bytes += claimed_bytes(folder, table_name(files, i));
+    rocksdb_livefiles_destroy(files);
+    return bytes;
+}
+
+static uint64_t all_table_bytes(DIR *folder)
+{
     struct dirent *entry;
-    struct stat    facts;
     uint64_t       bytes = 0;
 
-    if (!folder)
-        return 0;
     while ((entry = readdir(folder)) != NULL) {
         const char *extension = strrchr(entry->d_name, '.');
 
-        if (extension && strcmp(extension, ".sst") == 0 && fstatat(dirfd(folder), entry->d_name, &facts, 0) == 0)
-            bytes += claimed_bytes(&facts);
+        if (extension && strcmp(extension, ".sst") == 0)
+            bytes += claimed_bytes(folder, entry->d_name);
     }
-    (void)closedir(folder);
     return bytes;
 }
 
 /* A file is live, then named, then being deleted. The sums are taken in that order, so a file that moves on is not missed. */
 uint64_t db_scratch_bytes(struct db *db)
 {
-    uint64_t live_bytes = 0, all_bytes;
+    DIR     *folder = opendir(db->path);
+    uint64_t live_bytes, all_bytes;
 
-    for (unsigned i = 0; i < db->family_count; i++)
-        live_bytes += db_property(db, i, "rocksdb.live-sst-files-size");
-    all_bytes = table_file_bytes(db->path);
+    if (!folder)
+        return 0;
+    live_bytes = live_table_bytes(db, folder);
+    all_bytes = all_table_bytes(folder);
+    (void)closedir(folder);
     all_bytes += slow_delete_pending_bytes(db->deletes);
     return all_bytes - min_u64(all_bytes, live_bytes);
 }

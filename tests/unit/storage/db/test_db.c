@@ -2,7 +2,9 @@
 #include "storage/db/db.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 
 #include "tests/unit/storage/fixture.h"
 
@@ -296,6 +298,26 @@ static void test_only_tables_that_are_not_live_are_scratch(void **state)
     db_close(db);
 }
 
+/* Some file systems give a file far more blocks than its size needs. */
+static void test_the_blocks_of_a_live_table_are_not_scratch(void **state)
+{
+    struct db *db = opened(&version_1);
+    glob_t     tables;
+    int        table;
+
+    (void)state;
+    put(db, SECOND, "k", "v");
+    assert_int_equal(db_flush(db, true), ST_OK);
+    assert_int_equal(glob(in_folder("a/b/db/*.sst"), 0, NULL, &tables), 0);
+    table = open(tables.gl_pathv[0], O_WRONLY | O_CLOEXEC);
+    assert_true(table >= 0);
+    assert_true(fallocate(table, FALLOC_FL_KEEP_SIZE, 0, (off_t)4 * MIB) == 0 || errno == EOPNOTSUPP);
+    assert_in_range(db_scratch_bytes(db), 0, KIB);
+    assert_int_equal(close(table), 0);
+    globfree(&tables);
+    db_close(db);
+}
+
 #define CASE(test) cmocka_unit_test_setup_teardown(test, folder_setup, folder_teardown)
 
 int main(void)
@@ -314,6 +336,7 @@ int main(void)
         CASE(test_a_missing_file_is_reported),
         CASE(test_a_checkpoint_is_a_database_of_its_time),
         CASE(test_only_tables_that_are_not_live_are_scratch),
+        CASE(test_the_blocks_of_a_live_table_are_not_scratch),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
