@@ -1,6 +1,6 @@
 #pragma once
 /*
- * data_path_alarms.h - alarms for a data path that does not deliver. docs/internals/rules.md lists them.
+ * data_path_alarms.h - alarms for a data path that does not deliver. docs/reference/alarms.md lists them.
  *
  * The alarm for a server that cannot be reached is raised by its own thread: conduit.h.
  */

@@ -2,7 +2,7 @@
 /*
  * outage_alarms.h - alarms about peers that are not connected.
  *
- *   federation_site_down/SITE    on every node that accepts the site, once it has ever connected
+ *   federation_site_down/SITE    on every node that accepts the site; before its first connection, only with expect_sites
  *   federation_link_down/LINK    on every node that has the link in its settings
  *
  * Threads    worker 0.
