@@ -158,6 +158,7 @@ if(SINGLE_THREADED_TESTS)
         set_tests_properties(sim_${name} PROPERTIES LABELS sim TIMEOUT 600 ENVIRONMENT "${SANITIZER_ENV}")
         if(name MATCHES "^(finds|long)_")
             set_property(TEST sim_${name} APPEND PROPERTY LABELS long)
+            set_property(TEST sim_${name} PROPERTY TIMEOUT 1800)    # it yields to the lint, which runs beside it
         endif()
     endfunction()
     sim_test(slice --seeds 500)

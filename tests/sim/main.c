@@ -16,6 +16,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -27,7 +28,7 @@
 #include "tests/sim/world.h"
 
 #define WORKERS_MAX      64u
-#define STUCK_AFTER_S    120u    /* of real time in one run; seeds take milliseconds */
+#define STUCK_AFTER_S    120     /* of CPU time in one run; most seeds take milliseconds */
 #define TALLY_COUNT      (sizeof(struct world_tally) / sizeof(uint64_t))
 
 struct settings {
@@ -88,6 +89,13 @@ static void run_seed(const struct settings *s, uint64_t seed, struct world_tally
     }
 }
 
+/* The workers have a low priority, so on a busy machine real time says nothing about a run. */
+static void restart_watchdog(void)
+{
+    if (setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = STUCK_AFTER_S }, NULL) != 0)
+        perror("setitimer");
+}
+
 static void worker(const struct settings *s, struct shared *shared, unsigned number)
 {
     for (;;) {
@@ -97,9 +105,8 @@ static void worker(const struct settings *s, struct shared *shared, unsigned num
         if (i >= s->seeds || atomic_load(&shared->stop))
             return;
         atomic_store(&shared->at[number], s->from + i);
-        alarm(STUCK_AFTER_S);
+        restart_watchdog();
         run_seed(s, s->from + i, &tally);
-        alarm(0);
         for (size_t t = 0; t < TALLY_COUNT; t++)
             atomic_fetch_add(&shared->tally[t], ((const uint64_t *)&tally)[t]);
         atomic_fetch_add(&shared->done, 1);
@@ -135,7 +142,7 @@ static bool judge(const struct settings *s, struct shared *shared, unsigned numb
         atomic_store(&shared->stop, true);
     if (WIFSIGNALED(status))
         fprintf(stderr, "FAILED seed=%" PRIu64 ": %s\nreplay: ./dev sim --seed %" PRIu64 " --trace\n", seed,
-                WTERMSIG(status) == SIGALRM ? "stuck" : strsignal(WTERMSIG(status)), seed);
+                WTERMSIG(status) == SIGPROF ? "stuck" : strsignal(WTERMSIG(status)), seed);
     else if (s->must_fail || WEXITSTATUS(status) != EXIT_VIOLATION)
         fprintf(stderr, "seed %" PRIu64 ": exit %d\n", seed, WEXITSTATUS(status));
     return false;
