@@ -41,7 +41,7 @@ finish() {
 
     trap '' INT TERM HUP
     # Otherwise the next use of apt would configure the unpacked packages, and start their services.
-    [ $status = 0 ] || dpkg --configure --pending >/dev/null </dev/null || true
+    [ $status = 0 ] || dpkg --configure --pending >/dev/null 2>&1 </dev/null || true
     disable_new_services
     if grep -qs MAINSPRING_INSTALLS "$policy"; then rm "$policy"; fi
 }
@@ -49,5 +49,6 @@ finish() {
 services_before=$(find "$root"/{etc,lib,usr/lib}/systemd/system "$root"/etc/{init.d,rc?.d} -printf '%f\n%l\n' 2>/dev/null | sed 's|.*/||') || true
 trap finish EXIT
 trap 'exit 130' INT TERM HUP
+trap : PIPE    # the same signal may have ended the reader of the output
 [ -e "$policy" ] || write_policy
 apt-get -qq -o Dpkg::Use-Pty=0 -o DPkg::Lock::Timeout=120 install -y --no-install-recommends "$@" >/dev/null </dev/null

@@ -17,6 +17,10 @@ ln -s ../init.d/slapd etc/rc2.d/S01slapd
 echo unpacked >&2
 exec $THEN
 """
+DPKG = """#!/bin/sh -e
+echo configuring >&2
+touch "$DPKG_ROOT/configured"
+"""
 
 
 @pytest.fixture
@@ -25,17 +29,19 @@ def machine(tmp_path):
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "etc/systemd/system/multi-user.target.wants/postgresql.service").symlink_to("/lib/systemd/system/postgresql.service")
     (tmp_path / "etc/rc2.d/S01cron").symlink_to("../init.d/cron")
-    for name, text in (("apt-get", APT), ("dpkg", "#!/bin/sh\n")):
+    for name, text in (("apt-get", APT), ("dpkg", DPKG)):
         (tmp_path / "bin" / name).write_text(text)
         (tmp_path / "bin" / name).chmod(0o755)
     return tmp_path
 
 
-def install(machine, then, interruption=None):
+def install(machine, then, interruption=None, has_reader=True):
     environment = {"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine, "THEN": then}
     with subprocess.Popen([ROOT / "conf/deploy/dev/install-packages.sh", "mosquitto"], env=environment, stderr=subprocess.PIPE, text=True,
                           start_new_session=True, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as script:
         assert [script.stderr.readline() for _ in range(2)] == ["denied 101\n", "unpacked\n"]
+        if not has_reader:
+            script.stderr.close()
         if interruption:
             os.killpg(script.pid, interruption)
         return script.wait(90)
@@ -46,6 +52,14 @@ def install(machine, then, interruption=None):
 def test_an_installation_leaves_no_policy_and_only_the_old_services_enabled(machine, then, interruption, status):
     assert install(machine, then, interruption) == status
     assert not (machine / "usr/sbin/policy-rc.d").exists()
+    assert sorted(path.name for path in machine.glob("etc/**/*") if path.is_symlink()) == ["K01slapd", "S01cron", "postgresql.service"]
+
+
+@pytest.mark.parametrize("interruption", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_an_interruption_that_also_ends_the_reader_of_the_output_leaves_nothing_either(machine, interruption):
+    """As with `./dev test 2>&1 | tee log`."""
+    assert install(machine, "sleep 60", interruption, has_reader=False) == 130
+    assert (machine / "configured").exists() and not (machine / "usr/sbin/policy-rc.d").exists()
     assert sorted(path.name for path in machine.glob("etc/**/*") if path.is_symlink()) == ["K01slapd", "S01cron", "postgresql.service"]
 
 
