@@ -113,5 +113,5 @@ def test_a_release_of_the_previous_chart_is_upgraded_with_its_values(namespace, 
         clients.during(release.upgrade, backup={"enabled": True})
         clients.assert_nothing_lost()
     assert secrets == [release.secret(suffix) for suffix in ("admin", "link-tls", "server-tls")]
-    assert list(namespace.get("configmaps", "m")["data"]) == ["bootstrap.conf"]
+    assert list(namespace.get("configmaps", "m")["data"]) == ["bootstrap.conf", "feature-level"]
     release.assert_login_works(secrets[2]["ca.crt"].decode())

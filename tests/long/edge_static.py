@@ -61,7 +61,7 @@ def furnish(root):
         shutil.copy(source, root / name)
 
 
-def test_the_file_is_smaller_than_17_mb():
+def test_the_file_is_smaller_than_24_mb():
     assert binary().stat().st_size < 24_000_000
 
 
