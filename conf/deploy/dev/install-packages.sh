@@ -41,7 +41,9 @@ finish() {
 
     trap '' INT TERM HUP
     # Otherwise the next use of apt would configure the unpacked packages, and start their services.
-    [ $status = 0 ] || dpkg --configure --pending >/dev/null 2>&1 </dev/null || true
+    if [ $status != 0 ] && ! dpkg --configure --pending >/dev/null 2>&1 </dev/null; then
+        echo "dev: some packages are not configured. As root, \"dpkg --configure --pending\" shows why." >&2 || true
+    fi
     disable_new_services
     if grep -qs MAINSPRING_INSTALLS "$policy"; then rm "$policy"; fi
 }

@@ -63,6 +63,14 @@ def test_an_interruption_that_also_ends_the_reader_of_the_output_leaves_nothing_
     assert sorted(path.name for path in machine.glob("etc/**/*") if path.is_symlink()) == ["K01slapd", "S01cron", "postgresql.service"]
 
 
+def test_a_failed_clean_up_is_reported(machine):
+    (machine / "bin/dpkg").write_text("#!/bin/sh\nexit 1\n")
+    result = subprocess.run([ROOT / "conf/deploy/dev/install-packages.sh", "mosquitto"], capture_output=True, text=True, timeout=90,
+                            env={"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine, "THEN": "false"})
+    assert result.returncode == 1 and "some packages are not configured" in result.stderr
+    assert not (machine / "usr/sbin/policy-rc.d").exists()
+
+
 def test_the_policy_of_a_killed_installation_lets_services_start(machine):
     install(machine, "sleep 60", signal.SIGKILL)
     assert subprocess.run([machine / "usr/sbin/policy-rc.d", "ssh", "start"], timeout=30).returncode == 0

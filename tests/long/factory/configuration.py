@@ -24,7 +24,7 @@ CLOUD_ROLES = {    # the pattern of the certificate's common name: what the role
 }
 # The ledgers allow no gap, so a queue on a full disk refuses even a message that has other receivers.
 KEEP_ALL = "queues { high.overflow = reject_new, normal.overflow = reject_new }"
-# Nor do they allow a loss for an offline session, whose oldest messages a gateway would drop by default.
+# The ledgers allow no loss for an offline session, whose oldest messages a gateway would drop by default.
 KEEP_BACKLOGS = "durable_sessions.overflow = reject_new"
 
 
