@@ -56,8 +56,8 @@ def shell(enter):
     assert run("systemctl is-active mainspring || true") == "inactive\n"
 
 
-def test_first_device_guide(enter, shell, tmp_path):
-    run_guide("start/first-device.md", tmp_path, enter=enter)
+def test_first_client_guide(enter, shell, tmp_path):
+    run_guide("start/first-client.md", tmp_path, enter=enter)
 
 
 def test_an_upgrade_restarts_the_service_with_its_users_and_messages(shell):

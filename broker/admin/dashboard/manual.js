@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 // The path of a dashboard page → its page in the manual
 export const PAGES = {
     overview: "operate/dashboard.html", alarms: "reference/alarms.html", nodes: "deploy/clustering.html", sites: "deploy/fleet.html",
-    subscriptions: "connect/mqtt.html", retained: "connect/mqtt.html", delayed: "connect/mqtt.html", admit: "start/first-device.html",
+    subscriptions: "connect/mqtt.html", retained: "connect/mqtt.html", delayed: "connect/mqtt.html", admit: "start/first-client.html",
     authentication: "secure/logins.html", access: "secure/logins.html", roles: "secure/logins.html", banned: "secure/logins.html",
     certificates: "secure/certificates.html", rules: "process/rules.html", connectors: "process/connectors.html", schemas: "process/rules.html",
     streams: "process/streams.html", queues: "process/streams.html", files: "connect/file-transfer.html", exhook: "reference/exhook.html", devices: "connect/devices.html",
