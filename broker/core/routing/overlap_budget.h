@@ -8,7 +8,8 @@
  *   half of the budget   for one second, the clients with those filters give up their surplus copies (overlap_copies.h)
  *   all of it            the source of the messages pauses: a client or a link is not read, and the batches of another node wait
  *
- * While most copies are surplus, the number of these messages has a budget too, whose pauses are short.
+ * While most copies are surplus, the number of these messages has a budget too, whose pauses are short. The clients give up
+ * their surplus copies for as long as these pauses recur.
  *
  * Threads    any worker.
  * Units      monotonic milliseconds.

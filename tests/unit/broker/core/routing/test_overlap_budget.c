@@ -56,7 +56,26 @@ static void test_surplus_copies_do_not_keep_the_budget_tight(void **state)
     (void)state;
     overlap_budget_note_surplus(51, 100, 20000);
     assert_int_equal(messages_before_pause(20000), 16);
-    assert_false(overlap_budget_is_tight(20000));
+    assert_false(overlap_budget_is_tight(20100));
+    overlap_budget_note_surplus(51, 100, 21000);
+    for (unsigned message = 0; message < 15; message++)
+        overlap_budget_spend(MATCHES, 21000);
+    overlap_budget_turn_end();
+    assert_false(overlap_budget_is_tight(21000));
+}
+
+static void test_the_budget_stays_tight_while_a_publisher_is_paced(void **state)
+{
+    uint64_t now_ms = 24000;
+
+    (void)state;
+    assert_int_equal(messages_before_pause(now_ms), 256);
+    for (; now_ms < 27000; now_ms += 25) {
+        assert_true(overlap_budget_is_tight(now_ms));
+        overlap_budget_note_surplus(51, 100, now_ms);
+        assert_int_equal(messages_before_pause(now_ms), 16);
+    }
+    assert_false(overlap_budget_is_tight(now_ms + 100));
 }
 
 static void test_messages_that_wait_for_a_worker_count_until_they_are_delivered(void **state)
@@ -78,6 +97,7 @@ int main(void)
         cmocka_unit_test(test_a_turn_has_half_a_window_of_messages_while_most_copies_are_surplus),
         cmocka_unit_test(test_many_publishers_with_one_message_each_pause_briefly),
         cmocka_unit_test(test_surplus_copies_do_not_keep_the_budget_tight),
+        cmocka_unit_test(test_the_budget_stays_tight_while_a_publisher_is_paced),
         cmocka_unit_test(test_messages_that_wait_for_a_worker_count_until_they_are_delivered),
     };
 
