@@ -74,10 +74,10 @@ def test_a_large_message_that_was_given_up_holds_nothing_back(tmp_path):
                 assert laptop.message().payload == b"live"
 
 
-def assert_delivered_or_counted(b, topic, published_qos, granted_qos):
-    """The broker is stopped meanwhile, so that it reads the DISCONNECT and the messages in one turn."""
-    rounds, readings, received = 10, numbered(10), 0
-    with come(b, "plc", clean=True, properties=()) as plc:
+def assert_delivered_or_counted(nodes, topic, published_qos, granted_qos, publisher_node=0):
+    """The subscriber's node is stopped meanwhile, so that it reads the DISCONNECT and the messages in one turn."""
+    b, rounds, readings, received = nodes[0], 10, numbered(10), 0
+    with come(nodes[publisher_node], "plc", clean=True, properties=()) as plc:
         def send(payloads):
             plc.send_bytes(*(publish(topic, payload, published_qos, plc.next_id() if published_qos else None, 5) for payload in payloads))
 
@@ -95,17 +95,22 @@ def assert_delivered_or_counted(b, topic, published_qos, granted_qos):
                 send([b"end"])
                 received += len(until(laptop, b"end"))
                 laptop.disconnect()
-        assert received + metrics(b)["delivery.dropped.qos0_msg"] == rounds * len(readings)
+        assert received + sum(metrics(node)["delivery.dropped.qos0_msg"] for node in nodes) == rounds * len(readings)
 
 
 @pytest.mark.parametrize("published_qos, granted_qos", [(0, 1), (1, 0)])
 def test_a_message_that_meets_the_disconnect_is_delivered_or_counted(published_qos, granted_qos):
     with Broker(ONE_WORKER) as b:
-        assert_delivered_or_counted(b, "plant/t", published_qos, granted_qos)
+        assert_delivered_or_counted([b], "plant/t", published_qos, granted_qos)
+
+
+def test_so_is_the_message_of_another_node():
+    with Cluster(3, ONE_WORKER) as nodes:
+        assert_delivered_or_counted(nodes, "plant/t", 0, 1, publisher_node=2)
 
 
 def test_so_is_the_message_of_a_rule_in_a_cluster():
     rule = """rule_engine.rules.copy { sql = "SELECT payload FROM \\"raw\\""
               actions = [{ function = republish, args { topic = "plant/t", payload = "${payload}", qos = 0 } }] }"""
     with Cluster(1, ONE_WORKER + rule) as nodes:
-        assert_delivered_or_counted(nodes[0], "raw", 0, 1)
+        assert_delivered_or_counted(nodes, "raw", 0, 1)
