@@ -42,7 +42,7 @@ finish() {
     trap '' INT TERM HUP
     # Otherwise the next use of apt would configure the unpacked packages, and start their services.
     if [ $status != 0 ] && ! dpkg --configure --pending >/dev/null 2>&1 </dev/null; then
-        echo "dev: some packages are not configured. As root, \"dpkg --configure --pending\" shows why." >&2 || true
+        echo "dev: \"dpkg --configure --pending\" failed, so packages may be unconfigured. Run it as root to see why." >&2 || true
     fi
     disable_new_services
     if grep -qs MAINSPRING_INSTALLS "$policy"; then rm "$policy"; fi

@@ -67,7 +67,7 @@ def test_a_failed_clean_up_is_reported(machine):
     (machine / "bin/dpkg").write_text("#!/bin/sh\nexit 1\n")
     result = subprocess.run([ROOT / "conf/deploy/dev/install-packages.sh", "mosquitto"], capture_output=True, text=True, timeout=90,
                             env={"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine, "THEN": "false"})
-    assert result.returncode == 1 and "some packages are not configured" in result.stderr
+    assert result.returncode == 1 and "packages may be unconfigured" in result.stderr
     assert not (machine / "usr/sbin/policy-rc.d").exists()
 
 
