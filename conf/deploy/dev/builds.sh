@@ -147,7 +147,7 @@ build_static_file() {
     cmake -S . -B "$folder" -G Ninja --toolchain "$PWD/$folder/libraries/toolchain.cmake" -DCMAKE_BUILD_TYPE=Release \
         -DMAINSPRING_STATIC=ON -DMAINSPRING_TESTS=OFF "${STRICT[@]}" >/dev/null
     # The linker warns of getaddrinfo and its like; broker/edge/static_start.c deals with them.
-    cmake --build "$folder" --target mainspring-edge | sed '/statically linked applications\|: in function /d'
+    cmake --build "$folder" --target mainspring-edge | sed '/statically linked applications\|: in function \|note: the message above /d'
 }
 
 build_for_factory() {
