@@ -16,6 +16,7 @@
 #include "broker/core/durable/feed/pending_qos0.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/node/node_state.h"
+#include "broker/core/peers/nodes.h"
 #include "broker/core/peers/retained_fence.h"
 #include "broker/core/protocol/ack_queue.h"
 #include "broker/core/receipts/hold.h"
@@ -120,6 +121,15 @@ static enum certainty certainty(const struct worker *w, const struct message *m)
                                        : CERTAIN;
 }
 
+/* "Away" means not connected to this node. If the message goes on to another node, those sessions may receive it there. */
+static void report_not_stored(struct worker *w, struct message *m, uint32_t away)
+{
+    if (w->broker->nodes && nodes_want(w, m))
+        metric_inc(METRIC_DURABLE_QOS0_UNKNOWN);
+    else
+        delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_QOS0_MSG, away);
+}
+
 /* Do durable sessions get it from the log? What is QoS 0 for all of them goes there for those that are away, if there
  * is room: nothing was promised. */
 static bool goes_by_log(struct worker *w, struct message *m)
@@ -149,7 +159,7 @@ static bool goes_by_log(struct worker *w, struct message *m)
         some_zone_keeps_qos0(w->conf) && !durable_is_full(w) && !backlogs_shed_qos0(w->broker->durable->backlogs);
     m->absent_are_counted = !m->is_for_absent;
     if (m->absent_are_counted)
-        delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_QOS0_MSG, wish.away);
+        report_not_stored(w, m, wish.away);
     return m->is_for_absent;
 }
 

@@ -12,6 +12,7 @@ from support.nodes.broker import Broker, binary, shim
 from support.nodes.cluster import Cluster
 from support.nodes.federation_peers import until
 from support.nodes.login import metrics
+from support.waiting import eventually
 
 SYNC_MS, HUNG_MS = 100, 60_000
 ONE_WORKER = "node.workers = 1\ndurable.shards = 1\n"
@@ -114,3 +115,26 @@ def test_so_is_the_message_of_a_rule_in_a_cluster():
               actions = [{ function = republish, args { topic = "plant/t", payload = "${payload}", qos = 0 } }] }"""
     with Cluster(1, ONE_WORKER + rule) as nodes:
         assert_delivered_or_counted(nodes, "raw", 0, 1)
+
+
+def test_a_message_that_another_node_delivers_is_not_reported_as_dropped():
+    """Without the log, the publisher's node knows only whether some other node has a subscriber."""
+    def counts():
+        return [sum(metrics(node)[name] for node in nodes) for name in ("delivery.dropped.qos0_msg", "durable.qos0_unknown")]
+
+    def count_of_one_message():
+        before = counts()
+        plc.publish("plant/t", b"probe", 0)
+        assert plc.is_open()
+        return [now - earlier for now, earlier in zip(counts(), before)]
+
+    with Cluster(3, "mqtt.mqueue_store_qos0 = false") as nodes, come(nodes[2], "plc", clean=True, properties=()) as plc:
+        subscribed(nodes[0], "laptop", "plant/#", 1)
+        eventually(lambda: count_of_one_message() == [1, 0])
+        with come(nodes[0], "laptop") as laptop:
+            eventually(lambda: count_of_one_message() == [0, 1])    # the subscription reaches the publisher's node after CONNACK
+            dropped, unknown = counts()
+            for payload in [*numbered(10), b"end"]:
+                plc.publish("plant/t", payload, 0)
+            assert [message.payload for message in until(laptop, b"end") if message.payload != b"probe"] == numbered(10)
+            assert counts() == [dropped, unknown + 11]
