@@ -48,6 +48,8 @@ void nodes_group(struct worker *w, const struct shared_group *g, uint32_t member
 
 /* Whether another node has a subscription for it. */
 bool nodes_want(struct worker *w, const struct message *m);
+/* Whether a durable session that is connected to another node may have one. */
+bool nodes_have_durable_subscriber(struct nodes *n, struct view topic);
 /* To the other nodes that may want it; returns how many. Takes no reference. */
 unsigned nodes_publish(struct worker *w, struct message *m);
 

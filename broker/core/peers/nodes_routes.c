@@ -465,13 +465,19 @@ static void on_peer(void *context, const struct link_peer *peer, bool up)
 
 /* ---- asking ---- */
 
+/* A message of QoS 1 or 2 bypasses the log if all its durable subscriptions have QoS 0, and QoS 0 is not being stored. */
+static bool is_qos0_for_durable(const struct message *m)
+{
+    return m->qos == 0 || m->absent_are_counted;
+}
+
 static uint64_t look_up(const struct nodes *n, const struct message *m, uint64_t up)
 {
     struct topic_keys keys;
     uint64_t          wanting = 0;
 
     keys.topic = message_topic(m);
-    keys.qos0 = m->qos == 0;
+    keys.qos0 = is_qos0_for_durable(m);
     keys.known = 0;
     keys.levels.count = 0;
     for (uint64_t left = up; left; left &= left - 1)
@@ -490,12 +496,24 @@ uint64_t routes_wanting(struct nodes *n, struct nodes_worker *own, const struct 
     uint64_t             up = atomic_load_explicit(&n->up, memory_order_acquire);
     uint32_t             version = atomic_load_explicit(&n->version, memory_order_seq_cst); /* retained_fence.c */
     struct cached_route *c = &own->cache[m->topic_hash & (CACHED_ROUTES - 1)];
+    bool                 qos0 = is_qos0_for_durable(m);
 
     if (up == 0)
         return 0;
-    if (c->topic_hash != m->topic_hash || c->version != version || c->qos0 != (m->qos == 0))
-        *c = (struct cached_route){ m->topic_hash, look_up(n, m, up), version, m->qos == 0 };
+    if (c->topic_hash != m->topic_hash || c->version != version || c->qos0 != qos0)
+        *c = (struct cached_route){ m->topic_hash, look_up(n, m, up), version, qos0 };
     return c->nodes;
+}
+
+bool nodes_have_durable_subscriber(struct nodes *n, struct view topic)
+{
+    struct topic_keys keys = { .topic = topic };
+
+    for (uint64_t left = atomic_load_explicit(&n->up, memory_order_acquire); left; left &= left - 1) {
+        if (key_set_has_durable(&n->remotes[__builtin_ctzll(left)].keys, &keys))
+            return true;
+    }
+    return false;
 }
 
 /* ---- life ---- */

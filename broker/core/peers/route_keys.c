@@ -321,7 +321,10 @@ void key_set_fetch(const struct key_set *s, struct topic_keys *t)
     }
 }
 
-static bool wants_in_shape(const struct key_set *s, struct key_table *table, struct topic_keys *t)
+/* Whose keys a lookup asks for. */
+enum { PLAIN_KEYS = 1, DURABLE_KEYS = 2 };
+
+static bool wants_in_shape(const struct key_set *s, struct key_table *table, struct topic_keys *t, unsigned kinds)
 {
     uint32_t count = atomic_load_explicit(&s->shapes.count, memory_order_acquire);
     bool     is_hidden = t->topic.len && t->topic.p[0] == '$';    /* from a wildcard at the start [MQTT-4.7.2-1] */
@@ -333,13 +336,14 @@ static bool wants_in_shape(const struct key_set *s, struct key_table *table, str
         uint64_t hash;
 
         if ((shape & 1 || !is_hidden) && hash_in_shape(&t->levels, shape, &hash) &&
-            (slot_of(table, key_of_hash(hash)) || (t->qos0 && slot_of(table, key_of_hash(hash + 1)))))
+            ((kinds & PLAIN_KEYS && slot_of(table, key_of_hash(hash))) ||
+             (kinds & DURABLE_KEYS && slot_of(table, key_of_hash(hash + 1)))))
             return true;
     }
     return false;
 }
 
-bool key_set_wants(const struct key_set *s, struct topic_keys *t)
+static bool wants(const struct key_set *s, struct topic_keys *t, unsigned kinds)
 {
     struct key_table *table = set_table(s);
 
@@ -348,8 +352,19 @@ bool key_set_wants(const struct key_set *s, struct topic_keys *t)
 
         if (!(t->known & UINT64_C(1) << depth))
             make_keys(t, depth);
-        if (slot_of(table, t->keys[0][depth]) || (t->qos0 && slot_of(table, t->keys[1][depth])))
+        if ((kinds & PLAIN_KEYS && slot_of(table, t->keys[0][depth])) ||
+            (kinds & DURABLE_KEYS && slot_of(table, t->keys[1][depth])))
             return true;
     }
-    return table && wants_in_shape(s, table, t);
+    return table && wants_in_shape(s, table, t, kinds);
+}
+
+bool key_set_wants(const struct key_set *s, struct topic_keys *t)
+{
+    return wants(s, t, t->qos0 ? PLAIN_KEYS | DURABLE_KEYS : PLAIN_KEYS);
+}
+
+bool key_set_has_durable(const struct key_set *s, struct topic_keys *t)
+{
+    return wants(s, t, DURABLE_KEYS);
 }

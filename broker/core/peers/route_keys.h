@@ -83,7 +83,7 @@ struct level_hashes {
 /* A topic's keys, made as they are asked for. `known` and `levels.count` begin as 0. */
 struct topic_keys {
     struct view topic;
-    bool        qos0;
+    bool        qos0;                      /* durable sessions get the message at QoS 0 */
     uint64_t    known;                     /* depths made */
     uint32_t    keys[2][KEY_EXACT + 1];    /* [durable][depth] */
     struct level_hashes levels;
@@ -92,3 +92,5 @@ struct topic_keys {
 /* Before that of several sets: what key_set_wants() will read is on its way from memory, for all of them at once. */
 void key_set_fetch(const struct key_set *s, struct topic_keys *t);
 bool key_set_wants(const struct key_set *s, struct topic_keys *t);
+/* Whether a durable session there may have a matching filter. */
+bool key_set_has_durable(const struct key_set *s, struct topic_keys *t);

@@ -121,10 +121,10 @@ static enum certainty certainty(const struct worker *w, const struct message *m)
                                        : CERTAIN;
 }
 
-/* "Away" means not connected to this node. If the message goes on to another node, those sessions may receive it there. */
+/* "Away" means not connected to this node. A session that is connected to another node receives the message there. */
 static void report_not_stored(struct worker *w, struct message *m, uint32_t away)
 {
-    if (w->broker->nodes && nodes_want(w, m))
+    if (w->broker->nodes && nodes_have_durable_subscriber(w->broker->nodes, message_topic(m)))
         metric_inc(METRIC_DURABLE_QOS0_UNKNOWN);
     else
         delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_QOS0_MSG, away);

@@ -117,24 +117,28 @@ def test_so_is_the_message_of_a_rule_in_a_cluster():
         assert_delivered_or_counted(nodes, "raw", 0, 1)
 
 
-def test_a_message_that_another_node_delivers_is_not_reported_as_dropped():
-    """Without the log, the publisher's node knows only whether some other node has a subscriber."""
+@pytest.mark.parametrize("published_qos, granted_qos", [(0, 1), (1, 0)])
+def test_an_unstored_message_reaches_another_node_and_is_not_reported_as_dropped(published_qos, granted_qos):
+    """The publisher's node knows only whether some durable session on another node has a subscription. The dashboard has none."""
     def counts():
         return [sum(metrics(node)[name] for node in nodes) for name in ("delivery.dropped.qos0_msg", "durable.qos0_unknown")]
 
     def count_of_one_message():
         before = counts()
-        plc.publish("plant/t", b"probe", 0)
+        plc.publish("plant/t", b"probe", published_qos)
         assert plc.is_open()
         return [now - earlier for now, earlier in zip(counts(), before)]
 
-    with Cluster(3, "mqtt.mqueue_store_qos0 = false") as nodes, come(nodes[2], "plc", clean=True, properties=()) as plc:
-        subscribed(nodes[0], "laptop", "plant/#", 1)
+    with Cluster(3, "mqtt.mqueue_store_qos0 = false") as nodes, come(nodes[2], "plc", clean=True, properties=()) as plc, \
+            come(nodes[1], "dashboard", clean=True, properties=()) as dashboard:
+        dashboard.subscribe("#", 0)
+        eventually(lambda: plc.publish("routed", b"", 1).code == 0)
+        subscribed(nodes[0], "laptop", "plant/#", granted_qos)
         eventually(lambda: count_of_one_message() == [1, 0])
         with come(nodes[0], "laptop") as laptop:
             eventually(lambda: count_of_one_message() == [0, 1])    # the subscription reaches the publisher's node after CONNACK
             dropped, unknown = counts()
             for payload in [*numbered(10), b"end"]:
-                plc.publish("plant/t", payload, 0)
+                plc.publish("plant/t", payload, published_qos)
             assert [message.payload for message in until(laptop, b"end") if message.payload != b"probe"] == numbered(10)
             assert counts() == [dropped, unknown + 11]
