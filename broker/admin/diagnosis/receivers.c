@@ -110,6 +110,16 @@ static bool has_missed(const struct diagnosis *d, const struct traced_message *m
     return diagnosis_time_ms(client, "created_at") > m->latest_ms && !(is_retained && takes_retained);
 }
 
+/* A publisher does not know which offline sessions miss a message that it does not store, so their own counters lack it. */
+static bool may_miss_uncounted(struct diagnosis *d, const json_t *client)
+{
+    bool is_offline_on_disk =
+        json_is_true(json_object_get(client, "durable")) && !json_is_true(json_object_get(client, "connected"));
+
+    return is_offline_on_disk &&
+           (!d->call->conf->mqtt.mqueue_store_qos0 || recent_reasons(d, "delivery", "reason", "qos0_msg"));
+}
+
 static void follow_client(struct diagnosis *d, const struct traced_message *m, const char *id, const json_t *subs)
 {
     uint64_t        asked_ms = clock_unix_ms();
@@ -136,6 +146,8 @@ static void follow_client(struct diagnosis *d, const struct traced_message *m, c
         r.fault = DIAGNOSIS_TEXT(d, "has a disturbed session: %s", misuse);
     else if (client && !json_is_true(json_object_get(client, "connected")))
         r.fault = DIAGNOSIS_TEXT(d, "is offline since %s", json_text_at(client, "disconnected_at"));
+    if (!r.loss && may_miss_uncounted(d, client))
+        r.loss = "and an unknown number of QoS 0 messages that were not stored";
     for (size_t i = 0; (r.fault || r.waiting > 0) && i < json_array_size(subs); i++)
         add_stored_backlog(d, json_text_at(json_array_get(subs, i), "topic"), &r);
     d->is_subscriber |= *d->topic && strcmp(id, d->client_id) == 0;

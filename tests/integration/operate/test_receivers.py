@@ -64,6 +64,16 @@ def test_offline_readers_show_their_backlog_and_their_loss():
         eventually(lambda: 'messages_dropped reason=session_ended clientid="line 1" count=30 first_time=' in ok(b, "refusals"))
 
 
+@pytest.mark.parametrize("stores_qos0", (True, False))
+def test_an_offline_readers_loss_of_unstored_messages_is_unknown(stores_qos0):
+    with DataPath(f"mqtt.mqueue_store_qos0 = {str(stores_qos0).lower()}") as b, client(b, "plc") as plc:
+        client(b, "laptop", "plant/#", durable=True).disconnect()
+        b.barrier()
+        plc.publish("plant/t", b"1", 0)
+        receiver, = diagnose(b, "--topic", "plant/t")[1].values()
+        assert ("unknown number of QoS 0" in receiver.get("loss", "")) is not stores_qos0
+
+
 def test_a_small_backlog_is_found_behind_many_larger_ones():
     with DataPath() as b, client(b, "plc") as plc:
         client(b, "member", "$share/g/+/small", durable=True).disconnect()
