@@ -133,7 +133,8 @@ def test_an_unstored_message_reaches_another_node_and_is_not_reported_as_dropped
             come(nodes[1], "dashboard", clean=True, properties=()) as dashboard:
         dashboard.subscribe("#", 0)
         eventually(lambda: plc.publish("routed", b"", 1).code == 0)
-        subscribed(nodes[0], "laptop", "plant/#", granted_qos)
+        # A session that is still owed retained messages keeps its route while it is offline.
+        subscribed(nodes[0], "laptop", "plant/#", granted_qos, retain_handling=2)
         eventually(lambda: count_of_one_message() == [1, 0])
         with come(nodes[0], "laptop") as laptop:
             eventually(lambda: count_of_one_message() == [0, 1])    # the subscription reaches the publisher's node after CONNACK
