@@ -117,22 +117,34 @@ def test_a_node_that_refuses_clients_says_why():
         site.assert_healthy()
 
 
+def cpu_seconds_for_backlog(site, load, prefix=""):
+    load.store_backlog(site, prefix)
+    before = workers_cpu_seconds(site.nodes[0])
+    load.receive_backlog(site)
+    seconds = workers_cpu_seconds(site.nodes[0]) - before
+    print(f"{load.topics} filters: {seconds:.2f} s")
+    return seconds
+
+
 @pytest.mark.slow
 @pytest.mark.feature
-@pytest.mark.parametrize("conf, prefix", [("", ""), (PRIORITIES, ""), ("durable_sessions.max_queue_len = 100000", ""), ("", "$share/g/")],
-                         ids=["plain", "priorities", "length", "groups"])
-def test_the_work_for_a_message_does_not_grow_with_the_filters(conf, prefix):
+@pytest.mark.parametrize("conf", ["", PRIORITIES, "durable_sessions.max_queue_len = 100000"], ids=["plain", "priorities", "length"])
+def test_the_work_for_a_message_does_not_grow_with_the_filters(conf):
     """A visit to each filter for each message costs a hundred times as much as one filter."""
-    def cpu_seconds(load):
-        load.store_backlog(site, prefix)
-        before = workers_cpu_seconds(site.nodes[0])
-        load.receive_backlog(site)
-        return workers_cpu_seconds(site.nodes[0]) - before
-
     with Site(GATEWAY, conf, 1024 * MIB) as site:
-        one, many = cpu_seconds(replace(HISTORIAN, name="one", topics=1)), cpu_seconds(HISTORIAN)
-        print(f"one filter: {one:.2f} s; {HISTORIAN.topics} filters: {many:.2f} s")
+        one, many = (cpu_seconds_for_backlog(site, load) for load in (replace(HISTORIAN, name="one", topics=1), HISTORIAN))
         assert 0 < many < 15 * max(one, 0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.feature
+def test_the_work_for_a_message_does_not_grow_with_the_groups():
+    """A single group is far cheaper than any larger number, so a hundredth of the groups is the baseline."""
+    many_groups = replace(HISTORIAN, messages=40_000)
+    few_groups = replace(many_groups, name="few", topics=many_groups.topics // 100)
+    with Site(GATEWAY, "", 1024 * MIB) as site:
+        few, many = (cpu_seconds_for_backlog(site, load, "$share/g/") for load in (few_groups, many_groups))
+        assert 0 < many < 5 * few
 
 
 @pytest.mark.slow
