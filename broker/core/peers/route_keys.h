@@ -20,7 +20,7 @@
  */
 #include "broker/lib/base/view.h"
 
-/* Of a filter without $share/ and the like. `durable`: only QoS 0 is wanted there, the log has the rest. *depth: literal
+/* Of a filter without $share/ and the like. `durable`: only what arrives at QoS 0 is wanted there. *depth: literal
  * levels of a filter with a wildcard, else KEY_EXACT. */
 enum { KEY_EXACT = 63 };
 uint32_t route_key_of(struct view filter, bool durable, unsigned *depth);
