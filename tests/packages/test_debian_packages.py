@@ -1,4 +1,4 @@
-"""The .deb files are installed, upgraded and removed in a fresh Debian 12, with mosquitto's clients against the broker."""
+"""The .deb files are installed, upgraded and removed in a fresh Debian, with mosquitto's clients against the broker."""
 import os
 import shutil
 import subprocess

@@ -1,4 +1,4 @@
-"""The installed package works under systemd, in a fresh Debian 12: its guide, an upgrade, and the clients of other systems."""
+"""The installed package works under systemd, in a fresh Debian: its guide, an upgrade, and the clients of other systems."""
 import re
 import shutil
 import subprocess

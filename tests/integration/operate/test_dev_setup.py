@@ -83,6 +83,17 @@ def test_the_machine_s_own_policy_stays(machine):
     assert install(machine, "true") == 0 and policy.read_text() == "#!/bin/sh\nexit 101\n"
 
 
+@pytest.mark.parametrize("version, release", [("12.11", "bookworm"), ("13.1", "trixie")])
+def test_the_base_of_the_image_has_the_release_that_built_the_packages(machine, version, release):
+    (machine / "etc/debian_version").write_text(version + "\n")
+    (machine / "bin/apt-get").write_text(f'#!/bin/sh\ncase $* in *"Codename: {release}"*) echo copy:/mirror ;; esac\n')
+    (machine / "bin/debootstrap").write_text('#!/bin/sh\nmkdir -p "$3/etc/apt"\necho "deb $4 $2 main" >"$3/etc/apt/sources.list"\n')
+    (machine / "bin/debootstrap").chmod(0o755)
+    subprocess.run([ROOT / "conf/deploy/debian/make-root", machine / "base"], check=True, timeout=90,
+                   env={"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine})
+    assert (machine / "base/etc/apt/sources.list").read_text() == f"deb copy:/mirror {release} main\ndeb copy:/mirror {release}-security main\n"
+
+
 def installed_for(*paths):
     script = """PYTHON=/usr/bin/python3; source conf/deploy/dev/packages.sh
         for f in need need_disk need_node npm_install snap7_install conda_install; do eval "$f() { echo \\"\\$@\\"; }"; done
