@@ -54,7 +54,7 @@ tls:
     issuerRef: {}
     caSecret: ""           # the Secret that holds the CA; empty: the one with the certificate
     caKey: ca.crt
-  # CA of the devices: a Secret with ca.crt, or a cert-manager issuer that signs a new CA. With one of them, ports 8883
+  # CA of the clients: a Secret with ca.crt, or a cert-manager issuer that signs a new CA. With one of them, ports 8883
   # and 8084 require a client certificate, and its common name becomes the user name.
   deviceCA:
     existingSecret: ""
