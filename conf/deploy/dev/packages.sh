@@ -27,6 +27,9 @@ PACKAGES_BUILD+=(python3)
 PACKAGES_BUILD+=(libjq-dev tzdata)
 # The static file: RocksDB's archive needs these, and dpkg-dev unpacks Debian's source packages.
 PACKAGES_EDGE=(g++ dpkg-dev libzstd-dev liblz4-dev libsnappy-dev libbz2-dev libcap-dev)
+# Container images. From Debian 13 on, buildah needs netavark even for a container without a network of its own.
+PACKAGES_IMAGE=(buildah debootstrap)
+if ! grep -qsx VERSION_CODENAME=bookworm /etc/os-release; then PACKAGES_IMAGE+=(netavark); fi
 # Outgoing proxies, an independent Kafka client, and zstd for hyparquet.
 PACKAGES_AZURE=(tinyproxy-bin microsocks kcat zstd)
 PACKAGES_DEMO=(kcat zstd python3-pymodbus python3-serial python3-serial-asyncio)

@@ -94,6 +94,16 @@ def test_the_base_of_the_image_has_the_release_that_built_the_packages(machine, 
     assert (machine / "base/etc/apt/sources.list").read_text() == f"deb copy:/mirror {release} main\ndeb copy:/mirror {release}-security main\n"
 
 
+def test_a_failed_base_of_the_image_says_why(machine):
+    (machine / "etc/debian_version").write_text("12.11\n")
+    (machine / "bin/apt-get").write_text("#!/bin/sh\necho copy:/mirror\n")
+    (machine / "bin/debootstrap").write_text("#!/bin/sh\necho I: Retrieving\necho E: No space\nexit 1\n")
+    (machine / "bin/debootstrap").chmod(0o755)
+    result = subprocess.run([ROOT / "conf/deploy/debian/make-root", machine / "base"], capture_output=True, text=True, timeout=90,
+                            env={"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine})
+    assert (result.returncode, result.stderr) == (1, "E: No space\n")
+
+
 def installed_for(*paths):
     script = """PYTHON=/usr/bin/python3; source conf/deploy/dev/packages.sh
         for f in need need_disk need_node npm_install snap7_install conda_install; do eval "$f() { echo \\"\\$@\\"; }"; done
