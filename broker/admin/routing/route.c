@@ -714,6 +714,9 @@ static bool answer_asset(struct call *c)
         return false;
     if (view_starts_with(path, VIEW(MANUAL_PATH))) {
         read_manual(c, view_skip(path, strlen(MANUAL_PATH)));
+    } else if (view_eq_str(path, "/manual")) {
+        http_response_header(c->response, "Location", "manual/"); /* relative, for a proxy with a path prefix */
+        reply_text(c, 302, "The manual is at " MANUAL_PATH);
     } else if (asset_find(path, &a)) {
         c->response->content_type = a.type;
         asset_append(&a, &c->response->body);

@@ -4,6 +4,8 @@ import os
 import re
 import shutil
 import subprocess
+from contextlib import closing
+from http.client import HTTPConnection
 import sys
 
 import pytest
@@ -34,6 +36,13 @@ def test_the_references_have_every_command_and_every_metric_of_a_broker():
         stats = set(api.get("/stats").json[0])
     known = {name.replace(".", "_").removeprefix("emqx_") for name in stats | set(re.findall(r"`([\w.]+)`", metrics))}
     assert len(series) > 300 and [name for name in series if name.replace("federation_link_", "federation_site_") not in known] == []
+
+
+def test_the_manual_s_address_needs_no_final_slash():
+    with Broker() as b, closing(HTTPConnection("127.0.0.1", b.api_port(), timeout=60)) as web:
+        web.request("GET", "/manual")
+        answer = web.getresponse()
+        assert (answer.status, answer.headers["Location"]) == (302, "manual/")
 
 
 @pytest.mark.slow
