@@ -188,7 +188,7 @@ static void check_running(json_t *findings, const json_t *listeners)
             doctor_say(findings, HEALTH_OK, "ports", "", "%s listens on %s", id, address);
         else if (json_is_true(json_object_get(row, "enable")))
             doctor_say(findings, HEALTH_WARNING, "ports",
-                       "see the log of the start; a listener without a certificate stays closed",
+                       "give a TLS listener its certificate; the log of the start names any other cause",
                        "%s is enabled and does not listen on %s", id, address);
     }
 }
