@@ -8,6 +8,7 @@
  *                              cores have the same shards
  *   cluster_node_unhealthy/NODE  it reports a fault (node_health.h)
  *   cluster_clock_skew/NODE    its clock differs from the time that most nodes agree on
+ *   cluster_duplicate_name     several running nodes have the same node.name
  *   cluster_leaders_uneven     one node leads far more shards than its share
  *   cluster_shard_dominates    one shard takes so many of the stored messages that further nodes cannot relieve its replicas
  *
@@ -38,6 +39,7 @@ enum {
     CLOCK_S = 10,
     UNHEALTHY_S = 1,               /* the node itself has waited already */
     UNEVEN_S = 60,
+    DUPLICATE_NAME_S = 30,         /* a replaced node counts as running until its link times out */
     DOMINATES_S = 60,
     DOMINATES_PERCENT = 50,
     DOMINATES_RATE = 1000,         /* messages per second; below it, no node is near its limit */
@@ -197,6 +199,33 @@ static void watch_shard_load(json_t *now, const json_t *nodes, const struct core
             (long long)shard, (long long)percent);
 }
 
+static unsigned count_running_with_name(const json_t *rows, const json_t *name)
+{
+    unsigned      count = 0;
+    size_t        i;
+    const json_t *row;
+
+    json_array_foreach(rows, i, row)
+        count += json_is_true(json_object_get(row, "running")) && json_equal(json_object_get(row, "node"), name);
+    return count;
+}
+
+/* Raft knows a node by its ID, so the data is safe. Commands and the REST API know it by its name. */
+static void watch_names(json_t *now, const json_t *rows)
+{
+    const char   *duplicate = NULL;
+    size_t        i;
+    const json_t *row;
+
+    json_array_foreach(rows, i, row) {
+        if (count_running_with_name(rows, json_object_get(row, "node")) > 1)
+            duplicate = json_string_value(json_object_get(row, "node"));
+    }
+    if (lasts(now, "cluster_duplicate_name", duplicate != NULL, DUPLICATE_NAME_S))
+        (void)alarm_activate("cluster_duplicate_name", json_pack("{s:s}", "name", duplicate),
+                             "several running nodes are named %s: give each its own node.name", duplicate);
+}
+
 /* Each core has all shards: else what they have applied cannot be compared. */
 static bool are_alike(const json_t *rows, unsigned replicas)
 {
@@ -240,6 +269,7 @@ void cluster_watch_look(const json_t *nodes, unsigned replicas)
     json_array_foreach(rows, i, row)
         watch_node(now, row, needed, &cores);
     watch_groups(now, nodes, &cores);
+    watch_names(now, rows);
     watch_shard_load(now, nodes, &cores, replicas);
     if (lasts(now, "cluster_leaders_uneven", is_uneven(rows, &most), UNEVEN_S))
         (void)alarm_activate("cluster_leaders_uneven", json_pack("{s:I}", "most", most), "one node leads %lld shards",

@@ -48,6 +48,29 @@ static bool is_on(const char *name)
     return name == NULL;
 }
 
+static void look_at_namesakes(bool both_run, unsigned seconds)
+{
+    json_t *nodes =
+        json_pack("{s:[{s:s, s:b}, {s:s, s:b}]}", "data", "node", "a", "running", 1, "node", "a", "running", both_run);
+
+    while (seconds-- > 0)
+        cluster_watch_look(nodes, 0);
+    json_decref(nodes);
+}
+
+static void test_a_name_is_a_duplicate_only_among_running_nodes(void **state)
+{
+    (void)state;
+
+    look_at_namesakes(false, 100);
+    look_at_namesakes(true, 29);
+    assert_false(is_on("cluster_duplicate_name"));
+    look_at_namesakes(true, 1);
+    assert_true(is_on("cluster_duplicate_name"));
+    look_at_namesakes(false, 1);
+    assert_false(is_on("cluster_duplicate_name"));
+}
+
 static void test_what_stays_wrong_raises_an_alarm_until_it_is_right(void **state)
 {
     static const struct other good = { true, 100, 3, 8 };
@@ -266,6 +289,7 @@ static int teardown(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(test_a_name_is_a_duplicate_only_among_running_nodes, teardown),
         cmocka_unit_test_teardown(test_what_stays_wrong_raises_an_alarm_until_it_is_right, teardown),
         cmocka_unit_test_teardown(test_a_replica_is_behind_when_it_lacks_what_is_old, teardown),
         cmocka_unit_test_teardown(test_a_node_that_joins_has_half_a_minute_to_catch_up, teardown),
