@@ -39,7 +39,7 @@ enum {
     CLOCK_S = 10,
     UNHEALTHY_S = 1,               /* the node itself has waited already */
     UNEVEN_S = 60,
-    DUPLICATE_NAME_S = 30,         /* a replaced node counts as running until its link times out */
+    DUPLICATE_NAME_S = 30,         /* this node's link to a replaced node may not have timed out yet */
     DOMINATES_S = 60,
     DOMINATES_PERCENT = 50,
     DOMINATES_RATE = 1000,         /* messages per second; below it, no node is near its limit */
@@ -205,8 +205,10 @@ static unsigned count_running_with_name(const json_t *rows, const json_t *name)
     size_t        i;
     const json_t *row;
 
-    json_array_foreach(rows, i, row)
-        count += json_is_true(json_object_get(row, "running")) && json_equal(json_object_get(row, "node"), name);
+    json_array_foreach(rows, i, row) {
+        if (json_is_true(json_object_get(row, "running")) && !is_leaving(row))
+            count += json_equal(json_object_get(row, "node"), name);
+    }
     return count;
 }
 

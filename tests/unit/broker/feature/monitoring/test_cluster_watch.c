@@ -48,10 +48,10 @@ static bool is_on(const char *name)
     return name == NULL;
 }
 
-static void look_at_namesakes(bool both_run, unsigned seconds)
+static void look_at_namesakes(bool both_run, bool one_leaves, unsigned seconds)
 {
-    json_t *nodes =
-        json_pack("{s:[{s:s, s:b}, {s:s, s:b}]}", "data", "node", "a", "running", 1, "node", "a", "running", both_run);
+    json_t *nodes = json_pack("{s:[{s:s, s:b}, {s:s, s:b, s:b}]}", "data", "node", "a", "running", 1, "node", "a",
+                              "running", both_run, "leaves", one_leaves);
 
     while (seconds-- > 0)
         cluster_watch_look(nodes, 0);
@@ -62,12 +62,13 @@ static void test_a_name_is_a_duplicate_only_among_running_nodes(void **state)
 {
     (void)state;
 
-    look_at_namesakes(false, 100);
-    look_at_namesakes(true, 29);
+    look_at_namesakes(false, false, 100);
+    look_at_namesakes(true, true, 100);
+    look_at_namesakes(true, false, 29);
     assert_false(is_on("cluster_duplicate_name"));
-    look_at_namesakes(true, 1);
+    look_at_namesakes(true, false, 1);
     assert_true(is_on("cluster_duplicate_name"));
-    look_at_namesakes(false, 1);
+    look_at_namesakes(false, false, 1);
     assert_false(is_on("cluster_duplicate_name"));
 }
 
