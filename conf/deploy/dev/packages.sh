@@ -73,6 +73,7 @@ as_root() {
     elif command -v sudo >/dev/null; then
         sudo "$@"
     else
+        [ -n "${WANTED:-}" ] || die "this needs root or sudo: $*"
         die "missing packages, and neither root nor sudo to install them. As root: apt-get install $WANTED"
     fi
 }
