@@ -141,12 +141,13 @@ class Postgres(Database):
 
 class MariaDB(Database):
     def prepare(self):
+        self.environment = {"TMPDIR": str(self.folder)}    # a starting server deletes the temporary tables there, also those of others
         first = [f"CREATE DATABASE {self.database}", f"CREATE USER {self.user} IDENTIFIED BY '{self.password}'",
                  f"GRANT ALL ON {self.database}.* TO {self.user}", f"USE {self.database}"]
         (self.folder / "setup.sql").write_text(";\n".join(" ".join(s.split()) for s in first + self.setup) + ";\n")
         self._own()
         self.run("mariadb-install-db", "--no-defaults", f"--datadir={self.data}", "--auth-root-authentication-method=normal",
-                 "--skip-test-db", "--innodb-log-file-size=4M")
+                 "--skip-test-db", "--innodb-log-file-size=4M", **self.environment)
 
     def query(self, sql):
         done = subprocess.run(["mariadb", "--no-defaults", "-h", "127.0.0.1", "-P", str(self.port), "-u", self.user,
