@@ -7,7 +7,7 @@ from kube.load import ServiceClients
 from kube.release import CHART, OPEN_TO_ALL, PATIENCE, SMALL, Release, chart_of, image_values
 from support.waiting import eventually
 
-PREVIOUS = "241ed4f4"    # 0.4.0; tests/kube/run builds its image
+PREVIOUS = "15bc5700"    # 0.5.0; tests/kube/run builds its image
 DIFFERENCE_ALARM_S = 140    # cluster_nodes_differ needs two minutes, and the nodes compare every 10 s
 ALARMS_OF_THE_HOST = {"high_cpu_usage", "high_system_memory_usage"}
 
@@ -31,15 +31,15 @@ def test_an_upgrade_can_be_rolled_back_until_the_chart_value_raises_the_level(na
 
     def raise_level():
         before = release.pod_ids()
-        release.upgrade(featureLevel=14)
+        release.upgrade(featureLevel=15)
         namespace.refresh_mounted_secrets()
-        eventually(lambda: {level for _, level in versions_and_levels(release)} == {"14"}, PATIENCE, pause=2)
+        eventually(lambda: {level for _, level in versions_and_levels(release)} == {"15"}, PATIENCE, pause=2)
         assert release.pod_ids() == before
 
     with ServiceClients(tmp_path, release.address) as clients:
         clients.subscribe(None)
-        for step, expected in ((upgrade, ("0.5.0", "13")), (lambda: release.roll_back(1), ("0.4.0", "13")),
-                               (upgrade, ("0.5.0", "13")), (raise_level, ("0.5.0", "14"))):
+        for step, expected in ((upgrade, ("0.6.0", "14")), (lambda: release.roll_back(1), ("0.5.0", "14")),
+                               (upgrade, ("0.6.0", "14")), (raise_level, ("0.6.0", "15"))):
             clients.during(step)
             clients.assert_nothing_lost()
             assert versions_and_levels(release) == [expected] * 3

@@ -46,7 +46,7 @@ def test_a_cluster_imports_an_archive(tmp_path):
         packet_ids = leave_pending_work(b, b.barrier)
         ok(b, "data", "export", archive)
     with Cluster(3, CONF) as nodes:
-        eventually(lambda: all("cluster_feature_level level=14" in node.log_text() for node in nodes))
+        eventually(lambda: all("cluster_feature_level level=15" in node.log_text() for node in nodes))
         ok(nodes[0], "data", "import", archive)
         nodes[0].barrier()
         check_pending_work(nodes[1], packet_ids)

@@ -64,7 +64,7 @@ def test_a_node_without_a_replica_exports_the_queues_of_the_others(tmp_path):
             assert "Not included: 1 nodes' local action queues" in ok(core, "data", "export", str(tmp_path / "partial"))
 
         with Cluster(2, conf) as nodes:    # the actions come with the archive
-            eventually(lambda: "cluster_feature_level level=14" in nodes[0].log_text(), PATIENCE)
+            eventually(lambda: "cluster_feature_level level=15" in nodes[0].log_text(), PATIENCE)
             ok(nodes[0], "data", "import", archive)
             ok(nodes[0], "data", "import", archive)
             await_replication(*nodes)

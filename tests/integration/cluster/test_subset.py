@@ -87,7 +87,7 @@ def forwarded(node):
 
 def test_a_filter_that_starts_with_a_wildcard_draws_only_what_it_matches(cluster, topic):
     here, there = cluster.nodes[:2]
-    eventually(lambda: all("cluster_feature_level level=14" in n.log_text() for n in (here, there)))
+    eventually(lambda: all("cluster_feature_level level=15" in n.log_text() for n in (here, there)))
     with Client(here.port(), timeout=PATIENCE) as reader, Client(there.port(), timeout=PATIENCE) as publisher:
         reader.connect(f"{topic}-reader")
         publisher.connect(f"{topic}-publisher")

@@ -30,7 +30,7 @@ def start(run):
         return
     action = {"function": "republish", "args": {"topic": RESULTS, "payload": "${.}", "qos": 2}}
     for node in factory.nodes:
-        run.retry(lambda: "cluster_feature_level level=14" in node.log_text(), f"{node.name} does not reach the feature level")
+        run.retry(lambda: "cluster_feature_level level=15" in node.log_text(), f"{node.name} does not reach the feature level")
     run.retry(lambda: factory.request(factory.nodes[0], "POST", "/rules", {"id": RULE, "sql": statement(), "actions": [action]}),
               "the job cannot be created")
     for node in factory.nodes:
