@@ -160,13 +160,6 @@ void client_info_keep_props(struct client_info *ci, struct view props)
     login->connect_props_len = props.len;
 }
 
-void client_info_move_login(struct client_info *from, struct client_info *to)
-{
-    login_free(to->_login);
-    to->_login = from->_login;
-    from->_login = NULL;
-}
-
 struct client_info *client_info_renamed(struct client_info *old, struct view client_id, struct view username)
 {
     static const struct client_tls nothing;

@@ -138,8 +138,6 @@ void client_info_set_override(struct client_info *ci, struct view client_id, str
 struct acl_cache **client_info_decisions(struct client_info *ci);
 /* The properties of its CONNECT, encoded and copied: for who asks when the packet is gone. */
 void client_info_keep_props(struct client_info *ci, struct view props);
-/* Hands attributes, rules and expiry of one client_info to another that takes its place. */
-void client_info_move_login(struct client_info *from, struct client_info *to);
 
 static inline const struct client_attr *client_info_attrs(const struct client_info *ci)
 {

@@ -63,9 +63,6 @@ bool                          device_is_stopping(const struct device *d);
 /* Returns at clock_monotonic_ms() == until_ms, or earlier: for a request, a confirmation or the stop, and when `fd` is
  * readable, which gives true. fd -1: none. */
 bool device_wait(struct device *d, int fd, uint64_t until_ms);
-/* For a driver with an event loop of its own: a descriptor that is readable when device_wait() would return early.
- * device_next_request() clears it. */
-int device_wake_fd(const struct device *d);
 /* <data>/devices/DRIVER, created with mode 0700. It is shared by the driver's devices, whose names are valid file names.
  * NULL: see errno. */
 const char *device_folder(const struct device *d);

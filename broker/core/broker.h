@@ -87,10 +87,6 @@ void broker_free(struct broker *b);
 /* A reference to the snapshot in force. Thread: any. */
 struct conf *broker_conf(struct broker *b);
 
-/* Publishes on behalf of the broker or a feature: hooks, retained, routing. Takes
- * no reference. Returns how many filters matched. Thread: a worker. */
-unsigned broker_publish(struct worker *w, const struct message_parts *parts);
-
 /* The process ends as by SIGTERM, and begins anew in its place. Thread: any. */
 void broker_restart(void);
 bool broker_is_to_restart(void);

@@ -307,8 +307,3 @@ struct state_machine *queues_machine(struct queues *all)
 {
     return &all->machine;
 }
-
-uint16_t queues_group(const struct queues *all)
-{
-    return all->machine.group;
-}

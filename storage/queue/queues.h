@@ -68,7 +68,6 @@ struct queue {
 MUST_USE struct queues *queues_open(struct state_store *store, uint16_t group, struct mailbox *state_thread);
 void                    queues_close(struct queues *all);    /* NULL does nothing */
 struct state_machine   *queues_machine(struct queues *all);
-uint16_t                queues_group(const struct queues *all);
 
 /* The queues in a shard's rows, which outlive them. They are empty until queues_load(). */
 MUST_USE struct queues *queues_in_shard(struct rows *rows);

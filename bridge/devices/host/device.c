@@ -22,11 +22,6 @@ bool device_is_stopping(const struct device *d)
     return atomic_load(&d->is_stopping);
 }
 
-int device_wake_fd(const struct device *d)
-{
-    return d->wake_fd;
-}
-
 bool device_wait(struct device *d, int fd, uint64_t until_ms)
 {
     struct pollfd fds[] = { { .fd = fd, .events = POLLIN }, { .fd = d->wake_fd, .events = POLLIN } };

@@ -653,8 +653,3 @@ struct publish_outcome publish_imported(struct worker *w, struct publish_request
     stamp_if_wanted(w, &r->parts);
     return route(w, r);
 }
-
-unsigned broker_publish(struct worker *w, const struct message_parts *parts)
-{
-    return publish_parts(w, parts);
-}

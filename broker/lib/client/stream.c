@@ -281,13 +281,3 @@ enum status stream_read(struct stream *s, char *to, size_t size, size_t *len, ui
             return st;
     }
 }
-
-bool streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms)
-{
-    struct pollfd fds[STREAMS_MAX];
-
-    assert(count <= STREAMS_MAX);
-    for (size_t i = 0; i < count; i++)
-        fds[i] = (struct pollfd){ .fd = streams[i]->fd, .events = POLLIN };
-    return server_wait_any(fds, count, deadline_ms);
-}

@@ -35,7 +35,5 @@ MUST_USE enum status stream_write(struct stream *s, struct view bytes, uint64_t 
 MUST_USE enum status stream_write_rest(struct stream *s, struct view *bytes, uint64_t deadline_ms);
 /* Until the other machine has acknowledged all that was written, for a peer that answers nothing itself. As stream_write(). */
 MUST_USE enum status stream_await_taken(struct stream *s, uint64_t deadline_ms);
-/* Until one of them has something to read that was not there when it was read last; false: none in time. */
-MUST_USE bool streams_wait(struct stream *const *streams, size_t count, uint64_t deadline_ms);
 /* At least one byte. */
 MUST_USE enum status stream_read(struct stream *s, char *to, size_t size, size_t *len, uint64_t deadline_ms);
