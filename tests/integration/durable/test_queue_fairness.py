@@ -1,13 +1,18 @@
 """A queue blames only the bad job, limits what a consumer holds, and keeps each publisher's order."""
+import os
+import struct
 import time
 
 import pytest
 
+from support.faults.power_cut import preload
 from support.mqtt.mqtt_raw import PUBACK, ack
 from support.nodes.api import Api
+from support.nodes.broker import SECURE, binary, shim
 from support.nodes.cluster import Cluster
 from support.nodes.data_path import DataPath
 from support.nodes.federation_peers import client, send_all
+from support.nodes.login import metrics
 from support.waiting import eventually
 
 
@@ -25,7 +30,7 @@ def fill(node, api, topics, **fields):
 
 def send(node, topics):
     with client(node, "boss") as boss:
-        assert max(send_all(boss, [(topic, str(i)) for i, topic in enumerate(topics)])) < 0x80
+        assert max(send_all(boss, [(topic, str(i)) for i, topic in enumerate(topics)]), default=0) < 0x80
 
 
 def finish(c, m, code=0):
@@ -55,6 +60,32 @@ def test_only_the_job_that_crashes_its_worker_is_a_dead_letter(b):
 def test_on_three_nodes_too():
     with Cluster(3) as nodes:
         crash_at_the_third_job(list(nodes), Api(nodes[0]).login())
+
+
+@pytest.mark.slow
+@pytest.mark.feature
+def test_a_job_that_fails_again_while_it_is_moved_is_one_dead_letter(tmp_path):
+    """Once a second, the dispatcher takes jobs back from other nodes that have no consumer. Slow syncs put that moment before the move."""
+    (tmp_path / "sync-ms").write_bytes(bytes(8))
+    cluster = Cluster(3, SECURE)
+    for node in cluster.nodes:
+        node.env.update(LD_PRELOAD=preload(shim("slow_sync"), binary()), SLOW_SYNC_FILE=str(tmp_path / "sync-ms"))
+    with cluster as nodes, open(tmp_path / "sync-ms", "r+b", buffering=0) as delay:
+        api = Api(nodes[0]).login()
+        fill(nodes[0], api, [], max_redeliveries=0, local_max_inflight=1)
+        nodes[0].barrier()
+        for bad_jobs, first in enumerate(nodes[:2], 1):    # the dispatcher is not on both
+            send(nodes[0], ["a/x"])
+            with client(first, "", "$queue/jobs") as worker:
+                worker.message(acknowledge=False)
+                with client(nodes[2], "", "$queue/jobs") as second:
+                    os.pwrite(delay.fileno(), struct.pack("q", 700), 0)
+                    worker.close()
+                    eventually(lambda: second.drain() or metrics(first)["mq.dead_letters"])
+            os.pwrite(delay.fileno(), bytes(8), 0)
+            eventually(lambda: api.get("/queue/jobs/metrics").json["messages"] == 0)
+            nodes[0].barrier()
+            assert api.get("/queue/jobs/metrics").json["dead_letters"] == bad_jobs
 
 
 def test_the_pause_after_a_rejection_grows_and_other_jobs_pass(b):

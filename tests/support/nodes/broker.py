@@ -29,6 +29,7 @@ from types import SimpleNamespace
 from support.waiting import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
+SECURE = "profile = secure\ndashboard.default_password = public\n"    # the shipped profile, with the password of Api.login()
 START_TIMEOUT = 120.0    # sanitizer builds on a busy machine are slow
 STOP_TIMEOUT = 60.0
 PROGRESS_SECONDS = 2.5    # two ticks of the broker, which commits session progress once a second

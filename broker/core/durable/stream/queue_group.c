@@ -24,6 +24,8 @@
 enum {
     PAUSE_MAX_MS = 30000,    /* below the default of ack_timeout */
     PAUSED_MAX = 200,        /* a consumer that rejects everything gets no further jobs beyond these */
+    MOVE_CHECK_MS = 200,     /* while another node may be moving a job to the dead letters */
+    MOVE_CHECKS_MAX = 25,
     SUSPECTS_MAX = 1000,
     OVERTAKEN = 256,         /* so many later jobs have succeeded: the consumers work, and the job itself is bad */
 };
@@ -299,6 +301,7 @@ struct failure {
     struct qfail           at;
     uint64_t               member;
     uint16_t               shard;
+    uint8_t                move_checks;
     bool                   is_rejected;
 };
 
@@ -369,6 +372,28 @@ static void on_dead_letter_stored(struct pending_ack *ack, bool stored)
     end_failure(f);
 }
 
+static void on_counted(struct durable_request *r, struct worker *w);
+
+static void count_failure(struct stream_timer *t, struct worker *w)
+{
+    struct failure *f = CONTAINER_OF(t, struct failure, pause);
+
+    if (!stream_worker_of(w)) {
+        end_failure(f);
+        return;
+    }
+    durable_request_init(&f->request, f->shard, on_counted);
+    qfail_put(durable_command(&f->request), &f->at);
+    durable_propose(w, &f->request);
+}
+
+/* A dispatcher takes jobs back from a node whose last consumer has left, so a job can fail again while that node moves it. The first
+ * failure above the limit moves the job. A later one does so only if the job stays: that node has died, or the limit was lowered. */
+static bool may_be_moving(const struct failure *f, uint64_t failures)
+{
+    return failures - 1 > f->queue->max_redeliveries && f->move_checks < MOVE_CHECKS_MAX;
+}
+
 static void on_counted(struct durable_request *r, struct worker *w)
 {
     struct failure *f = CONTAINER_OF(r, struct failure, request);
@@ -383,6 +408,9 @@ static void on_counted(struct durable_request *r, struct worker *w)
     if (is_counted && failures == 0) { /* a limit, a newer value or another consumer has taken it */
         log_group_settled(w, f->group, f->message);
         end_failure(f);
+    } else if (is_counted && f->queue && may_be_moving(f, failures)) {
+        f->move_checks++;
+        stream_timer_start(&f->pause, w, MOVE_CHECK_MS, count_failure);
     } else if (is_counted && f->queue && failures > f->queue->max_redeliveries) {
         struct buffer text = { 0 };
 
@@ -427,7 +455,5 @@ void queue_delivery_failed(struct worker *w, struct shared_group *g, struct mess
     f->group = shared_group_ref(g);
     f->message = message_ref(m);
     f->is_rejected = is_rejected;
-    durable_request_init(&f->request, f->shard, on_counted);
-    qfail_put(durable_command(&f->request), &f->at);
-    durable_propose(w, &f->request);
+    count_failure(&f->pause, w);
 }
