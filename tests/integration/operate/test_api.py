@@ -12,7 +12,7 @@ import pytest
 from support.waiting import eventually
 from support.nodes.api import Api, basic, quoted
 from support.nodes.apim import complaints
-from support.nodes.broker import Broker, binary, certificates
+from support.nodes.broker import SECURE, Broker, binary, certificates
 from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Client, ack
 
 KICKED = 0x98
@@ -160,12 +160,19 @@ def test_status_in_both_places(node):
     assert Api(node).get("/load_rebalance/availability_check").json == {}
 
 
+def test_stats_count_the_connections():
+    with Broker(SECURE) as b:
+        api = Api(b).login()
+        assert api.get("/stats", aggregate="true").json["connections.count"] == 0
+        with connected(b, "one"), connected(b, "two"):
+            assert api.get("/stats", aggregate="true").json["connections.count"] == 2
+
+
 def test_nodes_stats_and_metrics(api):
     row, = api.get("/nodes").json
     assert row["node_status"] == "running" and re.fullmatch(r"[\d.]+[BKMGT]", row["memory_used"])
     assert api.get("/nodes/" + quoted(row["node"])).json["version"] == row["version"]
     assert api.get("/nodes/other@host").status == 404
-    assert api.get("/stats", aggregate="true").json["connections.count"] >= 0
     assert api.get("/metrics").json[0]["node"] == row["node"] and "messages.received" in api.get("/metrics").json[0]
     assert api.get("/monitor_current").json["node_uptime"] > 0
     assert api.get("/cluster").json["nodes"] == [row["node"]]

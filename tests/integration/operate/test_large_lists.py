@@ -8,7 +8,7 @@ import pytest
 from support.emqx import archives
 from support.mqtt.mqtt_raw import SUBACK, Client, subscribe
 from support.nodes.api import Api, quoted
-from support.nodes.broker import Broker
+from support.nodes.broker import SECURE, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ctl
 from support.nodes.data_path import DataPath, action
@@ -98,7 +98,24 @@ def test_the_queue_of_a_client_with_many_filters_is_listed_in_pages_of_limited_b
         first = b.api.get("/clients/historian/mqueue_messages", payload="none").json
         rest = b.api.get("/clients/historian/mqueue_messages", payload="none", position=first["meta"]["position"]).json
         assert rest["data"] and rest["meta"]["position"] == "end_of_data"
-        assert sum(len({row["topic"] for row in page["data"]}) for page in (first, rest)) == len(topics)    # equal times have no order
+        assert sorted(row["topic"] for row in first["data"] + rest["data"]) == topics
+
+
+def test_the_pages_of_a_queue_fit_together_when_its_session_has_left_memory():
+    topics = [f"camera/{i:02d}" for i in range(50)]
+    with Broker(SECURE + "mqtt.max_inflight = 1") as b:
+        def listed():
+            return [row["topic"] for row in Api(b).login().get("/clients/historian/mqueue_messages").json["data"] if row["topic"] in topics]
+
+        with connected(b, "historian", **DURABLE) as historian:
+            for topic in ["window", *topics]:
+                historian.subscribe(topic, 1)
+            send(b, [("window", b"x")])
+            historian.message(acknowledge=False)
+            send(b, ((topic, b"x") for topic in topics))
+            from_memory = listed()
+        b.restart()
+        assert listed() == from_memory and sorted(from_memory) == topics
 
 
 def test_a_page_of_a_stream_ends_by_bytes():

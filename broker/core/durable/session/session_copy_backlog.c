@@ -296,12 +296,24 @@ static void front_put_back(struct front *f, struct copied_cursor *from)
     f->first_ms = first_ms;
 }
 
+static int compare_cursors(const void *left, const void *right)
+{
+    const struct copied_cursor *a = left, *b = right;
+
+    if (a->hash != b->hash)
+        return a->hash < b->hash ? -1 : 1;
+    return a->shard - b->shard;
+}
+
 bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg)
 {
     size_t        count = c->_cursor_count;
     struct front *fronts = mem_zalloc((count + 1) * sizeof(*fronts));    /* the last has those stored in its rows */
     bool          ok = true, wants_more = true;
 
+    /* Messages of one millisecond follow the order of the cursors. Each page needs the same one, from memory or from disk. */
+    if (count > 1)
+        qsort(c->_cursors, count, sizeof(*c->_cursors), compare_cursors);
     fronts[count] = (struct front){ .messages = c->messages, .count = c->message_count };
     c->messages = NULL;
     c->message_count = 0;
