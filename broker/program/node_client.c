@@ -9,6 +9,7 @@
 #include "bridge/azure/diagnosis.h"
 #include "bridge/azure/key_vault.h"
 #include "broker/admin/settings/dry_run.h"
+#include "broker/admin/settings/release_changes.h"
 #include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
 #include "broker/lib/base/hash.h"
@@ -31,6 +32,7 @@ int program_check(const struct options *o)
     if (st == ST_OK) {
         ctl_find_invalid(conf, &report);
         conf_find_hidden(&source, conf, &report);
+        release_changes_report(conf, &report);
         dry_run(conf, &report);
     }
     conf_report_print(&report, stdout);

@@ -112,8 +112,8 @@ void store_files_keep_spares(const char *folder)
 
 /* ---- repairing ---- */
 
-/* A format only rises, so the higher of the two counts. 0: there is no store. */
-static unsigned read_format(const char *folder)
+/* A format only rises, so the higher of the two counts. */
+unsigned store_files_format(const char *folder)
 {
     struct file_path path = file_join(folder, "node");
     struct buffer    room = { 0 }, content = { 0 };
@@ -160,7 +160,7 @@ enum status store_files_repair(const char *folder)
     unsigned    format;
 
     (void)pthread_mutex_lock(&lock);
-    format = read_format(folder);
+    format = store_files_format(folder);
     for (unsigned i = 0; i < STORE_FILE_COUNT && st == ST_OK; i++) {
         if (format < FIRST_FORMAT_WITH_SPARES)
             st = remove_synced(spare_of(file_join(folder, store_file_names[i]).text).text);

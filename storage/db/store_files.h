@@ -21,6 +21,8 @@ MUST_USE enum status store_file_replace(const char *path, struct view content);
 /* Removes the file and its spare; synced. */
 MUST_USE enum status store_file_remove(const char *path);
 
+/* The format of the store in this folder; 0: there is no store. */
+unsigned store_files_format(const char *folder);
 /* Rewrites each damaged file from its spare. Call it before the files are read or copied. ST_IO: a file stays damaged. */
 MUST_USE enum status store_files_repair(const char *folder);
 /* Writes the spares that are missing or damaged. Call it once the store has opened, which is the only check of such a file. */

@@ -35,11 +35,16 @@ static struct {
     unsigned unwritten_percent; /* as the alarm says it */
 } edge;
 
-bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf)
+bool edge_disk_has_gateway_settings(const struct conf *conf)
 {
     bool is_static = getauxval(AT_BASE) == 0;
 
-    return !b->state->membership && (is_static || conf->durable.small_footprint || conf->federation.links_count > 0);
+    return is_static || conf->durable.small_footprint || conf->federation.links_count > 0;
+}
+
+bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf)
+{
+    return !b->state->membership && edge_disk_has_gateway_settings(conf);
 }
 
 static bool continues_after_write_error(const struct broker *b)

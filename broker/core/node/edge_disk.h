@@ -14,6 +14,8 @@ struct conf;
 
 /* A single broker that is the static edge program, has durable.small_footprint or opens a federation link. Thread: any. */
 bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf);
+/* Whether a single broker with these settings would be a gateway. */
+bool edge_disk_has_gateway_settings(const struct conf *conf);
 /* Before the first write to the data directory. Thread: main. */
 void edge_disk_make_room(const struct broker *b);
 /* When the store is open, and before its groups run. Thread: main. */

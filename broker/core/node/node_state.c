@@ -150,6 +150,18 @@ bool node_state_expects_peers(const char *data_dir, const struct conf *conf)
     return membership_is_wanted(folder, conf);
 }
 
+uint16_t node_state_stored_level(const char *data_dir)
+{
+    char     folder[FILE_PATH_MAX];
+    unsigned format;
+
+    store_path(data_dir, folder);
+    format = store_files_format(folder);
+    if (format == 0)
+        return 0;
+    return format < STORE_FORMAT ? (uint16_t)(first_level_of_format[format + 1] - 1) : LINK_FEATURE;
+}
+
 static bool prepare_store(const char *data_dir, const struct conf *conf, bool *is_damaged)
 {
     char folder[FILE_PATH_MAX];

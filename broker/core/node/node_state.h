@@ -53,6 +53,8 @@ struct node_state {
 
 /* Whether the node of this data folder has, or is to have, other nodes: its start may then take any time. */
 bool node_state_expects_peers(const char *data_dir, const struct conf *conf);
+/* The highest feature level that keeps the format of the store in this folder; 0: there is no store. */
+uint16_t node_state_stored_level(const char *data_dir);
 /* NULL with the reason logged: damaged, newer than we are, not ours. A member of a healthy cluster replaces a damaged store. */
 struct node_state *node_state_open(const char *data_dir, const struct conf *conf);
 /* Returns when the log has been replayed; in a cluster, when this node has found the others and is up to date, except in

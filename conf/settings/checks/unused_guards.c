@@ -73,7 +73,7 @@ static bool links_use_certificates(const struct conf *c)
     return o->enable && has_certificate;
 }
 
-static bool links_check_crl_files(const struct conf *c)
+bool conf_links_check_crl_files(const struct conf *c)
 {
     return c->cluster.link.ssl_options.check_crl_files && links_use_certificates(c);
 }
@@ -86,7 +86,7 @@ static bool dashboard_checks_crl_files(const struct conf *c)
 bool conf_crl_files_are_unused(const struct conf *c)
 {
     return c->crl_cache.files.count > 0 && !any_listener(c, listener_checks_crl_files, NULL) &&
-           !dashboard_checks_crl_files(c) && !links_check_crl_files(c);
+           !dashboard_checks_crl_files(c) && !conf_links_check_crl_files(c);
 }
 
 void conf_each_ca_file_under_crls(const struct conf *c, void (*take)(void *arg, char *path), void *arg)
@@ -97,7 +97,7 @@ void conf_each_ca_file_under_crls(const struct conf *c, void (*take)(void *arg, 
     }
     if (dashboard_checks_crl_files(c))
         take(arg, conf_listener_tls_path(c, &c->dashboard.listeners.https.ssl_options, BUNDLE_CA));
-    if (links_check_crl_files(c))
+    if (conf_links_check_crl_files(c))
         take(arg, conf_expand_path(c, c->cluster.link.ssl_options.cacertfile));
 }
 
@@ -148,7 +148,7 @@ void conf_check_unused_guards(const struct conf *c, struct conf_report *r)
 {
     if (conf_crl_files_are_unused(c))
         conf_report_at(r, c, CONF_WARNING, "crl_cache.files", CONF_CRL_UNUSED_TEXT);
-    if (c->crl_cache.files.count > 0 && links_use_certificates(c) && !links_check_crl_files(c))
+    if (c->crl_cache.files.count > 0 && links_use_certificates(c) && !conf_links_check_crl_files(c))
         conf_report_at(r, c, CONF_WARNING, "cluster.link", CRL_IGNORED_TEXT);
     if (c->authentication_count > 0 && !any_listener(c, uses_global_chain, NULL))
         conf_report_at(r, c, CONF_WARNING, "authentication",

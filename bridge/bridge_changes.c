@@ -1,0 +1,70 @@
+/* bridge_changes.c - the connectors and actions that release 0.5.0 runs differently from 0.4.0. See bridge.h. */
+#include <stdio.h>
+
+#include "bridge/bridge.h"
+#include "bridge/connectors/mqtt_two_way.h"
+#include "bridge/delivery/conduit.h"
+
+enum { KEY_MAX = 600 };
+
+static uint32_t entry_count(const struct conf_value *entries)
+{
+    return entries && entries->type == CONF_V_OBJECT ? entries->count : 0;
+}
+
+static bool is_enabled_user(const struct conf_value *entry, const char *connector)
+{
+    const struct conf_value *name = conf_value_get(entry, VIEW("connector"));
+
+    return conduit_entry_is_enabled(entry) && conf_value_is_scalar(name) && strcmp(name->text, connector) == 0;
+}
+
+static bool has_entry(const struct conf_value *entries, const char *connector,
+                      bool (*fits)(const struct conf_value *entry, const char *connector))
+{
+    for (uint32_t i = 0; i < entry_count(entries); i++) {
+        if (fits(entries->items[i], connector))
+            return true;
+    }
+    return false;
+}
+
+/* NULL: none. */
+static const char *change_of_connector(const struct conf *conf, struct view type, const char *name,
+                                       const struct conf_value *connector)
+{
+    const struct conf_value *static_ids = conf_value_get(connector, VIEW("static_clientids"));
+    bool is_two_way = has_entry(conf_value_get(conf->sources, type), name, mqtt_two_way_has_source) &&
+                      has_entry(conf_value_get(conf->actions, type), name, is_enabled_user);
+
+    if (!conduit_entry_is_enabled(connector))
+        return "a disabled connector stops its actions, sources, backups and file exports";
+    if (is_two_way && (!static_ids || static_ids->count == 0))
+        return "the actions of a two-way bridge use the connection of its source, which has a new client ID in a "
+               "cluster; check the access rules of the other broker";
+    return NULL;
+}
+
+void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *arg)
+{
+    const struct conf_value *pagers = conf_value_get(conf->actions, VIEW("pagerduty"));
+    char                     key[KEY_MAX];
+
+    for (uint32_t t = 0; t < entry_count(conf->connectors); t++) {
+        const struct conf_value *names = conf->connectors->items[t];
+        const char              *type = conf->connectors->keys[t];
+
+        for (uint32_t n = 0; n < entry_count(names); n++) {
+            const char *change = change_of_connector(conf, view_of(type), names->keys[n], names->items[n]);
+
+            (void)snprintf(key, sizeof(key), "connectors.%.100s.%.400s", type, names->keys[n]);
+            if (change)
+                note(arg, key, change);
+        }
+    }
+    for (uint32_t n = 0; n < entry_count(pagers); n++) {
+        (void)snprintf(key, sizeof(key), "actions.pagerduty.%.400s", pagers->keys[n]);
+        if (!conf_value_at(pagers->items[n], "parameters.severity"))
+            note(arg, key, "an action without `severity` sends the severity of the alarm");
+    }
+}

@@ -1,0 +1,127 @@
+/* release_changes.c - see release_changes.h. */
+#include "broker/admin/settings/release_changes.h"
+
+#include <stdio.h>
+
+#include "bridge/bridge.h"
+#include "broker/core/node/edge_disk.h"
+#include "broker/core/node/node_state.h"
+#include "broker/lib/base/os/container.h"
+#include "cluster/link/links.h"
+#include "conf/settings/checks/unused_guards.h"
+
+enum { KEY_MAX = 600 };
+
+struct review {
+    const struct conf  *conf;
+    struct conf_report *report;
+};
+
+static void note_change(void *arg, const char *key, const char *change)
+{
+    const struct review *r = arg;
+
+    conf_report_at(r->report, r->conf, CONF_NOTICE, key, "since release 0.5.0, %s", change);
+}
+
+static void note_changed_default(struct review *r, const char *key, const char *change)
+{
+    if (!conf_key_is_set(r->conf, key))
+        note_change(r, key, change);
+}
+
+static void review_gateway(struct review *r)
+{
+    if (r->conf->durable_sessions.overflow == CONF_SESSIONS_AUTO)
+        note_change(r, "durable_sessions.overflow",
+                    "a gateway with a full disk drops the oldest messages of the largest offline backlog; "
+                    "reject_new refuses the publishers instead");
+    note_changed_default(r, "durable.sync_budget",
+                         "a gateway syncs at once when a local client waits, which writes more to its flash; "
+                         "`ctl doctor` says when to set a budget");
+}
+
+static void note_checked_crls(struct review *r, const char *section)
+{
+    char key[KEY_MAX];
+
+    (void)snprintf(key, sizeof(key), "%.500s.ssl_options.check_crl_files", section);
+    note_changed_default(r, key, "certificates that crl_cache.files revokes are refused here; false admits them");
+}
+
+static bool checks_only_crl_files(const struct conf_ssl_options *o)
+{
+    return o->verify == CONF_VERIFY_PEER && o->check_crl_files && !o->enable_crl_check;
+}
+
+static void review_crls(struct review *r)
+{
+    const struct conf *c = r->conf;
+    char               key[KEY_MAX];
+
+    for (size_t i = 0; i < c->listeners_count; i++) {
+        conf_listener_key(&c->listeners[i], key, sizeof(key));
+        if (c->listeners[i].enable && checks_only_crl_files(&c->listeners[i].ssl_options))
+            note_checked_crls(r, key);
+    }
+    if (c->dashboard.listeners.https.enable && checks_only_crl_files(&c->dashboard.listeners.https.ssl_options))
+        note_checked_crls(r, "dashboard.listeners.https");
+    if (conf_links_check_crl_files(c))
+        note_checked_crls(r, "cluster.link");
+}
+
+static void review_federation(struct review *r)
+{
+    const struct conf_federation *f = &r->conf->federation;
+
+    if (f->fleet.signing_keys.count > 0) {
+        note_change(r, "federation.fleet.signing_keys",
+                    "a bundle that revokes a client, changes a password or removes a tag needs `sign bundle --closes`; "
+                    "in sites' variables, a decimal needs a point, and a value outside quotes in SQL must be one "
+                    "number or name");
+        note_change(r, "federation.fleet", "a spare admits no client until it has the bundles of its predecessor");
+    }
+    if (f->accept.up.count > 0 && r->conf->actions)
+        note_change(r, "federation.accept.up",
+                    "\"complete until\" of actions needs feature level 14, and a job that reads it must also compare "
+                    "complete_from");
+}
+
+static void review_automatic_creation(struct review *r)
+{
+    if (r->conf->mq.enable == CONF_COLLECTIONS_ON)
+        note_changed_default(r, "mq.auto_create", "a subscription can create a queue in the secure profile too");
+    if (r->conf->streams.enable != CONF_COLLECTIONS_OFF)
+        note_changed_default(r, "streams.auto_create", "a subscription can create a stream in the secure profile too");
+}
+
+static void review_defaults(struct review *r)
+{
+    if (r->conf->memory_guard.limit == 0 && container_read("").memory_limit_bytes == 0)
+        note_change(r, "memory_guard.limit",
+                    "the default outside a container is 75% of the machine's memory; raise it if the broker normally "
+                    "uses more than half");
+    if (r->conf->profile == CONF_PROFILE_SECURE)
+        note_changed_default(r, "authorization.no_match", "saving only `deny` also denies loopback clients");
+}
+
+void release_changes_report(const struct conf *conf, struct conf_report *report)
+{
+    struct review r = { conf, report };
+    uint16_t      stored_level = node_state_stored_level(conf->data_dir);
+    bool          is_single = !node_state_expects_peers(conf->data_dir, conf);
+
+    if (is_single && stored_level > 0 && stored_level < LINK_FEATURE && conf->cluster.link.feature_level == 0)
+        conf_report_at(report, conf, CONF_NOTICE, "cluster.link.feature_level",
+                       "the next start raises the format of the store; to keep a rollback open, set %u", stored_level);
+    if (stored_level > 0 && stored_level < LINK_FEATURE_0_5)
+        review_defaults(&r);
+    if (is_single && edge_disk_has_gateway_settings(conf))
+        review_gateway(&r);
+    if (conf->crl_cache.files.count > 0)
+        review_crls(&r);
+    if (conf->profile == CONF_PROFILE_SECURE)
+        review_automatic_creation(&r);
+    review_federation(&r);
+    bridge_each_change(conf, note_change, &r);
+}

@@ -1,0 +1,59 @@
+"""`check` names each change between releases that concerns the given settings, and no other."""
+import re
+
+import pytest
+
+from support.nodes.broker import SECURE, Broker, certificates
+from support.nodes.ctl import run
+
+HTTP = 'connectors.http.erp.url = "http://127.0.0.1:1"\nactions.http.erp.connector = erp\n'
+BRIDGE = """connectors.mqtt.far { server = "127.0.0.1:1", proto_ver = v5 }
+actions.mqtt.out { connector = far, parameters.topic = t }
+sources.mqtt.in { connector = far, parameters { topic = t, no_local = true } }
+"""
+CRL = 'crl_cache.files = ["plant.crl"]\n'
+GATEWAY = "durable.small_footprint = true\n"
+SIGNING_KEY = "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
+
+# The key that is named: settings that the change concerns, and an addition after which it does not.
+CHANGES = {
+    "durable_sessions.overflow": (GATEWAY, "durable_sessions.overflow = reject_new"),
+    "durable.sync_budget": (GATEWAY, "durable.sync_budget = 5"),
+    "connectors.http.erp": (HTTP + "connectors.http.erp.enable = false", "connectors.http.erp.enable = true"),
+    "connectors.mqtt.far": (BRIDGE, "sources.mqtt.in.parameters.no_local = false"),
+    "actions.pagerduty.duty": ("actions.pagerduty.duty.connector = duty", "actions.pagerduty.duty.parameters.severity = error"),
+    "listeners.ssl.default.ssl_options.check_crl_files": (CRL + "listeners.ssl.default.ssl_options.verify = verify_peer",
+                                                          "listeners.ssl.default.ssl_options.enable_crl_check = true"),
+    "cluster.link.ssl_options.check_crl_files": (CRL + 'cluster.link.ssl_options.certfile = "CERTIFICATE"', "crl_cache.files = []"),
+    "federation.accept.up": (HTTP + 'federation.accept.up = ["plant/#"]', "federation.accept.up = []"),
+    "federation.fleet.signing_keys": (f'federation.fleet.signing_keys = ["{SIGNING_KEY}"]', "federation.fleet.signing_keys = []"),
+    "streams.auto_create": ("streams.enable = true", "streams.enable = false"),
+    "mq.auto_create": ("mq.enable = true", "mq.enable = false"),
+}
+
+
+def named_keys(b, text):
+    file = b.folder / "checked.conf"
+    file.write_text(b.conf_file.read_text() + text.replace("CERTIFICATE", str(certificates().server_cert)) + "\n")
+    report = run("check", "-c", file, "--data", b.data_dir).stdout
+    return set(re.findall(r"^notice.* (\S+): (?:since release|the next start raises)", report, re.M))
+
+
+@pytest.fixture(scope="module")
+def installed():
+    with Broker(SECURE, listeners=("tcp", "ssl")) as b:
+        yield b
+
+
+@pytest.mark.parametrize("key", CHANGES)
+def test_a_change_is_named_only_where_it_applies(installed, key):
+    concerned, remedy = CHANGES[key]
+    assert key in named_keys(installed, concerned)
+    assert key not in named_keys(installed, f"{concerned}\n{remedy}")
+
+
+def test_changed_defaults_are_named_only_for_the_store_of_an_earlier_release(installed):
+    assert named_keys(installed, "") == set()
+    with Broker(SECURE + "cluster.link.feature_level = 13\nmemory_guard.limit = 1GB") as old:
+        assert named_keys(old, "") == {"authorization.no_match"}
+        assert named_keys(old, "cluster.link.feature_level = 0") == {"authorization.no_match", "cluster.link.feature_level"}
