@@ -18,6 +18,11 @@ def is_allowed_skip(case):
     return any(fnmatch.fnmatchcase(name, pattern) and reason == case.find("skipped").get("message") for pattern, reason in rows)
 
 
+def is_allowed_failure(path, case):
+    """released_plugin.py marks these among the tests of the last release."""
+    return path.name.startswith("released-") and case.find("skipped").get("type") == "pytest.xfail"
+
+
 def count(path):
     """(passed, failed, skipped) of one file; a file that cannot be read is one failure."""
     try:
@@ -29,7 +34,7 @@ def count(path):
     skipped = [c for c in cases if c.find("skipped") is not None and c not in failed]
     for case in skipped:
         print(f"SKIPPED {path.stem}: {case.get('classname')}.{case.get('name')}: {case.find('skipped').get('message')}")
-    failed += [c for c in skipped if not is_allowed_skip(c)]
+    failed += [c for c in skipped if not is_allowed_skip(c) and not is_allowed_failure(path, c)]
     skipped = [c for c in skipped if c not in failed]
     for case in failed:
         print(f"FAILED {path.stem}: {case.get('classname')}.{case.get('name')}")

@@ -91,12 +91,13 @@ export MAINSPRING_RELEASES=${MAINSPRING_RELEASES:-$PWD/build/releases}
 unpack_release() {
     local source=$MAINSPRING_RELEASES/$1 shared
 
-    [ ! -e "$source/unpacked" ] || return 0
-    need git
-    git cat-file -e "$1^{commit}" 2>/dev/null || die "the upgrade tests need commit $1: git fetch --unshallow"
-    mkdir -p "$source/build"
-    git archive "$1" | tar -x -C "$source"
-    for shared in build/{raft,open62541} tests/support/{azure,opcua}/node_modules; do
+    if [ ! -e "$source/unpacked" ]; then
+        need git
+        git cat-file -e "$1^{commit}" 2>/dev/null || die "the upgrade tests need commit $1: git fetch --unshallow"
+        mkdir -p "$source/build"
+        git archive "$1" | tar -x -C "$source"
+    fi
+    for shared in build/{raft,open62541,snap7,asyncua,mongodb,minimal} tests/support/{azure,opcua,js}/node_modules; do
         [ ! -d "$source/${shared%/*}" ] || ln -sfn "$PWD/$shared" "$source/$shared"
     done
     touch "$source/unpacked"
@@ -184,7 +185,12 @@ build_for_stages() {
                 build_preset release mainspring "${tools[@]}"
                 unpack_release "${RELEASES[-1]}"
                 build_earlier_releases "${RELEASES[-1]}" ;;
-            overload) build_preset release mainspring "${tools[@]}" small_machine ;;
+            released-tests)
+                build_for_stages release
+                [[ $RELEASED_AREAS != *model* ]] || build_for_stages model
+                [[ $RELEASED_AREAS != *long* ]] || build_for_stages long
+                unpack_release "${RELEASES[-1]}" ;;
+            overload | guarantees) build_preset release mainspring "${tools[@]}" "${FAULT_LIBRARIES[@]}" ;;
             tsan-cluster) build_preset tsan mainspring ;;
             factory) build_for_factory ;;
         esac

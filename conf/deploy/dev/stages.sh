@@ -142,6 +142,36 @@ test_factory_slice() {
         tests/integration/durable/test_store_salvage.py
 }
 
+# A short case of each long test that docs/evaluate/guarantees.md cites.
+test_guarantees() {
+    run_pytest guarantees build/release/mainspring -n "$(nproc)" tests/long/test_soak_slice.py \
+        "tests/long/test_exactly_once_under_faults.py::test_each_message_has_one_key_while_nodes_are_killed[true]" \
+        tests/long/test_full_volumes.py::test_a_queue_gives_space_back_while_it_drains \
+        "tests/long/test_overload_table.py::test_an_overloaded_node_serves_clients_and_loses_nothing_durable[queue-large-gateway]"
+}
+
+# run_released NAME PRESET ARGUMENTS...: tests of the last release on a new program. Only those in released_failures.txt may fail.
+run_released() {
+    run_pytest "released-$1" "build/$2/mainspring" -p tests.released_plugin "${@:3}"
+}
+
+RELEASED_AREAS=${RELEASED_AREAS:-conformance auth azure bridge cluster deploy durable edge operate protocol model long}
+
+test_released_tests() {
+    local old=$MAINSPRING_RELEASES/${RELEASES[-1]}/tests area
+
+    for area in $RELEASED_AREAS; do
+        case $area in
+            conformance) run_released "$area" release "$old/$area" ;;
+            model) STATIC_FILE=$PWD/build/edge/mainspring-edge run_released "$area" release "$old/$area" -n 3 ;;
+            long)
+                run_released long dev "$old/long" --ignore="$old/long/test_overload_table.py" -n $(($(nproc) * 2))
+                run_released overload release "$old/long/test_overload_table.py" -n "$(nproc)" ;;
+            *) run_released "$area" release "$old/integration/$area" -m "not controls" ;;
+        esac
+    done
+}
+
 # The guides run with the last release's own pages and tests. Its upgrade guide is left out, because that prints the release's own
 # feature level.
 test_last_release() {
@@ -149,8 +179,8 @@ test_last_release() {
 
     version=$(sed -nE 's/^project\(mainspring VERSION ([0-9.]+).*/\1/p' "$old/CMakeLists.txt")
     run_pytest upgrades build/release/mainspring tests/long/test_{upgrade_stored_data,rolling_upgrade,feature_levels}.py -k "$version" -n "$(nproc)"
-    run_pytest released-guides build/release/mainspring "$old"/tests/integration/*/test_*guide*.py
-    run_pytest released-slow-guides build/release/mainspring "$old/tests/long/test_slow_guides.py" -k "not upgrade_guide" -n 3
+    run_released guides release "$old"/tests/integration/*/test_*guide*.py
+    run_released slow-guides release "$old/tests/long/test_slow_guides.py" -k "not upgrade_guide" -n 3
 }
 
 test_thread_sanitizer() {
