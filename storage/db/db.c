@@ -167,6 +167,11 @@ bool db_iterator_valid(const struct db_iterator *it)
     return rocksdb_iter_valid(it->rocks);
 }
 
+void db_iterator_seek(struct db_iterator *it, struct view key)
+{
+    rocksdb_iter_seek(it->rocks, key.p, key.len);
+}
+
 void db_iterator_next(struct db_iterator *it)
 {
     rocksdb_iter_next(it->rocks);

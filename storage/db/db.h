@@ -110,6 +110,7 @@ struct db_iterator {
 struct db_iterator db_iterator_open(struct db *db, unsigned family, struct view lower, struct view upper);
 bool               db_iterator_valid(const struct db_iterator *it);
 void               db_iterator_next(struct db_iterator *it);
+void               db_iterator_seek(struct db_iterator *it, struct view key); /* to the first row at or above it */
 void               db_iterator_last(struct db_iterator *it);           /* to the last row there is */
 struct view        db_iterator_key(const struct db_iterator *it);      /* until the next move */
 struct view        db_iterator_value(const struct db_iterator *it);

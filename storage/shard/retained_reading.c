@@ -10,6 +10,7 @@
 #include "storage/state/state_store.h"
 
 enum { SKIPPED_BYTES_PER_BYTE = 32 }; /* a row that is passed over takes no memory, but the time of other readers */
+enum { STEPS_PER_SEEK = 8, BYTES_PER_SEEK = 2 * KIB }; /* stepping over so many rows or bytes costs about as much as a seek */
 
 /* ---- where the topics of a filter lie ---- */
 
@@ -69,6 +70,42 @@ static struct view first_key(const struct retained_reading *r, const struct rang
     return buffer_view(key);
 }
 
+/* The start of the rest of a filter that every match has. That of a/# is "a", and that of /# is "/". */
+static struct view literal_start(struct view rest)
+{
+    return (struct view){ rest.p, max_size(range_of(rest).prefix.len, 1) };
+}
+
+/* True: the filter matches no key from `key` up to, but not including, the one that is now in `target`. */
+static bool find_seek_target(struct view filter, struct view key, struct buffer *target)
+{
+    size_t at = STATE_PREFIX_LEN, i = 0;
+    size_t plus_end = 0; /* in the key, the end of the level that the last + has matched */
+
+    for (; i < filter.len && at < key.len; i++) {
+        if (filter.p[i] == '#')
+            return false;
+        if (filter.p[i] == '+')
+            plus_end = at += view_find(view_skip(key, at), '/');
+        else if (filter.p[i] == key.p[at])
+            at++;
+        else
+            break;
+    }
+    if (at == key.len)
+        return false;
+    if (i < filter.len && (uint8_t)key.p[at] < (uint8_t)filter.p[i]) {
+        set_topic(target, (struct view){ key.p, at });
+        buffer_append_view(target, literal_start(view_skip(filter, i)));
+        return true;
+    }
+    if (plus_end == 0)
+        return false;
+    set_topic(target, (struct view){ key.p, plus_end });
+    buffer_append(target, &(char){ '/' + 1 }, 1);
+    return true;
+}
+
 /* ---- what is newer than the disk ---- */
 
 static void copy_newer(struct retained_reading *r, struct view topic, struct view value)
@@ -100,10 +137,12 @@ void retained_reading_begin(struct shard *s, struct retained_reading *r)
     while (rows_iter_next(it, &row, &value) && !is_behind(&range, key_name_of(row))) {
         if (is_wanted(r, key_name_of(row)))
             copy_newer(r, key_name_of(row), value);
-        if (++seen < r->rows && buffer_len(&r->_newer) < r->bytes)
-            continue;
-        set_topic(&r->_until, key_name_of(row));
-        break;
+        if (++seen >= r->rows || buffer_len(&r->_newer) >= r->bytes) {
+            set_topic(&r->_until, key_name_of(row));
+            break;
+        }
+        if (find_seek_target(r->filter, row, &key))
+            rows_iter_seek(it, buffer_view(&key));
     }
     rows_iter_close(it);
     buffer_fini(&key);
@@ -118,6 +157,7 @@ struct lists {
     struct view        disk_key;
     struct view        disk_topic;
     struct view        disk_value;
+    struct buffer      seek_target;
     struct cursor      newer;
     struct view        newer_topic;
     struct view        newer_value;
@@ -130,6 +170,24 @@ static enum status next_on_disk(const struct retained_reading *r, struct lists *
     l->disk_topic =
         st == ST_OK && !is_behind(&l->range, key_name_of(l->disk_key)) ? key_name_of(l->disk_key) : VIEW_NONE;
     return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+/* Goes to the next row on disk that may match. */
+static enum status skip_on_disk(const struct retained_reading *r, struct lists *l)
+{
+    size_t bytes = l->disk_value.len;
+
+    if (!find_seek_target(r->filter, l->disk_key, &l->seek_target))
+        return next_on_disk(r, l);
+    for (unsigned steps = 0; steps < STEPS_PER_SEEK && bytes < BYTES_PER_SEEK; steps++) {
+        enum status st = next_on_disk(r, l);
+
+        if (!l->disk_topic.p || key_compare(l->disk_key, buffer_view(&l->seek_target)) >= 0)
+            return st;
+        bytes += l->disk_value.len;
+    }
+    r->_db->ops->iter_seek(l->disk, buffer_view(&l->seek_target));
+    return next_on_disk(r, l);
 }
 
 static void next_newer(struct lists *l)
@@ -219,7 +277,7 @@ static bool merge_one(struct retained_reading *r, struct lists *l, size_t *bytes
     if (order >= 0)
         next_newer(l);
     if (order <= 0)
-        *st = next_on_disk(r, l);
+        *st = skip_on_disk(r, l);
     return *st == ST_OK;
 }
 
@@ -235,6 +293,7 @@ enum status retained_reading_go(struct retained_reading *r)
     }
     if (l.disk)
         r->_db->ops->iter_close(l.disk);
+    buffer_fini(&l.seek_target);
     return st;
 }
 

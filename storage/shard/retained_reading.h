@@ -8,6 +8,8 @@
  *
  * The disk comes second. So a row that is written between the two is there twice, and none is missed.
  *
+ * Both seek past the branches that the filter cannot match (a skip scan): a + costs two seeks for each name at its level.
+ *
  * Ownership  the reader's; what it points to is borrowed.
  */
 #include "broker/lib/base/buffer.h"

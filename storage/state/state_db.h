@@ -54,6 +54,8 @@ struct state_db_ops {
     struct state_iter *(*iter_open)(struct state_db *db, enum state_family family, struct view from, struct view end);
     /* Views are good until the next call. ST_NOT_FOUND: no more. */
     enum status (*iter_next)(struct state_iter *it, struct view *key, struct view *value);
+    /* The next row is the first at or above `key`, which lies above the last row given. */
+    void (*iter_seek)(struct state_iter *it, struct view key);
     void (*iter_close)(struct state_iter *it);
 
     /* The last key from `from` below `end`, in place of what is in `key`; or one above it, and none there may be one.

@@ -108,6 +108,13 @@ static enum status memory_last_key(struct state_db *db, enum state_family family
     return ST_OK;
 }
 
+static void memory_iter_seek(struct state_iter *it, struct view key)
+{
+    buffer_clear(&it->at);
+    buffer_append_view(&it->at, key);
+    it->started = false;
+}
+
 static void memory_iter_close(struct state_iter *it)
 {
     buffer_fini(&it->at);
@@ -282,6 +289,7 @@ struct state_db *state_db_open_memory(struct value_cipher cipher)
         .get = memory_get,
         .iter_open = memory_iter_open,
         .iter_next = memory_iter_next,
+        .iter_seek = memory_iter_seek,
         .iter_close = memory_iter_close,
         .last_key = memory_last_key,
         .batch_new = memory_batch_new,

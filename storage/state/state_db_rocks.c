@@ -101,6 +101,12 @@ static enum status rocks_iter_next(struct state_iter *it, struct view *key, stru
     return ST_OK;
 }
 
+static void rocks_iter_seek(struct state_iter *it, struct view key)
+{
+    db_iterator_seek(&it->at, key);
+    it->started = false;
+}
+
 static void rocks_iter_close(struct state_iter *it)
 {
     db_iterator_free(&it->at);
@@ -448,6 +454,7 @@ static const struct state_db_ops rocks_ops = {
     .get = rocks_get,
     .iter_open = rocks_iter_open,
     .iter_next = rocks_iter_next,
+    .iter_seek = rocks_iter_seek,
     .iter_close = rocks_iter_close,
     .last_key = rocks_last_key,
     .batch_new = rocks_batch_new,

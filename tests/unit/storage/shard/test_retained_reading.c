@@ -10,8 +10,10 @@
 static const char *const topics[] = { "a",      "a!", "a!/b", "a/",     "a/b",     "a/b/c", "a/b/d",
                                       "a/bb/c", "a0", "aa/b", "b/a/c",  "b/b",     "b/b/",  "b/b/c",
                                       "/",      "/a", "$x/a", "$x/b/c", "a/b/c/d", "b" };
-static const char *const filters[] = { "",  "#",   "a",     "a/#",  "a/b/#", "a/+", "a/+/c", "+/b",   "+/+/c",
-                                       "+", "b/b", "b/b/+", "$x/#", "/#",    "/+",  "a!",    "a/b/c", "never/there" };
+static const char *const filters[] = { "",    "#",     "a",      "a/#",         "a/b/#", "a/+",  "a/+/c",
+                                       "+/b", "+/+/c", "+",      "b/b",         "b/b/+", "$x/#", "/#",
+                                       "/+",  "a!",    "a/b/c",  "never/there", "+/b/#", "+/#",  "+/+/+",
+                                       "+/",  "a/+/d", "+/bb/c", "+/b/+/d",     "+/+/",  "+/a/#" };
 
 struct model {
     unsigned value[ARRAY_LEN(topics)];    /* 0: none */
@@ -128,9 +130,62 @@ static void test_each_is_found_once_wherever_it_lies(void **state)
         run(seed);
 }
 
+static void count_taken(void *count, UNUSED const struct stored_message *m)
+{
+    ++*(unsigned *)count;
+}
+
+/* Names that sort just before and behind a slash, and an empty level. */
+static const char *const names[] = { "", "a", "a!", "a0", "b", "+", "#" };
+enum { NAMES = 5, DEEP_TOPICS = NAMES * NAMES * NAMES * NAMES };
+
+static const char *four_levels(unsigned number, unsigned base, char out[32])
+{
+    (void)snprintf(out, 32, "%s/%s/%s/%s", names[number % base], names[number / base % base],
+                   names[number / base / base % base], names[number / base / base / base]);
+    return out;
+}
+
+/* One portion must be enough, although it may look at only a few rows for each match. */
+static void check_skip_scan(struct bench *b, const char *filter)
+{
+    unsigned                taken = 0, wanted = 0;
+    char                    topic[32];
+    struct retained_reading r = { .filter = view_of(filter), .bytes = SIZE_MAX, .take = count_taken, .arg = &taken };
+
+    for (unsigned i = 0; i < DEEP_TOPICS; i++)
+        wanted += model_match(filter, four_levels(i, NAMES, topic));
+    r.rows = 10 * wanted + 10;
+    retained_reading_begin(b->shard, &r);
+    assert_int_equal(retained_reading_go(&r), ST_OK);
+    assert_true(r.ended);
+    assert_int_equal(taken, wanted);
+    retained_reading_fini(&r);
+}
+
+static void test_branches_that_cannot_match_are_skipped(UNUSED void **state)
+{
+    struct bench *b = bench_new(NULL, NULL);
+    char          text[32];
+
+    for (unsigned i = 0; i < DEEP_TOPICS; i++) {
+        struct pub_item item = { .message = text_message(four_levels(i, NAMES, text), "x") };
+
+        item.message.flags |= STORED_RETAIN;
+        assert_int_equal(publish_item(b, (struct producer){ 1, 1, 0 }, i + 1, &item), PUB_STORED);
+    }
+    for (unsigned pass = 0; pass < 2; pass++) {
+        for (unsigned i = 0; i < 6 * 6 * 6 * 7; i++) /* # only as the last level */
+            check_skip_scan(b, four_levels(i, 6, text));
+        bench_checkpoint(b);
+    }
+    bench_free(b);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(test_each_is_found_once_wherever_it_lies) };
+    const struct CMUnitTest tests[] = { cmocka_unit_test(test_each_is_found_once_wherever_it_lies),
+                                        cmocka_unit_test(test_branches_that_cannot_match_are_skipped) };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
