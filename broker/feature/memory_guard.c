@@ -9,6 +9,7 @@
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/feed/message_intern.h"
 #include "broker/core/hook.h"
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/limits/read_throttle.h"
@@ -17,6 +18,7 @@
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
 #include "broker/feature/memory_shedding.h"
+#include "broker/feature/retainer/retained_cache.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -48,6 +50,8 @@ static uint64_t heap_bytes(void)
 {
     uint64_t resident = memory_resident_bytes();
 
+    if (memory_pressure() != MEMORY_PLENTIFUL)
+        message_intern_collect(); /* or what a client has given up would still count */
     return resident > 0 && resident < memory_limit_bytes() / 4 ? resident : mem_in_use();
 }
 
@@ -91,6 +95,8 @@ static void check_memory(struct worker *w, bool is_tick)
     uint64_t in_use = measure_usage();
     bool     has_grown = in_use > atomic_load(&lowest_since_round) + memory_limit_bytes() / GROWTH_PARTS;
 
+    if (retained_cache_yields(in_use) && in_use <= memory_limit_bytes())
+        return;
     if (in_use <= memory_tight_bytes() || !(is_tick || has_grown))
         return;
     atomic_store(&lowest_since_round, in_use);

@@ -51,8 +51,8 @@ static bool is_overtaken(const struct message *m, uint64_t replaced_digest, uint
     bool            is_other = present && digest_of(present) != replaced_digest;
 
     message_unref(present);
-    return is_other || (era && retained_topics_has(retainer_topics(), m->topic_hash) &&
-                        !retained_topics_has_old(retainer_topics(), m->topic_hash, era));
+    return is_other || (era && retained_topics_has(retainer_logged_topics(), m->topic_hash) &&
+                        !retained_topics_has_old(retainer_logged_topics(), m->topic_hash, era));
 }
 
 static void publish_batch(struct worker *w, struct question *question)
@@ -170,7 +170,7 @@ enum status import_retained(struct import_plan *p, struct message *m, uint64_t p
     struct import_candidate c = { .digest = digest_of(m), .published_ms = published_ms };
     const char             *obstacle = import_retained_obstacle(p, m);
     struct message         *present = NULL;
-    uint64_t                era = retainer_topics() ? retained_topics_begin_era(retainer_topics()) : 0;
+    uint64_t                era = retainer_topics() ? retained_topics_begin_era(retainer_logged_topics()) : 0;
     enum status             st = retainer_find(message_topic(m), &present);
 
     if (st != ST_OK && st != ST_NOT_FOUND)

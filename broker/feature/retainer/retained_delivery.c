@@ -31,8 +31,10 @@ static bool serve_from_memory(struct session *s, const struct topic_filter *f, c
     if (retainer_topics() || s->durable)
         return !retainer_may_match(f->filter);
     m = retained_get(retainer_store(), f->filter);
-    has_expired = m && retainer_drop_expired(m, s->worker->now_ms);
-    if (!m || (!has_expired && retained_send_at_once(s, o, m)))
+    if (!m)
+        return !retainer_topics(); /* the cache may just have been dropped */
+    has_expired = retainer_drop_expired(m, s->worker->now_ms);
+    if (!has_expired && retained_send_at_once(s, o, m))
         return true;
     message_unref(m);
     return has_expired;

@@ -1,18 +1,21 @@
 /* retained_eviction.c - see retained_eviction.h. */
 #include "broker/feature/retainer/retained_eviction.h"
 
+#include <pthread.h>
+
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/feature/retainer/retained_store.h"
 #include "broker/feature/retainer/retainer.h"
 #include "broker/lib/mqtt/message.h"
 
-enum { NODES_PER_LOCK = 256, LOCKS_PER_STEP = 64, LOCKS_PER_TICK = 4096 };
+enum { NODES_PER_LOCK = 256, LOCKS_PER_STEP = 64 };
 
 static struct retained_iter *remaining; /* NULL: nothing is being evicted */
 static atomic_uint           workers_behind;
 static struct retained_store *waiting_store;
 static atomic_bool           must_drop_cache;
+static pthread_mutex_t       drop_lock = PTHREAD_MUTEX_INITIALIZER; /* for `cached` */
 static struct retained_iter *cached; /* NULL: the cache is not being dropped */
 
 static void worker_has_seen(struct worker *w, void *arg)
@@ -65,18 +68,25 @@ static void remove_copy(UNUSED struct view topic, struct message *m)
     (void)retained_remove_message(retainer_store(), m);
 }
 
-void retained_eviction_tick(const struct broker *b, struct retained_store *store)
+bool retained_eviction_is_dropping(void)
+{
+    return atomic_load(&must_drop_cache);
+}
+
+void retained_eviction_drop_some(const struct broker *b, struct retained_store *store, unsigned steps)
 {
     bool done = false;
 
-    if (atomic_exchange(&must_drop_cache, false))
+    if (LIKELY(!retained_eviction_is_dropping()) || pthread_mutex_trylock(&drop_lock) != 0)
+        return;
+    if (!cached && retained_eviction_is_dropping())
         cached = retained_iter_new(store, VIEW(""));
-    for (unsigned step = 0; cached && !done && step < LOCKS_PER_TICK; step++) {
+    for (unsigned step = 0; cached && !done && step < steps; step++) {
         struct message *found[NODES_PER_LOCK];
         size_t          count = retained_iter_next(cached, NODES_PER_LOCK, found, ARRAY_LEN(found), &done);
 
         for (size_t i = 0; i < count; i++) {
-            bool awaits_own_replica = b->nodes && !found[i]->has_store_time;
+            bool awaits_own_replica = !found[i]->has_store_time && b->nodes;
 
             if (!(found[i]->flags & MESSAGE_SYS) && !awaits_own_replica)
                 (void)retained_pending_if_settled(found[i], remove_copy);
@@ -86,7 +96,9 @@ void retained_eviction_tick(const struct broker *b, struct retained_store *store
     if (done) {
         retained_iter_free(cached);
         cached = NULL;
+        atomic_store(&must_drop_cache, false);
     }
+    (void)pthread_mutex_unlock(&drop_lock);
 }
 
 void retained_eviction_stop(void)

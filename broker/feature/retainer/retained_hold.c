@@ -15,6 +15,7 @@
 
 enum {
     TICKS_MAX = 5, /* counted rather than timed, so that a stall of this node does not end the wait */
+    DISK_TICKS_MAX = 25,
     MESSAGES_MAX = 250,
     BYTES_MAX = 256 * KIB,
     FILTERS_COMPARED = 16, /* with more holders, every message waits */
@@ -37,6 +38,7 @@ struct live_hold {
     uint32_t          count;
     uint32_t          delivered; /* session.delivered at the last tick */
     unsigned          ticks;
+    unsigned          disk_ticks;
     bool              is_releasing;
     uint8_t           states[STATE_SLOTS]; /* how many messages with RETAIN wait, by the hash of their topic */
 };
@@ -221,15 +223,26 @@ static bool on_live_message(struct session *s, const struct delivery *d)
     return false;
 }
 
+static bool awaits_disk(const struct live_hold *h)
+{
+    LIST_FOREACH(n, &h->holders) {
+        if (NODE_OWNER(n, struct retained_holder, _link)->awaits_disk)
+            return true;
+    }
+    return false;
+}
+
 static void on_tick(struct worker *w)
 {
     LIST_FOREACH(n, &holds[w->index].all) {
         struct live_hold     *h = NODE_OWNER(n, struct live_hold, link);
         const struct session *s = h->session;
         bool waits_for_client = s->inflight.count >= s->send_quota && s->delivered == h->delivered;
+        bool waits_for_disk = s->delivered == h->delivered && h->disk_ticks < DISK_TICKS_MAX && awaits_disk(h);
 
+        h->disk_ticks += waits_for_disk;
         h->delivered = s->delivered;
-        if (!waits_for_client && ++h->ticks > TICKS_MAX)
+        if (!waits_for_client && !waits_for_disk && ++h->ticks > TICKS_MAX)
             end_hold(h, true);
     }
 }

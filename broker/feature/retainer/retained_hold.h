@@ -4,7 +4,8 @@
  *
  * A message waits if the filter of a holder matches it, or if an earlier one waits. Nothing is dropped: after about five
  * seconds, or when the messages would fill a quarter of the session's queue, the holders give up and all are delivered.
- * Time in which the client acknowledges nothing of a full window does not count.
+ * Time in which the client acknowledges nothing of a full window does not count. Nor do up to 25 seconds in which it gets
+ * nothing because its search waits for the disk of this node.
  *
  * Ownership  a holder is embedded in its job, and all zero at first. Waiting messages belong to the session.
  * Threads    the session's worker.
@@ -20,6 +21,7 @@ struct retained_holder {
     struct live_hold *_hold; /* NULL: it holds nothing back */
     struct view       _filter;
     bool              has_given_up;
+    bool              awaits_disk; /* set by its job */
 };
 
 /* Adds its hooks. Thread: main, at start. */

@@ -15,6 +15,7 @@
 #include "broker/feature/retainer/retained_owed.h"
 #include "broker/feature/retainer/retained_scheduler.h"
 #include "broker/feature/retainer/retained_search.h"
+#include "broker/feature/retainer/retained_topics.h"
 #include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -217,6 +218,7 @@ static void on_read(UNUSED struct worker *w, void *job)
 
 static enum step read_from_disk(struct worker *w, struct job *j)
 {
+    j->holder.awaits_disk = !retained_topics_are_elsewhere(retainer_topics());
     if (!asked_begin_reading(&j->asked))
         return STEP_PAUSED;
     if (j->is_ordered)
@@ -342,6 +344,8 @@ static bool give_in_order(struct worker *w, struct job *j, struct message *picke
     struct message   *m = still_owed(j, picked);
     enum gate_verdict verdict = m ? ask_gate(j, m) : GATE_SKIP;
 
+    if (!m && retained_order_is_outdated(j->order))
+        return false;
     if (verdict == GATE_SKIP) {
         note_topic(j, picked, false);
         message_unref(m);
@@ -435,6 +439,7 @@ enum step retained_job_step(struct job *j, uint64_t passed)
     struct worker *w = j->session->worker;
     enum step      step;
 
+    j->holder.awaits_disk = false;
     if (j->is_asleep)
         return STEP_PAUSED;
     if (j->phase == PHASE_SUBSCRIBING)

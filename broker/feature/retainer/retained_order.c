@@ -14,6 +14,7 @@
 
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/limits/memory_budget.h"
+#include "broker/feature/retainer/retained_cache.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/mem.h"
@@ -23,7 +24,7 @@ enum {
     PASSES = 16,           /* about so many, */
     PICKS_MIN = 1024,
     PICKS_MAX = 32768,     /* unless the store is very large: sorting twice as many takes some milliseconds */
-    BYTES_MAX = 8 * MIB,   /* of messages that come from disk: nobody else has them */
+    BYTES_MAX = 8 * MIB,   /* of messages that come from disk */
     BYTES_MIN = 64 * KIB,
     MEMORY_PARTS = 32,     /* all orders together aim at this part of the memory limit */
     LARGE_BYTES = 256,
@@ -49,6 +50,7 @@ struct retained_order {
     struct retained_search *search;    /* of this pass */
     bool                    is_under_way;
     bool                    memory_had_all;    /* when this pass began */
+    unsigned                cache_drops;       /* likewise */
     bool                    reads_disk; /* it counts in disk_orders */
     struct fetch           *fetches;   /* [FETCHES_MAX], a ring by the index of the pick; NULL: picks are whole */
     struct pick            *picks;     /* [2 * limit] at most */
@@ -68,9 +70,10 @@ static void begin_pass(struct retained_order *o)
     size_t fair = retainer_topics() ? PICKS_MAX : retained_count(o->memory) / PASSES;
 
     o->limit = fair < PICKS_MIN ? PICKS_MIN : min_size(fair, PICKS_MAX);
-    o->memory_had_all = !retainer_topics();
+    o->cache_drops = retained_cache_drops();
     retained_search_free(o->search);
     o->search = retained_search_new(o->memory, (struct view){ o->filter, o->filter_len });
+    o->memory_had_all = retained_search_began_in_cache(o->search);
     retained_search_above(o->search, o->after);
     o->is_under_way = true;
     o->below = UINT64_MAX;
@@ -96,6 +99,12 @@ static void end_fetch(struct fetch *f)
     *f = (struct fetch){ 0 };
 }
 
+static void end_fetches(struct retained_order *o)
+{
+    for (size_t i = 0; o->fetches && i < FETCHES_MAX; i++)
+        end_fetch(&o->fetches[i]);
+}
+
 void retained_order_free(struct retained_order *o)
 {
     if (!o)
@@ -103,8 +112,7 @@ void retained_order_free(struct retained_order *o)
     while (o->at < o->count)
         message_unref(o->picks[o->at++].message);
     retained_search_free(o->search);
-    for (size_t i = 0; o->fetches && i < FETCHES_MAX; i++)
-        end_fetch(&o->fetches[i]);
+    end_fetches(o);
     if (o->reads_disk)
         atomic_fetch_sub_explicit(&disk_orders, 1, memory_order_relaxed);
     free(o->fetches);
@@ -246,12 +254,21 @@ static enum search_step go_on(struct retained_order *o, unsigned *nodes)
     return step;
 }
 
+bool retained_order_is_outdated(const struct retained_order *o)
+{
+    const struct fetch *f = fetch_of(o, o->at);
+    bool                uses_cache = o->memory_had_all || (f && f->search && retained_search_began_in_cache(f->search));
+
+    return uses_cache && (retainer_topics() || o->cache_drops != retained_cache_drops());
+}
+
 enum order_step retained_order_look(struct retained_order *o, unsigned *nodes, struct message **next)
 {
     for (;;) {
         enum search_step step = o->is_under_way ? go_on(o, nodes) : SEARCH_END;
 
-        if (o->memory_had_all && retainer_topics()) {    /* its search begins again, and would find some twice */
+        if (retained_order_is_outdated(o)) {    /* its search begins again, and would find some twice */
+            end_fetches(o);
             while (o->at < o->count)
                 message_unref(o->picks[o->at++].message);
             begin_pass(o);

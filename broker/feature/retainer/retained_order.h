@@ -29,5 +29,7 @@ void            retained_order_take(struct retained_order *o);
 /* As retained_search_ask(). */
 void retained_order_ask(struct retained_order *o, struct worker *w, void (*done)(struct worker *w, void *arg),
                         void *arg);
+/* The cache has been dropped since the next one was found. The next look finds it again. */
+bool retained_order_is_outdated(const struct retained_order *o);
 /* The search that found the next one. */
 const struct retained_search *retained_order_search(const struct retained_order *o);

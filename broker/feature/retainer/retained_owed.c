@@ -9,6 +9,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/peers/retained_fence.h"
 #include "broker/core/worker.h"
+#include "broker/feature/retainer/retained_cache.h"
 #include "broker/feature/retainer/retained_job.h"
 #include "broker/feature/retainer/retained_pending.h"
 #include "broker/feature/retainer/retained_scheduler.h"
@@ -49,7 +50,7 @@ static bool is_overtaken(const struct worker *w, const struct job *j, const stru
         return true; /* the wait must not double what the session gets live */
     if (live && live->published_ms > j->began_ms)
         return live->payload_hash != hash_view(message_payload(m));
-    return !w->broker->nodes && published_ms(m) > j->began_ms + (retainer_topics() ? CLOCK_SLACK_MS : 0);
+    return !w->broker->nodes && published_ms(m) > j->began_ms + (retained_cache_was_incomplete() ? CLOCK_SLACK_MS : 0);
 }
 
 /* Enough to tell two states apart, and cheap for every delivery. */
@@ -105,7 +106,7 @@ static bool is_only_retained(const struct message *m)
 static bool comes_through_cursor(const struct job *j, const struct message *m)
 {
     uint64_t rounding_ms = m->has_store_time ? 1 : 0;
-    uint64_t slack_ms = retainer_topics() ? CLOCK_SLACK_MS : rounding_ms;
+    uint64_t slack_ms = retained_cache_was_incomplete() ? CLOCK_SLACK_MS : rounding_ms;
     uint64_t at_ms;
 
     if (!j->is_ordered || m->qos == 0 || is_only_retained(m))

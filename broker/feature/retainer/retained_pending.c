@@ -143,6 +143,18 @@ bool retained_pending_if_settled(struct message *m, retained_change_fn *change)
     return is_settled;
 }
 
+void retained_pending_unless_deleted(struct message *m, retained_change_fn *change)
+{
+    struct place               *p = place_of(m->topic_hash);
+    const struct pending_topic *t;
+
+    (void)pthread_mutex_lock(&p->lock);
+    t = find(p, m->topic_hash);
+    if (!t || !t->is_deletion)
+        change(message_topic(m), m);
+    (void)pthread_mutex_unlock(&p->lock);
+}
+
 uint64_t retained_pending_settled_ns(uint64_t topic_hash)
 {
     struct place *p = place_of(topic_hash);

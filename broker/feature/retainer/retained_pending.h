@@ -29,6 +29,8 @@ void retained_pending_applied(struct view topic, struct message *m, retained_cha
 void retained_pending_end(const struct message *m, retained_change_fn *change);
 /* Calls change() with `m`, unless a change of its topic is under way. Returns whether it did. */
 bool retained_pending_if_settled(struct message *m, retained_change_fn *change);
+/* Calls change() with `m`, unless a deletion of its topic is under way. */
+void retained_pending_unless_deleted(struct message *m, retained_change_fn *change);
 /* A monotonic time at which the log had the topic's last change; often not the earliest. UINT64_MAX: one is under way. */
 uint64_t retained_pending_settled_ns(uint64_t topic_hash);
 /* Whether the topic's last change is a deletion that the log has not answered yet. */

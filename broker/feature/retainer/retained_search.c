@@ -4,7 +4,9 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/feed/message_intern.h"
 #include "broker/core/durable/feed/retained_reader.h"
+#include "broker/feature/retainer/retained_cache.h"
 #include "broker/feature/retainer/retained_topics.h"
 #include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/clock.h"
@@ -29,6 +31,7 @@ struct retained_search {
     struct retained_read  *read;       /* NULL: the disk has none, or memory has them all */
     struct seen            seen;
     uint64_t               era;
+    unsigned               cache_drops; /* when it began */
     bool                   on_disk;    /* what memory had was taken: what is found now comes from disk */
     bool                   memory_had_all;    /* when it began */
     bool                   is_again;   /* retained_search_again() */
@@ -82,8 +85,10 @@ static bool may_be_on_disk(struct retained_topics *on_disk, struct view filter)
 
 static void begin(struct retained_search *s)
 {
-    struct retained_topics *on_disk = retainer_topics();
+    struct retained_topics *on_disk;
 
+    s->cache_drops = retained_cache_drops();
+    on_disk = retainer_topics();
     s->memory_had_all = !on_disk;
     if (on_disk) {
         s->era = retained_topics_begin_era(on_disk);
@@ -151,19 +156,40 @@ void retained_search_skip_remote(struct retained_search *s)
         retained_read_skip_remote(s->read);
 }
 
+bool retained_search_began_in_cache(const struct retained_search *s)
+{
+    return s->memory_had_all;
+}
+
+/* A search that began with the disk stays with it when the cache comes back. */
+static bool relies_on_cache(const struct retained_search *s)
+{
+    return s->memory_had_all && !retainer_topics() && s->cache_drops == retained_cache_drops();
+}
+
+/* As retainer_with_life(); if that makes a copy, subscribers share it. */
+static struct message *with_shared_life(struct message *m)
+{
+    struct message *kept = retainer_with_life(message_ref(m));
+    bool            is_copy = kept != m;
+
+    message_unref(m);
+    return is_copy ? message_intern(kept) : kept;
+}
+
 /* ---- memory ---- */
 
 /* Takes over the reference, and returns one, or NULL. On its way to the log: when the disk is looked at, it may be there. */
 static struct message *note_seen(struct retained_search *s, struct message *m)
 {
-    if (!(m->flags & MESSAGE_SYS)) {
-        seen_add(&s->seen, m->topic_hash);
-        return retainer_with_life(m);
+    if (s->is_again && (m->flags & MESSAGE_SYS || m->has_store_time)) {
+        message_unref(m); /* it was given the first time, or comes from disk */
+        return NULL;
     }
-    if (!s->is_again)
+    if (m->flags & MESSAGE_SYS)
         return m;
-    message_unref(m);    /* those were given the first time */
-    return NULL;
+    seen_add(&s->seen, m->topic_hash);
+    return with_shared_life(m);
 }
 
 static size_t note_all_seen(struct retained_search *s, struct message **found, size_t count)
@@ -194,7 +220,7 @@ static size_t look_in_memory(struct retained_search *s, unsigned *nodes, struct 
         retained_iter_free(s->it);
         s->it = NULL;
     }
-    if (!retainer_topics())
+    if (relies_on_cache(s))
         return count;
     count = note_all_seen(s, out, count);
     if (done)
@@ -206,7 +232,7 @@ static size_t look_in_memory(struct retained_search *s, unsigned *nodes, struct 
 
 static size_t take_from_disk(struct retained_search *s, struct message **out, size_t room)
 {
-    struct retained_topics *on_disk = retainer_topics();
+    struct retained_topics *on_disk = retainer_logged_topics();
     size_t                  count = 0;
     struct message         *m;
 
@@ -214,7 +240,7 @@ static size_t take_from_disk(struct retained_search *s, struct message **out, si
         if (!retained_topics_has(on_disk, m->topic_hash) ||    /* its deletion is on its way */
             seen_has(&s->seen, m->topic_hash))
             message_unref(m);
-        else if ((m = retainer_with_life(m)) != NULL)
+        else if ((m = with_shared_life(m)) != NULL)
             out[count++] = m;
     }
     return count;
@@ -231,7 +257,7 @@ enum search_step retained_search_next(struct retained_search *s, unsigned *nodes
     if (*count > 0 || s->it)
         return SEARCH_ON;
     /* Some were evicted meanwhile (retained_eviction.h). */
-    if (s->memory_had_all && retainer_topics() && retained_search_restart(s))
+    if (s->memory_had_all && !relies_on_cache(s) && retained_search_restart(s))
         return SEARCH_ON;
     if (!s->read)
         return SEARCH_END;
@@ -265,7 +291,7 @@ bool retained_search_again(struct retained_search *s, const struct message *next
         return false;
     s->on_disk = false;
     s->is_again = true;
-    s->era = retained_topics_begin_era(retainer_topics());
+    s->era = retained_topics_begin_era(retainer_logged_topics());
     s->read = retained_read_again(s->read, next ? message_topic(next) : VIEW_NONE);
     s->it = retained_iter_new(s->memory, filter_of(s));    /* what came meanwhile may still be on its way to the log */
     return true;
@@ -274,10 +300,10 @@ bool retained_search_again(struct retained_search *s, const struct message *next
 struct message *retained_search_current(const struct retained_search *s, struct message *found, uint64_t now_ms)
 {
     struct message         *m = retained_get(s->memory, message_topic(found));
-    struct retained_topics *on_disk = retainer_topics();    /* after the look-up, which an eviction may have preceded */
+    struct retained_topics *on_disk = retainer_logged_topics();
     uint32_t                left_s;
 
-    if (!on_disk || found->flags & MESSAGE_SYS) {
+    if (relies_on_cache(s) || found->flags & MESSAGE_SYS) { /* after the look-up, which an eviction may have preceded */
         if (m && !retainer_drop_expired(m, now_ms))
             return m;
         message_unref(m);

@@ -46,6 +46,7 @@ MUST_USE bool retained_search_wait(struct retained_search *s);
 bool retained_search_again(struct retained_search *s, const struct message *next);
 /* After SEARCH_END: a read has failed, so there may be more. */
 bool retained_search_is_incomplete(const struct retained_search *s);
+bool retained_search_began_in_cache(const struct retained_search *s);
 /* From the beginning. False: not while it asks. */
 MUST_USE bool retained_search_restart(struct retained_search *s);
 

@@ -396,6 +396,21 @@ bool retained_remove_message(struct retained_store *rs, const struct message *m)
     return remove_topic(rs, message_topic(m), m);
 }
 
+void retained_replace_message(struct retained_store *rs, struct message *old, struct message *m)
+{
+    struct retained_shard *sh = shard_of(rs, message_topic(m));
+    uint32_t               id;
+
+    (void)pthread_mutex_lock(&sh->lock);
+    id = find_topic(sh, message_topic(m), &(struct way){ 0 });
+    if (id != NONE && node_at(sh, id)->message == old) {
+        node_at(sh, id)->message = message_ref(m);
+        account(rs, m, old);
+        message_unref(old);
+    }
+    (void)pthread_mutex_unlock(&sh->lock);
+}
+
 struct message *retained_get(struct retained_store *rs, struct view topic)
 {
     struct retained_shard *sh = shard_of(rs, topic);

@@ -28,6 +28,8 @@ bool retained_add(struct retained_store *rs, struct message *m);
 bool retained_remove(struct retained_store *rs, struct view topic);
 /* Removes this very message: not one that has replaced it meanwhile. */
 bool retained_remove_message(struct retained_store *rs, const struct message *m);
+/* Puts m in the place of this very message of its topic, if that is still there; takes a reference then. */
+void retained_replace_message(struct retained_store *rs, struct message *old, struct message *m);
 /* A reference, or NULL. */
 struct message *retained_get(struct retained_store *rs, struct view topic);
 

@@ -6,10 +6,8 @@
  *                                                  │
  *              retained_delivery.c ◄───────────────┘  to who subscribes later
  *
- * Where the log keeps the messages, the store is a cache. When they outgrow its share
- * of memory, or with retainer.backend.ram_copies off, the store has a message only until the
- * log has it; then its topic's hash stays (retained_topics.c), and who asks gets
- * it from disk (retained_search.c). The next start tries the cache again.
+ * Where the log keeps the messages, the store is a cache (retained_cache.h). Without the cache, the store has a message only
+ * until the log has it; then its topic's hash stays (retained_topics.c), and searches read the disk (retained_search.c).
  *
  * Threads    message_published: any worker.
  */
@@ -20,19 +18,21 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/durable_start.h"
+#include "broker/core/durable/feed/message_intern.h"
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/hook.h"
 #include "broker/core/limits/limiter.h"
-#include "broker/core/limits/memory_budget.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/retainer/retained_cache.h"
 #include "broker/feature/retainer/retained_eviction.h"
 #include "broker/feature/retainer/retained_pending.h"
+#include "broker/feature/retainer/retained_reload.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retained_sweep.h"
 #include "broker/feature/retainer/retained_topics.h"
@@ -44,11 +44,10 @@
 
 #define FOUND_MAX 256u
 
-enum { CACHE_PARTS = 8, STORE_BYTES_PER_MESSAGE = 80, INDEX_BYTES_PER_TOPIC = 20 };
+enum { INDEX_BYTES_PER_TOPIC = 20, EVICTION_STEPS_PER_TICK = 4096 };
 
 static struct retained_store  *store;
 static struct retained_topics *_Atomic logged;     /* the topics that the log keeps; NULL: it keeps none */
-static struct retained_topics *_Atomic on_disk;    /* `logged`, once memory does not have all messages; NULL before */
 static struct broker          *node;
 static bool                   has_begun_eviction;    /* the state thread's */
 static pthread_mutex_t        rates_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -63,17 +62,25 @@ struct retained_store *retainer_store(void)
 
 struct retained_topics *retainer_topics(void)
 {
-    return on_disk;
+    return retained_cache_state() == CACHE_COMPLETE ? NULL : logged;
+}
+
+struct retained_topics *retainer_logged_topics(void)
+{
+    return logged;
 }
 
 size_t retainer_count(void)
 {
-    return on_disk ? (size_t)metric_get(METRIC_RETAINED_COUNT) : retained_count(store);
+    bool   was_complete = !retainer_topics();
+    size_t cached = retained_count(store);
+
+    return was_complete && !retainer_topics() ? cached : (size_t)metric_get(METRIC_RETAINED_COUNT);
 }
 
 bool retainer_is_empty(void)
 {
-    return retainer_count() == 0 && !retained_topics_are_elsewhere(on_disk);
+    return retainer_count() == 0 && !retained_topics_are_elsewhere(logged);
 }
 
 size_t retainer_bytes(void)
@@ -84,7 +91,7 @@ size_t retainer_bytes(void)
 /* A node that lacks shards is told how many there are (durable_counts.c). */
 static void count(int by)
 {
-    if (!retained_topics_are_elsewhere(on_disk))
+    if (!retained_topics_are_elsewhere(logged))
         metric_add(METRIC_RETAINED_COUNT, by);
 }
 
@@ -138,31 +145,15 @@ void retainer_forget(const struct message *m)
 
 /* ---- memory ---- */
 
-static size_t store_bytes(void)
+void retainer_evict(unsigned steps)
 {
-    return retained_bytes(store) + retained_count(store) * STORE_BYTES_PER_MESSAGE;
-}
-
-/* The cache also gives way to state that must be in memory. */
-static void limit_cache(void)
-{
-    size_t bytes;
-
-    if (!logged || on_disk)
-        return;
-    bytes = store_bytes();
-    if (bytes <= memory_share(CACHE_PARTS, UINT64_MAX) &&
-        bytes + state_memory_total_bytes() <= state_memory_share_bytes())
-        return;
-    if (atomic_exchange(&on_disk, logged))
-        return;
-    log_info(NULL, "retained_served_from_disk messages=%zu bytes=%zu", retained_count(store), bytes);
-    retained_eviction_drop_cache();
+    retained_eviction_drop_some(node, store, steps);
 }
 
 static void update_account(void)
 {
-    state_memory_set(STATE_RETAINED, logged ? retained_topics_count(logged) * INDEX_BYTES_PER_TOPIC : store_bytes());
+    state_memory_set(STATE_RETAINED,
+                     logged ? retained_topics_count(logged) * INDEX_BYTES_PER_TOPIC : retained_cache_bytes());
 }
 
 /* By how much the message would enlarge what must be in memory. A state may always be replaced by one of about its size. */
@@ -193,16 +184,12 @@ static bool fits_in_memory(struct worker *w, const struct message *m)
     return growth == 0 || state_memory_admits(STATE_RETAINED, growth);
 }
 
-static bool are_cached(void)
-{
-    return !on_disk;
-}
-
-static void on_node_tick(struct broker *b)
+static void on_node_tick(UNUSED struct broker *b)
 {
     update_account();
-    limit_cache();
-    retained_eviction_tick(b, store);
+    retained_cache_drop_if_too_large();
+    retainer_evict(EVICTION_STEPS_PER_TICK);
+    message_intern_collect();
 }
 
 /* ---- looking for them ---- */
@@ -216,6 +203,11 @@ struct retained_read *retainer_read(struct view filter)
     return r;
 }
 
+static bool may_match_on_disk(struct view filter)
+{
+    return retainer_topics() && (topic_has_wildcard(filter) || retained_topics_has(logged, hash_view(filter)));
+}
+
 bool retainer_may_match(struct view filter)
 {
     enum { NODES_LOOKED_AT = 64 };
@@ -223,7 +215,7 @@ bool retainer_may_match(struct view filter)
     struct message       *m = NULL;
     bool                  done = true;
 
-    if (on_disk && (topic_has_wildcard(filter) || retained_topics_has(on_disk, hash_view(filter))))
+    if (may_match_on_disk(filter))
         return true;
     if (topic_has_wildcard(filter)) {
         it = retained_iter_new(store, filter);
@@ -233,7 +225,7 @@ bool retainer_may_match(struct view filter)
         m = retained_get(store, filter);
     }
     message_unref(m);
-    return m || !done;
+    return m || !done || may_match_on_disk(filter); /* the cache may just have been dropped */
 }
 
 bool retainer_may_be_stale(struct view filter)
@@ -356,8 +348,8 @@ static bool table_full(const struct conf_retainer *conf, const struct message *m
 
     if (max == 0 || retainer_count() < max)
         return false;
-    if (on_disk)
-        return !retained_topics_has(on_disk, m->topic_hash);
+    if (retainer_topics())
+        return !retained_topics_has(logged, m->topic_hash);
     present = retained_get(store, message_topic(m));    /* what is there may be replaced */
     message_unref(present);
     return !present;
@@ -368,7 +360,7 @@ static bool has_room(const struct conf_retainer *conf, struct publish_request *r
 {
     uint32_t max = conf->backend.max_retained_messages;
 
-    if (!retained_topics_are_elsewhere(on_disk))
+    if (!retained_topics_are_elsewhere(logged))
         return !table_full(conf, m);
     r->replaces = max != 0 && retainer_count() >= max;
     return true;
@@ -453,8 +445,9 @@ static bool store_it(struct message *m, struct message *kept)
     if (!logged || m->flags & MESSAGE_SYS)
         return retained_put(store, kept);
     is_new = retained_topics_change(logged, m->topic_hash);
-    (void)retained_put(store, on_disk ? m : kept);
-    limit_cache();
+    (void)retained_put(store, retained_cache_keeps_copies() ? kept : m);
+    retained_cache_drop_if_too_large();
+    retainer_evict(1);
     return is_new;
 }
 
@@ -534,11 +527,13 @@ static bool store_logged(struct view topic, struct message *kept)
     if (!logged || kept->flags & MESSAGE_SYS)
         return retained_put(store, kept);
     is_new = retained_topics_add(logged, hash_view(topic));
-    if (on_disk)
-        (void)retained_remove(store, topic);
-    else
+    if (kept->flags & MESSAGE_IN_PARTS) /* it was applied while the cache was absent, and has no payload */
+        retained_cache_drop("incomplete");
+    if (retained_cache_keeps_copies() && !(kept->flags & MESSAGE_IN_PARTS))
         (void)retained_put(store, kept);
-    limit_cache();
+    else
+        (void)retained_remove(store, topic);
+    retained_cache_drop_if_too_large();
     return is_new;
 }
 
@@ -563,12 +558,13 @@ static void restore(struct view topic, struct message *m)
 static void on_restored(struct view topic, struct message *m)
 {
     retained_pending_applied(topic, m, restore);
+    retainer_evict(1); /* no tick runs while the node starts */
 }
 
 /* With other nodes this one's disk has it when on_restored() is told; the disk of another one has it now. */
 static void on_logged(struct message *m, bool is_kept)
 {
-    if (on_disk && (!is_kept || !node->nodes || retained_topics_are_elsewhere(on_disk)))
+    if (!retained_cache_keeps_copies() && (!is_kept || !node->nodes || retained_topics_are_elsewhere(logged)))
         (void)retained_remove_message(store, m);
     retained_pending_end(m, restore);
 }
@@ -576,13 +572,15 @@ static void on_logged(struct message *m, bool is_kept)
 static void on_sought(struct view topic, struct message **found)
 {
     *found = retained_get(store, topic);
-    if (!*found && !this_worker && on_disk)
+    if (!*found && !this_worker && retained_cache_was_incomplete())
         *found = retained_read_now(node->durable, topic);
 }
 
+/* The cache may have become complete since the caller looked into it. */
 static void check_disk(struct view topic, bool *may_be)
 {
-    *may_be = on_disk && retained_topics_has(on_disk, hash_view(topic)) && !retained_pending_is_deletion(topic);
+    *may_be = retained_cache_was_incomplete() && retained_topics_has(logged, hash_view(topic)) &&
+              !retained_pending_is_deletion(topic);
 }
 
 /* ---- life ---- */
@@ -600,7 +598,7 @@ static void read_from_other_nodes(void)
         retained_topics_move_elsewhere(logged);
     else
         logged = retained_topics_new_elsewhere();
-    on_disk = logged;
+    retained_cache_disable();
 }
 
 /* A node that lacks shards has not all of them, whatever ram_copies says. */
@@ -633,7 +631,9 @@ void retainer_start(struct broker *b)
     has_begun_eviction = false;
     if (conf->storage_type == CONF_RETAINER_DISC && conf_keeps_sessions(b->conf))
         logged = retained_topics_new();
-    on_disk = conf->ram_copies ? NULL : logged;
+    retained_cache_start();
+    if (logged && !conf->ram_copies)
+        retained_cache_disable();
     set_rates(b->conf);
     hook_add_store_ready(on_store_ready);
     hook_add_shards_may_leave(on_shards_may_leave);
@@ -643,11 +643,12 @@ void retainer_start(struct broker *b)
     hook_add_retained_logged(on_logged);
     hook_add_retained_sought(on_sought);
     hook_add_retained_may_be_on_disk(check_disk);
-    hook_add_retained_are_cached(are_cached);
+    hook_add_retained_are_cached(retained_cache_keeps_copies);
     hook_add_retained_fits(fits_in_memory);
     hook_add_node_tick(on_node_tick);
     hook_add_conf_changed(on_conf_changed);
     retained_sweep_start();
+    retained_reload_start();
     retained_delivery_start();
     retained_copy_start();
 }
@@ -662,5 +663,6 @@ void retainer_stop(struct broker *b)
     retained_store_free(store);
     store = NULL;
     retained_topics_free(logged);
-    on_disk = logged = NULL;
+    logged = NULL;
+    message_intern_collect();
 }

@@ -6,6 +6,7 @@
  * Threads    any, unless said otherwise.
  */
 #include "broker/feature/retainer/retained_store.h"
+#include "broker/lib/base/status.h"
 
 struct publish_request;
 struct retained_read;
@@ -15,8 +16,10 @@ struct worker;
 /* What memory has: every message, or, with retainer_topics(), $SYS and what is on its way to the log. Lives from
  * retainer_start() to retainer_stop(). */
 struct retained_store *retainer_store(void);
-/* The topics whose messages the disk has, those on their way included; NULL: memory has all of them. */
+/* The topics whose messages the disk has, those on their way included; NULL: memory has all of them. That can change
+ * at any time, in both directions. */
 struct retained_topics *retainer_topics(void);
+struct retained_topics *retainer_logged_topics(void); /* the same whatever memory has; NULL: the log keeps none */
 size_t                  retainer_count(void);    /* a node that lacks shards: as it heard last */
 bool                    retainer_is_empty(void);
 size_t                  retainer_bytes(void);    /* of memory */
@@ -38,6 +41,8 @@ MUST_USE bool retainer_would_take(struct worker *w, struct publish_request *r, s
 bool retainer_may_match(struct view filter);
 /* True: its time is over, and it leaves the store. */
 bool retainer_drop_expired(struct message *m, uint64_t now_ms);
+/* retained_eviction_drop_some() for this node. */
+void retainer_evict(unsigned steps);
 /* A message from disk has expired. */
 void retainer_forget(const struct message *m);
 /* For what only the disk has: retained_reader.h. */

@@ -17,7 +17,7 @@ from support.waiting import eventually
 
 SMALL = BASE + "memory_guard.limit = 128MB\ndurable.shards = 2\nnode.workers = 1\nretainer.backend.storage_type = disc\n"
 IN_MEMORY = SMALL + "durable_sessions.enable = false\n"
-COUNT, SIZE = 500, 40_000    # more than an eighth of the limit
+COUNT, SIZE = 500, 140_000    # more than half of the limit
 BULK = bytes(1_000_000)
 
 

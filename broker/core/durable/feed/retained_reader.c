@@ -8,6 +8,7 @@
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/feed/message_intern.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/durable/stored.h"
@@ -79,7 +80,7 @@ static void take(void *arg, const struct stored_message *stored)
         r->capacity = r->capacity ? r->capacity * 2 : 16;
         r->found = mem_realloc(r->found, r->capacity * sizeof(struct message *));
     }
-    r->found[r->count++] = m;
+    r->found[r->count++] = r->skips_remote ? m : message_intern(m);
 }
 
 /* ---- the way ---- */

@@ -27,7 +27,7 @@ void                  retained_read_free(struct retained_read *r);    /* NULL do
 void retained_read_between(struct retained_read *r, uint64_t above, uint64_t below);
 /* Lowers that upper bound, between two portions. */
 void retained_read_below(struct retained_read *r, uint64_t below);
-/* Shards that only other nodes have count as empty. */
+/* For maintenance: shards that only other nodes have count as empty, and messages are not shared (message_intern.h). */
 void retained_read_skip_remote(struct retained_read *r);
 
 /* Asks for the next portion, when the last one was taken and was not the end; done(arg) follows on the worker. */

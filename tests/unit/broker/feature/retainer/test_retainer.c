@@ -10,6 +10,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/node/node_state.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/retainer/retained_hold.h"
 #include "broker/feature/retainer/retainer.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
@@ -284,6 +285,25 @@ static void test_retained_messages_fill_every_window_of_a_new_subscriber(void **
     node->durable = &durable;
 }
 
+static void test_live_messages_wait_longer_for_the_disk_but_not_for_ever(UNUSED void **state)
+{
+    struct session    *s = node_session(VIEW("machine"));
+    struct connection *c = node_connect(s, MQTT_3_1_1);
+
+    node->durable = NULL;
+    for (unsigned awaits_disk = 0; awaits_disk < 2; awaits_disk++) {
+        struct retained_holder holder = { .awaits_disk = awaits_disk };
+        unsigned               ticks = 0;
+
+        retained_hold_begin(&holder, s, VIEW("cmd/#"));
+        for (; !holder.has_given_up && ticks < 100; ticks++)
+            hook_worker_tick(this_worker);
+        assert_int_equal(ticks, awaits_disk ? 31 : 6);
+    }
+    node_disconnect(c, 0);
+    node->durable = &durable;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -292,6 +312,7 @@ int main(void)
         cmocka_unit_test(test_the_delivery_rate_is_the_one_that_was_set),
         cmocka_unit_test(test_without_a_log_nothing_is_said_to_be_there),
         cmocka_unit_test(test_retained_messages_fill_every_window_of_a_new_subscriber),
+        cmocka_unit_test(test_live_messages_wait_longer_for_the_disk_but_not_for_ever),
         cmocka_unit_test(test_a_node_without_shards_counts_what_it_has_itself),
         cmocka_unit_test(test_a_worker_does_not_look_for_a_message_on_disk),
     };
