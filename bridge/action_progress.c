@@ -9,6 +9,7 @@
 #include "bridge/queue/replication.h"
 #include "bridge/queue/site_progress.h"
 #include "bridge/rules/feeds/feeds.h"
+#include "bridge/rules/feeds/inherited_gaps.h"
 #include "broker/lib/expr/json_text.h"
 #include "cluster/consensus/cluster.h"
 #include "conf/settings/conf.h"
@@ -43,7 +44,7 @@ static json_t *direct_rules(const struct feed *f)
 struct progress_read {
     struct letter      letter;
     const struct feed *feed;
-    json_t            *site_ids;    /* by name */
+    json_t            *sources;     /* { NAME: { id, first_connected_ms } } */
     json_t            *sites;       /* the answer, or NULL */
     sem_t              done;
 };
@@ -86,10 +87,16 @@ static json_t *why_unknown(const struct feed *f, const struct source_progress *p
     return NULL;
 }
 
-static json_t *describe_site(const struct feed *f, const struct queue *q, uint64_t site)
+static json_t *describe_site(const struct feed *f, const struct queue *q, const char *name, const json_t *source)
 {
-    struct source_progress p = progress_of(q, site);
+    const struct site_progress site = {
+        .id = (uint64_t)json_integer_value(json_object_get(source, "id")),
+        .name = name,
+        .first_connected_ms = (uint64_t)json_integer_value(json_object_get(source, "first_connected_ms")),
+    };
+    struct source_progress p = progress_of(q, site.id);
 
+    inherited_gaps_add(&p, f, &site);
     add_rules_with_state(&p, f, q);
     return json_pack("{s:I, s:I, s:o, s:o*}", "from_ms", (json_int_t)p.from_ms, "until_ms", (json_int_t)p.until_ms, "gaps",
                      known_gaps_json(&p.gaps), "reason", why_unknown(f, &p));
@@ -101,19 +108,19 @@ static void read_progress(struct letter *l, UNUSED void *owner)
     struct progress_read *r = CONTAINER_OF(l, struct progress_read, letter);
     const struct queue   *q = sink_marked_queue(r->feed->sink);
     const char           *name;
-    json_t               *id;
+    json_t               *source;
 
     if (q) {
         r->sites = json_object();
-        json_object_foreach(r->site_ids, name, id)
-            (void)json_object_set_new(r->sites, name, describe_site(r->feed, q, (uint64_t)json_integer_value(id)));
+        json_object_foreach(r->sources, name, source)
+            (void)json_object_set_new(r->sites, name, describe_site(r->feed, q, name, source));
     }
     (void)sem_post(&r->done);
 }
 
-static json_t *describe_action(const struct feed *f, json_t *site_ids)
+static json_t *describe_action(const struct feed *f, json_t *sources)
 {
-    struct progress_read r = { .letter.open = read_progress, .feed = f, .site_ids = site_ids };
+    struct progress_read r = { .letter.open = read_progress, .feed = f, .sources = sources };
 
     (void)sem_init(&r.done, 0, 0);
     cluster_post_state(sinks_cluster(), &r.letter);
@@ -122,27 +129,27 @@ static json_t *describe_action(const struct feed *f, json_t *site_ids)
     return json_pack("{s:o, s:b, s:o*}", "rules", direct_rules(f), "recorded", !f->obstacle && markers_are_known(), "sites", r.sites);
 }
 
-static void add_site_id(void *ids, const struct site_progress *site)
+static void add_source(void *sources, const struct site_progress *site)
 {
-    (void)json_object_set_new(ids, site->name, json_integer((json_int_t)site->id));
+    (void)json_object_set_new(sources, site->name, json_pack("{s:I, s:I}", "id", (json_int_t)site->id, "first_connected_ms", (json_int_t)site->first_connected_ms));
 }
 
 json_t *bridge_action_progress(void)
 {
     struct rule_set    *set = site_exchange.each_site ? hold_rules() : NULL;
-    json_t             *actions = json_object(), *site_ids;
+    json_t             *actions = json_object(), *sources;
     const struct feeds *all;
 
     if (!set)
         return actions;
     all = feeds_of(set);
-    site_ids = json_object();
-    site_exchange.each_site(add_site_id, site_ids);
+    sources = json_object();
+    site_exchange.each_site(add_source, sources);
     for (size_t i = 0; i < all->count; i++) {
         if (atomic_load(&all->items[i].sink->is_known))
-            (void)json_object_set_new(actions, all->items[i].sink->id, describe_action(&all->items[i], site_ids));
+            (void)json_object_set_new(actions, all->items[i].sink->id, describe_action(&all->items[i], sources));
     }
-    json_decref(site_ids);
+    json_decref(sources);
     rule_set_unref(set);
     return actions;
 }

@@ -17,6 +17,7 @@ struct site_progress {
     const char *name;
     uint32_t    heartbeat_ms;    /* a site that has nothing to send proves this once in such an interval */
     uint64_t    last_seen_ms;
+    uint64_t    first_connected_ms;    /* 0: unknown, as before release 0.5.0 */
     /* With lost_to_ms above 0: the site has dropped messages that it received between these times. */
     uint64_t    lost_from_ms, lost_to_ms;
     /* Whether the site sends topics that match the filter. If so, *until_ms is lowered to a time before which all such messages
@@ -47,6 +48,7 @@ extern struct site_exchange {
     void (*advance_feeds)(struct worker *w, struct site_feed *site);
     /* Set by federation once any site has connected to any node. */
     atomic_bool has_sites;
-    /* Set by federation, or NULL. Visits every site that has ever connected, without its progress. Thread: any. */
+    /* Set by federation, or NULL. Visits the live sites, without their progress: those that may still send messages. Rules,
+     * metrics and the API all use this list. Thread: any. */
     void (*each_site)(site_progress_fn *fn, void *arg);
 } site_exchange;

@@ -5,8 +5,9 @@ import pytest
 
 from support.nodes.api import Api
 from support.nodes.broker import Broker
+from support.nodes.completeness import ACTION, Cloud
 from support.nodes.ctl import ok
-from support.nodes.data_path import action
+from support.nodes.data_path import action, rule
 from support.nodes.federation_peers import Site, accepting, client, gap_counts, send_all, until
 from support.nodes.releases import program_of
 from support.servers.authority import Authority
@@ -103,3 +104,29 @@ def test_what_release_0_4_did_not_deliver_is_not_called_complete_after_an_upgrad
         await_time(lambda row: row)
         restart(None, "")
         assert await_time(lambda row: row["actions"][0])["actions"][0]["complete_from_ms"] > missed_ms
+
+
+@pytest.mark.parametrize("between", [None, "0.5.0"])
+@pytest.mark.parametrize("stays_disabled", [False, True])
+def test_the_gaps_that_release_0_4_stored_outlast_the_upgrade(tmp_path, between, stays_disabled):
+    def enable(is_enabled):
+        assert cloud.api.put("/rules/r", {"enable": is_enabled}).status == 200
+
+    conf = rule("r", 'SELECT * FROM "plant/#"', ACTION) + "mqtt.max_packet_size = 100KB\n"
+    with Cloud(tmp_path, conf, program=program_of("0.4.0")) as cloud:
+        cloud.publish("a", "x" * 200_000)
+        enable(False)
+        before_ms = cloud.now_ms()
+        cloud.publish("a", "missed")
+        after_ms = cloud.now_ms()
+        cloud.await_arrival()
+        if not stays_disabled:
+            enable(True)
+        stored = cloud.entry()["known_gaps"]
+        cloud.restart(program=between and program_of(between))
+        enable(True)
+        cloud.settle()
+        cloud.restart()
+        of_site, of_rule = gaps = cloud.settle()["known_gaps"]
+        assert gaps[:len(stored)] == stored and of_site["reasons"] == ["too_large"]
+        assert of_rule["reasons"] == ["rule_disabled"] and of_rule["from_ms"] < before_ms and after_ms < of_rule["to_ms"]

@@ -53,8 +53,19 @@ static void report_init(struct report *r, struct fed_peer *p, const struct fed_p
     fed_lock();
     r->site.heartbeat_ms = (uint32_t)min_u64(p->report.heartbeat_ms, UINT32_MAX);
     r->site.last_seen_ms = p->report.last_seen_ms;
+    r->site.first_connected_ms = p->report.first_connected_ms;
     buffer_append_view(&r->rules, buffer_view(&p->contract.inbound));
     fed_unlock();
+}
+
+/* A suspended site, and one that is invited again, go on acknowledging messages and send their backlog later. */
+static bool is_live_site(struct fed_peer *p)
+{
+    const struct fed_policy *policy = fed_policy(p);
+
+    if (p->role != FED_SITE || policy->standing >= FED_RETIRED || !fed_site_is_accepted(view_of(p->name)))
+        return false;
+    return policy->standing != FED_INVITED || fed_peer_report(p).connects > 0;
 }
 
 static void each_site(site_progress_fn *fn, void *arg)
@@ -63,7 +74,7 @@ static void each_site(site_progress_fn *fn, void *arg)
     {
         struct report r;
 
-        if (p->role != FED_SITE || !fed_site_is_accepted(view_of(p->name)))
+        if (!is_live_site(p))
             continue;
         report_init(&r, p, NULL);
         fn(arg, &r.site);

@@ -7,6 +7,7 @@
 #include "bridge/action_progress.h"
 #include "bridge/bridge.h"
 #include "bridge/federation/status/federation_status.h"
+#include "bridge/queue/site_progress.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/lib/expr/json_text.h"
@@ -136,22 +137,34 @@ static json_t *row_of(const json_t *site)
     return row;
 }
 
-/* A suspended site goes on acknowledging, and sends its backlog when it is resumed. */
-static bool may_have_messages(const json_t *site)
+static void add_site_name(void *names, const struct site_progress *site)
 {
-    return strcmp(json_text_at(site, "status"), "invited") != 0 && strcmp(json_text_at(site, "status"), "retired") != 0;
+    (void)json_object_set_new(names, site->name, json_true());
+}
+
+/* Ordered by name. */
+static json_t *rows_of_live_sites(void)
+{
+    json_t *sites = federation_sites(), *live = json_object(), *rows = json_array(), *site;
+    size_t  i;
+
+    if (site_exchange.each_site)
+        site_exchange.each_site(add_site_name, live);
+    json_array_foreach(sites, i, site) {
+        if (json_object_get(live, json_text_at(site, "name")))
+            (void)json_array_append_new(rows, row_of(site));
+    }
+    json_decref(live);
+    json_decref(sites);
+    return rows;
 }
 
 static json_t *describe_cluster(struct call *c)
 {
-    json_t     *sites = federation_sites(), *rows = json_array(), *actions = NULL, *one, *action;
+    json_t     *rows = rows_of_live_sites(), *actions = NULL, *one, *action;
     const char *id;
     size_t      i;
 
-    json_array_foreach(sites, i, one) {
-        if (may_have_messages(one))
-            (void)json_array_append_new(rows, row_of(one));
-    }
     if (json_array_size(rows) > 0 && scopes_allow_route(c->who.scopes, "/actions", false))
         actions = actions_of_cluster(c);
     json_array_foreach(rows, i, one) {
@@ -159,7 +172,6 @@ static json_t *describe_cluster(struct call *c)
             add_action(one, id, action);
     }
     json_decref(actions);
-    json_decref(sites);
     return rows;
 }
 

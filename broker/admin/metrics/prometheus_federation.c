@@ -171,24 +171,21 @@ static void put_alarms(struct peers *p)
 /* An unknown time is 0, as that of a site is, so that the alert also fires for it. */
 static void put_actions(struct peers *p)
 {
-    json_t *rows = completeness_watch_last(), *peer, *row, *action;
-    size_t  i, k, n;
+    json_t *rows = completeness_watch_last(), *row, *action;
+    size_t  i, k;
     char    more[LABELS_MAX] = ",";
 
-    begin_family(
-        p, "action_complete_until_timestamp_seconds", "gauge",
-        "All that the site acknowledged before then has reached the action's target, or is a gap. 0 is unknown.");
-    json_array_foreach(p->all, i, peer) {
-        json_array_foreach(rows, k, row) {
-            if (!json_equal(json_object_get(row, "site"), json_object_get(peer, "name")))
+    if (json_array_size(p->all) + json_array_size(rows) > 0)
+        begin_family(
+            p, "action_complete_until_timestamp_seconds", "gauge",
+            "All that the site acknowledged before then has reached the action's target, or is a gap. 0 is unknown.");
+    json_array_foreach(rows, i, row) {
+        (void)json_object_set(row, "name", json_object_get(row, "site"));    /* for put_sample() */
+        json_array_foreach(json_object_get(row, "actions"), k, action) {
+            if (json_is_false(json_object_get(action, "recorded")))    /* no fault, and no time will come */
                 continue;
-            json_array_foreach(json_object_get(row, "actions"), n, action) {
-                if (json_is_false(json_object_get(action, "recorded")))    /* no fault, and no time will come */
-                    continue;
-                (void)figures_label(more + 1, sizeof(more) - 1, "action",
-                                    json_string_value(json_object_get(action, "id")));
-                put_sample(p, peer, more, floor(number_at(action, "complete_until_ms") / 1000));
-            }
+            (void)figures_label(more + 1, sizeof(more) - 1, "action", json_string_value(json_object_get(action, "id")));
+            put_sample(p, row, more, floor(number_at(action, "complete_until_ms") / 1000));
         }
     }
     json_decref(rows);
@@ -218,9 +215,9 @@ static void put_peers(struct figures *f, struct call *c, bool links)
         put_members(&p, "dropped", "reason", json_number_value);
         if (!links && exports_site_alarms(c))
             put_alarms(&p);
-        if (!links)
-            put_actions(&p);
     }
+    if (!links)
+        put_actions(&p);
     json_decref(p.all);
     f->family = NULL;
 }
