@@ -9,7 +9,7 @@ static const char *const loss_names[LOSS_REASONS] = {
     [LOSS_DEAD_LETTER] = "dead_letter",      [LOSS_FALLBACK] = "fallback",
     [LOSS_DISCARDED] = "discarded",          [LOSS_UNRECORDED] = "unrecorded",
     [LOSS_RULE_DISABLED] = "rule_disabled",  [LOSS_NEW_DISK] = "new_incarnation",
-    [LOSS_UNCONFIRMED] = "unconfirmed",
+    [LOSS_UNCONFIRMED] = "unconfirmed", [LOSS_READING_DROPPED] = "reading_dropped",
 };
 
 static json_t *reasons_json(uint64_t reasons)

@@ -23,6 +23,7 @@ enum loss_reason {
     LOSS_DISCARDED,      /* an operator has deleted the records, or moved them to another action */
     LOSS_UNRECORDED,     /* the records went to another queue of the action, which has no markers */
     LOSS_UNCONFIRMED,    /* a connection ended before the target had confirmed records of QoS 0 */
+    LOSS_READING_DROPPED,    /* a rule with state has left a reading out of its result */
     LOSS_RULE_DISABLED = 62,
     LOSS_NEW_DISK,
     LOSS_REASONS

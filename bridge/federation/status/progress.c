@@ -14,6 +14,7 @@
 
 enum {
     REPORT_MS = 1000,
+    OUTAGE_MS = 60000,
     CLOCK_SKEW_MS = 3000,       /* between nodes */
     REPORT_MESSAGES = 2000,     /* a rule holds a backlog's messages in memory until the next report */
     HEARTBEAT_AGE_MS =
@@ -321,6 +322,9 @@ static void advance_complete_until(struct fed_session *s)
     p->proven_ms = proven_ms;
     if (proven_ms > 0)
         s->report.complete_until_ms = max_u64(s->report.complete_until_ms, unix_ms_at(proven_ms));
+    /* A queue takes an opening marker that is far ahead of its last one for lost markers, so that one gets the old time. */
+    if (p->feed.until_ms > 0 && s->report.complete_until_ms > p->feed.until_ms + OUTAGE_MS)
+        site_exchange.advance_feeds(s->worker, &p->feed);
     p->feed.until_ms = s->report.complete_until_ms;
     site_exchange.advance_feeds(s->worker, &p->feed);
 }

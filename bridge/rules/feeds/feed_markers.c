@@ -7,6 +7,7 @@
 #include "broker/core/receipts/hold.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
+#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 
 #define ACTION_ROW "p:"
@@ -123,7 +124,7 @@ void feeds_advance_rule(const char *rule_id, uint64_t until_ms)
 
 /* ---- failures ---- */
 
-static void note_loss(struct worker *w, const char *rule_id, bool is_only_downstream)
+static void note_loss(struct worker *w, const char *rule_id, bool is_only_downstream, enum loss_reason reason)
 {
     const struct feeds *all = current_source.id != 0 ? current_feeds() : NULL;
 
@@ -131,16 +132,22 @@ static void note_loss(struct worker *w, const char *rule_id, bool is_only_downst
         const struct feed_rule *rule = feed_find_rule(&all->items[i], rule_id);
 
         if (rule && (rule->is_upstream || !is_only_downstream))
-            markers_note_loss(w, all->items[i].sink, LOSS_RULE_FAILED);
+            markers_note_loss(w, all->items[i].sink, reason);
     }
 }
 
 void feeds_note_failure(struct worker *w, const char *rule_id)
 {
-    note_loss(w, rule_id, false);
+    note_loss(w, rule_id, false, LOSS_RULE_FAILED);
 }
 
 void feeds_note_republish_failure(struct worker *w, const char *rule_id)
 {
-    note_loss(w, rule_id, true);
+    note_loss(w, rule_id, true, LOSS_RULE_FAILED);
+}
+
+/* Release 0.5.0 has no name for the reason. */
+void feeds_note_dropped_reading(struct worker *w, const char *rule_id)
+{
+    note_loss(w, rule_id, false, node_state_all_know(w->broker->state, LINK_FEATURE_0_6) ? LOSS_READING_DROPPED : LOSS_RULE_FAILED);
 }

@@ -11,6 +11,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
+#include "cluster/link/links.h"
 #include "conf/settings/conf.h"
 
 enum {
@@ -56,6 +57,12 @@ bool owner_clock_is_urgent(const struct owner *o)
     return is_due_at(o, reached_ms(o, clock_monotonic_ms() + 1000) + 1000);
 }
 
+/* Whether a key that only one site sends waits for that site without a limit. */
+static bool keys_follow_their_site(const struct owner *o)
+{
+    return sql_site_wait_ms(o->rule->sql) < 0 && node_state_all_know(o->worker->broker->state, LINK_FEATURE_0_6);
+}
+
 static struct input_tick settings_of(const struct owner *o)
 {
     const struct broker *b = o->worker->broker;
@@ -66,7 +73,8 @@ static struct input_tick settings_of(const struct owner *o)
                                 .max_bytes = o->set->conf->rule_engine.max_window_memory,
                                 .lacks = is_partial ? LACK_ONE_NODE : 0,
                                 .is_for_0_3 = !rule_inputs_name_devices(),
-                                .has_device_clocks = true };
+                                .has_device_clocks = true,
+                                .follows_sole_site = keys_follow_their_site(o) };
 }
 
 static bool settings_differ(const struct owner *o, const struct input_tick *tick)
@@ -106,6 +114,14 @@ static uint64_t silence_ms(const struct site_progress *site)
     return site->last_seen_ms > 0 ? now_ms - min_u64(now_ms, site->last_seen_ms) : 0;
 }
 
+/* For a site that has been behind for longer than the limit. One that is sending its backlog is not silent. */
+static enum site_wait wait_for_overdue_site(const struct owner *o, const struct site_progress *site, uint64_t limit_ms)
+{
+    if (!keys_follow_their_site(o))
+        return SITE_MISSING;
+    return engine_detects_silence(o->engine) && silence_ms(site) > limit_ms ? SITE_SILENT : SITE_AWAITED_BY_OWN_KEYS;
+}
+
 static void survey_site(void *survey, const struct site_progress *site)
 {
     struct site_survey *v = survey;
@@ -114,7 +130,8 @@ static void survey_site(void *survey, const struct site_progress *site)
     uint64_t            limit_ms = own_limit_ms >= 0 ? (uint64_t)own_limit_ms : o->set->conf->rule_engine.max_site_wait;
     uint64_t            until_ms, waited_ms, usual_ms = (uint64_t)site->heartbeat_ms + REPORT_DELAY_MS;
     struct engine_site *known;
-    bool                is_missing;
+    enum site_wait      wait = SITE_AWAITED;
+    bool                is_news;
 
     if (!rule_reads_site(o->rule, site, &until_ms))
         return;
@@ -122,10 +139,12 @@ static void survey_site(void *survey, const struct site_progress *site)
     if (known && known->awaited_since_ms == 0)
         known->awaited_since_ms = v->now_ms;
     waited_ms = known ? v->now_ms - known->awaited_since_ms : silence_ms(site);
-    is_missing = waited_ms > limit_ms + usual_ms;
-    input_add_site(v->tick, site->id, is_missing && (!known || !known->is_missing));
-    v->has_news |= !known || (is_missing && !known->is_missing);
-    if (known && !known->is_missing && waited_ms > ALARM_MS + usual_ms)
+    if (waited_ms > limit_ms + usual_ms)
+        wait = wait_for_overdue_site(o, site, limit_ms + usual_ms);
+    is_news = !known || site_wait_is_shorter(wait, known->wait);
+    input_add_site(v->tick, site->id, is_news ? wait : SITE_AWAITED);
+    v->has_news |= is_news;
+    if (known && known->wait == SITE_AWAITED && waited_ms > ALARM_MS + usual_ms)
         (void)snprintf(v->slowest, sizeof(v->slowest), "%s", site->name);
 }
 

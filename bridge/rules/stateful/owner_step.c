@@ -1,7 +1,8 @@
 /*
  * owner_step.c - feeds a batch of records to the engine on a thread of the pool, and gives its results to the actions on the worker.
  *
- *   results   { number8 depth1 lacks2 is_resent1 identity_time8 identity8 len4 record }, or for a failure { 0 len4 reason }
+ *   results   { number8 depth1 lacks2 is_resent1 identity_time8 identity8 len4 record }, or for a failure { 0 len4 reason }.
+ *             An empty reason says that readings were left out of their results.
  */
 #include "bridge/rules/action.h"
 #include "bridge/rules/feeds/feed_markers.h"
@@ -99,6 +100,7 @@ static bool feed_next_record(struct owner *o, struct eval *e)
 static void run_steps(struct owner *o, struct eval *e, struct engine_output *out)
 {
     struct owner_step *step = &o->step;
+    bool               has_dropped = false;
 
     for (unsigned n = 0; n < STEPS_MAX && buffer_len(&step->results) < RESULTS_BYTES && !step->is_done; n++) {
         if (!step->is_in_record) {
@@ -106,7 +108,7 @@ static void run_steps(struct owner *o, struct eval *e, struct engine_output *out
             step->is_done = !step->is_in_record;
             continue;
         }
-        out->unwanted = out->late = out->full = 0;
+        out->unwanted = out->late = out->full = out->misplaced = 0;
         step->is_in_record = engine_step(o->engine, out);
         if (!step->is_in_record)
             o->position = step->records.n + 1;
@@ -115,6 +117,11 @@ static void run_steps(struct owner *o, struct eval *e, struct engine_output *out
         step->unwanted += out->unwanted;
         step->late += out->late;
         step->full += out->full;
+        has_dropped |= out->late + out->full + out->misplaced > 0;
+    }
+    if (has_dropped && atomic_load(&site_exchange.has_sites)) {
+        put_le(&step->results, 0, 8);
+        put_le_view(&step->results, VIEW(""), 4);
     }
 }
 
@@ -209,6 +216,10 @@ static void emit_result(struct owner *o, struct eval *e, struct cursor *c)
     struct view       record = read_le_view(c, 4), unused;
     struct value      selected;
 
+    if (number == 0 && record.len == 0) {
+        feeds_note_dropped_reading(w, o->rule->id);
+        return;
+    }
     eval_again(e);
     e->allowed = EVAL_BYTES + 64 * record.len;
     e->says_undefined = true;

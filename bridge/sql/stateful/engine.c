@@ -108,6 +108,16 @@ int64_t engine_next_tick_ms(const struct engine *g)
     return heap_first_ms(&g->lane_heaps[LANE_WAITS_FOR_TICK]);
 }
 
+bool engine_detects_silence(const struct engine *g)
+{
+    const struct grouping *w = g->plan->group;
+    bool                   needs_timeout = false;
+
+    for (const struct aggregate_call *a = g->plan->aggregates; a; a = a->next)
+        needs_timeout |= aggregate_carries_value(a->kind);
+    return (g->plan->join && g->plan->join->is_left) || (w && w->timeout_ms > 0 && (w->having || !needs_timeout));
+}
+
 /* ---- for the operators ---- */
 
 bool engine_has_room(struct engine *g, size_t bytes, int64_t time_ms)

@@ -49,14 +49,15 @@ struct engine_output {
     struct sql_input *columns;    /* what a window's result can read besides: node, metadata */
     uint64_t          stored;     /* results up to this number are not computed again */
     uint64_t          unwanted, late, full;    /* counted up: results or rows that a condition refused; dropped rows */
+    uint64_t          misplaced;               /* likewise: rows that are kept, but too late for a result of their time */
 };
 
 struct engine_site {
     uint64_t id;
     int64_t  until_ms;
     int64_t  missing_from_ms;
-    bool     is_missing;
-    uint64_t awaited_since_ms;    /* the owner's; set to 0 whenever the site is current */
+    enum site_wait wait;
+    uint64_t awaited_since_ms;    /* the owner's; set to 0 whenever the site is current, or ends its silence */
 };
 
 /* The owner may read it between steps. */
@@ -106,8 +107,13 @@ const struct engine_status *engine_status(const struct engine *g);
 int64_t engine_next_due_ms(const struct engine *g);
 /* The time of a tick that gives work to a key with its own clock; INT64_MAX: none. */
 int64_t engine_next_tick_ms(const struct engine *g);
-/* The earliest event time at which any key has work, such as the end of an open window; INT64_MAX: none. It looks at every key. */
+/* The earliest event time at which any key has work, such as the end of an open window; INT64_MAX: none. It looks at every key.
+ * For a key whose clock is far behind, it is the time by the broker's clock. */
 int64_t engine_earliest_timer_ms(const struct engine *g);
+
+/* Whether the statement is there to give a result when messages stop: it has a LEFT JOIN, a session or KeyTimeout(). Counters and
+ * states need one of the last two anyway, so with them it also takes HAVING. */
+bool engine_detects_silence(const struct engine *g);
 
 /* Between records. */
 void engine_save(const struct engine *g, struct buffer *out);

@@ -22,6 +22,7 @@ enum {
     ALLOCATION_BYTES = 32,    /* counted for each block: the allocator's overhead, and its place in a heap or table */
     GAPS_MAX = 64,
     DEVICE_PAUSE_MAX_MS = 5 * 60 * 1000,    /* between two batches */
+    SLOW_CLOCK_MS = 30 * 60 * 1000,         /* readings that are further behind are taken for old data */
 };
 
 /* Timers that are due at the same time fire in this order. The numbers are stored. */
@@ -157,6 +158,7 @@ struct engine {
     struct gap            gaps[GAPS_MAX];
     size_t                gap_count;
     int64_t               missing_from_ms;    /* the earliest of the missing sites; INT64_MAX: none */
+    int64_t               keys_held_ms;       /* as status.held_ms, with the sites that only their own keys wait for */
     int64_t               edited_ms;
     bool                  keeps_time_order;   /* all lanes follow status.watermark_ms */
     struct lane           shared;             /* of the state that follows status.watermark_ms; it is in no heap */
@@ -213,6 +215,13 @@ static inline int64_t read_time(struct cursor *c)
     return earlier((int64_t)read_le(c, 6), PLAN_TIME_MAX_MS);
 }
 
+static inline enum site_wait read_site_wait(struct cursor *c)
+{
+    unsigned wait = read_u8(c);
+
+    return wait < SITE_WAITS ? (enum site_wait)wait : SITE_MISSING;
+}
+
 static inline int64_t heap_first_ms(const struct timer_heap *h)
 {
     return h->count > 0 ? h->items[0]->due_ms : INT64_MAX;
@@ -225,7 +234,7 @@ static inline bool engine_is_closing(const struct engine *g)
 
 static inline void site_bounds_add(struct site_bounds *bounds, const struct engine_site *site)
 {
-    if (site->is_missing)
+    if (site->wait != SITE_AWAITED)
         bounds->missing_from_ms = earlier(bounds->missing_from_ms, site->missing_from_ms);
     else
         bounds->held_ms = earlier(bounds->held_ms, site->until_ms);
@@ -341,6 +350,8 @@ MUST_USE bool devices_load(struct engine *g, struct cursor *c);
 void lane_note_site(struct engine *g);
 /* `id` 0: on any site. */
 bool               lane_depends_on_site(const struct engine *g, const struct lane *l, uint64_t id);
+/* The site that alone has sent its key, or NULL. */
+struct engine_site *lane_sole_site(const struct engine *g, const struct lane *l);
 struct site_bounds lane_site_bounds(const struct engine *g, const struct lane *l);
 void               lane_sites_clear(struct engine *g, struct lane *l);
 void               lane_sites_save(const struct lane *l, struct buffer *out);

@@ -77,13 +77,13 @@ void input_begin_tick(struct buffer *out, uint32_t shape, const struct input_tic
     put_le(out, tick->max_bytes, 8);
     put_le(out, tick->lacks, 2);
     if (!tick->is_for_0_3)
-        put_le(out, tick->has_device_clocks, 1);
+        put_le(out, tick->follows_sole_site ? 2 : tick->has_device_clocks, 1);
 }
 
-void input_add_site(struct buffer *out, uint64_t site, bool is_missing)
+void input_add_site(struct buffer *out, uint64_t site, enum site_wait wait)
 {
     put_le(out, site, 8);
-    put_le(out, is_missing, 1);
+    put_le(out, wait, 1);
 }
 
 void input_put_site(struct buffer *out, uint64_t site, int64_t until_ms, bool is_current)

@@ -6,8 +6,8 @@
  *   ROWS    kind1 shape4 depth1 from_site1 arrived6 { side1 time6 len4 inputs }     the inputs are a list, as record.h has it
  *   READINGS  as ROWS, with received6 len2 topic [site8] [identity_time6 identity8] before the rows,
  *             with enum origin_flag in `from_site`, and with enum row_flag in `side`
- *   TICK    kind1 shape4 reached6 running_since6 late4 max_bytes8 lacks2 { site8 is_missing1 }
- *   DEVICE_TICK  as TICK, with has_device_clocks1 before the sites
+ *   TICK    kind1 shape4 reached6 running_since6 late4 max_bytes8 lacks2 { site8 wait1 }     with enum site_wait
+ *   DEVICE_TICK  as TICK, with clocks1 before the sites: 1 for has_device_clocks, 2 with follows_sole_site
  *   SITE    kind1 site8 until6 is_current1
  *   GAP     kind1 from6 to6 lacks2 [site8]
  *   PAUSE   kind1 from6
@@ -64,6 +64,24 @@ struct input_origin {
     struct result_identity identity;    /* of a message that a stream has */
 };
 
+/* Which keys wait for a site. Its own keys are those that nobody else sends. The numbers are stored; the last two need
+ * LINK_FEATURE_0_6. */
+enum site_wait {
+    SITE_AWAITED,
+    SITE_MISSING,                /* none, until it has caught up */
+    SITE_AWAITED_BY_OWN_KEYS,
+    SITE_SILENT,                 /* none, until one of its own keys gets a row: then SITE_AWAITED_BY_OWN_KEYS */
+    SITE_WAITS
+};
+
+/* Whether `next` waits less. A tick makes no other change. */
+static inline bool site_wait_is_shorter(enum site_wait next, enum site_wait current)
+{
+    static const uint8_t ranks[SITE_WAITS] = { [SITE_AWAITED_BY_OWN_KEYS] = 1, [SITE_SILENT] = 2, [SITE_MISSING] = 3 };
+
+    return ranks[next] > ranks[current];
+}
+
 /* What the owner knows and the log does not. */
 struct input_tick {
     int64_t  reached_ms;          /* the event time that an idle input is taken to have; 0: none */
@@ -73,6 +91,7 @@ struct input_tick {
     unsigned lacks;               /* of every result */
     bool     is_for_0_3;          /* nodes of that release have to read the record and the state */
     bool     has_device_clocks;   /* false: all keys follow one clock, which gives results in the order of time */
+    bool     follows_sole_site;   /* a statement without keys that reads one site counts as its key; needs LINK_FEATURE_0_6 */
 };
 
 void input_begin_rows(struct buffer *out, uint32_t shape, struct input_origin origin);
@@ -80,8 +99,8 @@ void input_begin_rows(struct buffer *out, uint32_t shape, struct input_origin or
 MUST_USE bool input_add_row(struct buffer *out, unsigned side_and_flags, int64_t time_ms, const struct value *inputs);
 
 void input_begin_tick(struct buffer *out, uint32_t shape, const struct input_tick *tick);
-/* A site that no tick names is forgotten. `is_missing`: it is not waited for any more. */
-void input_add_site(struct buffer *out, uint64_t site, bool is_missing);
+/* A site that no tick names is forgotten. */
+void input_add_site(struct buffer *out, uint64_t site, enum site_wait wait);
 
 /* All that the site received before `until_ms` lies before this record. `is_current`: it has no backlog. */
 void input_put_site(struct buffer *out, uint64_t site, int64_t until_ms, bool is_current);

@@ -2,6 +2,7 @@
  * lane_sites.c - the federation sites that a lane waits for: those that have sent its key.
  *
  * It waits for all sites if the statement has no keys or asks for that, and while the senders of its rows are not known.
+ * A key that only one site sends can go on waiting for it when the other keys have stopped (enum site_wait).
  */
 #include <stdlib.h>
 
@@ -10,6 +11,7 @@
 
 enum {
     LANE_SITES_MAX = 32,
+    LOCAL_SENDER = 0,             /* stands among the sites if local clients send the key too */
     LEARNING_MS = 3600 * 1000,    /* after so long, each site that still sends the key has done so again */
 };
 
@@ -38,17 +40,56 @@ bool lane_depends_on_site(const struct engine *g, const struct lane *l, uint64_t
 }
 
 /* NULL: the rule does not wait for this peer. */
-static const struct engine_site *find_status(const struct engine_status *s, struct lane_site *site)
+static struct engine_site *find_status(const struct engine_status *s, struct lane_site *site)
 {
+    if (site->id == LOCAL_SENDER)
+        return NULL;
     if (site->position >= s->site_count || s->sites[site->position].id != site->id)
         site->position = watermark_find_site(s, site->id, 0);
     return site->position < s->site_count ? &s->sites[site->position] : NULL;
 }
 
+struct engine_site *lane_sole_site(const struct engine *g, const struct lane *l)
+{
+    struct engine_site *sole = NULL;
+
+    for (uint32_t i = 0; i < l->site_count && l->unknown_site_ms == 0; i++) {
+        struct engine_site *site = find_status(&g->status, &l->sites[i]);
+
+        if (l->sites[i].id == LOCAL_SENDER || (site && sole))
+            return NULL;
+        if (site)
+            sole = site;
+    }
+    return sole;
+}
+
+/* NULL unless the lane has a sole site, and that is in this state. */
+static struct engine_site *overdue_sole_site(const struct engine *g, const struct lane *l, enum site_wait wait)
+{
+    struct engine_site *sole = LIKELY(g->missing_from_ms == INT64_MAX) ? NULL : lane_sole_site(g, l);
+
+    return sole && sole->wait == wait ? sole : NULL;
+}
+
+static struct site_bounds bounds_of_own_key(const struct engine *g, const struct lane *l, const struct engine_site *sole)
+{
+    struct site_bounds bounds = { sole->until_ms, INT64_MAX };
+
+    for (size_t i = 0; waits_for_all(g, l) && i < g->status.site_count; i++) {
+        if (&g->status.sites[i] != sole)
+            site_bounds_add(&bounds, &g->status.sites[i]);
+    }
+    return bounds;
+}
+
 struct site_bounds lane_site_bounds(const struct engine *g, const struct lane *l)
 {
+    const struct engine_site *sole = overdue_sole_site(g, l, SITE_AWAITED_BY_OWN_KEYS);
     struct site_bounds bounds = { INT64_MAX, INT64_MAX };
 
+    if (sole)
+        return bounds_of_own_key(g, l, sole);
     if (waits_for_all(g, l))
         return (struct site_bounds){ g->status.held_ms, g->missing_from_ms };
     for (uint32_t i = 0; i < l->site_count; i++) {
@@ -67,18 +108,33 @@ static void add_site(struct engine *g, struct lane *l, uint64_t id)
     g->status.clock_bytes += sizeof(*l->sites);
 }
 
-void lane_note_site(struct engine *g)
+static void note_sender(struct engine *g)
 {
     struct lane *l = g->lane;
 
     if (l->unknown_site_ms + LEARNING_MS <= earlier(g->logged_ms, g->status.held_ms))
         l->unknown_site_ms = 0;
+    if (!g->origin.is_from_site && lane_sole_site(g, l) && l->site_count < LANE_SITES_MAX)
+        add_site(g, l, LOCAL_SENDER);
     if (!g->origin.is_from_site || has_site(l, g->origin.site))
         return;
     if (g->origin.site == 0 || l->site_count == LANE_SITES_MAX)
         l->unknown_site_ms = later(g->logged_ms, 1);
     else
         add_site(g, l, g->origin.site);
+}
+
+void lane_note_site(struct engine *g)
+{
+    struct engine_site *returned;
+
+    note_sender(g);
+    returned = overdue_sole_site(g, g->lane, SITE_SILENT);
+    if (!returned)
+        return;
+    returned->wait = SITE_AWAITED_BY_OWN_KEYS;
+    returned->awaited_since_ms = 0;
+    watermark_weigh_sites(g);
 }
 
 void lane_sites_clear(struct engine *g, struct lane *l)

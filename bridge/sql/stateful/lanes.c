@@ -91,7 +91,7 @@ static void forget_idle_lanes(struct engine *g)
 {
     struct timer_heap *idle = &g->lane_heaps[LANE_IDLE];
 
-    while (idle->count > 0 && (heap_first_ms(idle) <= earlier(g->logged_ms, g->status.held_ms) ||
+    while (idle->count > 0 && (heap_first_ms(idle) <= earlier(g->logged_ms, g->keys_held_ms) ||
                                g->status.clock_bytes > g->status.max_bytes)) {
         struct lane *l = lane_of(idle->items[0]);
 
@@ -205,7 +205,7 @@ void lanes_settle(struct engine *g)
         return;
     wake_lanes(g, LANE_TOUCHED, INT64_MAX);
     wake_lanes(g, LANE_WAITS_FOR_TICK, g->keeps_time_order ? g->status.watermark_ms : g->status.clock_ms);
-    wake_lanes(g, LANE_WAITS_FOR_SITES, g->status.held_ms);
+    wake_lanes(g, LANE_WAITS_FOR_SITES, g->keys_held_ms);
     forget_idle_lanes(g);
 }
 
@@ -356,13 +356,20 @@ bool lane_load(struct engine *g, struct cursor *c)
     return !cursor_failed(c);
 }
 
+static int64_t first_timer_ms(const struct lane *l)
+{
+    bool has_wrong_clock = l->timers.count > 0 && l->delay_ms > SLOW_CLOCK_MS;
+
+    return heap_first_ms(&l->timers) + (has_wrong_clock ? l->delay_ms : 0);
+}
+
 int64_t engine_earliest_timer_ms(const struct engine *g)
 {
     int64_t earliest_ms = heap_first_ms(&g->shared.timers);
 
     for (unsigned state = 0; state < LANE_STATES; state++) {
         for (uint32_t i = 0; i < g->lane_heaps[state].count; i++)
-            earliest_ms = earlier(earliest_ms, heap_first_ms(&lane_of(g->lane_heaps[state].items[i])->timers));
+            earliest_ms = earlier(earliest_ms, first_timer_ms(lane_of(g->lane_heaps[state].items[i])));
     }
     return earliest_ms;
 }

@@ -278,8 +278,10 @@ static void note_time(struct engine *g, struct arrival *a)
 /* A message without a time of its own is never dropped: it counts for the earliest time that is still open. */
 static void set_arrival_time(const struct engine *g, struct stored_row *row)
 {
-    if (g->origin.is_from_site && row->time_ms + CLOCK_SKEW_MS < g->open_from_ms)
+    if (g->origin.is_from_site && row->time_ms + CLOCK_SKEW_MS < g->open_from_ms) {
         row->lacks |= LACK_LATE;
+        g->out->misplaced++;
+    }
     row->time_ms = later(earlier(row->time_ms, g->logged_ms), g->open_from_ms);
 }
 
@@ -314,6 +316,7 @@ static bool take_late_row(struct engine *g, struct stored_row *row)
         return true;
     }
     g->out->late += is_lost;
+    g->out->misplaced += !is_lost;
     report_drop(g, LACK_LATE, row->time_ms);
     if (needs_order || g->lane != &g->shared)
         mark_given_results(g, row, LACK_LATE);

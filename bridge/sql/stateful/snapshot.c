@@ -2,7 +2,7 @@
  * snapshot.c - the saved form of an engine. Numbers have 8 bytes unless another width is given.
  *
  *   version1 shape4 [len4 statement, in version 2] id results since watermark newest newest_logged paused late max_bytes lacks2
- *   count1 { from to lacks2 [site, in version 2] }    count4 { site until missing_from is_missing1 }
+ *   count1 { from to lacks2 [site, in version 2] }    count4 { site until missing_from wait1 }
  *   version 1:   timers to the end
  *   version 2:   allows_device_clocks1 has_device_clocks1 clock edited forgotten_from forgotten_to
  *                the shared lane's timers, 255, count4 { lane timers 255 }, the kept results
@@ -51,7 +51,7 @@ static void save_gaps_and_sites(const struct engine *g, struct buffer *out)
         put_le(out, site->id, 8);
         put_signed(out, site->until_ms);
         put_signed(out, site->missing_from_ms);
-        put_le(out, site->is_missing, 1);
+        put_le(out, site->wait, 1);
     }
 }
 
@@ -162,7 +162,7 @@ static bool load_sites(struct engine *g, struct cursor *c)
         site->id = read_le(c, 8);
         site->until_ms = read_signed(c);
         site->missing_from_ms = read_signed(c);
-        site->is_missing = read_u8(c) != 0;
+        site->wait = read_site_wait(c);
     }
     watermark_weigh_sites(g);
     return true;

@@ -8,7 +8,6 @@ enum {
     GAP_MERGE_MS = 1000,
     BEHIND_MS = 30000,    /* more than a site is behind between two heartbeats */
     SITES_MAX = 100000,
-    SLOW_CLOCK_MS = 30 * 60 * 1000,    /* readings that are further behind are taken for old data */
     SITE_LACKS = LACK_SITE_MISSING | LACK_SITE_DROPPED,
     CLOCK_LACKS = SITE_LACKS | LACK_RULE_STOPPED | LACK_TABLE_MISSING,    /* their gaps are in a broker's time */
 };
@@ -63,13 +62,23 @@ void gaps_add(struct engine *g, int64_t from_ms, int64_t to_ms, unsigned lacks)
     gaps_insert(g, &(struct gap){ from_ms, to_ms, lacks, 0 });
 }
 
+/* A site's own key has waited for the backlog, so the site's past absence takes nothing from it. */
+static unsigned lacks_for_lane(const struct engine *g, const struct gap *gap)
+{
+    const struct engine_site *sole = g->plan->site_wait_ms < 0 ? lane_sole_site(g, g->lane) : NULL;
+
+    if (!lane_depends_on_site(g, g->lane, gap->site))
+        return gap->lacks & ~(unsigned)SITE_LACKS;
+    return sole && sole->id == gap->site ? gap->lacks & ~(unsigned)LACK_SITE_MISSING : gap->lacks;
+}
+
 static unsigned find_shared_gaps(const struct engine *g, int64_t from_ms, int64_t to_ms)
 {
     unsigned lacks = 0;
 
     for (const struct gap *gap = g->gaps; gap < g->gaps + g->gap_count; gap++) {
         if (gap->from_ms <= to_ms && gap->to_ms >= from_ms)
-            lacks |= lane_depends_on_site(g, g->lane, gap->site) ? gap->lacks : gap->lacks & ~(unsigned)SITE_LACKS;
+            lacks |= lacks_for_lane(g, gap);
     }
     if (to_ms >= g->missing_from_ms && to_ms >= lane_site_bounds(g, g->lane).missing_from_ms)
         lacks |= LACK_SITE_MISSING;
@@ -100,8 +109,14 @@ void watermark_weigh_sites(struct engine *g)
 {
     struct site_bounds all = { INT64_MAX, INT64_MAX };
 
-    for (size_t i = 0; i < g->status.site_count; i++)
-        site_bounds_add(&all, &g->status.sites[i]);
+    g->keys_held_ms = INT64_MAX;
+    for (size_t i = 0; i < g->status.site_count; i++) {
+        const struct engine_site *site = &g->status.sites[i];
+
+        site_bounds_add(&all, site);
+        if (site->wait == SITE_AWAITED || site->wait == SITE_AWAITED_BY_OWN_KEYS)
+            g->keys_held_ms = earlier(g->keys_held_ms, site->until_ms);
+    }
     g->status.held_ms = all.held_ms;
     g->missing_from_ms = all.missing_from_ms;
 }
@@ -125,15 +140,16 @@ static void add_site(struct engine_status *s, uint64_t id)
     s->sites[s->site_count++] = (struct engine_site){ .id = id };
 }
 
-static void give_up_site(struct engine *g, struct engine_site *site)
+static void shorten_wait(struct engine *g, struct engine_site *site, enum site_wait wait)
 {
     const struct engine_status *s = &g->status;
 
-    if (site->is_missing)
+    if (!site_wait_is_shorter(wait, site->wait))
         return;
     lanes_touch_all(g);
-    site->is_missing = true;
-    site->missing_from_ms = later(s->watermark_ms, site->until_ms - s->late_ms);
+    if (site->wait == SITE_AWAITED)
+        site->missing_from_ms = later(s->watermark_ms, site->until_ms - s->late_ms);
+    site->wait = wait;
 }
 
 /* Another site may hold the shared watermark behind the times that this one's keys have acted on. */
@@ -142,9 +158,9 @@ static void end_absence(struct engine *g, struct engine_site *site)
     const struct engine_status *s = &g->status;
     int64_t until_ms = s->has_device_clocks ? later(s->watermark_ms, s->newest_ms - s->late_ms) : s->watermark_ms;
 
-    if (site->is_missing)
+    if (site->wait != SITE_AWAITED)
         gaps_insert(g, &(struct gap){ site->missing_from_ms, until_ms - 1, LACK_SITE_MISSING, site->id });
-    site->is_missing = false;
+    site->wait = SITE_AWAITED;
 }
 
 void watermark_take_site(struct engine *g, struct cursor *c)
@@ -185,8 +201,7 @@ static void take_site_list(struct engine *g, struct cursor *c)
         site = s->sites[i];
         s->sites[i] = s->sites[count];
         s->sites[count] = site;
-        if (read_u8(c))
-            give_up_site(g, &s->sites[count]);
+        shorten_wait(g, &s->sites[count], read_site_wait(c));
     }
     if (s->site_count > count)
         lanes_touch_all(g);
@@ -200,11 +215,11 @@ static void relieve_memory(struct engine *g)
 {
     struct engine_status *s = &g->status;
 
-    if (LIKELY(s->bytes < s->max_bytes - s->max_bytes / 8 || s->held_ms >= s->newest_ms - BEHIND_MS))
+    if (LIKELY(s->bytes < s->max_bytes - s->max_bytes / 8 || g->keys_held_ms >= s->newest_ms - BEHIND_MS))
         return;
     for (size_t i = 0; i < s->site_count; i++) {
-        if (s->sites[i].until_ms == s->held_ms)
-            give_up_site(g, &s->sites[i]);
+        if (s->sites[i].until_ms == g->keys_held_ms)
+            shorten_wait(g, &s->sites[i], SITE_MISSING);
     }
     watermark_weigh_sites(g);
 }
@@ -244,12 +259,15 @@ void watermark_take_tick(struct engine *g, struct cursor *c, bool is_for_0_3)
     uint32_t              shape = (uint32_t)read_le(c, 4);
     struct input_tick     tick = { .reached_ms = read_time(c) };
     bool                  had_sites = s->is_for_0_3 && s->site_count > 0;
+    unsigned              clocks;
 
     tick.running_since_ms = read_time(c);
     tick.late_ms = (int64_t)read_le(c, 4);
     tick.max_bytes = read_le(c, 8);
     tick.lacks = (unsigned)read_le(c, 2);
-    tick.has_device_clocks = !is_for_0_3 && read_u8(c) != 0;
+    clocks = is_for_0_3 ? 0 : read_u8(c);
+    tick.has_device_clocks = clocks > 0;
+    tick.follows_sole_site = clocks > 1;
     if (cursor_failed(c) || shape != g->plan->shape)
         return;
     if (s->late_ms != tick.late_ms)
@@ -265,6 +283,8 @@ void watermark_take_tick(struct engine *g, struct cursor *c, bool is_for_0_3)
     }
     take_site_list(g, c);
     watermark_choose_clocks(g, had_sites);
+    if (tick.follows_sole_site && s->site_count == 1 && !s->has_device_clocks)
+        lanes_start(g, false);
     if (!is_for_0_3)
         s->clock_ms = later(s->clock_ms, tick.reached_ms);
     (void)raise_newest(g, tick.reached_ms);

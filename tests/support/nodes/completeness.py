@@ -44,10 +44,13 @@ class Cloud(ExitStack):
         self.ahead_s += seconds
         for broker in (self.broker, *(site.broker for site in self.sites.values())):
             broker.advance_clock(seconds)
-        self.api = Api(self.broker).login(password=PASSWORD)
+        if self.broker.running:
+            self.api = Api(self.broker).login(password=PASSWORD)
 
-    def restart(self, before="", after="", program=None):
+    def restart(self, before="", after="", program=None, stopped_s=0):
         self.broker.stop()
+        if stopped_s:
+            self.skip(stopped_s)
         self.broker.program = program
         self.broker.write_conf(self.broker.conf_file.read_text().replace(before, after))
         self.api = Api(self.broker.start()).login(password=PASSWORD)

@@ -69,7 +69,7 @@ static void test_the_watermark_waits_for_a_site_until_it_is_given_up(void **stat
     expect_now(&b, "{n:2}");
     b.tick.reached_ms = 40000;
     input_begin_tick(&b.record, sql_shape(b.sql), &b.tick);
-    input_add_site(&b.record, 7, true);
+    input_add_site(&b.record, 7, SITE_MISSING);
     feed(&b, 40000);
     input_put_site(&b.record, 7, 40000, true);
     feed(&b, 40000);

@@ -317,7 +317,7 @@ static void test_a_site_does_not_delay_a_local_key(void **state)
                        clauses[i]);
         begin(&b, sql, MEMORY);
         input_begin_tick(&b.record, sql_shape(b.sql), &b.tick);
-        input_add_site(&b.record, 7, false);
+        input_add_site(&b.record, 7, SITE_AWAITED);
         feed(&b, T0);
         add(&b, "local", "1", T0);
         add(&b, "local", "2", T0 + 1000);
@@ -332,12 +332,12 @@ static void report_site(struct bench *b, uint64_t site, int64_t now_ms)
     feed(b, now_ms);
 }
 
-static void tick_with_sites(struct bench *b, int64_t now_ms, bool gives_up_first)
+static void tick_with_sites(struct bench *b, int64_t now_ms, enum site_wait first)
 {
     b->tick.reached_ms = now_ms;
     input_begin_tick(&b->record, sql_shape(b->sql), &b->tick);
-    input_add_site(&b->record, 1, gives_up_first);
-    input_add_site(&b->record, 2, false);
+    input_add_site(&b->record, 1, first);
+    input_add_site(&b->record, 2, SITE_AWAITED);
     feed(b, now_ms);
 }
 
@@ -361,12 +361,71 @@ static void test_a_key_waits_only_for_the_sites_that_send_it(void **state)
             b.site = readings[k].site;
             add(&b, "a", readings[k].key, T0);
         }
-        tick_with_sites(&b, T0 + 20000, false);
+        tick_with_sites(&b, T0 + 20000, SITE_AWAITED);
         expect_now(&b, cases[i].at_once);
         report_site(&b, 2, T0 + 20000);
         expect_now(&b, cases[i].after_second);
-        tick_with_sites(&b, T0 + 20000, true);
+        tick_with_sites(&b, T0 + 20000, SITE_MISSING);
         expect_now(&b, cases[i].after_giving_up);
+        end(&b);
+    }
+}
+
+static void test_only_the_own_keys_of_an_overdue_site_go_on_waiting_until_it_is_retired(void **state)
+{
+    static const struct { uint64_t site; const char *key; } readings[] = { { 1, "own" }, { 1, "both" }, { 2, "both" }, { 2, "second" }, { 1, "local" }, { 0, "local" } };
+    struct bench b;
+
+    (void)state;
+    begin(&b, BY_PAYLOAD("TIMESTAMP BY at"), MEMORY);
+    tick_with_sites(&b, T0, SITE_AWAITED);
+    for (size_t k = 0; k < ARRAY_LEN(readings); k++) {
+        b.site = readings[k].site;
+        add(&b, "a", readings[k].key, T0);
+    }
+    report_site(&b, 2, T0 + HOUR_MS);
+    tick_with_sites(&b, T0 + HOUR_MS, SITE_AWAITED_BY_OWN_KEYS);
+    expect_now(&b, "{k:both" MISSING "{k:second}{k:local" MISSING);
+    expect(&b, T0 + HOUR_MS, "{k:own" MISSING);
+    end(&b);
+}
+
+/* Site 1 has received the reading at `at_ms`. */
+static void add_from_backlog(struct bench *b, int64_t at_ms, int64_t now_ms)
+{
+    b->site = 1;
+    b->backlog_ms = now_ms - at_ms;
+    add_at(b, "a", "key", at_ms, now_ms);
+}
+
+static void test_a_backlog_of_hours_counts_in_its_own_windows(void **state)
+{
+#define COUNT(time, key) "SELECT count(*) AS n FROM x " time " GROUP BY " key " TumblingWindow(second, 10)"
+    static const struct { const char *sql; enum site_wait wait; const char *during, *after; } cases[] = {
+        { COUNT("TIMESTAMP BY at", "topic,"), SITE_AWAITED_BY_OWN_KEYS, "", "{n:1}{n:10}{n:10}" },
+        { COUNT("TIMESTAMP BY at", "payload,"), SITE_AWAITED_BY_OWN_KEYS, "", "{n:1}{n:10}{n:10}" },
+        { COUNT("TIMESTAMP BY at", ""), SITE_AWAITED_BY_OWN_KEYS, "", "{n:1}{n:10}{n:10}" },
+        { COUNT("", "payload,"), SITE_AWAITED_BY_OWN_KEYS, "", "{n:1}{n:10}{n:10}" },
+        { COUNT("TIMESTAMP BY at", "payload,"), SITE_SILENT, "{n:1" MISSING, "{n:10}{n:10}" },
+    };
+    const int64_t back_ms = T0 + 3 * HOUR_MS;
+    struct bench  b;
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        begin(&b, cases[i].sql, MEMORY);
+        tick_with_sites(&b, T0, SITE_AWAITED);
+        add_from_backlog(&b, T0, T0);
+        report_site(&b, 2, back_ms);
+        tick_with_sites(&b, back_ms, cases[i].wait);
+        expect_now(&b, cases[i].during);
+        for (int64_t at_ms = T0 + 10000; at_ms < T0 + 30000; at_ms += 1000) {
+            add_from_backlog(&b, at_ms, back_ms);
+            input_put_site(&b.record, 1, at_ms, false);
+            feed(&b, back_ms);
+        }
+        report_site(&b, 1, back_ms);
+        expect_now(&b, cases[i].after);
         end(&b);
     }
 }
@@ -380,7 +439,7 @@ static void test_a_join_of_equal_topic_levels_does_not_wait_for_other_sites(void
           "SELECT p.topic(1) AS site FROM \"+/p\" p JOIN \"+/g\" g ON p.topic(1) = g.topic(1) AND DATEDIFF(second, p, "
           "g) BETWEEN 0 AND 9",
           MEMORY);
-    tick_with_sites(&b, T0, false);
+    tick_with_sites(&b, T0, SITE_AWAITED);
     for (b.site = 1; b.site <= 2; b.site++) {
         add(&b, b.site == 1 ? "basel/p" : "graz/p", "", T0);
         add(&b, b.site == 1 ? "basel/g" : "graz/g", "", T0);
@@ -635,6 +694,8 @@ int main(void)
         cmocka_unit_test(test_a_late_reading_can_be_adjusted),
         cmocka_unit_test(test_a_site_does_not_delay_a_local_key),
         cmocka_unit_test(test_a_key_waits_only_for_the_sites_that_send_it),
+        cmocka_unit_test(test_only_the_own_keys_of_an_overdue_site_go_on_waiting_until_it_is_retired),
+        cmocka_unit_test(test_a_backlog_of_hours_counts_in_its_own_windows),
         cmocka_unit_test(test_a_join_of_equal_topic_levels_does_not_wait_for_other_sites),
         cmocka_unit_test(test_the_loss_of_a_site_marks_only_its_keys),
         cmocka_unit_test(test_a_late_reading_marks_the_results_that_it_belongs_to),

@@ -1,0 +1,65 @@
+"""Rules with state, and their completeness, when a site is cut off for hours."""
+import pytest
+
+from support.nodes.completeness import ACTION, Cloud
+from support.nodes.data_path import rule
+from support.waiting import eventually
+
+EVENT_TIME, MINUTES = "TIMESTAMP BY payload.ts", "TumblingWindow(minute, 1)"
+
+
+def counting(name, clauses, more=""):
+    return rule(name, f"""SELECT '{name}' AS name, count(*) AS n {more} FROM "plant/#" {clauses}""", ACTION)
+
+
+def counts(cloud, name):
+    return [(record["n"], *record.get("incomplete", ())) for record in cloud.records() if record["name"] == name]
+
+
+def reasons(entry):
+    return [gap["reasons"] for gap in entry["known_gaps"]]
+
+
+def test_a_backlog_counts_in_its_own_windows_while_silence_and_a_written_limit_end_the_wait(tmp_path):
+    def send_for_a_minute():
+        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
+        cloud.publish("a", *[{"ts": cloud.now_ms()}] * 5)
+
+    by_key = f"{EVENT_TIME} GROUP BY topic(2), {MINUTES}"
+    waiting = {"event": by_key, "arrival": f"GROUP BY topic(2), {MINUTES}", "keyless": f"GROUP BY {MINUTES}"}
+    conf = ("".join(counting(*each) for each in waiting.items()) + counting("written", f"{by_key} WITH SiteWait(minute, 15)") +
+            counting("counter", f"{by_key} WITH KeyTimeout(second, 1)", ", increase(payload.ts) AS rise") +
+            counting("silence", f"{by_key} HAVING n = 0 WITH KeyTimeout(minute, 1)"))
+    with Cloud(tmp_path, conf) as cloud:
+        send_for_a_minute()
+        cloud.await_arrival()
+        cloud.sites["a"].cut()
+        for _ in range(3):
+            send_for_a_minute()
+        cloud.skip(7200)
+        eventually(lambda: counts(cloud, "written") == [(5, "site_missing")] and counts(cloud, "silence") == [(0, "site_missing")])
+        cloud.sites["a"].connect()
+        entry = cloud.settle()
+        for name in (*waiting, "counter"):
+            assert counts(cloud, name) == [(5,)] * 4, name
+        assert reasons(entry) == [["reading_dropped"]]    # by the two rules that have not waited
+
+
+def test_a_clock_that_is_years_behind_loses_nothing_and_one_that_is_ahead_makes_a_gap(tmp_path):
+    with Cloud(tmp_path, counting("r", f"{EVENT_TIME} GROUP BY payload.device, TumblingWindow(hour, 1), LateArrival(second, 0)")) as cloud:
+        cloud.publish("a", {"device": 1, "ts": "2012-01-01T00:00:00Z"})
+        cloud.await_arrival()
+        assert reasons(cloud.settle()) == []
+        before_ms = cloud.now_ms()
+        cloud.publish("a", {"device": 2, "ts": before_ms + 3_600_000})
+        [gap] = cloud.settle()["known_gaps"]
+        assert gap["reasons"] == ["reading_dropped"] and gap["from_ms"] <= before_ms <= gap["to_ms"]
+
+
+@pytest.mark.slow
+def test_a_quiet_site_has_no_gap_after_the_cloud_was_stopped_for_hours(tmp_path):
+    with Cloud(tmp_path, rule("r", 'SELECT * FROM "plant/#"', ACTION)) as cloud:
+        cloud.publish("a", {})
+        cloud.settle()
+        cloud.restart(stopped_s=7200)
+        assert reasons(cloud.settle()) == []
