@@ -16,10 +16,22 @@
 #include "cluster/membership/absences.h"
 #include "cluster/membership/membership_parts.h"
 
-enum absence absence_after(const struct conf_cluster *conf, const struct site_row *row, uint64_t unreachable_ms)
+enum { CORES_MIN = 3 };
+
+bool absence_has_enough_cores(const struct site_row *rows, size_t count, uint64_t site, unsigned replicas)
+{
+    unsigned present = 0;
+
+    for (size_t i = 0; i < count; i++)
+        present += rows[i].site != site && !rows[i].replicant && !rows[i].leaves && rows[i].absence == ABSENCE_NONE;
+    return present >= max_u32(CORES_MIN, replicas);
+}
+
+enum absence absence_after(const struct conf_cluster *conf, const struct site_row *row, uint64_t unreachable_ms,
+                           bool has_enough_cores)
 {
     bool is_replaced = conf->replace_after != CONF_INFINITY && unreachable_ms >= conf->replace_after;
-    bool cleans = conf->autoclean != 0 && conf->autoclean != CONF_INFINITY;
+    bool cleans = conf->autoclean != 0 && conf->autoclean != CONF_INFINITY && (row->replicant || has_enough_cores);
 
     if (unreachable_ms < MEMBER_GONE_MS)
         return row->absence;
@@ -101,7 +113,9 @@ static void update_own_row(struct membership *m)
 
 static void update_row_of(struct membership *m, const struct site_row *row, uint64_t unreachable_ms)
 {
-    enum absence next = absence_after(&m->config.conf->cluster, row, unreachable_ms);
+    const struct conf *conf = m->config.conf;
+    bool has_enough_cores = absence_has_enough_cores(m->sites, m->site_count, row->site, conf->durable.replicas);
+    enum absence next = absence_after(&conf->cluster, row, unreachable_ms, has_enough_cores);
 
     if (next <= row->absence)
         return;

@@ -3,7 +3,7 @@
  *
  *   cluster_no_quorum          groups without a leader: durable work waits
  *   cluster_too_few_voters     groups have fewer connected and up-to-date voters than are placed with them
- *   cluster_node_down/NODE     this node is not connected to it, unless it stopped in order and three other cores have not
+ *   cluster_node_down/NODE     this node is not connected to it, unless it stopped in order and enough other cores have not
  *   cluster_node_behind/NODE   for half a minute its replicas have lacked what the others had half a minute before; where all
  *                              cores have the same shards
  *   cluster_node_unhealthy/NODE  it reports a fault (node_health.h)
@@ -86,6 +86,7 @@ struct cores {
     unsigned running;
     unsigned stopped_in_order;
     unsigned failed;
+    unsigned needed;
 };
 
 static bool has_stopped_in_order(const json_t *row)
@@ -93,9 +94,9 @@ static bool has_stopped_in_order(const json_t *row)
     return json_is_true(json_object_get(row, "planned_stop"));
 }
 
-static struct cores count_cores(const json_t *rows)
+static struct cores count_cores(const json_t *rows, unsigned replicas)
 {
-    struct cores  cores = { 0 };
+    struct cores  cores = { .needed = max_u32(CORES_NEEDED, replicas) };
     size_t        i;
     const json_t *row;
 
@@ -140,7 +141,7 @@ static void watch_node(json_t *now, const json_t *row, json_int_t needed, const 
     bool        up = json_is_true(json_object_get(row, "running"));
     json_int_t  clock_ms = number(row, "clock_skew_ms");
     const char *fault_reason = json_string_value(json_object_get(row, "fault_reason"));
-    bool        is_spare = has_stopped_in_order(row) && (!has_shards(row) || cores->running + cores->failed >= CORES_NEEDED);
+    bool        is_spare = has_stopped_in_order(row) && (!has_shards(row) || cores->running + cores->failed >= cores->needed);
     bool        has_withdrawn = fault_reason && json_is_true(json_object_get(row, "withdrawn"));
     char        alarm[300];
 
@@ -259,7 +260,7 @@ static json_int_t needed_by_now(const json_t *rows, unsigned replicas)
 void cluster_watch_look(const json_t *nodes, unsigned replicas)
 {
     const json_t *rows = json_object_get(nodes, "data");
-    struct cores  cores = count_cores(rows);
+    struct cores  cores = count_cores(rows, replicas);
     json_int_t    needed = needed_by_now(rows, replicas);
     json_int_t    most;
     json_t       *now = json_object();

@@ -32,8 +32,25 @@ static void test_the_state_follows_the_time_without_a_link(void **state)
         struct conf_cluster conf = { .replace_after = MINUTE_MS, .autoclean = cases[i].autoclean_ms };
         struct site_row     row = { .replicant = cases[i].replicant, .absence = cases[i].before };
 
-        assert_int_equal(absence_after(&conf, &row, cases[i].unreachable_ms), cases[i].after);
+        assert_int_equal(absence_after(&conf, &row, cases[i].unreachable_ms, true), cases[i].after);
     }
+}
+
+static void test_a_core_expires_only_if_enough_others_are_present(void **state)
+{
+    const struct conf_cluster conf = { .replace_after = MINUTE_MS, .autoclean = DAY_MS };
+    const struct site_row     rows[] = {
+        { .site = 1 }, { .site = 2, .replicant = true }, { .site = 3, .leaves = true }, { .site = 4, .absence = ABSENCE_REPLACED },
+        { .site = 5 }, { .site = 6 }, { .site = 7 }, { .site = 8 }, { .site = 9 },
+    };
+    (void)state;
+
+    assert_false(absence_has_enough_cores(rows, 6, 1, 0));
+    assert_true(absence_has_enough_cores(rows, 7, 1, 0));
+    assert_false(absence_has_enough_cores(rows, 8, 1, 5));
+    assert_true(absence_has_enough_cores(rows, 9, 1, 5));
+    assert_int_equal(absence_after(&conf, &rows[0], DAY_MS, false), ABSENCE_REPLACED);
+    assert_int_equal(absence_after(&conf, &rows[1], DAY_MS, false), ABSENCE_EXPIRED);
 }
 
 static void test_an_absence_row_belongs_to_one_site_and_is_no_site_row(void **state)
@@ -53,6 +70,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_state_follows_the_time_without_a_link),
+        cmocka_unit_test(test_a_core_expires_only_if_enough_others_are_present),
         cmocka_unit_test(test_an_absence_row_belongs_to_one_site_and_is_no_site_row),
     };
 
