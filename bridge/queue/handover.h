@@ -33,9 +33,10 @@ bool handover_is_on(void);
  *                          ASIDE     queue2 name, a failure as queue_put_aside() has it
  *                          HELLO     nothing: is there somebody?
  *                          READ      a request of queue_export.c, which has its own answer
+ *                          COUNT     nothing; local_records.h has the answer. From LINK_FEATURE_0_6 on
  * answer:   a byte, enum intake_answer; an empty one: nobody yet, or no longer
  */
-enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ };
+enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ, INTAKE_COUNT };
 enum intake_answer { INTAKE_NOBODY, INTAKE_TAKEN, INTAKE_FULL };
 
 void intake_start(struct broker *b);

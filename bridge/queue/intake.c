@@ -2,10 +2,12 @@
 #include <stdlib.h>
 
 #include "bridge/queue/handover.h"
+#include "bridge/queue/local_records.h"
 #include "bridge/queue/queue_export.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/core/peers/node_ask.h"
+#include "broker/core/peers/node_departure.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
@@ -97,6 +99,10 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
         queue_export_serve(b, from, number, view_skip(bytes, 1));
         return;
     }
+    if (what == INTAKE_COUNT) {
+        local_records_serve(b, from, number);
+        return;
+    }
     i = mem_alloc(sizeof(*i) + bytes.len);
     *i = (struct intake){ .letter.open = open_on_worker, .broker = b, .from = from, .number = number, .len = bytes.len };
     memcpy(i->bytes, bytes.p, bytes.len);
@@ -113,6 +119,7 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
 void intake_start(struct broker *b)
 {
     node_asks_serve(b->record_asks, on_question, b);
+    departure_set_records_check(local_records_allow_stop);
 }
 
 void intake_stop(struct broker *b)

@@ -262,6 +262,8 @@ void ctl_cluster_can_stop(const struct ctl_request *r, struct ctl_reply *reply)
     else if (r->json)
         ctl_print_json(reply, json_pack("{s:s, s:b, s:o}", "node", name, "can_stop", st == ST_OK, "reason",
                                         json_sprintf("%.*s", VIEW_ARG(buffer_view(&why)))));
+    else if (st == ST_OK && buffer_len(&why) > 0)
+        buffer_printf(&reply->text, "Node %s can stop.\nWarning: %.*s.\n", name, VIEW_ARG(buffer_view(&why)));
     else if (st == ST_OK)
         buffer_printf(&reply->text, "Node %s can stop.\n", name);
     else

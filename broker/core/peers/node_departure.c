@@ -103,6 +103,37 @@ static bool wait_for_copies(uint64_t until_ms, struct buffer *why)
     return false;
 }
 
+static departure_records_fn *_Atomic records_check;
+
+void departure_set_records_check(departure_records_fn *are_replicated)
+{
+    records_check = are_replicated;
+}
+
+struct node_search {
+    const char *name;
+    uint64_t    site; /* 0: no running node has that name */
+    bool        is_self;
+};
+
+static void match_running_node(void *arg, const struct member_node *node)
+{
+    struct node_search *search = arg;
+
+    if ((node->up || node->is_self) && strcmp(node->name, search->name) == 0) {
+        search->site = node->site;
+        search->is_self = node->is_self;
+    }
+}
+
+static bool are_records_replicated(struct broker *b, const char *name, struct buffer *why)
+{
+    struct node_search search = { .name = name };
+
+    membership_each(b->state->membership, match_running_node, &search);
+    return !records_check || !search.site || records_check(b, search.site, search.is_self, why);
+}
+
 enum status departure_can_stop(struct broker *b, const char *name, uint64_t wait_ms, struct buffer *why)
 {
     uint64_t             until_ms = clock_monotonic_ms() + wait_ms;
@@ -115,6 +146,8 @@ enum status departure_can_stop(struct broker *b, const char *name, uint64_t wait
     do {
         answer = membership_can_stop(b->state->membership, view_of(name), why);
         if (answer == STOP_SAFE && copies_check && !copies_check(why))
+            answer = STOP_NOT_NOW;
+        if (answer == STOP_SAFE && !are_records_replicated(b, name, why))
             answer = STOP_NOT_NOW;
     } while (answer == STOP_NOT_NOW && look_again(until_ms, why));
     if (answer == STOP_UNKNOWN_NODE)

@@ -23,9 +23,12 @@ void departure_before_stop(struct broker *b);
 /* Whether data outside the Raft groups has all its copies, which the next two wait for. Set once, by main, before the start. */
 typedef bool departure_copies_fn(struct buffer *why);
 void         departure_set_copies_check(departure_copies_fn *has_all_copies);
+/* False: the running node `site` has the only copy of records that should be replicated. With true, `why` may get a warning. */
+typedef bool departure_records_fn(struct broker *b, uint64_t site, bool is_self, struct buffer *why);
+void         departure_set_records_check(departure_records_fn *are_replicated);
 
 /* ST_OK: the node with that name may stop. ST_AGAIN: not within `wait_ms`. ST_LIMIT: never, the cluster is too small.
- * ST_NOT_FOUND: there is no such node. */
+ * ST_NOT_FOUND: there is no such node. With ST_OK, `why` may get a warning. */
 MUST_USE enum status departure_can_stop(struct broker *b, const char *name, uint64_t wait_ms, struct buffer *why);
 
 /* Removes a node from the cluster, by name, and returns when it has no vote left; with `with_queues`, for this node, when its
