@@ -6,7 +6,6 @@
 #include "bridge/devices/modbus/bus_parts.h"
 #include "bridge/devices/modbus/line.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 
 enum {
@@ -358,138 +357,22 @@ static void skip_echo(struct bus *b, struct job *j, struct buffer *in)
     buffer_fini(&sent);
 }
 
-static uint64_t hash_of_exchange(const struct job *j, struct view answer)
-{
-    return hash_bytes_seeded(j->pdu.bytes, j->pdu.len, hash_view(answer));
-}
-
-static bool gives_readings(const struct job *j)
-{
-    struct modbus_range range;
-
-    return j->kind == JOB_POLL || (j->kind == JOB_REQUEST && modbus_range_of_read(&j->pdu, &range));
-}
-
-static bool is_wary(const struct rtu_sync *sync)
-{
-    return clock_monotonic_ms() < sync->wary_until_ms;
-}
-
-static bool is_unchanged(const struct job *j, struct view answer)
-{
-    return j->unit && j->kind == JOB_POLL && j->block->last_answer == hash_of_exchange(j, answer);
-}
-
-/* Whether this may be the real answer to the read before, for which a copy of an earlier answer was taken. */
-static bool may_lag(const struct rtu_sync *sync, struct view answer)
-{
-    return answer.len == sync->lag_len;
-}
-
-/* Soon after a timeout, any new value may be the overdue answer. One that changes with every read counts at the last attempt. */
-static bool may_be_stray(const struct rtu_sync *sync, const struct job *j, struct view answer)
-{
-    if (rtu_sync_is_repetition(sync, answer))
-        return true;
-    return gives_readings(j) &&
-           (rtu_sync_answered_another(sync, &j->pdu, answer) || (is_wary(sync) && j->resend_count < RESENDS_MAX));
-}
-
-/* An answer that may be another request's counts if the block had that value already, or if a second read gives it again. */
-static bool is_own_answer(struct bus *b, struct job *j, struct view answer, bool fits)
-{
-    const struct rtu_sync *sync = b->syncs[j->unit_id];
-
-    if (sync->state != RTU_IN_STEP)
-        return fits;
-    if (b->answer_count == 0 && !b->character_us) /* nothing was answered on this connection that could be repeated */
-        return true;
-    if (is_unchanged(j, answer) || !may_be_stray(sync, j, answer) ||
-        (j->is_confirming && j->suspect_answer == hash_view(answer)))
-        return true;
-    if (fits) {
-        j->suspect_answer = hash_view(answer);
-        j->is_confirming = false;
-        if (!j->resend_ms)
-            j->resend_ms = clock_monotonic_ms() + max_u64(overdue_ms(b), b->pause_ms + 1);
-    }
-    return false;
-}
-
-static bool fits_request(const struct job *j, struct view answer)
-{
-    struct view data;
-
-    return modbus_check_answer(&j->pdu, answer, &data) != MODBUS_MALFORMED;
-}
-
-static struct view held_answer(const struct job *j)
-{
-    return (struct view){ (const char *)j->held.bytes, j->held.len };
-}
-
-static void accept_rtu_answer(struct bus *b, struct job *j, struct view answer)
-{
-    struct rtu_sync *sync = b->syncs[j->unit_id];
-    bool may_get_another = !fits_request(j, answer) || (j->is_confirming && j->suspect_answer != hash_view(answer));
-    bool may_be_copy = j->held.len == 0 && (rtu_sync_is_repetition(sync, answer) || may_lag(sync, answer));
-
-    sync->lag_len = may_be_copy ? answer.len : 0;
-    sync->lag_request = hash_of_exchange(j, VIEW(""));
-    rtu_sync_note_answer(sync, &j->pdu, answer, j->resend_count > 0);
-    if (may_get_another)
-        note_unanswered(b, j);
-    if (j->unit && j->kind == JOB_POLL)
-        j->block->last_answer = hash_of_exchange(j, answer);
-    b->echoes = j->has_echoed;
-    answer_job(b, j, answer);
-}
-
-/* A stray frame shows itself whatever its value: the request's own answer follows it. */
-static bool must_listen_for_second_answer(const struct bus *b, const struct job *j, struct view answer)
-{
-    const struct rtu_sync *sync = b->syncs[j->unit_id];
-    bool                   is_first_on_connection = b->answer_count == 0 && !b->character_us;
-
-    if (!gives_readings(j) || is_unchanged(j, answer) || is_first_on_connection || !fits_request(j, answer))
-        return false;
-    return is_wary(sync) || j->suspect_answer != 0 ||
-           (may_lag(sync, answer) && sync->lag_request != hash_of_exchange(j, VIEW("")));
-}
-
-static void hold_answer(const struct bus *b, struct job *j, struct view answer)
-{
-    assert(answer.len <= sizeof(j->held.bytes));
-    memcpy(j->held.bytes, answer.p, answer.len);
-    j->held.len = (uint8_t)answer.len;
-    j->held_ms = clock_monotonic_ms();
-    j->resend_ms = j->held_ms + max_u64(overdue_ms(b), b->pause_ms + 1);
-}
-
-static void accept_held_answer(struct bus *b, struct job *j, uint64_t now_ms)
-{
-    j->sent_ms += now_ms - j->held_ms; /* listening is no part of the round trip */
-    accept_rtu_answer(b, j, held_answer(j));
-}
-
-/* False: the job goes on. */
+/* False: it is the late answer to another request, and the job goes on. */
 static bool take_rtu_frame(struct bus *b, struct job *j, struct view answer)
 {
-    if (j->held.len > 0) {
-        if (fits_request(j, answer) && !view_eq(answer, held_answer(j))) { /* either may be the stray one */
-            j->held.len = 0;
-            j->suspect_answer = hash_view(answer);
-            j->is_confirming = false;
-        }
+    struct rtu_sync *sync = b->syncs[j->unit_id];
+    struct view      data;
+    bool             fits_request = modbus_check_answer(&j->pdu, answer, &data) != MODBUS_MALFORMED;
+
+    if (!fits_request && sync->state != RTU_IN_STEP)
         return false;
-    }
-    if (!is_own_answer(b, j, answer, fits_request(j, answer)))
-        return false;
-    if (must_listen_for_second_answer(b, j, answer)) {
-        hold_answer(b, j, answer);
-        return false;
-    }
-    accept_rtu_answer(b, j, answer);
+    rtu_sync_note_answer(sync, &j->pdu, answer, j->resend_count > 0);
+    if (!fits_request)
+        note_unanswered(b, j);
+    if (j->unit && j->kind == JOB_POLL)
+        j->block->was_answered = true;
+    b->echoes = j->has_echoed;
+    answer_job(b, j, answer);
     return true;
 }
 
@@ -510,7 +393,6 @@ static void receive_rtu(struct bus *b, struct buffer *in)
         buffer_consume(in, f.len);
     }
     if (j && buffer_len(in) <= NOISE_MAX && modbus_is_damaged_rtu(buffer_view(in), j->unit_id, &j->pdu)) {
-        j->held.len = 0;
         j->resend_ms = clock_monotonic_ms() + max_u32(FRAME_END_MS + b->character_us / 250, b->pause_ms + 1);
     } else if (buffer_len(in) > NOISE_MAX) {
         buffer_consume(in, buffer_len(in) - NOISE_MAX / 2);
@@ -556,16 +438,12 @@ static void on_closed(void *bus, bool was_open, const char *why)
 
 static void resend_job(struct bus *b, struct job *j, uint64_t now_ms)
 {
-    j->is_confirming = j->suspect_answer != 0;
     if (j->unit && j->resend_count++ < RESENDS_MAX) {
         send_frame(b, j, now_ms);
         return;
     }
     note_unanswered(b, j);
-    miss_job(b, j,
-             j->suspect_answer ? "the answers cannot be told from those to other requests"
-                               : "the answers have a wrong CRC; check baud, parity and the line's termination",
-             now_ms);
+    miss_job(b, j, "the answers have a wrong CRC; check baud, parity and the line's termination", now_ms);
 }
 
 /* A server that is no serial line may answer out of order, but not on another connection. Other units keep their connection. */
@@ -592,14 +470,10 @@ static void on_timer(UNUSED evutil_socket_t fd, UNUSED short what, void *bus)
     LIST_FOREACH(n, &b->jobs) {
         struct job *j = job_of(n);
 
-        if (j->held.len > 0 && j->resend_ms <= now_ms) {
-            accept_held_answer(b, j, now_ms);
-        } else if (j->resend_ms && j->resend_ms <= now_ms) {
+        if (j->resend_ms && j->resend_ms <= now_ms) {
             resend_job(b, j, now_ms);
         } else if (!j->resend_ms && j->deadline_ms <= now_ms) {
             is_silent |= (b->answer_count > 0 ? now_ms : j->sent_ms) >= b->heard_ms + DEVICE_RETRY_MAX_MS;
-            if (b->is_rtu && !b->character_us && !j->is_doubtful)
-                b->syncs[j->unit_id]->wary_until_ms = now_ms + RTU_WARY_TIMEOUTS * (j->deadline_ms - j->sent_ms);
             if (wants_new_connection(b, j)) {
                 line_close(b->line);
                 open_line(b, unit_of(list_first(&b->units)), now_ms);

@@ -50,17 +50,13 @@ struct job {
     uint64_t          number; /* on the bus; its low bits are the transaction identifier */
     uint8_t           unit_id;
     uint64_t          due_ms, sent_ms, deadline_ms;
-    uint64_t          resend_ms; /* its answer was damaged or may be a repetition, so it is sent again then; 0: it is not */
+    uint64_t          resend_ms; /* its answer was damaged, so it is sent again then; 0: it is not */
     unsigned          resend_count;
-    uint64_t          suspect_answer; /* the hash of its last answer that may be another request's; 0: none */
-    bool              is_confirming;  /* it was sent again since */
     bool              is_doubtful; /* it is unlikely to be answered */
     bool              was_queued;  /* sent while another had no answer */
     bool              is_passed;   /* a later one was answered, so it does not hold up the line */
     bool              has_echoed;  /* a serial line has received the request itself */
     struct modbus_pdu pdu;
-    struct modbus_pdu held;    /* an RTU answer that counts at resend_ms unless another one follows; len 0: none */
-    uint64_t          held_ms; /* when it came */
 };
 
 /* The unit's jobs that are under way go on without it, and their answers are ignored. */

@@ -28,7 +28,7 @@ struct block {
     uint32_t            period_ms;
     uint64_t            due_ms;
     uint64_t            cycle;     /* the last that it was read in */
-    uint64_t            last_answer; /* RTU: a hash of its last request and answer; 0: none */
+    bool                was_answered; /* RTU: so it can serve as a marker */
     bool                is_busy;   /* its request is under way */
     bool                is_silent; /* the device answers others, but not this one */
 };

@@ -1,8 +1,6 @@
 /* rtu_sync.c - see rtu_sync.h. */
 #include "bridge/devices/modbus/rtu_sync.h"
 
-#include "broker/lib/base/hash.h"
-
 static bool is_shape_unanswered(const struct rtu_sync *s, struct modbus_range read)
 {
     size_t size = modbus_data_size(read);
@@ -46,45 +44,13 @@ void rtu_sync_note_unanswered(struct rtu_sync *s, const struct modbus_pdu *reque
     s->state = s->state == RTU_IN_STEP ? RTU_NEEDS_MARKER : RTU_NEEDS_ANSWER;
 }
 
-bool rtu_sync_is_repetition(const struct rtu_sync *s, struct view answer)
-{
-    return hash_view(answer) == s->_last_answer;
-}
-
-static struct rtu_exchange exchange_of(const struct modbus_pdu *request, struct view answer)
-{
-    return (struct rtu_exchange){ (uint32_t)hash_view((struct view){ (const char *)request->bytes, request->len }),
-                                  (uint32_t)hash_view(answer) };
-}
-
-bool rtu_sync_answered_another(const struct rtu_sync *s, const struct modbus_pdu *request, struct view answer)
-{
-    struct rtu_exchange e = exchange_of(request, answer);
-
-    for (size_t i = 0; i < RTU_RECENT_MAX; i++) {
-        if (s->_recent[i].answer == e.answer && s->_recent[i].request != e.request)
-            return true;
-    }
-    return false;
-}
-
-static void remember_exchange(struct rtu_sync *s, struct rtu_exchange e)
-{
-    for (size_t i = 0; i < RTU_RECENT_MAX; i++) {
-        if (s->_recent[i].answer == e.answer && s->_recent[i].request == e.request)
-            return;
-    }
-    s->_recent[s->_recent_next++ % RTU_RECENT_MAX] = e;
-}
-
 void rtu_sync_note_answer(struct rtu_sync *s, const struct modbus_pdu *request, struct view answer, bool was_resent)
 {
     struct modbus_range read;
     struct view         data;
-    bool                may_be_another = was_resent || s->_last_answer == 0 || rtu_sync_is_repetition(s, answer);
+    bool                may_be_another = was_resent || !s->_has_answered;
 
-    remember_exchange(s, exchange_of(request, answer));
-    s->_last_answer = hash_view(answer);
+    s->_has_answered = true;
     s->has_written = !modbus_range_of_read(request, &read);
     if (s->state == RTU_IN_STEP || s->has_written)
         return;
@@ -128,7 +94,7 @@ bool rtu_sync_choose_marker(const struct rtu_sync *s, const struct plan *p, stru
     LIST_FOREACH(n, &p->blocks) {
         const struct block *b = NODE_OWNER(n, struct block, link);
 
-        if ((s->_was_in_step && !b->last_answer) || p->tags[b->first].is_failing)
+        if ((s->_was_in_step && !b->was_answered) || p->tags[b->first].is_failing)
             continue;
         near = p->tags[b->first].point.range;
         if (try_marker(s, near, out) || try_marker(s, b->range, out))

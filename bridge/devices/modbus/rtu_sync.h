@@ -12,6 +12,7 @@
  *                          NEEDS_ANSWER ─ an answer, and no marker is left; then one timeout of silence ─► IN_STEP
  *
  * A unit begins in NEEDS_ANSWER, because a request of the process before may be unanswered. Its first answer proves nothing.
+ * Values decide nothing: healthy registers can be equal, and can change with every read.
  *
  * Ownership  one for each unit ID of a bus; all zeros at first.
  * Threads    its owner.
@@ -19,37 +20,23 @@
 #include "bridge/devices/modbus/plan.h"
 
 enum rtu_state { RTU_NEEDS_ANSWER, RTU_NEEDS_MARKER, RTU_IN_STEP };
-enum { RTU_WARY_TIMEOUTS = 10 };
-enum { RTU_READ_FUNCTIONS = 4, RTU_SIZE_WORDS = 4, RTU_RECENT_MAX = 64 };
-
-struct rtu_exchange {
-    uint32_t request, answer; /* their hashes */
-};
+enum { RTU_READ_FUNCTIONS = 4, RTU_SIZE_WORDS = 4 };
 
 struct rtu_sync {
     enum rtu_state      state;
-    uint64_t            wary_until_ms; /* the bus's: an overdue answer may still come, although the unit counts as in step */
-    size_t              lag_len;       /* the bus's: the length of the last answer if that may have been a copy, or 0 */
-    uint64_t            lag_request;   /* a hash of its request */
     bool                has_written; /* the last answer was to a write, and its repetition could confirm the next write */
     uint64_t            _unanswered[RTU_READ_FUNCTIONS][RTU_SIZE_WORDS]; /* a bit for each size of an answer's data */
-    uint64_t            _last_answer;                                    /* its hash */
     struct modbus_range _good_marker;                                    /* the last that was answered; count 0: none */
+    bool                _has_answered;
     bool                _ignores_markers;
     bool                _was_in_step;
     bool                _skips_markers; /* the first one went unanswered, and more would delay the start */
-    struct rtu_exchange _recent[RTU_RECENT_MAX]; /* a ring without duplicates */
-    unsigned            _recent_next;
 };
 
 /* An answer to this request may still come. */
 void rtu_sync_note_unanswered(struct rtu_sync *s, const struct modbus_pdu *request);
 /* The answer ends the request. `was_resent`: the request went more than once, so the answer proves nothing. */
 void rtu_sync_note_answer(struct rtu_sync *s, const struct modbus_pdu *request, struct view answer, bool was_resent);
-/* Whether the unit's last answer had the same bytes. */
-bool rtu_sync_is_repetition(const struct rtu_sync *s, struct view answer);
-/* Whether the unit has recently given this answer to another request. */
-bool rtu_sync_answered_another(const struct rtu_sync *s, const struct modbus_pdu *request, struct view answer);
 
 /* Prefers addresses that the plan reads anyway. False: no shape is left. */
 MUST_USE bool rtu_sync_choose_marker(const struct rtu_sync *s, const struct plan *p, struct modbus_range *out);

@@ -424,7 +424,6 @@ bool unit_take_answer(struct unit *u, const struct job *j, unsigned exception, s
     if (is_out_of_step(u) && !can_send_marker(u, &marker)) {
         rtu_sync_rely_on_silence(u->sync);
         u->quiet_until_ms = now_ms + u->settings->timeout_ms;
-        u->sync->wary_until_ms = u->quiet_until_ms + (uint64_t)RTU_WARY_TIMEOUTS * u->settings->timeout_ms;
     }
     u->last_answered = max_u64(u->last_answered, j->number);
     if (j->kind == JOB_POLL && exception == MODBUS_BUSY && j->was_queued) {

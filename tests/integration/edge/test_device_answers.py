@@ -6,7 +6,7 @@ import itertools
 import os
 import random
 import struct
-from collections import namedtuple
+from collections import deque, namedtuple
 from contextlib import ExitStack
 from functools import partial
 
@@ -22,6 +22,7 @@ from support.opcua.station import Station
 from support.waiting import eventually
 
 TIMEOUT_S, TAGS, FIRST_WRITTEN = 0.3, (100, 1000, 2000), 3000
+SEEDS = range(int(os.environ.get("MAINSPRING_SEEDS", "1")))
 COMMON = f"timeout = {int(TIMEOUT_S * 1000)}ms, writers = [scada]"
 # set_value(N, value) changes tN in the device. written() is what the device has in the tag w; None: the driver cannot write.
 Rig = namedtuple("Rig", "relay conf set_value written", defaults=[None])
@@ -57,21 +58,26 @@ def s7(keep):
     return Rig(relay, conf, set_value, lambda: int.from_bytes(cpu.read(1, FIRST_WRITTEN, 2), "big"))
 
 
-def hart_ip(keep):
-    instruments = {n: Instrument(n, f"I{n}", values={"pv": (7, n), "current": (39, 4)}) for n in TAGS}
+def hart_ip(keep, before_read=lambda n: None):
+    class Observed(Instrument):
+        def _slots(self, codes):
+            before_read(self.device_id)
+            return super()._slots(codes)
+
+    instruments = {n: Observed(n, f"I{n}", values={"pv": (7, n), "current": (39, 4)}) for n in TAGS}
     relay = keep(AnswerRelay(keep(HartIp(Gateway(1, sub_devices=list(instruments.values())))).port, relays.hart_ip_frame, TIMEOUT_S))
     conf = device("hart_ip", f'endpoint = "127.0.0.1:{relay.port}", period = 100ms', lambda n: f'address = pv, sub_device = "I{n}"')
     return Rig(relay, conf, lambda n, value: instruments[n].values.update(pv=(7, value)))
 
 
-def hbm_stream(keep):
+def hbm_stream(keep, rpc_faults=("late", "drop", "repeat")):
     """The faults strike the blocks of samples, and the first answers to the subscription."""
     def set_value(n, value):
         vars(daq.signals[f"s{n}"]).update(vars(Signal([value], 100, pattern="TB")))
 
     daq = keep(QuantumX({f"s{n}": Signal([n], 100, pattern="TB") for n in TAGS}))
     rpc = keep(AnswerRelay(daq.http.port, relays.http_response, TIMEOUT_S))
-    rpc.faults += ["late", "drop", "repeat"]
+    rpc.faults += rpc_faults
     daq.http.port = rpc.port
     relay = keep(AnswerRelay(daq.port, relays.hbm_frame, TIMEOUT_S, is_answer=lambda frame: frame[0] >> 4 == DATA))
     return Rig(relay, device("hbm_stream", f'endpoint = "127.0.0.1:{relay.port}", window = 200ms', lambda n: f"address = s{n}"), set_value)
@@ -126,7 +132,7 @@ def assert_recovers_without_a_wrong_value(rig, plant):
     assert good == {f"t{n}": {n, n + 1} for n in TAGS}
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("MAINSPRING_SEEDS", "1"))))
+@pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("kind", [pytest.param(kind, marks=[pytest.mark.slow] if kind == "opcua" else []) for kind in RIGS])
 def test_no_good_reading_and_no_confirmed_write_is_wrong(station, keep, kind, seed):
     def write():
@@ -143,30 +149,87 @@ def test_no_good_reading_and_no_confirmed_write_is_wrong(station, keep, kind, se
     draw, rig, values = random.Random(f"{kind} {seed}"), RIGS[kind](keep), itertools.count(FIRST_WRITTEN + 1)
     plant = keep(station.reading(rig.conf))
     await_values(plant, 0)
-    for fault in draw.sample(FAULTS, len(FAULTS)):
-        rig.relay.faults += [None] * draw.randrange(6) + [fault, draw.choice([None] * 8 + list(FAULTS))] + [None] * 8
+    is_rtu = kind.removeprefix("modbus_") in RTU_LINES    # there, a later copy of a frame looks like the next answer
+    faults = [fault for fault in FAULTS if not (is_rtu and fault == "repeat_later")]
+    for fault in draw.sample(faults, len(faults)):
+        rig.relay.faults += [None] * draw.randrange(6) + [fault, draw.choice([None] * 8 + faults)] + [None] * 8
         eventually(has_struck_beside_writes if kind == "opcua" or draw.random() < 0.5 else lambda: not rig.relay.faults, pause=0.2)
     assert_recovers_without_a_wrong_value(rig, plant)
     if rig.written:
         eventually(lambda: write() == "ok")
 
 
+def healthy_series(draw, length):
+    """The values of each tag: equal to the others', then pulses up to a steady neighbour's value, then noise in a common range."""
+    equal, steady = [draw.randrange(2, 9) for _ in range(length)], draw.choice(TAGS)
+    return {n: equal + [int(n == steady or i % 2) for i in range(length)] + [2300 + draw.randint(-2, 2) for _ in range(length)] + [n + 1]
+            for n in TAGS}
+
+
+def changes(values):
+    return [value for value, _ in itertools.groupby(values)]
+
+
+def assert_published(plant, series):
+    for n in TAGS:
+        readings = plant.seen[f"t{n}"]
+        assert {r["quality"] for r in readings} == {"good"}
+        steady = [min(values_of(r)) for r in readings if len(values_of(r)) == 1]    # a window of samples may span a change
+        assert changes(steady) == changes([n, *series[n]])
+
+
+def without_timeouts(rig):
+    return lambda name, topic: rig.conf(name, topic) + f"\ndevices.{name}.timeout = 30s\n"
+
+
+@pytest.fixture(scope="module")
+def secure_station():
+    with Station("profile = secure") as broker:
+        yield broker
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", [kind for kind in RIGS if kind.startswith(("modbus", "hart"))])
+def test_on_a_faultless_line_every_poll_gives_its_reading(secure_station, keep, kind, seed):
+    """The device has each value for one poll only."""
+    def advance(n):
+        if waiting.get(n):
+            rig.set_value(n, waiting[n].popleft())
+
+    waiting, series = {}, healthy_series(random.Random(f"{kind} {seed}"), 12)
+    rig = RIGS[kind](keep, before_read=advance)
+    plant = keep(secure_station.reading(without_timeouts(rig)))
+    await_values(plant, 0)
+    waiting.update({n: deque(series[n]) for n in TAGS})
+    await_values(plant, 1)
+    assert_published(plant, series)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("kind", ["s7", "hbm_stream", "opcua"])
+def test_on_a_faultless_line_every_value_gives_its_reading(secure_station, keep, kind, seed):
+    """These servers do not show when they sample, so each value stays until it is published."""
+    rig = hbm_stream(keep, rpc_faults=()) if kind == "hbm_stream" else RIGS[kind](keep)
+    series = healthy_series(random.Random(f"{kind} {seed}"), 6)
+    plant = keep(secure_station.reading(without_timeouts(rig)))
+    await_values(plant, 0)
+    for before, after in itertools.pairwise([TAGS, *zip(*series.values())]):
+        changed = {n: new for n, old, new in zip(TAGS, before, after) if new != old}
+        for n, value in changed.items():
+            rig.set_value(n, value)
+        for n, value in changed.items():
+            plant.until(f"t{n}", lambda reading: values_of(reading) == {value})
+    assert_published(plant, series)
+
+
 @pytest.mark.parametrize("line", RTU_LINES)
-@pytest.mark.parametrize("fault", ["late", "repeat_later"])
+@pytest.mark.parametrize("fault", ["late", "repeat"])
 def test_one_rtu_answer_does_not_shift_the_others(station, keep, line, fault):
     rig = modbus(line, keep)
     plant = keep(station.reading(rig.conf))
     await_values(plant, 0)
     rig.relay.faults += [fault] + [None] * 20
-    assert_recovers_without_a_wrong_value(rig, plant)
-
-
-@pytest.mark.parametrize("fault", relays.REORDERING)
-def test_an_rtu_answer_that_later_ones_overtake_is_not_used(station, keep, fault):
-    rig = modbus("serial_server", keep)
-    plant = keep(station.reading(rig.conf))
-    await_values(plant, 0)
-    rig.relay.faults += ([None] * 20 + [fault]) * 4 + [None] * 20
     assert_recovers_without_a_wrong_value(rig, plant)
 
 
@@ -207,7 +270,6 @@ def stray_answer(value):
 
 
 def scripted_device(slave):
-    """The long timeout keeps the driver wary during a stall."""
     return device("modbus", f'tcp = "127.0.0.1:{slave.port}", framing = rtu, period = 10ms, timeout = 1s', lambda n: f"address = {n}")
 
 
@@ -226,41 +288,6 @@ def test_an_answer_from_before_the_start_is_not_used_however_late_it_comes(stati
 
     waiting, slave = [stray_answer(9999)], Scripted(script)
     assert_reads_only_own_values(station, slave, lambda: len(slave.requests) > 9)
-
-
-@pytest.mark.parametrize("strays, quirks", [([None, None, 9999], {}), ([-9999, 9999], {}), pytest.param(
-    range(9990, 9999), {"ignored": [n + 1 for n in TAGS], "ignores_functions": True}, marks=pytest.mark.slow)])
-def test_stray_answers_after_a_timeout_are_told_from_values_that_change_with_every_read(station, quirks, strays):
-    """They precede the answers to the first poll and its repetitions. A negative one replaces the answer."""
-    def script(address, frame):
-        if address == TAGS[1] and not dropped and len(slave.requests) > 6:
-            dropped.append(frame)
-            return b""
-        if dropped and address == TAGS[2] and frame[1] == 3 and left and (value := left.pop(0)):
-            return stray_answer(abs(value)) + frame * (value > 0)
-        return frame
-
-    dropped, left, slave = [], list(strays), Scripted(script, **quirks)
-    assert_reads_only_own_values(station, slave, lambda: not left)
-
-
-def test_a_copy_that_hides_a_change_does_not_pass_the_new_value_to_the_next_tag(station):
-    """Two tags have one value. The second changes just when a copy of the first one's answer arrives."""
-    def script(address, frame):
-        if len(slave.requests) > 9 and not steps and [r.address for r in slave.requests[-2:]] == list(TAGS[:2]):
-            steps.append("copy")
-        elif steps == ["copy"] and address == TAGS[2]:
-            steps.append("late")
-            return stray_answer(9999) + frame
-        return frame
-
-    steps, slave = [], Scripted(script)
-    slave.written.update(dict.fromkeys(TAGS[:2], 7))
-    with slave, station.reading(scripted_device(slave)) as plant:
-        eventually(lambda: "late" in steps)
-        slave.written[TAGS[2]] = 8
-        plant.until(f"t{TAGS[2]}", lambda reading: reading["value"] == 8, quality="good")
-        assert 9999 not in [r["value"] for r in plant.seen[f"t{TAGS[2]}"] if r["quality"] == "good"]
 
 
 def test_a_unit_that_ignores_every_read_but_those_of_its_tags_recovers(station, keep):

@@ -1,4 +1,4 @@
-"""A relay before a device that delays, drops, repeats and splits its answers, and keeps their order unless a fault is in REORDERING."""
+"""A relay before a device that delays, drops, repeats and splits its answers, and keeps their order."""
 import contextlib
 import os
 import socket
@@ -10,7 +10,6 @@ from collections import deque
 from support.devices.tcp_server import TcpServer, receive_exactly
 
 FAULTS = ("late", "very_late", "drop", "repeat", "repeat_later", "split", "split_late", "lose_request")
-REORDERING = ("overtaken", "repeat_overtaken")    # the answer, or its copy, comes behind the next five
 
 
 def sized_frames(head_size, size_of):
@@ -93,13 +92,11 @@ class AnswerRelay(TcpServer):
                     device.sendall(request)
 
     def _pass_answers(self, device, write):
-        held = deque([b""] * 6)
         with contextlib.suppress(OSError, EOFError):
             while frame := self._read_frame(device.recv):
                 fault = self.faults.popleft() if self._is_answer(frame) and self.faults else None
                 self._loses_request |= fault == "lose_request"
-                held.append(frame if fault in REORDERING else b"")
-                for pause_s, data in [(0, held.popleft()), *self._pieces(fault, frame)]:
+                for pause_s, data in self._pieces(fault, frame):
                     time.sleep(pause_s)
                     with contextlib.suppress(OSError, ValueError):    # the client has left
                         write(data)
@@ -110,7 +107,6 @@ class AnswerRelay(TcpServer):
         return {"late": [(2.4 * self._timeout_s, frame)],
                 "very_late": [(5.2 * self._timeout_s, frame)],
                 "drop": [],
-                "overtaken": [],
                 "repeat": [(0, frame + frame)],
                 "repeat_later": [(0, frame), (0.02, frame), (0.01, b"")],
                 "split": [(0, frame[:cut]), (0.02, frame[cut:])],

@@ -24,11 +24,14 @@ class QuirkyDevice(TcpServer):
     closes       it ends a connection after one answer
     refused      addresses whose read gets an exception
     ignored      addresses whose read gets no answer
+    before_read  gets the first address of each read that is answered
     deaf_s       it ignores requests for so long after a connection has opened
     damage       functions of an RTU frame, each of which changes one of the next answers
     """
 
-    def __init__(self, framing="tcp", functions=(3, 5, 6, 15, 16), refused=(), ignored=(), deaf_s=0, ignores_functions=False, closes=False):
+    def __init__(self, framing="tcp", functions=(3, 5, 6, 15, 16), refused=(), ignored=(), deaf_s=0, ignores_functions=False, closes=False,
+                 before_read=lambda address: None):
+        self.before_read = before_read
         self.ignores_functions, self.closes = ignores_functions, closes
         self.framing, self.functions, self.refused, self.ignored, self.deaf_s = framing, functions, set(refused), set(ignored), deaf_s
         self.requests, self.written, self.damage = [], {}, []
@@ -52,6 +55,7 @@ class QuirkyDevice(TcpServer):
             return None
         if self.refused.intersection(addresses):
             return bytes([function | 0x80, ILLEGAL_ADDRESS])
+        self.before_read(address)
         return struct.pack(f">BB{count}H", 3, 2 * count, *(self.written.get(n, n) for n in addresses))
 
     def _serve_stream(self, read, write):

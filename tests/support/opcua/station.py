@@ -67,8 +67,8 @@ def new_values(readings):
 
 
 class Station(Broker):
-    def __init__(self):
-        super().__init__("node.workers = 1\ndurable.shards = 1\nlog.console.level = info")
+    def __init__(self, conf=""):
+        super().__init__("node.workers = 1\ndurable.shards = 1\nlog.console.level = info\n" + conf)
         users = self.folder / "users.csv"
         users.write_text("user_id,password,is_superuser\nscada,secret,false\n")
         self._base = self.conf_file.read_text() + f"""authentication = [{{ mechanism = password_based, backend = built_in_database
