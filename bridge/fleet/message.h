@@ -15,7 +15,8 @@
  *                      fetch { sha256, offset, zstd? }
  *                      output { id, exit_code } | text
  *   on a connection    request | a certificate request in DER
- *   of its own         issued { generation, proof, authorities, signing_keys, up, down, layers? } | the certificate in PEM
+ *   of its own         issued { generation, proof, authorities, signing_keys, up, down, layers?,
+ *                               has_predecessor? } | the certificate in PEM
  *                      refused { reason }
  *
  * Unknown types and fields are ignored.

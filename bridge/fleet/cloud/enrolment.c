@@ -71,12 +71,17 @@ static void answer_refused(const struct fleet_enrolment *e, const char *reason)
     answer(e, json_pack("{s:s, s:o}", "type", "refused", "reason", fleet_string(view_of(reason), SIZE_MAX)), VIEW_NONE);
 }
 
-/* NULL: an older cloud has made the invitation, and has forgotten them. */
-static json_t *layers_of_predecessor(const json_t *record)
+static bool had_managed_gateway(struct fed_peer *site)
+{
+    return (fed_peer_report(site).capabilities & FED_CAN_CONTROL) != 0;
+}
+
+/* NULL: the invitation was made below LINK_FEATURE_0_5, which does not record them. */
+static json_t *layers_of_predecessor(const json_t *record, bool has_predecessor)
 {
     if (fleet_installed_layers(record))
         return json_deep_copy(fleet_installed_layers(record));
-    return fleet_flag(record, "vacant") ? json_array() : NULL;
+    return fleet_flag(record, "vacant") || !has_predecessor ? json_array() : NULL;
 }
 
 static void answer_issued(const struct fleet_enrolment *e, const struct issuing *i, const json_t *record, X509 *cert)
@@ -85,6 +90,7 @@ static void answer_issued(const struct fleet_enrolment *e, const struct issuing 
     const struct fed_policy   *policy = fed_policy(e->admitted.peer);
     json_t                    *signing_keys = json_array();
     struct buffer              pem = { 0 };
+    bool                       has_predecessor = had_managed_gateway(e->admitted.peer);
 
     for (size_t k = 0; k < keys->count; k++)
         (void)json_array_append_new(signing_keys, json_string(keys->items[k]));
@@ -92,10 +98,11 @@ static void answer_issued(const struct fleet_enrolment *e, const struct issuing 
     log_info(NULL, "federation_certificate_issued site=%s address=%s key=%.16s", e->admitted.site, e->address,
              i->issued.key.text);
     answer(e,
-           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*}", "type", "issued", "generation", (json_int_t)i->issued.generation,
+           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*, s:b}", "type", "issued", "generation", (json_int_t)i->issued.generation,
                      "proof", fleet_proof_of(record, &i->issued).text, "authorities", fleet_authority_facts().hashes,
                      "signing_keys", signing_keys, "up", fleet_filters_of(&policy->may_send), "down",
-                     fleet_filters_of(&policy->may_receive), "layers", layers_of_predecessor(record)),
+                     fleet_filters_of(&policy->may_receive), "layers", layers_of_predecessor(record, has_predecessor),
+                     "has_predecessor", has_predecessor),
            buffer_view(&pem));
     buffer_fini(&pem);
 }

@@ -24,7 +24,7 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               is_closed;
+    bool               replaces, is_closed;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -146,13 +146,22 @@ static void drop_foreign_bundle(const struct joining *j)
     json_decref(bundle);
 }
 
+/* A cloud before release 0.6.0 may not say it. A broker that has run before may be serving a plant, which must go on. */
+static bool may_be_spare(const struct joining *j, const json_t *issued)
+{
+    char store[FILE_PATH_MAX];
+
+    (void)snprintf(store, sizeof(store), "%s/store", j->data_dir);
+    return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(store);
+}
+
 static bool close_if_spare(struct joining *j, const json_t *issued)
 {
     const json_t *recorded = json_object_get(issued, "layers");
     json_t       *state = fleet_stack_read(j->data_dir, NULL), *keys = signing_keys_of(j, issued);
     bool          may_get_first_bundle = !json_object_get(state, "site") && json_array_size(keys) > 0;
 
-    j->is_closed = recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle;
+    j->is_closed = recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
     json_decref(state);
     json_decref(keys);
     return !j->is_closed || fleet_closure_store(j->data_dir, j->token.site,
@@ -208,7 +217,7 @@ static bool join(struct joining *j)
 int fleet_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
                bool replaces)
 {
-    struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key };
+    struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key, .replaces = replaces };
     uint8_t        key[CONF_SIGNING_KEY_BYTES];
     bool           has_joined;
 

@@ -8,7 +8,7 @@ import pytest
 
 from support.nodes.ctl import ok, refused
 from support.nodes.edge import Edge, mqtt
-from support.nodes.fleet import GATEWAY, SMALL, Fleet, join, login_code, passwords
+from support.nodes.fleet import GATEWAY, SECURE, SMALL, Fleet, join, login_code, passwords
 from support.waiting import eventually
 
 PASSWORDS = passwords(oven="s3cret")
@@ -108,6 +108,18 @@ def test_a_spare_gets_the_bundles_from_another_node_while_its_predecessors_node_
         fleet.line.open()
         await_guarded(spare)
         assert installed(spare) == installed(original)
+
+
+def test_at_level_13_a_first_invitation_leaves_a_plant_running_and_a_replacement_is_closed():
+    with Fleet(SECURE + "cluster.link.feature_level = 13") as fleet, Edge(GATEWAY) as edge, Edge(GATEWAY) as spare:
+        rollout = fleet.send('mqtt.max_topic_levels = "${site.n}"', "--all")
+        with mqtt(edge.port(), "plc", "echo") as plc:
+            assert join(edge, fleet.invite("basel")).returncode == 0
+            fleet.await_stage(rollout, "basel", "refused")
+            assert login_code(edge, "panel") == 0
+            plc.publish("echo", b"still here")
+            assert plc.message().payload == b"still here"
+        assert "admits no MQTT client" in join(spare, fleet.invite("basel", "--replace")).stdout
 
 
 def test_a_gateway_survives_damage_to_each_file_of_its_enrolment():

@@ -19,6 +19,7 @@ from support.servers.gate import Gate
 from support.waiting import eventually
 
 SMALL = "node.workers = 1\ndurable.shards = 1"
+SECURE = SMALL + "\nprofile = secure\ndashboard.default_password = public\n"
 GATEWAY = LOOPBACK + "federation.gateway.trial_period = 60s\n"
 
 
