@@ -6,12 +6,18 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 
-enum { LIST_VALID_MS = 2000, LIST_VALID_PER_ENTRY_MS = 100 };
+enum { LIST_VALID_MS = 2000, LIST_VALID_PER_ENTRY_MS = 100, LIST_AGAIN_MS = 60000 };
+enum { CONFIGURATION_CHANGED = 0x40 }; /* a bit of the device status, which stays set until a host resets it */
 
 /* ---- polls ---- */
 
 static void end_poll(struct hart_instrument *i, const char *failure)
 {
+    bool is_reconfigured = (i->poll.sample.device_status & CONFIGURATION_CHANGED) != 0;
+
+    if (is_reconfigured && !i->_is_reconfigured)
+        i->_network->_list_due_ms = 0;
+    i->_is_reconfigured = is_reconfigured;
     i->is_busy = false;
     i->has_failed = failure != NULL;
     i->poll.failure = failure;
@@ -36,11 +42,38 @@ static void begin_poll(struct hart_network *n, struct hart_instrument *i)
     hart_session_start(&n->session, &i->_exchange);
 }
 
-static void poll_listed(struct hart_network *n, struct hart_instrument *i)
+/* A long tag that is a number must not be taken for an index once it is gone. */
+static const struct hart_identity *find_listed(const struct hart_network *n, const struct hart_instrument *i)
 {
     const struct hart_identity *found = hart_list_find(&n->list, i->_long_tag[0] ? i->_long_tag : i->sub_device);
 
-    i->_awaits_list = false;
+    return found && i->_long_tag[0] && strcmp(found->long_tag, i->_long_tag) != 0 ? NULL : found;
+}
+
+static bool follows_long_tag(const struct hart_instrument *i)
+{
+    return i->sub_device && i->poll.is_identified && strcmp(i->sub_device, i->_long_tag) == 0;
+}
+
+/* A list that has neither the tag nor the instrument may be incomplete, and proves nothing. */
+static bool has_lost_long_tag(const struct hart_network *n, const struct hart_instrument *i)
+{
+    const struct hart_identity *found = find_listed(n, i);
+
+    if (found)
+        return found->address.value != i->poll.identity.address.value;
+    for (size_t k = 0; k < n->list.count; k++) {
+        if (n->list.sub_devices[k].address.value == i->poll.identity.address.value)
+            return true;
+    }
+    return false;
+}
+
+static void poll_listed(struct hart_network *n, struct hart_instrument *i)
+{
+    const struct hart_identity *found = find_listed(n, i);
+
+    i->_awaits_list = i->_has_lost_tag = false;
     if (!found) {
         end_poll(i, n->_list_failure ? n->_list_failure : "unknown_sub_device");
         return;
@@ -56,8 +89,10 @@ void hart_network_poll(struct hart_network *n, struct hart_instrument *i, unsign
     assert(!i->is_busy);
     i->is_busy = true;
     i->_wanted = wanted;
-    if (!i->sub_device || i->poll.is_identified) {
+    if (!i->sub_device || (i->poll.is_identified && !i->_has_lost_tag)) {
         begin_poll(n, i);
+        if (follows_long_tag(i) && clock_monotonic_ms() >= n->_list_due_ms)
+            hart_network_refresh_list(n);
         return;
     }
     hart_network_refresh_list(n);
@@ -82,6 +117,8 @@ static void take_list_response(struct hart_exchange *e, const struct hart_respon
     for (struct hart_instrument *i = n->instruments; i; i = i->next) {
         if (i->_awaits_list)
             poll_listed(n, i);
+        else if (follows_long_tag(i))
+            i->_has_lost_tag |= has_lost_long_tag(n, i);
     }
 }
 
@@ -90,6 +127,7 @@ void hart_network_refresh_list(struct hart_network *n)
     if (n->is_listing || clock_monotonic_ms() < n->_list_valid_until_ms)
         return;
     n->is_listing = true;
+    n->_list_due_ms = clock_monotonic_ms() + LIST_AGAIN_MS;
     n->_list_exchange.done = take_list_response;
     hart_list_begin(&n->list, n->poll_address, &n->_list_exchange.request);
     hart_session_start(&n->session, &n->_list_exchange);

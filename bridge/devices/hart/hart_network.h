@@ -4,6 +4,8 @@
  *
  * A sub-device is looked up in the gateway's list before it is first polled, and again after it has failed. One that was
  * named by its index keeps the long tag that it had then, because indexes move when the list changes.
+ * A long tag can move to another instrument, so the list is also read beside the polls: every minute, and when an
+ * instrument begins to report a changed configuration.
  *
  * Ownership  the network owns its instruments, which outlive a session.
  * Threads    the device's.
@@ -19,7 +21,7 @@ struct hart_instrument {
     struct hart_instrument *next;
     struct hart_network    *_network;
     struct hart_exchange    _exchange;
-    bool                    _awaits_list;
+    bool                    _awaits_list, _has_lost_tag, _is_reconfigured;
     unsigned                _wanted;
     char                    _long_tag[2 * HART_LONG_TAG_SIZE + 1];
 };
@@ -32,7 +34,7 @@ struct hart_network {
     uint8_t                 poll_address;
     void (*polled)(struct hart_network *n, struct hart_instrument *i);
     struct hart_exchange _list_exchange;
-    uint64_t             _list_valid_until_ms;
+    uint64_t             _list_valid_until_ms, _list_due_ms;
     const char          *_list_failure;
 };
 

@@ -119,6 +119,22 @@ def test_a_silent_sub_device_affects_no_other_and_an_index_stays_with_its_instru
         assert {reading["quality"] for reading in hart.seen["second"]} == {"good"} and hart.seen["state"][-1] == {"state": "online"}
 
 
+@pytest.mark.parametrize("status", [0x40, 0], ids=["configuration_changed", "unannounced"])
+def test_a_long_tag_is_followed_to_another_instrument(status):
+    old, new, renamed, other = instruments = [Instrument(n, f"TT-{n}", values={"pv": (7, n), "current": (39, 4)}) for n in (1, 2, 3, 4)]
+    tags = {f"t{n}": f"address = pv, sub_device = TT-{n}" for n in (1, 3, 4)}
+    with (Station("profile = secure") as broker, HartIp(Gateway(9, sub_devices=instruments)) as server,
+          broker.reading(device(server, tags, "period = 500ms, heartbeat = 5s")) as hart):
+        assert [hart.until(tag)["value"] for tag in tags] == [1, 3, 4]
+        old.long_tag, new.long_tag, renamed.long_tag = "spare", "TT-1", "TT-9"
+        old.device_status = new.device_status = status
+        hart.until("t1", value=2, quality="good")
+        hart.until("t3", quality="bad", reason="unknown_sub_device")
+        other.values["pv"] = (7, 5)
+        hart.until("t4", value=5)
+        assert {reading["quality"] for reading in hart.seen["t4"]} == {"good"}
+
+
 def test_browsing_and_reading_reach_the_sub_devices(station):
     gateway = Gateway(9, "gateway", sub_devices=[Instrument(1, "PT-1"), Instrument(2)])
     with HartIp(gateway) as server, station.reading(device(server, {"level": "address = pv, sub_device = 2"})) as hart:
