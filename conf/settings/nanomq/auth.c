@@ -18,8 +18,10 @@ static const char *with_placeholders(struct reader *r, struct conf_value *v, boo
         { "%A", "${access}" },   { "%t", "${topic}" },            { "%m", "" },
     };
 
-    if (!is_login && strcmp(v->text, "%P") == 0)
+    if (!is_login && strcmp(v->text, "%P") == 0) {
         remark(r, v, CONF_WARNING, "is sent empty: a password is not kept after the login");
+        return "";
+    }
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         if (strcmp(v->text, names[i][0]) == 0)
             return names[i][1];

@@ -258,10 +258,27 @@ static void finish(struct reader *r)
         default_to_off(r, r->in, switches[i]);
 }
 
+/* Early releases write rule.event.publish.N.sql, for the target that the lines before it describe, such as rule.repub.N. */
+static struct view with_rule_target(struct reader *r, struct view line, struct view *target)
+{
+    struct view rest = line, name;
+
+    if (!view_eq(take_until(&rest, '.'), VIEW("rule")) || hocon_find_bad_text(line))
+        return line;
+    name = take_until(&rest, '.');
+    if (!view_eq(name, VIEW("event")))
+        *target = name;
+    else if (target->len > 0)
+        return view_of(reader_printf(r, "rule.%.*s.event.%.*s", VIEW_ARG(*target), VIEW_ARG(rest)));
+    return line;
+}
+
 bool nanomq_parse_flat(struct reader *r, const char *file, struct view text)
 {
+    struct view rule_target = VIEW("");
+
     for (uint32_t number = 1; text.len > 0; number++) {
-        struct view line = take_until(&text, '\n');
+        struct view line = with_rule_target(r, take_until(&text, '\n'), &rule_target);
 
         if (number > LINES_MAX) {
             conf_report_add(r->report, CONF_ERROR, file, number, NULL, "the file has more than %d lines", LINES_MAX);

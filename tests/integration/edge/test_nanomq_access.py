@@ -55,6 +55,13 @@ def test_the_http_service_decides_by_its_status():
             assert c.publish("out", qos=1).code == 0x87
 
 
+def test_acl_req_gets_an_empty_password():
+    with HttpAuth({"/may": (200, None)}) as server, Edge(LOOPBACK + f"""auth.http_auth.acl_req {{
+            url = "{server.url}/may", params {{ topic = "%t", password = "%P" }} }}""") as b:
+        mqtt(b.port(), "c", "in", username="u", password="s3cret").close()
+        assert dict(parse_qsl(server.asked[-1][3].decode(), keep_blank_values=True)) == {"topic": "in", "password": ""}
+
+
 def test_a_superuser_skips_acl_req_but_not_the_rules():
     answers = {"/super": lambda r: (200 if r[1].endswith("u=root") else 403, None),
                "/may": lambda r: (200 if r[1].endswith(("t=open", "t=secret")) else 403, None)}

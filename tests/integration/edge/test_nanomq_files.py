@@ -1,4 +1,6 @@
 """Reading a nanomq.conf: the report, errors with file and line, both forms, and convert."""
+import json
+
 import pytest
 
 from support.nodes.broker import Broker
@@ -119,6 +121,22 @@ def obeys_the_flat_file(b):
         assert stranger.connect("x", username="plc", password="other").code == 0x86
     with mqtt(b.port(), "plc", "line/1", username="plc", password="p#ss word") as plc:
         assert plc.subscribe("other").codes == [0x87]
+
+
+def test_a_statement_of_an_early_flat_file_belongs_to_the_target_before_it():
+    with Broker("profile = secure") as target, mqtt(target.port(), "reader", "copy") as reader, Edge(f"""url=nmq-tcp://127.0.0.1:0
+            rule_option=ON
+            rule_option.repub=enable
+            rule.repub.1.address=mqtt-tcp://127.0.0.1:{target.port()}
+            rule.repub.1.topic=copy
+            rule.event.publish.1.sql="SELECT topic, payload FROM "abc""
+            rule_option.sqlite=enable
+            rule.sqlite.1.table=broker
+            rule.event.publish.1.sql="SELECT * FROM "other""
+            """) as b, mqtt(b.port(), "sensor") as sensor:
+        sensor.publish("other", b"no", 1)
+        sensor.publish("abc", b"yes", 1)
+        assert json.loads(reader.message().payload) == {"topic": "abc", "payload": "yes"}
 
 
 def test_the_flat_form_starts_and_converts_to_a_file_that_behaves_the_same(tmp_path):
