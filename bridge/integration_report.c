@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "bridge/bridge.h"
+#include "bridge/connectors/mqtt_defaults.h"
 #include "bridge/integration.h"
 #include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
@@ -30,6 +31,8 @@ static json_t *settings_of(struct conduit *l)
         server = conf_section_as_json(l->type->server(), &l->server);
         (void)json_object_update(o, server);
         json_decref(server);
+        if (mqtt_connector_has_default_session(&l->place))
+            (void)json_object_set_new(o, "clean_start", json_false());
         (void)json_object_del(o, "connector");
         (void)json_object_del(o, "parameters");
     } else {

@@ -19,6 +19,7 @@
 #include "broker/lib/client/server.h"
 
 enum { LANES_MAX = STREAMS_MAX, CONFIRM_AT_CLOSE_MS = 2000, TAKEOVER_POLL_MS = 100, REACH_EVERY_MS = 15000 };
+enum { DEFAULT_SESSION_EXPIRY_S = 24 * 3600 }; /* the session of a deleted bridge must not fill the other broker */
 
 static void close_lanes(struct pool *p, bool for_good)
 {
@@ -67,6 +68,13 @@ static bool needs_session(const struct pool *p)
     return a && !p->provider && (p->names.key_prefix || (strcmp(a->qos, "0") != 0 && strcmp(a->qos, "1") != 0));
 }
 
+static bool starts_clean(const struct pool *p)
+{
+    if (p->names.two_way.has_default_session && p->names.two_way.term)
+        return false;
+    return p->server->clean_start || !needs_session(p);
+}
+
 struct mqtt_login mqtt_pool_login(const struct pool *p, const char *client_id, bool clean)
 {
     return (struct mqtt_login){ .server = p->server,
@@ -81,7 +89,7 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
 {
     char                    *full_id, *key = NULL;
     char                    *id = mqtt_name(&p->names, i, &full_id);
-    bool                     clean = p->server->clean_start || !needs_session(p);
+    bool                     clean = starts_clean(p);
     uint64_t                 term = p->names.two_way.cluster[0] ? p->names.two_way.term : 0;
     struct mqtt_login        login = mqtt_pool_login(p, id, clean);
     struct mqtt_link        *link;
@@ -89,7 +97,8 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
     if (p->names.key_prefix && asprintf(&key, "%s %s %llu", p->names.key_prefix, id, (unsigned long long)term) < 0)
         abort();
     login.term = term;
-    login.former_id = clean || term || p->names.receiver_count == 0 ? NULL : full_id;
+    login.expiry_s = p->names.two_way.has_default_session ? DEFAULT_SESSION_EXPIRY_S : 0;
+    login.former_id = p->server->clean_start || term || p->names.receiver_count == 0 ? NULL : full_id;
     link = mqtt_link_open(&(struct mqtt_link_options){ .login = login,
                                                        .share_key = key,
                                                        .self = p->names.self,
@@ -200,6 +209,7 @@ bool mqtt_pool_follow_bridge(struct pool *p, char *error, size_t error_size)
     is_read = mqtt_names_read(&p->names, p->place, error, error_size);
     keeps_lanes = mqtt_two_way_equals(&before.two_way, &p->names.two_way);
     mqtt_names_fini(&before);
+    p->filters_due_ms = 0;
     if (!is_read || keeps_lanes)
         return is_read;
     close_lanes(p, true);

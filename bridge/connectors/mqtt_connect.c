@@ -111,6 +111,13 @@ static uint8_t version_of(const struct mqtt_server *s)
     return strcmp(s->proto_ver, "v5") == 0 ? MQTT_5_0 : strcmp(s->proto_ver, "v3") == 0 ? MQTT_3_1 : MQTT_3_1_1;
 }
 
+static uint32_t session_expiry_s(const struct mqtt_login *login, bool clean)
+{
+    uint32_t default_s = login->expiry_s ? login->expiry_s : UINT32_MAX;
+
+    return mqtt_setting_number(login->server->connect_properties, "session_expiry_interval", clean ? 0 : default_s);
+}
+
 static void encode_login(const struct attempt *a, const char *client_id, bool clean, struct buffer *out)
 {
     const struct mqtt_server *s = a->login->server;
@@ -118,17 +125,17 @@ static void encode_login(const struct attempt *a, const char *client_id, bool cl
     const char               *own_username = mqtt_setting_text(own, "username", "");
     const char               *username = *own_username ? own_username : s->username;
     const char               *password = *own_username ? mqtt_setting_text(own, "password", "") : s->password;
-    uint32_t       expiry_s = mqtt_setting_number(s->connect_properties, "session_expiry_interval", clean ? 0 : UINT32_MAX);
+    uint32_t       expiry_s = session_expiry_s(a->login, clean);
     struct connect c = { .protocol_name = version_of(s) == MQTT_3_1 ? VIEW("MQIsdp") : VIEW("MQTT"),
-                         .version = version_of(s),
-                         .bridge = a->bridge_bit,
-                         .clean_start = clean,
-                         .has_username = *username != '\0',
-                         .has_password = *password != '\0',
-                         .keep_alive_s = (uint16_t)min_u64(s->keepalive / 1000, UINT16_MAX),
-                         .client_id = view_of(client_id),
-                         .username = view_of(username),
-                         .password = view_of(password) };
+                                    .version = version_of(s),
+                                    .bridge = a->bridge_bit,
+                                    .clean_start = clean,
+                                    .has_username = *username != '\0',
+                                    .has_password = *password != '\0',
+                                    .keep_alive_s = (uint16_t)min_u64(s->keepalive / 1000, UINT16_MAX),
+                                    .client_id = view_of(client_id),
+                                    .username = view_of(username),
+                                    .password = view_of(password) };
     struct buffer  props, will_props;
 
     c.will.topic = view_of(mqtt_setting_text(s->will, "topic", ""));

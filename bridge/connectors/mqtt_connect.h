@@ -24,6 +24,7 @@ struct mqtt_login {
     const char               *client_id;
     const char               *former_id;    /* used in place of client_id while the server has its session; or NULL */
     bool                      clean;
+    uint32_t                  expiry_s;     /* of a persistent session, unless the settings have one; 0: without end */
     uint64_t                  term;         /* not 0: other nodes may have used the session before this term */
     uint64_t                  timeout_ms;
     struct mqtt_provider     *provider;     /* or NULL */

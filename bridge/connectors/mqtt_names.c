@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bridge/connectors/mqtt_defaults.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/mem.h"
@@ -147,6 +148,21 @@ static void read_generated_names(struct mqtt_names *n, const char *connector)
         join_two_way_bridge(n, connector);
     else if (n->two_way.source && p->is_source)
         n->count = 0;
+}
+
+bool mqtt_connector_has_default_session(const struct connector_place *connector)
+{
+    const struct mqtt_server *s = connector->server;
+    struct conf              *conf;
+    struct mqtt_two_way       two_way;
+
+    if (!view_eq_str(own_type(connector), "mqtt") || ids_of_node(s->static_clientids, connector->node))
+        return false;
+    conf = broker_conf(sinks_broker());
+    mqtt_two_way_read(&two_way, conf, connector, own_name(connector));
+    mqtt_two_way_fini(&two_way);
+    conf_unref(conf);
+    return two_way.has_default_session;
 }
 
 bool mqtt_names_may_be_outdated(const struct mqtt_names *n)

@@ -45,6 +45,7 @@ struct pool {
     uint64_t            follow_at_ms;
     uint64_t            reached_ms;  /* without lanes: when the server was last seen to listen */
     struct former_session former;
+    uint64_t            filters_due_ms; /* when the recorded subscriptions are next compared with the settings */
     unsigned            gathered;    /* since it settled last */
     size_t              gathered_bytes;
 };
@@ -74,6 +75,11 @@ bool mqtt_pool_send(void *link, struct batch *d);
 
 /* One step, between two turns of a source, when all that it has read is stored. It may add or remove the last lane. */
 void mqtt_pool_retire_former_session(struct pool *p);
+
+/* ---- mqtt_session_record.c; between two turns of a source, and may wait for the cluster ---- */
+
+/* Removes from a default session the subscriptions that have left the settings, as a clean start would. */
+void mqtt_pool_remove_old_subscriptions(struct pool *p);
 
 /* ---- mqtt_receive.c ---- */
 

@@ -263,6 +263,16 @@ static json_t *kept_settings(const struct call *c, enum bridge_part part)
     return json_is_object(kept) ? kept : json_object();
 }
 
+/* The default of clean_start depends on the connector's actions and sources, so writing it back must not fix its value. */
+static void keep_default_clean_start(const struct call *c, const json_t *shown, json_t *sent)
+{
+    const struct conf_value *of_type = conf_value_get(c->conf->connectors, type_in(c->path[0]));
+    bool is_written = conf_value_get(conf_value_get(of_type, name_in(c->path[0])), VIEW("clean_start")) != NULL;
+
+    if (!is_written && json_equal(json_object_get(shown, "clean_start"), json_object_get(sent, "clean_start")))
+        (void)json_object_del(sent, "clean_start");
+}
+
 static void change(struct call *c)
 {
     enum bridge_part part = part_of(c);
@@ -273,6 +283,8 @@ static void change(struct call *c)
         return;
     }
     value = sent_settings(c);
+    if (part == BRIDGE_CONNECTORS)
+        keep_default_clean_start(c, before, value);
     (void)json_object_set(value, "created_at", json_object_get(before, "created_at"));
     (void)json_object_set_new(value, "last_modified_at", now());
     if (write_part(c, part, type_in(c->path[0]), name_in(c->path[0]), value))

@@ -1,0 +1,111 @@
+"""The session of an MQTT bridge on the other broker."""
+import pytest
+
+from support.nodes.api import Api
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok
+from support.nodes.data_path import DataPath, rule
+from support.nodes.edge import mqtt
+from support.servers.mqtt_peers import Upstream
+from support.waiting import eventually
+
+VERSIONS = ["proto_ver = v5", "bridge_mode = true"]
+ACTION = 'actions.mqtt.old { connector = old, parameters { payload = "${payload}", qos = "${qos}" } }\n'
+
+
+def inbound(up, settings):
+    return (f'profile = secure, dashboard.default_password = public\nconnectors.mqtt.old {{ server = "127.0.0.1:{up.port}", {settings} }}\n'
+            'sources.mqtt.old { connector = old, parameters { topic = "plant/#", no_local = true } }\n' +
+            rule("from_old", 'SELECT * FROM "$bridges/mqtt:old"', {"function": "relay", "args": {"origin": "mqtt:old"}}))
+
+
+def two_way(up, settings):
+    return inbound(up, settings) + ACTION + rule("to_old", 'SELECT * FROM "plant/#"', "mqtt:old")
+
+
+def historian(node, topic=None):
+    return mqtt(node.port(), "historian", topic, version=4, clean=False)
+
+
+def payloads_until(client, last):
+    seen = set()
+    while last not in seen:
+        seen.add(client.message().payload.decode())
+    return seen
+
+
+def write_back(api, path, **changes):
+    answer = api.put(path, {**api.get(path).json, **changes})
+    assert answer.status == 200, answer.json
+    return answer.json
+
+
+def misses_a_message(up, b, end):
+    """Whether a message is missed that the other broker takes while `b` is down."""
+    b.await_connected("mqtt:old", "sources")
+    historian(b, "plant/#").disconnect()
+    end()
+    with mqtt(up.port, "plc") as plc:
+        plc.publish("plant/value", f"during {end.__name__}", qos=1)
+        b.start().await_connected("mqtt:old", "sources")
+        plc.publish("plant/value", f"after {end.__name__}", qos=1)
+    with historian(b) as reader:
+        return f"during {end.__name__}" not in payloads_until(reader, f"after {end.__name__}")
+
+
+@pytest.mark.parametrize("settings", VERSIONS)
+def test_a_two_way_bridge_misses_nothing_at_a_restart(settings):
+    with Upstream() as up, DataPath(two_way(up, settings)) as b:
+        assert not misses_a_message(up, b, b.kill9)
+        assert write_back(b.api, "/connectors/mqtt:old")["clean_start"] is False
+        write_back(b.api, "/sources/mqtt:old")
+        assert not misses_a_message(up, b, b.stop)
+
+
+def test_only_a_chosen_clean_start_ends_the_default():
+    with Upstream() as up, DataPath(inbound(up, "proto_ver = v5")) as b:
+        assert write_back(b.api, "/connectors/mqtt:old")["clean_start"] is True
+        assert b.api.post("/actions", {"type": "mqtt", "name": "old", "connector": "old", "parameters": {}}).status == 201
+        assert b.api.get("/connectors/mqtt:old").json["clean_start"] is False
+        write_back(b.api, "/connectors/mqtt:old", clean_start=True)
+        assert write_back(b.api, "/connectors/mqtt:old")["clean_start"] is True
+        assert misses_a_message(up, b, b.stop)
+
+
+def test_a_filter_that_leaves_the_settings_leaves_the_default_session():
+    with Upstream() as up, DataPath(two_way(up, "proto_ver = v5")) as b, mqtt(up.port, "plc") as plc, historian(b, "plant/#") as reader:
+        b.await_connected("mqtt:old", "sources")
+        b.write_conf(b.conf_file.read_text().replace('topic = "plant/#"', 'topic = "plant/kept"'))
+        ok(b, "conf", "reload")
+        b.await_connected("mqtt:old", "sources")
+        for name in ("removed", "kept"):
+            plc.publish(f"plant/{name}", name, qos=1)
+        assert payloads_until(reader, "kept") == {"kept"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["kill9", "stop"])
+@pytest.mark.parametrize("settings", VERSIONS)
+def test_three_nodes_miss_nothing_when_each_restarts(settings, end):
+    with Upstream("log_type all") as up, mqtt(up.port, "plc", keepalive=0) as plc:
+        cluster = Cluster(3, "durable.shards = 1\n" + two_way(up, settings), timeout_scale=1)
+        with cluster as nodes:
+            eventually(up.subscribers)
+            historian(nodes[0], "plant/#").disconnect()
+            write_back(Api(nodes[0]).login(), "/connectors/mqtt:old")
+            sent = []
+
+            def publish_until(step):
+                def publish():
+                    sent.append(str(len(sent)))
+                    plc.publish("plant/value", sent[-1], qos=1)
+                    return step.done()
+
+                eventually(publish)
+                step.result()
+
+            for node in nodes:
+                publish_until(cluster.threads.submit(getattr(node, end)))
+                publish_until(cluster.threads.submit(node.start))
+            with historian(nodes[0]) as reader:
+                assert payloads_until(reader, sent[-1]) == set(sent)
