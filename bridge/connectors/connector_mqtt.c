@@ -39,6 +39,7 @@ static void close_lanes(struct pool *p, bool for_good)
     free(p->lanes);
     p->lanes = NULL;
     p->count = 0;
+    p->record_due_ms = 0;
     p->former = (struct former_session){ 0 };
     mqtt_filters_fini(&p->followed);
 }
@@ -46,8 +47,10 @@ static void close_lanes(struct pool *p, bool for_good)
 static void close_pool(void *link)
 {
     struct pool *p = link;
+    bool         is_stopping = p->place->stopping && atomic_load(p->place->stopping);
 
-    close_lanes(p, p->names.is_probe || (p->place->stopping && atomic_load(p->place->stopping)));
+    mqtt_pool_record_end(p, is_stopping);
+    close_lanes(p, p->names.is_probe || is_stopping);
     template_free(p->topic);
     template_free(p->qos);
     template_free(p->retain);
@@ -68,7 +71,7 @@ static bool needs_session(const struct pool *p)
     return a && !p->provider && (p->names.key_prefix || (strcmp(a->qos, "0") != 0 && strcmp(a->qos, "1") != 0));
 }
 
-static bool starts_clean(const struct pool *p)
+bool mqtt_pool_starts_clean(const struct pool *p)
 {
     if (p->names.two_way.has_default_session && p->names.two_way.term)
         return false;
@@ -89,7 +92,7 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
 {
     char                    *full_id, *key = NULL;
     char                    *id = mqtt_name(&p->names, i, &full_id);
-    bool                     clean = starts_clean(p);
+    bool                     clean = mqtt_pool_starts_clean(p);
     uint64_t                 term = p->names.two_way.cluster[0] ? p->names.two_way.term : 0;
     struct mqtt_login        login = mqtt_pool_login(p, id, clean);
     struct mqtt_link        *link;
@@ -99,13 +102,15 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
     login.term = term;
     login.expiry_s = p->names.two_way.has_default_session ? DEFAULT_SESSION_EXPIRY_S : 0;
     login.former_id = p->server->clean_start || term || p->names.receiver_count == 0 ? NULL : full_id;
-    link = mqtt_link_open(&(struct mqtt_link_options){ .login = login,
-                                                       .share_key = key,
-                                                       .self = p->names.self,
-                                                       .receivers = p->names.receivers,
-                                                       .receiver_count = p->names.receiver_count,
-                                                       .data_dir = clean ? NULL : p->place->conf->data_dir },
-                          error, error_size);
+    link =
+        mqtt_link_open(&(struct mqtt_link_options){ .login = login,
+                                                    .share_key = key,
+                                                    .self = p->names.self,
+                                                    .receivers = p->names.receivers,
+                                                    .receiver_count = p->names.receiver_count,
+                                                    .on_connack = p->names.is_probe ? NULL : mqtt_report_lost_session,
+                                                    .data_dir = clean ? NULL : p->place->conf->data_dir },
+                       error, error_size);
     free(key);
     free(id);
     free(full_id);

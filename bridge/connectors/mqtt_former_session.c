@@ -45,6 +45,7 @@ static void remove_session(const struct pool *p, struct mqtt_link *link, bool ma
     char *full_id, *id = mqtt_name_outside_bridge(&p->names, &full_id);
 
     mqtt_link_close(link, true);
+    mqtt_pool_forget_session(p, id);
     mqtt_link_close(log_in(p, id, NULL, true), true);
     if (full_id && may_have_full_id)
         mqtt_link_close(log_in(p, full_id, NULL, true), true);

@@ -53,6 +53,7 @@ struct mqtt_progress mqtt_link_progress(struct mqtt_link *l)
 
     mqtt_connection_note_progress(c);
     progress = c->progress;
+    progress.heard_ms = c->heard_ms;
     (void)mqtt_connection_unlock(c, ST_OK);
     return progress;
 }

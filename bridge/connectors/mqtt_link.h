@@ -29,6 +29,8 @@ struct mqtt_link_options {
     struct mqtt_receiver        self;         /* name NULL: the link only sends */
     const struct mqtt_receiver *receivers;    /* all sources of the connection */
     size_t                      receiver_count;
+    /* Called once for each new connection, before any link uses it; or NULL. */
+    void (*on_connack)(const struct mqtt_link_options *o, const struct mqtt_limits *limits);
     const char                 *data_dir;     /* not NULL: QoS 2 exchanges outlast the connection; login.clean is false */
 };
 
@@ -72,6 +74,7 @@ MUST_USE bool mqtt_links_wait(struct mqtt_link *const *links, size_t count, uint
 struct mqtt_progress {
     uint64_t pings_sent, pings_answered; /* on the connection */
     uint64_t moved_ms;                   /* monotonic: when the line was last seen to carry a backlog; 0: never */
+    uint64_t heard_ms;                   /* monotonic: when the server last sent something */
     bool     exceeded_quota;             /* the server has ended the connection for that reason */
 };
 struct mqtt_progress mqtt_link_progress(struct mqtt_link *l);

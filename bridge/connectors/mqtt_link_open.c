@@ -145,18 +145,21 @@ bool mqtt_link_is_up(const char *key_prefix)
     return up;
 }
 
-static void establish(struct mqtt_connection *c, const struct mqtt_login *login, const char *data_dir)
+static void establish(struct mqtt_connection *c, const struct mqtt_link_options *o)
 {
+    const struct mqtt_login *login = &o->login;
     char           error[200] = "stopped";
     struct stream *stream = mqtt_connect(login, &c->limits, &c->in, error, sizeof(error));
 
+    if (stream && o->on_connack)
+        o->on_connack(o, &c->limits);
     (void)pthread_mutex_lock(&c->lock);
     c->stream = stream;
     if (stream) {
         c->id_count = c->limits.window + MQTT_CONTROL_IDS;
-        if (data_dir) {    /* a second window of IDs for exchanges that are left over */
+        if (o->data_dir) {    /* a second window of IDs for exchanges that are left over */
             c->session =
-                mqtt_session_open(login, &c->limits, min_u32(c->id_count + c->limits.window, UINT16_MAX), data_dir);
+                mqtt_session_open(login, &c->limits, min_u32(c->id_count + c->limits.window, UINT16_MAX), o->data_dir);
             c->id_count = mqtt_session_id_count(c->session);
         }
         c->ids = mem_zalloc(c->id_count * sizeof(*c->ids));
@@ -185,7 +188,7 @@ struct mqtt_link *mqtt_link_open(const struct mqtt_link_options *o, char *error,
     c->refs++;
     (void)pthread_mutex_unlock(&shared.lock);
     if (is_new)
-        establish(c, &o->login, o->data_dir);
+        establish(c, o);
     while (!atomic_load(&c->opened) && !server_is_given_up())
         (void)!server_wait_any(NULL, 0, clock_monotonic_ms() + OPENING_POLL_MS);
     (void)pthread_mutex_lock(&c->lock);

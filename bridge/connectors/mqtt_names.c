@@ -178,6 +178,14 @@ bool mqtt_names_may_be_outdated(const struct mqtt_names *n)
     return !is_removed && (has_other_settings || mqtt_two_way_has_moved(&n->two_way));
 }
 
+bool mqtt_names_are_removed(const struct mqtt_names *n)
+{
+    bool is_removed;
+
+    conf_unref(current_conf(n->_place, &is_removed));
+    return is_removed;
+}
+
 bool mqtt_names_read(struct mqtt_names *n, const struct connector_place *place, char *error, size_t error_size)
 {
     const struct mqtt_server *s = place->server;

@@ -36,6 +36,8 @@ MUST_USE bool mqtt_names_read(struct mqtt_names *n, const struct connector_place
 void          mqtt_names_fini(struct mqtt_names *n);
 /* Whether other settings are in force, or a two-way bridge has moved, so that generated names may be others now. */
 bool mqtt_names_may_be_outdated(const struct mqtt_names *n);
+/* Whether the action or source has left the settings in force. */
+bool mqtt_names_are_removed(const struct mqtt_names *n);
 /* The ID of connection i < count, and in *full the unshortened one, or NULL if it is the same. Both to be freed. */
 char *mqtt_name(const struct mqtt_names *n, size_t i, char **full);
 /* The same for the first connection that it would have without its two-way bridge. */

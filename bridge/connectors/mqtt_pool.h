@@ -45,6 +45,7 @@ struct pool {
     uint64_t            follow_at_ms;
     uint64_t            reached_ms;  /* without lanes: when the server was last seen to listen */
     struct former_session former;
+    uint64_t            record_due_ms;  /* when its sessions are next recorded; 0: they have not been */
     uint64_t            filters_due_ms; /* when the recorded subscriptions are next compared with the settings */
     unsigned            gathered;    /* since it settled last */
     size_t              gathered_bytes;
@@ -58,6 +59,7 @@ MUST_USE enum status mqtt_pool_open(const struct connector_place *at, struct mqt
                                     char *error, size_t error_size);
 /* It points to the pool and to `client_id`. */
 struct mqtt_login mqtt_pool_login(const struct pool *p, const char *client_id, bool clean);
+bool              mqtt_pool_starts_clean(const struct pool *p);
 MUST_USE bool mqtt_pool_open_lane(const struct pool *p, size_t i, char *error, size_t error_size);
 /* Between two batches or turns: opens other connections if a two-way bridge has begun, ended or moved. False: the link is lost. */
 MUST_USE bool mqtt_pool_follow_bridge(struct pool *p, char *error, size_t error_size);
@@ -80,6 +82,14 @@ void mqtt_pool_retire_former_session(struct pool *p);
 
 /* Removes from a default session the subscriptions that have left the settings, as a clean start would. */
 void mqtt_pool_remove_old_subscriptions(struct pool *p);
+/* Records from time to time that the source's persistent sessions exist. */
+void mqtt_pool_record_sessions(struct pool *p);
+/* Before any pool closes: records when a failed connection last worked, or forgets the sessions of a deleted source. */
+void mqtt_pool_record_end(const struct pool *p, bool is_stopping);
+/* The source has removed this session itself. */
+void mqtt_pool_forget_session(const struct pool *p, const char *client_id);
+/* mqtt_link_options.on_connack: raises an alarm if a recorded session is gone. Does not wait. */
+void mqtt_report_lost_session(const struct mqtt_link_options *o, const struct mqtt_limits *limits);
 
 /* ---- mqtt_receive.c ---- */
 

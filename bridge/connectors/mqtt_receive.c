@@ -236,6 +236,7 @@ bool mqtt_pool_receive(void *link, struct inflow *to, char *error, size_t error_
     mqtt_pool_retire_former_session(p);
     if (p->count == 0)
         return mqtt_pool_wait_for_bridge(p, error, error_size);
+    mqtt_pool_record_sessions(p);
     mqtt_pool_remove_old_subscriptions(p);
     /* It is no failure that the node which has the bridge now has taken the session over. */
     return receive_turn(p, to, error, error_size) ||

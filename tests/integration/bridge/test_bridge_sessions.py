@@ -1,4 +1,6 @@
 """The session of an MQTT bridge on the other broker."""
+import time
+
 import pytest
 
 from support.nodes.api import Api
@@ -109,3 +111,38 @@ def test_three_nodes_miss_nothing_when_each_restarts(settings, end):
                 publish_until(cluster.threads.submit(node.start))
             with historian(nodes[0]) as reader:
                 assert payloads_until(reader, sent[-1]) == set(sent)
+            assert not any("source_session_lost" in node.log_text() for node in nodes)
+
+
+def lost_sessions(b):
+    return [alarm["details"] for alarm in b.api.get("/alarms", activated="true").json["data"] if alarm["name"] == "source_session_lost/old"]
+
+
+@pytest.mark.parametrize("conf, settings, has_session", [(two_way, "proto_ver = v5", True), (inbound, "clean_start = false", True), (inbound, "", False)])
+def test_a_lost_session_raises_an_alarm_with_its_period(conf, settings, has_session):
+    began_ms = time.time() * 1000
+    with Upstream("log_type all") as up, DataPath(conf(up, settings)) as b:
+        b.await_connected("mqtt:old", "sources")
+        b.stop()
+        b.start().await_connected("mqtt:old", "sources")
+        assert lost_sessions(b) == []
+        b.kill9()
+        lost_ms = time.time() * 1000
+        mqtt(up.port, up.subscribers()[-1]).disconnect()
+        b.start().await_connected("mqtt:old", "sources")
+        assert [began_ms < lost["from_ms"] <= lost_ms <= lost["to_ms"] for lost in lost_sessions(b)] == [True] * has_session
+
+
+def test_the_session_of_a_running_source_is_missed_and_that_of_a_deleted_one_is_not():
+    with Upstream("log_type all") as up, DataPath(inbound(up, "clean_start = false")) as b:
+        b.await_connected("mqtt:old", "sources")
+        text = b.conf_file.read_text()
+        b.write_conf(text.replace("sources.mqtt.old", "# "))
+        ok(b, "conf", "reload")
+        mqtt(up.port, up.subscribers()[-1]).disconnect()
+        b.write_conf(text)
+        ok(b, "conf", "reload")
+        b.await_connected("mqtt:old", "sources")
+        assert lost_sessions(b) == []
+        mqtt(up.port, up.subscribers()[-1]).close()
+        eventually(lambda: lost_sessions(b))
