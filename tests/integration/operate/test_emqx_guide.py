@@ -133,6 +133,8 @@ def prepared(home, old, nodes):
         plant = Plant(stack, home, old, nodes)
         plant.retain("old", setpoint="100", order="1", recipe="a")
         plant.run_guide("deploy/from-emqx.md: Prepare")
+        limits = plant.apis["old"].get("/configs/global_zone").json
+        assert (limits["mqtt"]["max_mqueue_len"], limits["force_shutdown"]["enable"]) == (100000, False)
         plant.retain("old", setpoint="80", order="")
         plant.await_retained("new", setpoint="80", order="", recipe="a")
         plant.check_nothing_is_missing()
@@ -175,6 +177,76 @@ def test_the_way_back_stops_at_a_refused_subscription(tmp_path):
             **os.environ, **variables(old.port(), new, tmp_path), "OLD_API": f"http://127.0.0.1:{old.api_port()}", "API_KEY": "move:secret", "GROUP": "."})
         assert shell.returncode == 1 and "the session of worker could not be copied" in shell.stderr, shell.stderr
         come(old, "worker", present=False).close()
+
+
+@pytest.fixture
+def pair(tmp_path):
+    """Two brokers without a bridge. run() has the guide's functions."""
+    (tmp_path / "keys").write_text("move:secret\n")
+    (tmp_path / "mainspring").symlink_to(os.path.abspath(binary()))
+    conf = f'profile = secure, api_key.bootstrap_file = "{tmp_path}/keys"\n'
+    with Broker(conf) as old, Broker(conf) as new:
+        def run(commands):
+            return subprocess.run(["bash", "-c", blocks_of("deploy/from-emqx.md: Prepare")[0][0] + commands], capture_output=True, text=True,
+                                  timeout=TIMEOUT_S, env={**os.environ, **variables(old.port(), new, tmp_path), "API_KEY": "move:secret", "GROUP": ".",
+                                                          "OLD_API": f"http://127.0.0.1:{old.api_port()}", "PATH": f"{tmp_path}:{os.environ['PATH']}"})
+
+        yield old, new, run
+
+
+@pytest.mark.slow
+def test_a_session_that_was_left_behind_replays_nothing(pair):
+    """`late` is off during the move, `cut` still looks connected to the old broker, and `off` never moves."""
+    old, new, run = pair
+
+    def create_sessions(guide):
+        shell = run(blocks_of(f"deploy/from-emqx.md: {guide}")[0][0])
+        assert shell.returncode == 0, shell.stderr
+
+    def publish(payload, *brokers):
+        for b in brokers:
+            assert Api(b, basic("move", "secret")).post("/publish", {"topic": "cmd", "payload": payload, "qos": 1}).status < 300
+
+    def collect(b, *names):
+        publish("marker", b)
+        with ExitStack() as stack:
+            return [messages_until_marker(stack.enter_context(come(b, name, present=True))) for name in names]
+
+    with come(old, "late") as late, come(old, "cut") as cut, come(old, "off") as off:
+        for c in (late, cut, off):
+            c.subscribe("cmd", 1)
+        late.disconnect()
+        off.disconnect()
+        create_sessions("Switch at once")
+        publish("first", old, new)
+        assert collect(new, "late", "cut") == [[b"first"]] * 2
+        create_sessions("The way back")
+    publish("second", old, new)
+    assert collect(old, "late", "cut", "off") == [[b"second"], [b"second"], [b"first", b"second"]]
+    create_sessions("Switch at once")
+    assert collect(new, "late", "cut", "off") == [[]] * 3
+
+
+@pytest.mark.slow
+def test_access_settings_from_variables_stop_the_preparation(pair):
+    old, _, run = pair
+    old.env["EMQX_AUTHORIZATION__SOURCES"] = "[{ type = built_in_database }]"
+    old.restart()
+    shell = run(blocks_of("deploy/from-emqx.md: Prepare")[1][0])
+    assert shell.returncode == 1 and '< {"type":"built_in_database"}' in shell.stdout, shell.stdout + shell.stderr
+
+
+@pytest.mark.slow
+def test_a_queue_is_awaited_although_the_list_of_clients_shows_none(pair):
+    old, _, run = pair
+    outdated = """eval "true_$(declare -f pages)"; pages() { true_pages "$@" | jq '.data[].mqueue_len = 0'; }; sleep() { exit 7; }; await_queues old ."""
+    with come(old, "slow") as slow, come(old, "plc") as plc:
+        slow.subscribe("t", 1)
+        assert run(outdated).returncode == 0
+        for _ in range(400):
+            plc.publish("t", b"unacknowledged", 1)
+        old.barrier()
+        assert run(outdated).returncode == 7
 
 
 def test_the_bridge_carries_each_message_once_to_and_from_mosquitto(tmp_path):
