@@ -433,6 +433,7 @@ struct kafka_service *event_hub_service_new(const struct connector_place *p, cha
         (struct kafka_service){ .place = p,
                                 .answer_timeout_ms = h->server->connect_timeout + h->server->metadata_request_timeout,
                                 .default_group = "mainspring",
+                                .has_amqp_headers = true,
                                 .creates_topics = h->server->allow_auto_topic_creation,
                                 .session_timeout_ms = SESSION_TIMEOUT_MS,
                                 .configure = configure,

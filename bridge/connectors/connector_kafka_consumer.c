@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "bridge/connectors/kafka.h"
+#include "bridge/connectors/kafka_amqp_headers.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -223,13 +224,15 @@ static struct value encode(const char *mode, const void *bytes, size_t len, stru
     return value_string(buffer_view(encoded));
 }
 
-static void take(const struct kafka_source *source, struct inflow *to, const rd_kafka_message_t *m)
+static void take(const struct link_kafka *l, const rd_kafka_message_t *m)
 {
     static const char *const ts_types[] = {
         [RD_KAFKA_TIMESTAMP_NOT_AVAILABLE] = "undefined",
         [RD_KAFKA_TIMESTAMP_CREATE_TIME] = "create",
         [RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME] = "append",
     };
+    const struct kafka_source *source = l->place->parameters;
+    struct amqp_uuid_text  *uuids = NULL;
     struct buffer           key, payload;
     struct value            headers = { .type = VALUE_MAP };
     rd_kafka_headers_t     *all = NULL;
@@ -243,6 +246,10 @@ static void take(const struct kafka_source *source, struct inflow *to, const rd_
     headers.members = mem_alloc((all ? rd_kafka_header_cnt(all) + 1 : 1) * sizeof(*headers.members));
     while (all && rd_kafka_header_get_all(all, headers.count, &name, &value, &len) == RD_KAFKA_RESP_ERR_NO_ERROR)
         headers.members[headers.count++] = (struct member){ view_of(name), value_string((struct view){ value ? value : "", len }) };
+    if (l->service->has_amqp_headers && headers.count > 0) {
+        uuids = mem_alloc(headers.count * sizeof(*uuids));
+        amqp_properties_decode(headers.members, headers.count, uuids);
+    }
     buffer_init(&key);
     buffer_init(&payload);
 
@@ -257,7 +264,8 @@ static void take(const struct kafka_source *source, struct inflow *to, const rd_
         { VIEW("headers"), headers },
     };
 
-    inflow_take(to, columns, ARRAY_LEN(columns));
+    inflow_take(l->inflow, columns, ARRAY_LEN(columns));
+    free(uuids);
     free(headers.members);
     buffer_fini(&key);
     buffer_fini(&payload);
@@ -306,7 +314,7 @@ static bool is_passing_fetch_error(const rd_kafka_message_t *m)
 static rd_kafka_resp_err_t handle_message(struct link_kafka *l, const rd_kafka_message_t *m)
 {
     if (m->err == RD_KAFKA_RESP_ERR_NO_ERROR) {
-        take(l->place->parameters, l->inflow, m);
+        take(l, m);
         l->unsettled++;
     } else if (is_passing_fetch_error(m)) {
         log_limited(LOG_WARN, NULL, "kafka_fetch_failed source=%s topic=%s partition=%d reason=\"%s\"", l->place->id,
@@ -387,6 +395,18 @@ static rd_kafka_resp_err_t adopt_legacy_offsets(struct link_kafka *l, rd_kafka_t
     return e == RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED ? RD_KAFKA_RESP_ERR_NO_ERROR : e;
 }
 
+/* Whether a partition without an offset is newer than the group. The offsets of other members do not tell, because the members of a
+ * new group commit their first ones at the same time. */
+static bool is_added_partition(const struct link_kafka *l, const rd_kafka_topic_partition_list_t *assigned,
+                               const char *topic)
+{
+    for (int i = 0; i < assigned->cnt; i++) {
+        if (assigned->elems[i].offset >= 0 && strcmp(assigned->elems[i].topic, topic) == 0)
+            return true;
+    }
+    return l->was_assigned;
+}
+
 /* Sets the missing offsets. Unlike rd_kafka_query_watermark_offsets(), this query keeps its timeout during an outage. */
 static rd_kafka_resp_err_t apply_reset_policy(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
 {
@@ -400,7 +420,8 @@ static rd_kafka_resp_err_t apply_reset_policy(struct link_kafka *l, rd_kafka_top
 
         if (p->offset < 0)
             rd_kafka_topic_partition_list_add(missing, p->topic, p->partition)->offset =
-                is_earliest ? RD_KAFKA_OFFSET_BEGINNING : RD_KAFKA_OFFSET_END;
+                is_earliest || is_added_partition(l, partitions, p->topic) ? RD_KAFKA_OFFSET_BEGINNING
+                                                                           : RD_KAFKA_OFFSET_END;
     }
     e = rd_kafka_offsets_for_times(l->consumer, missing, OFFSETS_TIMEOUT_MS);
     for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < missing->cnt; i++) {

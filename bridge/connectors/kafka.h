@@ -46,6 +46,7 @@ struct kafka_service {
     const char                   *default_group;        /* prefix of a source's default group; NULL: EMQX's */
     bool                          requires_tls;         /* whatever ssl.enable says */
     bool                          creates_topics;       /* allow_auto_topic_creation */
+    bool                          has_amqp_headers;     /* see kafka_amqp_headers.h */
     uint32_t                      session_timeout_ms;   /* a group reassigns the partitions of a member that is silent for so long */
     void                         *link;                 /* the producer or consumer */
     const char                   *topic;                /* the one that kafka_answers() asks about; NULL: it has none, or several */

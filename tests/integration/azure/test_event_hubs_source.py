@@ -1,0 +1,54 @@
+"""The Event Hubs source: properties of AMQP senders, and partitions that are added later."""
+import json
+import subprocess
+
+import pytest
+
+from support.nodes.data_path import DataPath, rule
+from support.nodes.edge import mqtt
+from support.waiting import eventually
+
+pytestmark = pytest.mark.xdist_group("azure_services")
+
+CONSUMER = "azure_event_hub_consumer"
+
+
+def source(hubs, name):
+    login = f'authentication.password = "{hubs.connection_string(name)}"'
+    return DataPath(f"profile = secure, dashboard.default_password = public\nconnectors.{CONSUMER}.{name} {{ {hubs.connector(login)} }}\n"
+                    f"sources.{CONSUMER}.{name} {{ connector = {name}, parameters.topic = {name} }}\n" +
+                    rule(name, f'SELECT value, headers FROM "$bridges/{CONSUMER}:{name}"',
+                         {"function": "republish", "args": {"topic": "event", "qos": 1, "payload": "${.}"}}))
+
+
+def test_amqp_properties_are_decoded_and_the_text_of_kafka_senders_is_not(hubs):
+    encoded = {b"\xa1\x05alarm": "alarm", b"A": True, b"T\xfe": -2, b"q\x01\x02\x03\x04": 0x01020304, b"r\x4b\x01\x01\x01": 8454401.0, b"@": None,
+               b"\x98" + bytes(range(1, 17)): "01020304-0506-0708-090a-0b0c0d0e0f10"}
+    texts = {text.encode(): text for text in ("A", "T1", "ready", "plant")}
+    hubs.create("typed")
+    with source(hubs, "typed") as b, mqtt(b.port(), "reader", "event") as reader:
+        b.await_connected(f"{CONSUMER}:typed", "sources")
+        for headers in (encoded, texts, {**texts, b"": "", b"q\x01": "q\x01", b"\xa1\x02ok": "ok"}):
+            subprocess.run(hubs.kcat("-P", "-t", "typed", *(b"-Hh%d=%s" % pair for pair in enumerate(headers))), input=b"1\n", check=True, timeout=60)
+            assert json.loads(reader.message().payload)["headers"] == {f"h{n}": value for n, value in enumerate(headers.values())}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["stopped", "running"])
+def test_an_added_partition_is_read_from_its_beginning(hubs, name):
+    """A running source notices it after 90 seconds."""
+    hubs.create(name, 2)
+    hubs.front.addHub(name, 1)
+    hubs.write(name, "before the group", partition=0)
+    with source(hubs, name) as b:
+        mqtt(b.port(), "reader", "event", version=4, clean=False).disconnect()
+        b.await_connected(f"{CONSUMER}:{name}", "sources")
+        if name == "stopped":
+            b.stop()
+        hubs.front.addHub(name, 2)
+        hubs.write(name, "early", partition=1)
+        if name == "stopped":
+            b.start()
+        eventually(lambda: b.api.get(f"/sources/{CONSUMER}:{name}/metrics").json["metrics"]["received"], 180, pause=1)
+        with mqtt(b.port(), "reader", version=4, clean=False) as reader:
+            assert json.loads(reader.message().payload)["value"] == "early"
