@@ -221,3 +221,13 @@ def test_a_proxy_that_refuses_the_login_is_named(cloud, vault, proxies, kind):
         with Broker(conf + 'node.cookie = "azurekv://plant/sdk"'):
             pass
     assert "guessed" not in str(failure.value)
+
+
+def test_a_chain_with_its_leaf_last_is_served(cloud, vault, tmp_path):
+    root = Authority(tmp_path, "root")
+    ca = Authority(tmp_path, "issuing", issuer=root)
+    ca.issue("last", extensions=SERVER)
+    vault.setSecret("reversed", (ca.folder / "last.key").read_text() + ca.chain + (ca.folder / "last.pem").read_text().rstrip(), PEM)
+    conf = 'profile = secure, listeners.ssl.default.ssl_options { certfile = "azurekv://plant/reversed", keyfile = "azurekv://plant/reversed" }\n'
+    with Broker(conf + key_vault_conf(vault, cloud.identity("reversed")), listeners=("tcp", "ssl")) as b:
+        assert served_name(b, root) == "last"
