@@ -36,6 +36,7 @@ struct segment {
     uint64_t                first_queued_ms, last_queued_ms;    /* UTC */
     const char             *node;          /* the queue's, which is the same after a failover */
     bool                    may_divide;    /* every node can write a plan with several objects */
+    bool                    may_use_arrivals; /* every node knows segment_record_arrival_ms() */
 };
 
 /* One attempt to write a planned segment. */
@@ -60,6 +61,8 @@ void segment_seek(struct segment_job *job, uint64_t first);
 MUST_USE bool segment_next(struct segment_job *job, struct value *record);
 /* Whether a repair has queued the current record. */
 bool segment_record_is_repair(struct segment_job *job);
+/* Store time at which the current record's message first arrived, which a repair repeats. 0: the record does not say. */
+uint64_t segment_record_arrival_ms(struct segment_job *job);
 /* Makes a dead letter of the current record. Only in a last pass, when the object is stored. */
 void segment_reject(struct segment_job *job, const char *why);
 

@@ -13,6 +13,7 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/unicode.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
 #include "storage/queue/queue_sources.h"
 
 enum {
@@ -158,6 +159,20 @@ bool segment_record_is_repair(struct segment_job *job)
     return run->is_repair;
 }
 
+/* The identity of a window's result has another time, which may come from a device. */
+uint64_t segment_record_arrival_ms(struct segment_job *job)
+{
+    enum { QUEUEING_MAX_MS = 60000 };
+    const struct queue_cursor *c = &run_of(job)->cursor;
+    uint64_t                   time_ms, n;
+    bool                       is_near_queueing;
+
+    if (!record_identity(c->record, &time_ms, &n))
+        return 0;
+    is_near_queueing = max_u64(time_ms, c->time_ms) - min_u64(time_ms, c->time_ms) <= QUEUEING_MAX_MS;
+    return is_near_queueing || segment_record_is_repair(job) ? time_ms : 0;
+}
+
 /* ---- leaving the queue ---- */
 
 /* The window holds only the rejected records, and the last one to be committed. */
@@ -295,6 +310,7 @@ static void plan_segment(struct segment_run *run)
         return;
     run->job.end = g.end;
     g.may_divide = node_state_all_know(sinks_broker()->state, LINK_FEATURE_SEGMENT_PARTS);
+    g.may_use_arrivals = node_state_all_know(sinks_broker()->state, LINK_FEATURE_0_6);
     l->type->segments->plan(l->handle, &run->job, &g, buffer_view(&run->plan.text), &text);
     if (!run->job.interrupted)
         store_plan(run, g.end, text);

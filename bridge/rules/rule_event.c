@@ -102,12 +102,14 @@ COLUMN(timestamp)
 
 COLUMN(metadata)
 {
-    *out = (struct value){ .type = VALUE_MAP, .members = eval_alloc(e, 2 * sizeof(struct member)), .count = 1 };
+    *out = (struct value){ .type = VALUE_MAP, .members = eval_alloc(e, 3 * sizeof(struct member)), .count = 1 };
     if (!out->members)
         return false;
     out->members[0] = (struct member){ VIEW("rule_id"), value_string(view_of(event->rule_id)) };
-    if (event->replay)
+    if (event->replay) {
         out->members[out->count++] = (struct member){ VIEW("replay_id"), value_string(view_of(event->replay->id)) };
+        out->members[out->count++] = (struct member){ VIEW("replay_row"), value_int((int64_t)event->results + 1) };
+    }
     return true;
 }
 

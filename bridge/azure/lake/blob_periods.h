@@ -8,6 +8,8 @@
  *      field               the member of a record that has its time in Unix milliseconds
  *      earliest, latest    the times that are believed; any other record counts as having the time `fallback`
  *      fallback
+ *      own_arrival         [behind, ahead, UTC minus store time], from level 15. For a record that has its message's arrival, the
+ *                          believed times lie around that arrival, which is also the fallback. So a repair finds the same folder.
  *      period              the length of a period in milliseconds
  *      parts               [[start of the period, first record, last record, has a repair], ...], ascending by first record
  *
@@ -38,6 +40,9 @@ struct blob_part {
 struct blob_parts {
     struct view       field; /* borrowed from the filing or the JSON */
     uint64_t          earliest_ms, latest_ms, fallback_ms, period_ms;
+    bool              uses_own_arrival;
+    uint64_t          max_behind_ms, max_ahead_ms;
+    int64_t           clock_offset_ms;
     struct blob_part *items;
     size_t            count;
 };
@@ -49,7 +54,7 @@ MUST_USE bool blob_parts_read(struct blob_parts *p, const json_t *json);
 void          blob_parts_fini(struct blob_parts *p);
 
 /* Records are added in ascending order. False: the record would need more than BLOB_PARTS_MAX parts, and is not added. */
-MUST_USE bool    blob_parts_add(struct blob_parts *p, const struct value *record, uint64_t number, bool is_repair);
+MUST_USE bool    blob_parts_add(struct blob_parts *p, struct segment_job *job, const struct value *record);
 MUST_USE json_t *blob_parts_json(const struct blob_parts *p);
-/* The start of the record's period. */
-uint64_t blob_parts_period_of(const struct blob_parts *p, const struct value *record);
+/* The start of the period of the job's current record. */
+uint64_t blob_parts_period_of(const struct blob_parts *p, struct segment_job *job, const struct value *record);

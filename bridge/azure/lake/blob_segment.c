@@ -68,7 +68,7 @@ static void survey_records(const json_t *spec, struct segment_job *job, struct s
     segment_rewind(job);
     for (g->end = g->first; segment_next(job, &record); g->end++) {
         if ((writer && record.type == VALUE_MAP && !format->survey(writer, &record)) ||
-            (parts && !blob_parts_add(parts, &record, job->number, segment_record_is_repair(job))))
+            (parts && !blob_parts_add(parts, job, &record)))
             break;
     }
     if (writer)
@@ -198,7 +198,7 @@ static bool prepare_row(struct attempt *a, const struct value *record)
 static bool next_of_part(struct attempt *a, struct value *record)
 {
     while (segment_next(a->job, record) && a->job->number <= a->part.last) {
-        if (a->parts.count == 0 || blob_parts_period_of(&a->parts, record) == a->part.start_ms)
+        if (a->parts.count == 0 || blob_parts_period_of(&a->parts, a->job, record) == a->part.start_ms)
             return true;
     }
     return false;

@@ -38,7 +38,8 @@ TABLES = ("messages", "measurements", "events", "completeness", "readings", "vib
 READINGS = """SELECT topic, tag, ts, received, value, CAST(value_int AS VARCHAR) AS value_int, value_bool, value_text, value_json, unit, ma,
                      quality, reason, gap, "repeat" FROM measurements WHERE {} ORDER BY received, ts"""
 # DuckDB's words for OPENJSON.
-GAPS = """, (SELECT CAST(j->>'from' AS TIMESTAMPTZ) AS gap_from, CAST(j->>'to' AS TIMESTAMPTZ) AS gap_to, j->>'reasons' AS reasons
+GAPS = """, (SELECT CAST(j->>'from' AS TIMESTAMPTZ) AS gap_from, CAST(j->>'to' AS TIMESTAMPTZ) AS gap_to, j->>'reasons' AS reasons,
+                    CAST(j->>'accepted_at' AS TIMESTAMPTZ) AS accepted_at, j->>'accepted_by' AS accepted_by, j->>'note' AS note
              FROM (SELECT unnest(json_extract(c.known_gaps, '$[*]')) AS j)) AS g"""
 
 
@@ -121,7 +122,7 @@ class Deployment:
             if re.search(pattern := rf"\b(FROM|JOIN) {table}(_stored)?\b", sql):
                 if not (files := self.lake.download("plant", f"{table}/")):
                     return []
-                sql = re.sub(pattern, rf"\1 read_parquet({files}, hive_partitioning = true, filename = true)", sql)
+                sql = re.sub(pattern, rf"\1 read_parquet({files}, hive_partitioning = true, filename = true, union_by_name = true)", sql)
         return self.lake.readers.duckdb(sql)
 
     def incomplete_sites(self, start, end):
