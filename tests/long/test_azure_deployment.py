@@ -221,6 +221,8 @@ case "$*" in
     *Microsoft.Devices/IotHubs* | *enrollment-group\\ list* | *lastOutputEventTime*) echo "$EXISTS" ;;
     *streamingjobs*) echo "${EXISTS:+/jobs/plant}" ;;
     *jobState*) echo Running ;;
+    *synapse.sql) [ -z "$SYNAPSE" ] || { echo "$SYNAPSE"; exit 1; } ;;
+    push*) [ "$(grep -c '^docker push' "$FOLDER/calls")" -gt "${REFUSALS:-0}" ] || { echo "$REFUSAL" >&2; exit 1; } ;;
 esac
 """
 
@@ -235,7 +237,7 @@ RUNS = """2027-01-03T00:09:00+00:00\tFailed\tmainspring-20270103000000
 
 def deploy(folder, *words, outputs=OUTPUTS, runs=RUNS, **variables):
     """Returns the result and the calls."""
-    for name in ("az", "docker", "git", "helm", "kubectl", "kubelogin", "sqlcmd"):
+    for name in ("az", "docker", "git", "helm", "kubectl", "kubelogin", "sleep", "sqlcmd"):
         (folder / name).write_text(STAND_IN)
         (folder / name).chmod(0o755)
     (folder / "calls").write_text("")
@@ -292,6 +294,22 @@ def test_the_private_endpoint_of_a_private_workspace_is_approved(cloud, tmp_path
 def test_a_step_ends_with_its_command(cloud, tmp_path, words, outputs, last_call):
     done, calls = deploy(tmp_path, *words, outputs=outputs)
     assert done.returncode == 0 and re.fullmatch(last_call, calls.splitlines()[-1]), done.stderr + calls
+
+
+NO_FILES = "Msg 13807, Level 16, State 1\nContent of directory on path '{}/dt=*/hh=*/*.parquet' cannot be listed.\nMsg 208, Level 16, State 1\n"
+
+
+@pytest.mark.parametrize("printed, status", [(NO_FILES.format("events"), 0), (NO_FILES.format("messages"), 1), ("Login failed", 1),
+                                             (NO_FILES.format("events") + "Msg 102, Level 15, State 1", 1)], ids=["events", "messages", "login", "syntax"])
+def test_only_a_table_without_files_is_no_failure_of_the_views(cloud, tmp_path, printed, status):
+    assert ":on error ignore" in (AZURE / "synapse.sql").read_text().partition("CREATE OR ALTER VIEW")[0]
+    assert deploy(tmp_path, "views", SYNAPSE=printed)[0].returncode == status
+
+
+@pytest.mark.parametrize("refusal, refusals, pushes", [("unauthorized", 2, 3), ("unauthorized", 99, 41), ("no space left", 2, 1)])
+def test_a_step_waits_ten_minutes_for_a_new_role(cloud, tmp_path, refusal, refusals, pushes):
+    done, calls = deploy(tmp_path, "image", "v1", REFUSAL=refusal, REFUSALS=str(refusals))
+    assert calls.count("docker push") == pushes and (done.returncode == 0) == (pushes > refusals) and refusal in done.stderr
 
 
 def test_the_script_the_pipeline_and_the_guide_name_only_steps_and_outputs_that_exist():
