@@ -19,6 +19,7 @@ enum {
     DEFAULT_MARGIN_PERCENT = 20,
     HEADROOM_MAX = 256 * MIB,
     HEADROOM_SHARES = 8,    /* one queue may use one of them */
+    EARLY_MAX = 32 * MIB,   /* what a gateway may write while room is being made */
     NEAR_HEADROOMS = 3,     /* with more room than that, nothing is stopped or dropped */
     LAST_BYTES = 4 * MIB,    /* for votes, small entries and RocksDB's own files */
     SMALL_COPY_BYTES = 4 * MIB, /* the tables and nearly empty shards: a node cannot start without them */
@@ -73,7 +74,9 @@ void disk_reserve_free_early(struct disk_reserve *r, bool is_early)
 /* Less room than this above the reserve makes the volume short. */
 static uint64_t wanted_room(const struct disk_reserve *r)
 {
-    return atomic_load(&r->_headroom) * (atomic_load(&r->_frees_early) ? 2 : 1);
+    uint64_t headroom = atomic_load(&r->_headroom);
+
+    return headroom + (atomic_load(&r->_frees_early) ? min_u64(headroom, EARLY_MAX) : 0);
 }
 
 static uint64_t reserve_of(const struct disk_reserve *r, struct disk_space space)
@@ -115,12 +118,13 @@ static void check_headroom(struct disk_reserve *r, uint64_t free_bytes, uint64_t
 {
     uint64_t headroom = headroom_of(reserve), share = headroom / HEADROOM_SHARES;
     uint64_t above = free_bytes - min_u64(free_bytes, reserve), room = above - min_u64(above, headroom);
+    uint64_t margin = (atomic_load(&r->_frees_early) ? min_u64(headroom, EARLY_MAX) : headroom) / 2;
 
     if (disk_reserve_stops_backlog(r, UINT64_MAX) && room < share)
         room = 0;
     atomic_store(&r->_room, above);
     atomic_store(&r->_headroom, headroom);
-    atomic_store(&r->_shortfall, less(reserve + wanted_room(r) + headroom / 2, free_bytes));
+    atomic_store(&r->_shortfall, less(reserve + wanted_room(r) + margin, free_bytes));
     atomic_store_explicit(&r->_backlog_room, room, memory_order_relaxed);
     atomic_store_explicit(&r->_backlog_max, room == 0 ? share : 0, memory_order_relaxed);
 }
@@ -226,6 +230,8 @@ struct disk_account disk_reserve_account(const struct disk_reserve *r)
                                   .room_bytes = atomic_load(&r->_room),
                                   .shortfall_bytes = atomic_load(&r->_shortfall),
                                   .small_bytes = atomic_load(&r->_headroom) / HEADROOM_SHARES,
+                                  .near_bytes = atomic_load(&r->_headroom) * NEAR_HEADROOMS,
+                                  .lendable_bytes = less(atomic_load(&r->_headroom), EARLY_MAX),
                                   .held_bytes = atomic_load(&r->_held),
                                   .level = level_of(r) };
 }

@@ -89,7 +89,7 @@ MUST_USE bool disk_space_of(const char *path, struct disk_space *out);
 void disk_reserve_init(struct disk_reserve *r, const struct disk_reserve_options *o);
 /* Another reserve from the next question on; both 0: it is never low. */
 void disk_reserve_set(struct disk_reserve *r, uint64_t bytes, unsigned percent);
-/* True: the volume counts as short at twice the headroom, so that room is made before links and actions stop. */
+/* True: the volume counts as short up to 32 MiB before the headroom, so that room is made before links and actions stop. */
 void disk_reserve_free_early(struct disk_reserve *r, bool is_early);
 /* `measure` returns the bytes of scratch space, and is called only near the reserve. After NULL is set, no call is running. */
 void disk_reserve_set_scratch(struct disk_reserve *r, disk_scratch_fn *measure, void *arg);
@@ -108,6 +108,8 @@ struct disk_account {
     uint64_t room_bytes;      /* above the reserve, and not promised */
     uint64_t shortfall_bytes; /* to be freed so that backlogs can go on for a while */
     uint64_t small_bytes;     /* a backlog below this size may use the headroom */
+    uint64_t near_bytes;      /* with more room than this, nothing is stopped or dropped */
+    uint64_t lendable_bytes;  /* of the headroom, for offline sessions if no link or action needs it */
     uint64_t held_bytes;      /* by the applied state: disk_reserve_set_held() */
     enum disk_level level;
 };

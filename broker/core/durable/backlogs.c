@@ -48,6 +48,7 @@ struct backlogs {
     unsigned            count;
     atomic_ullong       made_room_ms; /* monotonic; 0: not lately */
     atomic_bool         guards_gateway, is_crowded;
+    bool                is_disk_low, lends_headroom; /* the state thread's */
     struct backlog_scan scans[];      /* [shards] */
 };
 
@@ -275,11 +276,14 @@ json_t *backlogs_list(struct broker *broker)
 /* ---- making room ---- */
 
 /* What the volume lacks although the checkpoints that are due have given their space back. */
-static uint64_t bytes_to_drop(const struct durable *d)
+static uint64_t bytes_to_drop(const struct backlogs *b)
 {
-    uint64_t bytes =
-        disk_reserve_is_short(&d->disk->reserve) ? disk_reserve_account(&d->disk->reserve).shortfall_bytes : 0;
+    const struct durable *d = b->durable;
+    struct disk_account   account = disk_reserve_account(&d->disk->reserve);
+    uint64_t              bytes = disk_reserve_is_short(&d->disk->reserve) ? account.shortfall_bytes : 0;
 
+    if (b->lends_headroom && account.level < DISK_AT_RESERVE)
+        bytes -= min_u64(bytes, account.lendable_bytes);
     for (uint16_t t = 0; bytes > 0 && t < d->placement.shards; t++)
         bytes -= durable_has(d, t) ? min_u64(bytes, shard_dead_bytes(d->shards[t])) : 0;
     return bytes;
@@ -315,7 +319,24 @@ static void raise_backlog_alarm(const struct backlogs *b)
     alarm_update("offline_backlog", json_pack("{s:s?, s:s?}", "filter", x->filter, "clientid", x->client_id), message);
 }
 
-void backlogs_guard_gateway(struct backlogs *b, bool is_on)
+/* Other files may have filled the volume, so this alarm does not wait for a backlog. */
+static void warn_of_low_disk(struct backlogs *b, struct disk_account account)
+{
+    bool was_low = b->is_disk_low;
+    char message[200];
+
+    b->is_disk_low = b->guards_gateway && account.room_bytes < account.near_bytes + (was_low ? account.small_bytes : 0);
+    if (b->is_disk_low) {
+        (void)snprintf(message, sizeof(message),
+                       "the disk has %llu MB left above its reserve. Near the reserve, offline sessions lose their oldest messages",
+                       (unsigned long long)(account.room_bytes / MIB));
+        alarm_update("disk_low", json_pack("{s:I}", "free_bytes", (json_int_t)account.free_bytes), message);
+    } else if (was_low) {
+        (void)alarm_deactivate("disk_low");
+    }
+}
+
+void backlogs_guard_gateway(struct backlogs *b, bool is_on, bool has_queues)
 {
     struct disk_reserve *reserve = &b->durable->disk->reserve;
     struct disk_account  account = disk_reserve_account(reserve);
@@ -324,6 +345,8 @@ void backlogs_guard_gateway(struct backlogs *b, bool is_on)
     uint64_t             allowed_bytes = account.room_bytes / (was_crowded ? 4 : 2); /* so that it does not flap */
 
     b->guards_gateway = is_on;
+    b->lends_headroom = is_on && !has_queues;
+    warn_of_low_disk(b, account);
     b->is_crowded = matters && (bytes > allowed_bytes || disk_reserve_is_short(reserve));
     disk_reserve_free_early(reserve, matters);
     if (b->is_crowded)
@@ -373,7 +396,7 @@ void backlogs_make_room(struct backlogs *b, void (*fn)(void *arg, uint16_t shard
                         void            *arg)
 {
     const struct durable *d = b->durable;
-    uint64_t              now_ms = clock_monotonic_ms(), bytes = bytes_to_drop(d);
+    uint64_t              now_ms = clock_monotonic_ms(), bytes = bytes_to_drop(b);
     const struct backlog *x = bytes > 0 && now_ms - b->made_room_ms >= ROOM_EVERY_MS ? backlog_to_trim(b) : NULL;
 
     if (!x)

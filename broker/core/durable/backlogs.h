@@ -21,10 +21,13 @@ void                      backlogs_free(struct backlogs *b); /* NULL does nothin
 void backlogs_survey(struct backlogs *b);
 /* After each survey; `is_on` for a gateway with overflow = isolate. Offline sessions then yield before links and actions do:
  *
+ *   three times the headroom is left                             alarm disk_low
  *   their backlogs are half as large as the room that is left    QoS 0 is no longer stored for them; alarm offline_backlog
- *   twice the headroom is left                                   backlogs_make_room(), unless they are too small to matter
+ *   the headroom is nearly reached                               backlogs_make_room(), unless they are too small to matter
+ *
+ * Without `has_queues`, which are those of links, rules and files, they may also use most of the headroom.
  */
-void backlogs_guard_gateway(struct backlogs *b, bool is_on);
+void backlogs_guard_gateway(struct backlogs *b, bool is_on, bool has_queues);
 /* QoS 0 is not to be stored for offline sessions now. */
 bool backlogs_shed_qos0(const struct backlogs *b);
 /* For durable_sessions.overflow = isolate, after a survey. If the volume is short of space, names the oldest messages of the largest

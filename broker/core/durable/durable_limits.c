@@ -153,6 +153,7 @@ struct limits_round {
     uint64_t quota;
     bool makes_room;
     bool is_gateway;
+    bool has_queues;
     uint64_t            kept;    /* bytes, of all shards */
     struct shard_round  shards[];
 };
@@ -177,7 +178,7 @@ static void look_at_volume(struct limits_round *r)
     if (disk_has_failed()) /* a read that fails would end the process */
         return;
     backlogs_survey(d->backlogs);
-    backlogs_guard_gateway(d->backlogs, r->makes_room && r->is_gateway);
+    backlogs_guard_gateway(d->backlogs, r->makes_room && r->is_gateway, r->has_queues);
     if (!disk_reserve_is_short(&d->disk->reserve))
         return;
     if (r->makes_room)
@@ -297,6 +298,7 @@ void durable_limits_tick(struct worker *w)
     r->before_ms = oldest_kept_ms(w->conf);
     r->caps = (struct retention_caps){ w->conf->streams.regular_stream_retention_period, w->conf->mq.regular_queue_retention_period };
     r->is_gateway = edge_disk_is_gateway(w->broker, w->conf);
+    r->has_queues = conf_federates(w->conf) || w->conf->rule_engine.rules_count > 0 || w->conf->file_transfer.enable;
     r->makes_room = w->conf->durable_sessions.overflow == CONF_SESSIONS_ISOLATE ||
                     (w->conf->durable_sessions.overflow == CONF_SESSIONS_AUTO && r->is_gateway);
     r->quota = w->conf->durable.storage_quota ? w->conf->durable.storage_quota : UINT64_MAX;

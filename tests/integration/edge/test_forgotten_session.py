@@ -3,6 +3,8 @@ import json
 import os
 import shutil
 
+import pytest
+
 from support.faults.volume import small_volume
 from support.mqtt.durable_steps import come, subscribed
 from support.nodes.broker import Broker, let_run
@@ -53,6 +55,30 @@ def test_a_kick_gives_the_space_back_on_an_idle_gateway():
         before = shutil.disk_usage(volume).free
         ok(b, "clients", "kick", "laptop")
         eventually(lambda: shutil.disk_usage(volume).free > before + 25e6 and not {"disk_filling", "offline_backlog"} & alarms(b).keys())
+
+
+@pytest.mark.parametrize("rules, room_mb", [("", 200), ('rule_engine.rules.r.sql = "SELECT * FROM t"', 400)], ids=["plain", "rules"])
+def test_a_gateway_warns_by_free_space_and_drops_only_near_the_reserve(rules, room_mb):
+    """A larger reserve takes the place of other files, so that the volume needs little memory."""
+    def leave_room(megabytes):
+        b.write_conf(b.conf_file.read_text() + f"\ndurable.disk_reserve = {(shutil.disk_usage(volume).free >> 20) - megabytes}MB\n")
+        ok(b, "conf", "reload")
+
+    with small_volume(8192) as volume, Broker("profile = secure\ndurable.small_footprint = true\n" + rules, disk=volume) as b, \
+            client(b, "", keepalive=0) as plc:
+        b.advance_clock(2)
+        assert "disk_low" not in alarms(b)
+        leave_room(700)
+        b.hurry_until(lambda: "disk_low" in alarms(b))
+        subscribed(b, "laptop", "#", 1)
+        publish_megabytes(b, plc, "wave", 40, 1)
+        leave_room(room_mb)
+        for _ in range(3):
+            b.advance_clock(2)
+        assert "disk_dropping" not in alarms(b)
+        assert json.loads(ok(b, "data", "backlogs", "--json"))["data"][0]["messages"] == 440
+        leave_room(20)
+        b.hurry_until(lambda: "disk_dropping" in alarms(b))
 
 
 def test_the_session_yields_before_the_backlog_of_the_uplink(tmp_path):
