@@ -21,6 +21,7 @@
 #include "broker/admin/metrics/push.h"
 #include "broker/admin/probes.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/settings/agreement.h"
 #include "broker/admin/settings/digests.h"
 #include "broker/admin/settings/drift.h"
 #include "broker/admin/settings/invalid_settings.h"
@@ -29,6 +30,7 @@
 #include "broker/admin/settings/start_summary.h"
 #include "broker/admin/signon/signon.h"
 #include "broker/core/broker.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/health.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/transport/peer.h"
@@ -307,18 +309,21 @@ static void write_ports(struct admin *a, const struct buffer *ports)
 /* Each second. */
 static struct job *what_is_due(void *arg)
 {
+    static unsigned ticks;
     struct job *job;
 
     if (health_is_starting(NULL))
         return NULL;
     auth_counts_sample();
     authorization_counts_sample();
-    job = import_resumption_due(arg);
+    job = ticks++ % 2 == 0 ? agreement_due(admin_broker(arg)) : NULL; /* it may be due each second, as may others */
+    job = job ? job : import_resumption_due(arg);
     job = job ? job : part_history_due(arg);
     job = job ? job : signon_due();
     job = job ? job : completeness_watch_due(arg);
     job = job ? job : drift_due(admin_broker(arg));
-    return job ? job : push_due(arg);
+    job = job ? job : push_due(arg);
+    return job ? job : agreement_due(admin_broker(arg));
 }
 
 struct admin *admin_new(const struct admin_config *config)
@@ -384,6 +389,7 @@ static void stop_services(struct admin *a)
     push_stop();
     elsewhere_stop();
     digests_stop();
+    deletion_guard_stop();
     monitor_stop();
     part_history_stop();
     if (a->ports)

@@ -19,6 +19,7 @@
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/node/auth_store.h"
 #include "broker/core/node/data_dir.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/edge_disk.h"
 #include "broker/core/node/health.h"
@@ -89,6 +90,7 @@ static bool write_pid(const struct broker *b)
 static bool open_state(struct broker *b)
 {
     b->state = node_state_open(b->data_dir, b->conf);
+    deletion_guard_start(b);
     if (!b->state || (conf_keeps_sessions(b->conf) && !(b->durable = durable_open(b))))
         return false;
     if (b->state->membership) {

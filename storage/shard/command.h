@@ -35,6 +35,7 @@ enum command_kind {
     CMD_UNCOLLECT,
     CMD_QFAIL,
     CMD_SUPERSEDE,
+    CMD_RELIMIT = 30, /* relimit.h; from cluster level 15 on */
     CMD_LANES = 40,   /* the queues and marks of a federation peer (lane/lanes.h); from cluster level 11 on */
     CMD_PAD,          /* after a hole in the log; from cluster level 13 on */
     CMD_QUEUE = 62,   /* a command of storage/queue/queues.h, which writes this byte itself */

@@ -496,7 +496,7 @@ void filters_trim(struct shard *s, const struct apply_context *at, struct cursor
             continue;
         }
         if (f && item.n > f->floor && s->events.dropping)
-            s->events.dropping(s->owner, s, f->fid, f->floor + 1, item.n);
+            s->events.dropping(s->owner, s, f->fid, f->floor + 1, item.n, (enum trim_reason)item.reason);
         dropped = f ? filter_raise_floor(s, f, item.n) : 0;
         if (dropped == 0)
             continue;

@@ -134,7 +134,7 @@ uint64_t index_next_seq(struct shard *s, const struct apply_context *at)
 static void tell_dropping(struct shard *s, const struct filter *f, uint64_t from, uint64_t to)
 {
     if (s->events.dropping && from > 0 && from <= to)
-        s->events.dropping(s->owner, s, f->fid, from, to);
+        s->events.dropping(s->owner, s, f->fid, from, to, TRIM_QUEUE_FULL);
 }
 
 static bool drop_oldest_qos0(struct shard *s, struct filter *f)

@@ -58,11 +58,11 @@ struct shard_events {
     /* The index of a shared group is about to be removed; it can still be read. */
     void (*group_ending)(void *owner, struct shard *s, uint64_t fid);
     /* A limit is about to drop these ordinals of a filter; they can still be read. */
-    void (*dropping)(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to);
+    void (*dropping)(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why);
     /* Messages dropped on purpose. */
     void (*dropped)(void *owner, struct shard *s, enum trim_reason why, uint64_t count);
     /* The same of a queue or its dead letters; of a stream only for TRIM_QUOTA. `text` is that of the index. */
-    void (*collection_dropped)(void *owner, struct view text, bool is_queue, enum trim_reason why, uint64_t count);
+    void (*collection_dropped)(void *owner, struct shard *s, struct view text, bool is_queue, enum trim_reason why, uint64_t count);
     /* shard_collection_news() has something. */
     void (*collection_has_news)(void *owner, struct shard *s);
     /* Another replica's state has taken the place of ours: what happened in between was told to nobody. shard_watch() was

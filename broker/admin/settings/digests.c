@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "broker/admin/routing/route.h"
+#include "broker/admin/settings/agreement.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/transport/listener.h"
@@ -69,6 +70,19 @@ static struct {
     json_t         *states;   /* { "the state of listener ID": { digest } } */
     json_t         *stops;    /* main's: { ID of a listener that all nodes were to stop: the stop is past } */
 } own = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+static _Atomic(const struct conf *) described; /* only compared */
+static atomic_uint                  version;
+
+bool digests_describe(const struct conf *conf)
+{
+    return atomic_load(&described) == conf;
+}
+
+unsigned digests_version(void)
+{
+    return atomic_load(&version);
+}
 
 uint64_t digest_with(uint64_t digest, struct view text)
 {
@@ -279,6 +293,8 @@ static void on_conf_changed(UNUSED struct broker *b, const struct conf *before, 
         conf_walk(after, visit_setting, &w);
         replace_parts(&own.files, w.parts);
     }
+    atomic_store(&described, after);
+    atomic_fetch_add(&version, 1);
 }
 
 /* ---- listeners that run ---- */
@@ -351,15 +367,13 @@ void digests_stop(void)
 json_t *digests_own(struct broker *b)
 {
     const char *pod_revision = getenv("POD_REVISION");
-    json_t     *parts, *files, *states;
+    json_t     *parts, *files, *states, *limits;
+    struct conf *conf;
 
     (void)pthread_mutex_lock(&own.lock);
-    if (!own.sections) {
-        struct conf *conf = broker_conf(b);
-
+    conf = broker_conf(b);
+    if (!own.sections)
         own.sections = digest_sections(conf);
-        conf_unref(conf);
-    }
     parts = json_deep_copy(own.sections);
     files = json_deep_copy(own.files);
     states = json_deep_copy(own.states);
@@ -367,6 +381,8 @@ json_t *digests_own(struct broker *b)
     (void)json_object_update(parts, files);
     json_decref(files);
     (void)json_object_update_new(parts, states);
-    return json_pack("{s:o, s:o}", "rollout", json_sprintf("%s %s", broker_version, pod_revision ? pod_revision : ""),
-                     "parts", parts);
+    limits = agreement_own_limits(conf);
+    conf_unref(conf);
+    return json_pack("{s:o, s:o, s:o}", "rollout", json_sprintf("%s %s", broker_version, pod_revision ? pod_revision : ""),
+                     "parts", parts, "limits", limits);
 }

@@ -3,18 +3,20 @@
  * digests.h - what is in force on this node, in a form that nodes can compare.
  *
  *   { "rollout": the release, and the pod's revision on Kubernetes,
- *     "parts": { "authorization": { "digest" }, "authorization.sources.1.path": { "digest", "file" }, ... } }
+ *     "parts": { "authorization": { "digest" }, "authorization.sources.1.path": { "digest", "file" }, ... },
+ *     "limits": see agreement.h }
  *
  * A part is a top-level section, an enabled listener, its state, or the lines of a file that a setting names. Left out is what is a
  * node's own: names, addresses, paths, its certificate and key, and the tuning of its log and disk.
  *
- * Threads    digests_own(), digest_with(), digest_of_file(): any. The rest: main.
+ * Threads    start, poll, stop, expect_listener: main. The rest: any.
  */
 #include <jansson.h>
 
 #include "broker/lib/base/view.h"
 
 struct broker;
+struct conf;
 
 /* Reads the named files, now and at each reload. Does nothing on a single node. */
 void digests_start(struct broker *b);
@@ -24,6 +26,10 @@ void digests_stop(void);
 
 /* The caller owns the result. */
 json_t *digests_own(struct broker *b);
+/* False while the change to this snapshot is still being put in force, and after the next one. */
+bool digests_describe(const struct conf *conf);
+/* Grows with each change of the settings. */
+unsigned digests_version(void);
 /* Continues a digest, which begins as 0. The result is the same on every node and architecture. */
 uint64_t digest_with(uint64_t digest, struct view text);
 /* Line endings, a byte order mark and blank lines make no difference. 0: it is missing, empty or no text. */

@@ -303,7 +303,7 @@ static void on_group_ending(void *owner, struct shard *s, uint64_t fid)
     group_backlog_report(owner, s, fid);
 }
 
-static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to)
+static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, UNUSED enum trim_reason why)
 {
     struct durable *d = owner;
 
@@ -320,7 +320,7 @@ static void on_dropped(void *owner, struct shard *s, enum trim_reason why, uint6
     offline_drops_wake(d->offline_drops);
 }
 
-static void on_collection_dropped(void *owner, struct view text, bool is_queue, enum trim_reason why, uint64_t count)
+static void on_collection_dropped(void *owner, UNUSED struct shard *s, struct view text, bool is_queue, enum trim_reason why, uint64_t count)
 {
     collection_upkeep_dropped(((struct durable *)owner)->upkeep, text, is_queue, why, count);
 }

@@ -5,7 +5,8 @@
  *   $SYS/brokers/<node>/alarms/activate     {"name":"high_cpu_usage","details":{...},"message":"...","activated":true,...}
  *                             /deactivate   the same, with deactivate_at
  *
- * <data>/alarms.json has active and past ones. Those that were active when the process ended are history to the next.
+ * <data>/alarms.json has active and past ones. Those that were active when the process ended are history to the next,
+ * except messages_lost.
  *
  * Threads    on_alarm: any; published by worker 0. The file: the steward's, and main at start and end.
  */
@@ -23,10 +24,12 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/property.h"
 
 #define SAVE_S 10u    /* the file is written at most this often */
+#define SAVE_LOSSES_S 60u    /* and this often for the counts of a loss that goes on */
 
 static struct {
     pthread_mutex_t lock;
@@ -38,6 +41,8 @@ static struct {
     unsigned        saved_version;
     unsigned        age_s;            /* of the file */
     bool            was_up;
+    bool            has_unsaved_losses;
+    atomic_bool     must_save;        /* messages_lost has begun or ended */
 } alarms = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* ---- under $SYS ---- */
@@ -115,6 +120,8 @@ static void on_alarm(const struct alarm *a)
     if (log)
         log_limited(LOG_WARN, NULL, "%s name=\"%s\" message=\"%s\"",
                     a->deactivated_us ? "alarm_is_deactivated" : "alarm_is_activated", a->name, a->message);
+    if (strcmp(a->name, MESSAGE_LOSS_ALARM) == 0)
+        atomic_store(&alarms.must_save, true);
     post_news(a, publish);
 }
 
@@ -133,7 +140,8 @@ static void save(void)
 
     alarms_each(true, add_document, list);
     alarms_each(false, add_document, list);
-    if (json_text_save(alarms.path, list) != ST_OK)
+    alarms.has_unsaved_losses = json_text_save(alarms.path, list) != ST_OK; /* a full disk is a common cause of losses */
+    if (alarms.has_unsaved_losses)
         log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", alarms.path, strerror(errno));
     json_decref(list);
     alarms.saved_version = version;
@@ -156,7 +164,7 @@ static void load(void)
             continue;
         a.activated_us = (uint64_t)json_integer_value(json_object_get(o, "activate_at"));
         a.deactivated_us = (uint64_t)json_integer_value(json_object_get(o, "deactivate_at"));
-        if (a.deactivated_us == 0)
+        if (a.deactivated_us == 0 && strcmp(name, MESSAGE_LOSS_ALARM) != 0)
             a.deactivated_us = clock_unix_us();
         alarms_remember(&a);
     }
@@ -168,7 +176,10 @@ static void on_node_tick(struct broker *b)
 {
     (void)b;
     alarms.was_up = true;
-    if (++alarms.age_s >= SAVE_S && alarms_version() != alarms.saved_version)
+    alarms.has_unsaved_losses |= message_loss_update_alarm();
+    alarms.age_s++;
+    if (atomic_exchange(&alarms.must_save, false) || (alarms.age_s >= SAVE_LOSSES_S && alarms.has_unsaved_losses) ||
+        (alarms.age_s >= SAVE_S && alarms_version() != alarms.saved_version))
         save();
 }
 
@@ -234,7 +245,8 @@ void alarms_start(struct broker *b)
 void alarms_stop(struct broker *b)
 {
     (void)b;
-    if (alarms.was_up && alarms_version() != alarms.saved_version)
+    alarms.has_unsaved_losses |= message_loss_update_alarm();
+    if (alarms.has_unsaved_losses || (alarms.was_up && alarms_version() != alarms.saved_version))
         save();
     alarms_fini();
     free(alarms.path);

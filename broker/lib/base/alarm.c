@@ -111,6 +111,14 @@ static void trim_history(void)
     }
 }
 
+static void into_active(struct entry *e)
+{
+    table_add(&all.by_name, &e->item, hash_view(view_of(e->alarm.name)));
+    list_push_front(&all.active, &e->link);
+    all.version++;
+    metric_inc(METRIC_ALARMS_COUNT);
+}
+
 static void into_history(struct entry *e)
 {
     list_push_front(&all.history, &e->link);
@@ -150,10 +158,7 @@ bool alarm_activate(const char *name, json_t *details, const char *fmt, ...)
         details = NULL;
         e->alarm.activated_us = clock_unix_us();
         e->refs++;
-        table_add(&all.by_name, &e->item, hash_view(view_of(e->alarm.name)));
-        list_push_front(&all.active, &e->link);
-        all.version++;
-        metric_inc(METRIC_ALARMS_COUNT);
+        into_active(e);
     }
     (void)pthread_mutex_unlock(&all.lock);
     json_decref(details);
@@ -224,7 +229,10 @@ void alarms_remember(const struct alarm *a)
     e = entry_new(a->name, a->message, json_incref((json_t *)a->details));
     e->alarm.activated_us = a->activated_us;
     e->alarm.deactivated_us = a->deactivated_us;
-    into_history(e);
+    if (a->deactivated_us == 0 && !find(a->name))
+        into_active(e);
+    else
+        into_history(e);
     (void)pthread_mutex_unlock(&all.lock);
 }
 

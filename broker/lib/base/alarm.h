@@ -44,7 +44,7 @@ size_t alarms_count(bool active);
 void   alarms_forget(void);
 /* How long and how many that ended are kept; forgets what is older now. */
 void   alarms_limit(size_t history_max, uint64_t history_us);
-/* One from before a restart; it is history. */
+/* One from before a restart; it is history, or still active if it has no end. The listener is not told. */
 void   alarms_remember(const struct alarm *a);
 /* Grows with every change. */
 unsigned alarms_version(void);

@@ -97,7 +97,7 @@ void collection_trim(struct shard *s, struct filter *f, uint64_t n, enum trim_re
         return;
     collection_index_of(f)->dropped += lost;
     if (s->events.collection_dropped)
-        s->events.collection_dropped(s->owner, filter_text(f), is_queue, why, lost);
+        s->events.collection_dropped(s->owner, s, filter_text(f), is_queue, why, lost);
 }
 
 /* How many of the oldest ordinals have to go. The newest message stays, whatever its size. */

@@ -1,0 +1,20 @@
+#pragma once
+/*
+ * agreement.h - compares this node with all connected nodes, for broker/core/node/deletion_guard.h.
+ *
+ * Every node asks the others for their digests and limits every 10 s, and each second after its settings or the members have changed.
+ * Unlike drift.h, it compares across releases and pod revisions. A node that does not answer agrees to no section, and keeps the
+ * limits that it has last reported. A node of release 0.5.0 reports no limits: where its section differs, it counts as having none.
+ *
+ * Threads    see each function.
+ */
+#include <jansson.h>
+
+struct broker;
+struct conf;
+struct job;
+
+/* { name: { subject or "": value } }, the caller's; -1 is no limit. Thread: any. */
+json_t *agreement_own_limits(const struct conf *conf);
+/* The next comparison, if one is due. Thread: admin, once a second. */
+struct job *agreement_due(struct broker *b);

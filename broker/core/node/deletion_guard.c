@@ -1,0 +1,120 @@
+/* deletion_guard.c - see deletion_guard.h. */
+#include "broker/core/node/deletion_guard.h"
+
+#include <pthread.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/node/durable_store.h"
+#include "broker/core/node/node_state.h"
+#include "broker/lib/base/os/store_clock.h"
+
+static pthread_mutex_t         lock = PTHREAD_MUTEX_INITIALIZER;
+static struct conf *compared   GUARDED_BY(lock);
+static json_t *differing_parts GUARDED_BY(lock);
+static json_t *peer_limits     GUARDED_BY(lock);
+static atomic_bool             has_all_limits;
+static struct broker          *cluster_node; /* NULL on a single node */
+
+static bool is_part_of(const char *part, const char *section)
+{
+    size_t len = strlen(section);
+
+    return strncmp(part, section, len) == 0 && (part[len] == '\0' || part[len] == '.');
+}
+
+bool deletion_is_agreed(const struct broker *b, const struct conf *conf, const char *section)
+{
+    const char *part;
+    json_t     *value;
+    bool        is_agreed;
+
+    assert(conf && section);
+    if (!b->state || !b->state->membership)
+        return true;
+    (void)pthread_mutex_lock(&lock);
+    is_agreed = conf == compared;
+    json_object_foreach(differing_parts, part, value)
+        is_agreed &= !is_part_of(part, section) && !is_part_of(section, part);
+    (void)pthread_mutex_unlock(&lock);
+    return is_agreed;
+}
+
+bool deletion_grace_is_over(const struct broker *b, const struct conf *conf, uint64_t since_ms)
+{
+    uint64_t now_ms = store_clock_ms();
+    uint64_t period_ms = deletion_limit("durable.deletion_grace_period", NULL, conf->durable.deletion_grace_period);
+
+    return now_ms - min_u64(now_ms, since_ms) >= period_ms || (b->state && disk_reserve_is_short(&b->state->disk->reserve));
+}
+
+bool deletion_is_due(const struct broker *b, const struct conf *conf, const char *section, uint64_t since_ms)
+{
+    return deletion_is_agreed(b, conf, section) && deletion_grace_is_over(b, conf, since_ms);
+}
+
+bool deletion_limits_apply(const char *section)
+{
+    struct conf *conf;
+    bool         is_agreed;
+
+    if (!cluster_node || disk_reserve_is_short(&cluster_node->state->disk->reserve))
+        return true;
+    conf = broker_conf(cluster_node);
+    is_agreed = deletion_is_agreed(cluster_node, conf, section);
+    conf_unref(conf);
+    return is_agreed;
+}
+
+uint64_t deletion_limit(const char *name, const char *subject, uint64_t own)
+{
+    uint64_t    largest = own;
+    const char *node;
+    json_t     *limits;
+
+    if (!cluster_node)
+        return own;
+    (void)pthread_mutex_lock(&lock);
+    json_object_foreach(peer_limits, node, limits) {
+        const json_t *value = json_object_get(json_object_get(limits, name), subject ? subject : "");
+
+        largest = max_u64(largest, (uint64_t)json_integer_value(value));
+    }
+    (void)pthread_mutex_unlock(&lock);
+    return largest;
+}
+
+bool deletion_limits_are_known(void)
+{
+    return !cluster_node || atomic_load(&has_all_limits);
+}
+
+void deletion_guard_set_sections(struct conf *conf, json_t *differing)
+{
+    assert(!conf == !differing);
+    (void)pthread_mutex_lock(&lock);
+    conf_unref(compared);
+    json_decref(differing_parts);
+    compared = conf;
+    differing_parts = differing;
+    (void)pthread_mutex_unlock(&lock);
+}
+
+void deletion_guard_set_limits(json_t *by_node, bool is_complete)
+{
+    (void)pthread_mutex_lock(&lock);
+    json_decref(peer_limits);
+    peer_limits = by_node;
+    atomic_store(&has_all_limits, is_complete);
+    (void)pthread_mutex_unlock(&lock);
+}
+
+void deletion_guard_start(struct broker *b)
+{
+    cluster_node = b->state && b->state->membership ? b : NULL;
+}
+
+/* The limits stay, because workers may still be applying them. */
+void deletion_guard_stop(void)
+{
+    deletion_guard_set_sections(NULL, NULL);
+}

@@ -1,0 +1,36 @@
+#pragma once
+/*
+ * message_loss.h - reports that a receiver has lost acknowledged, stored messages.
+ *
+ *      log_loss(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_RETENTION, .count = n, .reason = "retention", .client_id = id),
+ *               "messages_dropped reason=retention count=%u", n);
+ *
+ * A loss counts in delivery.lost, and raises the alarm messages_lost with the next tick. The alarm lists receivers and reasons. It
+ * outlasts restarts, and only an operator clears it. In a cluster, one node reports each loss.
+ *
+ * No losses are: what a client or an operator has asked for, such as Message Expiry, Clean Start or a kick; the ordinary trimming of
+ * a stream; and the messages of a QoS 0 subscription.
+ *
+ * Threads    any.
+ */
+#include "broker/lib/base/text/log_refusals.h"
+
+#define MESSAGE_LOSS_ALARM "messages_lost"
+
+/* As log_refusal(). The receiver is the client of the facts, or else their topic filter. */
+#define log_loss(facts, ...) log_drop(true, facts, __VA_ARGS__)
+/* For a drop that is a loss only in some cases. */
+#define log_drop(is_loss, facts, ...)                 \
+    do {                                              \
+        const struct refusal_facts *facts_ = (facts); \
+        if (is_loss)                                  \
+            message_loss_count(facts_);               \
+        log_refusal(facts_, __VA_ARGS__);             \
+    } while (0)
+
+/* The part of log_loss() that log_refusal() lacks. */
+void message_loss_count(const struct refusal_facts *facts);
+/* Only adds to the alarm, for a loss that cannot be counted now. A count of 0 stands for an unknown number. */
+void message_loss_announce(struct view receiver, const char *reason, uint64_t count);
+/* Adds the latest losses to the alarm. False: there were none. Thread: one at a time. */
+bool message_loss_update_alarm(void);
