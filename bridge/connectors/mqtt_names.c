@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bridge/connectors/mqtt_defaults.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/mem.h"
@@ -149,6 +150,21 @@ static void read_generated_names(struct mqtt_names *n, const char *connector)
         n->count = 0;
 }
 
+bool mqtt_connector_has_default_session(const struct connector_place *connector)
+{
+    const struct mqtt_server *s = connector->server;
+    struct conf              *conf;
+    struct mqtt_two_way       two_way;
+
+    if (!view_eq_str(own_type(connector), "mqtt") || ids_of_node(s->static_clientids, connector->node))
+        return false;
+    conf = broker_conf(sinks_broker());
+    mqtt_two_way_read(&two_way, conf, connector, own_name(connector));
+    mqtt_two_way_fini(&two_way);
+    conf_unref(conf);
+    return two_way.has_default_session;
+}
+
 bool mqtt_names_may_be_outdated(const struct mqtt_names *n)
 {
     struct conf *conf;
@@ -160,6 +176,14 @@ bool mqtt_names_may_be_outdated(const struct mqtt_names *n)
     has_other_settings = conf != n->_conf || n->is_probe;
     conf_unref(conf);
     return !is_removed && (has_other_settings || mqtt_two_way_has_moved(&n->two_way));
+}
+
+bool mqtt_names_are_removed(const struct mqtt_names *n)
+{
+    bool is_removed;
+
+    conf_unref(current_conf(n->_place, &is_removed));
+    return is_removed;
 }
 
 bool mqtt_names_read(struct mqtt_names *n, const struct connector_place *place, char *error, size_t error_size)

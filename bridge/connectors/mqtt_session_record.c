@@ -1,0 +1,218 @@
+/*
+ * mqtt_session_record.c - what this broker has recorded about its sessions on other brokers. Declared in mqtt_pool.h.
+ *
+ * The rows are in TABLES_FEATURES, so they outlast a restart and follow a two-way bridge to another node. Older releases ignore them.
+ *
+ *   "mqtt-session" NUL SERVER NUL CLIENT_ID   time8: the persistent session of a source existed then, UTC
+ *   "mqtt-filters" NUL SERVER NUL CLIENT_ID   { len2 filter }: the subscriptions of a default session (mqtt_two_way.h)
+ */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "bridge/connectors/mqtt_pool.h"
+#include "bridge/queue/sink.h"
+#include "broker/core/broker.h"
+#include "broker/core/node/node_state.h"
+#include "broker/lib/base/alarm.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/text/rfc3339.h"
+#include "cluster/tables/tables.h"
+
+#define SESSION_ROW "mqtt-session"
+#define FILTERS_ROW "mqtt-filters"
+
+enum { RETRY_MS = 60000, RECORD_EVERY_MS = 600000 };
+
+static struct tables *node_tables(void)
+{
+    return sinks_broker()->state->tables;
+}
+
+static struct view row_key(const char *kind, const struct mqtt_server *s, const char *client_id, struct buffer *key)
+{
+    buffer_clear(key);
+    buffer_append(key, kind, strlen(kind) + 1);
+    buffer_append(key, s->server, strlen(s->server) + 1);
+    buffer_append_view(key, view_of(client_id));
+    return buffer_view(key);
+}
+
+static struct view row_key_of_lane(const char *kind, const struct pool *p, size_t lane, struct buffer *key)
+{
+    char *full_id, *id = mqtt_name(&p->names, lane, &full_id);
+
+    (void)row_key(kind, p->server, id, key);
+    free(id);
+    free(full_id);
+    return buffer_view(key);
+}
+
+/* ---- lost sessions ---- */
+
+static bool is_persistent(const struct mqtt_server *s, bool clean)
+{
+    bool ends_with_connection = strcmp(s->proto_ver, "v5") == 0 &&
+                                mqtt_setting_number(s->connect_properties, "session_expiry_interval", 1) == 0;
+
+    return !clean && !ends_with_connection;
+}
+
+static void raise_lost_session(const char *source, const struct mqtt_login *login, uint64_t seen_ms)
+{
+    uint64_t now_ms = clock_unix_ms();
+    char     name[320], message[640];
+
+    (void)snprintf(name, sizeof(name), "source_session_lost/%s", source);
+    (void)snprintf(
+        message, sizeof(message),
+        "The other broker has lost the session of source %s. Its backlog, and messages from %s to %s, may be missing",
+        source, rfc3339_format(seen_ms * 1000, 3, "Z").text, rfc3339_format(now_ms * 1000, 3, "Z").text);
+    (void)alarm_deactivate(name); /* an earlier period stays in the history */
+    (void)alarm_activate(name, json_pack("{s:s, s:s, s:I, s:I}", "source", source, "clientid", login->client_id, "from_ms", (json_int_t)seen_ms, "to_ms", (json_int_t)now_ms), "%s", message);
+}
+
+/* MQTT 3.1 does not say whether the server has the session. */
+void mqtt_report_lost_session(const struct mqtt_link_options *o, const struct mqtt_limits *limits)
+{
+    const struct mqtt_login *login = &o->login;
+    struct buffer            key = { 0 }, row = { 0 };
+
+    if (o->receiver_count == 0 || limits->session_present || limits->version == MQTT_3_1 ||
+        !is_persistent(login->server, login->clean))
+        return;
+    if (tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, login->server, login->client_id, &key), &row)) {
+        struct cursor c = cursor_of(buffer_view(&row));
+        uint64_t      seen_ms = read_le(&c, 8);
+
+        for (size_t i = 0; i < o->receiver_count; i++)
+            raise_lost_session(o->receivers[i].name, login, seen_ms);
+    }
+    buffer_fini(&key);
+    buffer_fini(&row);
+}
+
+/* Writes or deletes the row of each lane. A former session, which is the last lane, has none. */
+static enum status write_session_rows(const struct pool *p, bool are_kept)
+{
+    struct tables_request *r = tables_request_new();
+    struct buffer          key = { 0 }, row = { 0 };
+    bool                   has_changes = false;
+
+    for (size_t i = 0; i < min_size(p->count, p->names.count) && p->lanes[i].link; i++) {
+        uint64_t heard_ms = mqtt_link_progress(p->lanes[i].link).heard_ms;
+
+        has_changes |=
+            tables_get(node_tables(), TABLES_FEATURES, row_key_of_lane(SESSION_ROW, p, i, &key), &row) || are_kept;
+        buffer_clear(&row);
+        put_le(&row, clock_unix_ms() - (clock_monotonic_ms() - heard_ms), 8);
+        if (are_kept)
+            tables_request_put(r, TABLES_FEATURES, TABLES_ALWAYS, buffer_view(&key), buffer_view(&row));
+        else
+            tables_request_delete(r, TABLES_FEATURES, TABLES_ALWAYS, buffer_view(&key));
+    }
+    buffer_fini(&key);
+    buffer_fini(&row);
+    if (has_changes)
+        return tables_commit_wait(node_tables(), r);
+    tables_request_free(r);
+    return ST_OK;
+}
+
+static bool has_persistent_sessions(const struct pool *p)
+{
+    return is_persistent(p->server, mqtt_pool_starts_clean(p));
+}
+
+void mqtt_pool_record_sessions(struct pool *p)
+{
+    enum status st;
+
+    if (clock_monotonic_ms() < p->record_due_ms)
+        return;
+    st = write_session_rows(p, has_persistent_sessions(p));
+    p->record_due_ms = clock_monotonic_ms() + (st == ST_OK ? RECORD_EVERY_MS : RETRY_MS);
+}
+
+/* A node that stops does not wait for the cluster. Its last record then stands, and a reported period begins earlier. */
+void mqtt_pool_record_end(const struct pool *p, bool is_stopping)
+{
+    if (p->record_due_ms > 0 && (!is_stopping || mqtt_names_are_removed(&p->names)))
+        (void)write_session_rows(p, !is_stopping && has_persistent_sessions(p));
+}
+
+void mqtt_pool_forget_session(const struct pool *p, const char *client_id)
+{
+    struct buffer key = { 0 }, row = { 0 };
+
+    if (tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, p->server, client_id, &key), &row))
+        (void)!tables_delete_wait(node_tables(), TABLES_FEATURES, buffer_view(&key));
+    buffer_fini(&key);
+    buffer_fini(&row);
+}
+
+/* ---- subscriptions that have left the settings ---- */
+
+static void encode_configured_filters(const struct mqtt_names *n, struct buffer *out)
+{
+    for (size_t i = 0; i < n->receiver_count; i++) {
+        struct mqtt_filters filters;
+
+        mqtt_filters_read(&filters, n->receivers[i].parameters);
+        for (size_t k = 0; k < filters.count; k++)
+            put_le_view(out, filters.items[k].filter, 2);
+        mqtt_filters_fini(&filters);
+    }
+}
+
+static bool has_filter(struct view encoded, struct view filter)
+{
+    for (struct cursor c = cursor_of(encoded); cursor_left(&c) > 0;) {
+        if (view_eq(read_le_view(&c, 2), filter))
+            return true;
+    }
+    return false;
+}
+
+/* The server answers in order, so the PINGRESP confirms the UNSUBSCRIBE. */
+static enum status unsubscribe_removed(const struct pool *p, struct view recorded, struct view configured)
+{
+    enum status st = ST_OK;
+
+    for (struct cursor c = cursor_of(recorded); st == ST_OK && cursor_left(&c) > 0;) {
+        struct view filter = read_le_view(&c, 2);
+
+        if (has_filter(configured, filter) || mqtt_filters_have(&p->followed, filter))
+            continue;
+        st = mqtt_names_may_be_outdated(&p->names) ? ST_AGAIN : mqtt_send_unsubscribe(p->lanes[0].link, filter);
+        if (st == ST_OK)
+            st = mqtt_link_ping(p->lanes[0].link);
+    }
+    return st;
+}
+
+static enum status update_filters(const struct pool *p)
+{
+    struct buffer key = { 0 }, recorded = { 0 }, configured = { 0 };
+    enum status   st;
+
+    encode_configured_filters(&p->names, &configured);
+    (void)!tables_get(node_tables(), TABLES_FEATURES, row_key_of_lane(FILTERS_ROW, p, 0, &key), &recorded);
+    st = unsubscribe_removed(p, buffer_view(&recorded), buffer_view(&configured));
+    if (st == ST_OK && !view_eq(buffer_view(&recorded), buffer_view(&configured)))
+        st = tables_put_wait(node_tables(), TABLES_FEATURES, buffer_view(&key), buffer_view(&configured));
+    buffer_fini(&key);
+    buffer_fini(&recorded);
+    buffer_fini(&configured);
+    return st;
+}
+
+void mqtt_pool_remove_old_subscriptions(struct pool *p)
+{
+    const struct mqtt_two_way *t = &p->names.two_way;
+
+    assert(p->count > 0);
+    if (t->has_default_session && t->term && clock_monotonic_ms() >= p->filters_due_ms &&
+        strcmp(t->source, p->names.self.name) == 0)
+        p->filters_due_ms = update_filters(p) == ST_OK ? UINT64_MAX : clock_monotonic_ms() + RETRY_MS;
+}
