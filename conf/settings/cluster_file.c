@@ -10,6 +10,7 @@
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/log.h"
 #include "conf/settings/compat/old_forms.h"
+#include "conf/settings/features/loopback_exception.h"
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/load.h"
 #include "conf/settings/output/rule_lines.h"
@@ -577,6 +578,8 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     if (before) {
         asked = conf_upgrade(&p.wanted.arena, without_read_only(&p, asked));
         before = conf_upgrade(&p.wanted.arena, before);
+        if (f->running)
+            conf_take_loopback_exception(&p.wanted.arena, f->source, f->running, &asked, &before);
         asked = keep_all_secrets(&p, asked, before);
         if (c->depth)
             before = without(&p, before, c->place, c->depth);

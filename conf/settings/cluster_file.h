@@ -41,6 +41,7 @@ struct conf_cluster_file {
     conf_error_fn *passed_over; /* told what `pass_over` lets pass, in place of the log; may be NULL */
     void *arg;    /* of all of them */
     struct conf_in_force *in_force;    /* may be NULL */
+    const struct conf    *running;     /* whose settings the author of a change was shown; may be NULL */
 };
 
 struct conf_change {

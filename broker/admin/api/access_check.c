@@ -12,51 +12,16 @@
 #include "broker/admin/queries/ask.h"
 #include "broker/core/broker.h"
 #include "broker/core/inspect/explain.h"
-#include "broker/core/transport/peer.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
+#include "conf/settings/features/loopback_exception.h"
 
 #define OTHER_HOST "192.0.2.1" /* reserved for examples; it only describes the client */
 
 enum { LOGIN_WAIT_MS = 3000, POLL_MS = 5, KEY_MAX = 400 };
-
-/* ---- the loopback exception ---- */
-
-static bool is_on_loopback(const struct conf_listener *l)
-{
-    struct sockaddr_storage address;
-
-    return peer_parse_host(view_of(l->bind.host), l->bind.port, &address) && peer_is_loopback(&address);
-}
-
-json_t *access_loopback_exception(const struct conf *conf)
-{
-    json_t *ids = NULL;
-
-    if (conf->authorization.no_match == CONF_NO_MATCH_ALLOW || conf_key_is_set(conf, "authorization.no_match"))
-        return NULL;
-    for (size_t i = 0; i < conf->listeners_count; i++) {
-        const struct conf_listener *l = &conf->listeners[i];
-
-        if (!l->enable || !is_on_loopback(l))
-            continue;
-        ids = ids ? ids : json_array();
-        (void)json_array_append_new(ids, json_sprintf("%s:%s", conf_listener_type_name(l->type), l->name));
-    }
-    return ids;
-}
-
-void access_hide_default_no_match(const struct conf *conf, json_t *authorization)
-{
-    json_t *ids = access_loopback_exception(conf);
-
-    if (ids)
-        (void)json_object_del(authorization, "no_match");
-    json_decref(ids);
-}
 
 /* ---- one dry run, on worker 0 ---- */
 
@@ -115,7 +80,7 @@ static void start_dry_run(struct worker *w, struct question *q)
                                    json_text_at(r, "name_option"),
                                    json_text_at(r, "name"),
                                    "--ip",
-                            is_on_loopback(run->listener) ? "127.0.0.1" : OTHER_HOST };
+                            conf_listener_is_on_loopback(run->listener) ? "127.0.0.1" : OTHER_HOST };
     struct auth_access access = { .action = *json_text_at(r, "action") == 'p' ? AUTH_PUBLISH : AUTH_SUBSCRIBE,
                                   .topic = json_view_at(r, "topic"),
                                   .qos = 1 };

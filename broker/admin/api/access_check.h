@@ -2,7 +2,7 @@
 /*
  * access_check.h - the access that is in force, found by dry runs of the authenticators and access rules.
  *
- * Threads    a handler; the functions about loopback also on main.
+ * Threads    a handler.
  */
 #include "broker/admin/routing/route.h"
 
@@ -18,8 +18,3 @@ struct intended_access {
 /* Returns { warnings: [text], cannot_work, listener }. Each warning names the setting in the way. `listener` is one that accepts
  * the client, and may be absent. */
 MUST_USE json_t *access_check(struct call *c, const struct intended_access *intended);
-
-/* The IDs of the listeners whose clients are allowed although authorization.no_match shows deny; NULL: there are none. */
-MUST_USE json_t *access_loopback_exception(const struct conf *conf);
-/* Takes no_match out of the settings as they were shown while that exception holds, so that saving deny is a change. */
-void access_hide_default_no_match(const struct conf *conf, json_t *authorization);

@@ -7,7 +7,6 @@
 #include "auth/auth.h"
 #include "auth/authz/acl_file.h"
 #include "auth/changes.h"
-#include "broker/admin/api/access_check.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
@@ -282,7 +281,6 @@ void api_authorization(struct call *c)
     json_t *o = settings_shown(c, &VIEW("authorization"), 1);
 
     (void)json_object_del(o, "sources");
-    (void)json_object_set_new(o, "loopback_exception", access_loopback_exception(c->conf));
     reply_json(c, 200, o);
 }
 
@@ -292,8 +290,6 @@ static void set_settings(struct call *c)
     json_t           *sent = json_copy(c->body), *shown = settings_shown(c, place, 1), *less;
 
     (void)json_object_del(sent, "sources");
-    (void)json_object_del(sent, "loopback_exception");
-    access_hide_default_no_match(c->conf, shown);
     less = settings_less_unchanged(sent, shown, NULL);
     json_decref(sent);
     json_decref(shown);

@@ -6,7 +6,6 @@
  */
 #include <stdlib.h>
 
-#include "broker/admin/api/access_check.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/settings.h"
@@ -184,7 +183,6 @@ static bool set_root(struct call *c, const char *root, const json_t *value)
     if (!json_is_object(value))
         return settings_set(c, &place, 1, json_incref((json_t *)(uintptr_t)value));
     all = conf_as_json(c->conf);
-    access_hide_default_no_match(c->conf, json_object_get(all, "authorization"));
     kept = settings_kept(c, &place, 1);
     less = settings_less_unchanged(value, json_object_get(all, root), kept);
     done = settings_set(c, &place, 1, less);

@@ -26,6 +26,8 @@
 #include "broker/lib/base/mem.h"
 #include "cluster/link/links.h"
 #include "conf/settings/features/bundles.h"
+#include "conf/settings/features/loopback_exception.h"
+#include "conf/settings/hocon/edit.h"
 #include "conf/settings/output/as_json.h"
 #include "conf/settings/secrets/secret.h"
 
@@ -271,6 +273,7 @@ static bool is_new_default(void *arg, const char *key, const struct conf_value *
 
 static enum status change_file(const struct broker *b, struct conf_cluster_file *file, const struct conf_change *change)
 {
+    file->running = b->conf;
     file->omits = node_state_all_know(b->state, LINK_FEATURE) ? NULL : is_new_default;
     return conf_cluster_file_change(file, change);
 }
@@ -595,6 +598,13 @@ json_t *settings_kept(const struct call *c, const struct view *place, unsigned d
     return v;
 }
 
+/* These two fields have a meaning only together, so neither is dropped. */
+static bool decides_loopback_exception(const json_t *shown, const char *key)
+{
+    return json_is_array(json_object_get(shown, CONF_LOOPBACK_EXCEPTION)) &&
+           conf_key_is_listed("no_match " CONF_LOOPBACK_EXCEPTION, key);
+}
+
 json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const json_t *kept)
 {
     json_t     *out = json_object(), *v;
@@ -603,7 +613,7 @@ json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const j
     json_object_foreach((json_t *)(uintptr_t)sent, key, v) {
         json_t *was = json_object_get(shown, key), *has = json_object_get(kept, key);
 
-        if (!json_equal(v, was))
+        if (!json_equal(v, was) || decides_loopback_exception(shown, key))
             (void)json_object_set_new(out, key,
                                       json_is_object(v) && json_is_object(was) ? settings_less_unchanged(v, was, has)
                                                                                : json_incref(v));

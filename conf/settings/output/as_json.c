@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "conf/settings/convert.h"
+#include "conf/settings/features/loopback_exception.h"
 #include "conf/settings/hocon/edit.h"
 #include "conf/settings/section.h"
 #include "conf/settings/walk.h"
@@ -199,6 +200,8 @@ json_t *conf_as_json(const struct conf *c)
     json_t *root = json_object();
 
     conf_walk(c, put_setting, &(struct rendering){ c, root });
+    (void)json_object_set_new(json_object_get(root, "authorization"), CONF_LOOPBACK_EXCEPTION,
+                              conf_loopback_exception(c));
     return root;
 }
 

@@ -55,9 +55,29 @@ def test_saving_deny_ends_the_loopback_exception(path):
         assert "authorization.no_match is not set" in ok(b, "admit", "plc7", "--password", "pw")
         assert api.put("/authorization/settings", {"deny_action": "ignore"}).json["loopback_exception"] == ["tcp:default"]
         assert may_publish(b, "other", "plc7", "pw")
-        assert api.put(path, api.get(path).json).json["no_match"] == "deny"
+        assert api.put(path, {key: value for key, value in api.get(path).json.items() if key != "loopback_exception"}).json["no_match"] == "deny"
         assert "loopback_exception" not in api.get("/authorization/settings").json
         assert [may_publish(b, topic, "plc7", "pw") for topic in ("other", "plant/plc7/t")] == [False, True]
+
+
+@pytest.mark.parametrize("level", ["", "cluster.link.feature_level = 14"])
+def test_writing_back_keeps_the_loopback_exception(level):
+    with Broker(SECURE + level) as b:
+        api = Api(b).login(password="first-Hour-1")
+        for size, path in enumerate(["/authorization/settings", "/configs/authorization"], 40):
+            shown = api.get(path).json
+            shown["cache"]["max_size"] = size
+            assert api.put(path, shown).json == shown and may_publish(b, "t")
+            assert api.put(path, shown | {"no_match": "allow"}).json["no_match"] == "allow"
+            assert api.put(path, shown).json == shown and may_publish(b, "t")
+        for mode in ("merge", "replace"):
+            assert api.put("/configs", api.get("/configs").text, mode=mode, ignore_readonly="true").status == 200
+            (b.folder / "shown").write_text(ok(b, "conf", "show", "authorization"))
+            ok(b, "conf", "load", f"--{mode}", b.folder / "shown")
+            assert may_publish(b, "t")
+        assert "loopback_exception" not in (b.data_dir / "configs/cluster.hocon").read_text()
+        assert api.put("/authorization/settings", {"loopback_exception": []}).status == 200 and not may_publish(b, "t")
+        assert api.put(path, shown).status == 200 and not may_publish(b, "t")    # an old copy does not reopen access
 
 
 def test_a_first_certificate_gets_its_own_listener_and_can_be_revoked(tmp_path):

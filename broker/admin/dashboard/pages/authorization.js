@@ -87,7 +87,7 @@ async function editSource(place, type) {
 
 function loopbackRule(place, listeners) {
     return listeners && h("p", {}, "If no rule matches a client of ", h("code", {}, listeners.join(", ")), ": ", pill("allow", "warn"),
-        " Listeners on loopback have this rule until deny is saved. It includes clients behind a local proxy. ",
+        " Listeners on loopback have this rule until deny is saved with this button. It includes clients behind a local proxy. ",
         button(place, "Deny there too", () => api("PUT", "/authorization/settings", { no_match: "deny" }), { sure: "Local clients then need a role or rule. Go on?" }));
 }
 
@@ -115,9 +115,8 @@ async function authorization(place, [part, type]) {
 
 // `role` undefined deletes it. The section is read again, so that changes made meanwhile stay.
 async function storeRole(name, role, isNew) {
-    const [section, settings] = await Promise.all([get("/configs/authorization"), get("/authorization/settings")]);
+    const section = await get("/configs/authorization");
 
-    if (settings.loopback_exception) delete section.no_match;    // saving it would end that rule
     if (isNew && Object.hasOwn(section.roles ?? {}, name)) throw new Error(`name: the role ${name} exists already.`);
     return api("PUT", "/configs/authorization", { ...section, roles: { ...section.roles, [name]: role } });
 }
