@@ -92,6 +92,7 @@ struct authn_ops {
     void (*end)(void *exchange);
     /* Hash and salt of a password for a user of its own, into `text`; NULL: it has none. */
     enum status (*make_user)(void *state, struct view password, struct buffer *text, struct user *out);
+    const struct conf_password_hash *(*hash_of)(void *state);    /* the algorithm of make_user(); may be NULL */
     /* Its users, and the ID under which it would look this client up; NULL: it has none. */
     struct user_store *(*users_of)(void *state, const struct client_info *client, struct view *id);
     bool (*is_healthy)(void *state);    /* NULL: always */

@@ -5,12 +5,14 @@
 #include "auth/authn/password_check.h"
 #include "auth/authn/password_hash.h"
 #include "auth/authn/user_file.h"
+#include "auth/authn/user_hashes.h"
 #include "auth/authn/user_store.h"
 #include "broker/lib/base/log.h"
 
 struct built_in {
     const struct conf_authenticator *conf;
     struct user_store               *users;
+    struct user_store               *hash_records;
 };
 
 /* ---- bootstrap_file ---- */
@@ -83,6 +85,8 @@ static enum status built_in_open(const struct authn_place *place, void **state, 
     (void)snprintf(name, sizeof(name), "%s/password_based:built_in_database", place->group);
     b->conf = place->self;
     b->users = user_store_get(name);
+    (void)snprintf(name, sizeof(name), "%s/password_based:built_in_database" USER_STORE_HASHES, place->group);
+    b->hash_records = user_store_get(name);
     if (!password_hash_is_available(&b->conf->password_hash_algorithm)) {
         (void)snprintf(error, error_size, "this OpenSSL does not have the digest of password_hash_algorithm");
         st = ST_UNSUPPORTED;
@@ -112,6 +116,7 @@ static enum verdict built_in_check(void *state, struct auth_login *l)
     struct user_store     *users = built_in_users_of(state, l->client, &id);
     struct buffer          text;
     struct user            u;
+    struct user_hashes     hashes;
     enum verdict           v;
 
     if (!l->has_password)
@@ -121,7 +126,8 @@ static enum verdict built_in_check(void *state, struct auth_login *l)
     if (user_store_find(users, id, &text, &u)) {
         l->client->is_built_in_user = true;    /* the chain ends here */
         l->client->superuser = u.is_superuser;
-        v = password_check(l, u.is_quick ? &quick_hash : &b->conf->password_hash_algorithm, u.hash, u.salt);
+        user_hashes_find(u.is_quick ? &quick_hash : &b->conf->password_hash_algorithm, b->hash_records, &u, &hashes);
+        v = password_check_any(l, hashes.items, u.is_quick ? 1 : hashes.count, u.hash, u.salt);
     } else {
         v = login_ignore(l, REFUSED_UNKNOWN_USER);
     }
@@ -149,8 +155,14 @@ static enum status built_in_make_user(void *state, struct view password, struct 
     return st;
 }
 
+static const struct conf_password_hash *built_in_hash_of(void *state)
+{
+    return &((const struct built_in *)state)->conf->password_hash_algorithm;
+}
+
 const struct authn_ops authn_built_in = { .open = built_in_open,
                                           .check = built_in_check,
                                           .close = built_in_close,
                                           .make_user = built_in_make_user,
+                                          .hash_of = built_in_hash_of,
                                           .users_of = built_in_users_of };

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "auth/authn/password_hash.h"
+#include "auth/authn/user_hashes.h"
 #include "auth/services.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
@@ -15,7 +16,7 @@ enum { HASH_WAIT_MS = 10000 };    /* a client that waited so long for a thread i
 struct slow_check {
     struct job                job;
     struct auth_login        *login;
-    struct conf_password_hash how;
+    struct user_hashes        how;
     struct reply_key          key;
     bool                      remember;
     bool                      in_vain;
@@ -32,7 +33,7 @@ static void hash_in_vain(const struct slow_check *s)
 
     buffer_init(&hash);
     buffer_init(&salt);
-    st = password_hash_make(&s->how, s->password, &hash, &salt);
+    st = password_hash_make(&s->how.items[0], s->password, &hash, &salt);
     (void)st;    /* what fails at once fails at once with a hash to compare as well */
     buffer_fini(&hash);
     buffer_fini(&salt);
@@ -44,8 +45,8 @@ static void run(struct job *j)
 
     if (s->in_vain)
         hash_in_vain(s);
-    else
-        s->matches = password_matches(&s->how, s->password, s->hash, s->salt);
+    for (size_t i = 0; !s->in_vain && !s->matches && i < s->how.count; i++)
+        s->matches = password_matches(&s->how.items[i], s->password, s->hash, s->salt);
 }
 
 static void slow_check_free(struct slow_check *s)
@@ -89,7 +90,7 @@ static bool is_remembered(const struct reply_key *key)
     return found;
 }
 
-static struct slow_check *slow_check_new(struct auth_login *l, const struct conf_password_hash *how, struct view hash,
+static struct slow_check *slow_check_new(struct auth_login *l, const struct user_hashes *how, struct view hash,
                                          struct view salt)
 {
     size_t             len = l->password.len + hash.len + salt.len;
@@ -119,7 +120,7 @@ static enum verdict post(struct slow_check *s)
     return login_refuse(l, REFUSED_TOO_MANY_WAITING);
 }
 
-static enum verdict check_elsewhere(struct auth_login *l, const struct conf_password_hash *how, struct view hash,
+static enum verdict check_elsewhere(struct auth_login *l, const struct user_hashes *how, struct view hash,
                                     struct view salt)
 {
     struct slow_check *s = slow_check_new(l, how, hash, salt);
@@ -138,7 +139,7 @@ static enum verdict check_elsewhere(struct auth_login *l, const struct conf_pass
 
 enum verdict password_hash_in_vain(struct auth_login *l)
 {
-    struct slow_check *s = slow_check_new(l, l->refusal_hash, VIEW_NONE, VIEW_NONE);
+    struct slow_check *s = slow_check_new(l, &(struct user_hashes){ { *l->refusal_hash }, 1 }, VIEW_NONE, VIEW_NONE);
 
     s->in_vain = true;
     return post(s);
@@ -147,9 +148,22 @@ enum verdict password_hash_in_vain(struct auth_login *l)
 enum verdict password_check(struct auth_login *l, const struct conf_password_hash *how, struct view hash,
                             struct view salt)
 {
+    return password_check_any(l, how, 1, hash, salt);
+}
+
+enum verdict password_check_any(struct auth_login *l, const struct conf_password_hash *how, size_t count,
+                                struct view hash, struct view salt)
+{
+    struct user_hashes slow = { .count = 0 };
+
+    assert(count <= USER_HASHES_MAX);
     if (hash.len == 0)
         return login_refuse(l, REFUSED_NO_HASH_STORED);
-    if (password_hash_is_slow(how))
-        return check_elsewhere(l, how, hash, salt);
-    return password_matches(how, l->password, hash, salt) ? VERDICT_ACCEPT : login_refuse(l, REFUSED_BAD_PASSWORD);
+    for (size_t i = 0; i < count; i++) {
+        if (password_hash_is_slow(&how[i]))
+            slow.items[slow.count++] = how[i];
+        else if (password_matches(&how[i], l->password, hash, salt))
+            return VERDICT_ACCEPT;
+    }
+    return slow.count > 0 ? check_elsewhere(l, &slow, hash, salt) : login_refuse(l, REFUSED_BAD_PASSWORD);
 }

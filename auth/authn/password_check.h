@@ -19,6 +19,9 @@
  * client before this is asked. */
 enum verdict password_check(struct auth_login *l, const struct conf_password_hash *how, struct view hash,
                             struct view salt);
+/* The same for a hash that any of up to USER_HASHES_MAX algorithms may have made. */
+enum verdict password_check_any(struct auth_login *l, const struct conf_password_hash *how, size_t count,
+                                struct view hash, struct view salt);
 /* For a login that is refused: VERDICT_WAIT, and login_end() when l->refusal_hash, a slow one, has been made; or
  * VERDICT_REFUSE: too many wait. */
 enum verdict password_hash_in_vain(struct auth_login *l);

@@ -107,6 +107,16 @@ bool user_store_has(struct user_store *s, struct view id)
     return has_row(s, &s->rows, id) || has_row(s, &s->file, id);
 }
 
+bool user_store_is_empty(struct user_store *s)
+{
+    bool is_empty;
+
+    (void)pthread_rwlock_rdlock(&s->lock);
+    is_empty = s->rows.count == 0;
+    (void)pthread_rwlock_unlock(&s->lock);
+    return is_empty;
+}
+
 static bool is_deleted(struct user_store *s, struct view id)
 {
     struct user_store *deleted = atomic_load(&s->deleted);

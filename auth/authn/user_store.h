@@ -50,6 +50,8 @@ struct user_store *user_store_begin_file(struct user_store *s);
 void user_store_end_file(struct user_store *s, struct user_store *read, bool is_used);
 /* Replaces a user of the file; does nothing if the file no longer has the user. */
 void user_store_update_file_user(struct user_store *s, const struct user *u);
+/* Whether nobody is stored; the users of the file do not count. */
+MUST_USE bool user_store_is_empty(struct user_store *s);
 /* Stored or in the file. */
 MUST_USE bool user_store_has(struct user_store *s, struct view id);
 MUST_USE bool user_store_file_has(struct user_store *s, struct view id);

@@ -8,6 +8,7 @@
 #include "auth/auth_tables.h"
 #include "auth/authn/chain.h"
 #include "auth/authn/user_file.h"
+#include "auth/authn/user_hashes.h"
 #include "auth/authn/user_store.h"
 #include "auth/changes.h"
 #include "auth/services.h"
@@ -118,6 +119,31 @@ static enum status keep(const char *store, const struct user *u, bool is_new)
     return st;
 }
 
+static enum status record_hash(const char *store, const struct conf_password_hash *how, bool only_as_first)
+{
+    char               name[500], id[USER_HASH_ID_BYTES];
+    struct user_store *records;
+
+    if (!user_hash_record_id(how, id))
+        return ST_OK;
+    (void)snprintf(name, sizeof(name), "%s" USER_STORE_HASHES, store);
+    records = user_store_get(name);
+    if (only_as_first ? !user_store_is_empty(records) : user_store_has(records, view_of(id)))
+        return ST_OK;
+    return keep(name, &(struct user){ .id = view_of(id), .hash = VIEW("") }, false);
+}
+
+static enum status record_hash_in_use(const struct place *p)
+{
+    return p->ops->hash_of ? record_hash(p->store, p->ops->hash_of(p->state), false) : ST_OK;
+}
+
+void auth_users_assume_hash(const char *store, const struct conf_password_hash *how)
+{
+    if (!user_store_is_empty(user_store_get(store)))
+        (void)record_hash(store, how, true); /* the caller repeats it */
+}
+
 static enum status set(const struct place *p, struct view id, const struct auth_user_change *c)
 {
     struct buffer old, made;
@@ -130,6 +156,8 @@ static enum status set(const struct place *p, struct view id, const struct auth_
     known = user_store_find(user_store_get(p->store), id, &old, &u);
     if (known == c->create)
         st = c->create ? ST_EXISTS : ST_NOT_FOUND;
+    if (st == ST_OK && c->password)
+        st = record_hash_in_use(p);
     /* For SCRAM, a user of the file still has the password in place of the hash. */
     if (st == ST_OK && (c->password || (u.is_quick && p->ops->begin))) {
         st = p->ops->make_user(p->state, c->password ? view_of(c->password) : u.hash, &made, &u);
@@ -254,9 +282,11 @@ static void note_import_problem(void *arg, unsigned line, bool left_out, const c
 
 static void commit_import(struct import *i)
 {
-    size_t      stored;
-    enum status st = auth_tables_put_many(AUTH_TABLE_USERS, i->pairs, i->waiting, &stored);
+    size_t      stored = 0;
+    enum status st = i->waiting > 0 ? record_hash_in_use(i->place) : ST_OK;
 
+    if (st == ST_OK)
+        st = auth_tables_put_many(AUTH_TABLE_USERS, i->pairs, i->waiting, &stored);
     for (size_t k = 0; k < i->waiting; k++) {
         if (k >= stored)
             note_import_problem(i->counts, i->lines[k], true, status_text(st));

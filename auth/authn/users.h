@@ -28,6 +28,10 @@ MUST_USE enum status auth_user_set(const char *chain, const char *id, struct vie
 MUST_USE enum status auth_user_delete(const char *chain, const char *id, struct view user);
 MUST_USE enum status auth_user_get(const char *chain, const char *id, struct view user, bool *is_superuser);
 
+/* If a user store has users but no record of an algorithm (user_hashes.h), records this one. Thread: as auth_user_set(). */
+struct conf_password_hash;
+void auth_users_assume_hash(const char *store, const struct conf_password_hash *how);
+
 /* Whether the client logged in as a built-in user who no longer exists. *is_superuser is written if the user does. */
 struct client_info;
 MUST_USE bool auth_user_was_deleted(const struct client_info *client, bool *is_superuser);
