@@ -139,7 +139,7 @@ static void let_go(struct broker *b, size_t i)
     b->held[i] = b->held[--b->held_count];
 }
 
-/* One that is no longer to be up may be made again. */
+/* A change of `enable` overrules an operator's earlier stop. */
 static void forget_held(struct broker *b, const struct conf *before, const struct conf *after)
 {
     for (size_t i = 0; i < before->listeners_count; i++) {
@@ -147,7 +147,7 @@ static void forget_held(struct broker *b, const struct conf *before, const struc
         const struct conf_listener *is = conf_listener_find(after, was->type, was->name);
         char                        id[ID_MAX];
 
-        if (is && is->enable)
+        if (is && is->enable == was->enable)
             continue;
         let_go(b, find_held(b, was));
         if (tls_listener_id(was, id))
@@ -157,12 +157,15 @@ static void forget_held(struct broker *b, const struct conf *before, const struc
 
 /* ---- changes ---- */
 
-static const struct conf_listener *still_wanted(const struct conf *conf, const struct listener *l)
+/* A listener that an operator has started in spite of enable = false stays up. */
+static const struct conf_listener *still_wanted(const struct conf *before, const struct conf *conf,
+                                                const struct listener *l)
 {
     const struct conf_listener *old = listener_conf(l);
     const struct conf_listener *c = conf_listener_find(conf, old->type, old->name);
+    const struct conf_listener *was = conf_listener_find(before, old->type, old->name);
 
-    return c && c->enable ? c : NULL;
+    return c && (c->enable || (was && !was->enable)) ? c : NULL;
 }
 
 static bool is_up(const struct broker *b, const struct conf_listener *conf)
@@ -193,24 +196,32 @@ static void note_closed_listener(const struct broker *b, const struct conf *conf
     health_set_closed_listener(b, NULL);
 }
 
+static void open_or_log(struct broker *b, struct conf *snapshot, const struct conf_listener *conf)
+{
+    if (listener_open(b, snapshot, conf) != ST_OK)
+        log_error(NULL, "listener_failed name=%s:%s", conf_listener_type_name(conf->type), conf->name);
+}
+
 void broker_listeners_reload(struct broker *b, const struct conf *before, struct conf *conf)
 {
     if (!b->is_serving)
         return;
     forget_held(b, before, conf);
     for (size_t i = b->listener_count; i-- > 0;) {
-        const struct conf_listener *wanted = still_wanted(conf, b->listeners[i]);
+        const struct conf_listener *wanted = still_wanted(before, conf, b->listeners[i]);
 
-        if (!wanted)
+        if (!wanted) {
             listener_remove(b, i, true);
-        else if (!listener_reload(b->listeners[i], wanted, conf))
-            listener_remove(b, i, false);    /* its clients stay; it comes up again below */
+        } else if (!listener_reload(b->listeners[i], wanted, conf)) {
+            listener_remove(b, i, false);    /* its clients stay; an enabled one comes up again below */
+            if (!wanted->enable)
+                open_or_log(b, conf, wanted);
+        }
     }
     for (size_t i = 0; i < conf->listeners_count; i++) {
         if (conf->listeners[i].enable && !is_up(b, &conf->listeners[i]) &&
-            find_held(b, &conf->listeners[i]) == b->held_count && listener_open(b, conf, &conf->listeners[i]) != ST_OK)
-            log_error(NULL, "listener_failed name=%s:%s", conf_listener_type_name(conf->listeners[i].type),
-                      conf->listeners[i].name);
+            find_held(b, &conf->listeners[i]) == b->held_count)
+            open_or_log(b, conf, &conf->listeners[i]);
     }
     note_closed_listener(b, conf);
     (void)write_listeners(b);
@@ -237,7 +248,8 @@ void broker_poll_certificates(struct broker *b)
     for (size_t i = 0; i < b->conf->listeners_count; i++) {
         const struct conf_listener *conf = &b->conf->listeners[i];
 
-        if (conf->enable && tls_listener_id(conf, id) && tls_watch_poll(id, b->conf, &conf->ssl_options))
+        if ((conf->enable || is_up(b, conf)) && tls_listener_id(conf, id) &&
+            tls_watch_poll(id, b->conf, &conf->ssl_options))
             reload_certificate(b, conf, id);
     }
 }

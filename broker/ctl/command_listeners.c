@@ -131,6 +131,12 @@ void ctl_listeners_enable(const struct ctl_request *r, struct ctl_reply *reply)
         buffer_printf(&reply->text, "Updated 'enable' to: '%s' successfully.\n", r->args[1]);
     else
         ctl_fail(reply, "Error: nothing was changed.");
+    /* The setting was false already if `listeners start` has opened the listener. */
+    if (st == ST_OK && r->args[1][0] == 'f' && r->node->listener_stop(r->node->broker, type, name) == ST_OK)
+        buffer_printf(&reply->text,
+                      "Warning: it was started with `listeners start`. Its clients stay connected, and other nodes "
+                      "need `listeners stop %s --here`.\n",
+                      r->args[0]);
     json_decref(errors);
     free(text);
     json_decref(all);
