@@ -298,6 +298,9 @@ static void apply_scalar(struct conf_apply *a, const struct conf_schema *s, cons
             apply_scalar(a, s, row, NULL, field);
     } else if (v && !a->quiet && conf_value_is_ignored(a, s, row, v, field)) {
         complain(a, CONF_WARNING, v, row->text);
+    } else if (conf_value_is_scalar(v) && !is_unused(row) && conf_explain_missing_unit(row, view_of(v->text), &why)) {
+        *buffer_reserve(&why, 1) = '\0'; /* EMQX's own files give seconds as bare numbers, so those get only a notice */
+        complain(a, row->kind == CONF_KIND_DURATION ? CONF_WARNING : CONF_NOTICE, v, buffer_view(&why).p);
     }
     if (ok && v && row->kind == CONF_KIND_STRING)
         take_evident_meaning(a, row, field);

@@ -313,6 +313,27 @@ static bool convert_uint(const struct conf_row *row, struct view text, void *out
     return true;
 }
 
+static bool lacks_unit(const struct conf_row *row, struct view text, uint64_t *n)
+{
+    return (row->kind == CONF_KIND_DURATION || row->kind == CONF_KIND_DURATION_S) && parse_uint(text, n) && *n > 0;
+}
+
+bool conf_explain_missing_unit(const struct conf_row *row, struct view text, struct buffer *out)
+{
+    bool     is_ms = row->kind == CONF_KIND_DURATION;
+    uint64_t n;
+
+    if (!lacks_unit(row, text, &n))
+        return false;
+    buffer_printf(out, CONF_NO_UNIT "%.*s means %.*s %s", VIEW_ARG(text), VIEW_ARG(text), is_ms ? "ms" : "s");
+    if (is_ms && n >= 1000) {
+        buffer_printf(out, ", which is ");
+        conf_print(row, &n, out);
+    }
+    buffer_printf(out, "; write %.*ss or %.*s%s", VIEW_ARG(text), VIEW_ARG(text), is_ms && n >= 100 ? "ms" : "d");
+    return true;
+}
+
 static bool convert_u64(const struct conf_row *row, struct view text, void *out, struct buffer *why)
 {
     uint64_t n;
@@ -325,8 +346,12 @@ static bool convert_u64(const struct conf_row *row, struct view text, void *out,
             not_a(row, text, why);
             return false;
         }
-        if (!in_range(row, (double)n, text, why))
+        if (!in_range(row, (double)n, text, why)) {
+            if (lacks_unit(row, text, &n))
+                buffer_printf(why, "; ");
+            (void)conf_explain_missing_unit(row, text, why);
             return false;
+        }
     }
     *(uint64_t *)out = n;
     return true;

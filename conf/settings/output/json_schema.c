@@ -229,6 +229,8 @@ static json_t *row_schema(const struct conf_schema *schema, const struct conf_ro
     set_keyword(property, "default", default_value(row, default_text(schema, row, profile)));
     switch (row->kind) {
     case CONF_KIND_UINT:      add_integer_range(property, row); break;
+    case CONF_KIND_DURATION:  set_keyword(property, "x-unit", json_string("ms")); break;
+    case CONF_KIND_DURATION_S: set_keyword(property, "x-unit", json_string("s")); break;
     case CONF_KIND_SECRET:    set_keyword(property, "writeOnly", json_true()); break;
     case CONF_KIND_RAW:       set_keyword(property, "x-fields", raw_fields_of(schema, row, profile)); break;
     case CONF_KIND_CHOICE:    set_keyword(property, "enum", list_words(row->words)); break;
