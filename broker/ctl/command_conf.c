@@ -224,7 +224,7 @@ static void print_rule_warnings(const struct ctl_request *r, struct ctl_reply *r
 void ctl_conf_load(const struct ctl_request *r, struct ctl_reply *reply)
 {
     const char   *path = r->args[r->arg_count - 1], *mode = r->arg_count > 1 ? r->args[0] : "--merge";
-    struct buffer text;
+    struct buffer text, notes = { 0 };
 
     if (strcmp(mode, "--merge") != 0 && strcmp(mode, "--replace") != 0) {
         ctl_fail(reply, "Error: the mode is --merge or --replace.");
@@ -236,10 +236,12 @@ void ctl_conf_load(const struct ctl_request *r, struct ctl_reply *reply)
     if (file_read_quietly(path, FILE_MAX, &text) != ST_OK) {
         buffer_printf(&reply->text, "Error: the node cannot read %s: %s\n", path, strerror(errno));
         reply->exit_code = 1;
-    } else if (change(r, reply, &(struct conf_change){ .text = buffer_view(&text), .by_root = strcmp(mode, "--replace") == 0 })) {
+    } else if (change(r, reply, &(struct conf_change){ .text = buffer_view(&text), .by_root = strcmp(mode, "--replace") == 0, .is_document = true, .notes = &notes })) {
         print_roots(buffer_view(&text), reply);
+        buffer_append_view(&reply->text, buffer_view(&notes));
         print_rule_warnings(r, reply);
     }
+    buffer_fini(&notes);
     buffer_fini(&text);
 }
 
@@ -260,31 +262,35 @@ static bool is_hidden(const char *key)
     return is;
 }
 
-/* Whether `conf show` knows the key, or a value is stored under it. */
-static bool key_exists(const struct ctl_request *r, const struct view *place, unsigned depth)
+static bool is_shown(const struct ctl_request *r)
 {
     struct ctl_reply shown = { .exit_code = 0 };
-    bool             exists;
 
     ctl_conf_show(r, &shown);
-    exists = shown.exit_code == 0 || conf_cluster_file_get(file_join(r->node->data_dir, "configs/cluster.hocon").text,
-                                                           place, depth, &shown.text);
     buffer_fini(&shown.text);
-    return exists;
+    return shown.exit_code == 0;
 }
 
-/* A stored value that a file hides may go, although the setting then stays as the file has it. */
+/* A stored value can always go. The setting then is as the files have it. */
 void ctl_conf_remove(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    struct view place[DEPTH_MAX];
-    unsigned    depth = split(r->args[0], place);
+    struct view        place[DEPTH_MAX];
+    struct buffer      stored = { 0 }, notes = { 0 };
+    bool               was_hidden = is_hidden(r->args[0]);
+    struct conf_change c = { .text = VIEW(""), .place = place, .depth = split(r->args[0], place), .notes = was_hidden ? NULL : &notes };
 
-    if (depth == 0)
+    c.pass_over = was_hidden || conf_cluster_file_get(file_join(r->node->data_dir, "configs/cluster.hocon").text, place,
+                                                      c.depth, &stored);
+    if (c.depth == 0) {
         ctl_fail(reply, "Error: which key?");
-    else if (!key_exists(r, place, depth))
+    } else if (!c.pass_over && !is_shown(r)) {
         ctl_fail(reply, "Error: no such key; nothing was changed. `ctl conf show` lists the changed settings.");
-    else if (change(r, reply, &(struct conf_change){ .text = VIEW(""), .place = place, .depth = depth, .pass_over = is_hidden(r->args[0]) }))
+    } else if (change(r, reply, &c)) {
         buffer_printf(&reply->text, "ok\n");
+        buffer_append_view(&reply->text, buffer_view(&notes));
+    }
+    buffer_fini(&notes);
+    buffer_fini(&stored);
 }
 
 /* `--merge` and `--replace` are EMQX's: here the files are read as at the start. */

@@ -9,7 +9,10 @@
 
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/log.h"
+#include "conf/settings/changes/entries.h"
+#include "conf/settings/changes/write_back.h"
 #include "conf/settings/compat/old_forms.h"
+#include "conf/settings/convert.h"
 #include "conf/settings/features/loopback_exception.h"
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/load.h"
@@ -25,6 +28,7 @@ struct put {
     struct conf_report              report;
     struct conf                    *current;   /* loaded only if the request has a hidden secret */
     const struct conf              *candidate;
+    const struct conf_value        *stored;    /* the tree of `before` */
     unsigned                        errors;
 };
 
@@ -60,6 +64,8 @@ static void refuse_or_pass(struct put *p, const char *key, const char *why)
 {
     if (p->change->pass_over && p->file->passed_over)
         p->file->passed_over(p->file->arg, key, why);
+    else if (p->change->pass_over && p->change->notes)
+        buffer_printf(p->change->notes, "Note: %s: %s.\n", key, why);
     else if (p->change->pass_over)
         log_warn(NULL, "setting_passed_over key=%s reason=\"%s\"", key, why);
     else
@@ -416,8 +422,19 @@ static void find_unknown(struct put *p, const struct conf_report *report, const 
     for (size_t i = 0; p->change->refuse_unknown && i < report->count; i++) {
         const struct conf_issue *issue = &report->items[i];
 
-        if (view_starts_with(view_of(issue->message), VIEW("unknown key")) && conf_value_at(asked, issue->key))
+        if (view_starts_with(view_of(issue->message), VIEW("unknown key")) && conf_value_at(asked, issue->key) &&
+            !conf_value_is_same(conf_value_at(asked, issue->key), conf_value_at(p->stored, issue->key)))
             refuse_or_pass(p, issue->key, issue->message);
+    }
+}
+
+static void note_missing_units(const struct put *p, const struct conf_report *report, const struct conf_value *asked)
+{
+    for (size_t i = 0; p->change->notes && i < report->count; i++) {
+        const struct conf_issue *issue = &report->items[i];
+
+        if (view_starts_with(view_of(issue->message), VIEW(CONF_NO_UNIT)) && conf_value_get(asked, (struct view){ issue->key, strcspn(issue->key, ".") }))
+            buffer_printf(p->change->notes, "Warning: %s: %s.\n", issue->key, issue->message);
     }
 }
 
@@ -430,6 +447,7 @@ static bool is_good(struct put *p, const char *part, struct conf_value *asked)
     if (conf_load_trial(p->file->source, part, NULL, &candidate, &report) == ST_OK) {
         p->candidate = candidate;
         find_unknown(p, &report, asked);
+        note_missing_units(p, &report, asked);
         find_shadowed(p, part, asked);
         if (p->errors == 0 && p->file->check && !p->file->check(p->file->arg, candidate))
             p->errors++;
@@ -560,6 +578,32 @@ static struct conf_value *read_file(struct hocon *h, const char *path)
     return st == ST_OK || st == ST_NOT_FOUND ? hocon_resolve(h) : NULL;
 }
 
+/* Returns what the request means, and takes what it replaces out of *before. */
+static struct conf_value *interpret_request(struct put *p, struct conf_value *asked, struct conf_value **before)
+{
+    const struct conf_change *c = p->change;
+    const struct conf        *running = p->file->running;
+    struct conf_arena        *arena = &p->wanted.arena;
+
+    if (c->notes)
+        buffer_clear(c->notes);
+    p->stored = *before;
+    if (running && c->is_document)
+        asked = conf_without_written_back(&p->wanted, asked, c->by_root ? *before : NULL, running);
+    if (running)
+        conf_take_loopback_exception(arena, p->file->source, running, &asked, before);
+    asked = keep_all_secrets(p, asked, *before);
+    if (c->depth)
+        *before = without(p, *before, c->place, c->depth);
+    else if (c->by_root)
+        *before = without_roots(p, *before, asked);
+    else if (c->by_entry)
+        *before = conf_replace_entries(arena, *before, asked);
+    else if (running && c->is_document)
+        asked = conf_merge_chains(arena, asked, *before, running, c->notes);
+    return asked;
+}
+
 enum status conf_cluster_file_change(const struct conf_cluster_file *f, const struct conf_change *c)
 {
     struct put         p = { .file = f, .change = c };
@@ -578,13 +622,7 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     if (before) {
         asked = conf_upgrade(&p.wanted.arena, without_read_only(&p, asked));
         before = conf_upgrade(&p.wanted.arena, before);
-        if (f->running)
-            conf_take_loopback_exception(&p.wanted.arena, f->source, f->running, &asked, &before);
-        asked = keep_all_secrets(&p, asked, before);
-        if (c->depth)
-            before = without(&p, before, c->place, c->depth);
-        else if (c->by_root)
-            before = without_roots(&p, before, asked);
+        asked = interpret_request(&p, asked, &before);
     } else {
         refuse_all(&p, &p.report);
     }

@@ -49,9 +49,13 @@ struct conf_change {
     const struct view *place;        /* names on the way to what goes before `text` is laid over the rest */
     unsigned           depth;        /* of `place`; 0: nothing goes */
     bool               by_root;      /* every root that `text` names goes first */
+    bool               by_entry;     /* every entry that `text` names is replaced whole (changes/entries.h) */
+    bool               is_document;  /* an operator's text: it may be written back (changes/write_back.h), and chains are merged */
+    bool               is_deletion;  /* explicit: the stored data of what it removes has no grace period */
     bool               refuse_unknown; /* a key that no row declares counts as one that cannot be changed */
     bool               pass_over;    /* what cannot be changed here is no error: it is logged, and has no effect */
     bool               is_import;    /* from a backup or another installation: CONF_INVALID is no reason to refuse it */
+    struct buffer     *notes;        /* replaced by lines for the operator; may be NULL */
 };
 
 /* ST_INVALID: nothing has changed, and error() was told why; ST_IO: nothing has changed, logged; else of agree(). */

@@ -183,7 +183,7 @@ static void remove_one(struct call *c)
 }
 
 void api_ai_add(struct call *c) { settings_change(c, add); }
-void api_ai_change(struct call *c) { settings_change(c, change); }
+void api_ai_change(struct call *c) { settings_update(c, api_ai_one, change); }
 void api_ai_delete(struct call *c) { settings_change(c, remove_one); }
 
 /* ---- asking a provider ---- */

@@ -327,7 +327,7 @@ static void arrange(struct call *c)
 }
 
 void api_authenticators_add(struct call *c) { settings_change(c, add); }
-void api_authenticator_change(struct call *c) { settings_change(c, change); }
+void api_authenticator_change(struct call *c) { settings_update(c, api_authenticator, change); }
 void api_authenticator_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authenticator_move(struct call *c) { settings_change(c, move); }
 void api_authenticators_order(struct call *c) { settings_change(c, arrange); }
@@ -347,4 +347,4 @@ static void set_settings(struct call *c)
         reply_nothing(c);
 }
 
-void api_authentication_settings_put(struct call *c) { settings_change(c, set_settings); }
+void api_authentication_settings_put(struct call *c) { settings_update(c, api_authentication_settings, set_settings); }

@@ -200,6 +200,20 @@ static void add(struct call *c)
     json_decref(list);
 }
 
+/* Rules that come back as they were shown stay in their file, so that edits of the file keep their effect. */
+static void keep_rule_file(const struct conf *conf, json_t *sent, json_t *before)
+{
+    json_t *shown = json_copy(before);
+
+    show_rules(conf, shown);
+    if (!json_object_get(before, "rules") &&
+        json_equal(json_object_get(sent, "rules"), json_object_get(shown, "rules"))) {
+        (void)json_object_del(sent, "rules");
+        (void)json_object_set(sent, "path", json_object_get(before, "path"));
+    }
+    json_decref(shown);
+}
+
 static void change(struct call *c)
 {
     json_t *list = sources_read(c->conf, false), *sent = sent_source(c);
@@ -210,6 +224,7 @@ static void change(struct call *c)
         at = -1;
     }
     if (at >= 0) {
+        keep_rule_file(c->conf, sent, json_array_get(list, (size_t)at));
         settings_restore_secrets(sent, json_array_get(list, (size_t)at));
         settings_keep_limits(c, sent, json_array_get(list, (size_t)at));
         (void)json_array_set(list, (size_t)at, sent);
@@ -268,7 +283,7 @@ static void arrange(struct call *c)
 }
 
 void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
-void api_authorization_source_change(struct call *c) { settings_change(c, change); }
+void api_authorization_source_change(struct call *c) { settings_update(c, api_authorization_source, change); }
 void api_authorization_source_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authorization_source_move(struct call *c) { settings_change(c, move); }
 void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }

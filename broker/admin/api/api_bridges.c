@@ -274,12 +274,31 @@ static void write_bridge(struct call *c)
         reply_nothing(c);
 }
 
+/* Answers, and returns true, if the body has the settings that are shown. */
+static bool reply_if_written_back(struct call *c, const struct bridge_id *id)
+{
+    json_t *bridge = lookup(c, id), *shown = json_copy(bridge), *sent = json_copy(c->body);
+    bool    is_same;
+
+    remove_keys(shown, ANSWER_ONLY);
+    remove_keys(sent, ANSWER_ONLY);
+    is_same = json_equal(shown, sent);
+    if (is_same)
+        reply_json(c, 200, json_incref(bridge));
+    json_decref(sent);
+    json_decref(shown);
+    json_decref(bridge);
+    return is_same;
+}
+
 static void write_and_show(struct call *c, const struct bridge_id *id, int status)
 {
     const char *needed = strncmp(id->of_channel, "http:", 5) == 0 ? "url"
                          : strcmp(id->type, "mqtt") == 0          ? "server"
                                                                   : NULL;
 
+    if (status == 200 && reply_if_written_back(c, id))
+        return;
     if (needed && !json_object_get(c->body, needed)) {
         reply_error(c, 400, "BAD_REQUEST", "%s: expected a value: it is required", needed);
         return;

@@ -158,6 +158,7 @@ static void put_text(struct call *c)
     json_t            *errors = json_object();
     struct conf_change change = { .text = c->request->body,
                                   .by_root = view_eq_str(call_query(c, "mode"), "replace"),
+                                  .is_document = true,
                                   .refuse_unknown = true,
                                   .pass_over = view_eq_str(call_query(c, "ignore_readonly"), "true") };
     enum status        st = settings_apply(c->admin, &change, errors);
@@ -210,8 +211,10 @@ static void put_global_zone(struct call *c)
 
     json_object_foreach(c->body, root, value) {
         const struct view place = view_of(root);
-        json_t           *kept = settings_kept(c, &place, 1), *shown = json_object_get(all, root);
+        json_t           *kept = settings_kept(c, &place, 1),
+               *shown = json_object_get(value_at(all, VIEW("zones.default")), root);
 
+        shown = shown ? shown : json_object_get(all, root);
         if (!json_equal(value, shown))
             (void)json_object_set_new(changed, root,
                                       json_is_object(value) ? settings_less_unchanged(value, shown, kept)
@@ -234,7 +237,7 @@ static void put_named_root(struct call *c)
         put_root(c, c->path[0].p);
 }
 
-void api_config_root_put(struct call *c) { settings_change(c, put_named_root); }
+void api_config_root_put(struct call *c) { settings_update(c, api_config_root, put_named_root); }
 
 /* ---- back to the default ---- */
 
@@ -329,7 +332,7 @@ static void put_rewrite(struct call *c)
 }
 
 void api_rewrite_conf(struct call *c) { reply_list(c, "rewrite"); }
-void api_rewrite_conf_put(struct call *c) { settings_change(c, put_rewrite); }
+void api_rewrite_conf_put(struct call *c) { settings_update(c, api_rewrite_conf, put_rewrite); }
 void api_auto_subscribe_conf(struct call *c) { reply_list(c, "auto_subscribe.topics"); }
 
 static void put_auto_subscribe(struct call *c)
@@ -340,4 +343,4 @@ static void put_auto_subscribe(struct call *c)
         reply_list(c, "auto_subscribe.topics");
 }
 
-void api_auto_subscribe_conf_put(struct call *c) { settings_change(c, put_auto_subscribe); }
+void api_auto_subscribe_conf_put(struct call *c) { settings_update(c, api_auto_subscribe_conf, put_auto_subscribe); }

@@ -79,9 +79,14 @@ void api_exhooks(struct call *c)
     together_parts(c);
 }
 
-void api_exhook(struct call *c)
+static void show_server(struct call *c)
 {
     reply_server(c, c->path[0]);
+}
+
+void api_exhook(struct call *c)
+{
+    show_server(c);
     together_parts(c);
 }
 
@@ -186,7 +191,7 @@ static void move_server(struct call *c)
 /* The answer has this node's first result, for which a handler can wait and main cannot. */
 static void change_and_show(struct call *c, void (*change)(struct call *c), struct view name)
 {
-    settings_change(c, change);
+    settings_update(c, change == change_server ? show_server : NULL, change);
     if (c->response->status != 204)
         return;
     exhook_await_servers(LOAD_WAIT_MS);

@@ -84,6 +84,11 @@ static void add(struct call *c)
     json_decref(list);
 }
 
+static void show_named(struct call *c)
+{
+    reply_one(c, view_of(call_string(c, "name", "")));
+}
+
 static void change(struct call *c)
 {
     struct view name = view_of(call_string(c, "name", ""));
@@ -147,7 +152,7 @@ static void arrange(struct call *c)
 }
 
 void api_gates_add(struct call *c) { settings_change(c, add); }
-void api_gates_change(struct call *c) { settings_change(c, change); }
+void api_gates_change(struct call *c) { settings_update(c, show_named, change); }
 void api_gates_order(struct call *c) { settings_change(c, arrange); }
 void api_gate_delete(struct call *c) { settings_change(c, remove_one); }
 void api_gate_enable(struct call *c) { settings_change(c, enable); }

@@ -325,7 +325,7 @@ static void remove_one(struct call *c)
 }
 
 void api_rules_add(struct call *c) { settings_change(c, create); }
-void api_rule_change(struct call *c) { settings_change(c, change); }
+void api_rule_change(struct call *c) { settings_update(c, show_rule, change); }
 void api_rule_delete(struct call *c) { settings_change(c, remove_one); }
 
 /* ---- the engine ---- */
@@ -349,7 +349,7 @@ static void change_engine(struct call *c)
         api_rule_engine(c);
 }
 
-void api_rule_engine_put(struct call *c) { settings_change(c, change_engine); }
+void api_rule_engine_put(struct call *c) { settings_update(c, api_rule_engine, change_engine); }
 
 /* ---- trying ---- */
 

@@ -79,7 +79,7 @@ static void remove_one(struct call *c)
 }
 
 void api_schemas_add(struct call *c) { settings_change(c, add); }
-void api_schema_change(struct call *c) { settings_change(c, change); }
+void api_schema_change(struct call *c) { settings_update(c, api_schema, change); }
 void api_schema_delete(struct call *c) { settings_change(c, remove_one); }
 
 /* ---- registries of others: by name, as the configuration has them ---- */
@@ -171,5 +171,5 @@ static void remove_registry(struct call *c)
 }
 
 void api_registries_add(struct call *c) { settings_change(c, add_registry); }
-void api_registry_change(struct call *c) { settings_change(c, change_registry); }
+void api_registry_change(struct call *c) { settings_update(c, api_registry, change_registry); }
 void api_registry_delete(struct call *c) { settings_change(c, remove_registry); }

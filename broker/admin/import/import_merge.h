@@ -3,7 +3,7 @@
  * import_merge.h - chooses the settings of a file that are new here, or newer than the cluster's.
  *
  * A rule, listener, connector, authenticator or other named entry is judged as a whole, and any other setting by itself. Nothing
- * that the cluster has is removed.
+ * that the cluster has is removed, except that `overwrite` replaces an entry with all its keys.
  *
  * Threads    the handler that imports.
  */

@@ -111,15 +111,21 @@ static void leave_out_listener_without_bundle(void *trial, const struct bundle_u
                               "its certificate bundle does not exist here; copy certs2, and import again");
 }
 
+static struct conf_change change_of(const struct import_plan *p)
+{
+    return (struct conf_change){ .text = buffer_view(&p->settings), .pass_over = true, .is_import = true, .by_entry = p->request->overwrite };
+}
+
 static void try_on_main(void *arg)
 {
     struct trial *t = arg;
+    struct conf_change change;
 
     buffer_clear(&t->plan->settings);
     conf_value_write(t->tree, &t->plan->settings);
     settings_preview_fini(&t->preview);
-    t->status = settings_preview(t->plan->admin, &(struct conf_change){ .text = buffer_view(&t->plan->settings), .pass_over = true, .is_import = true },
-                                 &t->preview);
+    change = change_of(t->plan);
+    t->status = settings_preview(t->plan->admin, &change, &t->preview);
 }
 
 static enum status find_usable_part(struct trial *t)
@@ -305,7 +311,7 @@ struct application {
 static void apply_on_main(void *arg)
 {
     struct application *a = arg;
-    struct conf_change  change = { .text = buffer_view(&a->plan->settings), .pass_over = true, .is_import = true };
+    struct conf_change  change = change_of(a->plan);
     struct buffer       now = { 0 };
 
     shared_settings_follow();

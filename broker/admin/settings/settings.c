@@ -24,6 +24,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 #include "cluster/link/links.h"
 #include "conf/settings/features/bundles.h"
 #include "conf/settings/features/loopback_exception.h"
@@ -455,15 +456,49 @@ void settings_preview_fini(struct settings_preview *p)
 
 static bool overtaken;    /* within a settings_change(): what it was about is no longer what there is. Thread: main */
 
+static bool is_written_back; /* within a settings_update(). Thread: main */
+
 struct errand {
     struct call *call;
     void (*fn)(struct call *c);
+    void (*show)(struct call *c); /* may be NULL */
 };
 
 static void refresh(struct call *c)
 {
     conf_unref(c->conf);
     c->conf = broker_conf(c->broker);
+}
+
+/* A copy without the fields that report a state. */
+static json_t *without_state(json_t *document)
+{
+    static const char *const fields[] = { "status", "status_reason", "error", "node_status", "metrics", "node_metrics", "hooks" };
+    json_t                  *copy = json_copy(document);
+
+    for (size_t i = 0; json_object_get(document, "node_status") && i < ARRAY_LEN(fields); i++)
+        (void)json_object_del(copy, fields[i]);
+    return copy;
+}
+
+static bool body_is_shown(const struct errand *e)
+{
+    struct http_response response = { 0 };
+    struct call          get = *e->call;
+    json_t              *answer, *shown, *sent = without_state(get.body);
+    bool                 is_same;
+
+    get.response = &response;
+    e->show(&get);
+    answer = response.status == 200 ? json_text_read(buffer_view(&response.body), JSON_DECODE_ANY, NULL) : NULL;
+    shown = without_state(answer);
+    is_same = json_equal(shown, sent);
+    json_decref(answer);
+    json_decref(sent);
+    json_decref(shown);
+    buffer_fini(&response.headers);
+    buffer_fini(&response.body);
+    return is_same;
 }
 
 /* From the beginning, when another node was quicker: lists are changed as a whole. */
@@ -475,7 +510,9 @@ static void run(void *arg)
         overtaken = false;
         buffer_clear(&e->call->response->body);
         refresh(e->call);
+        is_written_back = e->show && body_is_shown(e);
         e->fn(e->call);
+        is_written_back = false;
         if (!overtaken)
             break;
     }
@@ -483,7 +520,12 @@ static void run(void *arg)
 
 void settings_change(struct call *c, void (*fn)(struct call *c))
 {
-    if (!admin_on_main(c->admin, run, &(struct errand){ c, fn }))
+    settings_update(c, NULL, fn);
+}
+
+void settings_update(struct call *c, void (*show)(struct call *c), void (*fn)(struct call *c))
+{
+    if (!admin_on_main(c->admin, run, &(struct errand){ c, fn, show }))
         reply_error(c, 503, "SERVICE_UNAVAILABLE", "The node is stopping");
 }
 
@@ -522,7 +564,8 @@ static bool put(struct call *c, const struct view *place, unsigned depth, json_t
                                   .depth = replace ? depth : 0,
                                   .by_root = replace && depth == 0,
                                   .refuse_unknown = depth <= 1 && json_is_object(value) };
-    enum status        st = apply_once(c->admin, &change, errors);
+    struct conf_change none = { .text = VIEW("") }; /* it still reads secrets and other files again */
+    enum status        st = apply_once(c->admin, is_written_back ? &none : &change, errors);
 
     overtaken = st == ST_BUSY;
     if (st == ST_OK)
@@ -605,6 +648,22 @@ static bool decides_loopback_exception(const json_t *shown, const char *key)
            conf_key_is_listed("no_match " CONF_LOOPBACK_EXCEPTION, key);
 }
 
+/* Empty lists, deleted default listeners and old names of keys are stored, but not shown. */
+static void keep_unshown(json_t *out, const json_t *sent, const json_t *shown, const json_t *kept)
+{
+    const char *key;
+    json_t     *v;
+
+    json_object_foreach((json_t *)(uintptr_t)shown, key, v) {
+        if (!json_object_get(sent, key))
+            return;
+    }
+    json_object_foreach((json_t *)(uintptr_t)kept, key, v) {
+        if (shown && !json_object_get(sent, key))
+            (void)json_object_set(out, key, v);
+    }
+}
+
 json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const json_t *kept)
 {
     json_t     *out = json_object(), *v;
@@ -620,6 +679,7 @@ json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const j
         else if (has)
             (void)json_object_set(out, key, has);
     }
+    keep_unshown(out, sent, shown, kept);
     return out;
 }
 

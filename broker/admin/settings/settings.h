@@ -15,6 +15,8 @@
 
 /* Runs fn on main's thread, where changes come one after the other; c->conf is what holds then. fn answers. */
 void settings_change(struct call *c, void (*fn)(struct call *c));
+/* The same for a PUT whose GET is `show`, which must not wait. If the body is what `show` answers, fn stores nothing. */
+void settings_update(struct call *c, void (*show)(struct call *c), void (*fn)(struct call *c));
 
 /* What stands at a place ("listeners", "tcp", "new") becomes `value`, which is taken over; NULL: it goes. False after an
  * answer that says why not: nothing has changed. Else c->conf is the snapshot with it. Depth 0: each root that `value` has is replaced. */
@@ -50,7 +52,8 @@ char *settings_file(const struct broker *b);
 
 /* What was changed before at a place, secrets in clear; NULL: nothing. */
 json_t *settings_kept(const struct call *c, const struct view *place, unsigned depth);
-/* Of an object that is sent back: what is as it was `shown` stays as it is `kept`, be it a secret or not written at all. */
+/* Of an object that is sent back: what is as it was `shown` stays as it is `kept`, be it a secret or not written at all. If it has all
+ * keys that were shown, what is kept but never shown stays too. */
 json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const json_t *kept);
 /* Puts secrets that are sent as ****** back from what there was. */
 void settings_restore_secrets(json_t *sent, const json_t *before);

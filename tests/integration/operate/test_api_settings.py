@@ -349,7 +349,7 @@ def test_text_as_an_operator_of_kubernetes_puts_it():
             assert put_text(api, f'authorization.sources = [{{ type = file, enable = {enable}, path = "{secret}" }}]').status == status
             assert "a key" not in api.get("/authorization/sources").text
         assert (b.data_dir / "configs" / "cluster.hocon").stat().st_mode & 0o077 == 0
-        unusable = put_text(api, 'authorization.sources = [{ type = file, rules = "{deny" }]')
+        unusable = put_text(api, 'authorization.sources = [{ type = file, enable = true, rules = "{deny" }]')
         assert unusable.status == 400 and "authorization.sources" in unusable.json["errors"]
 
 
