@@ -423,7 +423,7 @@ static void write_and_await(struct call *c, void (*write)(struct call *c), const
 {
     json_t *shown;
 
-    settings_change(c, write);
+    settings_update(c, write == change ? show_one : NULL, write);
     shown = c->response->status < 300 ? after_first_attempt(c, part_of(c), id) : NULL;
     if (!shown)
         return;

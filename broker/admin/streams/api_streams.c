@@ -244,7 +244,7 @@ static void put_conf(struct call *c)
 
 void api_collections_conf_put(struct call *c)
 {
-    settings_change(c, put_conf);
+    settings_update(c, api_collections_conf, put_conf);
 }
 
 /* ---- contents ---- */
