@@ -7,7 +7,6 @@
 #include "auth/auth.h"
 #include "auth/authz/acl_file.h"
 #include "auth/changes.h"
-#include "broker/admin/api/access_check.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
@@ -201,6 +200,20 @@ static void add(struct call *c)
     json_decref(list);
 }
 
+/* Rules that come back as they were shown stay in their file, so that edits of the file keep their effect. */
+static void keep_rule_file(const struct conf *conf, json_t *sent, json_t *before)
+{
+    json_t *shown = json_copy(before);
+
+    show_rules(conf, shown);
+    if (!json_object_get(before, "rules") &&
+        json_equal(json_object_get(sent, "rules"), json_object_get(shown, "rules"))) {
+        (void)json_object_del(sent, "rules");
+        (void)json_object_set(sent, "path", json_object_get(before, "path"));
+    }
+    json_decref(shown);
+}
+
 static void change(struct call *c)
 {
     json_t *list = sources_read(c->conf, false), *sent = sent_source(c);
@@ -211,6 +224,7 @@ static void change(struct call *c)
         at = -1;
     }
     if (at >= 0) {
+        keep_rule_file(c->conf, sent, json_array_get(list, (size_t)at));
         settings_restore_secrets(sent, json_array_get(list, (size_t)at));
         settings_keep_limits(c, sent, json_array_get(list, (size_t)at));
         (void)json_array_set(list, (size_t)at, sent);
@@ -269,7 +283,7 @@ static void arrange(struct call *c)
 }
 
 void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
-void api_authorization_source_change(struct call *c) { settings_change(c, change); }
+void api_authorization_source_change(struct call *c) { settings_update(c, api_authorization_source, change); }
 void api_authorization_source_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authorization_source_move(struct call *c) { settings_change(c, move); }
 void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }
@@ -282,7 +296,6 @@ void api_authorization(struct call *c)
     json_t *o = settings_shown(c, &VIEW("authorization"), 1);
 
     (void)json_object_del(o, "sources");
-    (void)json_object_set_new(o, "loopback_exception", access_loopback_exception(c->conf));
     reply_json(c, 200, o);
 }
 
@@ -292,8 +305,6 @@ static void set_settings(struct call *c)
     json_t           *sent = json_copy(c->body), *shown = settings_shown(c, place, 1), *less;
 
     (void)json_object_del(sent, "sources");
-    (void)json_object_del(sent, "loopback_exception");
-    access_hide_default_no_match(c->conf, shown);
     less = settings_less_unchanged(sent, shown, NULL);
     json_decref(sent);
     json_decref(shown);
