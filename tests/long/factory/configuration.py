@@ -24,8 +24,6 @@ CLOUD_ROLES = {    # the pattern of the certificate's common name: what the role
 }
 # The ledgers allow no gap, so a queue on a full disk refuses even a message that has other receivers.
 KEEP_ALL = "queues { high.overflow = reject_new, normal.overflow = reject_new }"
-# The ledgers allow no loss for an offline session, whose oldest messages a gateway would drop by default.
-KEEP_BACKLOGS = "durable_sessions.overflow = reject_new"
 
 
 def site_roles(site):
@@ -88,5 +86,5 @@ federation.links.cloud {{
   {KEEP_ALL}
   heartbeat = 1s, reconnect_min = 100ms, reconnect_max = 2s
 }}
-mainspring {{ listeners.tcp.default.enable = false, {KEEP_BACKLOGS} {common(factory, site_roles(name))} }}
+mainspring {{ listeners.tcp.default.enable = false {common(factory, site_roles(name))} }}
 """

@@ -95,6 +95,7 @@ class Record:
     strikes: list = field(default_factory=list)
     setting_history: list = field(default_factory=list)    # of register.Operation
     progress: dict = field(default_factory=lambda: defaultdict(list))    # service: times at which it worked, or was not meant to
+    announced_drops: dict = field(default_factory=dict)    # by "BROKER/LIFE", what a forgotten session lost on a full volume
     counts: list = field(default_factory=list)
     readings: dict = field(default_factory=dict)         # of the native drivers, by topic, as Line.series() gives them
     last_readings: dict = field(default_factory=dict)    # by topic, how far its device had come when the faults were over
