@@ -2,6 +2,7 @@
 #include "storage/shard/limits.h"
 
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/relimit.h"
 #include "storage/shard/shard_state.h"
 
 enum {
@@ -54,11 +55,40 @@ static void look_at(struct shard *s, struct filter *f, uint64_t before_ms, limit
         fn(arg, &(struct trim_item){ .fid = f->fid, .n = next - 1, .reason = TRIM_RETENTION });
 }
 
+static size_t next_slots(const struct shard *s, size_t *to)
+{
+    size_t capacity = s->filters.by_fid.capacity, from = s->limits_at < capacity ? s->limits_at : 0;
+
+    *to = min_size(from + min_size(capacity / ROUND_CALLS + 1, SLOTS_MAX), capacity);
+    return from;
+}
+
+void limits_find_short(struct shard *s, uint32_t max_len, struct buffer *fids)
+{
+    for (size_t to, i = next_slots(s, &to); i < to; i++) {
+        struct filter *f = filter_table_at(&s->filters.by_fid, i);
+
+        if (f)
+            relimit_add_if_short(fids, f, max_len);
+    }
+}
+
+uint64_t limits_lowest_cursor(struct shard *s, uint64_t fid)
+{
+    struct filter *f = filters_find(&s->filters, fid);
+
+    return f ? filter_lowest_floor(f) : UINT64_MAX;
+}
+
+uint64_t limits_longest_pause_ms(const struct shard *s, uint64_t now_ms)
+{
+    return max_u64(s->longest_pause_ms, s->time_ms ? now_ms - min_u64(now_ms, s->time_ms) : 0);
+}
+
 void limits_find_old(struct shard *s, uint64_t before_ms, limits_trim_fn *fn, void *arg)
 {
     const struct filter_table *t = &s->filters.by_fid;
-    size_t                  from = s->limits_at < t->capacity ? s->limits_at : 0;
-    size_t                  to = min_size(from + min_size(t->capacity / ROUND_CALLS + 1, SLOTS_MAX), t->capacity);
+    size_t                     to, from = next_slots(s, &to);
 
     for (size_t i = from; i < to; i++) {
         struct filter *f = filter_table_at(t, i);

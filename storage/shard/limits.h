@@ -37,3 +37,9 @@ uint64_t shard_dead_bytes(const struct shard *s);
 bool shard_has_garbage(const struct shard *s);
 /* Something waits for entry time to go on, which it does not by itself: an upload that nobody finished. */
 bool shard_waits_for_time(const struct shard *s);
+/* Every reader of the filter is known to have passed this ordinal. UINT64_MAX: there is no such filter. */
+uint64_t limits_lowest_cursor(struct shard *s, uint64_t fid);
+/* The longest time without an entry, from the last checkpoint before this process began until now. */
+uint64_t limits_longest_pause_ms(const struct shard *s, uint64_t now_ms);
+/* Of the filters that the next limits_find_old() looks at, adds those to `fids` whose length is limited below `max_len`: relimit.h. */
+void limits_find_short(struct shard *s, uint32_t max_len, struct buffer *fids);

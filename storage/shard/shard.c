@@ -19,6 +19,7 @@
 #include "storage/shard/producers.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/receipts.h"
+#include "storage/shard/relimit.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_checkpoint.h"
 #include "storage/shard/shard_loading.h"
@@ -103,6 +104,7 @@ static apply_fn *const rules[CMD_CLAIM] = {
     [CMD_IDEL] = filters_idel,
     [CMD_FLOORS] = filters_floors,
     [CMD_TRIM] = filters_trim,
+    [CMD_RELIMIT] = relimit_apply,
     [CMD_RREL] = receipts_rrel,
     [CMD_RDROP] = receipts_rdrop,
     [CMD_FIRE] = delayed_fire,
@@ -127,6 +129,8 @@ static void time_moves(struct shard *s, uint64_t time_ms)
     uint64_t now = time_ms / MINUTE_MS;
     uint64_t minute = s->time_ms / MINUTE_MS;
 
+    if (minute > 0 && now > minute)
+        s->longest_pause_ms = max_u64(s->longest_pause_ms, time_ms - s->time_ms);
     s->time_ms = time_ms;
     if (now <= minute)
         return;

@@ -62,7 +62,8 @@ struct shard_events {
     /* Messages dropped on purpose. */
     void (*dropped)(void *owner, struct shard *s, enum trim_reason why, uint64_t count);
     /* The same of a queue or its dead letters; of a stream only for TRIM_QUOTA. `text` is that of the index. */
-    void (*collection_dropped)(void *owner, struct shard *s, struct view text, bool is_queue, enum trim_reason why, uint64_t count);
+    void (*collection_dropped)(void *owner, struct shard *s, struct view text, bool is_queue, enum trim_reason why,
+                               uint64_t count);
     /* shard_collection_news() has something. */
     void (*collection_has_news)(void *owner, struct shard *s);
     /* Another replica's state has taken the place of ours: what happened in between was told to nobody. shard_watch() was
