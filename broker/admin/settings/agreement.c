@@ -5,6 +5,7 @@
 #include "broker/admin/queries/notices.h"
 #include "broker/admin/settings/digests.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/queue_limit.h"
 #include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/clock.h"
@@ -34,13 +35,46 @@ static void put_limit(json_t *limits, const char *name, const char *subject, uin
 {
     if (!json_object_get(limits, name))
         (void)json_object_set_new(limits, name, json_object());
-    (void)json_object_set_new(json_object_get(limits, name), subject, json_integer(value > INT64_MAX ? NO_LIMIT : (json_int_t)value));
+    (void)json_object_set_new(json_object_get(limits, name), subject,
+                              json_integer(value > INT64_MAX ? NO_LIMIT : (json_int_t)value));
+}
+
+static uint64_t zero_as_unlimited(uint64_t limit)
+{
+    return limit ? limit : UINT64_MAX;
+}
+
+static void put_zone_limits(json_t *limits, const struct conf_zone *zone)
+{
+    put_limit(limits, "durable_sessions.max_queue_len", zone->name, zero_as_unlimited(queue_limit_own(zone)));
+    put_limit(limits, "mqtt.session_expiry_interval", zone->name, zone->mqtt.session_expiry_interval);
+    put_limit(limits, "mqtt.max_session_expiry_interval", zone->name, zone->mqtt.max_session_expiry_interval);
+}
+
+static void put_federation_limits(json_t *limits, const char *link, const struct conf_federation_queues *queues)
+{
+    put_limit(limits, "federation.high.max_age", link, queues->high.max_age);
+    put_limit(limits, "federation.normal.max_age", link, queues->normal.max_age);
+    put_limit(limits, "federation.low.max_age", link, queues->low.max_age);
 }
 
 json_t *agreement_own_limits(const struct conf *conf)
 {
     json_t *limits = json_object();
+    uint64_t retention_ms = 0;
 
+    for (size_t i = 0; i < conf->zones_count; i++) {
+        put_zone_limits(limits, &conf->zones[i]);
+        retention_ms = max_u64(retention_ms, conf->zones[i].durable_sessions.message_retention_period);
+    }
+    for (size_t i = 0; i < conf->federation.links_count; i++)
+        put_federation_limits(limits, conf->federation.links[i].name, &conf->federation.links[i].queues);
+    put_federation_limits(limits, "", &conf->federation.accept.queues);
+    put_limit(limits, "durable_sessions.message_retention_period", "", retention_ms);
+    put_limit(limits, "durable_sessions.overflow", "", conf->durable_sessions.overflow != CONF_SESSIONS_ISOLATE);
+    put_limit(limits, "streams.regular_stream_retention_period", "", conf->streams.regular_stream_retention_period);
+    put_limit(limits, "mq.regular_queue_retention_period", "", conf->mq.regular_queue_retention_period);
+    put_limit(limits, "durable.storage_quota", "", zero_as_unlimited(conf->durable.storage_quota));
     put_limit(limits, "durable.deletion_grace_period", "", conf->durable.deletion_grace_period);
     return limits;
 }
@@ -88,9 +122,13 @@ static json_t *infer_limits(const json_t *own, const json_t *differing)
     json_object_foreach(limits, name, values) {
         bool is_queue_len = strcmp(name, "durable_sessions.max_queue_len") == 0;
         bool is_by_zone = view_starts_with(view_of(name), VIEW("durable_sessions."));
-        bool may_differ = json_object_getn(differing, name, strcspn(name, ".")) || (is_by_zone && json_object_get(differing, "zones")) ||
+        bool may_differ = json_object_getn(differing, name, strcspn(name, ".")) ||
+                          (is_by_zone && json_object_get(differing, "zones")) ||
                           (is_queue_len && json_object_get(differing, "mqtt"));
 
+        /* A guess must neither make a session last for ever nor release outdated commands. */
+        if (view_starts_with(view_of(name), VIEW("mqtt.")) || view_starts_with(view_of(name), VIEW("federation.")))
+            continue;
         json_object_foreach(may_differ ? values : NULL, subject, value)
             (void)json_integer_set(value, NO_LIMIT);
     }
@@ -119,14 +157,18 @@ static json_t *compare_answers(struct broker *b, const json_t *own, const json_t
     bool           has_majority, have_all_answered = true;
 
     membership_each(b->state->membership, add_member, &m);
-    has_majority = 2 * m.connected_cores > m.cores; /* else a deletion would wait, and be committed after the others return */
-    if (!node_state_all_know(b->state, LINK_FEATURE_NOTICES)) /* such a cluster cannot compare, and its limits must still hold */
+    has_majority =
+        2 * m.connected_cores > m.cores; /* else a deletion would wait, and be committed after the others return */
+    if (!node_state_all_know(b->state,
+                             LINK_FEATURE_NOTICES)) /* such a cluster cannot compare, and its limits must still hold */
         (void)json_object_clear(m.connected);
     json_object_foreach(m.connected, node, value) {
         const json_t *answer = json_object_get(answers, node);
 
         have_all_answered &= answer != NULL;
-        (void)json_object_set_new(limits, node, answer ? compare_node(own, answer, differing) : json_incref(json_object_get(watch.limits, node)));
+        (void)json_object_set_new(limits, node,
+                                  answer ? compare_node(own, answer, differing)
+                                         : json_incref(json_object_get(watch.limits, node)));
     }
     if (has_majority && json_object_size(limits) == json_object_size(m.connected)) {
         deletion_guard_set_limits(json_deep_copy(limits), true);

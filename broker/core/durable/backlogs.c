@@ -27,6 +27,8 @@ enum {
     OWNER_SUBSCRIPTIONS_MAX = 16,
     ROOM_EVERY_MS = 3000, /* the last drop has been applied and checkpointed by then */
     ROOM_ALARM_MS = 60000,
+    OLD_AFTER_SURVEYS = 5, /* after a stall or a start, shards first have to learn what has been read */
+    OLD_UPDATE_SURVEYS = 60,
 };
 
 struct backlog {
@@ -49,6 +51,7 @@ struct backlogs {
     atomic_ullong       made_room_ms; /* monotonic; 0: not lately */
     atomic_bool         guards_gateway, is_crowded;
     bool                is_disk_low, lends_headroom; /* the state thread's */
+    unsigned            old_surveys; /* the state thread's: in a row that have found an old backlog */
     struct backlog_scan scans[];      /* [shards] */
 };
 
@@ -185,14 +188,18 @@ static void add_largest(struct backlogs *b, uint16_t t)
     }
 }
 
-static uint64_t oldest_ms_in(struct backlogs *b, uint16_t t)
+/* `oldest` becomes the shard's oldest backlog of QoS 1 and 2, if that is older. */
+static uint64_t oldest_ms_in(struct backlogs *b, uint16_t t, struct backlog *oldest)
 {
     uint64_t              oldest_ms = UINT64_MAX;
     struct filter_backlog part;
 
     for (unsigned i = 0; i < BACKLOG_SCAN_KEPT; i++) {
-        if (backlog_of_filter(b->durable->shards[t], b->scans[t].oldest[i], &part) && part.oldest_ms)
-            oldest_ms = min_u64(oldest_ms, part.oldest_ms);
+        if (!backlog_of_filter(b->durable->shards[t], b->scans[t].oldest[i], &part) || !part.oldest_ms)
+            continue;
+        oldest_ms = min_u64(oldest_ms, part.oldest_ms);
+        if (!part.is_qos0 && part.oldest_ms < oldest->oldest_ms)
+            *oldest = (struct backlog){ .oldest_ms = part.oldest_ms, .fid = b->scans[t].oldest[i], .shard = t };
     }
     return oldest_ms;
 }
@@ -217,8 +224,40 @@ static void set_gauge(enum metric gauge, uint64_t value)
     metric_add(gauge, (long long)value - metric_get(gauge));
 }
 
-void backlogs_survey(struct backlogs *b)
+static void raise_age_alarm(const struct durable *d, struct backlog x)
 {
+    struct filter_backlog part;
+    char                  message[400];
+
+    if (!backlog_of_filter(d->shards[x.shard], x.fid, &part))
+        return;
+    x.filter = mem_strndup(part.name.text);
+    find_owner(d, &x);
+    (void)snprintf(
+        message, sizeof(message),
+        "messages for %.80s%s%.80s have waited for more than half of durable_sessions.message_retention_period",
+        x.filter, x.client_id ? " of client " : "", x.client_id ? x.client_id : "");
+    alarm_update("backlog_old",
+                 json_pack("{s:s?, s:s?, s:I}", "filter", x.filter, "clientid", x.client_id, "age_s",
+                           (json_int_t)age_s(x.oldest_ms)),
+                 message);
+    backlog_fini(&x);
+}
+
+static void watch_age(struct backlogs *b, struct backlog oldest, uint64_t retention_ms)
+{
+    bool is_old = age_s(oldest.oldest_ms) > retention_ms / 2000;
+
+    if (!is_old && b->old_surveys >= OLD_AFTER_SURVEYS)
+        (void)alarm_deactivate("backlog_old");
+    b->old_surveys = is_old ? b->old_surveys + 1 : 0;
+    if (b->old_surveys % OLD_UPDATE_SURVEYS == OLD_AFTER_SURVEYS)
+        raise_age_alarm(b->durable, oldest);
+}
+
+void backlogs_survey(struct backlogs *b, uint64_t retention_ms)
+{
+    struct backlog        oldest = { .oldest_ms = UINT64_MAX };
     const struct durable *d = b->durable;
     uint64_t              messages = 0, oldest_ms = UINT64_MAX;
 
@@ -236,7 +275,7 @@ void backlogs_survey(struct backlogs *b)
         if (!cluster_leads(d->cluster, t))
             continue;
         messages += b->scans[t].messages;
-        oldest_ms = min_u64(oldest_ms, oldest_ms_in(b, t));
+        oldest_ms = min_u64(oldest_ms, oldest_ms_in(b, t, &oldest));
     }
     qsort(b->listed, b->count, sizeof(b->listed[0]), larger_first);
     while (b->count > 0 && b->listed[b->count - 1].messages == 0)
@@ -245,6 +284,7 @@ void backlogs_survey(struct backlogs *b)
     (void)pthread_mutex_unlock(&b->lock);
     set_gauge(METRIC_DURABLE_BACKLOG_MESSAGES, messages);
     set_gauge(METRIC_DURABLE_BACKLOG_AGE_SECONDS, age_s(oldest_ms));
+    watch_age(b, oldest, retention_ms);
     if (b->made_room_ms && clock_monotonic_ms() - b->made_room_ms >= ROOM_ALARM_MS) {
         b->made_room_ms = 0;
         (void)alarm_deactivate("disk_dropping");
@@ -328,7 +368,8 @@ static void warn_of_low_disk(struct backlogs *b, struct disk_account account)
     b->is_disk_low = b->guards_gateway && account.room_bytes < account.near_bytes + (was_low ? account.small_bytes : 0);
     if (b->is_disk_low) {
         (void)snprintf(message, sizeof(message),
-                       "the disk has %llu MB left above its reserve. Near the reserve, offline sessions lose their oldest messages",
+                       "the disk has %llu MB left above its reserve. Near the reserve, offline sessions lose their "
+                       "oldest messages",
                        (unsigned long long)(account.room_bytes / MIB));
         alarm_update("disk_low", json_pack("{s:I}", "free_bytes", (json_int_t)account.free_bytes), message);
     } else if (was_low) {

@@ -17,8 +17,8 @@ struct durable;
 MUST_USE struct backlogs *backlogs_new(struct durable *d);
 void                      backlogs_free(struct backlogs *b); /* NULL does nothing */
 
-/* Once a second: updates the list and the gauges. */
-void backlogs_survey(struct backlogs *b);
+/* Once a second: updates the list, the gauges and the alarm backlog_old. */
+void backlogs_survey(struct backlogs *b, uint64_t retention_ms);
 /* After each survey; `is_on` for a gateway with overflow = isolate. Offline sessions then yield before links and actions do:
  *
  *   three times the headroom is left                             alarm disk_low

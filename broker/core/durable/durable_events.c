@@ -5,6 +5,7 @@
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/drops/offline_drops.h"
 #include "broker/core/durable/drops/trimmed.h"
+#include "broker/core/durable/drops/unread_trims.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/durable_start.h"
@@ -303,10 +304,11 @@ static void on_group_ending(void *owner, struct shard *s, uint64_t fid)
     group_backlog_report(owner, s, fid);
 }
 
-static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, UNUSED enum trim_reason why)
+static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why)
 {
     struct durable *d = owner;
 
+    unread_trims_note(d, s, fid, from, to, why);
     if (hook_delivery_dropped_is_watched() && durable_start_is_recorded(d, shard_group(s)))
         trimmed_keep(d->trimmed, s, fid, from, to);
 }
@@ -320,9 +322,12 @@ static void on_dropped(void *owner, struct shard *s, enum trim_reason why, uint6
     offline_drops_wake(d->offline_drops);
 }
 
-static void on_collection_dropped(void *owner, UNUSED struct shard *s, struct view text, bool is_queue, enum trim_reason why, uint64_t count)
+static void on_collection_dropped(void *owner, struct shard *s, struct view text, bool is_queue, enum trim_reason why,
+                                  uint64_t count)
 {
-    collection_upkeep_dropped(((struct durable *)owner)->upkeep, text, is_queue, why, count);
+    struct durable *d = owner;
+
+    collection_upkeep_dropped(d->upkeep, shard_group(s), text, is_queue, why, count);
 }
 
 static void on_collection_has_news(void *owner, struct shard *s)

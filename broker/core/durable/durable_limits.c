@@ -5,11 +5,16 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/backlogs.h"
+#include "broker/core/durable/drops/unread_trims.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/queue_limit.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/stream/collection.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/edge_disk.h"
+#include "broker/core/node/health.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -19,8 +24,10 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
 #include "storage/shard/collection/collection_reading.h"
 #include "storage/shard/limits.h"
+#include "storage/shard/relimit.h"
 #include "storage/shard/shard.h"
 
 enum {
@@ -28,19 +35,32 @@ enum {
     TRIM_BYTES = 256 * KIB,   /* of one command; the rest comes a second later */
     CLOCK_EVERY_S = 60,
     VOLUMES_ASKED = 32,       /* remote shards, each second */
+    DOWNTIME_MIN_MS = 45 * 60000, /* an idle gateway writes an entry only every half hour */
+    RETURN_MS = 3600000,
 };
 
 /* ---- configuration ---- */
 
 uint32_t durable_max_queue_len(const struct conf_zone *zone)
 {
-    enum { MQUEUE_DEFAULT = 1000 };
+    uint32_t own = queue_limit_own(zone);
+    uint64_t largest = own ? deletion_limit("durable_sessions.max_queue_len", zone->name, own) : 0;
 
-    if (zone->durable_sessions.max_queue_len != CONF_INFINITY_U32)
-        return zone->durable_sessions.max_queue_len;
-    if (zone->mqtt.max_mqueue_len != MQUEUE_DEFAULT && zone->mqtt.max_mqueue_len != CONF_INFINITY_U32)
-        return zone->mqtt.max_mqueue_len;
-    return 0;    /* dropping what was acknowledged is no default */
+    return largest > UINT32_MAX ? 0 : (uint32_t)largest;
+}
+
+/* Of all zones; 0: none has a limit. */
+static uint32_t shortest_queue_len(const struct conf *conf)
+{
+    uint32_t shortest = 0;
+
+    for (size_t i = 0; i < conf->zones_count; i++) {
+        uint32_t len = durable_max_queue_len(&conf->zones[i]);
+
+        if (len > 0 && (shortest == 0 || len < shortest))
+            shortest = len;
+    }
+    return shortest;
 }
 
 uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes)
@@ -57,15 +77,14 @@ enum session_drop durable_drop_of_trim(enum trim_reason why)
     return why == TRIM_RETENTION ? DROP_RETENTION : why == TRIM_QUOTA ? DROP_QUOTA : DROP_QUEUE_FULL;
 }
 
-/* An index is shared by sessions of all zones. UTC; 0: nothing is too old. */
-static uint64_t oldest_kept_ms(const struct conf *conf)
+/* An index is shared by sessions of all zones. */
+static uint64_t retention_ms_of(const struct conf *conf)
 {
     uint64_t period_ms = 0;
-    uint64_t now_ms = store_clock_ms();
 
     for (size_t i = 0; i < conf->zones_count; i++)
         period_ms = max_u64(period_ms, conf->zones[i].durable_sessions.message_retention_period);
-    return period_ms < now_ms ? now_ms - period_ms : 0;
+    return deletion_limit("durable_sessions.message_retention_period", NULL, period_ms);
 }
 
 bool durable_limits_are_tight(const struct worker *w)
@@ -73,11 +92,7 @@ bool durable_limits_are_tight(const struct worker *w)
     enum { SHORT_RETENTION_MS = 60000, SMALL_QUOTA = 64 * MIB };
     const struct conf *conf = w->conf;
 
-    for (size_t i = 0; i < conf->zones_count; i++) {
-        if (durable_max_queue_len(&conf->zones[i]) > 0)
-            return true;
-    }
-    return oldest_kept_ms(conf) + SHORT_RETENTION_MS > store_clock_ms() ||
+    return shortest_queue_len(conf) > 0 || retention_ms_of(conf) < SHORT_RETENTION_MS ||
            (conf->durable.storage_quota > 0 && conf->durable.storage_quota < SMALL_QUOTA) ||
            collections_count(w->broker, COLLECTION_QUEUE) > 0 ||
            disk_reserve_is_short(&w->broker->durable->disk->reserve);
@@ -140,6 +155,7 @@ static void ask_remote_volumes(struct durable *d, uint32_t now_s)
 
 struct shard_round {
     struct buffer trims;         /* items of TRIM */
+    struct buffer short_filters; /* items of RELIMIT */
     bool          waits;         /* for entry time to go on */
     bool          needs_entry;   /* a replica makes a checkpoint only when it applies an entry */
 };
@@ -148,7 +164,9 @@ struct limits_round {
     struct letter       letter;
     struct durable     *durable;
     struct worker      *worker;
-    uint64_t before_ms;
+    uint64_t retention_ms;
+    uint32_t queue_len;
+    bool relimits;
     struct retention_caps caps;
     uint64_t quota;
     bool makes_room;
@@ -177,7 +195,7 @@ static void look_at_volume(struct limits_round *r)
 
     if (disk_has_failed()) /* a read that fails would end the process */
         return;
-    backlogs_survey(d->backlogs);
+    backlogs_survey(d->backlogs, r->retention_ms);
     backlogs_guard_gateway(d->backlogs, r->makes_room && r->is_gateway, r->has_queues);
     if (!disk_reserve_is_short(&d->disk->reserve))
         return;
@@ -234,6 +252,17 @@ static void propose_trims(struct worker *w, struct limits_round *r, uint16_t t)
     durable_propose(w, request);
 }
 
+static void propose_relimit(struct worker *w, struct limits_round *r, uint16_t t)
+{
+    struct durable_request *request;
+
+    if (buffer_len(&r->shards[t].short_filters) == 0)
+        return;
+    request = durable_request_new(t, NULL);
+    relimit_put(durable_command(request), r->queue_len, buffer_view(&r->shards[t].short_filters));
+    durable_propose(w, request);
+}
+
 static void propose_clock(struct worker *w, uint16_t t)
 {
     struct durable_request *request = durable_request_new(t, NULL);
@@ -260,32 +289,87 @@ static void open_found(struct letter *l, void *owner)
 
     for (uint16_t t = 0; t < r->durable->placement.shards; t++) {
         propose_trims(w, r, t);
+        propose_relimit(w, r, t);
         if (r->shards[t].needs_entry || (r->shards[t].waits && w->now_s % CLOCK_EVERY_S == 0))
             propose_clock(w, t);
         buffer_fini(&r->shards[t].trims);
+        buffer_fini(&r->shards[t].short_filters);
     }
     metric_add(METRIC_DURABLE_KEPT_BYTES, (long long)r->kept - metric_get(METRIC_DURABLE_KEPT_BYTES));
     warn_of_quota(r);
     free(r);
 }
 
+/* The time before this start in which no shard had an entry. The first call measures it. Thread: state. */
+static uint64_t downtime_ms(const struct durable *d)
+{
+    static uint64_t pause_ms = UINT64_MAX;
+    static bool     is_measured;
+
+    for (uint16_t t = 0; !is_measured && t < d->placement.shards; t++) {
+        if (durable_has(d, t) && shard_kept_bytes(d->shards[t]) > 0)
+            pause_ms = min_u64(pause_ms, limits_longest_pause_ms(d->shards[t], store_clock_ms()));
+    }
+    is_measured = true;
+    return pause_ms >= DOWNTIME_MIN_MS && pause_ms != UINT64_MAX ? pause_ms : 0;
+}
+
+/* No consumer could read during the downtime, so it is left out of all ages for `lasts_ms` after the start. */
+static uint64_t now_without_downtime_ms(const struct durable *d, uint64_t lasts_ms)
+{
+    uint64_t now_ms = store_clock_ms(), down_ms = downtime_ms(d);
+    bool     is_over = clock_monotonic_ms() - d->broker->started_ms >= lasts_ms || disk_reserve_is_short(&d->disk->reserve);
+
+    return is_over ? now_ms : now_ms - min_u64(now_ms, down_ms);
+}
+
+/* Store time; 0: nothing is too old. A second restart forgets the downtime, so consumers get a little time after every start. */
+static uint64_t oldest_kept_ms(const struct durable *d, uint64_t retention_ms)
+{
+    uint64_t now_ms = now_without_downtime_ms(d, retention_ms);
+    bool     has_just_started = clock_monotonic_ms() - d->broker->started_ms < min_u64(retention_ms / 24, RETURN_MS);
+
+    return has_just_started && !disk_reserve_is_short(&d->disk->reserve) ? 0 : now_ms - min_u64(now_ms, retention_ms);
+}
+
 static void open_look(struct letter *l, void *owner)
 {
     struct limits_round  *r = CONTAINER_OF(l, struct limits_round, letter);
     const struct durable *d = r->durable;
+    uint64_t before_ms = oldest_kept_ms(d, r->retention_ms), now_ms = now_without_downtime_ms(d, RETURN_MS);
 
     (void)owner;
+    unread_trims_tick(d);
     for (uint16_t t = 0; t < d->placement.shards; t++) {
         if (!cluster_leads(d->cluster, t))
             continue;
-        limits_find_old(d->shards[t], r->before_ms, put_trim, &r->shards[t].trims);
-        shard_collections_find_old(d->shards[t], store_clock_ms(), &r->caps, put_trim, &r->shards[t].trims);
+        if (r->relimits)
+            limits_find_short(d->shards[t], r->queue_len, &r->shards[t].short_filters);
+        limits_find_old(d->shards[t], before_ms, put_trim, &r->shards[t].trims);
+        shard_collections_find_old(d->shards[t], now_ms, &r->caps, put_trim, &r->shards[t].trims);
         r->shards[t].waits = shard_waits_for_time(d->shards[t]);
     }
     look_at_quota(r);
     look_at_volume(r);
     r->letter.open = open_found;
     mailbox_post(&r->worker->mailbox, &r->letter);
+}
+
+static void set_limits(struct limits_round *r, const struct conf *conf)
+{
+    bool isolates = conf->durable_sessions.overflow == CONF_SESSIONS_ISOLATE ||
+                    (conf->durable_sessions.overflow == CONF_SESSIONS_AUTO && r->is_gateway);
+
+    r->retention_ms = retention_ms_of(conf);
+    r->caps = (struct retention_caps){
+        deletion_limit("streams.regular_stream_retention_period", NULL, conf->streams.regular_stream_retention_period),
+        deletion_limit("mq.regular_queue_retention_period", NULL, conf->mq.regular_queue_retention_period),
+    };
+    if (conf->durable.storage_quota > 0)
+        r->quota = deletion_limit("durable.storage_quota", NULL, conf->durable.storage_quota);
+    r->makes_room = isolates && deletion_limit("durable_sessions.overflow", NULL, 0) == 0;
+    r->queue_len = shortest_queue_len(conf);
+    r->relimits = node_state_all_know(r->durable->broker->state, LINK_FEATURE_0_6);
 }
 
 void durable_limits_tick(struct worker *w)
@@ -295,13 +379,13 @@ void durable_limits_tick(struct worker *w)
 
     r->durable = d;
     r->worker = w;
-    r->before_ms = oldest_kept_ms(w->conf);
-    r->caps = (struct retention_caps){ w->conf->streams.regular_stream_retention_period, w->conf->mq.regular_queue_retention_period };
     r->is_gateway = edge_disk_is_gateway(w->broker, w->conf);
     r->has_queues = conf_federates(w->conf) || w->conf->rule_engine.rules_count > 0 || w->conf->file_transfer.enable;
-    r->makes_room = w->conf->durable_sessions.overflow == CONF_SESSIONS_ISOLATE ||
-                    (w->conf->durable_sessions.overflow == CONF_SESSIONS_AUTO && r->is_gateway);
-    r->quota = w->conf->durable.storage_quota ? w->conf->durable.storage_quota : UINT64_MAX;
+    r->retention_ms = r->quota = UINT64_MAX;
+    r->caps = (struct retention_caps){ UINT64_MAX, UINT64_MAX };
+    if (deletion_limits_are_known() &&
+        !health_is_starting(NULL)) /* the stored settings come into force during the start */
+        set_limits(r, w->conf);
     r->letter.open = open_look;
     durable_post_state(d, &r->letter);
     if (durable_hands_over(d))

@@ -44,7 +44,8 @@ bool deletion_grace_is_over(const struct broker *b, const struct conf *conf, uin
     uint64_t now_ms = store_clock_ms();
     uint64_t period_ms = deletion_limit("durable.deletion_grace_period", NULL, conf->durable.deletion_grace_period);
 
-    return now_ms - min_u64(now_ms, since_ms) >= period_ms || (b->state && disk_reserve_is_short(&b->state->disk->reserve));
+    return now_ms - min_u64(now_ms, since_ms) >= period_ms ||
+           (b->state && disk_reserve_is_short(&b->state->disk->reserve));
 }
 
 bool deletion_is_due(const struct broker *b, const struct conf *conf, const char *section, uint64_t since_ms)

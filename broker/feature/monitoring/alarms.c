@@ -140,7 +140,8 @@ static void save(void)
 
     alarms_each(true, add_document, list);
     alarms_each(false, add_document, list);
-    alarms.has_unsaved_losses = json_text_save(alarms.path, list) != ST_OK; /* a full disk is a common cause of losses */
+    alarms.has_unsaved_losses =
+        json_text_save(alarms.path, list) != ST_OK; /* a full disk is a common cause of losses */
     if (alarms.has_unsaved_losses)
         log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", alarms.path, strerror(errno));
     json_decref(list);

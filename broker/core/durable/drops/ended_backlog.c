@@ -16,6 +16,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
@@ -36,6 +37,7 @@ struct report {
     uint64_t              sid;
     uint64_t              head; /* of the current cursor's index, at its first read */
     uint64_t              count;
+    uint64_t              acknowledged; /* of these, for subscriptions of QoS 1 and 2 */
     unsigned              events;
     size_t                client_id_len;
     char                  client_id[];
@@ -86,6 +88,8 @@ static void finish_report(struct report *r)
                 "messages_dropped reason=session_ended count=%llu clientid=\"%.*s\"",
                     (unsigned long long)r->count, (int)r->client_id_len, r->client_id);
     }
+    if (r->has_expired && r->acknowledged > 0)
+        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = r->acknowledged, .reason = "session_expired", .client_id = { r->client_id, r->client_id_len }));
     if (r->has_expired)
         expiry_alarm_note((struct view){ r->client_id, r->client_id_len }, r->count);
     if (w->durable) {
@@ -134,11 +138,13 @@ static void count_index(struct report *r, const struct stored_cursor *c, const s
 
     r->head = read->head;
     r->count += kept - gaps;
+    r->acknowledged += c->qos > 0 ? kept - gaps : 0;
     if (trimmed > 0)
-        log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter(why), .count = trimmed, .reason = session_drop_name(why),
-                               .client_id = { r->client_id, r->client_id_len }),
-                    "messages_dropped reason=%s count=%llu clientid=\"%.*s\"", session_drop_name(why),
-                    (unsigned long long)trimmed, (int)r->client_id_len, r->client_id);
+        log_drop(c->qos > 0,
+                 REFUSAL_AT(DELIVERY, session_drop_counter(why), .count = trimmed, .reason = session_drop_name(why),
+                            .client_id = { r->client_id, r->client_id_len }),
+                 "messages_dropped reason=%s count=%llu clientid=\"%.*s\"", session_drop_name(why),
+                 (unsigned long long)trimmed, (int)r->client_id_len, r->client_id);
     for (uint64_t n = read->from; n < first && wants_events(r); n++)
         if (!stored_cursor_is_done(c, n))
             raise_event(

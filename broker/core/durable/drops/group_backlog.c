@@ -6,17 +6,21 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/hook.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
+#include "storage/shard/backlog_scan.h"
 #include "storage/shard/shard.h"
 
-enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB };
+enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000 };
 
 struct backlog {
     struct group_state state;
@@ -62,6 +66,31 @@ static uint64_t count_open(const struct group_state *state, uint64_t from, uint6
     return count;
 }
 
+void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why)
+{
+    enum session_drop  drop = durable_drop_of_trim(why);
+    struct group_state state;
+    struct filter_name name;
+    uint64_t           count;
+    uint8_t            wants;
+
+    if (!shard_group_state(s, fid, &state) || !shard_find_filter(s, fid, &wants, &name))
+        return;
+    count = count_open(&state, max_u64(from, state.base + 1), to);
+    if (count > 0)
+        log_drop(wants & WANTS_QOS12,
+                 REFUSAL_AT(DELIVERY, session_drop_counter(drop), .count = count, .reason = session_drop_name(drop),
+                            .topic = name.text),
+                 "messages_dropped reason=%s count=%llu topic=\"%.*s\"", session_drop_name(drop),
+                 (unsigned long long)count, VIEW_ARG(name.text));
+}
+
+/* The shard does not know why the last member has left. One that unsubscribes under traffic leaves only new messages behind. */
+static bool has_waited(struct shard *s, uint64_t fid)
+{
+    return backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
+}
+
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
 {
     struct group_state state;
@@ -78,10 +107,11 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
     count = count_open(&state, max_u64(floor, state.base) + 1, head);
     if (count == 0)
         return;
-    log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",
-                           .topic = name.text),
-                "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
-                VIEW_ARG(name.text));
+    log_drop(has_waited(s, fid),
+             REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",
+                        .topic = name.text),
+             "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
+             VIEW_ARG(name.text));
     if (!hook_delivery_dropped_is_watched())
         return;
     b = mem_zalloc(sizeof(*b));

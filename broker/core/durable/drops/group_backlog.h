@@ -7,9 +7,11 @@
  *
  * Threads    state.
  */
-#include <stdint.h>
+#include "storage/shard/command.h"
 
 struct durable;
 struct shard;
 
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid);
+/* On the leader: a limit is about to drop these ordinals of a group's index. */
+void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why);

@@ -11,10 +11,12 @@
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/session_counters.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "cluster/consensus/cluster.h"
@@ -41,6 +43,7 @@ struct loss {
     struct loss           *next;
     struct offline_drops  *walk;
     uint32_t               counts[SESSION_DROPS];
+    uint32_t               losses[SESSION_DROPS]; /* of these, the ones that are not known to be QoS 0 */
     uint32_t               total;
     struct buffer          events; /* of struct drop; only while somebody watches */
     struct buffer          client_id, username;
@@ -137,6 +140,7 @@ static void record_drop(struct review *r, struct stored_cursor *c, uint64_t n, e
 {
     stored_cursor_mark(c, n);
     r->loss->counts[why]++;
+    r->loss->losses[why] += c->qos > 0;
     r->loss->total++;
     if (m)
         buffer_append(&r->loss->events, &(struct drop){ m, why }, sizeof(struct drop));
@@ -253,6 +257,7 @@ static void drop_excess(struct review *r, uint32_t limit)
         if (backlog > kept && r->loss->total < DROPS_MAX && (c->is_qos0 || c->time_ms <= complete_until_ms)) {
             record_drop(r, c->cursor, c->n, DROP_QUEUE_FULL,
                         hook_delivery_dropped_is_watched() ? message_ref(c->message) : NULL);
+            r->loss->losses[DROP_QUEUE_FULL] -= c->is_qos0 && c->cursor->qos > 0;
             backlog--;
         }
         message_unref(c->message);
@@ -323,7 +328,7 @@ static void review_session(void *arg, struct view client_id, const struct sessio
         return;
     if (registry_knows(o->durable->broker->registry, client_id))
         return;
-    limit = durable_stored_queue_limit(o->conf, row->attributes);
+    limit = o->limits > 0 ? durable_stored_queue_limit(o->conf, row->attributes) : 0;
     (void)client_some_subscriptions(shard_client(o->durable->shards[o->shard]), row->sid, &(struct subscription_mark){ 0 },
                                     SUBSCRIPTIONS_MAX, add_cursors, &r);
     o->cost += (unsigned)r.cursors.count / DROPS_PER_COST;
@@ -397,6 +402,10 @@ static void report_loss(struct worker *w, const struct loss *loss)
     for (unsigned why = 0; why < SESSION_DROPS; why++) {
         if (loss->counts[why] == 0)
             continue;
+        if (loss->losses[why] > 0)
+            message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = loss->losses[why],
+                                          .reason = session_drop_name((enum session_drop)why),
+                                          .client_id = buffer_view(&loss->client_id)));
         log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter((enum session_drop)why), .count = loss->counts[why],
                                .reason = session_drop_name((enum session_drop)why),
                                .client_id = buffer_view(&loss->client_id)),
@@ -440,7 +449,7 @@ void offline_drops_tick(struct offline_drops *o, struct worker *w)
     if (o->conf || w->stopping || !session_counters_are_stored(o->durable))
         return;
     o->limits = 0;
-    for (size_t i = 0; i < w->conf->zones_count; i++)
+    for (size_t i = 0; deletion_limits_are_known() && i < w->conf->zones_count; i++)
         o->limits += durable_max_queue_len(&w->conf->zones[i]);
     if (!o->is_walking && o->limits == 0 && !atomic_load_explicit(&o->is_due, memory_order_relaxed))
         return;

@@ -7,6 +7,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -129,6 +130,8 @@ void retained_ended_tick(struct worker *w)
     struct buffer due;
 
     if (w->broker->durable && !node_state_all_know(w->broker->state, LINK_FEATURE_RETAINED_ENDS))
+        return;
+    if (life_of(&w->conf->retainer).ms > 0 && !deletion_is_agreed(w->broker, w->conf, "retainer"))
         return;
     due = take_due();
     if (w->broker->durable && w->conf->retainer.backend.storage_type == CONF_RETAINER_DISC && buffer_len(&due) > 0)

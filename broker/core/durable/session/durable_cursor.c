@@ -22,6 +22,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/base/text/log_refusals.h"
@@ -554,9 +555,10 @@ static void report_skipped(const struct durable_cursor *c)
         s->dropped++;
     else
         session_add_drops(s, why, 1);
-    log_refusal(REFUSAL_AT(DELIVERY, is_damaged ? METRIC_DELIVERY_DROPPED_DAMAGED : session_drop_counter(why),
-                           .reason = reason, .client_id = session_client_id(s)),
-                "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));
+    log_drop(!c->sub->sub || subscription_options(c->sub->sub).qos > 0,
+             REFUSAL_AT(DELIVERY, is_damaged ? METRIC_DELIVERY_DROPPED_DAMAGED : session_drop_counter(why),
+                        .reason = reason, .client_id = session_client_id(s)),
+             "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));
     if (!hook_delivery_dropped_is_watched())
         return;
     m = trimmed_message(s->worker->broker->durable->trimmed, c->shard, c->fid, c->next,

@@ -3,12 +3,13 @@
 
 #include <stdlib.h>
 
-#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/queue_limit.h"
 #include "broker/core/hook.h"
 #include "broker/core/session/session.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
 #include "conf/settings/conf.h"
@@ -327,10 +328,11 @@ static void report_drop(const struct durable_cursor *c, struct message *m)
 
     hook_delivery_dropped(s, m, "queue_full");
     session_add_drops(s, DROP_QUEUE_FULL, 1);
-    log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_QUEUE_FULL, .reason = "queue_full",
-                           .client_id = session_client_id(s), .topic = message_topic(m)),
-                "message_dropped reason=queue_full clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
-                VIEW_ARG(message_topic(m)));
+    log_drop(m->qos > 0 && subscription_options(c->sub->sub).qos > 0,
+             REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_QUEUE_FULL, .reason = "queue_full",
+                        .client_id = session_client_id(s), .topic = message_topic(m)),
+             "message_dropped reason=queue_full clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
+             VIEW_ARG(message_topic(m)));
 }
 
 static void drop_one(struct durable_cursor *c)
@@ -463,7 +465,7 @@ static void apply_settings(struct durable_session *ds, bool has_limit, bool has_
 bool durable_queue_prepare(struct durable_session *ds)
 {
     const struct conf_zone *zone = ds->session->zone;
-    uint32_t                limit = durable_max_queue_len(zone);
+    uint32_t                limit = queue_limit_enforced(zone);
 
     apply_settings(ds, limit > 0, zone->mqtt.mqueue_priorities.count > 0);
     if (LIKELY(!ds->queue))

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/stream/collection_survey.h"
 #include "broker/core/durable/stream/stream_worker.h"
@@ -13,8 +14,10 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
+#include "cluster/consensus/cluster.h"
 #include "cluster/tables/tables.h"
 
 enum { COMPARE_EVERY_S = 5, REPAIRS_MAX = 500 };
@@ -306,16 +309,32 @@ void collection_upkeep_tick(struct collection_upkeep *u, struct worker *w)
 
 /* ---- drops ---- */
 
-static void raise_drop_alarm(struct view text, bool is_queue, const char *reason)
+static struct view name_in_index(struct view text, bool is_queue)
 {
     struct view filter = collection_text_filter(text);
     struct view name = view_skip((struct view){ text.p, text.len - filter.len - 1 }, view_find(text, '/') + 1);
-    char        alarm[320], message[480];
 
     if (is_queue)
         name = view_skip(name, strlen(QUEUE_GROUP_PREFIX));
     if (name.len == 0)
         name = (struct view){ filter.p - 1, filter.len + 1 };
+    return name;
+}
+
+static void count_loss(struct view name, bool is_queue, enum trim_reason why, uint64_t count)
+{
+    char receiver[128];
+
+    (void)snprintf(receiver, sizeof(receiver), "%s/%.*s", is_queue ? "$queue" : "$stream", (int)min_size(name.len, 100),
+                   name.p);
+    message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count,
+                                  .reason = session_drop_name(durable_drop_of_trim(why)), .topic = view_of(receiver)));
+}
+
+static void raise_drop_alarm(struct view name, bool is_queue, const char *reason)
+{
+    char alarm[320], message[480];
+
     (void)snprintf(alarm, sizeof(alarm), "%s%.*s", is_queue ? QUEUE_DROPS_ALARM : STREAM_DROPS_ALARM, VIEW_ARG(name));
     (void)snprintf(message, sizeof(message), "%s %.*s loses messages to %s", is_queue ? "Queue" : "Stream",
                    (int)min_size(name.len, 300), name.p, reason);
@@ -323,8 +342,8 @@ static void raise_drop_alarm(struct view text, bool is_queue, const char *reason
                  message);
 }
 
-void collection_upkeep_dropped(struct collection_upkeep *u, struct view text, bool is_queue, enum trim_reason why,
-                               uint64_t count)
+void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, struct view text, bool is_queue,
+                               enum trim_reason why, uint64_t count)
 {
     static const char *const reasons[TRIM_REASONS] = {
         [TRIM_RETENTION] = "its retention period",
@@ -338,6 +357,8 @@ void collection_upkeep_dropped(struct collection_upkeep *u, struct view text, bo
     if (!atomic_load_explicit(&u->durable->running,
                               memory_order_acquire)) /* the log is replayed: it was counted before */
         return;
+    if (cluster_leads(u->durable->cluster, shard))
+        count_loss(name_in_index(text, is_queue), is_queue, why, count);
     metric_add(is_queue ? METRIC_MQ_DROPPED : METRIC_STREAMS_DROPPED_QUOTA, (long long)count);
     log_refusal(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = reasons[why], .client_id = text,
                            .is_quiet = is_repeat),
@@ -347,5 +368,5 @@ void collection_upkeep_dropped(struct collection_upkeep *u, struct view text, bo
         return;
     u->alarm_hash = hash;
     u->alarm_ms = now_ms;
-    raise_drop_alarm(text, is_queue, reasons[why]);
+    raise_drop_alarm(name_in_index(text, is_queue), is_queue, reasons[why]);
 }
