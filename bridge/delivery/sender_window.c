@@ -6,6 +6,7 @@
 #include "bridge/queue/sink_loss.h"
 #include "bridge/sql/record.h"
 #include "broker/core/broker.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/edge_disk.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
@@ -520,6 +521,8 @@ void sender_obey_limits(struct sender *s)
     if (now_ms < s->look.next_ms || (age_ms == CONF_INFINITY && !drops))
         return;
     if (s->deferred_until_ms && s->at == s->count && now_ms < s->look.next_ms + DEFERRED_LOOK_MS)
+        return;
+    if (!deletion_limits_apply("actions"))
         return;
     s->look.next_ms = now_ms + 1000;
     sender_await_commit(s);    /* so that the queue counts no record that has left the window */

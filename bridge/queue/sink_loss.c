@@ -2,6 +2,7 @@
 #include "bridge/queue/sink_loss.h"
 
 #include "bridge/queue/sink.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/text/log_refusals.h"
 
 void sink_report_loss(struct sink *s, enum sink_loss why, uint64_t count)
@@ -21,10 +22,11 @@ void sink_report_loss(struct sink *s, enum sink_loss why, uint64_t count)
 
     assert(why < ARRAY_LEN(losses));
     if (count > 0 && !s->is_rule_input)
-        log_refusal(REFUSAL_AT(ACTION, NO_COUNTER, .count = count, .reason = losses[why].reason,
-                               .client_id = view_of(s->id), .is_quiet = why <= SINK_LOSS_NEWEST),
-                    "action_records_dropped action=%s count=%llu reason=%s", s->id, (unsigned long long)count,
-                    losses[why].reason);
+        log_drop(why == SINK_LOSS_OLDEST || why == SINK_LOSS_EXPIRED,
+                 REFUSAL_AT(ACTION, NO_COUNTER, .count = count, .reason = losses[why].reason,
+                            .client_id = view_of(s->id), .is_quiet = why <= SINK_LOSS_NEWEST),
+                 "action_records_dropped action=%s count=%llu reason=%s", s->id, (unsigned long long)count,
+                 losses[why].reason);
     sink_count(&s->dropped, count);
     sink_count(losses[why].counter, count);
 }

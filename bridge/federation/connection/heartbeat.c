@@ -8,6 +8,7 @@
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "storage/db/disk_reserve.h"
@@ -126,10 +127,10 @@ static void warn_of_refusals(const struct fed_session *s, const struct lane_tota
         uint64_t before = s->report.remote.received.dropped[reasons[i]];
 
         if (now->dropped[reasons[i]] > before)
-            log_refusal(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = now->dropped[reasons[i]] - before,
-                                   .reason = gap_reason_name(reasons[i]), .client_id = view_of(s->peer->name)),
-                        "federation_refused_by_peer peer=%s reason=%s count=%" PRIu64, s->peer->name,
-                        gap_reason_name(reasons[i]), now->dropped[reasons[i]] - before);
+            log_loss(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = now->dropped[reasons[i]] - before,
+                                .reason = gap_reason_name(reasons[i]), .client_id = view_of(s->peer->name)),
+                     "federation_refused_by_peer peer=%s reason=%s count=%" PRIu64, s->peer->name,
+                     gap_reason_name(reasons[i]), now->dropped[reasons[i]] - before);
     }
 }
 

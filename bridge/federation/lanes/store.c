@@ -12,11 +12,13 @@
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/random.h"
@@ -54,7 +56,7 @@ static void count_dropped(struct fed_peer *p, uint64_t count, enum gap_reason re
     if (count == 0)
         return;
     (void)atomic_fetch_add(&p->dropped, count);
-    log_refusal(
+    log_loss(
         REFUSAL_AT(DELIVERY, counter, .count = count, .reason = gap_reason_name(reason), .client_id = view_of(p->name)),
         "federation_messages_dropped peer=%s reason=%s count=%" PRIu64, p->name, gap_reason_name(reason), count);
 }
@@ -101,11 +103,30 @@ static void put_open_or_limit(struct buffer *b, const struct fed_peer *p, uint64
         lanes_limit_put(b, p->id, limits);
 }
 
+/* The age limit never lapses as a whole, because it also keeps outdated commands from a plant. */
+static void keep_what_other_nodes_keep(const struct fed_peer *p, struct lane_limits limits[LANES])
+{
+    static const char *const names[LANES] = { [LANE_HIGH] = "federation.high.max_age",
+                                              [LANE_NORMAL] = "federation.normal.max_age",
+                                              [LANE_LOW] = "federation.low.max_age" };
+
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        if (limits[lane].max_age_ms != UINT64_MAX)
+            limits[lane].max_age_ms =
+                deletion_limit(names[lane], p->role == FED_LINK ? p->name : NULL, limits[lane].max_age_ms);
+        if (limits[lane].overflow != LANE_REJECT_NEW && !deletion_limits_apply("federation"))
+            limits[lane].max_bytes = UINT64_MAX;
+    }
+}
+
 void fed_store_open(struct worker *w, struct fed_peer *p, fed_state_fn *done, void *arg)
 {
     struct durable_request *r = command_new(p, done, arg);
+    struct lane_limits limits[LANES];
 
-    put_open_or_limit(durable_command(r), p, random_u64() | 1, fed_policy(p)->limits);
+    memcpy(limits, fed_policy(p)->limits, sizeof(limits));
+    keep_what_other_nodes_keep(p, limits);
+    put_open_or_limit(durable_command(r), p, random_u64() | 1, limits);
     durable_propose(w, r);
 }
 
@@ -274,10 +295,13 @@ struct poll {
     bool                has_offered;         /* the layout */
 };
 
-static bool needs_limits(const struct poll *poll, const struct lanes_state *state)
+static bool needs_limits(struct poll *poll, const struct lanes_state *state)
 {
     bool exceeds = false;
 
+    if (!deletion_limits_are_known())
+        return false;
+    keep_what_other_nodes_keep(poll->peer, poll->limits);
     for (unsigned lane = 0; lane < LANES; lane++)
         exceeds |= lane_exceeds(&state->out[lane], &poll->limits[lane], store_clock_ms());
     return exceeds && !poll->worker->stopping && poll->worker->durable &&

@@ -7,6 +7,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
@@ -86,11 +87,12 @@ static void report_dropped(struct fed_session *s, const struct lane_record *r)
 {
     bool has_expired = r->gap.reason == GAP_EXPIRED;
 
-    log_refusal(REFUSAL_AT(DELIVERY, has_expired ? METRIC_DELIVERY_DROPPED_EXPIRED : METRIC_DELIVERY_DROPPED_TOO_LARGE,
-                           .reason = gap_reason_name(r->gap.reason), .client_id = view_of(s->peer->name),
-                           .topic = r->topic),
-                "federation_message_dropped peer=%s reason=%s topic=\"%.*s\"", s->peer->name,
-                gap_reason_name(r->gap.reason), VIEW_ARG(r->topic));
+    log_drop(!has_expired,
+             REFUSAL_AT(DELIVERY, has_expired ? METRIC_DELIVERY_DROPPED_EXPIRED : METRIC_DELIVERY_DROPPED_TOO_LARGE,
+                        .reason = gap_reason_name(r->gap.reason), .client_id = view_of(s->peer->name),
+                        .topic = r->topic),
+             "federation_message_dropped peer=%s reason=%s topic=\"%.*s\"", s->peer->name,
+             gap_reason_name(r->gap.reason), VIEW_ARG(r->topic));
     raise_dropped(s->worker, s->peer, r, r->gap.reason);
     if (!has_expired)
         (void)atomic_fetch_add(&s->peer->dropped, 1);
