@@ -250,6 +250,8 @@ static enum status plan_tree(struct trial *t, struct conf_value *stored)
     if (p->format->has_emqx_settings) {
         select_roots(t);
         select_sign_on(t);
+        t->tree = migrate_without_queue_caps(&t->hocon.arena, t->tree, p->conf,
+                                             node_state_all_know(p->broker->state, LINK_FEATURE_0_6));
     }
     t->tree = import_merge_settings(&merge, t->tree, stored);
     if (!t->tree)

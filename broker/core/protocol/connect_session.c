@@ -13,6 +13,7 @@
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/health.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/peers/session_query.h"
@@ -141,6 +142,13 @@ static uint32_t restored_expiry_s(const struct connect *p)
     return p->version == MQTT_5_0 ? p->props.session_expiry_s : (uint32_t)read_le(&password, 4);
 }
 
+static uint32_t mqtt3_expiry_s(const struct conf_zone *zone)
+{
+    uint64_t expiry_ms = deletion_limit("mqtt.session_expiry_interval", zone->name, zone->mqtt.session_expiry_interval);
+
+    return (uint32_t)min_u64(expiry_ms / 1000, SESSION_NEVER_EXPIRES);
+}
+
 static uint32_t granted_expiry_s(const struct connection *c, const struct connect *p)
 {
     const struct conf_mqtt *m = &c->zone->mqtt;
@@ -149,11 +157,13 @@ static uint32_t granted_expiry_s(const struct connection *c, const struct connec
     if (connection_restores_session(c))
         return restored_expiry_s(p);
     if (p->version != MQTT_5_0)
-        return p->clean_start ? 0 : (uint32_t)min_u64(m->session_expiry_interval / 1000, SESSION_NEVER_EXPIRES);
+        return p->clean_start ? 0 : mqtt3_expiry_s(c->zone);
     asked = props_has(&p->props, PROP_SESSION_EXPIRY) ? p->props.session_expiry_s : 0;
     if (m->max_session_expiry_interval == CONF_INFINITY)
         return asked;
-    return (uint32_t)min_u64(asked, m->max_session_expiry_interval / 1000);
+    return (uint32_t)min_u64(
+        asked,
+        deletion_limit("mqtt.max_session_expiry_interval", c->zone->name, m->max_session_expiry_interval) / 1000);
 }
 
 static void replace_will(struct session *s, const struct connect *p)

@@ -1,4 +1,5 @@
 /* handle_disconnect.c - DISCONNECT and PINGREQ, and the table of packets. */
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
@@ -18,7 +19,9 @@ static enum mqtt_reason change_expiry(struct connection *c, const struct disconn
         return RC_PROTOCOL_ERROR;
     s->expiry_s = d->props.session_expiry_s;
     if (c->zone->mqtt.max_session_expiry_interval != CONF_INFINITY)
-        s->expiry_s = min_u32(s->expiry_s, (uint32_t)(c->zone->mqtt.max_session_expiry_interval / 1000));
+        s->expiry_s = (uint32_t)min_u64(s->expiry_s, deletion_limit("mqtt.max_session_expiry_interval", c->zone->name,
+                                                                    c->zone->mqtt.max_session_expiry_interval) /
+                                                         1000);
     return RC_SUCCESS;
 }
 
