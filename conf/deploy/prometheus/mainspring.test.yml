@@ -160,6 +160,18 @@ tests:
               action: "LimitNOFILE in its unit; `mainspring ctl doctor` says how many"
   - interval: 1m
     input_series:
+      - { series: 'emqx_delivery_lost{instance="a"}', values: "0x20 1x40" }
+      - { series: 'emqx_delivery_lost{instance="b"}', values: "0x60" }
+      - { series: 'emqx_alarms_active{instance="a",name="messages_lost"}', values: "_x21 1x40" }
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count by (instance) (ALERTS{alertname="MainspringMessagesDropped",alertstate="firing"})
+        exp_samples: [{ labels: '{instance="a"}', value: 1 }]
+      - eval_time: 60m
+        expr: count by (severity) (ALERTS{kind="messages_lost",alertstate="firing"})
+        exp_samples: [{ labels: '{severity="critical"}', value: 1 }]
+  - interval: 1m
+    input_series:
       - { series: 'emqx_delivery_dropped_queue_full{instance="a"}', values: "0+120x20" }
       - { series: 'emqx_delivery_dropped_expired{instance="a"}', values: "0x20" }
       - { series: 'emqx_delivery_dropped_quota{instance="a"}', values: "0x20" }

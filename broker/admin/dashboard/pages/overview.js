@@ -46,7 +46,7 @@ async function show(place) {
     const drawn = charts.map(([title, names, unit]) => chart(title, names, unit));
 
     drawn[charts.findIndex(([title]) => title === "Dropped messages")].append(
-        h("p", {}, h("small", {}, "Messages that the broker did not take. ", h("a", { href: "#/refusals" }, "See the reasons"))));
+        h("p", {}, h("small", {}, "Messages that the broker did not take, and stored ones that were lost. ", h("a", { href: "#/refusals" }, "See the reasons"))));
     place.append(step);
     const stopPicture = showPicture(place);
     const stopHealth = showHealth(place, place.lastElementChild);

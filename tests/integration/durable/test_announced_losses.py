@@ -1,0 +1,210 @@
+"""Every loss of a stored message is announced, and no limit deletes more than the settings of all nodes allow."""
+import json
+
+import pytest
+
+from support.emqx import archives
+from support.mqtt.durable_steps import all_messages, come, crash, numbered, payloads, send
+from support.nodes.broker import Broker
+from support.nodes.cluster import Cluster, Node
+from support.nodes.ctl import ok, run
+from support.nodes.federation_peers import retained, send_all
+from support.nodes.login import metrics
+from support.nodes.ports import free_port
+from support.waiting import eventually
+
+SECURE = "profile = secure\n"
+FOR_EVER = [("session_expiry_interval", 0xFFFFFFFF)]
+HOUR, DAY = 3600, 86400
+
+
+def get(b, path):
+    return json.loads(b._ask_locally(b"GET /api/v5" + path.encode())[1])
+
+
+def alarms(b):
+    return {row["name"]: row for row in get(b, "/alarms?activated=true")["data"]}
+
+
+def losses(b):
+    """Of all nodes."""
+    return {(row["receiver"], row["reason"]): row["messages"] for alarm in get(b, "/alarms?activated=true")["data"]
+            if alarm["name"] == "messages_lost" for row in alarm["details"]["losses"]}
+
+
+def unreachable_action(topic_filter):
+    return f"""connectors.http.c.url = "http://127.0.0.1:{free_port()}"
+        actions.http.a {{ connector = c, resource_opts.request_ttl = 1h }}
+        rule_engine.rules.r {{ sql = "SELECT * FROM \\"{topic_filter}\\"", actions = ["http:a"] }}\n"""
+
+
+def leave_subscribed(b, name, topic_filter, qos=1, version=5):
+    with come(b, name, version, properties=FOR_EVER) as c:
+        assert c.subscribe(topic_filter, qos).codes == [qos]
+        c.disconnect()
+
+
+def fetch(b, name, count):
+    with come(b, name, properties=FOR_EVER, present=True) as c:
+        return payloads(all_messages(c, count))
+
+
+def let_limits_act(b, rounds=8):
+    for _ in range(rounds):
+        b.advance_clock(1)
+
+
+def reload_with(b, line):
+    b.write_conf(b.conf_file.read_text() + f"\n{line}\n")
+    ok(b, "conf", "reload")
+
+
+def test_a_weekend_is_announced_for_every_kind_of_reader_until_an_operator_clears_the_alarm():
+    with Broker(SECURE) as b, come(b, "stuck", properties=[*FOR_EVER, ("receive_maximum", 1)], keepalive=0) as stuck:
+        stuck.subscribe("held", 1)
+        leave_subscribed(b, "historian", "plant")
+        leave_subscribed(b, "member", "$share/g/shared")
+        for count, topic in enumerate(("plant", "shared", "held"), 3):
+            send(b, topic, numbered(count))
+        b.advance_clock(11 * HOUR)
+        let_limits_act(b)
+        assert "backlog_old" not in alarms(b)
+        b.advance_clock(2 * HOUR)
+        assert b.hurry_until(lambda: alarms(b).get("backlog_old"))["details"]["clientid"] == "historian"
+        assert not losses(b)
+
+        b.advance_clock(12 * HOUR)
+        b.hurry_until(lambda: len(losses(b)) == 3)
+        lost = losses(b)
+        assert lost == {("historian", "retention"): 3, ("$share/g/shared", "retention"): 4, ("a subscriber of held", "retention"): 5}
+        assert metrics(b)["delivery.lost"] == get(b, "/monitor_current")["rejected_msg_count"] == 7
+        assert "backlog_old" not in alarms(b)
+        crash(b)
+        b.advance_clock(3 * DAY)
+        assert lost.keys() & losses(b).keys()
+        ok(b, "alarms", "deactivate", "messages_lost")
+        b.restart()
+        assert not losses(b)
+
+
+def test_queues_actions_and_expired_sessions_report_their_losses():
+    with Broker(SECURE + unreachable_action("jobs")) as b:
+        queue = {"name": "jobs", "topic_filter": "jobs", "is_lastvalue": False, "data_retention_period": "1h"}
+        assert b" 200 " in b._ask_locally(b"POST /api/v5/queues", json.dumps(queue).encode())[0]
+        leave_subscribed(b, "old", "jobs", version=4)
+        b.advance_clock(23 * HOUR)
+        send(b, "jobs", numbered(2))
+        b.advance_clock(2 * HOUR)
+        b.hurry_until(lambda: len(losses(b)) == 3)
+        assert losses(b) == {("old", "session_expired"): 2, ("http:a", "expired"): 2, ("$queue/jobs", "retention"): 2}
+
+
+def test_what_was_read_or_asked_for_is_no_loss():
+    with Broker(SECURE) as b:
+        for name in ("reader", "fresh", "kicked"):
+            leave_subscribed(b, name, "t")
+        leave_subscribed(b, "casual", "#", qos=0)
+        send(b, "t", [b"brief"], properties=[("message_expiry_interval", 1)])
+        send(b, "t", numbered(3))
+        b.advance_clock(3)
+        come(b, "fresh", clean=True).disconnect()
+        ok(b, "clients", "kick", "kicked")
+        assert fetch(b, "reader", 3) == numbered(3)
+        b.advance_clock(2 * DAY)
+        let_limits_act(b, 40)
+        assert not {"messages_lost", "backlog_old"} & alarms(b).keys() and metrics(b)["delivery.lost"] == 0
+
+
+@pytest.mark.controls
+def test_the_downtime_of_the_broker_does_not_count_for_retention():
+    with Broker(SECURE) as b:
+        leave_subscribed(b, "returns", "t")
+        leave_subscribed(b, "forgotten", "t")
+        send(b, "t", [b"brief"], properties=[("message_expiry_interval", DAY)])
+        send(b, "t", numbered(3))
+        b.stop()
+        b._add_clock_offset(14 * DAY)
+        b.start()
+        let_limits_act(b)
+        b.advance_clock(20 * HOUR)
+        let_limits_act(b)
+        assert metrics(b)["durable.trimmed.retention"] == 0
+        assert fetch(b, "returns", 3) == numbered(3)
+        b.advance_clock(5 * HOUR)
+        assert list(b.hurry_until(lambda: losses(b))) == [("forgotten", "retention")]
+
+
+@pytest.mark.parametrize("takes_way_out", [True, False])
+def test_raising_max_mqueue_len_limits_durable_sessions_only_after_the_grace_period(takes_way_out):
+    with Broker(SECURE + "durable_sessions.message_retention_period = 7d") as b:
+        leave_subscribed(b, "historian", "t")
+        with come(b, "writer", clean=True, properties=()) as writer:
+            send_all(writer, (("t", text) for text in numbered(1020)))
+        reload_with(b, "mqtt.max_mqueue_len = 1010")
+        let_limits_act(b)
+        assert metrics(b)["delivery.dropped"] == 0
+        b.restart()
+        b.advance_clock(23 * HOUR)
+        b.hurry_until(lambda: "queue_limit_pending" in alarms(b))
+        let_limits_act(b)
+        assert metrics(b)["delivery.dropped"] == 0
+        if takes_way_out:
+            reload_with(b, "durable_sessions.max_queue_len = 0")
+        checked = run("check", "-c", b.conf_file, "--data", b.data_dir)
+        assert ("also limits durable sessions" in checked.stdout + checked.stderr) != takes_way_out
+        b.advance_clock(2 * HOUR)
+        b.hurry_until(lambda: "queue_limit_pending" not in alarms(b))
+        let_limits_act(b)
+        if takes_way_out:
+            assert fetch(b, "historian", 1020) == numbered(1020)
+        else:
+            assert b.hurry_until(lambda: losses(b)) == {("historian", "queue_full"): 10}
+
+
+def test_a_raised_limit_holds_for_subscriptions_that_were_made_under_the_lower_one():
+    with Broker(SECURE + "durable_sessions.max_queue_len = 2") as b:
+        leave_subscribed(b, "historian", "t")
+        reload_with(b, "durable_sessions.max_queue_len = 20")
+        let_limits_act(b)
+        send(b, "t", numbered(10))
+        assert metrics(b)["durable.trimmed.queue_full"] == 0
+        crash(b)
+        send(b, "t", numbered(11, 10))
+        assert fetch(b, "historian", 20) == numbered(20, 1)
+
+
+def test_an_import_from_emqx_does_not_limit_durable_sessions(tmp_path):
+    with Broker(SECURE) as b:
+        ok(b, "data", "import", archives.write(tmp_path / "a", "mqtt.max_mqueue_len = 3000"))
+        assert [ok(b, "conf", "show", key) for key in ("mqtt.max_mqueue_len", "durable_sessions.max_queue_len")] == ["3000\n", "0\n"]
+
+
+def test_a_limit_deletes_only_when_all_connected_nodes_have_it():
+    lower = "durable_sessions.message_retention_period = 2s\nretainer.msg_expiry_interval = 2s\n"
+    lower += "actions.http.a.resource_opts.request_ttl = 2s\n"
+    others = "durable_sessions.max_queue_len = 2\ndurable.storage_quota = 1B\nmqtt.session_expiry_interval = 1s\n"
+    cluster = Cluster(3, SECURE + unreachable_action("plant/#"), make=lambda number, conf: Node(conf + (lower + others if number < 2 else "")))
+    cluster.nodes[2].env["POD_REVISION"] = "next"
+    with cluster as nodes:
+        def total(name):
+            return sum(metrics(node)[name] for node in nodes)
+
+        leave_subscribed(nodes[2], "historian", "plant/#")
+        with come(nodes[0], "probe", keepalive=0):
+            eventually(lambda: get(nodes[0], "/clients/probe")["mqueue_max"] != 2)
+        leave_subscribed(nodes[0], "old", "plant/+", version=4)
+        for i in range(12):
+            send(nodes[2], f"plant/{i}", [b"x"], retain=True)
+        let_limits_act(nodes[0], 14)
+        assert total("delivery.dropped") == total("durable.trimmed.retention") == total("durable.trimmed.quota") == 0
+        assert len(retained(nodes[2], "plant/#")) == 12
+        with come(nodes[0], "old", 4, present=True) as old:
+            assert len(all_messages(old, 12)) == 12
+
+        assert get(nodes[2], "/actions/http:a/metrics")["metrics"]["dropped"] == 0
+
+        reload_with(nodes[2], lower)
+        nodes[0].hurry_until(lambda: total("delivery.lost") == 24)
+        nodes[0].hurry_until(lambda: losses(nodes[1]) == {("historian", "retention"): 12, ("http:a", "expired"): 12})
+        ok(nodes[1], "alarms", "deactivate", "messages_lost")
+        assert not losses(nodes[0])
