@@ -79,6 +79,9 @@ def test_a_weekend_is_announced_for_every_kind_of_reader_until_an_operator_clear
         assert lost == {("historian", "retention"): 3, ("$share/g/shared", "retention"): 4, ("a subscriber of held", "retention"): 5}
         assert metrics(b)["delivery.lost"] == get(b, "/monitor_current")["rejected_msg_count"] == 7
         assert "backlog_old" not in alarms(b)
+        ok(b, "clients", "kick", "stuck")    # its own report follows when it reads on or ends
+        b.hurry_until(lambda: ("stuck", "retention") in losses(b))
+        b.barrier()
         crash(b)
         b.advance_clock(3 * DAY)
         assert lost.keys() & losses(b).keys()
