@@ -64,7 +64,8 @@ static inline bool archive_has_table(int table)
 static inline bool archive_has_row(enum tables_id table, struct view key)
 {
     return table != TABLES_FEATURES ||
-           !(view_starts_with(key, VIEW("import\0")) || view_starts_with(key, VIEW("api_key_file\0")));
+           !(view_starts_with(key, VIEW("import\0")) || view_starts_with(key, VIEW("api_key_file\0")) ||
+             view_starts_with(key, VIEW("removed_auth\0")));
 }
 
 enum { ARCHIVE_FORMAT_FEDERATION = 3 }; /* the first with the queues of sites and links */

@@ -7,10 +7,10 @@
 #include <sys/stat.h>
 
 #include "auth/auth.h"
-#include "auth/authn/removed.h"
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/admin/settings/invalid_settings.h"
 #include "broker/admin/settings/listener_check.h"
 #include "broker/admin/settings/peer_check.h"
@@ -262,6 +262,8 @@ static bool check_own_change(void *arg, struct conf *candidate)
     struct inspection *in = arg;
 
     setting_levels_check(in->broker->state, in->broker->conf, candidate, add_error, in);
+    if (!in->is_import)
+        auth_data_check(in->broker, candidate, add_error, in);
     return check(in, candidate);
 }
 
@@ -377,7 +379,7 @@ static enum status apply_once(struct admin *a, const struct conf_change *change,
         shared_settings_follow();
     if (st == ST_OK)
         st = settings_put_in_force(a, b);
-    if (st == ST_OK && auth_removed_delete_data(before, b->conf) != ST_OK)
+    if (st == ST_OK && auth_data_follow_change(b, before, change->is_deletion) != ST_OK)
         st = ST_IN_DOUBT;
     conf_unref(before);
     json_decref(in.changed);
@@ -563,6 +565,7 @@ static bool put(struct call *c, const struct view *place, unsigned depth, json_t
                                   .place = place,
                                   .depth = replace ? depth : 0,
                                   .by_root = replace && depth == 0,
+                                  .is_deletion = c->route->method == HTTP_DELETE,
                                   .refuse_unknown = depth <= 1 && json_is_object(value) };
     struct conf_change none = { .text = VIEW("") }; /* it still reads secrets and other files again */
     enum status        st = apply_once(c->admin, is_written_back ? &none : &change, errors);

@@ -1,12 +1,17 @@
 """Stored users and rules outlive changes of the settings that use them."""
 import hashlib
+import json
 
 from support.nodes.api import Api
 from support.nodes.broker import Broker
-from support.nodes.login import code
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok
+from support.nodes.login import code, may_publish
 
 SECURE = 'profile = secure\ndashboard.default_password = "first-Hour-1"\n'
 DATABASE = {"mechanism": "password_based", "backend": "built_in_database"}
+JWT = {"mechanism": "jwt", "algorithm": "hmac-based", "secret": "s"}
+HOUR = 3600
 PATH = "/authentication/password_based:built_in_database"
 ALGORITHMS = [{"name": "sha256"}, {"name": "plain", "salt_position": "disable"}, {"name": "plain"}, {"name": "bcrypt", "salt_rounds": 5},
               {"name": "pbkdf2", "iterations": 10}, {"name": "pbkdf2", "iterations": 20, "mac_fun": "sha512", "dk_length": 24},
@@ -30,3 +35,79 @@ def test_a_new_hash_algorithm_locks_no_user_out():
         for n in range(len(ALGORITHMS)):
             assert code(b, f"u{n}", f"pw{n}") == 0 and code(b, f"u{n}", "wrong") != 0
         assert code(b, "u7", hashlib.sha1(b"pw7").hexdigest()) != 0    # its hash is no plain password
+
+
+def test_imported_hashes_survive_a_corrected_algorithm_and_a_new_one():
+    with Broker(SECURE) as b:
+        api = admin(b)
+        assert api.post("/authentication", DATABASE).status == 200
+        row = {"user_id": "u", "salt": "s", "password_hash": hashlib.pbkdf2_hmac("sha256", b"pw", b"s", 10).hex()}
+        assert api.post(PATH + "/import_users", [row], type="hash").json["success"] == 1 and code(b, "u", "pw") != 0
+        for algorithm in ({"name": "pbkdf2", "iterations": 10}, {"name": "sha512"}):
+            assert api.put(PATH, DATABASE | {"password_hash_algorithm": algorithm}).status == 204 and code(b, "u", "pw") == 0
+
+
+def test_scram_keeps_its_algorithm_while_it_has_users():
+    scram, path = {"mechanism": "scram", "backend": "built_in_database"}, "/authentication/scram:built_in_database"
+    with Broker(SECURE) as b:
+        api = admin(b)
+        assert api.post("/authentication", scram).status == 200
+        assert api.put(path, scram | {"algorithm": "sha512"}).status == 204
+        assert api.post(path + "/users", {"user_id": "u", "password": "pw"}).status == 201
+        assert api.put(path, scram | {"algorithm": "sha512", "iteration_count": 5000}).status == 204
+        assert "would lock out" in api.put(path, scram | {"algorithm": "sha256"}).text
+        assert api.put("/configs/authentication", []).status == api.post("/authentication", scram).status == 200
+        assert api.put(path, scram | {"algorithm": "sha512"}).status == 204    # back to the algorithm of the stored keys
+
+
+def replace(b, authenticator, has_source):
+    sources = [{"type": "built_in_database"}] if has_source else []
+    (b.folder / "change").write_text(json.dumps({"authentication": [authenticator], "authorization": {"no_match": "deny", "sources": sources}}))
+    ok(b, "conf", "load", "--replace", b.folder / "change")
+
+
+def add_user_and_rule(b):
+    api, rules = admin(b), [{"permission": "allow", "action": "all", "topic": "t"}]
+    replace(b, DATABASE, True)
+    assert api.post(PATH + "/users", {"user_id": "u", "password": "pw"}).status == 201
+    assert api.post("/authorization/sources/built_in_database/rules/all", {"rules": rules}).status == 204
+
+
+def await_deletion(nodes, owner):
+    nodes[0].hurry_until(lambda: any(f"auth_data_deleted of={owner}" in node.log_text() for node in nodes))
+
+
+def test_users_and_rules_wait_for_the_grace_period_and_grant_nothing():
+    with Broker(SECURE) as b:
+        add_user_and_rule(b)
+        replace(b, JWT, False)
+        assert code(b, "u", "pw") != 0
+        replace(b, DATABASE, True)
+        assert may_publish(b, "t", "u", "pw")
+        replace(b, DATABASE, False)
+        assert not may_publish(b, "t", "u", "pw")
+        b.advance_clock(2 * HOUR)
+        replace(b, JWT, False)
+        b.restart()
+        b.advance_clock(23 * HOUR)
+        await_deletion([b], "authorization")
+        replace(b, DATABASE, True)
+        assert code(b, "u", "pw") == 0 and not may_publish(b, "t", "u", "pw")
+        replace(b, JWT, True)
+        b.advance_clock(25 * HOUR)
+        await_deletion([b], "mqtt:global")
+        replace(b, DATABASE, True)
+        assert code(b, "u", "pw") != 0
+
+
+def test_users_stay_while_another_node_has_their_authenticator():
+    own = f"profile = secure, authentication = [{json.dumps(DATABASE)}]"
+    with Cluster(3, SECURE + "durable.deletion_grace_period = 0s") as nodes:
+        add_user_and_rule(nodes[0])
+        nodes[2].change("profile = secure", own)
+        replace(nodes[0], JWT, False)
+        await_deletion(nodes, "authorization")
+        nodes[0].barrier()
+        assert code(nodes[2], "u", "pw") == 0
+        nodes[2].change(own, "profile = secure")
+        await_deletion(nodes, "mqtt:global")

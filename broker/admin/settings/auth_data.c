@@ -1,0 +1,197 @@
+/* auth_data.c - see auth_data.h. */
+#include "broker/admin/settings/auth_data.h"
+
+#include "auth/authn/stored_data.h"
+#include "auth/authn/users.h"
+#include "broker/core/broker.h"
+#include "broker/core/node/deletion_guard.h"
+#include "broker/core/node/node_state.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/os/store_clock.h"
+#include "broker/lib/base/thread_pool.h"
+#include "broker/lib/expr/json_text.h"
+#include "cluster/link/links.h"
+#include "cluster/tables/tables.h"
+
+#define REMOVAL_PREFIX VIEW("removed_auth\0")
+
+enum { EVERY_MS = 10000 };
+
+/* ---- SCRAM ---- */
+
+struct scram_check {
+    const struct broker *broker;
+    conf_error_fn       *error;
+    void                *arg;
+    size_t               digits; /* of the two keys that the new algorithm stores */
+    size_t               users, usable;
+};
+
+static size_t scram_key_digits(const struct conf_authenticator *a)
+{
+    return strcmp(a->algorithm, "sha512") == 0 ? 256 : 128;
+}
+
+static bool count_scram_user(void *arg, UNUSED struct view key, struct view value)
+{
+    struct scram_check *k = arg;
+    json_t             *row = json_text_read(value, 0, NULL);
+
+    k->users++;
+    k->usable += json_view_at(row, "hash").len == k->digits;
+    json_decref(row);
+    return k->usable == 0;
+}
+
+/* A change that makes some stored keys usable corrects an earlier one. */
+static void check_scram(void *arg, const char *owner, const struct conf_authenticator *wanted)
+{
+    struct scram_check               k = *(struct scram_check *)arg;
+    const struct conf_authenticator *running = NULL;
+    char                             section[AUTH_OWNER_BYTES];
+
+    if (!wanted || wanted->mechanism != CONF_MECHANISM_SCRAM || !auth_owner_find(k.broker->conf, owner, &running) ||
+        scram_key_digits(running) == scram_key_digits(wanted))
+        return;
+    k.digits = scram_key_digits(wanted);
+    tables_each(k.broker->state->tables, TABLES_AUTH_USERS, (struct view){ owner, strlen(owner) + 1 }, NULL, count_scram_user, &k);
+    auth_owner_section(owner, section);
+    if (k.users > 0 && k.usable == 0)
+        k.error(k.arg, section,
+                "another SCRAM algorithm would lock out the stored users, whose keys cannot be converted; delete them "
+                "first");
+}
+
+void auth_data_check(const struct broker *b, const struct conf *candidate, conf_error_fn *error, void *arg)
+{
+    auth_owners_each(candidate, check_scram, &(struct scram_check){ .broker = b, .error = error, .arg = arg });
+}
+
+/* ---- removals ---- */
+
+static enum status record_removal(struct tables *tables, const char *owner, bool is_removed)
+{
+    struct buffer key = { 0 }, value = { 0 };
+    enum status   st = ST_OK;
+
+    buffer_append_view(&key, REMOVAL_PREFIX);
+    buffer_append_view(&key, view_of(owner));
+    put_le(&value, store_clock_ms(), 8);
+    if (is_removed)
+        st = tables_put_wait(tables, TABLES_FEATURES, buffer_view(&key), buffer_view(&value));
+    else if (tables_get(tables, TABLES_FEATURES, buffer_view(&key), &value))
+        st = tables_delete_wait(tables, TABLES_FEATURES, buffer_view(&key));
+    buffer_fini(&key);
+    buffer_fini(&value);
+    return st;
+}
+
+struct change {
+    struct broker *broker;
+    bool           is_deletion;
+    enum status    status;
+};
+
+static void follow_removal(void *arg, const char *owner, UNUSED const struct conf_authenticator *a)
+{
+    struct change *c = arg;
+
+    if (c->status != ST_OK || auth_owner_find(c->broker->conf, owner, NULL))
+        return;
+    if (c->is_deletion) {
+        c->status = auth_owner_delete_data(owner);
+    } else if (node_state_all_know(c->broker->state, LINK_FEATURE_0_6)) {
+        c->status = record_removal(c->broker->state->tables, owner, true);
+        log_warn(NULL, "auth_data_unused of=%s", owner);
+    }
+}
+
+static void follow_return(void *arg, const char *owner, UNUSED const struct conf_authenticator *a)
+{
+    struct change *c = arg;
+
+    if (c->status == ST_OK)
+        c->status = record_removal(c->broker->state->tables, owner, false);
+}
+
+/* Users of an earlier release or of an import have no record of their algorithm yet. */
+static void record_hash(UNUSED void *arg, const char *owner, const struct conf_authenticator *a)
+{
+    if (a && a->mechanism == CONF_MECHANISM_PASSWORD)
+        auth_users_assume_hash(owner, &a->password_hash_algorithm);
+}
+
+enum status auth_data_follow_change(struct broker *b, const struct conf *before, bool is_deletion)
+{
+    struct change c = { b, is_deletion, ST_OK };
+
+    auth_owners_each(before, record_hash, NULL);
+    auth_owners_each(before, follow_removal, &c);
+    auth_owners_each(b->conf, follow_return, &c);
+    return c.status;
+}
+
+/* ---- the end of the grace period ---- */
+
+static struct {
+    struct job     job;
+    struct broker *broker;
+    uint64_t       due_ms; /* the admin thread's */
+    atomic_bool    is_busy;
+} sweep;
+
+static bool collect_removal(void *removals, struct view key, struct view value)
+{
+    struct cursor in = cursor_of(value);
+    struct view   owner = view_skip(key, REMOVAL_PREFIX.len);
+
+    (void)json_object_setn_new(removals, owner.p, owner.len, json_integer((json_int_t)read_le(&in, 8)));
+    return true;
+}
+
+/* A short disk does not shorten the period: these rows are small, and cannot be made again. After an error, the next sweep
+ * tries again. */
+static void review_removal(struct broker *b, const struct conf *conf, const char *owner, uint64_t since_ms)
+{
+    uint64_t age_ms = max_u64(store_clock_ms(), since_ms) - since_ms;
+    char     section[AUTH_OWNER_BYTES];
+
+    auth_owner_section(owner, section);
+    if (auth_owner_find(conf, owner, NULL)) {
+        if (deletion_is_agreed(b, conf, section))
+            (void)record_removal(b->state->tables, owner, false);
+    } else if (age_ms >= conf->durable.deletion_grace_period && deletion_is_due(b, conf, section, since_ms) &&
+               auth_owner_delete_data(owner) == ST_OK) {
+        (void)record_removal(b->state->tables, owner, false);
+        log_warn(NULL, "auth_data_deleted of=%s", owner);
+    }
+}
+
+static void run_sweep(UNUSED struct job *job)
+{
+    json_t      *removals = json_object(), *since_ms;
+    struct conf *conf;
+    const char  *owner;
+
+    tables_each(sweep.broker->state->tables, TABLES_FEATURES, REMOVAL_PREFIX, NULL, collect_removal, removals);
+    conf = broker_conf(sweep.broker); /* after the records, so that it is not older */
+    json_object_foreach(removals, owner, since_ms)
+        review_removal(sweep.broker, conf, owner, (uint64_t)json_integer_value(since_ms));
+    auth_owners_each(conf, record_hash, NULL);
+    conf_unref(conf);
+    json_decref(removals);
+    atomic_store(&sweep.is_busy, false);
+}
+
+struct job *auth_data_due(struct broker *b)
+{
+    if (clock_monotonic_ms() < sweep.due_ms || !tables_are_led_here(b->state->tables) ||
+        atomic_exchange(&sweep.is_busy, true))
+        return NULL;
+    sweep.due_ms = clock_monotonic_ms() + EVERY_MS;
+    sweep.broker = b;
+    sweep.job = (struct job){ .run = run_sweep };
+    return &sweep.job;
+}
