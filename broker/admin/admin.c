@@ -22,6 +22,7 @@
 #include "broker/admin/probes.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/agreement.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/admin/settings/digests.h"
 #include "broker/admin/settings/drift.h"
 #include "broker/admin/settings/invalid_settings.h"
@@ -319,6 +320,7 @@ static struct job *what_is_due(void *arg)
     job = ticks++ % 2 == 0 ? agreement_due(admin_broker(arg)) : NULL; /* it may be due each second, as may others */
     job = job ? job : import_resumption_due(arg);
     job = job ? job : part_history_due(arg);
+    job = job ? job : auth_data_due(admin_broker(arg));
     job = job ? job : signon_due();
     job = job ? job : completeness_watch_due(arg);
     job = job ? job : drift_due(admin_broker(arg));
