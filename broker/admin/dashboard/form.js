@@ -1,6 +1,7 @@
 // form.js - the form for anything that has a JSON Schema, with a second tab for JSON or HOCON. fields.js makes the inputs.
 import { appliesAt } from "./alternatives.js";
 import { api, get, mayChange } from "./api.js";
+import { consequences, withChanges } from "./changes.js";
 import { act, field, h } from "./dom.js";
 import { isObject, sectionControl } from "./fields.js";
 import { titleOf } from "./labels.js";
@@ -84,15 +85,17 @@ function awaiting(occasion, schema, before, after) {
 
 // schema, value   what is edited; `first` lists the dotted names that are shown unfolded
 // save(value)     stores it; without it the form is read-only
+// reload()        if given, reads the value again. save() gets it with the changed fields, so that what others have changed stays
 // test(value)     if given, tries it without storing
 // configKey       its key in the configuration; what the file or the environment fixes there is read-only
 // manual          its place in the manual; by default that of configKey
 // done(answer)    runs after saving, with what save() returned
-export function schemaForm({ schema, value = {}, first, save, test, configKey, manual = configKey && placeOfSetting(configKey), done, saveText = "Save" }) {
+export function schemaForm({ schema, value = {}, first, save, reload, test, configKey, manual = configKey && placeOfSetting(configKey), done, saveText = "Save" }) {
     const lock = configKey && lockOf(configKey);
     const isEditable = mayChange() && save !== undefined && !lock;
     const makeFields = (current) => lockFields(sectionControl(schema, current, first), lock ? undefined : configKey);
     let fields = makeFields(value);
+    let lastSaved = value;
     let saved;
     const text = h("textarea", { rows: 18, spellcheck: "false", "aria-label": "Settings as text" });
     const hint = h("small", {}, "JSON replaces the settings of the form. HOCON is merged into them.");
@@ -120,7 +123,7 @@ export function schemaForm({ schema, value = {}, first, save, test, configKey, m
         tabs.forEach((tab, i) => tab.setAttribute("aria-pressed", String(i === index)));
     }
 
-    // run() returns what to tell the user.
+    // run() returns what to tell the user, or "" if the user has cancelled.
     const attempt = (run, then) => act(form, async () => {
         status.textContent = "";
         clearReasons(form);
@@ -131,14 +134,17 @@ export function schemaForm({ schema, value = {}, first, save, test, configKey, m
             showReasons(form, error)[0]?.querySelector("input, select, textarea")?.focus();
             throw error;
         }
-        await then?.();
+        if (status.textContent) await then?.();
     });
 
     form.addEventListener("submit", attempt(async () => {
         const current = await read();
         const pending = Object.entries(PENDING).map(([occasion, text]) => [text, awaiting(occasion, schema, value, current).join(", ")]);
+        const warnings = consequences(schema, configKey, lastSaved, current);
 
-        saved = await save(current);
+        if (warnings.length && !confirm([...warnings, "Save?"].join("\n\n"))) return "";
+        saved = await save(reload ? withChanges(await reload(), lastSaved, current) : current);
+        lastSaved = current;
         markSaved(form);
         return ["Saved.", ...(saved?.warnings ?? []).map((text) => `Warning: ${text}.`), ...pending.filter(([, labels]) => labels).map(([text, labels]) => `${text}: ${labels}.`)].join(" ");
     }, () => done?.(saved)));

@@ -1,9 +1,12 @@
 """A change of the settings changes only what it names."""
 import json
+import subprocess
+
+import pytest
 
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import ROOT, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, refused
 from support.nodes.login import code, may_publish
@@ -103,3 +106,25 @@ def test_a_duration_without_a_unit_is_explained():
         assert f"Warning: {key}: no unit: 604800 means 604800 ms, which is 10m4s800ms" in load(b, f"{key} = 604800")
         assert "7 means 7 ms; write 7s or 7d" in load(b, f"{key} = 7", run=refused)
         assert "Warning" not in load(b, f"{key} = 7d, retainer.msg_expiry_interval = 0")
+
+
+@pytest.mark.slow
+def test_forms_keep_the_changes_of_others_and_ask_before_data_is_discarded():
+    with Broker(SECURE) as b:
+        api = admin(b)
+        load(b, """authorization.roles.old { match.username = old, rules = "{allow, all}." }
+                   rule_engine.rules.r.sql = "SELECT * FROM t"
+                   connectors.http.c { url = "http://127.0.0.1:1", enable = false }, actions.http.a.connector = c""")
+        assert api.post("/api_key", {"name": "k", "desc": "kept", "expired_at": "2099-01-01T00:00:00Z"}).status == 200
+        seen = json.loads(subprocess.check_output(
+            ["node", ROOT / "tests/support/js/dashboard_changes.js", f"http://127.0.0.1:{b.api_port()}/", api.authorization],
+            stdin=subprocess.DEVNULL, timeout=500))
+        section, key, rule = (api.get(path).json for path in ("/configs/authorization", "/api_key/k", "/rules/r"))
+        assert seen["errors"] == []
+        assert list(section["roles"]) == ["new"] and section["deny_action"] == "disconnect" and section["loopback_exception"]
+        assert (key["role"], key["enable"], key["desc"], key["expired_at"][:3]) == ("viewer", False, "kept", "209")
+        assert (rule["sql"], rule["description"]) == ("SELECT * FROM other", "described")
+        lowered, disabled = seen["questions"]
+        assert "3600 means 3600 ms" in lowered and "from 2d to 3600" in lowered and "discarded" in lowered and "discarded" in disabled
+        assert api.get("/configs/durable_sessions").json["message_retention_period"] == "2d"
+        assert api.get("/configs/mqtt").json["max_mqueue_len"] == 5000 and api.get("/configs/durable_sessions").json["max_queue_len"] == 0

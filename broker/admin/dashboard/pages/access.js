@@ -1,5 +1,6 @@
 // access.js - who is kept out, and who may log in here.
 import { api, get, has, mayChange, session } from "../api.js";
+import { withChanges } from "../changes.js";
 import { act, again, button, card, choice, crumbs, field, goTo, h, pill, submit, table, values, when } from "../dom.js";
 import { pages } from "./clients.js";
 import { secondFactorPages, secondFactorPolicy, signOnPages, userPath } from "./sign-on.js";
@@ -40,13 +41,15 @@ async function scopesControl(path, chosen) {
     return { limit: h("label", {}, limit, " Limit to scopes"), list, read: () => limit.checked ? boxes.filter((b) => b.checked).map((b) => b.value) : "unset" };
 }
 
-// The page of one user or key. save(changes) gets its role and scopes.
+// The page of one user or key. save(changes) gets its role and scopes, if they were changed.
 async function rightsForm(place, back, it, roles, scopesPath, save) {
     const scopes = await scopesControl(scopesPath, it.scopes);
     const form = h("form.card", {}, h("div.bar", {}, field("Role", choice("role", roles, it.role)), scopes.limit), scopes.list, h("button.main", {}, "Save"));
+    const read = () => ({ role: values(form).role, scopes: scopes.read() });
+    const before = read();
 
     form.addEventListener("submit", act(place, async () => {
-        await save({ role: values(form).role, scopes: scopes.read() });
+        await save(withChanges({}, before, read()));
         goTo(back);
     }));
     return form;
@@ -98,7 +101,7 @@ async function apiKey(place, name) {
     const form = await rightsForm(place, "keys", it, KEY_ROLES, "/api_key_scopes", (changes) => {
         const lastDay = expiry.querySelector("input").value;
 
-        return api("PUT", path, { ...changes, enable: enable.checked, desc: it.desc, expired_at: lastDay === lastDayOf(it) ? it.expired_at : expiryOf(lastDay) });
+        return api("PUT", path, withChanges(changes, { enable: it.enable }, { enable: enable.checked, expired_at: lastDay === lastDayOf(it) ? undefined : expiryOf(lastDay) }));
     });
 
     form.firstChild.append(expiry, h("label", {}, enable, " Enabled"));

@@ -114,7 +114,7 @@ async function edit(place, id) {
 
         return schemaForm({
             schema: schemaOfBackend(schema, [mechanism, backend], first), first, value: existing || { mechanism, backend, ...presetOf(backend) }, saveText: id ? "Save" : "Create",
-            configKey: "authentication",
+            configKey: "authentication", reload: id && (() => get(pathOf(id))),
             save: (settings) => id ? api("PUT", `${pathOf(id)}?replace=true`, settings) : api("POST", "/authentication", settings), done: () => goTo("authentication"),
         });
     };

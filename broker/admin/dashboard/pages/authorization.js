@@ -79,7 +79,7 @@ async function editSource(place, type) {
     const formOf = (kind) => schemaForm({
         schema: schemaOfBackend(schema, [kind], SOURCES[kind]?.[1] ?? []), first: SOURCES[kind]?.[1], value: existing || { type: kind, ...presetOf(kind) }, saveText: type ? "Save" : "Create",
         save: (settings) => type ? api("PUT", `/authorization/sources/${encodeURIComponent(type)}?replace=true`, settings) : api("POST", "/authorization/sources", settings),
-        configKey: "authorization.sources", done: () => goTo("access"),
+        reload: type && (() => get(`/authorization/sources/${encodeURIComponent(type)}`)), configKey: "authorization.sources", done: () => goTo("access"),
     });
 
     place.append(crumbs("access", "Authorization", type || "New source"), type ? formOf(type) : formByChoice("Type", Object.entries(SOURCES).map(([kind, [title]]) => [kind, title]), formOf));
@@ -121,12 +121,20 @@ async function storeRole(name, role, isNew) {
     return api("PUT", "/configs/authorization", { ...section, roles: { ...section.roles, [name]: role } });
 }
 
+async function readRole(name) {
+    const { roles: all = {} } = await get("/configs/authorization");
+
+    if (!Object.hasOwn(all, name)) throw new Error(`The role ${name} has been deleted.`);
+    return all[name];
+}
+
 function roleForm(name, role) {
     const withDefaults = (rules) => Array.isArray(rules) ? rules.map((rule) => ({ permission: "allow", action: "all", ...rule })) : rules;
 
     return schemaForm({
         schema: { properties: { ...name ? {} : { name: NAME_FIELD }, match: ROLE_MATCH, rules: typeof role.rules === "string" ? { description: "Rules in acl.conf syntax." } : ROLE_RULES } },
         configKey: name ? `authorization.roles.${name}` : undefined, value: role, saveText: name ? "Save" : "Create", manual: placeOfSetting("authorization"), done: () => goTo("roles"),
+        reload: name && (() => readRole(name)),
         save: ({ name: newName, ...settings }) => storeRole(name || newName, { ...settings, rules: withDefaults(settings.rules) }, !name),
     });
 }

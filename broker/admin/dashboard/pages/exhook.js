@@ -24,7 +24,7 @@ async function edit(place, name) {
     place.append(crumbs("exhook", "ExHook", name || "New server"), name ? card("Status", status(server)) : "", schemaForm({
         schema: name ? { ...schema, properties: without(schema.properties, ["name"]) } : withFields(schema, { name: NAME_FIELD }),
         value: name ? without(server, [...STATE_FIELDS, "name"]) : {}, first: ["name", "url", "failed_action", "request_timeout"],
-        configKey: KEY, saveText: name ? "Save" : "Create", done: () => goTo("exhook"),
+        configKey: KEY, reload: name && (() => get(pathOf(name))), saveText: name ? "Save" : "Create", done: () => goTo("exhook"),
         save: (settings) => name ? api("PUT", pathOf(name), settings) : api("POST", "/exhooks", settings),
     }), name ? card("Hooks", table([["Hook", (hook) => hook.name], ["Topics", (hook) => hook.params.topics?.join(", ") || (hook.name.startsWith("message.") ? "all" : undefined)], ...COUNTERS],
         await get(`${pathOf(name)}/hooks`), "The server has not asked for any hook.")) : "");
@@ -36,7 +36,7 @@ async function show(place, [name]) {
     const lock = lockOf(KEY);
     const commands = (s) => [
         servers.indexOf(s) > 0 && button(place, "Move to top", () => api("POST", `${pathOf(s.name)}/move`, { position: "front" }), { sure: `Call ${s.name} before the other servers?` }), " ",
-        button(place, s.enable ? "Disable" : "Enable", () => api("PUT", pathOf(s.name), { ...s, enable: !s.enable }),
+        button(place, s.enable ? "Disable" : "Enable", async () => api("PUT", pathOf(s.name), { ...await get(pathOf(s.name)), enable: !s.enable }),
             { sure: s.enable ? `Disable ${s.name}? It then refuses nothing.` : `Let ${s.name} decide about clients and messages?` }), " ",
         button(place, "Delete", () => api("DELETE", pathOf(s.name)), { kind: "danger", sure: `Delete the server ${s.name}?` })];
 

@@ -1,6 +1,7 @@
 // integration.js - connectors, actions and sources: their lists, forms, counters and dead letters.
 import { essentialsOf } from "../alternatives.js";
 import { api, get, mayChange } from "../api.js";
+import { DISABLED_ACTION } from "../changes.js";
 import { act, again, button, card, createLink, crumbs, duration, facts, goTo, h, number, pill, table, when } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
@@ -45,6 +46,7 @@ export function partForm(kind, type, typeSchema, connectors, { existing, created
         manual: placeOfConnector(type),
         saveText: existing ? "Save" : "Create",
         test: (settings) => api("POST", `/${kind}_probe`, { name: existing?.name, ...settings, type }),
+        reload: existing && (async () => without(await get(at(kind, idOf(existing))), NOT_SETTINGS)),
         save: (settings) => existing ? api("PUT", at(kind, idOf(existing)), settings) : api("POST", `/${kind}`, { ...settings, type }),
         done: created,
     });
@@ -173,7 +175,7 @@ async function edit(place, kind, id) {
         h("div.bar.middle", {}, state(it), h("span.grow", {}, it.status_reason),
             button(place, "Reconnect", () => api("POST", `${path}/start`)),
             !lockOf(`${key}.enable`) && button(place, it.enable ? "Disable" : "Enable", () => api("PUT", `${path}/enable/${!it.enable}`),
-                { sure: it.enable && `Disable ${id}? No data passes through it until it is enabled.` }),
+                { sure: it.enable && `Disable ${id}? ${kind === "actions" ? DISABLED_ACTION : "No data passes through it until it is enabled."}` }),
             !lockWithin(key) && deleteButton(place, kind, it)),
         it.node_status?.length > 1 ? card("Nodes", table([["Node", (n) => n.node], ["Status", (n) => state({ ...n, enable: it.enable })], ["Reason", (n) => n.status_reason]], it.node_status, "")) : "");
     if (kind === "actions") await actionCounters(place, id).catch((error) => { if (error.status !== 404) throw error; });

@@ -66,19 +66,23 @@ export async function putTags(name, tags) {
     await api("PUT", "/configs/devices", { ...all, [name]: { ...all[name], tags: { ...all[name].tags, ...tagsByName(tags) } } });
 }
 
-// Settings without a field stay, and can be changed as text.
-export async function showEditDevice(place, name) {
+async function readDevice(name) {
     const all = await get("/configs/devices");
 
     if (!Object.hasOwn(all, name)) throw new Error(`There is no device ${name}.`);
-    const driver = DRIVERS[all[name].driver] ?? {};
-    const value = { ...all[name], tags: Object.entries(all[name].tags ?? {}).map(([tag, settings]) => ({ name: tag, ...settings })) };
+    return { ...all[name], tags: Object.entries(all[name].tags ?? {}).map(([tag, settings]) => ({ name: tag, ...settings })) };
+}
+
+// Settings without a field stay, and can be changed as text.
+export async function showEditDevice(place, name) {
+    const value = await readDevice(name);
+    const driver = DRIVERS[value.driver] ?? {};
     const { properties } = schemaOf(driver);
 
     delete properties.name;
     if (!value.tcp) delete properties.tcp;    // Modbus on a serial line
     place.append(crumbs(`devices/${encodeURIComponent(name)}`, name, "Edit"), schemaForm({ schema: { properties }, value, first: Object.keys(properties), manual: driver.manual,
-        save: (settings) => replaceDevice(name, settings), done: () => goTo(`devices/${encodeURIComponent(name)}`) }));
+        reload: () => readDevice(name), save: (settings) => replaceDevice(name, settings), done: () => goTo(`devices/${encodeURIComponent(name)}`) }));
 }
 
 export function showNewDevice(place) {

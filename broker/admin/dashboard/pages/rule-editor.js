@@ -1,5 +1,6 @@
 // rule-editor.js - one rule: its SQL, its actions, a test with a sample or a live message, and its counters.
 import { api, get, mayChange } from "../api.js";
+import { withChanges } from "../changes.js";
 import { act, card, crumbs, field, goTo, h, number, payloadText, pill, table, tile, values, when } from "../dom.js";
 import { labelOf, sectionControl } from "../fields.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
@@ -196,7 +197,8 @@ export async function editRule(place, id) {
     guard(form).addEventListener("submit", act(form, async () => {
         const { id: newId, description = "" } = values(form);
         const saved = { description, sql: readSql(), actions: chooser.read() };
-        const { warnings } = await (id ? api("PUT", at("rules", id), saved) : api("POST", "/rules", { id: newId, ...saved }));
+        const changed = withChanges({}, rule, saved);
+        const { warnings } = await (id ? api("PUT", at("rules", id), changed) : api("POST", "/rules", { id: newId, ...saved }));
 
         if (warnings) alert(["The rule is saved, with these warnings:", ...warnings].join("\n\n"));
         markSaved(form);

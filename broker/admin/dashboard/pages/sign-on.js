@@ -18,7 +18,7 @@ async function singleSignOn(place) {
         ["Status", state], ["Last error", status?.last_error || null],
         ["Redirect URI", h("code", {}, `${(value.dashboard_addr ?? location.origin).replace(/\/$/, "")}/api/v5/sso/oidc/callback`)],
     ]), status && h("p", {}, button(place, "Delete", () => api("DELETE", "/sso/oidc"), { kind: "danger", sure: "Delete these settings and log out all their users?" }))),
-    schemaForm({ schema: schema["x-fields"] ?? schema, value, first: FIRST, configKey: "dashboard.sso.oidc", done: again,
+    schemaForm({ schema: schema["x-fields"] ?? schema, value, first: FIRST, configKey: "dashboard.sso.oidc", done: again, reload: status && (() => get("/sso/oidc")),
         save: (settings) => api("PUT", "/sso/oidc?replace=true", { ...settings, backend: "oidc" }) }));
 }
 
@@ -44,7 +44,7 @@ export async function secondFactorPolicy(place) {
     const isOn = settings.default_mfa?.mechanism === "totp";
 
     return h("div.bar.middle", {}, `A second factor is ${isOn ? "required of all local users" : "optional"}.`,
-        button(place, isOn ? "Make it optional" : "Require it", () => api("PUT", "/configs/dashboard", { ...settings, default_mfa: isOn ? "none" : { mechanism: "totp" } }),
+        button(place, isOn ? "Make it optional" : "Require it", async () => api("PUT", "/configs/dashboard", { ...await get("/configs/dashboard"), default_mfa: isOn ? "none" : { mechanism: "totp" } }),
             { sure: isOn ? "Let local users log in without a second factor?" : "Log out all local users without a second factor? They set one up at their next login." }));
 }
 

@@ -69,7 +69,7 @@ async function slow(place) {
     const { data } = await get("/slow_subscriptions", { limit: 1000 });
 
     place.append(h("div.bar", {}, h("span.grow", {}, settings.enable ? `Deliveries that take longer than ${settings.threshold}.` : "Slow subscriptions are not measured."),
-        button(place, settings.enable ? "Disable" : "Enable", () => api("PUT", "/slow_subscriptions/settings", { ...settings, enable: !settings.enable }), { kind: settings.enable ? "" : "main" }),
+        button(place, settings.enable ? "Disable" : "Enable", async () => api("PUT", "/slow_subscriptions/settings", { ...await get("/slow_subscriptions/settings"), enable: !settings.enable }), { kind: settings.enable ? "" : "main" }),
         data.length > 0 && button(place, "Clear", () => api("DELETE", "/slow_subscriptions"), { sure: "Clear the list of slow subscriptions?" })),
     h("section.card", {}, table([
         ["Client", (s) => link(s.clientid)], ["Topic", (s) => s.topic], ["Latency", (s) => `${number(s.timespan)} ms`, "number"], ["Last", (s) => when(s.last_update_time)],
