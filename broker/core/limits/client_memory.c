@@ -1,6 +1,8 @@
 /* client_memory.c - see client_memory.h. */
 #include "broker/core/limits/client_memory.h"
 
+#include <stdlib.h>
+
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/limits/socket_backlog.h"
 #include "broker/core/protocol/connection.h"
@@ -163,19 +165,19 @@ static void drop_inflight(struct session *s, struct inflight_slot *slot, uint16_
 
 static unsigned drop_window(struct session *s)
 {
-    uint16_t packet_id = s->inflight.first;
-    unsigned count = 0;
+    uint16_t *ids = inflight_copy_ids(&s->inflight);
+    unsigned  count = 0;
 
     assert(!s->durable && !s->connection);
-    for (uint32_t left = s->inflight.span; left > 0 && count < DROPS_MAX; left--) {
-        struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+    for (const uint16_t *id = ids; *id && count < DROPS_MAX; id++) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, *id);
 
         if (slot && is_droppable(slot)) {
-            drop_inflight(s, slot, packet_id);
+            drop_inflight(s, slot, *id);
             count++;
         }
-        packet_id = packet_id == UINT16_MAX ? 1 : (uint16_t)(packet_id + 1);
     }
+    free(ids);
     return count;
 }
 

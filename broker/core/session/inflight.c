@@ -8,6 +8,7 @@
 #include "broker/lib/mqtt/message.h"
 
 #define INFLIGHT_MIN 8u
+#define SPARSE_SPAN  64u       /* a shorter ring is not packed */
 #define IDS          65535u    /* 1..65535 */
 
 void inflight_init(struct inflight *f)
@@ -51,53 +52,90 @@ static void grow(struct inflight *f)
     f->head = 0;
 }
 
-struct inflight_slot *inflight_push(struct inflight *f, uint16_t *packet_id)
+static struct inflight_slot *slot_at(const struct inflight *f, uint32_t i)
+{
+    return &f->ring[(f->head + i) & (f->capacity - 1)];
+}
+
+static void pack_slots(struct inflight *f)
+{
+    uint16_t kept = 0;
+
+    for (uint32_t i = 0; i < f->span; i++) {
+        if (slot_at(f, i)->state != INFLIGHT_FREE)
+            *slot_at(f, kept++) = *slot_at(f, i);
+    }
+    assert(kept == f->count);
+    f->span = f->packed = kept;
+}
+
+/* span: no packed slot has it. */
+static uint32_t packed_position(const struct inflight *f, uint16_t packet_id)
+{
+    for (uint32_t i = 0; i < f->packed; i++) {
+        if (slot_at(f, i)->packet_id == packet_id && slot_at(f, i)->state != INFLIGHT_FREE)
+            return i;
+    }
+    return f->span;
+}
+
+static inline struct inflight_slot *append_hole(struct inflight *f)
 {
     struct inflight_slot *slot;
 
-    if (f->span == IDS)
-        return NULL;
+    assert(f->span < IDS);
     if (f->span == f->capacity)
         grow(f);
-    if (f->span == 0)
-        f->first = f->next;
-    slot = &f->ring[(f->head + f->span) & (f->capacity - 1)];
-    *slot = (struct inflight_slot){ .state = INFLIGHT_FREE };
-    *packet_id = f->next;
+    slot = slot_at(f, f->span++);
+    *slot = (struct inflight_slot){ .state = INFLIGHT_FREE, .packet_id = f->next };
     f->next = id_after(f->next);
-    f->span++;
-    f->count++;
     return slot;
+}
+
+struct inflight_slot *inflight_push(struct inflight *f, uint16_t *packet_id)
+{
+    if (UNLIKELY(f->span >= SPARSE_SPAN)) {
+        if (inflight_full(f))
+            return NULL;
+        if (f->count <= min_u32(f->span / 4u, INFLIGHT_PACKED_MAX))
+            pack_slots(f);
+    }
+    while (UNLIKELY(f->packed > 0) && packed_position(f, f->next) < f->span)
+        (void)append_hole(f);
+    *packet_id = f->next;
+    f->count++;
+    return append_hole(f);
 }
 
 struct inflight_slot *inflight_push_at(struct inflight *f, uint16_t packet_id)
 {
-    struct inflight_slot *slot;
-    uint16_t              id;
+    uint32_t holes = id_distance(f->next, packet_id);
 
-    if (f->span == 0)
+    assert(packet_id != 0);
+    if ((holes > 0 && f->count <= INFLIGHT_PACKED_MAX) || f->span + holes >= IDS) {
+        pack_slots(f);
         f->next = packet_id;
-    do {    /* identifiers between were completed: holes */
-        slot = inflight_push(f, &id);
-        assert(slot);
-        if (id != packet_id)
-            f->count--;
-    } while (id != packet_id);
-    return slot;
+    }
+    while (f->next != packet_id)
+        (void)append_hole(f);
+    f->count++;
+    return append_hole(f);
+}
+
+uint32_t inflight_position(const struct inflight *f, uint16_t packet_id)
+{
+    uint32_t age = IDS - id_distance(f->next, packet_id); /* 1: the newest */
+
+    if (packet_id != 0 && age + f->packed <= f->span && slot_at(f, f->span - age)->state != INFLIGHT_FREE)
+        return f->span - age;
+    return packed_position(f, packet_id);
 }
 
 struct inflight_slot *inflight_find(struct inflight *f, uint16_t packet_id)
 {
-    struct inflight_slot *slot;
-    uint32_t              distance;
+    uint32_t i = inflight_position(f, packet_id);
 
-    if (f->span == 0 || packet_id == 0)
-        return NULL;
-    distance = id_distance(f->first, packet_id);
-    if (distance >= f->span)
-        return NULL;
-    slot = &f->ring[(f->head + distance) & (f->capacity - 1)];
-    return slot->state == INFLIGHT_FREE ? NULL : slot;
+    return i < f->span ? slot_at(f, i) : NULL;
 }
 
 void inflight_remove(struct inflight *f, uint16_t packet_id)
@@ -109,18 +147,28 @@ void inflight_remove(struct inflight *f, uint16_t packet_id)
     f->count--;
     while (f->span > 0 && f->ring[f->head].state == INFLIGHT_FREE) {
         f->head = (uint16_t)((f->head + 1u) & (f->capacity - 1));
-        f->first = id_after(f->first);
+        if (f->packed > 0)
+            f->packed--;
         f->span--;
     }
 }
 
 struct inflight_slot *inflight_at(struct inflight *f, uint32_t i, uint16_t *packet_id)
 {
-    uint32_t id = (uint32_t)f->first + i;
-
     assert(i < f->span);
-    *packet_id = (uint16_t)(id > IDS ? id - IDS : id);
-    return &f->ring[(f->head + i) & (f->capacity - 1)];
+    *packet_id = slot_at(f, i)->packet_id;
+    return slot_at(f, i);
+}
+
+uint16_t *inflight_copy_ids(const struct inflight *f)
+{
+    uint16_t *ids = mem_zalloc((f->count + 1u) * sizeof(*ids));
+
+    for (uint32_t i = 0, count = 0; i < f->span; i++) {
+        if (slot_at(f, i)->state != INFLIGHT_FREE)
+            ids[count++] = slot_at(f, i)->packet_id;
+    }
+    return ids;
 }
 
 void inflight_trim(struct inflight *f)

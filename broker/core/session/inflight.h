@@ -11,6 +11,9 @@
  *       |                                                     |
  *      [7: sent][8: -][9: sent][10: released][11: sent]      12
  *
+ * When most slots are holes, the open ones are packed together at the front, where they are
+ * searched one by one. New identifiers skip theirs. So a message that stays open costs one slot.
+ *
  * Ownership  one reference of each message. Threads: the session's worker.
  */
 #include "broker/lib/base/base.h"
@@ -38,6 +41,7 @@ struct inflight_slot {
     bool                 queued : 1; /* SENT, but not written yet: an earlier message is still PREPARED */
     bool                 dup : 1;    /* ... and is written with DUP */
     uint16_t             sent_ms;    /* when it was first sent: the low bits of the monotonic clock */
+    uint16_t             packet_id;
 };
 _Static_assert(sizeof(struct inflight_slot) <= 32, "two to a cache line");
 
@@ -52,10 +56,10 @@ static inline uint64_t inflight_sent_ms(const struct inflight_slot *slot, uint64
 struct inflight {
     struct inflight_slot *ring;        /* NULL until first use */
     uint32_t              capacity;    /* a power of two */
-    uint16_t              head;        /* ring position of `first` */
-    uint16_t              span;        /* slots from first to the newest */
+    uint16_t              head;        /* ring position of the oldest */
+    uint16_t              span;        /* slots from the oldest to the newest */
     uint16_t              count;       /* not free */
-    uint16_t              first;       /* identifier of the slot at head; meaningless when span is 0 */
+    uint16_t              packed;      /* slots at the front whose identifiers are not in sequence */
     uint16_t              next;        /* identifier to be given next; 1..65535 */
     bool                  has_unsent;  /* false: no slot is PREPARED or queued */
 };
@@ -64,12 +68,19 @@ void inflight_init(struct inflight *f);
 /* Releases what it holds: messages and groups. */
 void inflight_fini(struct inflight *f);
 
-/* All 65,535 identifiers are spanned, whether or not what lies between has been acknowledged. */
-static inline bool inflight_full(const struct inflight *f) { return f->span == UINT16_MAX; }
+enum { INFLIGHT_PACKED_MAX = 1024 };
+
+/* All 65,535 identifiers may be spanned, and too many messages are open to be packed. */
+static inline bool inflight_full(const struct inflight *f)
+{
+    return f->count > INFLIGHT_PACKED_MAX && f->span + f->packed >= UINT16_MAX;
+}
+/* The window must not be empty. */
+static inline uint16_t inflight_oldest_id(const struct inflight *f) { return f->ring[f->head].packet_id; }
 /* A slot for the next identifier (never 0, never one in use [MQTT-2.2.1-4]); the
- * caller fills message, state ... NULL when 65,535 are spanned. */
+ * caller fills message, state ... NULL when it is full. Other slots may move. */
 struct inflight_slot *inflight_push(struct inflight *f, uint16_t *packet_id);
-/* The slot for this identifier, not before `next` going round: how a session was before a restart. */
+/* The slot for this identifier, which must not be in use: how a session was before a restart. */
 struct inflight_slot *inflight_push_at(struct inflight *f, uint16_t packet_id);
 /* The slot of this identifier, or NULL. */
 struct inflight_slot *inflight_find(struct inflight *f, uint16_t packet_id);
@@ -77,5 +88,9 @@ struct inflight_slot *inflight_find(struct inflight *f, uint16_t packet_id);
 void inflight_remove(struct inflight *f, uint16_t packet_id);
 /* i-th of span, oldest first; with its identifier. May be FREE. */
 struct inflight_slot *inflight_at(struct inflight *f, uint32_t i, uint16_t *packet_id);
+/* The `i` of this identifier; span: it is not in use. */
+uint32_t inflight_position(const struct inflight *f, uint16_t packet_id);
+/* The identifiers in use, oldest first and ended by 0, for a loop that changes the window. The caller frees them. */
+uint16_t *inflight_copy_ids(const struct inflight *f);
 /* Gives the ring back when nothing is in it. */
 void inflight_trim(struct inflight *f);

@@ -56,15 +56,20 @@ static void resend(struct session *s, struct inflight_slot *slot, uint16_t packe
  * client's Receive Maximum allows [MQTT-3.3.4-9], the rest as it acknowledges. */
 static void resend_waiting(struct session *s)
 {
-    while (s->resend_left > 0 && s->inflight.count - s->resend_left < s->send_quota) {
-        struct inflight_slot *slot = inflight_find(&s->inflight, s->resend_id);
+    uint32_t i = inflight_position(&s->inflight, s->resend_id);
 
-        if (slot && slot->resend) {
-            slot->resend = false;
-            s->resend_left--;
-            resend(s, slot, s->resend_id);
-        }
-        s->resend_id = s->resend_id == UINT16_MAX ? 1 : (uint16_t)(s->resend_id + 1);
+    if (i == s->inflight.span)
+        i = 0;
+    for (; s->resend_left > 0 && i < s->inflight.span; i++) {
+        struct inflight_slot *slot = inflight_at(&s->inflight, i, &s->resend_id);
+
+        if (!slot->resend)
+            continue;
+        if (s->inflight.count - s->resend_left >= s->send_quota)
+            return;
+        slot->resend = false;
+        s->resend_left--;
+        resend(s, slot, s->resend_id);
     }
 }
 
@@ -95,7 +100,7 @@ void session_resume_delivery(struct session *s)
         slot->resend = is_sent(slot);
         s->resend_left += slot->resend;
     }
-    s->resend_id = s->inflight.first;
+    s->resend_id = 0;
     if (s->durable)
         durable_window_recount(s);
     resend_waiting(s);
@@ -408,7 +413,7 @@ static void write_queued(struct session *s, struct inflight_slot *slot, uint16_t
     if (UNLIKELY(s->resend_left > 0 || s->inflight.count > s->send_quota)) {
         slot->resend = true;
         s->resend_left++;
-        s->resend_id = s->inflight.first;
+        s->resend_id = 0;
         return;
     }
     connection_send_publish(s->connection, message_ref(slot->message), packet_id,

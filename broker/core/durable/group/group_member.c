@@ -437,15 +437,11 @@ static bool has_it(const struct session *s, const struct message *m, const struc
 /* Its unacknowledged jobs of this queue; the count stops at `most`. */
 static uint64_t count_jobs(struct session *s, const struct shared_group *g, uint64_t most)
 {
-    uint16_t packet_id = s->inflight.first;
+    uint16_t packet_id;
     uint64_t count = 0;
 
-    for (uint32_t left = s->inflight.span; left > 0 && count < most; left--) {
-        const struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
-
-        count += slot && slot->group == g;
-        packet_id = packet_id == UINT16_MAX ? 1 : (uint16_t)(packet_id + 1);
-    }
+    for (uint32_t i = 0; i < s->inflight.span && count < most; i++)
+        count += inflight_at(&s->inflight, i, &packet_id)->group == g;
     return count;
 }
 
@@ -455,6 +451,19 @@ static bool has_all_its_jobs(struct session *s, struct shared_group *g)
     uint64_t most = g->is_queue ? queue_group_max_inflight(s->worker, g) : UINT64_MAX;
 
     return s->inflight.span >= most && count_jobs(s, g, most) == most;
+}
+
+/* The dispatcher has taken the message from this member, whose client still has not acknowledged it. */
+static bool is_still_in_window(struct session *s, const struct shared_group *g, const struct group_entry *e)
+{
+    for (uint32_t i = 0; e->failed_at && i < s->inflight.span; i++) {
+        uint16_t                    packet_id;
+        const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (slot->group == g && slot->message == e->message && slot->state == INFLIGHT_QOS1_SENT)
+            return true;
+    }
+    return false;
 }
 
 /* ---- a QoS 2 message for a member with QoS 0: at most once (MQTT 5.0, 3.8.4) ---- */
@@ -523,6 +532,10 @@ void group_member_take(struct worker *w, struct shared_group *g, uint64_t member
         return;
     }
     if (s && !has_all_its_jobs(s, g)) {
+        if (is_still_in_window(s, g, &e) && session_window_is_open(s)) { /* it gets no second slot */
+            message_unref(m);
+            return;
+        }
         d = shared_delivery(s, &o, m);
         if (g->is_queue) /* however it was published, but not above what was granted [MQTT-3.8.4-8] */
             d.qos = o.qos > 0;
@@ -601,15 +614,15 @@ void group_member_has_room(struct session *s)
 /* Calls fn for each message in flight that came through a group in the log; fn may free the slot. */
 static void each_given(struct session *s, void (*fn)(struct session *s, struct inflight_slot *slot, uint16_t packet_id))
 {
-    uint16_t packet_id = s->inflight.first;
+    uint16_t *ids = inflight_copy_ids(&s->inflight);
 
-    for (uint32_t left = s->inflight.span; left > 0; left--) {
-        struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
+    for (const uint16_t *id = ids; *id; id++) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, *id);
 
         if (slot && slot->group && shared_log(slot->group))
-            fn(s, slot, packet_id);
-        packet_id = packet_id == UINT16_MAX ? 1 : (uint16_t)(packet_id + 1);
+            fn(s, slot, *id);
     }
+    free(ids);
 }
 
 /* It was not sent yet, and this session is not on disk: the log's answer finds nobody, and gives it on. */

@@ -54,9 +54,9 @@ static void assert_same(struct inflight *f, const struct model *m)
         uint16_t              id;
         struct inflight_slot *slot = inflight_at(f, i, &id);
 
-        assert_ptr_equal(inflight_find(f, id), slot->state == INFLIGHT_FREE ? NULL : slot);
         if (slot->state == INFLIGHT_FREE)
             continue;
+        assert_ptr_equal(inflight_find(f, id), slot);
         assert_int_equal(id, m->ids[n]);
         assert_int_equal(slot->subscription_id, id);
         n++;
@@ -89,6 +89,7 @@ static void test_random_traffic_agrees_with_the_model(void **state)
                 uint32_t at = what < 11 ? 0 : rnd(m->count);
 
                 inflight_remove(&f, m->ids[at]);
+                assert_null(inflight_find(&f, m->ids[at]));
                 model_remove(m, at);
             } else if (what == 15) {
                 uint16_t id = (uint16_t)rnd(65536);
@@ -122,28 +123,55 @@ static void test_identifiers_go_from_65535_to_1(void **state)
     inflight_fini(&f);
 }
 
-/* One message that is never acknowledged holds back its identifier, and only 65,534 others pass it. */
-static void test_a_first_message_never_acknowledged_fills_the_window_with_holes(void **state)
+static void test_messages_that_stay_open_cost_one_slot_each(UNUSED void **state)
+{
+    static const uint16_t loaded[] = { 40000, 65535, 1, 2, 39999 };
+    struct model         *m = calloc(1, sizeof(*m));
+    struct inflight       f;
+    uint32_t              open = ARRAY_LEN(loaded);
+
+    inflight_init(&f);
+    for (; m->count < open; m->count++) {
+        struct inflight_slot *slot = inflight_push_at(&f, loaded[m->count]);
+
+        slot->state = INFLIGHT_QOS1_SENT;
+        slot->subscription_id = m->ids[m->count] = loaded[m->count];
+    }
+    for (uint32_t i = 0; i < 3 * IDS; i++) {
+        uint16_t id = push(&f);
+
+        assert_int_equal(model_find(m, id), m->count);
+        m->ids[m->count++] = id;
+        open += i % 20000 == 0;
+        if (m->count > open + 8) {
+            uint32_t at = i % 50000 == 1 ? rnd(open) : open + rnd(8);
+
+            inflight_remove(&f, m->ids[at]);
+            model_remove(m, at);
+        }
+        if (i % 61 == 0)
+            assert_same(&f, m);
+    }
+    assert_true(f.capacity <= 128);
+    inflight_fini(&f);
+    free(m);
+}
+
+static void test_too_many_open_messages_to_pack_end_at_the_last_identifier(UNUSED void **state)
 {
     struct inflight f;
     uint16_t        id;
-    uint16_t        first;
 
-    (void)state;
     inflight_init(&f);
-    f.next = 40000;
-    first = push(&f);
-    for (uint32_t i = 1; i < IDS; i++) {
-        assert_false(inflight_full(&f));
-        inflight_remove(&f, push(&f));
+    for (uint32_t i = 0; i < IDS; i++) {
+        id = push(&f);
+        if (i > INFLIGHT_PACKED_MAX)
+            inflight_remove(&f, id);
     }
-    assert_int_equal(f.count, 1);
     assert_true(inflight_full(&f));
     assert_null(inflight_push(&f, &id));
-    assert_non_null(inflight_find(&f, first));
-    inflight_remove(&f, first);
-    assert_int_equal(f.span, 0);
-    assert_int_equal(push(&f), first);
+    inflight_remove(&f, 500);
+    assert_int_equal(push(&f), 500);
     inflight_fini(&f);
 }
 
@@ -209,7 +237,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_random_traffic_agrees_with_the_model),
         cmocka_unit_test(test_identifiers_go_from_65535_to_1),
-        cmocka_unit_test(test_a_first_message_never_acknowledged_fills_the_window_with_holes),
+        cmocka_unit_test(test_messages_that_stay_open_cost_one_slot_each),
+        cmocka_unit_test(test_too_many_open_messages_to_pack_end_at_the_last_identifier),
         cmocka_unit_test(test_65535_may_be_in_flight),
         cmocka_unit_test(test_the_end_releases_messages),
         cmocka_unit_test(test_when_it_was_sent_is_known_to_the_millisecond_for_a_minute),

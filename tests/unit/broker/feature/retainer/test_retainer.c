@@ -250,7 +250,7 @@ static void retain_numbered(unsigned count)
 static void acknowledge_window(struct session *s)
 {
     for (uint32_t left = s->inflight.count; left > 0; left--)
-        assert_int_equal(session_puback(s, s->inflight.first, RC_SUCCESS), ACK_DONE);
+        assert_int_equal(session_puback(s, inflight_oldest_id(&s->inflight), RC_SUCCESS), ACK_DONE);
 }
 
 /* No timer runs in this test. */
