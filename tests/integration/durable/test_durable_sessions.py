@@ -287,11 +287,11 @@ def test_slow_session_lookahead_bounded_p():
             for _ in range(1500):
                 w.expect(PUBACK)
         with come(b, "reader", present=True) as c:
-            first = c.expect(PUBLISH)
-            before = all_messages(c, 1000)
-            assert 1000 <= len(before) <= 1024    # and no further, however much it acknowledges
-            c.send_bytes(ack(PUBACK, first.packet_id))
-            assert payloads(before + all_messages(c, 1499 - len(before))) == numbered(1499, 1)
+            before = [c.expect(PUBLISH) for _ in range(1024)]
+            b.barrier()
+            assert c.drain() == []    # no further while it acknowledges nothing
+            c.send_bytes(*(ack(PUBACK, m.packet_id) for m in before[1:]))
+            assert payloads(before + all_messages(c, 1500 - len(before))) == numbered(1500)
 
 
 def test_push_gap_read_meet_order_s(b):

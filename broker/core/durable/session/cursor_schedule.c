@@ -2,6 +2,7 @@
 #include "broker/core/durable/session/cursor_schedule.h"
 
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_queue.h"
 #include "broker/core/durable/session/qos0_order.h"
 #include "broker/core/limits/memory_budget.h"
@@ -66,6 +67,8 @@ void cursor_reschedule(struct durable_cursor *c)
     struct durable_session *ds = c->sub->owner;
     enum cursor_wait        wait;
 
+    if (UNLIKELY(c->done != NULL) && c->filter)
+        (void)cursor_pass_stragglers(c, c->next);
     if (UNLIKELY(ds->queue != NULL))
         durable_queue_update(c);
     if (UNLIKELY(c->qos0_until != 0))
@@ -164,7 +167,9 @@ static bool take_turn(struct durable_cursor *c)
     uint64_t next = c->next;
     uint8_t  wait = c->wait;
 
-    cursor_send_held(c);
+    do
+        cursor_send_held(c);
+    while (UNLIKELY(c->done != NULL) && cursor_pass_stragglers(c, c->next));
     if (c->held_count > 0 && (c->next != next || room_wanted_by(c) != wait))
         move_to_end(c, room_wanted_by(c));
     cursor_reschedule(c);

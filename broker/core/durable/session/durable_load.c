@@ -16,6 +16,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
@@ -134,20 +135,25 @@ static uint8_t slot_state(const struct loaded_window *w)
     }
 }
 
-static int by_packet_id(const void *a, const void *b)
+static int stragglers_then_by_packet_id(const void *a, const void *b)
 {
-    return (int)((const struct loaded_window *)a)->row.packet_id -
-           (int)((const struct loaded_window *)b)->row.packet_id;
+    const struct window_row *x = &((const struct loaded_window *)a)->row, *y = &((const struct loaded_window *)b)->row;
+
+    if (window_row_is_straggler(x) != window_row_is_straggler(y))
+        return window_row_is_straggler(x) ? -1 : 1;
+    if (window_row_is_straggler(x))
+        return (x->n > y->n) - (x->n < y->n);
+    return (int)x->packet_id - (int)y->packet_id;
 }
 
 /* Identifiers are given out in a circle: the oldest stands behind the widest gap. */
-static unsigned oldest_of(const struct window_messages *m)
+static unsigned oldest_of(const struct loaded_window *all, unsigned count)
 {
     unsigned oldest = 0, widest = 0;
 
-    for (unsigned i = 0; i < m->count; i++) {
-        unsigned before = m->all[i ? i - 1 : m->count - 1].row.packet_id;
-        unsigned gap = (m->all[i].row.packet_id + 65535u - before) % 65535u;
+    for (unsigned i = 0; i < count; i++) {
+        unsigned before = all[i ? i - 1 : count - 1].row.packet_id;
+        unsigned gap = (all[i].row.packet_id + 65535u - before) % 65535u;
 
         if (gap > widest) {
             widest = gap;
@@ -237,14 +243,17 @@ static void make_window(struct session *s, struct loaded_window *w)
 
 static void make_windows(struct session *s, struct window_messages *m)
 {
-    unsigned oldest;
+    struct loaded_window *rest = m->all;
+    unsigned              count = m->count, oldest;
 
-    if (m->count == 0)
+    if (count == 0)
         return;
-    qsort(m->all, m->count, sizeof(*m->all), by_packet_id);
-    oldest = oldest_of(m);
-    for (unsigned i = 0; i < m->count; i++)
-        make_window(s, &m->all[(oldest + i) % m->count]);
+    qsort(rest, count, sizeof(*rest), stragglers_then_by_packet_id);
+    for (; count > 0 && window_row_is_straggler(&rest->row); count--)
+        make_window(s, rest++);
+    oldest = oldest_of(rest, count);
+    for (unsigned i = 0; i < count; i++)
+        make_window(s, &rest[(oldest + i) % count]);
 }
 
 static const struct conf_zone *zone_of(struct worker *w, struct view name)

@@ -63,13 +63,18 @@ struct origin *origins_find(const struct origins *o, uint16_t packet_id)
     return at->packet_id ? at : NULL;
 }
 
-bool origins_name(const struct origins *o, const struct durable_cursor *c, uint64_t n)
+struct origin *origins_find_ordinal(const struct origins *o, const struct durable_cursor *c, uint64_t n)
 {
     for (uint32_t i = 0; i < o->capacity; i++) {
         if (o->slots[i].packet_id && o->slots[i].cursor == c && o->slots[i].n == n)
-            return true;
+            return &o->slots[i];
     }
-    return false;
+    return NULL;
+}
+
+bool origins_name(const struct origins *o, const struct durable_cursor *c, uint64_t n)
+{
+    return origins_find_ordinal(o, c, n) != NULL;
 }
 
 void origins_remove(struct origins *o, struct origin *at)

@@ -30,4 +30,6 @@ struct origin *origins_add(struct origins *o, uint16_t packet_id);    /* it is n
 struct origin *origins_find(const struct origins *o, uint16_t packet_id);
 /* Does an identifier stand for this place? Looks at all of them. */
 bool           origins_name(const struct origins *o, const struct durable_cursor *c, uint64_t n);
+struct origin *origins_find_ordinal(const struct origins *o, const struct durable_cursor *c,
+                                    uint64_t n); /* that one, or NULL */
 void           origins_remove(struct origins *o, struct origin *at);

@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_cursor.h"
 #include "broker/core/durable/stream/stream_reader.h"
 #include "broker/core/durable/stream/stream_worker.h"
@@ -227,8 +228,11 @@ static bool send_item(struct stream_subscription *sub, const struct subscription
     if (c && (cursor_is_done(c, item->n) ||
               cursor_is_in_window(c, item->n))) /* acknowledged, or sent, on an earlier connection */
         return true;
-    if (c && !cursor_in_reach(c, item->n))
-        pass_gaps(sub, c);
+    if (c && !cursor_in_reach(c, item->n)) {
+        do
+            pass_gaps(sub, c);
+        while (cursor_pass_stragglers(c, item->n));
+    }
     if ((c && !cursor_in_reach(c, item->n)) || inflight >= sub->max_unacked ||
         message_expiry_is_unknown(item->message, s->worker->now_ms))
         return false;
