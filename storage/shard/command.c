@@ -469,6 +469,8 @@ void clock_put(struct buffer *b)
 
 /* ---- shared groups ---- */
 
+enum { GDONE_ASSIGNED = 1, GDONE_STRAGGLER = 2 };
+
 void gdone_begin(struct buffer *b)
 {
     command_put_kind(b, CMD_GDONE);
@@ -476,7 +478,7 @@ void gdone_begin(struct buffer *b)
 
 void gdone_add(struct buffer *b, const struct gdone_item *d)
 {
-    put_le(b, d->assigned, 1);
+    put_le(b, d->is_straggler ? GDONE_STRAGGLER : d->assigned, 1);
     put_le(b, d->fid, 8);
     put_le(b, d->first, 8);
     put_le(b, d->last - d->first, 4);
@@ -484,16 +486,17 @@ void gdone_add(struct buffer *b, const struct gdone_item *d)
 
 bool gdone_next(struct cursor *c, struct gdone_item *d)
 {
-    uint8_t assigned;
+    uint8_t kind;
 
     if (!command_more_items(c))
         return false;
-    assigned = read_u8(c);
-    d->assigned = assigned;
+    kind = read_u8(c);
+    d->assigned = kind == GDONE_ASSIGNED;
+    d->is_straggler = kind == GDONE_STRAGGLER;
     d->fid = read_le(c, 8);
     d->first = read_le(c, 8);
     d->last = d->first + read_le(c, 4);
-    if (assigned > 1 || d->first == 0 || d->last < d->first)
+    if (kind > GDONE_STRAGGLER || d->first == 0 || d->last < d->first)
         return command_refuse(c);
     return read_ok(c);
 }

@@ -325,6 +325,7 @@ void pad_put(struct buffer *b, uint64_t fid, uint64_t n);
 
 enum {
     GROUP_AHEAD = 64 * 1024,       /* a group's members may complete so many beyond the oldest that is open */
+    GROUP_STRAGGLERS_MAX = 1024,   /* open messages of one index that do not count as its oldest (groups.h) */
     GDONE_ASSIGNED_MAX = 400,      /* in one command (I16) */
 };
 
@@ -333,6 +334,7 @@ struct gdone_item {
     uint64_t fid;
     uint64_t first;
     uint64_t last;
+    bool     is_straggler;         /* `first` is not done, and becomes a straggler. From feature level 15 on. */
 };
 /* ST_AGAIN: some lie more than GROUP_AHEAD beyond the oldest that is open; the others are done. */
 void gdone_begin(struct buffer *b);

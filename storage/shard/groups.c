@@ -9,12 +9,31 @@
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
 
-/* base8 blen2 bits. The base is a multiple of 8, so that it moves over whole bytes. */
+/* base8 blen2 bits | straggler8 ... The base is a multiple of 8, so that it moves over whole bytes. */
 struct group_row {
     uint64_t base;
     uint16_t len;                       /* bytes in use; the last is not zero */
     uint8_t  bits[GROUP_AHEAD / 8];     /* zero behind len */
+    unsigned straggler_count;
+    uint64_t stragglers[GROUP_STRAGGLERS_MAX]; /* ascending */
 };
+
+/* How many of the ascending ordinals are below n. */
+static unsigned count_below(const uint64_t *ordinals, unsigned count, uint64_t n)
+{
+    unsigned i = 0;
+
+    while (i < count && ordinals[i] < n)
+        i++;
+    return i;
+}
+
+static bool is_listed(const uint64_t *ordinals, unsigned count, uint64_t n)
+{
+    unsigned i = count_below(ordinals, count, n);
+
+    return i < count && ordinals[i] == n;
+}
 
 /* ---- a row in memory ---- */
 
@@ -24,11 +43,13 @@ static void load(struct shard *s, uint64_t fid, struct group_row *g)
     struct cursor    c;
     struct view      bits;
 
-    *g = (struct group_row){ 0 };
+    memset(g, 0, offsetof(struct group_row, stragglers));
     if (!shard_get(s, state_key_view(&key), &c))
         return;
     g->base = read_le(&c, 8);
     bits = read_le_view(&c, 2);
+    while (cursor_left(&c) >= 8 && g->straggler_count < GROUP_STRAGGLERS_MAX)
+        g->stragglers[g->straggler_count++] = read_le(&c, 8);
     if (cursor_failed(&c) || bits.len > sizeof(g->bits) || g->base % 8)
         state_db_fatal("read a damaged row", ST_CORRUPT);
     g->len = (uint16_t)bits.len;
@@ -43,10 +64,12 @@ static void store(struct shard *s, uint64_t fid, const struct group_row *g)
 
     put_le(v, g->base, 8);
     put_le_view(v, (struct view){ (const char *)g->bits, g->len }, 2);
+    for (unsigned i = 0; i < g->straggler_count; i++)
+        put_le(v, g->stragglers[i], 8);
     shard_put(s, state_key_view(&key));
 }
 
-static bool is_done(const struct group_row *g, uint64_t n)
+static bool is_marked(const struct group_row *g, uint64_t n)
 {
     uint64_t i = n - g->base - 1;
 
@@ -56,6 +79,13 @@ static bool is_done(const struct group_row *g, uint64_t n)
 /* What lies beyond the bits is not marked: nobody may be given it before the base has moved. */
 static void mark(struct group_row *g, uint64_t first, uint64_t last)
 {
+    unsigned kept = 0;
+
+    for (unsigned i = 0; i < g->straggler_count; i++) {
+        if (g->stragglers[i] < first || g->stragglers[i] > last)
+            g->stragglers[kept++] = g->stragglers[i];
+    }
+    g->straggler_count = kept;
     first = max_u64(first, g->base + 1);
     last = min_u64(last, g->base + GROUP_AHEAD);
     for (uint64_t n = first; n <= last; n++) {
@@ -64,6 +94,22 @@ static void mark(struct group_row *g, uint64_t first, uint64_t last)
         g->bits[i / 8] |= (uint8_t)(1u << i % 8);
         g->len = (uint16_t)max_u64(g->len, i / 8 + 1);
     }
+}
+
+/* False: the row cannot take it now. */
+static bool add_straggler(struct group_row *g, uint64_t n)
+{
+    unsigned at = count_below(g->stragglers, g->straggler_count, n);
+
+    if (is_marked(g, n))
+        return true;
+    if (n > g->base + GROUP_AHEAD || g->straggler_count == GROUP_STRAGGLERS_MAX)
+        return false;
+    mark(g, n, n);
+    memmove(g->stragglers + at + 1, g->stragglers + at, (g->straggler_count - at) * sizeof(n));
+    g->stragglers[at] = n;
+    g->straggler_count++;
+    return true;
 }
 
 static void settle(struct group_row *g)
@@ -94,9 +140,9 @@ static uint64_t done_until(const struct group_row *g)
 {
     uint64_t n = g->base;
 
-    while (is_done(g, n + 1))
+    while (is_marked(g, n + 1))
         n++;
-    return n;
+    return g->straggler_count > 0 ? min_u64(n, g->stragglers[0] - 1) : n;
 }
 
 static void keep(struct shard *s, struct filter *f, struct group_row *g)
@@ -123,7 +169,7 @@ bool group_is_done(struct shard *s, const struct filter *f, uint64_t n)
     struct group_row g;
 
     load(s, f->fid, &g);
-    return n <= f->floor || is_done(&g, n);
+    return n <= f->floor || (is_marked(&g, n) && !is_listed(g.stragglers, g.straggler_count, n));
 }
 
 void group_mark_done(struct shard *s, struct filter *f, uint64_t n)
@@ -144,7 +190,7 @@ uint64_t group_done_above_floor(struct shard *s, const struct filter *f)
     skip_to(&g, f->floor);
     for (uint16_t i = 0; i < g.len; i++)
         marked += (unsigned)__builtin_popcount(g.bits[i]);
-    return g.base + marked - f->floor;
+    return g.base + marked - g.straggler_count - f->floor;
 }
 
 /* ---- GDONE ---- */
@@ -184,13 +230,19 @@ void groups_gdone(struct shard *s, const struct apply_context *at, struct cursor
             if (f && f->is_collection)
                 collection_index_of(f)->done_ms = at->time_ms;
             if (f && filter_is_last_value(f)) { /* what is done is no longer there */
-                last_values_remove(s, f, item.first, item.last);
+                if (!item.is_straggler)
+                    last_values_remove(s, f, item.first, item.last);
                 f = NULL;
             }
             if (!f)
                 continue;
             load(s, item.fid, &g);
             skip_to(&g, f->floor);
+        }
+        if (item.is_straggler) {
+            if (item.first <= f->head && !add_straggler(&g, item.first))
+                out->status = ST_AGAIN;
+            continue;
         }
         item.last = min_u64(item.last, f->head);
         mark(&g, item.first, item.last);
@@ -219,7 +271,29 @@ bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out)
     out->is_empty = f->want_count == 1 && !f->is_collection;
     out->base = g.base;
     memcpy(out->bits, g.bits, sizeof(out->bits));
+    out->straggler_count = g.straggler_count;
+    memcpy(out->stragglers, g.stragglers, g.straggler_count * sizeof(g.stragglers[0]));
     return true;
+}
+
+bool group_state_is_straggler(const struct group_state *g, uint64_t n)
+{
+    return is_listed(g->stragglers, g->straggler_count, n);
+}
+
+bool group_state_is_done(const struct group_state *g, uint64_t n)
+{
+    uint64_t i = n - g->base - 1;
+
+    return (n <= g->base || (i < GROUP_AHEAD && (g->bits[i / 8] >> i % 8 & 1))) && !group_state_is_straggler(g, n);
+}
+
+uint64_t group_state_skip_done(const struct group_state *g, uint64_t n)
+{
+    unsigned at = count_below(g->stragglers, g->straggler_count, n);
+    uint64_t above_base = max_u64(n, g->base + 1);
+
+    return at < g->straggler_count ? min_u64(g->stragglers[at], above_base) : above_base;
 }
 
 void shard_each_group(struct shard *s, void (*fn)(void *arg, uint64_t fid, struct view text), void *arg)

@@ -5,6 +5,9 @@
  *        base    bits
  *   ───────┤ 1 1 0 1 0 0 1     done: everything up to base, and base + 1 + i for each set bit i
  *
+ * A straggler is a message that a member leaves open while the group goes on. It is marked like one that is done, so that
+ * the base can pass it, and is listed in the row until it is done.
+ *
  * The filter's floor follows what is done without a gap, through the group's own
  * N row (c = FFFF). Members of a client shard have N rows, too, so that the
  * filter stays while there are any; their floors mean nothing.

@@ -214,7 +214,7 @@ void group_completed(struct connection *c, const struct sending *s)
     assert(s->n < ORDINALS_MAX);
     c->all->shared.completed[s->row.t][s->n] = true;
     gdone_begin(&e->command);
-    gdone_add(&e->command, &(struct gdone_item){ s->qos == 2, s->row.fid, s->n, s->n });
+    gdone_add(&e->command, &(struct gdone_item){ s->qos == 2, s->row.fid, s->n, s->n, false });
     errand_send(e);
 }
 

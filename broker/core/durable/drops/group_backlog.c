@@ -24,21 +24,20 @@ struct backlog {
     struct message    *messages[EVENTS_MAX];
 };
 
-static bool is_done(const struct group_state *state, uint64_t n)
-{
-    uint64_t i = n - state->base - 1;
-
-    return n <= state->base || (i < GROUP_AHEAD && (state->bits[i / 8] >> i % 8 & 1));
-}
-
 static bool add_message(void *arg, uint64_t n, struct message *m, uint64_t deadline_ms)
 {
     struct backlog *b = arg;
 
     (void)deadline_ms;
-    if (!is_done(&b->state, n))
+    if (!group_state_is_done(&b->state, n))
         b->messages[b->count++] = message_for_event(m);
     return b->count < EVENTS_MAX;
+}
+
+static bool add_one_message(void *arg, uint64_t n, struct message *m, uint64_t deadline_ms)
+{
+    (void)add_message(arg, n, m, deadline_ms);
+    return false;
 }
 
 static void raise_events(struct worker *w, void *arg)
@@ -58,7 +57,9 @@ static uint64_t count_open(const struct group_state *state, uint64_t from, uint6
     uint64_t count = head >= from ? head - from + 1 : 0;
 
     for (uint64_t n = from; n <= head && n <= state->base + GROUP_AHEAD; n++)
-        count -= is_done(state, n);
+        count -= group_state_is_done(state, n);
+    for (unsigned i = 0; i < state->straggler_count; i++)
+        count += state->stragglers[i] < from;
     return count;
 }
 
@@ -86,6 +87,8 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
         return;
     b = mem_zalloc(sizeof(*b));
     b->state = state;
+    for (unsigned i = 0; i < state.straggler_count && state.stragglers[i] <= state.base && i < EVENTS_MAX / 2; i++)
+        (void)shard_read(s, fid, state.stragglers[i], EVENT_BYTES_MAX, add_one_message, b);
     (void)shard_read(s, fid, state.base + 1, EVENT_BYTES_MAX, add_message, b);
     worker_call(d->broker->workers[0], raise_events, b);
 }

@@ -11,6 +11,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/message.h"
 
 struct state_question {
     struct far_question    question;
@@ -28,6 +29,46 @@ void group_place_remove(struct worker *w, const struct group_place *p)
     durable_propose(w, r);
 }
 
+struct straggler_request {
+    struct durable_request request;
+    struct group_place    *place; /* with a reference of its group */
+    struct message        *message; /* one reference */
+};
+
+static void straggler_stored(struct durable_request *request, struct worker *w)
+{
+    struct straggler_request *r = CONTAINER_OF(request, struct straggler_request, request);
+    struct shared_group      *g = r->place->group;
+    struct group_entry       *e;
+
+    (void)pthread_mutex_lock(&g->lock);
+    r->place->storing_stragglers--;
+    e = durable_applied(request) ? log_group_entry(g, r->message) : NULL;
+    if (e)
+        e->is_straggler = r->place->has_stragglers = true;
+    (void)pthread_mutex_unlock(&g->lock);
+    if (e && w->durable)
+        log_group_pump(w, g);
+    durable_request_fini(request);
+    message_unref(r->message);
+    shared_group_unref(g);
+    free(r);
+}
+
+void group_place_store_straggler(struct worker *w, struct group_place *p, const struct group_entry *e)
+{
+    struct straggler_request *r = mem_zalloc(sizeof(*r));
+
+    r->place = p;
+    r->message = message_ref(e->message);
+    (void)shared_group_ref(p->group);
+    p->storing_stragglers++;
+    durable_request_init(&r->request, p->shard, straggler_stored);
+    gdone_begin(durable_command(&r->request));
+    gdone_add(&r->request.commands, &(struct gdone_item){ .is_straggler = true, .fid = p->fid, .first = e->n, .last = e->n });
+    durable_propose(w, &r->request);
+}
+
 /* On the state thread of a node that has the shard. */
 void group_place_serve(struct far_asked *a)
 {
@@ -39,6 +80,8 @@ void group_place_serve(struct far_asked *a)
         put_le(&a->answer, state.is_empty, 1);
         put_le(&a->answer, state.base, 8);
         buffer_append(&a->answer, state.bits, sizeof(state.bits));
+        for (unsigned i = 0; i < state.straggler_count; i++)
+            put_le(&a->answer, state.stragglers[i], 8);
     }
     far_answer(a);
 }
@@ -50,7 +93,7 @@ bool group_place_read_head(struct cursor *answer, uint64_t *token, bool *is_empt
     return !cursor_failed(answer);
 }
 
-static bool read_state(struct view answer, struct group_state *out)
+bool group_place_read_state(struct view answer, struct group_state *out)
 {
     struct cursor c = cursor_of(answer);
     struct view   bits;
@@ -62,6 +105,9 @@ static bool read_state(struct view answer, struct group_state *out)
     if (cursor_failed(&c))
         return false;
     memcpy(out->bits, bits.p, sizeof(out->bits));
+    out->straggler_count = 0;
+    while (cursor_left(&c) >= 8 && out->straggler_count < GROUP_STRAGGLERS_MAX)
+        out->stragglers[out->straggler_count++] = read_le(&c, 8);
     return true;
 }
 
@@ -72,7 +118,7 @@ static void state_told(struct far_question *question, struct worker *w)
     struct shared_group   *g = p->group;
     struct log_group      *lg = shared_log(g);
     bool                   stops = question->status != ST_OK;
-    bool                   found = !stops && read_state(buffer_view(&question->bytes), q->state);
+    bool                   found = !stops && group_place_read_state(buffer_view(&question->bytes), q->state);
     bool                   closed, had_token;
 
     buffer_fini(&question->bytes);
@@ -82,8 +128,9 @@ static void state_told(struct far_question *question, struct worker *w)
     had_token = p->token != 0;
     if (found) {
         p->token = had_token ? p->token : q->state->token; /* a newer one may be that of the group's successor */
-        p->oldest = p->next = q->state->base + 1;
-        p->before = q->state;
+        p->oldest = p->next = group_state_skip_done(q->state, 1);
+        p->before = mem_realloc(q->state, offsetof(struct group_state, stragglers) +
+                                              q->state->straggler_count * sizeof(uint64_t));
     } else {
         free(q->state);
     }

@@ -220,7 +220,7 @@ void group_progress_commit(struct worker *w)
             assigned = 0;
         }
         assigned += of_these;
-        gdone_add(&r->commands, &(struct gdone_item){ range.assigned, range.fid, range.first, range.last });
+        gdone_add(&r->commands, &(struct gdone_item){ range.assigned, range.fid, range.first, range.last, false });
     }
     durable_propose(w, r);
     free(marks);

@@ -13,11 +13,13 @@
 #include "broker/core/durable/stream/collection.h"
 #include "broker/core/durable/stream/queue_group.h"
 #include "broker/core/durable/stream/queue_order.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/mqtt/message.h"
+#include "cluster/link/links.h"
 #include "storage/shard/placement.h"
 
 enum {
@@ -34,9 +36,13 @@ enum {
 
 static bool was_done(const struct group_place *p, uint64_t n)
 {
-    uint64_t i = p->before ? n - p->before->base - 1 : 0;
+    return p->before && group_state_is_done(p->before, n);
+}
 
-    return p->before && i < GROUP_AHEAD && (p->before->bits[i / 8] >> i % 8 & 1);
+static void restore_straggler(struct group_place *p, struct group_entry *e)
+{
+    if (p->before && group_state_is_straggler(p->before, e->n))
+        e->is_straggler = p->has_stragglers = true;
 }
 
 static uint64_t next_order(struct log_group *lg, struct group_place *p, const struct message *m)
@@ -59,6 +65,7 @@ static bool is_held(struct log_group *lg, struct group_place *p, uint64_t n, str
         return true;
     }
     e->order = next_order(lg, p, m);
+    restore_straggler(p, e);
     group_entry_read(lg, e, m);
     return true;
 }
@@ -76,6 +83,7 @@ static void add_entry(struct log_group *lg, struct group_place *p, uint64_t n, s
         return;
     e = mem_zalloc(sizeof(*e));
     *e = (struct group_entry){ .message = m, .order = next_order(lg, p, m), .fid = p->fid, .n = n, .shard = p->shard };
+    restore_straggler(p, e);
     group_entry_add(lg, e);
     group_entry_insert(lg, e, *near);
     *near = &e->link;
@@ -91,7 +99,7 @@ static uint64_t oldest_open(const struct log_group *lg, const struct group_place
         for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
             const struct group_entry *e = CONTAINER_OF(it, const struct group_entry, item);
 
-            if (e->fid == p->fid && e->shard == p->shard)
+            if (e->fid == p->fid && e->shard == p->shard && !e->is_straggler)
                 oldest = min_u64(oldest, e->n);
         }
     }
@@ -152,6 +160,8 @@ static void read_done(struct feed_read *read, struct worker *w)
         p->next = max_u64(p->next, read->messages[i].n + 1);
     }
     p->next = max_u64(p->next, read->next);    /* what lies between has gone */
+    if (p->before)
+        p->next = group_state_skip_done(p->before, p->next);
     if (p->before && p->next > p->before->base + GROUP_AHEAD) {
         free(p->before);
         p->before = NULL;
@@ -481,27 +491,50 @@ void log_group_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n
     log_group_pump(w, p->group);
 }
 
-static bool holds_up(const struct shared_group *g, const struct group_entry *e, const struct group_place *p)
+static void take_back(struct shared_group *g, struct group_entry *e)
 {
-    const struct shared_member *member = e->member ? shared_member_find(g, e->member) : NULL;
-
-    if (e->fid != p->fid || e->shard != p->shard || !e->member || e->assigning)
-        return false;
-    return e->n == p->oldest || !member || !shared_is_here(member);
+    group_entry_release(g, e, false);
+    group_entry_wait(shared_log(g), e);
+    e->was_taken_back = true;
 }
 
-/* The group can go no further: others get what members have that are away, and the oldest if its member neither
- * acknowledges nor goes. */
-static void take_back(struct shared_group *g, struct log_group *lg, struct group_place *p)
+/* An old message stays with its member if no other can have it, or if another attempt has not helped. */
+static bool should_become_straggler(const struct worker *w, const struct group_place *p, const struct group_entry *e)
 {
+    return !e->is_straggler && e->n + REACH / 2 < p->next &&
+           (p->group->count == 1 || e->assigning || e->was_taken_back) &&
+           node_state_all_know(w->broker->state, LINK_FEATURE_0_6);
+}
+
+static void review_given(struct worker *w, struct group_place *p, struct group_entry *e, bool is_held_up)
+{
+    const struct shared_member *member = shared_member_find(p->group, e->member);
+    bool                        is_away = !member || !shared_is_here(member);
+
+    if (is_held_up && !is_away && should_become_straggler(w, p, e))
+        group_place_store_straggler(w, p, e);
+    else if (!e->assigning && (is_away || (is_held_up && e->n == p->oldest && !e->is_straggler)))
+        take_back(p->group, e);
+}
+
+/* When the group can go no further, others get what members have that are away, and the oldest if its member neither
+ * acknowledges nor goes. A straggler never waits for a member that is away. */
+static void review_open_messages(struct worker *w, struct log_group *lg, struct group_place *p)
+{
+    bool is_held_up = p->next && p->next <= p->head && !in_reach(lg, p) && p->storing_stragglers == 0;
+
+    if (!is_held_up && !p->has_stragglers)
+        return;
+    p->has_stragglers = false;
     for (size_t i = 0; i < lg->entries.bucket_count; i++) {
         for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
             struct group_entry *e = CONTAINER_OF(it, struct group_entry, item);
 
-            if (!holds_up(g, e, p))
+            if (e->fid != p->fid || e->shard != p->shard)
                 continue;
-            group_entry_release(g, e, false);
-            group_entry_wait(lg, e);
+            p->has_stragglers |= e->is_straggler;
+            if (e->member && (is_held_up || e->is_straggler))
+                review_given(w, p, e, is_held_up);
         }
     }
 }
@@ -519,8 +552,7 @@ void log_groups_tick(struct worker *w)
             p->later = false;
             if (p->next == 0 && !p->asking && lg->kind == GROUP_DESK)    /* its own row may have come after the members' */
                 group_place_ask(w, p);
-            if (p->next && p->next <= p->head && !in_reach(lg, p))
-                take_back(p->group, lg, p);
+            review_open_messages(w, lg, p);
             (void)pthread_mutex_unlock(&p->group->lock);
             if (p->group->is_queue && p == lg->places)
                 queue_group_take_from_stalled(w, p->group);

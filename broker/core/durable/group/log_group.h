@@ -46,6 +46,8 @@ struct group_entry {
     uint16_t          shard;
     bool              assigning;    /* the log is being asked whose it is */
     bool              is_in_transit; /* of a group on a single node: given, and not yet seen by the member's worker */
+    bool              was_taken_back; /* from a member, because it held up the group */
+    bool              is_straggler; /* the log lets the group go on past it (groups.h) */
     bool              over;         /* message NULL: and completed it */
     bool              doubtful;     /* of a desk: does `site` still have it? It was asked */
     uint64_t          site;         /* of a desk: where `member` is, */

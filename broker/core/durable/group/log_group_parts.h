@@ -20,14 +20,17 @@ enum log_group_kind {
 struct group_place {
     struct table_item    item;          /* durable_worker.groups of `home` */
     struct shared_group *group;
-    struct group_state  *before;        /* what was done before this process began; NULL: all read beyond it */
+    struct group_state      *
+        before; /* what was done before this process began; NULL: all read beyond it. Allocated only up to its last straggler. */
     uint64_t             fid;
     uint64_t             token;
     uint64_t             next;          /* to be taken next; 0: not known yet how far the group is */
     uint64_t             head;
-    uint64_t             oldest;        /* all before it are done; it may be, too */
+    uint64_t             oldest;        /* all before it are done or stragglers; it may be, too */
     uint64_t             read_us;       /* of a queue: the origin stamp of the last message that was taken */
+    unsigned             storing_stragglers; /* requests under way */
     uint16_t             shard;
+    bool                 has_stragglers; /* false: certainly none */
     bool                 asking;        /* ... how far the group is */
     bool                 reading;
     bool                 later;         /* its next message is big, and clients have too many: the tick asks again */
@@ -86,6 +89,8 @@ void group_entries_drop(struct log_group *lg);
 
 /* How far is the group? The pump follows. */
 void group_place_ask(struct worker *w, struct group_place *p);
+/* Records the entry as a straggler (groups.h). When the log has that, the group may go on past it. */
+void group_place_store_straggler(struct worker *w, struct group_place *p, const struct group_entry *e);
 /* The group's own row goes from the log (IDEL). Not under the lock. */
 void group_place_remove(struct worker *w, const struct group_place *p);
 

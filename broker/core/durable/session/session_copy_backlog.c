@@ -59,7 +59,7 @@ static uint16_t packet_id_of(const struct session_copy *c, const struct copied_c
 static void take(struct session_copy *c, const struct copied_cursor *from, uint64_t n, struct message *m)
 {
     uint64_t i = n - from->base - 1;
-    bool     is_done = i < from->done_bits && (from->done[i / 8] & 1u << (i % 8));
+    bool     is_done = from->is_single ? i > 0 : i < from->done_bits && (from->done[i / 8] & 1u << (i % 8));
 
     if (!is_done && durable_is_import(message_topic(m)))
         m = durable_import_unwrap(m);
@@ -109,9 +109,12 @@ static struct awaited_read *read_and_wait(const struct copied_cursor *from, stru
 /* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
 static enum status read_some(struct session_copy *c, struct copied_cursor *from, struct durable *d, unsigned max_count)
 {
-    struct awaited_read *a = read_and_wait(from, d, max_count);
+    struct awaited_read *a;
     enum status          st;
 
+    if (from->is_single && from->from > from->base + 1)
+        return ST_NOT_FOUND;
+    a = read_and_wait(from, d, max_count);
     if (!a)
         return ST_AGAIN;
     st = take_read(c, from, &a->read);
@@ -145,6 +148,8 @@ static uint64_t count_open(const struct copied_cursor *c, uint64_t from, uint64_
 {
     uint64_t open = until > from ? until - from : 0;
 
+    if (c->is_single)
+        return open > 0 && from == c->base + 1;
     for (uint64_t n = from; n < until && n - c->base - 1 < c->done_bits; n++)
         open -= (c->done[(n - c->base - 1) / 8] >> (n - c->base - 1) % 8) & 1u;
     return open;

@@ -17,6 +17,7 @@ struct copied_cursor {
     uint64_t           fid;
     uint64_t           base;
     uint64_t           from;
+    bool               is_single;     /* only base + 1: a straggler of a group */
     uint16_t           shard;
     uint8_t           *done;          /* bit i: base + 1 + i; owned */
     size_t             done_bits;

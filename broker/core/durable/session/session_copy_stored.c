@@ -307,25 +307,28 @@ uint64_t session_unreleased_in(struct durable *d, uint16_t shard)
 static bool open_group_index(struct session_copy *c, struct durable *d, uint16_t t, uint64_t fid)
 {
     struct far_question   a;
-    struct cursor         state;
-    uint64_t              token;
-    bool                  is_empty, answered;
+    struct cursor         answer;
+    struct group_state    state;
+    bool                  answered;
 
     ask_begin(&a, t, ASK_ROWS);
     a.kind = FAR_GROUP_STATE;
     buffer_clear(&a.bytes);
     put_le(&a.bytes, fid, 8);
-    state = ask_and_wait(&a, d);
+    answer = ask_and_wait(&a, d);
     answered = a.status == ST_OK;
-    if (group_place_read_head(&state, &token, &is_empty)) {
-        uint64_t base = read_le(&state, 8);
+    if (group_place_read_state(read_bytes(&answer, cursor_left(&answer)), &state)) {
+        struct sub_options options = { .qos = 2, .retain_as_published = true };
+        struct view        bits = { (const char *)state.bits, sizeof(state.bits) };
 
         add_cursor(c, (struct copied_cursor){ .fid = fid,
-                                              .base = base,
+                                              .base = state.base,
                                               .shard = t,
-                                              .done = bitmap_of(read_bytes(&state, GROUP_AHEAD / 8), GROUP_AHEAD / 8),
+                                              .done = bitmap_of(bits, bits.len),
                                               .done_bits = GROUP_AHEAD,
-                                              .options = { .qos = 2, .retain_as_published = true } });
+                                              .options = options });
+        for (unsigned i = state.straggler_count; i-- > 0;) /* the last cursor is read first */
+            add_cursor(c, (struct copied_cursor){ .fid = fid, .base = state.stragglers[i] - 1, .is_single = true, .shard = t, .options = options });
     }
     ask_end(&a);
     return answered;

@@ -81,7 +81,7 @@ static void move_place(struct worker *w, struct group_place *p, uint64_t fid)
 static bool is_idle(const struct log_group *lg)
 {
     for (unsigned i = 0; i < lg->place_count; i++) {
-        if (lg->places[i].reading || lg->places[i].asking)
+        if (lg->places[i].reading || lg->places[i].asking || lg->places[i].storing_stragglers > 0)
             return false;
     }
     return true;

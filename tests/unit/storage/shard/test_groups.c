@@ -27,7 +27,7 @@ static uint64_t new_group(struct bench *b)
 static void done(struct bench *b, uint64_t fid, uint64_t first, uint64_t last, bool assigned)
 {
     gdone_begin(&b->command);
-    gdone_add(&b->command, &(struct gdone_item){ assigned, fid, first, last });
+    gdone_add(&b->command, &(struct gdone_item){ assigned, fid, first, last, false });
     bench_apply(b);
     assert_int_equal(b->answer.status, ST_OK);
 }
@@ -357,13 +357,54 @@ static void test_what_lies_too_far_ahead_comes_again(void **state)
         bench_apply(b);
     }
     gdone_begin(&b->command);
-    gdone_add(&b->command, &(struct gdone_item){ false, fid, 2, GROUP_AHEAD + 9 });
+    gdone_add(&b->command, &(struct gdone_item){ false, fid, 2, GROUP_AHEAD + 9, false });
     bench_apply(b);
     assert_int_equal(b->answer.status, ST_AGAIN);
     done(b, fid, 1, 1, false);
     assert_int_equal(floor_of(b, fid), GROUP_AHEAD);
     done(b, fid, 2, GROUP_AHEAD + 9, false);
     assert_int_equal(floor_of(b, fid), GROUP_AHEAD + 9);
+    bench_free(b);
+}
+
+static enum status make_straggler(struct bench *b, uint64_t fid, uint64_t n)
+{
+    gdone_begin(&b->command);
+    gdone_add(&b->command, &(struct gdone_item){ .is_straggler = true, .fid = fid, .first = n, .last = n });
+    bench_apply(b);
+    return b->answer.status;
+}
+
+static void test_stragglers_stay_open_while_the_base_passes_them(UNUSED void **state)
+{
+    enum { COUNT = 2 * GROUP_STRAGGLERS_MAX, LAST = 4 + GROUP_STRAGGLERS_MAX };
+    static struct group_state g;
+    struct bench             *b = bench_new(NULL, NULL);
+    uint64_t                  fid = new_group(b);
+
+    pub_begin(&b->command, (struct producer){ 1, 1, 0 }, 1);
+    for (unsigned i = 0; i < COUNT; i++)
+        pub_add(&b->command, &(struct pub_item){ .message = text_message("a", "") });
+    bench_apply(b);
+    done(b, fid, 1, 4, false);
+    for (uint64_t n = LAST; n > 0; n--) /* those that are done stay so */
+        assert_int_equal(make_straggler(b, fid, n), ST_OK);
+    assert_int_equal(make_straggler(b, fid, LAST), ST_OK);
+    assert_int_equal(make_straggler(b, fid, LAST + 1), ST_AGAIN);
+    done(b, fid, 6, LAST - 1, false);
+    done(b, fid, LAST + 1, COUNT, false);
+    bench_checkpoint(b);
+    bench_crash(b);
+    assert_true(shard_group_state(b->shard, fid, &g));
+    assert_int_equal(g.base, COUNT);
+    for (uint64_t n = 1; n <= COUNT; n++)
+        assert_int_equal(group_state_is_done(&g, n), n != 5 && n != LAST);
+    assert_int_equal(group_state_skip_done(&g, 6), LAST);
+    assert_int_equal(floor_of(b, fid), 4);
+    done(b, fid, 5, 5, false);
+    assert_int_equal(floor_of(b, fid), LAST - 1);
+    done(b, fid, LAST, LAST, false);
+    assert_int_equal(floor_of(b, fid), COUNT);
     bench_free(b);
 }
 
@@ -421,6 +462,7 @@ int main(void)
         cmocka_unit_test(test_a_group_without_members_is_found_and_goes),
         cmocka_unit_test(test_a_group_goes_with_its_last_member),
         cmocka_unit_test(test_what_lies_too_far_ahead_comes_again),
+        cmocka_unit_test(test_stragglers_stay_open_while_the_base_passes_them),
         cmocka_unit_test(test_what_is_done_stays_done),
     };
 
