@@ -44,7 +44,9 @@ class Client(mqtt.Client):
             raise Violation(rule, f"client {self.connection.step.client}: {detail}")
 
     def topic(self, name):
-        return f"{self.player.prefix}/{name}"
+        target = self.player.target
+        root = target.wildcard_root if "+" in name or "#" in name else target.root
+        return f"{root}{self.player.prefix}/{name}"
 
     def is_idle(self):
         """True if the broker has answered all that it can."""

@@ -194,7 +194,7 @@ class Player:
 
     def exchange_markers(self, step):
         markers = self.begin(self.record.markers, step)
-        topic, passed = f"markers/{self.prefix}/{markers.number}", set()
+        topic, passed = f"markers/of-{self.prefix}/{markers.number}", set()
         with self.probes() as probes:
             for probe in probes:
                 probe.subscribe(topic)

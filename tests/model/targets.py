@@ -1,4 +1,4 @@
-"""What histories run against. Each target sets only addresses, names and certificates; all other settings are the defaults."""
+"""What histories run against. Each target sets only addresses, names, certificates, and perhaps a memory limit and the log level; all other settings are the defaults."""
 import os
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -7,11 +7,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from model.history import Connect, Disconnect, Publish, Restart, Subscribe
+from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import Broker, certificates
 from support.nodes.cluster import Node
 from support.nodes.edge import LOOPBACK, Edge
 from support.nodes.plant_and_cloud import cloud_conf, federation_of
 from support.nodes.ports import free_port
+from support.overload.site import publish_all
 from support.servers.authority import Authority
 from support.servers.mqtt_peers import Upstream
 from support.waiting import eventually
@@ -39,6 +41,9 @@ def change_message(step, change):
 
 class Target(ExitStack):
     is_cluster = False
+    conf = ""
+    root = wildcard_root = ""    # the first levels of every topic, and of every filter with a wildcard
+    histories = 120    # on one set of brokers
     absent_expiry = None    # what a delivery without a Message Expiry Interval means
 
     def __enter__(self):
@@ -49,10 +54,17 @@ class Target(ExitStack):
                 self.push(node)
             self.start(self.nodes)
             self.callback(self.stop, self.nodes)
+            self.prepare()
         except BaseException:
             self.close()
             raise
         return self
+
+    def prepare(self):
+        """Runs before the first history."""
+
+    def verify(self):
+        """Runs after the last history."""
 
     def start(self, nodes):
         list(self.threads.map(lambda node: node.start(), nodes))
@@ -82,12 +94,12 @@ class Target(ExitStack):
 
 class Single(Target):
     def make_nodes(self):
-        return [with_default_profile(Broker())]
+        return [with_default_profile(Broker(self.conf))]
 
 
 class Gateway(Target):
     def make_nodes(self):
-        return [gateway()]
+        return [gateway(self.conf)]
 
 
 class ThreeNodes(Target):
@@ -95,10 +107,44 @@ class ThreeNodes(Target):
 
     def make_nodes(self):
         addresses = [f'"127.0.0.1:{free_port()}"' for _ in range(3)]
-        return [with_default_profile(Node(f"""
+        return [with_default_profile(Node(self.conf + f"""
             node.name = "n{number}@127.0.0.1"
             cluster {{ discovery_strategy = static, static.seeds = [{", ".join(addresses)}], bootstrap_expect = 3
                       link {{ bind = {address}, ssl_options.enable = false }} }}""")) for number, address in enumerate(addresses)]
+
+
+LOW_LIMIT = "memory_guard.limit = 192MB\n"
+
+
+class LargeStore(Target):
+    """Retained messages that exceed the cache of a low memory limit. Filters with a wildcard have to search among them."""
+    conf = LOW_LIMIT + "log.console.level = info\n"
+    root, wildcard_root = "plant/", "+/"
+    histories = 40
+
+    def prepare(self):
+        with Client(self.port(0), 5) as writer:
+            writer.connect("ballast")
+            tags = ((f"plant/m{n % 251:02x}/press/line{n % 7}/unit/data/tag{n}", bytes(10_000)) for n in range(11_000))
+            assert max(publish_all(writer, tags, retain=True)) < 0x80
+        self.verify()
+
+    def verify(self):
+        """Every node has crossed the threshold, and has stayed beyond it."""
+        eventually(lambda: all("retained_served_from_disk" in node.log_text() for node in self.nodes))
+        assert not any("retained_served_from_memory" in node.log_text() for node in self.nodes)
+
+
+class LargeSingle(LargeStore, Single):
+    pass
+
+
+class LargeGateway(LargeStore, Gateway):
+    conf = "mainspring { " + LOW_LIMIT + "}\nlog { to = [console], level = info }\n"
+
+
+class LargeCluster(LargeStore, ThreeNodes):
+    pass
 
 
 class Linked(Target):
@@ -169,4 +215,5 @@ class Mosquitto(Target):
         return adapted
 
 
-TARGETS = {"mosquitto": Mosquitto, "single": Single, "cluster": ThreeNodes, "gateway": Gateway, "linked": Linked}
+TARGETS = {"mosquitto": Mosquitto, "single": Single, "cluster": ThreeNodes, "gateway": Gateway, "linked": Linked,
+           "large-single": LargeSingle, "large-cluster": LargeCluster, "large-gateway": LargeGateway}

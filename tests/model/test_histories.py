@@ -11,23 +11,22 @@ from model.history import Restart, generate, shrink
 from model.player import Player
 from model.targets import TARGETS
 
-ROUND = 120    # histories on one set of brokers
 AT_ONCE = 16
 RESTART_EVERY = 40    # a history whose seed is a multiple of this has a restart, and runs alone
 SHRINK_SECONDS, SHRINK_TIMEOUT = 60, 5
 
 
-def rounds():
+def rounds(size):
     if "MODEL_SEEDS" in os.environ:
         yield [int(seed) for seed in os.environ["MODEL_SEEDS"].split(",")]
     elif "MODEL_SECONDS" in os.environ:
         end = time.monotonic() + float(os.environ["MODEL_SECONDS"])
-        for first in itertools.count(random.SystemRandom().randrange(10**9), ROUND):
-            yield range(first, first + ROUND)
+        for first in itertools.count(random.SystemRandom().randrange(10**9), size):
+            yield range(first, first + size)
             if time.monotonic() > end:
                 return
     else:
-        yield range(ROUND)
+        yield range(size)
 
 
 def has_restart(player):
@@ -66,12 +65,13 @@ def smallest(failed):
 
 @pytest.mark.parametrize("name", TARGETS)
 def test_clients_see_what_the_model_allows(name):
-    for seeds in rounds():
+    for seeds in rounds(TARGETS[name].histories):
         with TARGETS[name]() as target:
             players = {Player(target, generate(seed, restart=seed % RESTART_EVERY == 0)): seed for seed in seeds}
             if failed := first_failure(players):
                 print(f"seed {players[failed]} as generated: {failed.violation}", *failed.trace, target.logs(), sep="\n")
                 small = smallest(failed)
                 pytest.fail("\n".join([f"MODEL_SEEDS={players[failed]}: {small.violation}", *small.trace]), pytrace=False)
+            target.verify()
         deliveries = sum(len(player.record.deliveries) for player in players)
         print(f"{name}: {len(seeds)} histories from seed {seeds[0]}, {deliveries} deliveries")
