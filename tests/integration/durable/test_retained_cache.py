@@ -80,11 +80,11 @@ def test_subscribers_share_a_message_from_disk(session, conf):
 
 def test_the_cache_takes_free_memory_and_yields_it_to_other_state():
     with Broker(LIMITED) as b:
-        retain(b, programs(range(60)))
+        retain(b, programs(range(45)))
         b.advance_clock(2)
-        assert cached_bytes(b) > 60 * len(PROGRAM) and DROPPED not in b.log_text()
+        assert cached_bytes(b) > 45 * len(PROGRAM) and DROPPED not in b.log_text()
         with client(b) as c:
-            for n in range(70):
+            for n in range(80):
                 c.send_bytes(subscribe(1, [(f"{n}/{k}".ljust(60_000, "x"), 0) for k in range(10)], 5))
                 assert set(c.wait_for(SUBACK).codes) == {0}
             eventually(lambda: cached_bytes(b) < MIB)

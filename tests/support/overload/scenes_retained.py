@@ -95,6 +95,7 @@ SCENES = [
     retained_scene("retained-large", 400, 800_000, in_ci=(GATEWAY,)),
     Scene("checkpoints-large", outrun_checkpoints, conf=UNPACED),
     retained_scene("retained-stuck", 20_000, 2000, stuck_readers=100),
+    retained_scene("retained-on-disk-stuck", 55_000, 2000, stuck_readers=100),
     Scene("retained-in-memory-large", fill_memory_store, conf=UNPACED + "retainer.backend.storage_type = ram"),
     filter_scene("offline-filters-many", 40),
     filter_scene("offline-filters-large", 20_000),
