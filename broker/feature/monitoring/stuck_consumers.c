@@ -41,9 +41,10 @@ static bool has_blocked_cursor(const struct session *s)
     return s->durable && cursors_await_straggler(s);
 }
 
+/* Unsent messages wait for the log, not for the client. */
 static bool is_blocked(const struct session *s)
 {
-    return s->connection && s->inflight.count > 0 && s->send_quota > 0 &&
+    return s->connection && s->inflight.count > 0 && s->send_quota > 0 && !s->inflight.has_unsent &&
            (!session_window_is_open(s) || has_blocked_cursor(s));
 }
 
