@@ -96,7 +96,8 @@ static json_t *describe_site(const struct feed *f, const struct queue *q, const 
     };
     struct source_progress p = progress_of(q, site.id);
 
-    inherited_gaps_add(&p, f, &site);
+    if (site.id != SOURCE_DIRECT)
+        inherited_gaps_add(&p, f, &site);
     add_rules_with_state(&p, f, q);
     return json_pack("{s:I, s:I, s:o, s:o*}", "from_ms", (json_int_t)p.from_ms, "until_ms", (json_int_t)p.until_ms, "gaps",
                      known_gaps_json(&p.gaps), "reason", why_unknown(f, &p));
@@ -136,7 +137,7 @@ static void add_source(void *sources, const struct site_progress *site)
 
 json_t *bridge_action_progress(void)
 {
-    struct rule_set    *set = site_exchange.each_site ? hold_rules() : NULL;
+    struct rule_set    *set = hold_rules();
     json_t             *actions = json_object(), *sources;
     const struct feeds *all;
 
@@ -144,7 +145,9 @@ json_t *bridge_action_progress(void)
         return actions;
     all = feeds_of(set);
     sources = json_object();
-    site_exchange.each_site(add_source, sources);
+    if (site_exchange.each_site)
+        site_exchange.each_site(add_source, sources);
+    add_source(sources, &(struct site_progress){ .id = SOURCE_DIRECT, .name = DIRECT_SITE_NAME });
     for (size_t i = 0; i < all->count; i++) {
         if (atomic_load(&all->items[i].sink->is_known))
             (void)json_object_set_new(actions, all->items[i].sink->id, describe_action(&all->items[i], sources));

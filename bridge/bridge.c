@@ -12,6 +12,7 @@
 #include "bridge/queue/exactly_once.h"
 #include "bridge/queue/handover.h"
 #include "bridge/queue/sink.h"
+#include "bridge/rules/feeds/direct_source.h"
 #include "bridge/rules/feeds/feed_markers.h"
 #include "bridge/rules/gate.h"
 #include "bridge/rules/lookup/lookup_store.h"
@@ -49,6 +50,7 @@ static void on_tick(struct worker *w)
     outbox_tick(w);
     if (w->index == 0) {
         sinks_sample();
+        direct_source_tick(w);
         data_path_alarms_sample();
         log_feed_flush(w);
         rules_sample();
@@ -73,7 +75,12 @@ static void run_rules_for_client(struct worker *w, struct publish_request *r, st
 
 static bool on_published(struct worker *w, struct publish_request *r, struct message *m)
 {
-    if (rules_want(EVENT_MESSAGE_PUBLISH) && !(r && (r->imported || r->without_rules))) {
+    bool is_direct, has_matched = false;
+
+    if (r && (r->imported || r->without_rules))
+        return true;
+    is_direct = !(m->flags & MESSAGE_SYS) && !(r && r->origin == ORIGIN_LINK) && direct_source_begin(w);
+    if (rules_want(EVENT_MESSAGE_PUBLISH)) {
         bool waits = r && (r->packet_id || r->will) && !w->holding;
         struct rule_event event = { .type = EVENT_MESSAGE_PUBLISH,
                                     .node = w->broker->node_name,
@@ -92,7 +99,10 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
             rules_run(w, &event);
         if (waits)
             r->hold = hold_close(w);
+        has_matched = event.rule_id != NULL;
     }
+    if (is_direct)
+        direct_source_end(w, has_matched);
     return true;
 }
 
@@ -301,6 +311,7 @@ void bridge_start(struct broker *b)
     hook_add_worker_tick(on_tick);
     hook_add_store_ready(sinks_attach);
     hook_add_store_ready(lookup_store_attach);
+    hook_add_store_ready(direct_source_start);
     hook_add_node_tick(lookup_files_tick);
     record_ask_before_long_integers(all_read_long_integers, b);
 }

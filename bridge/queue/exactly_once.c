@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "auth/client_info.h"
+#include "bridge/queue/markers.h"
 #include "bridge/queue/sink.h"
 #include "bridge/sql/record.h"
 #include "broker/core/broker.h"
@@ -58,6 +59,7 @@ struct waiting_record {
     struct sink           *sink;
     struct publication    *publication;    /* one reference; NULL: it only keeps its place in the order */
     struct hold           *hold;           /* joined; or NULL */
+    struct record_source   sender;         /* current_source when it was made */
     uint64_t               source;
     uint32_t               index;          /* in its series */
     size_t                 len;
@@ -143,6 +145,9 @@ static void queue_identified(struct worker *w, const struct waiting_record *r)
 
 static void end_waiting(struct worker *w, struct waiting_record *r)
 {
+    struct record_source outer = current_source;
+
+    current_source = r->sender;
     w->parked_bytes -= r->len;
     if (!r->publication)
         sink_take_waited(w, r->sink, (struct view){ r->bytes, r->len }, NULL, r->hold);
@@ -150,6 +155,7 @@ static void end_waiting(struct worker *w, struct waiting_record *r)
         queue_identified(w, r);
     else if (r->hold)
         hold_leave(r->hold, r->publication->state == PUBLICATION_REFUSED);
+    current_source = outer;
     publication_unref(r->publication);
     free(r);
 }
@@ -202,7 +208,7 @@ bool exactly_once_defers(struct worker *w, struct sink *s, const char *rule_id, 
     if (!p && !l)
         return false;
     r = mem_alloc(sizeof(*r) + record.len);
-    *r = (struct waiting_record){ .sink = s, .hold = hold_join(w), .len = record.len };
+    *r = (struct waiting_record){ .sink = s, .hold = hold_join(w), .sender = current_source, .len = record.len };
     memcpy(r->bytes, record.p, record.len);
     if (p) {
         r->publication = p;

@@ -6,11 +6,13 @@
 #include "bridge/queue/shipment.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/node_state.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/link/links.h"
 
 enum { BATCH_MAX = 4096 };    /* markers; they fit into one proposal */
+enum { LOSS_DELAY_MS = 1000 };
 
 /* The markers for one action, in order. */
 struct marker_batch {
@@ -87,6 +89,11 @@ void markers_send(struct worker *w, struct sink *s, struct marker m)
     cargo_join(w, add_marker(s, &m, 0)->cargo);
 }
 
+void markers_send_unawaited(struct sink *s, struct marker m)
+{
+    (void)add_marker(s, &m, 0);
+}
+
 void markers_send_later(struct sink *s, struct marker m, uint64_t delay_ms)
 {
     assert(m.kind == MARKER_ADVANCE);
@@ -94,11 +101,27 @@ void markers_send_later(struct sink *s, struct marker m, uint64_t delay_ms)
         (void)add_marker(s, &m, clock_monotonic_ms() + delay_ms);
 }
 
+/* A client does not wait for a queue that cannot store anything. Losses that nobody waits for share one marker, which the
+ * progress of other nodes may overtake. */
+static void note_direct_loss(struct worker *w, struct sink *s, enum loss_reason reason)
+{
+    struct marker loss = { .kind = MARKER_LOSS, .reason = reason, .source = SOURCE_DIRECT, .from_ms = clock_unix_ms() };
+
+    if (w->holding && !sink_is_blocked(s))
+        markers_send(w, s, loss);
+    else
+        (void)add_marker(s, &loss, clock_monotonic_ms() + LOSS_DELAY_MS);
+}
+
 void markers_note_loss(struct worker *w, struct sink *s, enum loss_reason reason)
 {
     enum marker_kind kind = current_source.is_repair ? MARKER_REPAIR_LOSS : MARKER_LOSS;
 
-    if (current_source.id != 0 && sink_has_markers(s))
+    if (current_source.id == 0 || !sink_has_markers(s))
+        return;
+    if (source_is_direct_publisher(current_source))
+        note_direct_loss(w, s, reason);
+    else
         markers_send(w, s, (struct marker){ .kind = kind, .reason = reason, .source = current_source.id });
 }
 

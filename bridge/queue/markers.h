@@ -14,11 +14,18 @@ struct worker;
 /* Whose message the rules of this worker are working on. Its records and its losses are attributed to that source. */
 extern _Thread_local struct record_source current_source;
 
+static inline bool source_is_direct_publisher(struct record_source source)
+{
+    return source.id == SOURCE_DIRECT && !source.is_repair;
+}
+
 /* Whether all nodes know markers. Until then none may be sent, and current_source must stay empty. Thread: any. */
 bool markers_are_known(void);
 
 /* It is proposed at the end of this event-loop iteration, and the worker's hold waits for it. `now_ms` is set then. */
 void markers_send(struct worker *w, struct sink *s, struct marker m);
+/* The same, but no hold waits for it. */
+void markers_send_unawaited(struct sink *s, struct marker m);
 /* For MARKER_ADVANCE, which may be lost. It waits up to `delay_ms`, so that those of many sites share a write. */
 void markers_send_later(struct sink *s, struct marker m, uint64_t delay_ms);
 /* The action does not get what it should of the current message. Does nothing without a current source. */

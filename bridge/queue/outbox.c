@@ -183,8 +183,8 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
     }
     sink_count(&s->received, 1);
     /* A numbered record never waits: the queue would take it for a repetition once a later one has overtaken it.
-     * Neither does one with a source, which is no repetition of a client. */
-    if (origin.producer || origin.source.id ||
+     * Neither does one of a site or a repair, which is no repetition of a client. */
+    if (origin.producer || (origin.source.id && !source_is_direct_publisher(origin.source)) ||
         !exactly_once_defers(w, s, rule_id, view_skip(buffer_view(&c->bytes), before + 4), &line)) {
         if (UNLIKELY(box.identity_ms))
             identify_record(&c->bytes, before + 4);
@@ -212,12 +212,12 @@ enum sink_outcome sink_put(struct worker *w, struct sink *s, struct view key, co
 void sink_take_waited(struct worker *w, struct sink *s, struct view record, const struct queue_mark *mark,
                       struct hold *hold)
 {
-    struct origin none = { .producer = 0 };
-    struct cargo *c = open_cargo(w, s, none);
+    struct origin origin = { .source = source_for(w, s) };
+    struct cargo *c = open_cargo(w, s, origin);
     size_t        before = buffer_len(&c->bytes);
 
     put_le_view(&c->bytes, record, 4);
-    keep_record(w, c, before, none, mark, hold);
+    keep_record(w, c, before, origin, mark, hold);
 }
 
 void sink_take(struct worker *w, struct sink *s, struct view record)

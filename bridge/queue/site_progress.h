@@ -10,6 +10,9 @@
  */
 #include "broker/lib/base/view.h"
 
+/* Stands for the direct publishers where the name of a site is expected. No site's name has a $. */
+#define DIRECT_SITE_NAME "$direct"
+
 struct worker;
 
 struct site_progress {
@@ -46,9 +49,14 @@ extern struct site_exchange {
     bool (*open_feeds)(struct worker *w, struct site_feed *site);
     /* Likewise, when until_ms has risen. */
     void (*advance_feeds)(struct worker *w, struct site_feed *site);
-    /* Set by federation once any site has connected to any node. */
+    /* Set once any site has connected to any node, and with the next flag. */
     atomic_bool has_sites;
+    /* Set by rules once one of them has matched a direct publisher's message on any node (direct_source.h). */
+    atomic_bool has_direct_publishers;
     /* Set by federation, or NULL. Visits the live sites, without their progress: those that may still send messages. Rules,
      * metrics and the API all use this list. Thread: any. */
     void (*each_site)(site_progress_fn *fn, void *arg);
 } site_exchange;
+
+/* "Complete until" of the direct publishers: the present, less a margin for messages that nobody acknowledges. Thread: any. */
+uint64_t direct_complete_until_ms(void);

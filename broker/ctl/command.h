@@ -137,6 +137,7 @@ void ctl_collections_create(const struct ctl_request *r, struct ctl_reply *reply
 void ctl_collections_delete(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_streams_replay(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_federation_repair(const struct ctl_request *r, struct ctl_reply *reply);
+void ctl_federation_accept_gaps(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_streams_replays(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_streams_cancel(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_queue_dead_letters(const struct ctl_request *r, struct ctl_reply *reply);

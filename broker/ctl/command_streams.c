@@ -122,9 +122,16 @@ void ctl_queue_purge(const struct ctl_request *r, struct ctl_reply *reply)
 
 void ctl_streams_replay(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *body = json_pack("{s:s, s:s, s:s}", "rule", r->args[1], "from", r->args[2], "until", r->arg_count > 3 ? r->args[3] : "latest");
+    bool    is_by_published = r->arg_count > 3 && strcmp(r->args[r->arg_count - 1], "--by-published") == 0;
+    size_t  count = r->arg_count - is_by_published;
+    json_t *body;
 
-    if (r->arg_count > 4)
+    if (count > 5) {
+        ctl_fail(reply, "Error: only --by-published may follow the action.");
+        return;
+    }
+    body = json_pack("{s:s, s:s, s:s, s:b}", "rule", r->args[1], "from", r->args[2], "until", count > 3 ? r->args[3] : "latest", "by_published", is_by_published);
+    if (count > 4)
         (void)json_object_set_new(body, "actions", json_pack("[s]", r->args[4]));
     request_and_print(r, reply, "POST", body, "/replays");
 }
@@ -137,6 +144,17 @@ void ctl_federation_repair(const struct ctl_request *r, struct ctl_reply *reply)
 
     if (ctl_rest(r, reply, &answer, "POST", body, "/federation/sites/%s/repairs", site))
         print_object(r, reply, answer);
+    free(site);
+}
+
+void ctl_federation_accept_gaps(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char   *site = ctl_escaped(r->args[0]);
+    json_t *body = json_pack("{s:s, s:s, s:s, s:s}", "action", r->args[1], "from", r->args[2], "until", r->args[3], "note", r->args[4]);
+    json_t *answer;
+
+    if (ctl_rest(r, reply, &answer, "POST", body, "/federation/sites/%s/accepted_gaps", site))
+        ctl_print_rows(r, reply, answer, "No gaps.", put_fields);
     free(site);
 }
 

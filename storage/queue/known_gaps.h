@@ -21,7 +21,7 @@ enum loss_reason {
     LOSS_DEAD_LETTER,    /* until the target has accepted all dead letters */
     LOSS_FALLBACK,
     LOSS_DISCARDED,      /* an operator has deleted the records, or moved them to another action */
-    LOSS_UNRECORDED,     /* the records went to another queue of the action, which has no markers */
+    LOSS_UNRECORDED,     /* the records went to a queue without markers, or came before the first one */
     LOSS_UNCONFIRMED,    /* a connection ended before the target had confirmed records of QoS 0 */
     LOSS_READING_DROPPED,    /* a rule with state has left a reading out of its result */
     LOSS_RULE_DISABLED = 62,

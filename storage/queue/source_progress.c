@@ -140,7 +140,7 @@ static void end_repair(struct source_progress *p, const struct marker *m, uint64
     if (!r || m->feed != p->feed)
         return;
     r->end = next;
-    r->from_ms = m->from_ms;
+    r->from_ms = m->from_ms <= p->first_arrival_ms ? 0 : m->from_ms;
     r->until_ms = m->until_ms;
 }
 
@@ -173,6 +173,8 @@ static void begin_period(struct source_progress *p, uint64_t from_ms)
 static void follow_clock_back(struct source_progress *p, uint64_t now_ms)
 {
     p->from_ms = p->intake_from_ms = now_ms;
+    p->last_arrival_ms = min_u64(p->last_arrival_ms, now_ms);
+    p->first_arrival_ms = 0;
     p->open_gap.from_ms = min_u64(p->open_gap.from_ms, now_ms);
     for (struct known_gap *gap = p->gaps.items; gap < p->gaps.items + KNOWN_GAPS_MAX; gap++) {
         gap->from_ms = min_u64(gap->from_ms, now_ms);
@@ -184,14 +186,16 @@ static void follow_clock_back(struct source_progress *p, uint64_t now_ms)
 
 static void follow_feed(struct source_progress *p, const struct marker *m)
 {
+    uint64_t last_arrival_ms = p->source == SOURCE_DIRECT ? p->last_arrival_ms : m->from_ms;
+
     if (m->feed != p->feed)
-        begin_period(p, m->from_ms);
+        begin_period(p, last_arrival_ms);
     p->feed = m->feed;
     p->is_paused = m->reason != LOSS_NONE;
     if (p->is_paused)
         begin_gap(p, newest_time(p), m->reason);
     else
-        end_gap(p, m->from_ms);
+        end_gap(p, last_arrival_ms);
 }
 
 /* A site applies its filters when it queues a message, so a backlog may be of the old ones. */
@@ -231,6 +235,42 @@ static void advance_source(struct source_progress *p, const struct marker *m, ui
     p->marked_ms = m->now_ms;
 }
 
+/* A queue with records is older than the recording. That time is a gap, so that an operator can repair or accept it. An empty queue
+ * of a broker with direct publishers belongs to a new action, and has missed the leases so far. */
+static void begin_direct_source(struct source_progress *p, const struct marker *m, uint64_t next)
+{
+    if (next > 1) {
+        known_gaps_add(&p->gaps, 0, m->now_ms, LOSS_UNRECORDED);
+        p->feed = m->feed;
+        p->last_arrival_ms = m->now_ms;
+    } else if (m->kind == MARKER_DIRECT) {
+        p->last_arrival_ms = m->now_ms + DIRECT_LEASE_MS;
+    }
+}
+
+/* A marker may have waited for a leader, so an old `now_ms` does not show that the clock went back. */
+static void mark_direct_source(struct source_progress *p, const struct marker *m, uint64_t next)
+{
+    if (p->marked_ms == 0)
+        begin_direct_source(p, m, next);
+    limit_times(p, m->now_ms + CLOCK_SKEW_MS);
+    if (p->open_gap.reasons == 0 || m->reason == LOSS_NONE)
+        add_marker(p, next, m->until_ms);
+    follow_intake(p, m);
+    follow_feed(p, m);
+    if (p->last_arrival_ms == 0 && m->from_ms > DIRECT_LEASE_MS)
+        p->first_arrival_ms = m->from_ms - DIRECT_LEASE_MS;
+    p->last_arrival_ms = max_u64(p->last_arrival_ms, m->from_ms);
+    p->marked_ms = m->now_ms;
+}
+
+static void mark_loss(struct source_progress *p, const struct marker *m, uint64_t next)
+{
+    source_progress_lose(p, next, m->now_ms, m->reason);
+    if (m->from_ms > 0)
+        known_gaps_add(&p->gaps, m->from_ms, m->now_ms, m->reason);
+}
+
 /* ---- public ---- */
 
 void source_progress_mark(struct source_progress *p, const struct marker *m, uint64_t next)
@@ -238,7 +278,9 @@ void source_progress_mark(struct source_progress *p, const struct marker *m, uin
     switch (m->kind) {
     case MARKER_OPEN: open_source(p, m, next); break;
     case MARKER_ADVANCE: advance_source(p, m, next); break;
-    case MARKER_LOSS: source_progress_lose(p, next, m->now_ms, m->reason); break;
+    case MARKER_DIRECT:
+    case MARKER_DIRECT_UNUSED: mark_direct_source(p, m, next); break;
+    case MARKER_LOSS: mark_loss(p, m, next); break;
     case MARKER_REPAIR_LOSS: source_progress_lose_replayed(p, next); break;
     case MARKER_REPAIR_END: end_repair(p, m, next); break;
     case MARKER_REPAIR_BEGIN:

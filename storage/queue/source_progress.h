@@ -2,7 +2,7 @@
 /*
  * source_progress.h - the watermark of one source in one queue: "complete from A until B, except these gaps".
  *
- * A source is a federation site, or a rule with state. Its markers stand between the queue's records:
+ * A source is a federation site, a rule with state, or this broker's direct publishers. Its markers stand between the queue's records:
  *
  *      head                                  next
  *       │ r r r ▲ r r r r ▲ r r              │          ▲ marker: all that the source got before its time is in front of it
@@ -18,16 +18,25 @@
 
 enum { PROGRESS_MARKERS_MAX = 16, PROGRESS_REPAIRS_MAX = 4 };
 
+enum {
+    SOURCE_DIRECT = 2,         /* the direct publishers of all nodes; the other sources are hashes */
+    DIRECT_LEASE_MS = 3000,
+};
+
 /* The numbers are in the log. */
 enum marker_kind {
     /* From here on, the source's messages pass `intake` and `feed`. Those that passed others arrived before `from_ms`. With a
      * `reason`, the feed does not work. `until_ms` is the source's time, also if that has gone back. */
     MARKER_OPEN = 1,
     MARKER_ADVANCE,       /* the source has reached `until_ms` */
-    MARKER_LOSS,          /* a message has given no record, for `reason` */
+    MARKER_LOSS,          /* a message has given no record, for `reason`; it arrived after `from_ms`, if that is given */
     MARKER_REPAIR_BEGIN,  /* `feed` and `from_ms` as in MARKER_OPEN */
     MARKER_REPAIR_LOSS,   /* a replayed message has given no record */
     MARKER_REPAIR_END,    /* all that arrived from `from_ms` to `until_ms` has been replayed through `feed` */
+    /* MARKER_OPEN and MARKER_ADVANCE for SOURCE_DIRECT; they come from all nodes, in any order. Unless `from_ms` is 0, it ends a
+     * lease: until then, messages may pass `feed`. Both need LINK_FEATURE_0_6. */
+    MARKER_DIRECT,
+    MARKER_DIRECT_UNUSED, /* no rule has matched a direct message yet */
 };
 
 struct marker {
@@ -60,6 +69,9 @@ struct source_progress {
         uint64_t first, end;       /* the positions of its records; end 0: more will come */
         uint64_t from_ms, until_ms;
     } repairs[PROGRESS_REPAIRS_MAX];    /* the newest first */
+    /* SOURCE_DIRECT only: */
+    uint64_t last_arrival_ms;      /* the end of the latest lease */
+    uint64_t first_arrival_ms;     /* the start of the first one; 0: there is none, or messages came before it */
 };
 
 /* `next` is the position of the queue's next record. */

@@ -206,3 +206,13 @@ json_t *federation_links(void)
 {
     return peers_json(FED_LINK);
 }
+
+bool federation_is_peer(uint64_t publisher)
+{
+    FED_EACH_PEER(p)
+    {
+        if (p->id == publisher)
+            return true;
+    }
+    return false;
+}

@@ -1,6 +1,7 @@
 /* feed_markers.c - see feed_markers.h. */
 #include "bridge/rules/feeds/feed_markers.h"
 
+#include "bridge/queue/replication.h"
 #include "bridge/rules/feeds/feeds.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/node_state.h"
@@ -49,6 +50,17 @@ static bool collect_action(void *ids, struct view key, UNUSED struct view value)
     return true;
 }
 
+/* No client waits for the queue of an action that its message may not even reach. */
+static void send_opening(struct worker *w, struct sink *s, struct marker opening)
+{
+    bool only_advances = opening.kind == MARKER_DIRECT && opening.from_ms == 0;
+
+    if (opening.source != SOURCE_DIRECT)
+        markers_send(w, s, opening);
+    else if (!only_advances || (opening.feed != 0 && !sink_replicas_are_blocked(s)))
+        markers_send_unawaited(s, opening);
+}
+
 static void open_unfed_actions(struct worker *w, const struct feeds *all, struct marker opening)
 {
     struct buffer ids = { 0 };
@@ -58,21 +70,15 @@ static void open_unfed_actions(struct worker *w, const struct feeds *all, struct
         struct view id = read_le_view(&c, 2);
 
         if (!feeds_find(all, id) && !queue_is_of_rule(id))
-            markers_send(w, sink_of(id), opening);
+            send_opening(w, sink_of(id), opening);
     }
     buffer_fini(&ids);
 }
 
 /* ---- progress ---- */
 
-static void announce_feeds(struct worker *w, const struct feeds *all, struct site_feed *site)
+void feeds_announce(struct worker *w, const struct feeds *all, struct marker opening)
 {
-    struct marker opening = { .kind = MARKER_OPEN,
-                              .source = site->id,
-                              .intake = (site->filters + all->intake) | 1,
-                              .from_ms = site->delivered_ms,
-                              .until_ms = site->until_ms };
-
     open_unfed_actions(w, all, opening);
     for (size_t i = 0; i < all->count; i++) {
         const struct feed *f = &all->items[i];
@@ -80,8 +86,18 @@ static void announce_feeds(struct worker *w, const struct feeds *all, struct sit
         opening.feed = f->hash;
         opening.reason = f->stopped ? LOSS_RULE_DISABLED : LOSS_NONE;
         list_action(w, f->sink->id);
-        markers_send(w, f->sink, opening);
+        send_opening(w, f->sink, opening);
     }
+}
+
+static void announce_feeds(struct worker *w, const struct feeds *all, struct site_feed *site)
+{
+    feeds_announce(w, all,
+                   (struct marker){ .kind = MARKER_OPEN,
+                                    .source = site->id,
+                                    .intake = (site->filters + all->intake) | 1,
+                                    .from_ms = site->delivered_ms,
+                                    .until_ms = site->until_ms });
     site->announced = all->version;
     site->stored = w->holding ? all->version : 0;
 }
@@ -149,5 +165,6 @@ void feeds_note_republish_failure(struct worker *w, const char *rule_id)
 /* Release 0.5.0 has no name for the reason. */
 void feeds_note_dropped_reading(struct worker *w, const char *rule_id)
 {
-    note_loss(w, rule_id, false, node_state_all_know(w->broker->state, LINK_FEATURE_0_6) ? LOSS_READING_DROPPED : LOSS_RULE_FAILED);
+    note_loss(w, rule_id, false,
+              node_state_all_know(w->broker->state, LINK_FEATURE_0_6) ? LOSS_READING_DROPPED : LOSS_RULE_FAILED);
 }

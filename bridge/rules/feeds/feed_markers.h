@@ -11,6 +11,11 @@
 #include "bridge/queue/markers.h"
 #include "bridge/queue/site_progress.h"
 
+struct feeds;
+
+/* Sends `opening` to the queue of every action, each with its feed. The worker's hold waits for those of sites. */
+void feeds_announce(struct worker *w, const struct feeds *all, struct marker opening);
+
 /* For site_exchange. */
 bool feeds_open_for_site(struct worker *w, struct site_feed *site);
 void feeds_advance_site(struct worker *w, struct site_feed *site);

@@ -72,7 +72,8 @@ static struct engine_site *overdue_sole_site(const struct engine *g, const struc
     return sole && sole->wait == wait ? sole : NULL;
 }
 
-static struct site_bounds bounds_of_own_key(const struct engine *g, const struct lane *l, const struct engine_site *sole)
+static struct site_bounds bounds_of_own_key(const struct engine *g, const struct lane *l,
+                                            const struct engine_site *sole)
 {
     struct site_bounds bounds = { sole->until_ms, INT64_MAX };
 

@@ -10,7 +10,13 @@
 #include "bridge/queue/site_progress.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/streams/accepted_gaps.h"
+#include "broker/core/broker.h"
+#include "broker/core/node/node_state.h"
 #include "broker/lib/expr/json_text.h"
+#include "cluster/link/links.h"
+
+enum { NOTE_MAX = 200 };
 
 static const char *const counters[] = { "dropped", "dead_letters", "rule_failures" };
 
@@ -109,7 +115,7 @@ static void put_period(json_t *entry, const json_t *row, const json_t *progress)
     put_complete_until(entry, until_ms);
 }
 
-static void add_action(json_t *row, const char *id, const json_t *action)
+static void add_action(const struct call *c, json_t *row, const char *id, const json_t *action)
 {
     const json_t *progress = json_object_get(json_object_get(action, "sites"), json_text_at(row, "site"));
     json_t       *entry = json_pack("{s:s}", "id", id), *gaps = json_deep_copy(json_object_get(row, "known_gaps"));
@@ -118,6 +124,7 @@ static void add_action(json_t *row, const char *id, const json_t *action)
     put_period(entry, row, progress);
     (void)json_array_extend(gaps, with_times(json_object_get(progress, "gaps")));
     (void)json_object_set_new(entry, "known_gaps", gaps);
+    accepted_gaps_mark(c->broker->state->tables, json_text_at(row, "site"), entry);
     for (size_t i = 0; i < ARRAY_LEN(counters); i++)
         (void)json_object_set(entry, counters[i], json_object_get(action, counters[i]));
     (void)json_array_append_new(json_object_get(row, "actions"), entry);
@@ -134,6 +141,15 @@ static json_t *row_of(const json_t *site)
     if (!json_object_get(row, "complete_until"))
         (void)json_object_set_new(row, "reason",
                                   json_string("no heartbeat of the site has confirmed its progress yet"));
+    return row;
+}
+
+/* No link lies between them and this broker, so only actions have gaps. */
+static json_t *row_of_direct_publishers(void)
+{
+    json_t *row = json_pack("{s:s, s:i, s:[], s:{}, s:[]}", "site", DIRECT_SITE_NAME, "gaps", 0, "known_gaps", "dropped", "actions");
+
+    put_complete_until(row, direct_complete_until_ms());
     return row;
 }
 
@@ -165,11 +181,13 @@ static json_t *describe_cluster(struct call *c)
     const char *id;
     size_t      i;
 
+    if (atomic_load(&site_exchange.has_direct_publishers))
+        (void)json_array_append_new(rows, row_of_direct_publishers());
     if (json_array_size(rows) > 0 && scopes_allow_route(c->who.scopes, "/actions", false))
         actions = actions_of_cluster(c);
     json_array_foreach(rows, i, one) {
         json_object_foreach(actions, id, action)
-            add_action(one, id, action);
+            add_action(c, one, id, action);
     }
     json_decref(actions);
     return rows;
@@ -178,4 +196,79 @@ static json_t *describe_cluster(struct call *c)
 void api_completeness(struct call *c)
 {
     reply_json(c, 200, c->request->relayed ? json_pack("{s:o}", "progress", actions_of_node()) : describe_cluster(c));
+}
+
+/* ---- accepting gaps ---- */
+
+static json_t *find_element(const json_t *list, const char *key, const char *value)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        if (strcmp(json_text_at(json_array_get(list, i), key), value) == 0)
+            return json_array_get(list, i);
+    }
+    return NULL;
+}
+
+/* False: the request is answered. */
+static bool read_acceptance(struct call *c, struct gap_acceptance *out)
+{
+    const char *from = call_string(c, "from", ""), *until = call_string(c, "until", "");
+
+    *out = (struct gap_acceptance){ 0, UINT64_MAX, c->who.name[0] ? c->who.name : "ctl", call_string(c, "note", "") };
+    if (!node_state_all_know(c->broker->state, LINK_FEATURE_0_6))
+        reply_error(c, 400, "BAD_REQUEST", "Accepting a gap needs the feature level of release 0.6.0");
+    else if (strcmp(from, "earliest") != 0 && !api_time_parse(from, &out->from_ms))
+        reply_error(c, 400, "BAD_REQUEST", "from: must be earliest, an RFC 3339 time or Unix milliseconds");
+    else if (strcmp(until, "latest") != 0 && !api_time_parse(until, &out->until_ms))
+        reply_error(c, 400, "BAD_REQUEST", "until: must be latest, an RFC 3339 time or Unix milliseconds");
+    else if (!out->note[0] || strlen(out->note) > NOTE_MAX)
+        reply_error(c, 400, "BAD_REQUEST", "note: must give the reason in 1 to %d bytes", NOTE_MAX);
+    else
+        return true;
+    return false;
+}
+
+static void accept_gaps_of(struct call *c, json_t *entry, struct gap_acceptance acceptance)
+{
+    json_t     *accepted = json_array();
+    enum status st = accepted_gaps_add(c->broker->state->tables, c->path[0].p, entry, acceptance, accepted);
+
+    if (st == ST_OK)
+        reply_json(c, 200, json_pack("{s:O}", "data", accepted));
+    else if (st == ST_NOT_FOUND)
+        reply_error(c, 400, "BAD_REQUEST", "No gap lies wholly within the span and before the action's complete_until");
+    else
+        reply_status(c, st, "accepted gap");
+    json_decref(accepted);
+}
+
+/* A request of its own, because other nodes are asked with the path of the current one. */
+static json_t *request_rows(const struct call *c)
+{
+    struct buffer text = { 0 };
+    json_t       *rows = NULL;
+
+    if (admin_request(c->admin, "GET", "/federation/completeness", NULL, &text) == 200)
+        rows = json_text_read(buffer_view(&text), 0, NULL);
+    buffer_fini(&text);
+    return rows;
+}
+
+void api_accept_gaps(struct call *c)
+{
+    struct gap_acceptance acceptance;
+    json_t               *rows, *row, *entry;
+
+    if (!read_acceptance(c, &acceptance))
+        return;
+    rows = request_rows(c);
+    row = find_element(rows, "site", c->path[0].p);
+    entry = find_element(json_object_get(row, "actions"), "id", call_string(c, "action", ""));
+    if (!row)
+        reply_error(c, 404, "NOT_FOUND", "Site not found: %s", c->path[0].p);
+    else if (!entry)
+        reply_error(c, 400, "BAD_REQUEST", "action: no rule names such an action; expected TYPE:NAME");
+    else
+        accept_gaps_of(c, entry, acceptance);
+    json_decref(rows);
 }

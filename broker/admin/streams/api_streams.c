@@ -3,6 +3,7 @@
 
 #include "bridge/action_progress.h"
 #include "bridge/federation/status/federation_status.h"
+#include "bridge/queue/site_progress.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/routing/base64_json.h"
 #include "broker/admin/settings/settings.h"
@@ -15,6 +16,7 @@
 #include "broker/lib/base/clock.h"
 #include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
+#include "storage/queue/source_progress.h"
 #include "storage/shard/collection/annex.h"
 
 enum { SHOWN_PAYLOAD_MAX = 64 * 1024, SHOWN_MESSAGES_MAX = 1000, SHOWN_BYTES_MAX = 8 * MIB };
@@ -395,6 +397,7 @@ static void start_replay(struct call *c, struct collection *stream, uint64_t fro
 {
     const char *rule_id = call_string(c, "rule", "");
     json_t     *actions = json_object_get(c->body, "actions");
+    bool        is_by_published = json_is_true(json_object_get(c->body, "by_published"));
     const char *refusal = collection_replay_refusal_wait(c->broker, rule_id, actions);
     json_t     *row = NULL;
     enum status st;
@@ -408,7 +411,11 @@ static void start_replay(struct call *c, struct collection *stream, uint64_t fro
         reply_error(c, 400, "BAD_REQUEST", "actions: needs release 0.4.0 on all nodes");
         return;
     }
-    st = replay_create(c->broker, stream, rule_id, actions, from_us, until_us, &row);
+    if (is_by_published && !node_state_all_know(c->broker->state, LINK_FEATURE_0_6)) {
+        reply_error(c, 400, "BAD_REQUEST", "by_published: needs the feature level of release 0.6.0");
+        return;
+    }
+    st = replay_create(c->broker, stream, rule_id, actions, (struct replay_span){ from_us, until_us, is_by_published }, &row);
     reply_with_replay(c, st, row);
 }
 
@@ -421,6 +428,19 @@ void api_replays_add(struct call *c)
         read_time(c, "until", call_string(c, "until", NULL), STREAM_LATEST, &until_us))
         start_replay(c, stream, from_us, until_us);
     collection_unref(stream);
+}
+
+/* { id, filters: { up } } of a site or of the direct publishers; NULL: there is no such source. */
+static json_t *find_repair_source(const char *name)
+{
+    json_t *site;
+
+    if (strcmp(name, DIRECT_SITE_NAME) == 0 && atomic_load(&site_exchange.has_direct_publishers))
+        return json_pack("{s:i, s:{s:[s]}}", "id", SOURCE_DIRECT, "filters", "up", "#");
+    site = federation_peer(false, name);
+    if (site)
+        (void)json_object_set_new(site, "id", json_integer((json_int_t)federation_site_times(name).id));
+    return site;
 }
 
 static void start_repair(struct call *c, struct collection *stream, const json_t *site, uint64_t from_us,
@@ -438,7 +458,7 @@ static void start_repair(struct call *c, struct collection *stream, const json_t
         reply_error(c, 400, "BAD_REQUEST", "from: must be in the past, and earlier than until");
     } else {
         (void)json_object_update_new(repair, json_pack("{s:s, s:I, s:[s]}", "site", name, "site_id",
-                                                       (json_int_t)federation_site_times(name).id, "actions", action));
+                                                       json_integer_value(json_object_get(site, "id")), "actions", action));
         st = replay_create_repair(c->broker, stream, repair, from_us, until_us, &row);
         reply_with_replay(c, st, row);
     }
@@ -447,7 +467,7 @@ static void start_repair(struct call *c, struct collection *stream, const json_t
 
 void api_site_repair(struct call *c)
 {
-    json_t            *site = federation_peer(false, c->path[0].p);
+    json_t            *site = find_repair_source(c->path[0].p);
     struct collection *stream = site ? repair_stream_find(c->broker) : NULL;
     uint64_t           from_us, until_us;
 

@@ -5,6 +5,7 @@
 
 #include "bridge/action_progress.h"
 #include "bridge/federation/status/federation_status.h"
+#include "bridge/queue/site_progress.h"
 #include "broker/admin/routing/route.h"
 #include "broker/admin/streams/repair_stream.h"
 #include "broker/core/durable/stream/stream_worker.h"
@@ -25,28 +26,39 @@ static const char *action_of(const json_t *row)
 
 static struct site_times site_of(const json_t *row)
 {
+    if (unsigned_at(row, "site_id") == SOURCE_DIRECT)
+        return (struct site_times){ .id = SOURCE_DIRECT, .complete_until_ms = direct_complete_until_ms(), .is_connected = true };
     return federation_site_times(json_text_at(row, "site"));
 }
 
 struct repair_scope repair_scope_of(const json_t *row)
 {
-    if (!replay_is_repair(row))
+    if (!replay_is_repair(row) && !json_is_true(json_object_get(row, "by_published")))
         return (struct repair_scope){ .from_ms = 0 };
-    return (struct repair_scope){ { unsigned_at(row, "site_id"), true }, unsigned_at(row, "from_ms"), unsigned_at(row, "until_ms") };
+    return (struct repair_scope){ { unsigned_at(row, "site_id"), replay_is_repair(row) }, unsigned_at(row, "from_ms"), unsigned_at(row, "until_ms") };
+}
+
+static bool is_from_source(const struct message *m, uint64_t source)
+{
+    return source == SOURCE_DIRECT ? !federation_is_peer(m->publisher) : m->publisher == source;
+}
+
+static bool was_published_in_span(const struct repair_scope *scope, const struct message *m)
+{
+    uint64_t first_ms = message_first_unix_ms(m);
+
+    return first_ms >= scope->from_ms && first_ms < scope->until_ms;
 }
 
 /* The span is by the first broker's time. Gaps are by this broker's, and a site's clock may be wrong, so what arrived within the span
  * counts too. The reader begins at from_ms. */
 bool repair_scope_has(const struct repair_scope *scope, const struct message *m)
 {
-    uint64_t first_ms;
-
     if (!scope->source.is_repair)
-        return true;
-    if (m->publisher != scope->source.id)
+        return scope->until_ms == 0 || was_published_in_span(scope, m);
+    if (!is_from_source(m, scope->source.id))
         return false;
-    first_ms = message_first_unix_ms(m);
-    return (first_ms >= scope->from_ms && first_ms < scope->until_ms) ||
+    return was_published_in_span(scope, m) ||
            stream_stamp_to_unix(collection_stamp_of(m)) / 1000 <= scope->until_ms + STAMP_AHEAD_MS;
 }
 

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * repair.h - a replay (replay.h) of one site's messages through all rules of one action, and into that action alone.
+ * repair.h - a replay (replay.h) of one site's messages, or the direct publishers', through all rules of one action, and into that action alone.
  *
  *   wait for the site ─► survey the stream ─► MARKER_REPAIR_BEGIN ─► one pass for each rule ─► MARKER_REPAIR_END
  *
@@ -21,7 +21,7 @@ static inline bool replay_is_repair(const json_t *row)
     return json_object_get(row, "site") != NULL;
 }
 
-/* Which messages it replays. All zero: every one. */
+/* Which messages a repair or another replay takes. All zero: every one. */
 struct repair_scope {
     struct record_source source;
     uint64_t             from_ms, until_ms;

@@ -206,17 +206,19 @@ static enum status store_new_row(struct broker *b, json_t *row, json_t **out)
 }
 
 enum status replay_create(struct broker *b, struct collection *stream, const char *rule_id, json_t *actions,
-                          uint64_t from_us, uint64_t until_us, json_t **out)
+                          struct replay_span span, json_t **out)
 {
     struct survey first = { 0 }, end = { 0 };
-    enum status   st = collection_survey_wait(b, stream, (struct survey_wish){ .from_us = from_us, .ensures = true }, &first);
+    enum status   st = collection_survey_wait(b, stream, (struct survey_wish){ .from_us = span.from_us, .ensures = true }, &first);
 
     if (st == ST_OK)
-        st = collection_survey_wait(b, stream, (struct survey_wish){ .from_us = until_us }, &end);
+        st = collection_survey_wait(b, stream, (struct survey_wish){ .from_us = span.is_by_published ? STREAM_LATEST : span.until_us }, &end);
     if (st == ST_OK) {
-        json_t *row = new_row(stream, rule_id, from_us, until_us);
+        json_t *row = new_row(stream, rule_id, span.from_us, span.until_us);
 
         set_positions(row, &first, &end);
+        if (span.is_by_published)
+            (void)json_object_set_new(row, "by_published", json_true());
         if (actions)
             (void)json_object_set_new(row, "actions", json_deep_copy(actions));
         if (stream->rules.flags & COLLECTION_LAST_VALUE)
@@ -236,6 +238,8 @@ enum status replay_create_repair(struct broker *b, struct collection *stream, js
         new_row(stream, json_string_value(json_array_get(json_object_get(repair, "rules"), 0)), from_us, until_us);
 
     (void)json_object_update(row, repair);
+    if (number_at(row, "site_id") == SOURCE_DIRECT && until_us == STREAM_LATEST)
+        add_to(row, "until_ms", DIRECT_LEASE_MS);    /* after a change of rules, the period begins up to so much later */
     (void)json_object_set_new(row, "waits_for", json_string("the site's messages up to the end of the span"));
     return store_new_row(b, row, out);
 }

@@ -18,9 +18,15 @@ struct collection;
 
 void replays_start(void);
 
-/* Times are Unix microseconds, and `until_us` is exclusive. ST_LIMIT: too many are waiting. *out is as in replays_list(). */
+/* Times are Unix microseconds, and `until_us` is exclusive. */
+struct replay_span {
+    uint64_t from_us, until_us;
+    bool     is_by_published;    /* by the time of a message's first broker, and not by its arrival here */
+};
+
+/* ST_LIMIT: too many are waiting. *out is as in replays_list(). */
 MUST_USE enum status replay_create(struct broker *b, struct collection *stream, const char *rule_id, json_t *actions,
-                                   uint64_t from_us, uint64_t until_us, json_t **out);
+                                   struct replay_span span, json_t **out);
 /* The same for a repair, whose row gets the members of `repair` (repair.h). */
 MUST_USE enum status replay_create_repair(struct broker *b, struct collection *stream, json_t *repair, uint64_t from_us,
                                           uint64_t until_us, json_t **out);

@@ -2,6 +2,7 @@
 
 Every answer is judged: no acknowledged message within the stated period is missing, unless a gap covers it. After each operation the
 times must catch up, and what the operation has not disturbed must have no new gap. COMPLETENESS_SEEDS="2 3" chooses other sequences.
+tests/long/test_completeness_lake.py does the same for windows and the views of the lake.
 """
 import json
 import os
@@ -24,6 +25,7 @@ from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 PATIENCE = 180
+DIRECT = "$direct"
 SEEDS = [int(seed) for seed in os.environ.get("COMPLETENESS_SEEDS", "1").split()]
 SQL = 'SELECT payload.n AS n, 1 div payload.divisor AS checked FROM "plant/+/%s"'
 RULE = {"id": "main", "sql": SQL % "main", "actions": ["http:lake"]}
@@ -55,10 +57,11 @@ class Clock:
 
 
 class World:
-    """The operations disturb the site a. The site b only goes on publishing."""
+    """The operations disturb the victim: the site a, or the direct publishers. The site b only goes on publishing."""
 
     def __init__(self, stack, folder, node_count, dice):
         self.dice, self.ledger, self.unselected, self.refused, self.is_down = dice, [], set(), set(), False
+        self.victim = "a"
         self.server, authority = HttpServer(), Authority(folder, "sites")
         self.server.answer = lambda request: 503 if self.is_down else 400 if json.loads(request[3])["n"] in self.refused else 200
         self.server.start()
@@ -106,9 +109,10 @@ class World:
         yield
         self.is_down = False
 
-    def publish(self, topic="main", site="a", divisor=1, among=None, count=None, padding=0):
+    def publish(self, topic="main", site=None, divisor=1, among=None, count=None, padding=0, node=None):
         """`among` is a set that gets the messages' numbers."""
-        with client(self.sites[site].broker, "") as plc:
+        site = site or self.victim
+        with client(self.sites[site].broker if site in self.sites else node or self.any_node(), "") as plc:
             for _ in range(count or self.dice.randint(1, 4)):
                 n, before_ms = len(self.ledger), now_ms()
                 if among is not None:
@@ -126,7 +130,7 @@ class World:
         rows = {row["site"]: (row, next((action for action in row["actions"] if action["id"] == "http:lake"), {}))
                 for row in self.apis[node].get("/federation/completeness").json}
         for sent in self.missing():
-            entry = rows[sent.site][1]
+            entry = rows.get(sent.site, ({}, {}))[1]
             if "complete_until" not in entry or sent.n in self.unselected:
                 continue
             if entry["complete_from_ms"] <= sent.before_ms and sent.after_ms < entry["complete_until_ms"] - self.cloud_clock.ahead_ms:
@@ -136,7 +140,7 @@ class World:
     def await_times(self, part):
         moment_ms = now_ms() + self.cloud_clock.ahead_ms
         for node in (node for node in self.nodes if node.running):
-            eventually(lambda node=node: sum(pair[part].get("complete_until_ms", 0) > moment_ms for pair in self.judged_answer(node).values()) == 2,
+            eventually(lambda node=node: sum(pair[part].get("complete_until_ms", 0) > moment_ms for pair in self.judged_answer(node).values()) == 3,
                        PATIENCE, pause=0.3)
 
     def await_arrival(self):
@@ -170,14 +174,27 @@ class World:
 OPERATIONS = []
 
 
-def operation(disturbs="", reason=None):
-    """disturbs: the sites that may get a gap or a new period. reason: of the gap that the site a must get."""
-    return lambda run: OPERATIONS.append((run, disturbs, reason))
+def operation(disturbs="", reason=None, victims=("a", DIRECT)):
+    """disturbs: "a" if the victim may get a gap or a new period, "ab" if all may. reason: of the gap that the victim must get."""
+    return lambda run: OPERATIONS.append((run, disturbs, reason, victims))
 
 
-@operation()
+@operation("ab", victims=[DIRECT])
+def mistype_a_rule_on_one_node_that_is_then_killed(w):
+    node = w.any_node()
+    node.change(SQL % "filed", SQL % "field")
+    w.publish("filed", among=w.unselected, node=node)
+    w.await_arrival()
+    node.kill9()
+    node.write_conf(node.conf_file.read_text().replace(SQL % "field", SQL % "filed"))
+    w.unselected.clear()
+    w.start(node)
+
+
+@operation(victims="a")
 def kill_a_node_with_a_backlog(w):
     with w.target_down():
+        w.publish(site=DIRECT)
         w.publish()
         (node := w.any_node()).kill9()
         w.publish("chain")
@@ -187,7 +204,7 @@ def kill_a_node_with_a_backlog(w):
     w.start(node)
 
 
-@operation()
+@operation(victims="a")
 def restart_a_node_and_the_gateway(w):
     (node := w.any_node()).stop()
     w.publish()
@@ -195,7 +212,7 @@ def restart_a_node_and_the_gateway(w):
     w.start(node)
 
 
-@operation()
+@operation(victims="a")
 def drain_a_backlog_slowly_with_a_clock_that_is_ahead(w):
     site = w.sites["a"]
     site.cut()
@@ -295,7 +312,7 @@ def mistype_or_delete_a_rule(w):
     w.unselected.clear()
 
 
-@operation("a")
+@operation("a", victims="a")
 def narrow_the_gateways_filter(w):
     def change(before, after):
         connections = edge.log_text().count("federation_connected")
@@ -328,16 +345,19 @@ def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_compl
     dice = random.Random(f"{seed} {node_count}")
     with ExitStack() as stack:
         w = World(stack, tmp_path, node_count, dice)
+        w.publish(site=DIRECT)
         before = w.settle()
-        assert before == {"a": (0, []), "b": (0, [])}
-        for run, disturbs, reason in dice.sample(OPERATIONS, len(OPERATIONS)):
-            print(now_ms(), run.__name__)
+        assert before == {"a": (0, []), "b": (0, []), DIRECT: (0, [])}
+        for run, disturbs, reason, victims in dice.sample(OPERATIONS, len(OPERATIONS)):
+            w.victim = dice.choice(victims)
+            disturbed = {"": set(), "a": {w.victim}, "ab": set(before)}[disturbs]
+            print(now_ms(), run.__name__, w.victim)
             first, began_ms = len(w.ledger), now_ms()
             run(w)
             w.publish(site="b")
             after = w.settle()
-            assert {sent.site for sent in w.missing() if sent.n >= first} <= set(disturbs)
-            for site in set("ab") - set(disturbs):
+            assert {sent.site for sent in w.missing() if sent.n >= first} <= disturbed
+            for site in set(before) - disturbed:
                 assert after[site] == before[site]
-            assert not reason or any(reason in gap["reasons"] and gap["to_ms"] >= began_ms for gap in after["a"][1]), after
+            assert not reason or any(reason in gap["reasons"] and gap["to_ms"] >= began_ms for gap in after[w.victim][1]), after
             before = after

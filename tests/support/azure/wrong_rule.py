@@ -9,6 +9,7 @@ from support.nodes.edge import mqtt
 from support.waiting import eventually
 
 PATIENCE = 300
+DIRECT = "$direct"
 TOPIC = "renata/basel/hall7/line7/io/scale/weight"
 RIGHT = "THEN float(r.value) END AS value,"
 WRONG = f"THEN CASE WHEN topic = '{TOPIC}' THEN 100.0 / r.value ELSE float(r.value) END END AS value,"    # it fails on 0
@@ -45,11 +46,13 @@ def play(azure, nodes, device_port, say=print, clock=time.time):
     waits_for = azure.incomplete_sites(midnight, end)
     eventually(lambda: len(values()) == len(VALUES) - 1, PATIENCE, pause=3)
     say(f"The lake has {[round(value) for value in values()]}, and a gap with the reasons {gap['reasons']}. The nightly query waits for {waits_for}.")
-    assert waits_for == ["basel"]
+    assert set(waits_for) - {DIRECT} == {"basel"}
     say("The rule is corrected, and the table is repaired twice.")
     deploy(nodes, WRONG, RIGHT)
     for _ in range(2):
         repair()
         assert values() == VALUES
+    if DIRECT in waits_for:    # the change of the rule has begun a new period for the cloud's own publishers too
+        ctl.ok(nodes[0], "federation", "repair", DIRECT, "azure_data_lake:measurements", "earliest")
     eventually(lambda: azure.incomplete_sites(midnight, end) == [], PATIENCE, pause=3)
     say(f"The lake has {[round(value) for value in values()]}. The nightly query gives no row: the day is whole.")

@@ -18,8 +18,9 @@ ACTION = "http:lake"
 class Cloud(ExitStack):
     """The sites are connected. `skip()` moves the clocks of all brokers."""
 
-    def __init__(self, folder, conf, sites="a", program=None):
+    def __init__(self, folder, conf, sites="a", program=None, root="plant"):
         super().__init__()
+        self.root = root
         self.server, self.authority, self.names, self.ahead_s = HttpServer(), Authority(folder, "sites"), sites, 0
         self.broker = Broker(f'{SECURE}{accepting(self.authority)}durable.shards = 2\nconnectors.http.c.url = "{self.server.url}"\n'
                              f"actions.http.lake.connector = c\n{conf}")
@@ -30,7 +31,7 @@ class Cloud(ExitStack):
             self.server.start()
             stack.callback(self.server.stop)
             self.api = Api(stack.enter_context(self.broker)).login(password=PASSWORD)
-            self.sites = {name: stack.enter_context(Site(self.authority, name, self.broker, f'up = [{{ topic = "plant/{name}/#" }}], heartbeat = 1s', SECURE))
+            self.sites = {name: stack.enter_context(Site(self.authority, name, self.broker, f'up = [{{ topic = "{self.root}/{name}/#" }}], heartbeat = 1s', SECURE))
                           for name in self.names}
             for site in self.sites.values():
                 site.connect()
@@ -57,10 +58,10 @@ class Cloud(ExitStack):
         for site in self.sites.values():
             site.gate.target = self.broker.port("ssl:sites")
 
-    def publish(self, site, *payloads):
+    def publish(self, site, *payloads, topic="t"):
         """At a site, or with another name in the cloud."""
         with client(self.sites[site].broker if site in self.sites else self.broker, "") as device:
-            assert max(send_all(device, ((f"plant/{site}/t", json.dumps(payload)) for payload in payloads))) < 0x80
+            assert max(send_all(device, ((f"{self.root}/{site}/{topic}", json.dumps(payload)) for payload in payloads))) < 0x80
 
     def records(self):
         return [json.loads(request[3]) for request in list(self.server.requests) if request[4] == 200]
