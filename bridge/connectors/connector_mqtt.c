@@ -19,6 +19,7 @@
 #include "broker/lib/client/server.h"
 
 enum { LANES_MAX = STREAMS_MAX, CONFIRM_AT_CLOSE_MS = 2000, TAKEOVER_POLL_MS = 100, REACH_EVERY_MS = 15000 };
+enum { DEFAULT_SESSION_EXPIRY_S = 24 * 3600 }; /* the session of a deleted bridge must not fill the other broker */
 
 static void close_lanes(struct pool *p, bool for_good)
 {
@@ -38,6 +39,7 @@ static void close_lanes(struct pool *p, bool for_good)
     free(p->lanes);
     p->lanes = NULL;
     p->count = 0;
+    p->record_due_ms = 0;
     p->former = (struct former_session){ 0 };
     mqtt_filters_fini(&p->followed);
 }
@@ -45,8 +47,10 @@ static void close_lanes(struct pool *p, bool for_good)
 static void close_pool(void *link)
 {
     struct pool *p = link;
+    bool         is_stopping = p->place->stopping && atomic_load(p->place->stopping);
 
-    close_lanes(p, p->names.is_probe || (p->place->stopping && atomic_load(p->place->stopping)));
+    mqtt_pool_record_end(p, is_stopping);
+    close_lanes(p, p->names.is_probe || is_stopping);
     template_free(p->topic);
     template_free(p->qos);
     template_free(p->retain);
@@ -67,6 +71,13 @@ static bool needs_session(const struct pool *p)
     return a && !p->provider && (p->names.key_prefix || (strcmp(a->qos, "0") != 0 && strcmp(a->qos, "1") != 0));
 }
 
+bool mqtt_pool_starts_clean(const struct pool *p)
+{
+    if (p->names.two_way.has_default_session && p->names.two_way.term)
+        return false;
+    return p->server->clean_start || !needs_session(p);
+}
+
 struct mqtt_login mqtt_pool_login(const struct pool *p, const char *client_id, bool clean)
 {
     return (struct mqtt_login){ .server = p->server,
@@ -81,7 +92,7 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
 {
     char                    *full_id, *key = NULL;
     char                    *id = mqtt_name(&p->names, i, &full_id);
-    bool                     clean = p->server->clean_start || !needs_session(p);
+    bool                     clean = mqtt_pool_starts_clean(p);
     uint64_t                 term = p->names.two_way.cluster[0] ? p->names.two_way.term : 0;
     struct mqtt_login        login = mqtt_pool_login(p, id, clean);
     struct mqtt_link        *link;
@@ -89,14 +100,17 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
     if (p->names.key_prefix && asprintf(&key, "%s %s %llu", p->names.key_prefix, id, (unsigned long long)term) < 0)
         abort();
     login.term = term;
-    login.former_id = clean || term || p->names.receiver_count == 0 ? NULL : full_id;
-    link = mqtt_link_open(&(struct mqtt_link_options){ .login = login,
-                                                       .share_key = key,
-                                                       .self = p->names.self,
-                                                       .receivers = p->names.receivers,
-                                                       .receiver_count = p->names.receiver_count,
-                                                       .data_dir = clean ? NULL : p->place->conf->data_dir },
-                          error, error_size);
+    login.expiry_s = p->names.two_way.has_default_session ? DEFAULT_SESSION_EXPIRY_S : 0;
+    login.former_id = p->server->clean_start || term || p->names.receiver_count == 0 ? NULL : full_id;
+    link =
+        mqtt_link_open(&(struct mqtt_link_options){ .login = login,
+                                                    .share_key = key,
+                                                    .self = p->names.self,
+                                                    .receivers = p->names.receivers,
+                                                    .receiver_count = p->names.receiver_count,
+                                                    .on_connack = p->names.is_probe ? NULL : mqtt_report_lost_session,
+                                                    .data_dir = clean ? NULL : p->place->conf->data_dir },
+                       error, error_size);
     free(key);
     free(id);
     free(full_id);
@@ -200,6 +214,7 @@ bool mqtt_pool_follow_bridge(struct pool *p, char *error, size_t error_size)
     is_read = mqtt_names_read(&p->names, p->place, error, error_size);
     keeps_lanes = mqtt_two_way_equals(&before.two_way, &p->names.two_way);
     mqtt_names_fini(&before);
+    p->filters_due_ms = 0;
     if (!is_read || keeps_lanes)
         return is_read;
     close_lanes(p, true);
