@@ -11,6 +11,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/transport/listener.h"
+#include "broker/lib/base/file_io.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/base/version.h"
@@ -211,12 +212,16 @@ static json_t *digest_sections(const struct conf *conf)
 uint64_t digest_of_file(const char *path)
 {
     struct text_file f;
+    struct buffer    bytes = { 0 };
     uint64_t         digest = 0;
     bool             is_open = text_file_open(&f, path) == ST_OK;
 
     for (struct view line; is_open && text_file_next_line(&f, &line);)
         digest = digest_with(digest, line);
     text_file_close(&f);
+    if (!is_open && file_read_quietly(path, 64 * MIB, &bytes) == ST_OK) /* a binary file, such as a CRL in DER */
+        digest = digest_with(0, buffer_view(&bytes));
+    buffer_fini(&bytes);
     return digest;
 }
 
