@@ -16,6 +16,7 @@
 #include "auth/backend/backend_driver.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/client/tls_as_pem.h"
 
 enum { ENTRIES_MAX = 1000 };
 
@@ -125,18 +126,19 @@ static int open_decrypted_key(const struct http_tls *tls)
 /* False: a certificate or the key cannot be used. */
 static bool set_tls(LDAP *ld, const struct http_tls *tls)
 {
+    struct http_tls pem = tls_as_pem(tls);
     int demand = tls->verify ? LDAP_OPT_X_TLS_HARD : LDAP_OPT_X_TLS_NEVER, client = 0;
-    int  key_fd = tls->cert_file[0] && tls->key_password[0] ? open_decrypted_key(tls) : -1;
+    int  key_fd = pem.cert_file[0] && tls->key_password[0] ? open_decrypted_key(&pem) : -1;
     char key_path[40];
     bool usable;
 
     (void)ldap_set_option(ld, LDAP_OPT_X_TLS_REQUIRE_CERT, &demand);
     (void)ldap_set_option(ld, LDAP_OPT_X_TLS_CACERTFILE,
-                          tls->ca_file[0] ? tls->ca_file : "/etc/ssl/certs/ca-certificates.crt");
-    if (tls->cert_file[0]) {
-        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_CERTFILE, tls->cert_file);
+                          pem.ca_file[0] ? pem.ca_file : "/etc/ssl/certs/ca-certificates.crt");
+    if (pem.cert_file[0]) {
+        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_CERTFILE, pem.cert_file);
         (void)snprintf(key_path, sizeof(key_path), "/proc/self/fd/%d", key_fd);
-        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_KEYFILE, key_fd >= 0 ? key_path : tls->key_file);
+        (void)ldap_set_option(ld, LDAP_OPT_X_TLS_KEYFILE, key_fd >= 0 ? key_path : pem.key_file);
     }
     usable = ldap_set_option(ld, LDAP_OPT_X_TLS_NEWCTX, &client) == LDAP_OPT_SUCCESS; /* reads the files */
     if (key_fd >= 0)

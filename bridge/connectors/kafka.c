@@ -9,6 +9,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/server.h"
+#include "broker/lib/client/tls_as_pem.h"
 
 CONF_SECTION_SCHEMA(kafka_server, KAFKA_SERVER)
 
@@ -109,15 +110,17 @@ static void set_authentication(struct kafka_settings *s, const struct connector_
 
 void kafka_set_tls(struct kafka_settings *s, const struct http_tls *tls)
 {
+    struct http_tls pem = tls_as_pem(tls);
+
     kafka_set(s, "enable.ssl.certificate.verification", tls->verify ? "true" : "false");
     if (!tls->verify)
         kafka_set(s, "ssl.endpoint.identification.algorithm", "none");
-    if (*tls->ca_file)
-        kafka_set(s, "ssl.ca.location", tls->ca_file);
-    if (*tls->cert_file)
-        kafka_set(s, "ssl.certificate.location", tls->cert_file);
-    if (*tls->key_file)
-        kafka_set(s, "ssl.key.location", tls->key_file);
+    if (*pem.ca_file)
+        kafka_set(s, "ssl.ca.location", pem.ca_file);
+    if (*pem.cert_file)
+        kafka_set(s, "ssl.certificate.location", pem.cert_file);
+    if (*pem.key_file)
+        kafka_set(s, "ssl.key.location", pem.key_file);
     if (*tls->key_password)
         kafka_set(s, "ssl.key.password", tls->key_password);
 }

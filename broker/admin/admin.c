@@ -255,6 +255,8 @@ static void listen_as_configured(struct admin *a, const struct conf *conf, struc
         if (conf_bundle_count(https->ssl_options.managed_certs) == 0)
             return;
         tls = tls_context_without_certificate(); /* until the tables are there */
+    } else {
+        tls_watch_report_load(HTTPS_ID, NULL);
     }
     a->serves_https = true;
     listen_on(
@@ -277,7 +279,7 @@ static void poll_certificate(struct admin *a)
         http_server_replace_tls(a->server, tls);
         log_info(NULL, "listener_certificates_reloaded name=" HTTPS_ID);
     }
-    tls_watch_set_alarm(HTTPS_ID, tls ? NULL : TLS_WATCH_STALE);
+    tls_watch_report_load(HTTPS_ID, tls ? NULL : TLS_WATCH_STALE);
 }
 
 void admin_poll(struct admin *a)

@@ -1,12 +1,11 @@
 /* doctor_certificates.c - can the node read its certificates, do the keys fit, and for how long are they good? */
-#include <errno.h>
-#include <openssl/err.h>
-#include <openssl/x509.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/ctl/doctor.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/pem.h"
 #include "conf/settings/checks/unused_guards.h"
 #include "conf/settings/features/bundles.h"
@@ -19,57 +18,31 @@ enum { SOON_DAYS = 30, VERY_SOON_DAYS = 7 };
 
 static const char renew[] = "renew it; the node loads changed files by itself";
 
-/* For a file or PEM text that could not be read. */
-static const char *why_unreadable(const char *source, const char *otherwise)
-{
-    BIO        *in = pem_open(source);
-    const char *why = in ? otherwise : strerror(errno);
-
-    (void)BIO_free(in);
-    return why;
-}
-
-static void check_key(json_t *findings, const struct conf *conf, const char *who, const X509 *cert, const char *keyfile,
-                      const char *password)
-{
-    char     *source = conf_expand_path(conf, keyfile);
-    EVP_PKEY *key = pem_load_key(source, password);
-
-    if (!key)
-        doctor_say(findings, HEALTH_ERROR, "certificates",
-                   "a PEM file the node's user can read, and ssl_options.password", "%s: private key %s: %s", who,
-                   pem_is_text(source) ? "(PEM text)" : source, why_unreadable(source, "cannot be read"));
-    else if (X509_check_private_key(cert, key) != 1)
-        doctor_say(findings, HEALTH_ERROR, "certificates", "keyfile and certfile must be of one pair",
-                   "%s: the private key is not the certificate's", who);
-    EVP_PKEY_free(key);
-    free(source);
-}
-
 static void check_pair(json_t *findings, const struct conf *conf, const char *who, const char *certfile,
-                       const char *keyfile, const char *password)
+                             const char *keyfile, const char *password)
 {
-    static const char empty[] = "no certificate in it";
-    char             *source;
-    X509             *cert;
-    const char       *why;
+    char                 *chain, *key;
+    struct key_pair       pair;
+    struct key_pair_error error;
 
     if (conf_is_unresolved_secret(certfile) || conf_is_unresolved_secret(keyfile) ||
         conf_is_unresolved_secret(password))
         return;
-    source = conf_expand_path(conf, certfile);
-    cert = pem_take_first(pem_load_certificates(source));
-    if (cert) {
-        check_key(findings, conf, who, cert, keyfile, password);
-    } else {
-        why = why_unreadable(source, empty);
-        doctor_say(findings, why == empty ? HEALTH_ERROR : HEALTH_WARNING, "certificates",
-                   "ssl_options.certfile: a PEM file the node's user can read; until then the listener stays closed",
-                   "%s: %s: %s", who, pem_is_text(source) ? "(PEM text)" : source, why);
+    chain = conf_expand_path(conf, certfile);
+    key = conf_expand_path(conf, keyfile);
+    error = key_pair_load(&(struct key_pair_files){ .certfile = chain, .keyfile = key, .password = password }, &pair);
+    if (error.reason) {
+        const char *source = strcmp(error.setting, "keyfile") == 0 ? key : chain;
+        bool        is_absent = !pem_is_text(chain) && access(chain, R_OK) != 0;
+
+        doctor_say(findings, is_absent ? HEALTH_WARNING : HEALTH_ERROR, "certificates",
+                   "ssl_options.certfile and keyfile must be one pair that the node's user can read; no listener opens "
+                   "without it",
+                   "%s: %s (%s %s)", who, error.reason, error.setting, pem_is_text(source) ? "as PEM text" : source);
     }
-    X509_free(cert);
-    free(source);
-    ERR_clear_error();
+    key_pair_fini(&pair);
+    free(chain);
+    free(key);
 }
 
 static void say_dates(void *findings, const struct inventory_use *use)
@@ -78,6 +51,8 @@ static void say_dates(void *findings, const struct inventory_use *use)
     bool        is_urgent = !is_crl && use->until_ms < clock_unix_ms() + VERY_SOON_DAYS * DAY_MS;
     enum health health = use->validity == VALIDITY_ENDS_SOON && !is_urgent ? HEALTH_WARNING : HEALTH_ERROR;
 
+    if (use->problem)
+        doctor_say(findings, HEALTH_WARNING, "certificates", renew, "%s: %s", use->name, use->problem);
     if (use->validity == VALIDITY_GOOD)
         doctor_say(findings, HEALTH_OK, "certificates", "", "%s: %s", use->name, use->text);
     else if (use->validity == VALIDITY_UNUSED)

@@ -44,6 +44,20 @@ static enum link_certificate_fit fit_of(X509 *ca, X509 *certificate, struct view
     return LINK_CERTIFICATE_OTHER_NAME;
 }
 
+bool link_certificate_names_other_node(const char *cacertfile, const char *certfile, struct view names)
+{
+    STACK_OF(X509) *chain = pem_load_certificates(certfile);
+    X509           *ca = pem_take_first(pem_load_certificates(cacertfile));
+    bool            is_other;
+
+    (void)pem_sort_chain(chain, NULL);
+    is_other = ca && chain && fit_of(ca, sk_X509_value(chain, 0), names) == LINK_CERTIFICATE_OTHER_NAME;
+    X509_free(ca);
+    pem_free_certificates(chain);
+    ERR_clear_error();
+    return is_other;
+}
+
 enum link_certificate_fit link_certificate_fit(const char *cacertfile, const char *certfile, struct view names)
 {
     X509 *ca = pem_take_first(pem_load_certificates(cacertfile)),

@@ -19,3 +19,5 @@ enum link_certificate_fit {
  * Validity dates play no part, so the answer does not change with time. */
 MUST_USE enum link_certificate_fit link_certificate_fit(const char *cacertfile, const char *certfile,
                                                         struct view names);
+/* LINK_CERTIFICATE_OTHER_NAME for files that the links use, whose chain may have any order. */
+MUST_USE bool link_certificate_names_other_node(const char *cacertfile, const char *certfile, struct view names);

@@ -7,12 +7,13 @@
 #include <openssl/x509v3.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "broker/lib/base/buffer.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text_file.h"
 #include "cluster/link/link_psk.h"
 #include "cluster/link/link_revocation.h"
 #include "cluster/link/links.h"
@@ -25,19 +26,9 @@ struct link_tls {
     char           *password;
     char           *peer_name;         /* "": none */
     struct link_psk *psk;              /* NULL: certificates are used */
-    struct timespec changed[FILES];
+    char           *own_name;          /* that the other nodes expect */
+    uint64_t        stamp;             /* of the files */
 };
-
-static int give_password(char *buf, int size, int writing, void *password)
-{
-    size_t len = strlen(password);
-
-    (void)writing;
-    if (len == 0 || len > (size_t)size)
-        return -1;
-    memcpy(buf, password, len);
-    return (int)len;
-}
 
 static void append_names(struct buffer *out, X509 *certificate)
 {
@@ -115,28 +106,21 @@ static bool configure_protocol(SSL_CTX *ctx)
     return SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1;
 }
 
-static bool configure(const struct link_tls *t, SSL_CTX *ctx)
+static struct key_pair_error configure(const struct link_tls *t, SSL_CTX *ctx)
 {
-    SSL_CTX_set_default_passwd_cb(ctx, give_password);
-    SSL_CTX_set_default_passwd_cb_userdata(ctx, t->password);
+    const struct key_pair_files files = { KEY_FOR_NODE, t->files[1], t->files[2], t->password, t->files[0], t->own_name };
+    struct key_pair             pair;
+    struct key_pair_error       error;
+
     /* The CA may be an intermediate one. Its root, which signs other things too, then need not be trusted. */
     (void)X509_STORE_set_flags(SSL_CTX_get_cert_store(ctx), X509_V_FLAG_PARTIAL_CHAIN);
-    return configure_protocol(ctx) && SSL_CTX_load_verify_file(ctx, t->files[0]) == 1 &&
-           SSL_CTX_use_certificate_chain_file(ctx, t->files[1]) == 1 &&
-           SSL_CTX_use_PrivateKey_file(ctx, t->files[2], SSL_FILETYPE_PEM) == 1 && SSL_CTX_check_private_key(ctx) == 1;
-}
-
-/* OpenSSL says only "system lib" about a file that it cannot open. */
-static void name_unreadable_file(const struct link_tls *t, char *reason, size_t size)
-{
-    static const char *const settings[FILES] = { "cacertfile", "certfile", "keyfile" };
-
-    for (unsigned i = 0; i < FILES; i++) {
-        if (access(t->files[i], R_OK) != 0) {
-            (void)snprintf(reason, size, "cluster.link.ssl_options.%s: %s", settings[i], strerror(errno));
-            return;
-        }
-    }
+    if (!key_pair_trust(SSL_CTX_get_cert_store(ctx), t->files[0]))
+        return (struct key_pair_error){ "cacertfile", access(t->files[0], R_OK) != 0 ? strerror(errno) : "expected PEM, DER or P7B" };
+    error = key_ring_load(&files, &pair);
+    if (!error.reason && !key_pair_use(&pair, ctx))
+        error = (struct key_pair_error){ "certfile", "the certificate has a weak signature or key" };
+    key_pair_fini(&pair);
+    return error;
 }
 
 /* Verifies this node's certificate as its peers will, assuming that they have the same CA file and peer_name. */
@@ -160,20 +144,20 @@ static void check_own_certificate(const struct link_tls *t, SSL_CTX *ctx)
 static SSL_CTX *read_files(const struct link_tls *t)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
-    char     reason[256];
+    struct key_pair_error error = { "enable", "OpenSSL lacks TLS 1.3" };
 
+    if (ctx && configure_protocol(ctx))
+        error = configure(t, ctx);
     ERR_clear_error();
-    if (ctx && configure(t, ctx)) {
+    if (!error.reason) {
         check_own_certificate(t, ctx);
         return ctx;
     }
-    ERR_error_string_n(ERR_peek_last_error(), reason, sizeof(reason));
-    ERR_clear_error();
-    name_unreadable_file(t, reason, sizeof(reason));
-    log_error(NULL,
-              "cluster_certificates_unusable cacertfile=%s certfile=%s keyfile=%s reason=\"%s\" "
-              "hint=\"correct the files in cluster.link.ssl_options\"",
-              t->files[0], t->files[1], t->files[2], reason);
+    log_error(
+        NULL,
+        "cluster_certificates_unusable cacertfile=%s certfile=%s keyfile=%s reason=\"cluster.link.ssl_options.%s: %s\" "
+        "hint=\"correct the files in cluster.link.ssl_options\"",
+        t->files[0], t->files[1], t->files[2], error.setting, error.reason);
     SSL_CTX_free(ctx);
     return NULL;
 }
@@ -181,17 +165,25 @@ static SSL_CTX *read_files(const struct link_tls *t)
 /* Whether a file is another than last time. */
 static bool look_at_files(struct link_tls *t)
 {
-    bool newer = false;
+    uint64_t before = t->stamp;
 
-    for (unsigned i = 0; i < FILES; i++) {
-        struct stat st;
+    t->stamp = key_ring_late_renewals();
+    for (unsigned i = 0; i < FILES; i++)
+        t->stamp = text_file_stamp(t->files[i], t->stamp);
+    return t->stamp != before;
+}
 
-        if (stat(t->files[i], &st) != 0)
-            continue;
-        newer |= st.st_mtim.tv_sec != t->changed[i].tv_sec || st.st_mtim.tv_nsec != t->changed[i].tv_nsec;
-        t->changed[i] = st.st_mtim;
-    }
-    return newer;
+static char *expected_name(const struct links_config *c)
+{
+    const char *at = c->name ? strchr(c->name, '@') : NULL;
+
+    if (c->peer_name && *c->peer_name)
+        return mem_strdup(c->peer_name);
+    if (c->advertise && *c->advertise)
+        return mem_strndup((struct view){ c->advertise, strcspn(c->advertise, ":") });
+    if (c->host && *c->host && strcmp(c->host, "0.0.0.0") != 0 && strcmp(c->host, "::") != 0)
+        return mem_strdup(c->host);
+    return mem_strdup(at ? at + 1 : "");
 }
 
 /* The context trusts no CA and has no certificate, so a handshake without the key fails on both sides. */
@@ -217,6 +209,7 @@ enum status link_tls_new(const struct links_config *c, struct link_tls **out)
     t->password = mem_strdup(c->password ? c->password : "");
     (void)look_at_files(t);
     t->peer_name = mem_strdup(c->peer_name ? c->peer_name : "");
+    t->own_name = expected_name(c);
     t->ctx = c->cookie ? use_cookie(t, c) : read_files(t);
     if (!t->ctx) {
         link_tls_free(t);
@@ -235,6 +228,7 @@ void link_tls_free(struct link_tls *t)
         free(t->files[i]);
     free(t->password);
     free(t->peer_name);
+    free(t->own_name);
     link_psk_free(t->psk);
     free(t);
 }

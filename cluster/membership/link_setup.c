@@ -133,7 +133,7 @@ static void check_own_name(const struct conf *conf, const struct links_config *p
 
     buffer_init(&names);
     put_own_names(conf, &names);
-    if (link_certificate_fit(paths->cacertfile, paths->certfile, buffer_view(&names)) == LINK_CERTIFICATE_OTHER_NAME)
+    if (link_certificate_names_other_node(paths->cacertfile, paths->certfile, buffer_view(&names)))
         log_error(
             NULL,
             "cluster_certificate_names_other_node certfile=%s hint=\"issue a certificate for this node's host name "

@@ -24,6 +24,7 @@
 #include "broker/lib/base/pem.h"
 #include "broker/lib/base/random.h"
 #include "broker/lib/client/server.h"
+#include "broker/lib/client/tls_as_pem.h"
 #include "broker/lib/client/tls_files.h"
 #include "cluster/tables/tables.h"
 
@@ -185,8 +186,8 @@ static uint64_t stamp_files(const struct dialer *d)
 static void read_name_and_expiry(struct dialer *d)
 {
     struct fleet_path enrolled = fleet_path_of(fed.broker->data_dir, FLEET_IDENTITY_FILE);
-    X509             *cert =
-        pem_take_first(pem_load_certificates(d->settings.link->enrolled ? enrolled.text : d->files.tls.cert_file));
+    X509             *cert = pem_take_first(
+                    pem_load_certificates(d->settings.link->enrolled ? enrolled.text : tls_as_pem(&d->files.tls).cert_file));
     char              name[FED_NAME_MAX + 1] = "";
 
     d->cert_expires_ms = cert ? asn1_time_unix_ms(X509_get0_notAfter(cert)) : 0;

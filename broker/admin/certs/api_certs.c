@@ -157,9 +157,12 @@ static const char *why_chain_is_out_of_date(const json_t *fields)
 {
     enum { CLOCK_SKEW_MS = 5 * 60 * 1000 };
     struct view text = json_view_at(fields, "chain");
-    X509       *own = text.len <= TABLES_VALUE_MAX ? pem_take_first(pem_parse_certificates(text)) : NULL;
+    STACK_OF(X509) *chain = text.len <= TABLES_VALUE_MAX ? pem_parse_certificates(text) : NULL;
     const char *why = NULL;
+    X509       *own;
 
+    (void)pem_sort_chain(chain, NULL);
+    own = pem_take_first(chain);
     if (own && asn1_time_unix_ms(X509_get0_notAfter(own)) <= clock_unix_ms())
         why = "has expired";
     else if (own && asn1_time_unix_ms(X509_get0_notBefore(own)) > clock_unix_ms() + CLOCK_SKEW_MS)

@@ -154,6 +154,8 @@ static bool tidy_certificates(json_t *bundle, const char *field, X509 **first)
     STACK_OF(X509) *all = given ? pem_parse_certificates(json_string_view(given)) : NULL;
     struct buffer   text = { 0 };
 
+    if (strcmp(field, "chain") == 0)
+        (void)pem_sort_chain(all, NULL);
     pem_write_certificates(all, &text);
     if (all)
         (void)json_object_set_new(bundle, field, json_stringn(buffer_view(&text).p, buffer_len(&text)));

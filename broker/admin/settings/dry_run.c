@@ -22,6 +22,7 @@
 #include "broker/core/placeholder.h"
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
+#include "broker/core/transport/tls_verify.h"
 #include "broker/feature/banned.h"
 #include "broker/feature/feature.h"
 #include "broker/lib/base/hash.h"
@@ -218,6 +219,8 @@ static void check_server_tls(const char *key, const char *id, const struct conf_
             "stays closed: there is no usable certificate in %s/certs; set ssl_options.certfile and keyfile, "
             "or enable = false",
             step.conf->etc_dir);
+    if (tls && o->verify == CONF_VERIFY_PEER && tls_verify_lacks_root(tls_context_ssl(tls)))
+        conf_report_at(step.report, step.conf, CONF_WARNING, key, TLS_VERIFY_NO_ROOT);
     tls_context_unref(tls);
     begin_step(NULL, CONF_WARNING);
 }
@@ -394,8 +397,8 @@ void dry_run(struct conf *conf, struct conf_report *report)
                        "only keys and types are checked, because this kernel cannot take the network from a process");
     conf_check_access(conf, report);
     check_rewrite(conf, report);
-    inventory_check(conf, report);
     run_steps(conf, is_offline);
+    inventory_check(conf, report); /* of the certificates that the steps have loaded */
     conf_report_make_strict(report);
     log_set_copy(LOG_OFF, NULL);
     auth_stop();

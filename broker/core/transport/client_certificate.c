@@ -9,6 +9,7 @@
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/transport/listener.h"
+#include "broker/core/transport/revocation_alarm.h"
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_sites.h"
@@ -97,6 +98,7 @@ bool client_certificate_admits(struct connection *c)
 {
     uint64_t end_unix_ms = client_info_certificate_end(c->client);
     X509    *cert;
+    enum revocation status;
 
     if (end_unix_ms && end_unix_ms <= clock_unix_ms()) {
         connect_refuse_counted(c, RC_NOT_AUTHORIZED, "certificate_expired", METRIC_CERTIFICATE_REFUSED_EXPIRED);
@@ -108,9 +110,11 @@ bool client_certificate_admits(struct connection *c)
         return false;
     }
     cert = certificate_to_check(c);
-    if (LIKELY(!cert))
-        return true;
-    switch (ask(c, cert)) {
+    status = cert ? ask(c, cert) : REVOCATION_GOOD;
+    if (status != REVOCATION_ASKING)
+        revocation_alarm_note(c->client->tls,
+                              status == REVOCATION_UNKNOWN && c->conf->crl_cache.when_unknown != CONF_UNKNOWN_ALLOW);
+    switch (status) {
     case REVOCATION_GOOD:
         return true;
     case REVOCATION_ASKING:

@@ -342,7 +342,7 @@ bool listener_reload(struct listener *l, const struct conf_listener *conf, struc
         tls_watch_record(l->id, snapshot, &conf->ssl_options);
     st = settings_new(conf, snapshot, l->id, &s);
     if (uses_tls(l->type))
-        tls_watch_set_alarm(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
+        tls_watch_report_load(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
     if (st != ST_OK) {
         log_error(NULL, "listener_reload_failed name=%s left_as=before", l->id);
         return true;
@@ -362,7 +362,7 @@ enum status listener_reload_certificates(struct listener *l, const struct conf_l
     if (!uses_tls(l->type))
         return ST_OK;
     st = settings_new(conf, snapshot, l->id, &s);
-    tls_watch_set_alarm(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
+    tls_watch_report_load(l->id, st == ST_OK ? NULL : TLS_WATCH_STALE);
     if (st != ST_OK) {
         log_error(NULL, "listener_certificates_not_reloaded name=%s left_as=before", l->id);
         return st;

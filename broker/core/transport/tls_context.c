@@ -31,22 +31,29 @@ struct tls_context {
 
 /* ---- what went wrong ---- */
 
-static enum status refuse(const char *name, const char *option, const char *value)
+static enum status refuse_because(const char *name, const char *option, const char *value, const char *reason)
 {
-    log_warn(NULL, "tls_option_invalid name=%s option=%s value=\"%.200s\" reason=\"%s\"", name, option, value,
-             tls_pem_failure());
+    log_warn(NULL, "tls_option_invalid name=%s option=%s value=\"%.200s\" reason=\"%s\"", name, option, value, reason);
     ERR_clear_error();
     return ST_INVALID;
+}
+
+static enum status refuse(const char *name, const char *option, const char *value)
+{
+    return refuse_because(name, option, value, tls_pem_failure());
 }
 
 /* ---- certificates ---- */
 
 static enum status set_certificates(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *name)
 {
-    if (!tls_pem_use_chain(ctx, o->certfile))
-        return refuse(name, "certfile", tls_pem_shown(o->certfile));
-    if (!tls_pem_use_key(ctx, o->keyfile, o->password))
-        return refuse(name, "keyfile", tls_pem_shown(o->keyfile));
+    const struct key_pair_files files = { KEY_FOR_SERVER, o->certfile, o->keyfile, o->password, o->cacertfile, NULL };
+    struct key_pair_error       error = tls_pem_use_pair(ctx, &files, false);
+
+    if (error.reason)
+        return refuse_because(name, error.setting,
+                              tls_pem_shown(strcmp(error.setting, "keyfile") == 0 ? o->keyfile : o->certfile),
+                              error.reason);
     /* Only who asks clients for certificates must have authorities: a default path that is not there is no fault. */
     if (!tls_pem_use_authorities(ctx, o->cacertfile) && o->verify == CONF_VERIFY_PEER)
         return refuse(name, "cacertfile", tls_pem_shown(o->cacertfile));

@@ -113,33 +113,35 @@ static struct view own_names(const X509 *cert)
     return (struct view){ copy, san.dns.len };
 }
 
-static void leave_out(const char *name, size_t number, const char *option, const char *value)
+static void leave_out(const char *name, size_t number, const char *option, const char *value, const char *reason)
 {
     log_warn(NULL, "tls_sni_certificate_left_out name=%s number=%zu option=%s value=\"%.200s\" reason=\"%s\"", name,
-             number, option, value, tls_pem_failure());
+             number, option, value, reason);
     ERR_clear_error();
 }
 
-static bool read_one(SSL_CTX *ctx, const struct conf_sni_cert *conf, const char *name, size_t number, struct named *out)
+static bool read_one(SSL_CTX *ctx, const struct conf_sni_cert *conf, const char *cacertfile, const char *name,
+                     size_t number, struct named *out)
 {
     const struct conf_strings *wanted = &conf->server_names;
     SSL_CTX                   *holder = SSL_CTX_new(TLS_server_method());
     struct view                names;
+    const struct key_pair_files files = { KEY_FOR_SERVER, conf->certfile, conf->keyfile, conf->password, cacertfile, NULL };
+    struct key_pair_error       error = { "certfile", "not usable" };
 
-    if (holder)
+    if (holder) {
         SSL_CTX_set_security_level(holder, SSL_CTX_get_security_level(ctx));
-    if (!holder || !tls_pem_use_chain(holder, conf->certfile)) {
-        leave_out(name, number, "certfile", tls_pem_shown(conf->certfile));
-        goto failed;
+        error = tls_pem_use_pair(holder, &files, true);
     }
-    if (!tls_pem_use_key(holder, conf->keyfile, conf->password)) {
-        leave_out(name, number, "keyfile", tls_pem_shown(conf->keyfile));
+    if (error.reason) {
+        leave_out(name, number, error.setting,
+                  tls_pem_shown(strcmp(error.setting, "keyfile") == 0 ? conf->keyfile : conf->certfile), error.reason);
         goto failed;
     }
     names = wanted->count ? configured_names(wanted) : own_names(SSL_CTX_get0_certificate(holder));
     if (names.len == 0) {
         free((char *)(uintptr_t)names.p);
-        leave_out(name, number, "server_names", "");
+        leave_out(name, number, "server_names", "", "the certificate has no DNS name");
         goto failed;
     }
     SSL_CTX_set1_cert_store(holder, SSL_CTX_get_cert_store(ctx));
@@ -158,7 +160,7 @@ static bool read_bundle(SSL_CTX *ctx, const struct conf_value *managed, const ch
                                    .certfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_CHAIN),
                                    .keyfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_KEY),
                                    .password = (char[]){ "" } };
-    bool                 ok = files.certfile && files.keyfile && read_one(ctx, &files, name, i + 1, out);
+    bool                 ok = files.certfile && files.keyfile && read_one(ctx, &files, NULL, name, i + 1, out);
 
     free(files.certfile);
     free(files.keyfile);
@@ -212,7 +214,7 @@ void tls_names_attach(SSL_CTX *ctx, const struct conf_ssl_options *o, const char
             names->count++;
     }
     for (size_t i = 0; i < o->sni_certs_count; i++) {
-        if (read_one(ctx, &o->sni_certs[i], name, i + 1, &names->certs[names->count]))
+        if (read_one(ctx, &o->sni_certs[i], o->cacertfile, name, i + 1, &names->certs[names->count]))
             names->count++;
     }
     if (names_index < 0 || SSL_CTX_set_ex_data(ctx, names_index, names) != 1) {

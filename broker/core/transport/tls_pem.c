@@ -6,6 +6,7 @@
 #include <openssl/x509.h>
 #include <string.h>
 
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/pem.h"
 
 const char *tls_pem_shown(const char *path_or_text)
@@ -13,25 +14,15 @@ const char *tls_pem_shown(const char *path_or_text)
     return pem_is_text(path_or_text) ? "(PEM text)" : path_or_text;
 }
 
-bool tls_pem_use_chain(SSL_CTX *ctx, const char *source)
+struct key_pair_error tls_pem_use_pair(SSL_CTX *ctx, const struct key_pair_files *files, bool may_keep_previous)
 {
-    STACK_OF(X509) *chain = pem_load_certificates(source);
-    bool            good =
-        chain && SSL_CTX_use_certificate(ctx, sk_X509_value(chain, 0)) == 1 && SSL_CTX_clear_chain_certs(ctx) == 1;
+    struct key_pair       pair;
+    struct key_pair_error error = key_ring_load(files, &pair);
 
-    for (int i = 1; good && i < sk_X509_num(chain); i++)
-        good = SSL_CTX_add1_chain_cert(ctx, sk_X509_value(chain, i)) == 1;
-    pem_free_certificates(chain);
-    return good;
-}
-
-bool tls_pem_use_key(SSL_CTX *ctx, const char *source, const char *password)
-{
-    EVP_PKEY *key = pem_load_key(source, password);
-    bool      good = key && SSL_CTX_use_PrivateKey(ctx, key) == 1 && SSL_CTX_check_private_key(ctx) == 1;
-
-    EVP_PKEY_free(key);
-    return good;
+    if (pair.key && (!error.reason || may_keep_previous))
+        error = (struct key_pair_error){ "certfile", key_pair_use(&pair, ctx) ? NULL : tls_pem_failure() };
+    key_pair_fini(&pair);
+    return error;
 }
 
 bool tls_pem_use_authorities(SSL_CTX *ctx, const char *source)
@@ -68,5 +59,7 @@ const char *tls_pem_failure(void)
         return strerror(ERR_GET_REASON(first));
     if (code == SSL_R_CA_MD_TOO_WEAK || code == SSL_R_EE_KEY_TOO_SMALL || code == SSL_R_CA_KEY_TOO_SMALL)
         return "the certificate has a weak signature or key; renew it, or set ssl_options.allow_weak_certificates";
+    if (ERR_GET_LIB(last) == ERR_LIB_ASN1)
+        return "expected PEM, or certificates as DER or P7B; only certfile may be PFX";
     return reason ? reason : "not usable";
 }

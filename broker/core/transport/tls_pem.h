@@ -9,15 +9,14 @@
  */
 #include <openssl/ssl.h>
 
-#include "broker/lib/base/base.h"
+#include "broker/lib/base/key_pair.h"
 
 /* For the log: the path, or "(PEM text)", which may hold a key. */
 const char *tls_pem_shown(const char *path_or_text);
 
-/* First the server's own certificate, then those between it and the authority. */
-MUST_USE bool tls_pem_use_chain(SSL_CTX *ctx, const char *source);
-/* The key of the certificate used before; false too when it is another's. */
-MUST_USE bool tls_pem_use_key(SSL_CTX *ctx, const char *source, const char *password);
+/* Uses the pair of the key ring. If the files cannot be loaded, that is an error unless `may_keep_previous`. */
+MUST_USE struct key_pair_error tls_pem_use_pair(SSL_CTX *ctx, const struct key_pair_files *files,
+                                                bool may_keep_previous);
 /* All certificates become trusted, and their names are sent to clients that are asked for a certificate. */
 MUST_USE bool tls_pem_use_authorities(SSL_CTX *ctx, const char *source);
 /* What is missing between certificate and authority is taken from the authorities, as EMQX users are used to; once,

@@ -68,6 +68,26 @@ static void report_expired(const X509 *cert)
         hook_certificate_expired((struct view){ name, (size_t)len }, asn1_time_unix_ms(X509_get0_notAfter(cert)));
 }
 
+static const char *refusal_hint(X509_STORE_CTX *store)
+{
+    if (X509_STORE_CTX_get_error(store) == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT)
+        return " hint=\"" TLS_VERIFY_NO_ROOT "\"";
+    return is_weak_but_allowable(store) ? " hint=\"for old devices, set ssl_options.allow_weak_certificates = true\""
+                                        : "";
+}
+
+bool tls_verify_lacks_root(SSL_CTX *ctx)
+{
+    STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(ctx));
+    bool            lacks_root =
+        sk_X509_num(all) > 0 && !(X509_VERIFY_PARAM_get_flags(SSL_CTX_get0_param(ctx)) & X509_V_FLAG_PARTIAL_CHAIN);
+
+    for (int i = 0; lacks_root && i < sk_X509_num(all); i++)
+        lacks_root = X509_self_signed(sk_X509_value(all, i), 0) != 1;
+    pem_free_certificates(all);
+    return lacks_root;
+}
+
 static void tell_refusal(X509_STORE_CTX *store, const SSL *ssl, const struct wanted *w)
 {
     const struct refusal  other = { 0, METRIC_CERTIFICATE_REFUSED_INVALID, "invalid" };
@@ -94,9 +114,7 @@ static void tell_refusal(X509_STORE_CTX *store, const SSL *ssl, const struct wan
     log_refusal(REFUSAL_AT(LOGIN, r->metric, .reason = r->reason, .client_id = view_of(name), .peer = view_of(text)),
                 "certificate_refused reason=%s listener=%s peer=%s subject=\"%s\" depth=%d detail=\"%s\"%s", r->reason,
                 w->listener, text, subject, X509_STORE_CTX_get_error_depth(store), X509_verify_cert_error_string(error),
-                is_weak_but_allowable(store)
-                    ? " hint=\"for old devices, set ssl_options.allow_weak_certificates = true\""
-                    : "");
+                refusal_hint(store));
 }
 
 void tls_verify_report_failure(const char *listener, const char *peer)

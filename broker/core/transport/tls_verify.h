@@ -24,3 +24,9 @@ void tls_verify_report_failure(const char *listener, const char *peer);
 MUST_USE bool tls_verify_drops_authority(const SSL_CTX *before, const SSL_CTX *after);
 /* Whether a client's certificate, which an earlier handshake has verified, leads to an authority of `ctx`. */
 MUST_USE bool tls_verify_trusts(SSL_CTX *ctx, X509 *cert);
+
+/* Whether no client's chain can end at a trusted certificate. */
+bool tls_verify_lacks_root(SSL_CTX *ctx);
+#define TLS_VERIFY_NO_ROOT \
+    "cacertfile has an issuing CA without its root; set ssl_options.partial_chain = true to trust only that CA, or " \
+    "add the root"

@@ -6,13 +6,16 @@
 
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/hash.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/pem.h"
 #include "conf/settings/features/bundles.h"
 
 struct watched {
     struct watched *next;
     char           *id;
+    char           *certfile;
     uint64_t        loaded; /* the stamp of the files when they were last read */
     uint64_t        polled; /* at the last poll */
 };
@@ -41,7 +44,7 @@ static uint64_t add_to_stamp(uint64_t stamp, const struct conf *conf, const char
 static uint64_t stamp_of(const struct conf *conf, const struct conf_ssl_options *o)
 {
     const char *const files[] = { o->certfile, o->keyfile, o->cacertfile, o->dhfile, o->ocsp.issuer_pem };
-    uint64_t          stamp = conf_bundle_changes(o->managed_certs);
+    uint64_t          stamp = conf_bundle_changes(o->managed_certs) + key_ring_late_renewals();
 
     for (size_t i = 0; i < ARRAY_LEN(files); i++)
         stamp = add_to_stamp(stamp, conf, files[i]);
@@ -68,6 +71,8 @@ void tls_watch_record(const char *id, const struct conf *conf, const struct conf
         *w = (struct watched){ .next = all_watched, .id = mem_strdup(id) };
         all_watched = w;
     }
+    free(w->certfile);
+    w->certfile = conf_listener_tls_path(conf, o, BUNDLE_CHAIN);
     w->loaded = w->polled = stamp_of(conf, o);
 }
 
@@ -88,7 +93,7 @@ bool tls_watch_poll(const char *id, const struct conf *conf, const struct conf_s
 
 void tls_watch_set_alarm(const char *id, const char *problem)
 {
-    char name[400];
+    char name[400], message[900];
 
     (void)snprintf(name, sizeof(name), "listener_certificate/%s", id);
     if (!problem) {
@@ -96,8 +101,17 @@ void tls_watch_set_alarm(const char *id, const char *problem)
         return;
     }
     log_error(NULL, "listener_certificate_unusable name=%s reason=\"%s\"", id, problem);
-    (void)alarm_activate(name, json_pack("{s:s}", "listener", id),
-                         "listener %s: %s; the log event tls_option_invalid names the file", id, problem);
+    (void)snprintf(message, sizeof(message), "listener %s: %s", id, problem);
+    alarm_update(name, json_pack("{s:s}", "listener", id), message);
+}
+
+void tls_watch_report_load(const char *id, const char *failure)
+{
+    const struct watched  *w = find_watched(id);
+    struct key_ring_status status = key_ring_status(w && w->certfile ? w->certfile : "", KEY_FOR_SERVER);
+
+    tls_watch_set_alarm(id, !failure && *status.problem ? status.problem : failure);
+    pem_free_certificates(status.chain);
 }
 
 void tls_watch_clear(void)
@@ -107,6 +121,7 @@ void tls_watch_clear(void)
 
         all_watched = w->next;
         free(w->id);
+        free(w->certfile);
         free(w);
     }
 }

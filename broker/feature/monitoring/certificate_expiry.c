@@ -9,10 +9,12 @@
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/transport/revocation_alarm.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/text/rfc3339.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
@@ -42,11 +44,27 @@ enum { CLIENTS_MAX = 1000, CLIENTS_NAMED_MAX = 20, CLIENT_KEPT_MS = 25 * CERTIFI
 static pthread_mutex_t clients_lock = PTHREAD_MUTEX_INITIALIZER;
 /* { subject: { clientid, subject, expires_at, seen_ms } }; NULL while no certificate has ended soon */
 static json_t *ending GUARDED_BY(clients_lock);
+/* The same by common name, for the clients that were refused because their certificate has expired. */
+static json_t *refused GUARDED_BY(clients_lock);
+
+static void note_refused_client(struct view common_name, uint64_t end_ms)
+{
+    json_t *client = json_pack("{s:s, s:o*, s:I, s:I}", "clientid", "", "subject", json_sprintf("CN=%.*s", VIEW_ARG(common_name)),
+                               "expires_at", (json_int_t)(end_ms / 1000), "seen_ms", (json_int_t)clock_unix_ms());
+
+    (void)pthread_mutex_lock(&clients_lock);
+    refused = refused ? refused : json_object();
+    (void)json_object_deln(refused, common_name.p, common_name.len);
+    if (json_object_size(refused) < CLIENTS_MAX)
+        (void)json_object_setn_nocheck(refused, common_name.p, common_name.len, client);
+    json_decref(client);
+    (void)pthread_mutex_unlock(&clients_lock);
+}
 
 void certificate_expiry_note_client(struct connection *c)
 {
     const struct client_info *ci = c->state == CONN_CONNECTED ? c->client : NULL;
-    bool        has_one = ci && ci->proved.certificate == PROOF_TLS && !ci->is_site && c->transport.ops->tls;
+    bool        has_one = ci && ci->proved.certificate == PROOF_TLS && c->transport.ops->tls;
     SSL        *ssl = has_one ? c->transport.ops->tls(&c->transport) : NULL;
     const X509 *cert = ssl ? SSL_get0_peer_certificate(ssl) : NULL;
     uint64_t    now_ms, until_ms, life_ms;
@@ -60,8 +78,9 @@ void certificate_expiry_note_client(struct connection *c)
     key = ci->tls->subject.len ? ci->tls->subject : ci->client_id;
     (void)pthread_mutex_lock(&clients_lock);
     (void)json_object_deln(ending, key.p, key.len);
+    (void)json_object_deln(refused, ci->tls->common_name.p, ci->tls->common_name.len);
     /* Devices with short-lived certificates renew them late. */
-    if (until_ms <= now_ms + min_u64(c->worker->conf->sysmon.certificate_warning, life_ms / 4) &&
+    if (!ci->is_site && until_ms <= now_ms + min_u64(c->worker->conf->sysmon.certificate_warning, life_ms / 4) &&
         json_object_size(ending) < CLIENTS_MAX) {
         ending = ending ? ending : json_object();
         (void)json_object_setn_new_nocheck(ending, key.p, key.len,
@@ -92,44 +111,63 @@ static void add_if_early(json_t *named, const json_t *client)
     (void)json_array_remove(named, CLIENTS_NAMED_MAX);
 }
 
-static void review_clients(void)
+/* Forgets the clients that have stayed away, and returns how many remain. */
+static size_t name_recent_clients(json_t *clients, json_t *named)
 {
     uint64_t    now_ms = clock_unix_ms();
-    json_t     *named = json_array(), *client;
+    json_t     *client;
     const char *key;
     void       *next;
-    size_t      count, key_len;
-    char        message[600];
+    size_t      key_len;
 
-    (void)pthread_mutex_lock(&clients_lock);
-    json_object_keylen_foreach_safe(ending, next, key, key_len, client)
+    json_object_keylen_foreach_safe(clients, next, key, key_len, client)
     {
         if ((uint64_t)json_integer_value(json_object_get(client, "seen_ms")) + CLIENT_KEPT_MS < now_ms)
-            (void)json_object_deln(ending, key, key_len);
+            (void)json_object_deln(clients, key, key_len);
         else
             add_if_early(named, client);
     }
-    count = json_object_size(ending);
+    return json_object_size(clients);
+}
+
+static void review_clients(void)
+{
+    json_t *named = json_array(), *client;
+    size_t  count, refused_count;
+    char    message[700];
+
+    (void)pthread_mutex_lock(&clients_lock);
+    refused_count = name_recent_clients(refused, named);
+    count = name_recent_clients(ending, named);
     (void)pthread_mutex_unlock(&clients_lock);
-    if (count == 0) {
+    if (count + refused_count == 0) {
         (void)alarm_deactivate(CLIENTS_ALARM);
         json_decref(named);
         return;
     }
     client = json_array_get(named, 0);
-    (void)snprintf(
-        message, sizeof(message),
-        "client certificates that are about to expire: %zu%s; the first is %.200s of the client %.200s, valid until %s",
-        count, count == CLIENTS_MAX ? " or more" : "", json_text_at(client, "subject"),
-        json_text_at(client, "clientid"), rfc3339_format((uint64_t)end_of(client) * 1000000, 0, "Z").text);
-    alarm_update(CLIENTS_ALARM, json_pack("{s:I, s:o}", "count", (json_int_t)count, "clients", named), message);
+    if (refused_count > 0)
+        (void)snprintf(message, sizeof(message),
+                       "clients that are refused because their certificate has expired: %zu; the first is %.200s",
+                       refused_count, json_text_at(client, "subject"));
+    else
+        (void)snprintf(message, sizeof(message),
+                       "client certificates that are about to expire: %zu%s; the first is %.200s of the client %.200s, "
+                       "valid until %s",
+                       count, count == CLIENTS_MAX ? " or more" : "", json_text_at(client, "subject"),
+                       json_text_at(client, "clientid"),
+                       rfc3339_format((uint64_t)end_of(client) * 1000000, 0, "Z").text);
+    alarm_update(CLIENTS_ALARM,
+                 json_pack("{s:I, s:I, s:o}", "count", (json_int_t)count, "refused", (json_int_t)refused_count,
+                           "clients", named),
+                 message);
 }
 
 /* ---- the node's own ---- */
 
 static uint64_t stamp_of_files(const struct conf *conf)
 {
-    uint64_t    stamp = conf_bundle_changes_below(conf->_tree);
+    uint64_t    stamp = conf_bundle_changes_below(conf->_tree) + key_ring_refresh();
     const char *last = "";
     json_t     *row;
     size_t      i;
@@ -141,6 +179,20 @@ static uint64_t stamp_of_files(const struct conf *conf)
     return stamp;
 }
 
+/* tls_watch.c raises this alarm for a listener's own certificate, whose use is TYPE:NAME. */
+static void raise_problem_alarm(json_t *raised, const struct inventory_use *use)
+{
+    bool is_listener = use->name[strcspn(use->name, ":.")] == ':' && !strchr(use->name, '/');
+    char name[600], message[1000];
+
+    if (!use->problem || is_listener)
+        return;
+    (void)snprintf(name, sizeof(name), "listener_certificate/%s", use->name);
+    (void)snprintf(message, sizeof(message), "%.500s: %s", use->name, use->problem);
+    alarm_update(name, json_pack("{s:s}", "certfile", json_text_at(use->row, "name")), message);
+    (void)json_object_set_new(raised, name, json_integer(use->validity));
+}
+
 static void raise_alarm(void *raised, const struct inventory_use *use)
 {
     const json_t *before;
@@ -148,6 +200,7 @@ static void raise_alarm(void *raised, const struct inventory_use *use)
     const char   *what = is_crl ? "crl" : strcmp(json_text_at(use->row, "source"), "bundle") == 0 ? "bundle" : "certfile";
     char          name[600], message[1000];
 
+    raise_problem_alarm(raised, use);
     if (use->validity == VALIDITY_GOOD)
         return;
     if (use->validity == VALIDITY_UNUSED)
@@ -201,13 +254,14 @@ static void on_node_tick(struct broker *b)
     watch.look_ms = now_ms + LOOK_MS;
     conf = broker_conf(b);
     if (is_new || now_ms >= watch.read_ms || stamp_of_files(conf) != watch.stamp) {
+        watch.stamp = stamp_of_files(conf); /* first, so that a change during the reading is seen next time */
         json_decref(watch.certificates);
         watch.certificates = inventory_of_certificates(conf, NULL);
-        watch.stamp = stamp_of_files(conf);
         watch.read_ms = now_ms + READ_MS;
     }
     review_alarms(conf);
     review_clients();
+    revocation_alarm_review();
     conf_unref(conf);
 }
 
@@ -227,6 +281,7 @@ void certificate_expiry_each_use(void (*fn)(void *arg, const struct inventory_us
 void certificate_expiry_start(void)
 {
     hook_add_client_connected(certificate_expiry_note_client);
+    hook_add_certificate_expired(note_refused_client);
     hook_add_node_tick(on_node_tick);
     hook_add_conf_changed(on_conf_changed);
 }

@@ -3,6 +3,8 @@
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/pkcs12.h>
+#include <openssl/x509v3.h>
 
 #include "broker/lib/base/text_file.h"
 
@@ -62,6 +64,40 @@ static int give_password(char *buf, int size, int writing, void *password)
 
 /* ---- certificates ---- */
 
+static bool is_der(struct view bytes)
+{
+    return bytes.len > 1 && bytes.p[0] == DER_SEQUENCE && (unsigned char)bytes.p[1] >= 0x80;
+}
+
+static bool add_pkcs7(PKCS7 *bundle, STACK_OF(X509) *all)
+{
+    bool ok = bundle && PKCS7_type_is_signed(bundle) && bundle->d.sign && sk_X509_num(bundle->d.sign->cert) > 0 &&
+              X509_add_certs(all, bundle->d.sign->cert, X509_ADD_FLAG_UP_REF) == 1;
+
+    PKCS7_free(bundle);
+    return ok;
+}
+
+/* Windows labels such a block CERTIFICATE, which OpenSSL accepts here. */
+static bool parse_pkcs7(struct view bytes, STACK_OF(X509) *all)
+{
+    const unsigned char *at = (const unsigned char *)bytes.p, *end = at + bytes.len;
+    bool                 ok = true;
+    int                  labels;
+    BIO                 *in;
+
+    if (is_der(bytes)) {
+        while (ok && at < end)
+            ok = add_pkcs7(d2i_PKCS7(NULL, &at, end - at), all);
+        return ok;
+    }
+    in = open_tidied(bytes, &labels);
+    while (add_pkcs7(PEM_read_bio_PKCS7(in, NULL, give_password, NULL), all))
+        ERR_clear_error();
+    BIO_free(in);
+    return sk_X509_num(all) > 0 && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+}
+
 static bool parse_pem(struct view bytes, STACK_OF(X509) *all)
 {
     int   expected;
@@ -91,9 +127,9 @@ static bool parse_der(struct view bytes, STACK_OF(X509) *all)
 STACK_OF(X509) *pem_parse_certificates(struct view bytes)
 {
     STACK_OF(X509) *all = sk_X509_new_null();
-    bool            is_der = bytes.len > 1 && bytes.p[0] == DER_SEQUENCE && (unsigned char)bytes.p[1] >= 0x80;
+    bool            ok = is_der(bytes) ? parse_der(bytes, all) : parse_pem(bytes, all);
 
-    if (is_der ? parse_der(bytes, all) : parse_pem(bytes, all)) {
+    if (ok || (bytes.len > 0 && sk_X509_num(all) == 0 && parse_pkcs7(bytes, all))) {
         ERR_clear_error();
         return all;
     }
@@ -124,6 +160,54 @@ X509 *pem_take_first(STACK_OF(X509) *all)
     return first;
 }
 
+STACK_OF(X509) *pem_load_as_openssl(const char *source, int max)
+{
+    STACK_OF(X509) *all = sk_X509_new_null();
+    BIO            *in = pem_open(source);
+    X509           *one = NULL;
+
+    while (in && sk_X509_num(all) < max && (one = PEM_read_bio_X509_AUX(in, NULL, give_password, NULL)) != NULL)
+        (void)sk_X509_push(all, one);
+    BIO_free(in);
+    if (sk_X509_num(all) > 0 && (one || ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE))
+        return all;
+    pem_free_certificates(all);
+    return NULL;
+}
+
+static bool is_leaf(const STACK_OF(X509) *all, X509 *cert, const EVP_PKEY *key)
+{
+    if (key)
+        return X509_get0_pubkey(cert) && EVP_PKEY_eq(X509_get0_pubkey(cert), key) == 1;
+    for (int i = 0; i < sk_X509_num(all); i++) {
+        if (X509_cmp(cert, sk_X509_value(all, i)) != 0 && X509_check_issued(cert, sk_X509_value(all, i)) == X509_V_OK)
+            return false;
+    }
+    return true;
+}
+
+static bool belongs_at(const STACK_OF(X509) *all, int place, X509 *cert, const EVP_PKEY *key)
+{
+    return place == 0 ? is_leaf(all, cert, key) : X509_check_issued(cert, sk_X509_value(all, place - 1)) == X509_V_OK;
+}
+
+bool pem_sort_chain(STACK_OF(X509) *all, const EVP_PKEY *key)
+{
+    bool has_changed = false;
+
+    for (int place = 0; place < sk_X509_num(all); place++) {
+        int found = place;
+
+        while (found < sk_X509_num(all) && !belongs_at(all, place, sk_X509_value(all, found), key))
+            found++;
+        if (found == sk_X509_num(all))
+            break;
+        (void)sk_X509_insert(all, sk_X509_delete(all, found), place);
+        has_changed |= found != place;
+    }
+    return has_changed;
+}
+
 void pem_write_certificates(const STACK_OF(X509) *all, struct buffer *out)
 {
     BIO  *memory = BIO_new(BIO_s_mem());
@@ -140,6 +224,54 @@ void pem_write_certificates(const STACK_OF(X509) *all, struct buffer *out)
 
 /* ---- keys ---- */
 
+enum status pem_load_pkcs12(const char *source, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key)
+{
+    BIO            *in = pem_open(source);
+    PKCS12         *bundle = in ? d2i_PKCS12_bio(in, NULL) : NULL;
+    STACK_OF(X509) *all = sk_X509_new_null();
+    EVP_PKEY       *own_key = NULL;
+    X509           *own = NULL;
+    enum status     st = bundle ? ST_INVALID : ST_NOT_FOUND;
+
+    if (bundle && PKCS12_parse(bundle, password, &own_key, &own, &all) != 1) {
+        st = ERR_GET_REASON(ERR_peek_last_error()) == PKCS12_R_MAC_VERIFY_FAILURE ? ST_DENIED : ST_UNSUPPORTED;
+    } else if (own && own_key && sk_X509_unshift(all, own) > 0) {
+        *chain = all;
+        *key = own_key;
+        st = ST_OK;
+    }
+    if (st != ST_OK) {
+        X509_free(own);
+        EVP_PKEY_free(own_key);
+        pem_free_certificates(all);
+    }
+    PKCS12_free(bundle);
+    BIO_free(in);
+    ERR_clear_error();
+    return st;
+}
+
+bool pem_has_plain_key(const char *source, const char *password)
+{
+    BIO      *in = pem_open(source);
+    EVP_PKEY *key = in ? PEM_read_bio_PrivateKey(in, NULL, give_password, (void *)(uintptr_t)password) : NULL;
+    bool      is_found = key != NULL;
+
+    EVP_PKEY_free(key);
+    BIO_free(in);
+    return is_found;
+}
+
+static EVP_PKEY *parse_der_key(struct view bytes, const char *password)
+{
+    const unsigned char *at = (const unsigned char *)bytes.p;
+    BIO                 *in = BIO_new_mem_buf(bytes.p, (int)bytes.len);
+    EVP_PKEY            *key = d2i_PKCS8PrivateKey_bio(in, NULL, give_password, (void *)(uintptr_t)password);
+
+    BIO_free(in);
+    return key ? key : d2i_AutoPrivateKey(NULL, &at, (long)bytes.len);
+}
+
 EVP_PKEY *pem_load_key(const char *source, const char *password)
 {
     struct buffer bytes = { 0 };
@@ -148,6 +280,10 @@ EVP_PKEY *pem_load_key(const char *source, const char *password)
     EVP_PKEY     *key = in ? PEM_read_bio_PrivateKey(in, NULL, give_password, (void *)(uintptr_t)password) : NULL;
 
     BIO_free(in);
+    if (!key && buffer_len(&bytes) > 0 && buffer_view(&bytes).p[0] == DER_SEQUENCE)
+        key = parse_der_key(buffer_view(&bytes), password);
+    if (key)
+        ERR_clear_error();
     if (bytes.data)
         OPENSSL_cleanse(bytes.data, bytes.capacity);
     buffer_fini(&bytes);

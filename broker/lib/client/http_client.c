@@ -17,6 +17,7 @@
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/client/offline.h"
 #include "broker/lib/client/tcp.h"
+#include "broker/lib/client/tls_as_pem.h"
 #include "broker/lib/client/tls_limits.h"
 #include "broker/lib/client/tls_name.h"
 
@@ -121,6 +122,8 @@ static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
 /* False: this libcurl does not use OpenSSL, so it cannot follow the settings. */
 static bool set_tls(CURL *easy, const struct http_tls *t)
 {
+    struct http_tls pem = t ? tls_as_pem(t) : (struct http_tls){ 0 };
+
     if (!t)
         return true;
     (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYPEER, (long)t->verify);
@@ -131,12 +134,12 @@ static bool set_tls(CURL *easy, const struct http_tls *t)
         return false;
     if (tls_name_is_set(t))
         (void)curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, 0L);    /* OpenSSL checks the name with the chain */
-    if (t->ca_file && *t->ca_file)
-        (void)curl_easy_setopt(easy, CURLOPT_CAINFO, t->ca_file);
-    if (t->cert_file && *t->cert_file)
-        (void)curl_easy_setopt(easy, CURLOPT_SSLCERT, t->cert_file);
-    if (t->key_file && *t->key_file)
-        (void)curl_easy_setopt(easy, CURLOPT_SSLKEY, t->key_file);
+    if (pem.ca_file && *pem.ca_file)
+        (void)curl_easy_setopt(easy, CURLOPT_CAINFO, pem.ca_file);
+    if (pem.cert_file && *pem.cert_file)
+        (void)curl_easy_setopt(easy, CURLOPT_SSLCERT, pem.cert_file);
+    if (pem.key_file && *pem.key_file)
+        (void)curl_easy_setopt(easy, CURLOPT_SSLKEY, pem.key_file);
     /* Also an empty one: without it, OpenSSL prompts on the terminal. */
     (void)curl_easy_setopt(easy, CURLOPT_KEYPASSWD, t->key_password ? t->key_password : "");
     return true;

@@ -16,6 +16,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/line_progress.h"
 #include "broker/lib/client/server.h"
+#include "broker/lib/client/tls_as_pem.h"
 #include "broker/lib/client/tls_limits.h"
 #include "broker/lib/client/tls_name.h"
 #include "broker/lib/client/tls_trust.h"
@@ -64,18 +65,20 @@ static bool is_address(const char *host)
 
 static bool set_up_tls(struct stream *s, const char *host, const struct http_tls *tls)
 {
+    struct http_tls pem = tls_as_pem(tls);
+
     s->context = SSL_CTX_new(TLS_client_method());
     if (!s->context || !tls_limits_apply(s->context, &tls->limits))
         return false;
     if (tls->verify) {
         SSL_CTX_set_verify(s->context, SSL_VERIFY_PEER, NULL);
-        if (!tls_trust_apply(s->context, tls->ca_file))
+        if (!tls_trust_apply(s->context, pem.ca_file))
             return false;
     }
     /* Also an empty one: without it, OpenSSL prompts on the terminal. */
     SSL_CTX_set_default_passwd_cb_userdata(s->context, (void *)(uintptr_t)(tls->key_password ? tls->key_password : ""));
-    if (tls->cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, tls->cert_file) != 1 ||
-                              SSL_CTX_use_PrivateKey_file(s->context, tls->key_file, SSL_FILETYPE_PEM) != 1))
+    if (pem.cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, pem.cert_file) != 1 ||
+                             SSL_CTX_use_PrivateKey_file(s->context, pem.key_file, SSL_FILETYPE_PEM) != 1))
         return false;
     if (tls_name_is_set(tls) && !tls_name_apply(s->context, tls))
         return false;
@@ -100,8 +103,9 @@ static bool shake_hands(struct stream *s, uint64_t deadline_ms, char *error, siz
         if (wait_tls(s, result, deadline_ms) == ST_OK)
             continue;
         verdict = SSL_get_verify_result(s->ssl);
-        (void)snprintf(error, error_size, "TLS: %s",
-                       verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : "no handshake");
+        (void)snprintf(error, error_size, "TLS: %s%s",
+                       verdict != X509_V_OK ? X509_verify_cert_error_string(verdict) : "no handshake",
+                       verdict == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT ? "; add the root CA to cacertfile" : "");
         return false;
     }
     return true;

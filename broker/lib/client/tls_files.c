@@ -9,6 +9,7 @@
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/hex.h"
+#include "broker/lib/client/tls_as_pem.h"
 #include "conf/settings/features/bundles.h"
 
 enum { DEFAULT_DEPTH = 10 }; /* of ssl.depth: from there on it restricts nothing */
@@ -82,6 +83,8 @@ void tls_files_init(struct tls_files *t, const struct conf_tls_client *conf, str
                                 .server_name = conf->server_name_indication,
                                 .limits = tls_limits_of(conf),
                                 .verify = conf->verify == CONF_VERIFY_PEER };
+    if (conf->enable) /* the inventory then has the certificate before the first connection */
+        (void)tls_as_pem(&t->tls);
 }
 
 void tls_files_fini(struct tls_files *t)

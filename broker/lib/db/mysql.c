@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "broker/lib/client/tls_as_pem.h"
 
 static void init_library(void)
 {
@@ -14,18 +15,19 @@ static void init_library(void)
 
 static void set_tls(MYSQL *m, const struct http_tls *tls)
 {
+    struct http_tls pem = tls_as_pem(tls);
     my_bool yes = 1, verify = tls->verify;
 
     (void)mysql_options(m, MYSQL_OPT_SSL_ENFORCE, &yes);
     (void)mysql_options(m, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
     if (tls->limits.forbids_1_2 || tls->limits.forbids_1_3)
         (void)mysql_options(m, MARIADB_OPT_TLS_VERSION, tls->limits.forbids_1_2 ? "TLSv1.3" : "TLSv1.2");
-    if (tls->ca_file[0])
-        (void)mysql_options(m, MYSQL_OPT_SSL_CA, tls->ca_file);
-    if (tls->cert_file[0])
-        (void)mysql_options(m, MYSQL_OPT_SSL_CERT, tls->cert_file);
-    if (tls->key_file[0])
-        (void)mysql_options(m, MYSQL_OPT_SSL_KEY, tls->key_file);
+    if (pem.ca_file[0])
+        (void)mysql_options(m, MYSQL_OPT_SSL_CA, pem.ca_file);
+    if (pem.cert_file[0])
+        (void)mysql_options(m, MYSQL_OPT_SSL_CERT, pem.cert_file);
+    if (pem.key_file[0])
+        (void)mysql_options(m, MYSQL_OPT_SSL_KEY, pem.key_file);
     /* Also an empty one: without it, OpenSSL prompts on the terminal. */
     (void)mysql_options(m, MARIADB_OPT_TLS_PASSPHRASE, tls->key_password ? tls->key_password : "");
 }

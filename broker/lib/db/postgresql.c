@@ -7,6 +7,7 @@
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/client/tls_as_pem.h"
 #include "broker/lib/client/tls_name.h"
 
 /* libpq ends its messages, which may have several lines, with a line break. */
@@ -60,6 +61,7 @@ PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
 {
     static const char system_authorities[] = "/etc/ssl/certs/ca-certificates.crt";
     const struct http_tls *tls = s->tls;
+    struct http_tls pem = tls ? tls_as_pem(tls) : (struct http_tls){ 0 };
     bool        secure = tls != NULL;
     uint64_t    deadline_ms = clock_monotonic_ms() + s->connect_timeout_ms;
     bool        is_nameless = secure && tls_name_is_disabled(tls);
@@ -84,11 +86,11 @@ PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
     PUT("client_encoding", "UTF8");    /* the default is the database's, which would misread our text */
     PUT("gssencmode", "disable");
     PUT("sslmode", !secure ? "disable" : !tls->verify ? "require" : is_nameless ? "verify-ca" : "verify-full");
-    PUT("sslrootcert", !secure || !tls->verify ? "" : tls->ca_file[0] ? tls->ca_file : system_authorities);
+    PUT("sslrootcert", !secure || !tls->verify ? "" : pem.ca_file[0] ? pem.ca_file : system_authorities);
     PUT("ssl_min_protocol_version", secure && tls->limits.forbids_1_2 ? "TLSv1.3" : "TLSv1.2");
     PUT("ssl_max_protocol_version", secure && tls->limits.forbids_1_3 ? "TLSv1.2" : "");
-    PUT("sslcert", secure ? tls->cert_file : "");
-    PUT("sslkey", secure ? tls->key_file : "");
+    PUT("sslcert", secure ? pem.cert_file : "");
+    PUT("sslkey", secure ? pem.key_file : "");
     PUT("sslpassword", secure && tls->key_password[0] ? tls->key_password : "-");    /* without one, OpenSSL prompts */
     PUT(NULL, NULL);
 #undef PUT

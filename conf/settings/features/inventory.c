@@ -8,6 +8,7 @@
 
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/pem.h"
 #include "broker/lib/base/text/hex.h"
 #include "broker/lib/base/text/rfc3339.h"
@@ -93,11 +94,50 @@ static bool is_among(const X509 *cert, const STACK_OF(X509) *all)
     return false;
 }
 
+static enum key_purpose purpose_of_use(const char *use)
+{
+    if (strcmp(use, "cluster") == 0)
+        return KEY_FOR_NODE;
+    return use[strcspn(use, ":.")] == ':' ? KEY_FOR_SERVER : KEY_FOR_CLIENT;
+}
+
+/* Adds `problems` to the row. Of several uses of one file, a use with a problem decides which chain is shown. */
+static STACK_OF(X509) *load_chain_in_use(const char *source, json_t *row)
+{
+    STACK_OF(X509) *shown = NULL;
+    json_t         *problems = json_object(), *use;
+    size_t          i;
+
+    json_array_foreach(json_object_get(row, "uses"), i, use) {
+        struct key_ring_status status = key_ring_status(source, purpose_of_use(json_string_value(use)));
+
+        if (*status.problem)
+            (void)json_object_set_new(problems, json_string_value(use), json_string(status.problem));
+        if (!shown || *status.problem) {
+            pem_free_certificates(shown);
+            shown = status.chain;
+        } else {
+            pem_free_certificates(status.chain);
+        }
+    }
+    if (json_object_size(problems) > 0)
+        (void)json_object_set(row, "problems", problems);
+    json_decref(problems);
+    return shown;
+}
+
+static STACK_OF(X509) *load_for_row(const char *source, json_t *row)
+{
+    STACK_OF(X509) *in_use = strcmp(json_text_at(row, "kind"), "chain") == 0 ? load_chain_in_use(source, row) : NULL;
+
+    return in_use ? in_use : pem_load_certificates(source);
+}
+
 /* Adds a row for each certificate of a file or PEM text. `common` has the fields that they share, and is taken over.
  * Beyond PER_FILE_MAX, only a certificate that ends before all earlier ones gets a row. */
 static void add_certificates(json_t *rows, const char *source, json_t *common, const char *error)
 {
-    STACK_OF(X509) *all = source ? pem_load_certificates(source) : NULL;
+    STACK_OF(X509) *all = source ? load_for_row(source, common) : NULL;
     STACK_OF(X509) *unwatched = sk_X509_num(all) > OWN_AUTHORITIES_MAX ? load_public_authorities() : NULL;
     uint64_t        first_end_ms = UINT64_MAX;
 
@@ -299,6 +339,20 @@ static bool has_file(const struct conf *conf, const char *setting)
     return exists;
 }
 
+static bool links_use_default_files(const struct conf *conf)
+{
+    const struct conf_cluster_ssl *link = &conf->cluster.link.ssl_options;
+    char                          *path = conf_expand_path(conf, link->certfile);
+    STACK_OF(X509)                *loaded = key_ring_status(path, KEY_FOR_NODE).chain;
+    bool has_discovery = conf->cluster.discovery_strategy != CONF_DISCOVERY_MANUAL &&
+                         conf->cluster.discovery_strategy != CONF_DISCOVERY_SINGLETON;
+    bool is_used = loaded || (has_discovery && has_file(conf, link->certfile));
+
+    pem_free_certificates(loaded);
+    free(path);
+    return is_used && link->enable && !conf_key_is_set(conf, "cluster.link.ssl_options.certfile");
+}
+
 json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_bundles)
 {
     const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
@@ -319,9 +373,7 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
     }
     if (https->enable && (https->bind.port != 0 || https->bind.host[0]))
         add_listener_files(&f, &https->ssl_options, "dashboard.listeners.https", "https:dashboard");
-    if (link->enable && !conf_key_is_set(conf, "cluster.link.ssl_options.certfile") && has_file(conf, link->certfile) &&
-        conf->cluster.discovery_strategy != CONF_DISCOVERY_MANUAL &&
-        conf->cluster.discovery_strategy != CONF_DISCOVERY_SINGLETON) {
+    if (links_use_default_files(conf)) {
         add_file(&f, VIEW("cluster.link"), "certfile", link->certfile);
         add_file(&f, VIEW("cluster.link"), "cacertfile", link->cacertfile);
     }
@@ -498,6 +550,7 @@ void inventory_each_use(const json_t *rows, uint64_t now_ms, uint64_t warning_ms
         struct inventory_use use = judge_row(row, now_ms, warning_ms);
 
         use.name = key;
+        use.problem = json_string_value(json_object_get(json_object_get(row, "problems"), key));
         fn(arg, &use);
     }
     json_decref(worst);
@@ -512,6 +565,10 @@ static void report_use(void *arg, const struct inventory_use *use)
 {
     const struct checking *c = arg;
 
+    if (use->problem)
+        conf_report_at(c->report, c->conf, CONF_WARNING,
+                       json_string_value(json_array_get(json_object_get(use->row, "used_by"), 0)), "%s: %s", use->name,
+                       use->problem);
     if (use->validity != VALIDITY_GOOD)
         conf_report_at(c->report, c->conf, use->validity == VALIDITY_ENDS_SOON ? CONF_NOTICE : CONF_WARNING,
                        json_string_value(json_array_get(json_object_get(use->row, "used_by"), 0)), "the %s %s %s",

@@ -5,6 +5,7 @@
  *
  * A row has the fields that GET /certs shows. Its `uses` are the names in alarms and metrics: "ssl:default", "ssl:default/ca",
  * "cluster", "bundle:NAME", "connectors.mqtt.cloud", "crl:PATH". What cannot be read has one row with `error`.
+ * A chain is the one that is presented (key_ring.h), which need not be the one in the file.
  *
  * Threads    inventory_set_crl_source: before other threads run. The rest: any that may wait.
  */
@@ -43,6 +44,7 @@ struct inventory_use {
     enum validity validity;
     uint64_t      until_ms; /* UTC; 0: unreadable */
     char          text[80]; /* "expires in 3 days" */
+    const char   *problem;  /* of key_ring_status(); NULL: none */
 };
 
 /* Calls fn once for each use. A short-lived CRL ends soon only in the last quarter of its life. Certificates that cannot be

@@ -44,7 +44,8 @@ async function certificates(place, _, { node }) {
         uploadForm(place), card("", nodes.length ? h("div.bar", {}, field("Files of node", chooser)) : "", table([
         ["Name", (c) => [pill(c.source), " ", c.name]], ["Part", (c) => ({ ca: "CA", crl: "CRL" })[c.kind] ?? "certificate"],
         ["Subject", (c) => c.issuer && [c.subject ?? c.issuer, c.dns_names?.length ? h("div", {}, h("small", {}, c.dns_names.join(", "))) : ""]],
-        ["Used by", (c) => c.used_by.length ? c.used_by.map((user) => h("div", {}, user)) : "nothing"], ["Expires", expiry],
+        ["Used by", (c) => c.used_by.length ? c.used_by.map((user) => h("div", {}, user)) : "nothing"],
+        ["Expires", (c) => [expiry(c), Object.entries(c.problems ?? {}).map(([use, problem]) => h("div", {}, pill("problem", "warn"), ` ${use}: ${problem}`))].flat()],
         ["", (c) => isUnused(c) ? button(place, "Delete", () => api("DELETE", bundlePath(c.name)), { kind: "danger", sure: `Delete all parts of ${c.name}?` }) : ""],
     ], await get("/certs", nodes.length ? { node: chooser.value } : undefined), "No certificate is in use.")));
 }
