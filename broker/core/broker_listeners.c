@@ -79,8 +79,8 @@ static enum status listener_open(struct broker *b, struct conf *snapshot, const 
         tls_watch_record(id, snapshot, &conf->ssl_options);
     st = has_tls && awaits_certificate(snapshot, conf, id) ? ST_INVALID : listener_start(b, conf, snapshot, &l);
     if (has_tls)
-        tls_watch_set_alarm(id, st == ST_INVALID && conf_listener_names_certificate(snapshot, conf) ? TLS_WATCH_CLOSED
-                                                                                                    : NULL);
+        tls_watch_report_load(id, st == ST_INVALID && conf_listener_names_certificate(snapshot, conf) ? TLS_WATCH_CLOSED
+                                                                                                      : NULL);
     if (st != ST_OK)
         return st == ST_INVALID ? ST_OK : st;
     listener_add(b, l);
