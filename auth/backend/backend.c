@@ -12,7 +12,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
 
-enum { RETRY_MS = 1000 };
+enum { RETRY_MS = 1000, REPLACE_MS = 5000 };
 
 struct backend_connection {
     struct backend_connection *next;
@@ -122,11 +122,23 @@ static bool has_odd_value(const struct backend_request *r)
     return false;
 }
 
-static enum status ask_on(struct backend *b, struct backend_connection *c, struct backend_request *r)
+/* The fault may be in the connection, such as a prepared statement of a table that has changed since. */
+static bool should_replace(struct backend *b, const struct backend_request *r)
+{
+    return !has_odd_value(r) && clock_monotonic_ms() >= atomic_load(&b->replace_ms);
+}
+
+static enum status ask_on(struct backend *b, struct backend_connection *c, struct backend_request *r, bool is_new)
 {
     enum status st = b->driver->ask(b, c->driver, r, clock_monotonic_ms() + b->o.query_timeout_ms, &r->rows, r->error,
                                     sizeof(r->error));
 
+    if (st == ST_INVALID && is_new) { /* the statement itself fails, so more reconnects would only load the server */
+        atomic_store(&b->replace_ms, clock_monotonic_ms() + REPLACE_MS);
+    } else if (st == ST_INVALID && !r->rows &&
+               should_replace(b, r)) { /* with rows, only LDAP's separate bind has failed */
+        st = ST_CLOSED;
+    }
     if (st == ST_OK)
         server_health_succeeded(&b->health);
     else if (st != ST_CLOSED && !(st == ST_INVALID && has_odd_value(r)))
@@ -146,13 +158,13 @@ static void run(struct job *j)
 
     r->st = ST_CLOSED;
     if (c)
-        r->st = ask_on(b, c, r);
+        r->st = ask_on(b, c, r, false);
     if (r->st != ST_CLOSED)
         return;
     /* There was none, or it had ended since: those beside it are as old. */
     drop_idle(b);
     c = connect_new(b, r->error, sizeof(r->error));
-    r->st = c ? ask_on(b, c, r) : ST_IO;
+    r->st = c ? ask_on(b, c, r, true) : ST_IO;
     if (r->st == ST_CLOSED) /* a new connection has ended at once */
         server_health_failed(&b->health, r->error);
 }

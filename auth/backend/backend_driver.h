@@ -25,6 +25,7 @@ struct backend {
     struct server_health          health;
     struct job                    probe;
     atomic_ullong                 try_again_ms;     /* monotonic; while it cannot be reached */
+    atomic_ullong                 replace_ms;       /* monotonic: from then on, a refused statement may cost a reconnect */
 };
 
 struct backend_driver {
