@@ -9,8 +9,13 @@
  */
 #include "broker/lib/base/base.h"
 
+/* What ends an alarm that an earlier user of the server has raised. */
+enum inherited_alarm { INHERITED_NONE, INHERITED_UNTIL_CONNECTED, INHERITED_UNTIL_ANSWERED };
+
 struct server_health {
+    struct server_health *next;
     char         *name;
+    atomic_uint   inherited; /* enum inherited_alarm */
     atomic_bool   is_unreachable;
     atomic_uint   failures; /* in a row */
     atomic_bool   is_down;
@@ -20,7 +25,7 @@ struct server_health {
 
 /* `name` is copied: "redis db:6379". */
 void server_health_init(struct server_health *h, const char *name);
-/* Ends its alarm. All zero is fine. */
+/* Ends its alarm, or leaves it to another user of the same server, as after a reload. All zero is fine. */
 void server_health_fini(struct server_health *h);
 
 /* A request was answered. */
