@@ -7,8 +7,10 @@
 
 #include "auth/authn/grants.h"
 #include "auth/backend/backend.h"
+#include "auth/directory_name.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 
 static const char *setting(const struct conf_authenticator *conf, const char *key, const char *dflt)
@@ -91,6 +93,59 @@ static bool is_attribute_true(const json_t *row, const char *name, bool when_abs
     return value ? grants_is_true(json_string_view(value)) : when_absent;
 }
 
+/* ---- the directory's spelling of the user name ---- */
+
+struct spelling {
+    struct view sent, best;
+    unsigned    rank;
+};
+
+/* The lowest rank stands for the rest of the directory's matching rule, such as Unicode normalization. */
+static void rank_spelling(struct spelling *s, struct view candidate)
+{
+    struct view sent = text_trim(s->sent);
+    bool        is_alike = candidate.len == sent.len && strncasecmp(candidate.p, sent.p, sent.len) == 0;
+    unsigned    rank = 1u + is_alike + view_eq(candidate, s->sent);
+
+    if (rank > s->rank) {
+        s->best = candidate;
+        s->rank = rank;
+    }
+}
+
+/* `term` is ATTRIBUTE=PREFIX${username}SUFFIX. */
+static void rank_values_of_term(struct spelling *s, char *term, const json_t *row)
+{
+    const char   *attribute = strsep(&term, "=");
+    const char   *placeholder = term ? strstr(term, "${username}") : NULL;
+    const json_t *values = placeholder ? backend_attribute(row, attribute) : NULL;
+
+    for (size_t i = 0; values && i < max_size(json_array_size(values), 1); i++) {
+        struct view value = json_string_view(json_is_array(values) ? json_array_get(values, i) : values);
+        size_t      fixed = strlen(term) - strlen("${username}");
+
+        if (value.len > fixed)
+            rank_spelling(s, (struct view){ value.p + (placeholder - term), value.len - fixed });
+    }
+}
+
+static void note_directory_name(const struct conf_authenticator *conf, struct client_info *ci, const json_t *row)
+{
+    struct spelling s = { .sent = ci->username, .best = ci->username };
+    struct buffer   search = { 0 };
+
+    buffer_printf(&search, "%s,%s%c", conf->base_dn, conf_value_is_scalar(conf->filter) ? conf->filter->text : "",
+                  '\0');
+    for (char *rest = search.data, *term; (term = strsep(&rest, "(), ")) != NULL;)
+        rank_values_of_term(&s, term, row);
+    buffer_fini(&search);
+    if (view_eq(s.best, s.sent))
+        return;
+    client_info_set_attr(ci, VIEW(DIRECTORY_NAME_ATTR), s.best);
+    if (!client_info_override(ci)) /* an override, even an empty one, has the bans checked again */
+        client_info_set_override(ci, VIEW(""), VIEW(""));
+}
+
 enum verdict directory_judge(const struct conf_authenticator *conf, struct auth_login *l, const json_t *rows)
 {
     bool          binds = *directory_bind_password(conf) != '\0';
@@ -110,5 +165,6 @@ enum verdict directory_judge(const struct conf_authenticator *conf, struct auth_
         return login_refuse(l, REFUSED_BAD_PASSWORD);
     }
     l->client->superuser = is_attribute_true(row, setting(conf, "is_superuser_attribute", "isSuperuser"), false);
+    note_directory_name(conf, l->client, row);
     return VERDICT_ACCEPT;
 }

@@ -9,6 +9,7 @@
 #include "auth/authz/acl_raw.h"
 #include "auth/authz/acl_source.h"
 #include "auth/changes.h"
+#include "auth/directory_name.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
@@ -326,6 +327,9 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
         answer = ask_entry(ACL_FOR_CLIENTID, q->client->client_id, q, why);
         if (answer == ACL_IGNORE && q->client->has_username)
             answer = ask_entry(ACL_FOR_USERNAME, q->client->username, q, why);
+        if (answer == ACL_IGNORE && directory_name_of(q->client).len > 0 && !q->grants &&
+            ask_entry(ACL_FOR_USERNAME, directory_name_of(q->client), q, NULL) == ACL_DENY)
+            answer = ask_entry(ACL_FOR_USERNAME, directory_name_of(q->client), q, why);
         if (answer == ACL_IGNORE)
             answer = ask_entry(ACL_FOR_ALL, VIEW_NONE, q, why);
     }

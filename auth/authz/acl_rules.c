@@ -5,6 +5,7 @@
 
 #include "auth/acl_topic_check.h"
 #include "auth/client_info.h"
+#include "auth/directory_name.h"
 #include "broker/lib/base/arena_small.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/expr/regex.h"
@@ -172,6 +173,13 @@ static bool field_matches(const struct acl_who *who, const struct client_info *c
     return false;
 }
 
+static bool directory_name_matches(const struct acl_who *who, const struct client_info *client)
+{
+    struct view name = directory_name_of(client);
+
+    return name.len > 0 && view_eq_str(who->field, "username") && any_item(name, who, true);
+}
+
 /* when_too_hard: what an expression is that this client's name keeps busy for too long. A rule that denies then
  * denies, one that allows does not. */
 bool acl_who_matches(const struct acl_who *who, const struct client_info *client, bool when_too_hard)
@@ -185,7 +193,7 @@ bool acl_who_matches(const struct acl_who *who, const struct client_info *client
     case ACL_WHO_REGEX: /* when_too_hard is true for a deny rule, which holds for a claimed name too */
         if (UNLIKELY(client_info_name_is_unproved(client)) && !when_too_hard && view_eq_str(who->field, "username"))
             return false;
-        return field_matches(who, client, when_too_hard);
+        return field_matches(who, client, when_too_hard) || (when_too_hard && directory_name_matches(who, client));
     case ACL_WHO_NETWORK: return netmask_contains(&who->network, &client->peer_host);
     case ACL_WHO_AND:
         for (const struct acl_who *part = who->parts; part; part = part->next)
@@ -213,6 +221,16 @@ static bool topics_match(const struct acl_rule *rule, const struct acl_question 
     return false;
 }
 
+static bool topics_match_directory_name(const struct acl_rule *rule, const struct acl_question *q)
+{
+    struct client_info  client = *q->client;
+    struct acl_question renamed = *q;
+
+    client.username = directory_name_of(q->client);
+    renamed.client = &client;
+    return topics_match(rule, &renamed);
+}
+
 static bool rule_matches(const struct acl_rule *rule, const struct acl_question *q)
 {
     const struct auth_access *a = q->access;
@@ -221,12 +239,15 @@ static bool rule_matches(const struct acl_rule *rule, const struct acl_question 
         return false;
     if (a->action == AUTH_PUBLISH && !(rule->retain & (a->retain ? ACL_RETAIN_YES : ACL_RETAIN_NO)))
         return false;
-    return acl_who_matches(rule->who, q->client, !rule->allow) && topics_match(rule, q);
+    if (!acl_who_matches(rule->who, q->client, !rule->allow))
+        return false;
+    return topics_match(rule, q) ||
+           (!rule->allow && directory_name_of(q->client).len > 0 && topics_match_directory_name(rule, q));
 }
 
 const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_question *q)
 {
-    bool gated = r->count >= GATED_FROM;
+    bool gated = r->count >= GATED_FROM && directory_name_of(q->client).len == 0;
 
     if (UNLIKELY(q->grants != NULL)) {
         for (size_t i = 0; i < r->count; i++)

@@ -12,6 +12,7 @@
 #include <time.h>
 
 #include "auth/client_info.h"
+#include "auth/directory_name.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/node_state.h"
@@ -373,11 +374,19 @@ static bool in_force(const struct entry *e, uint64_t now_s)
     return e && now_s < e->ban.until_s;
 }
 
+static bool username_matches(const struct entry *e, const struct client_info *ci)
+{
+    struct view other = directory_name_of(ci);
+
+    return regex_search(e->regex, ci->username, 0, NULL) != REGEX_NO_MATCH ||
+           (other.len > 0 && regex_search(e->regex, other, 0, NULL) != REGEX_NO_MATCH);
+}
+
 static bool pattern_matches(const struct entry *e, const struct client_info *ci, const struct sockaddr_storage *peer)
 {
     switch (e->ban.as) {
     case BAN_CLIENTID_RE:  return regex_search(e->regex, ci->client_id, 0, NULL) != REGEX_NO_MATCH;
-    case BAN_USERNAME_RE:  return ci->has_username && regex_search(e->regex, ci->username, 0, NULL) != REGEX_NO_MATCH;
+    case BAN_USERNAME_RE:  return ci->has_username && username_matches(e, ci);
     case BAN_PEERHOST_NET: return !IN6_IS_ADDR_UNSPECIFIED(&ci->peer_host) && peer_network_contains(&e->network, peer);
     default:               return false;
     }
@@ -403,6 +412,9 @@ static const struct entry *ban_of(const struct client_info *ci, uint64_t now_s, 
     if (in_force(e, now_s) && (!operators_only || is_operator_ban(&e->ban)))
         return e;
     e = ci->has_username ? find(&name) : NULL;
+    if (in_force(e, now_s))
+        return e;
+    e = directory_name_of(ci).len > 0 ? find(&(struct key){ BAN_USERNAME, directory_name_of(ci) }) : NULL;
     if (in_force(e, now_s))
         return e;
     peer_host_to_text(&peer, text, sizeof(text));
