@@ -3,6 +3,7 @@
 
 #include "auth/authz/acl_builtin.h"
 #include "auth/client_acl.h"
+#include "auth/directory_name.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/expr/variform.h"
 
@@ -64,8 +65,8 @@ enum standing acl_standing_in(const struct acl_step *s, const struct client_info
 {
     if (acl_who_matches(s->who, client, false) && precondition_holds(s, client, proved_variable))
         return STANDING_FULL;
-    return client_info_name_is_unproved(client) && acl_who_matches(s->who, client, true) &&
-                   precondition_holds(s, client, variable)
+    return (client_info_name_is_unproved(client) || directory_name_of(client).len > 0) &&
+                   acl_who_matches(s->who, client, true) && precondition_holds(s, client, variable)
                ? STANDING_CLAIMED
                : STANDING_NONE;
 }
