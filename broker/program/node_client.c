@@ -8,6 +8,7 @@
 
 #include "bridge/azure/diagnosis.h"
 #include "bridge/azure/key_vault.h"
+#include "broker/admin/settings/acl_edits.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
@@ -31,6 +32,7 @@ int program_check(const struct options *o)
     if (st == ST_OK) {
         ctl_find_invalid(conf, &report);
         conf_find_hidden(&source, conf, &report);
+        acl_edits_find_hidden(&source, conf, false, &report);
         dry_run(conf, &report);
     }
     conf_report_print(&report, stdout);

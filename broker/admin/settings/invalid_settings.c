@@ -6,6 +6,7 @@
 #include "auth/authorize.h"
 #include "bridge/bridge.h"
 #include "bridge/devices/service/devices.h"
+#include "broker/admin/settings/acl_edits.h"
 #include "broker/admin/settings/base_edits.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection.h"
@@ -121,6 +122,7 @@ static json_t *wanted_hidden(const struct broker *b)
 
     conf_report_init(&report);
     conf_find_hidden(&b->source, b->conf, &report);
+    acl_edits_find_hidden(&b->source, b->conf, true, &report);
     base_edits_find_hidden(b, &report);
     want_alarms(wanted, &report, CONF_WARNING, HIDDEN_PREFIX);
     return wanted;
