@@ -161,6 +161,21 @@ void ctl_admins_password(const struct ctl_request *r, struct ctl_reply *reply)
            "/change_pwd");
 }
 
+static void print_remaining_keys(const struct ctl_request *r, struct ctl_reply *reply, bool is_sso)
+{
+    json_t *creator = json_sprintf("%s%s", is_sso ? "oidc:" : "", r->args[0]), *keys = NULL, *key;
+    size_t  i;
+
+    (void)r->node->rest("GET", "/api_key", NULL, &keys);
+    json_array_foreach(keys, i, key) {
+        if (json_equal(json_object_get(key, "created_by"), creator))
+            buffer_printf(&reply->text, "Warning: the API key %s, which this user has created, remains.\n",
+                          json_string_value(json_object_get(key, "name")));
+    }
+    json_decref(keys);
+    json_decref(creator);
+}
+
 void ctl_admins_delete(const struct ctl_request *r, struct ctl_reply *reply)
 {
     bool is_sso = r->arg_count > 1 && strcmp(r->args[1], "oidc") == 0;
@@ -169,6 +184,8 @@ void ctl_admins_delete(const struct ctl_request *r, struct ctl_reply *reply)
         ctl_fail(reply, "Error: the backend is local or oidc");
     else
         change(r, reply, "DELETE", NULL, "/users", r->args[0], is_sso ? "?backend=oidc" : "");
+    if (reply->exit_code == 0 && !r->json)
+        print_remaining_keys(r, reply, is_sso);
 }
 
 void ctl_admins_mfa(const struct ctl_request *r, struct ctl_reply *reply)

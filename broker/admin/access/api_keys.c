@@ -2,7 +2,7 @@
  * api_keys.c - API keys, also those of api_key.bootstrap_file. Declared in identity.h.
  *
  *   api_keys   key                          { "name", "hash", "salt", "role", "desc", "enable", "expires", "created_at",
- *                                             "scopes", "file_role", "file_scopes" }
+ *                                             "created_by", "scopes", "file_role", "file_scopes" }
  *   features   deleted_api_key, NUL, key    the last row of a deleted key of the file
  */
 #include <stdatomic.h>
@@ -49,6 +49,8 @@ static json_t *key_shown(const char *key, const json_t *row)
                           (int)has_expired(row), "role", json_text_at(row, "role"));
 
     (void)json_object_set_new(o, "scopes", scopes_as_json(account_scopes(row)));
+    if (*json_text_at(row, "created_by"))
+        (void)json_object_set_new(o, "created_by", json_string(json_text_at(row, "created_by")));
     put_time(o, "expired_at", json_integer_value(json_object_get(row, "expires")));
     put_time(o, "created_at", json_integer_value(json_object_get(row, "created_at")));
     return o;
@@ -100,6 +102,8 @@ static json_t *key_row(const struct api_key *k, struct view secret)
                     role_name(k->role), "desc", k->description, "enable", (int)k->enable, "expires", k->expires_s,
                     "created_at", (json_int_t)(clock_unix_ms() / 1000));
     account_set_scopes(row, "scopes", k->scopes);
+    if (k->creator)
+        (void)json_object_set_new(row, "created_by", json_string(k->creator));
     return row;
 }
 

@@ -106,6 +106,7 @@ MUST_USE bool password_is_good(const char *password);
 struct api_key {
     const char *name;
     const char *description;
+    const char *creator;       /* a user's key, for keys_add(); NULL: unknown */
     bool        enable;
     json_int_t  expires_s;     /* since 1970; 0: never */
     enum role   role;

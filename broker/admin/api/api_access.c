@@ -10,6 +10,7 @@
 #include "broker/admin/signon/signon.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/node_state.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/base/version.h"
 #include "broker/lib/expr/json_text.h"
 #include "cluster/link/links.h"
@@ -275,6 +276,18 @@ void api_users_change(struct call *c)
         reply_json(c, 200, users_get(user));
 }
 
+static void log_remaining_keys(const char *user)
+{
+    json_t *keys = keys_list(), *key;
+    size_t  i;
+
+    json_array_foreach(keys, i, key) {
+        if (strcmp(json_text_at(key, "created_by"), user) == 0)
+            log_warn(NULL, "api_key_outlives_its_creator name=%s user=\"%s\"", json_text_at(key, "name"), user);
+    }
+    json_decref(keys);
+}
+
 void api_users_delete(struct call *c)
 {
     char        user[IDENTITY_NAME_MAX + 1];
@@ -287,6 +300,8 @@ void api_users_delete(struct call *c)
         return;
     }
     st = users_delete(user);
+    if (st == ST_OK)
+        log_remaining_keys(user);
     if (st == ST_DENIED)
         reply_error(c, 400, "NOT_ALLOWED", "Cannot delete the last administrator");
     else if (st != ST_OK)
@@ -385,6 +400,7 @@ void api_keys_add(struct call *c)
     }
     if (!read_key(c, NULL, &k))
         return;
+    k.creator = c->who.name;
     st = keys_add(&k, key, secret);
     if (st != ST_OK) {
         if (st == ST_EXISTS)

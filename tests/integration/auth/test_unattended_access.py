@@ -1,0 +1,99 @@
+"""Back ends recover by themselves, and changes that leave a way in are reported."""
+import hashlib
+import json
+
+from support.mqtt.mqtt_raw import DISCONNECT, Client
+from support.nodes.api import Api
+from support.nodes.broker import Broker
+from support.nodes.ctl import ctl, ok, run
+from support.nodes.login import code, may_publish
+from support.nodes.ports import free_port
+from support.servers.databases import Ldap, Postgres
+from support.waiting import eventually
+
+PASSWORD = "a-long-Passw0rd"
+SECURE = f"profile = secure\ndashboard.default_password = {PASSWORD}\n"
+BANNED = 0x8A
+
+
+def authentication(backend, db, **more):
+    return "authentication = " + json.dumps([{"mechanism": "password_based", "backend": backend, "server": f"127.0.0.1:{db.port}",
+                                              "username": db.user, "password": db.password, "query_timeout": "1m", **more}]) + "\n"
+
+
+def test_logins_go_on_after_a_column_changes_its_type():
+    digest = hashlib.sha256(b"pw").hexdigest()
+    with Postgres(["CREATE TABLE users (name TEXT, password_hash VARCHAR(100))", f"INSERT INTO users VALUES ('a', '{digest}'), ('b', '{digest}')"]) as db, \
+            Broker(SECURE + authentication("postgresql", db, database=db.database, query="SELECT password_hash FROM users WHERE name = ${username}")) as b:
+        assert code(b, "a", "pw") == 0
+        db.query("ALTER TABLE users ALTER COLUMN password_hash TYPE text")
+        assert code(b, "b", "pw") == 0
+
+
+def test_the_alarm_of_a_back_end_outlasts_a_change_of_its_settings():
+    source = {"type": "http", "method": "post", "url": f"http://127.0.0.1:{free_port()}/"}
+    with Broker(SECURE) as b:
+        api = Api(b).login("admin", PASSWORD)
+
+        def alarms(activated):
+            return [a["activate_at"] for a in api.get("/alarms", activated=activated).json["data"] if a["name"].startswith("backend/")]
+
+        assert api.post("/authorization/sources", source).status == 204
+        raised = b.hurry_until(lambda: alarms("true"), step=5)
+        assert api.put("/authorization/sources/http", source | {"request_timeout": "7s"}).status == 204
+        for _ in range(3):
+            b.advance_clock(10)
+        assert (alarms("true"), alarms("false")) == (raised, [])
+        assert api.delete("/authorization/sources/http").status == 204
+        eventually(lambda: not alarms("true"))
+
+
+def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule():
+    people = [f"dn: uid={u},{Ldap.base}\nobjectClass: inetOrgPerson\nuid: {u}\ncn: {u}\nsn: {u}\nuserPassword: pw" for u in ("anna", "ben")]
+    rules = '{deny, {username, "nobody"}, all, ["#"]}. ' * 8 + """{deny, {username, "anna"}, all, ["file"]}.
+        {deny, all, all, ["own/${username}"]}. {allow, all, all, ["home/${username}"]}. {deny, all, all, ["home/#"]}. {allow, all}."""
+    with Ldap(people) as db, Broker(SECURE + authentication("ldap", db, base_dn=db.base, filter="(uid=${username})", method={"type": "bind"}) + f"""
+            authorization.sources = [{{ type = built_in_database }}, {{ type = file, rules = {json.dumps(rules)} }}]
+            authorization.roles.limited {{ match.username = anna, rules = [{{ permission = deny, action = all, topic = role }}] }}""") as b:
+        api, topics = Api(b).login("admin", PASSWORD), ["file", "stored", "role", "own/anna"]
+        assert api.post("/authorization/sources/built_in_database/rules/users",
+                        [{"username": "anna", "rules": [{"permission": "deny", "action": "all", "topic": "stored"}]}]).status == 204
+        spellings = "anna", "Anna", " anna ", "\N{FULLWIDTH LATIN SMALL LETTER A}nna"
+        for name in spellings:
+            assert [topic for topic in [*topics, f"home/{name}"] if may_publish(b, topic, name, "pw")] == [f"home/{name}"]
+        assert all(may_publish(b, topic, "Ben", "pw") for topic in topics)
+        with Client(b.port()) as c:
+            assert c.connect("connected", username="ANNA", password="pw").code == 0
+            assert api.post("/banned", {"as": "username", "who": "anna"}).status == 200
+            c.expect(DISCONNECT)
+        assert [code(b, name, "pw") for name in (*spellings, "Ben")] == [BANNED] * 4 + [0]
+
+
+def test_an_edit_of_an_acl_file_that_the_api_has_replaced_is_reported():
+    b = Broker(SECURE)
+    acl, warning = b.folder / "acl.conf", "acl.conf has no effect"
+    acl.write_text("{allow, all}.\n")
+    with b:
+        def save(rules):
+            assert Api(b).login("admin", PASSWORD).put("/authorization/sources/file", {"type": "file", "rules": rules}).status == 204
+
+        save('{allow, all, all, ["plant/#"]}.')
+        acl.write_text("{deny, all}.\n")
+        assert warning in run("check", "-c", b.conf_file, "--data", b.data_dir).stdout
+        assert warning in ctl(b, "conf", "reload").stdout
+        b.restart()
+        assert warning in ok(b, "alarms", "list")
+        save('{deny, all, all, ["#"]}.')
+        assert warning not in ok(b, "conf", "reload")
+
+
+def test_deleting_an_administrator_names_the_api_keys_that_remain():
+    with Broker(SECURE) as b:
+        ok(b, "admins", "add", "leaver", PASSWORD, "", "administrator")
+        admin = Api(b).login("admin", PASSWORD)
+        assert Api(b).login("leaver", PASSWORD).post("/api_key", {"name": "script"}).status == 200
+        assert admin.post("/api_key", {"name": "monitor"}).status == admin.put("/api_key/script", {"desc": "edited"}).status == 200
+        said = ok(b, "admins", "del", "leaver")
+        assert "API key script" in said and "monitor" not in said
+        assert {key["name"]: key["created_by"] for key in admin.get("/api_key").json} == {"script": "leaver", "monitor": "admin"}
+        eventually(lambda: "api_key_outlives_its_creator name=script" in b.log_text())
