@@ -64,9 +64,16 @@ async function user(place, name, backend) {
         it.mfa === "totp" && button(place, "Remove", () => api("DELETE", userPath(it, "/mfa")), { kind: "danger", sure: `Let ${name} log in without a second factor?` }))));
 }
 
+function userWithKeys(u, apiKeys) {
+    const names = apiKeys.filter((k) => k.created_by === (u.backend === "oidc" ? "oidc:" : "") + u.username).map((k) => k.name);
+
+    return `the user ${u.username}${names.length ? `, whose API keys (${names.join(", ")}) remain` : ""}`;
+}
+
 async function users(place, [name, backend = "local"]) {
     if (name) return user(place, name, backend);
     const scopes = await scopesControl("/user_scopes");
+    const apiKeys = mayChange() && has("GET /api_key") ? await get("/api_key") : [];
     const form = h("form.bar", {},
         field("User name", h("input", { name: "username", required: true, autocomplete: "off" })),
         field("Password", h("input", { name: "password", type: "password", required: true, autocomplete: "new-password" })),
@@ -79,7 +86,7 @@ async function users(place, [name, backend = "local"]) {
         ["User", (u) => linkIfAdministrator(`users/${encodeURIComponent(u.username)}/${u.backend}`, u.username)],
         ["Login", (u) => (u.backend === "oidc" ? "single sign-on" : "password") + (u.mfa === "totp" ? " and TOTP" : "")],
         ["Role", (u) => u.role], ["Scopes", scopesText], ["Description", (u) => u.description],
-        ["", (u) => remove(place, `the user ${u.username}`, userPath(u))],
+        ["", (u) => remove(place, userWithKeys(u, apiKeys), userPath(u))],
     ], await get("/users"), "Nobody may log in.")), await secondFactorPolicy(place));
     return undefined;
 }
@@ -118,7 +125,7 @@ async function keys(place, [name]) {
     const refresh = async () => list.replaceChildren(table([
         ["Name", (k) => linkIfAdministrator(`keys/${encodeURIComponent(k.name)}`, k.name)], ["Key", (k) => h("code", {}, k.api_key)], ["Role", (k) => k.role], ["Scopes", scopesText],
         ["Status", (k) => k.expired ? pill("expired", "bad") : k.enable ? pill("enabled", "good") : pill("disabled")], ["Created", (k) => when(k.created_at)],
-        ["Last day", (k) => lastDayOf(k) || "no expiry"],
+        ["Created by", (k) => k.created_by ?? "unknown"], ["Last day", (k) => lastDayOf(k) || "no expiry"],
         ["", (k) => remove(place, `the key ${k.name}`, `/api_key/${encodeURIComponent(k.name)}`)],
     ], await get("/api_key"), "There are no API keys."));
 
