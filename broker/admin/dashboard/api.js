@@ -34,22 +34,61 @@ export const session = {
 // A viewer may only read, so pages offer a viewer nothing else.
 export const mayChange = () => session.role === "administrator";
 
+const SILENCE_MS = 5000;
+let answers = 0;    // so far, to any request
+let probe = null;
+
+const noAnswer = () => new ApiError(0, "NO_ANSWER", "The node does not answer. Is it running?");
+
+// A read may take long while the node answers others. After SILENCE_MS without any answer, a probe gets as long again.
+function watchRead() {
+    const controller = new AbortController();
+    let seen = answers;
+    const timer = setInterval(async () => {
+        const before = seen;
+
+        seen = answers;
+        if (answers !== before) return;
+        probe ??= send("GET", "/whoami", undefined, undefined, AbortSignal.timeout(SILENCE_MS)).catch(() => null).finally(() => { probe = null; });
+        await probe;
+        if (answers === before) controller.abort();
+    }, SILENCE_MS);
+
+    return { signal: controller.signal, stop: () => clearInterval(timer) };
+}
+
 // The answer as it comes; `body` is text or FormData.
-export async function send(method, path, body, type = "application/json") {
+export async function send(method, path, body, type = "application/json", signal = undefined) {
     const headers = { Accept: type };
 
     if (session.token) headers.Authorization = `Bearer ${session.token}`;
     if (body !== undefined && !(body instanceof FormData)) headers["Content-Type"] = type;
     try {
-        return await fetch(`/api/v5${path}`, { method, headers, body });
+        const answer = await fetch(`/api/v5${path}`, { method, headers, body, signal });
+
+        answers++;
+        return answer;
     } catch {
-        throw new ApiError(0, "NO_ANSWER", "The node does not answer. Is it running?");
+        throw noAnswer();
+    }
+}
+
+async function exchange(method, path, body, type) {
+    const watch = method === "GET" ? watchRead() : null;
+
+    try {
+        const answer = await send(method, path, body, type, watch?.signal);
+
+        return [answer, await answer.text()];
+    } catch {
+        throw noAnswer();
+    } finally {
+        watch?.stop();
     }
 }
 
 export async function api(method, path, body, type = "application/json") {
-    const answer = await send(method, path, body === undefined || body instanceof FormData || type !== "application/json" ? body : JSON.stringify(body), type);
-    const text = await answer.text();
+    const [answer, text] = await exchange(method, path, body === undefined || body instanceof FormData || type !== "application/json" ? body : JSON.stringify(body), type);
     const missing = answer.headers.get("X-Missing-Nodes");
 
     if (missing) dispatchEvent(new CustomEvent("missing", { detail: missing }));

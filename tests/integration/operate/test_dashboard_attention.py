@@ -1,22 +1,55 @@
-"""The order of the overview's "Needs attention", without a browser."""
+"""The order and the severities of the overview's "Needs attention", and the time limit of reads, without a browser."""
 import json
 import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 DASHBOARD = Path(__file__).parents[3] / "broker/admin/dashboard"
-SCRIPT = """
+BROWSER = """
 globalThis.window = globalThis;
 globalThis.sessionStorage = globalThis.localStorage = { getItem: () => null };
+"""
+SCRIPT = """
 const { byCause } = await import("./pages/attention.js");
 const entries = (causes) => byCause(causes.map((cause) => ({ cause }))).map(([, all]) => all.map((finding) => finding.cause));
 console.log(JSON.stringify([entries(["nodes", "disk_reserve", "quorum"]), entries(["nodes", "disk_reserve"])]));
 """
 
 
-def test_a_lost_quorum_comes_first_and_heads_the_stopped_nodes(tmp_path):
+def run_script(tmp_path, script):
     folder = shutil.copytree(DASHBOARD, tmp_path / "dashboard")
     (folder / "package.json").write_text('{"type": "module"}')
-    lost, held = json.loads(subprocess.check_output(["node", "--input-type=module", "-e", SCRIPT], cwd=folder, timeout=60))
+    return json.loads(subprocess.check_output(["node", "--input-type=module", "-e", BROWSER + script], cwd=folder, timeout=60))
+
+
+def test_a_cause_has_the_severity_of_its_worst_alarm(tmp_path):
+    assert run_script(tmp_path, """
+        const { kindOf } = await import("./pages/attention.js");
+        const findings = [undefined, { severity: "warning" }, { severity: "critical" }].map((alarm) => ({ cause: "backlog/http:a", alarm }));
+        console.log(JSON.stringify([kindOf(findings.slice(0, 2)), kindOf(findings)]));""") == ["warn", "bad"]
+
+
+@pytest.mark.parametrize("is_alive, result", [(True, "late"), (False, "NO_ANSWER")])
+def test_a_slow_read_fails_only_if_the_node_answers_nothing(tmp_path, is_alive, result):
+    """The read is answered after the second probe, if the server answers probes."""
+    assert run_script(tmp_path, f"const isAlive = {json.dumps(is_alive)};" + """
+        const { get } = await import("./api.js");
+        const { fetch: realFetch, setInterval: realInterval } = globalThis;
+        let slow, probes = 0;
+        const server = (await import("node:http")).createServer((request, response) => {
+            if (request.url.endsWith("/slow")) slow = response;
+            else if (isAlive && response.end() && slow && ++probes === 2) slow.end("late");
+        });
+        await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+        globalThis.fetch = (path, options) => realFetch(`http://127.0.0.1:${server.address().port}${path}`, options);
+        globalThis.setInterval = (run, ms) => realInterval(run, ms / 50);
+        console.log(JSON.stringify(await get("/slow").catch((error) => error.code)));
+        process.exit(0);""") == result
+
+
+def test_a_lost_quorum_comes_first_and_heads_the_stopped_nodes(tmp_path):
+    lost, held = run_script(tmp_path, SCRIPT)
     assert lost == [["quorum", "nodes"], ["disk_reserve"]]
     assert held == [["nodes"], ["disk_reserve"]]

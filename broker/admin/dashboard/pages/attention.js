@@ -4,28 +4,31 @@ import { manualLink, placeOfAlarm } from "../manual.js";
 
 const SHOWN = 8;
 
-// The start of a cause's name, its severity, its effect and the next step. The first row that fits counts.
+// The start of a cause's name, its effect and the next step. The first row that fits counts.
 // An alarm that has none of these causes brings its own advice, from alarms.def.
 const CAUSES = [
-    ["quorum", "bad", "Durable messages wait, and settings cannot be changed.", "Start the stopped nodes, or repair the network between them."],
-    ["nodes", "bad", "The other nodes serve its clients. Losing another may cost the quorum.", "Start the node, or remove it with ctl cluster force-leave."],
-    ["pending_restart", "warn", "The old values are still in force.", "Restart each of these nodes, one at a time, or undo the change."],
-    ["peer/", "bad", "Messages for the other side wait on disk until the queue is full.", "Open the site or link for its last error, and restore the line."],
-    ["link/", "warn", "The link works, but falls behind or will fail.", "Open the site or link for the figures."],
-    ["target/", "bad", "Records wait on disk until the action's queue is full.", "Restore the server, or correct the connector's settings."],
-    ["backlog/", "warn", "Records arrive late, or are dropped when the queue is full.", "Open the action for its last error, and repair or speed up its target."],
-    ["stored", "warn", "They are dropped when their retention period ends.", "Repair or speed up the subscriber, or end its session."],
-    ["dead/", "warn", "The target has refused these records. They are kept.", "Read their reasons, repair the cause, and retry them."],
-    ["refused", "warn", "The client's messages do not arrive.", "Open the client for the cause, and correct the device or the rule that refuses it."],
+    ["quorum", "Durable messages wait, and settings cannot be changed.", "Start the stopped nodes, or repair the network between them."],
+    ["nodes", "The other nodes serve its clients. Losing another may cost the quorum.", "Start the node, or remove it with ctl cluster force-leave."],
+    ["pending_restart", "The old values are still in force.", "Restart each of these nodes, one at a time, or undo the change."],
+    ["peer/", "Messages for the other side wait on disk until the queue is full.", "Open the site or link for its last error, and restore the line."],
+    ["link/", "The link works, but falls behind or will fail.", "Open the site or link for the figures."],
+    ["target/", "Records wait on disk until the action's queue is full.", "Restore the server, or correct the connector's settings."],
+    ["backlog/", "Records arrive late, or are dropped when the queue is full.", "Open the action for its last error, and repair or speed up its target."],
+    ["stored", "They are dropped when their retention period ends.", "Repair or speed up the subscriber, or end its session."],
+    ["dead/", "The target has refused these records. They are kept.", "Read their reasons, repair the cause, and retry them."],
+    ["refused", "The client's messages do not arrive.", "Open the client for the cause, and correct the device or the rule that refuses it."],
 ];
 
 function rowOf(cause, alarm) {
-    const own = alarm && [cause, alarm.severity === "critical" ? "bad" : "warn", alarm.effect, alarm.remedy];
+    const own = alarm && [cause, alarm.effect, alarm.remedy];
 
-    return CAUSES.find(([start]) => cause.startsWith(start)) ?? own ?? [cause, "warn", undefined, "Open the page for the details."];
+    return CAUSES.find(([start]) => cause.startsWith(start)) ?? own ?? [cause, undefined, "Open the page for the details."];
 }
 
-export const isCritical = (cause, alarm) => rowOf(cause, alarm)[1] === "bad";
+export const isCritical = (alarm) => alarm.severity === "critical";
+
+// Only alarms.def makes a cause critical.
+export const kindOf = (findings) => findings.some(({ alarm }) => alarm && isCritical(alarm)) ? "bad" : "warn";
 
 // The cause of an alarm. `targetOf(id)` names the cause if that action or source waits for its server.
 export function causeOfAlarm({ name }, targetOf) {
@@ -43,7 +46,8 @@ export function causeOfAlarm({ name }, targetOf) {
 
 function entry(cause, [first, ...others]) {
     const alarms = [first, ...others].map((finding) => finding.alarm).filter(Boolean);
-    const [, kind, effect, next] = rowOf(cause, alarms.find((alarm) => alarm.name === cause) ?? alarms[0]);
+    const kind = kindOf([first, ...others]);
+    const [, effect, next] = rowOf(cause, alarms.find((alarm) => alarm.name === cause) ?? alarms[0]);
     const times = [first, ...others].map((finding) => finding.since).filter(Boolean);
     const link = (finding) => h("a", { href: `#/${finding.page}` }, finding.text);
 

@@ -45,7 +45,7 @@ async function alarms(active, actions) {
     const problems = data.map((alarm) =>
         [`${alarm.message} (${alarm.name} on ${alarm.node})`, "alarms", causeOfAlarm(alarm, targetOf), new Date(alarm.activate_at).getTime(), alarm]);
 
-    return verdict(data.length ? `${number(meta.count ?? data.length)} active` : "none", problems, problems.some(([, , cause, , alarm]) => isCritical(cause, alarm)) ? "bad" : "warn");
+    return verdict(data.length ? `${number(meta.count ?? data.length)} active` : "none", problems, data.some(isCritical) ? "bad" : "warn");
 }
 
 async function certificates(active) {
@@ -111,6 +111,7 @@ export function showHealth(place, picture) {
     return poll(place, EVERY_MS, async () => {
         const active = get("/alarms", { activated: true, limit: 1000 });
         const actions = actionsWithMetrics();
+        const refusals = refused().catch(() => []);
         const checks = [["Nodes", "nodes", nodes()], ["Quorum", "nodes", quorum()], ["Oldest backlog", "connectors", backlog(actions)], ["Alarms", "alarms", alarms(active, actions)],
             ["Connectors", "connectors", connectors(actions)], ["Certificates", "alarms", certificates(active)]];
         const unknown = (title, page) => (error) => verdict("unknown", [[`${title}: ${error.message}`, page]], "warn");
@@ -122,7 +123,7 @@ export function showHealth(place, picture) {
             results.push(result);
         }
         // An alarm does not head the entry of a cause that a page shows better.
-        const findings = [...results.flatMap((result) => result.problems), ...await refused().catch(() => [])].map(([text, page, cause = text, since, alarm]) => ({ text, page, cause, since, alarm }))
+        const findings = [...results.flatMap((result) => result.problems), ...await refusals].map(([text, page, cause = text, since, alarm]) => ({ text, page, cause, since, alarm }))
             .sort((a, b) => (a.page === "alarms") - (b.page === "alarms") || b.page.includes("/connectors/") - a.page.includes("/connectors/"));
 
         update(tiles, h("div.tiles", {}, checks.map(([title, page], i) => h(`a.tile.${results[i].kind}`, { href: `#/${page}` }, h("div.name", {}, title), h("div.status", {}, results[i].text), results[i].note && h("small", {}, results[i].note)))));
