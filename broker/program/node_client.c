@@ -8,6 +8,7 @@
 
 #include "bridge/azure/diagnosis.h"
 #include "bridge/azure/key_vault.h"
+#include "broker/admin/settings/acl_edits.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/admin/settings/release_changes.h"
 #include "broker/core/broker.h"
@@ -33,6 +34,7 @@ int program_check(const struct options *o)
         ctl_find_invalid(conf, &report);
         conf_find_hidden(&source, conf, &report);
         release_changes_report(conf, &report);
+        acl_edits_find_hidden(&source, conf, false, &report);
         dry_run(conf, &report);
     }
     conf_report_print(&report, stdout);
