@@ -31,6 +31,7 @@ struct fleet_host {
     void (*run_command)(struct view words, struct buffer *text, int *exit_code);
     void (*audit)(struct broker *b, const struct fleet_audit *entry);
     json_t *(*devices)(void);
+    json_t *(*rule_metrics)(void);
 };
 
 /* The node serves, and `host` can be used until fleet_close(). */

@@ -313,3 +313,12 @@ json_t *fleet_layers_compose(const json_t *stack, const char *site, const json_t
     json_decref(named);
     return merged;
 }
+
+const json_t *fleet_setting_at(const json_t *settings, const char *key)
+{
+    for (size_t len; *key; key += len + (key[len] == '.')) {
+        len = strcspn(key, ".");
+        settings = json_object_getn(settings, key, len);
+    }
+    return settings;
+}

@@ -34,6 +34,8 @@ const char *fleet_layers_version(const json_t *stack);
 /* The merged settings, with ${site}, ${site.VARIABLE} and ${bundle.FILE} replaced. NULL: see the reason. */
 json_t *fleet_layers_compose(const json_t *stack, const char *site, const json_t *variables,
                              char reason[static FLEET_REASON_SIZE]);
+/* The value of a key such as "mqtt.max_inflight", borrowed; NULL if there is none. */
+const json_t *fleet_setting_at(const json_t *settings, const char *key);
 /* The name in FLEET_CARRIED_FOLDER of a layer's file. It changes with the content, so a trial leaves the old file alone. */
 struct fleet_label fleet_carried_name(const char *name, const json_t *content);
 /* A value cannot end the string that it stands in, or bring a placeholder of its own. */

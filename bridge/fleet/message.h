@@ -6,7 +6,8 @@
  *
  *   from the cloud     time { unix_ms }
  *                      desired { labels, variables, grants, authorities, renew, bundle_secret?, bundle?, update?, layers?,
- *                                origin?, reverts?, keeps?, predecessor?, takes_refusals? }    cloud/offers.h
+ *                                origin?, reverts?, keeps?, predecessor?, takes_refusals?, takes_findings?,
+ *                                finishes? }                                        cloud/offers.h
  *                      part { sha256, offset, zstd? } | bytes                       part.h
  *                      command { id, words, user }
  *                      log_stored
@@ -16,7 +17,7 @@
  *                      output { id, exit_code } | text
  *   on a connection    request | a certificate request in DER
  *   of its own         issued { generation, proof, authorities, signing_keys, up, down, layers?,
- *                               has_predecessor? } | the certificate in PEM
+ *                               has_predecessor?, guards? } | the certificate in PEM
  *                      refused { reason }
  *
  * Unknown types and fields are ignored.

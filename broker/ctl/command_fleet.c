@@ -613,11 +613,13 @@ bool ctl_only_reads(struct view words, struct buffer *usage)
 static void rollout_line(struct buffer *out, json_t *rollout)
 {
     const json_t *sites = json_object_get(rollout, "sites");
-    size_t        done = 0, superseded = 0;
+    size_t        done = 0, superseded = 0, unproven = 0, unfinished = 0;
 
     for (size_t i = 0; i < json_array_size(sites); i++) {
         done += strcmp(json_text_at(json_array_get(sites, i), "stage"), "done") == 0;
         superseded += strcmp(json_text_at(json_array_get(sites, i), "stage"), "superseded") == 0;
+        unproven += strcmp(json_text_at(json_array_get(sites, i), "stage"), "unproven") == 0;
+        unfinished += json_is_true(json_object_get(json_array_get(sites, i), "awaits_finish"));
     }
     buffer_printf(out, "Rollout(");
     ctl_print_value(out, json_object_get(rollout, "id"));
@@ -625,6 +627,10 @@ static void rollout_line(struct buffer *out, json_t *rollout)
     buffer_printf(out, ", done=%zu/%zu", done, json_array_size(sites));
     if (superseded > 0)
         buffer_printf(out, ", have_a_newer_one=%zu", superseded);
+    if (unproven > 0)
+        buffer_printf(out, ", unproven=%zu", unproven);
+    if (unfinished > 0 && strcmp(json_text_at(rollout, "kind"), "update") == 0)
+        buffer_printf(out, ", await_finish=%zu", unfinished);
     print_fields(out, rollout, (const char *const[]){ "halted_by", "reason", NULL });
     buffer_printf(out, ")\n");
 }
@@ -637,6 +643,27 @@ void ctl_rollouts_list(const struct ctl_request *r, struct ctl_reply *reply)
         list_rows(r, reply, rollouts, "No rollouts.", rollout_line);
 }
 
+static void print_site_of_rollout(struct buffer *out, const json_t *site)
+{
+    const json_t *finding;
+    size_t        i;
+
+    buffer_printf(out, "  Site(");
+    ctl_print_value(out, json_object_get(site, "name"));
+    print_fields(out, site, (const char *const[]){ "stage", "connected", "reason", "version", "bundles", NULL });
+    buffer_printf(out, "%s%s)\n", json_is_true(json_object_get(site, "reports_devices")) ? "" : ", devices=unknown",
+                  json_is_true(json_object_get(site, "awaits_finish")) ? ", awaits_finish=true" : "");
+    json_array_foreach(json_object_get(site, "findings"), i, finding) {
+        buffer_printf(out, "    ");
+        ctl_print_value(out, json_object_get(finding, "kind"));
+        buffer_printf(out, " ");
+        ctl_print_value(out, json_object_get(finding, "name"));
+        buffer_printf(out, " ");
+        ctl_print_value(out, json_object_get(finding, "detail"));
+        buffer_printf(out, "\n");
+    }
+}
+
 /* Takes over `rollout`. */
 static void print_rollout(const struct ctl_request *r, struct ctl_reply *reply, json_t *rollout)
 {
@@ -647,12 +674,8 @@ static void print_rollout(const struct ctl_request *r, struct ctl_reply *reply, 
         return;
     }
     rollout_line(&reply->text, rollout);
-    for (size_t i = 0; i < json_array_size(sites); i++) {
-        buffer_printf(&reply->text, "  Site(");
-        ctl_print_value(&reply->text, json_object_get(json_array_get(sites, i), "name"));
-        print_fields(&reply->text, json_array_get(sites, i), (const char *const[]){ "stage", "connected", "reason", NULL });
-        buffer_printf(&reply->text, ")\n");
-    }
+    for (size_t i = 0; i < json_array_size(sites); i++)
+        print_site_of_rollout(&reply->text, json_array_get(sites, i));
     json_decref(rollout);
 }
 
@@ -726,10 +749,10 @@ void ctl_rollouts_show(const struct ctl_request *r, struct ctl_reply *reply)
 void ctl_rollouts_act(const struct ctl_request *r, struct ctl_reply *reply)
 {
     char *id = ctl_escaped(r->args[0]);
-    bool  resumes = strcmp(r->words[1], "resume") == 0;
+    bool  deletes = strcmp(r->words[1], "delete") == 0;
 
-    if (ctl_rest(r, reply, NULL, resumes ? "POST" : "DELETE", NULL, "/federation/rollouts/%s%s", id,
-                 resumes ? "/resume" : ""))
+    if (ctl_rest(r, reply, NULL, deletes ? "DELETE" : "POST", NULL, "/federation/rollouts/%s%s%s", id,
+                 deletes ? "" : "/", deletes ? "" : r->words[1]))
         buffer_printf(&reply->text, "ok\n");
     free(id);
 }

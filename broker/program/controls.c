@@ -253,7 +253,8 @@ const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .command_only_reads = ctl_only_reads,
                                                .run_command = run_cloud_command,
                                                .audit = audit_for_fleet,
-                                               .devices = devices_summary };
+                                               .devices = devices_summary,
+                                               .rule_metrics = bridge_rule_metrics };
 
 static void serve_main_for_ctl(UNUSED void *arg)
 {

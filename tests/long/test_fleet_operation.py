@@ -66,7 +66,7 @@ def test_a_command_that_the_gateway_allows_is_run_and_audited_on_both_sides(flee
 def test_the_local_file_wins_over_a_bundle_and_the_cloud_shows_the_difference(fleet):
     edge = fleet.gateway("basel", "mainspring.mqtt.max_topic_levels = 30\n")
     bundle = fleet.sign("bundle", "mqtt { max_topic_levels = 20, max_clientid_len = 200 }\n", "--all")
-    fleet.await_stage(fleet.roll_out(bundle), "basel", "done")
+    fleet.await_stage(fleet.roll_out(bundle), "basel", "unproven")
     settings = ok(edge, "conf", "show", "mqtt")
     assert "max_topic_levels = 30" in settings and "max_clientid_len = 200" in settings
     overridden = str(eventually(lambda: fleet.site("basel")["bundle"].get("overridden")))

@@ -3,8 +3,10 @@
 
 #include <inttypes.h>
 
+#include "bridge/fleet/cloud/installed.h"
 #include "bridge/fleet/cloud/operator.h"
 #include "bridge/fleet/cloud/rows.h"
+#include "bridge/fleet/cloud/waves.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -83,7 +85,47 @@ void fleet_alarms_follow_sites(void)
     replace_alarms(&of_sites, now);
 }
 
-void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s)
+static void add_if_unproven(json_t *now, const struct fleet_snapshot *s, const struct fleet_rollout *r)
+{
+    uint64_t id = fleet_number(r->row, "id");
+    char     name[64], reason[FLEET_REASON_SIZE];
+
+    (void)snprintf(name, sizeof(name), "federation_rollout_unproven/%" PRIu64, id);
+    for (size_t i = 0; i < s->site_count && !json_object_get(now, name); i++) {
+        const char *site = s->sites[i].peer->name;
+
+        if (fleet_rollout_is_unproven(r, &s->sites[i], false, reason) &&
+            !fleet_list_has(json_object_get(r->row, "skipped"), site))
+            (void)json_object_set_new(
+                now, name,
+                json_pack("[{s:I, s:s}, o]", "rollout", (json_int_t)id, "site", site,
+                          json_sprintf("bundle %s at site %s: %s", r->release.version, site, reason)));
+    }
+}
+
+/* A standby has the records of its primary's sites, but not their bundles. */
+static void add_sites_without_spare(json_t *now, const struct fleet_snapshot *s, const struct conf *conf)
+{
+    json_t *untrusted = json_array();
+    char    name[FED_NAME_MAX + 32], reason[FLEET_REASON_SIZE];
+
+    for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count; r++) {
+        if (!fleet_release_is_signed(r->row, &conf->federation.fleet.signing_keys))
+            (void)json_array_append_new(untrusted, json_string(r->release.digest.text));
+    }
+    for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
+        bool is_at_primary = json_object_get(site->record, "default_up") && !site->is_live;
+
+        if (is_at_primary || fleet_spare_can_be_equipped(s, site, untrusted, reason))
+            continue;
+        (void)snprintf(name, sizeof(name), "federation_spare_unavailable/%s", site->peer->name);
+        (void)json_object_set_new(now, name, json_pack("[{s:s}, o]", "site", site->peer->name,
+                                                       json_sprintf("a spare cannot be equipped for site %s: %s", site->peer->name, reason)));
+    }
+    json_decref(untrusted);
+}
+
+void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s, const struct conf *conf)
 {
     json_t *now = json_object();
     char    name[64];
@@ -97,7 +139,10 @@ void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s)
             (void)json_object_set_new(now, name, json_pack("[{s:I, s:s}, o]", "rollout", (json_int_t)id, "site", site,
                 json_sprintf("the rollout of %s %s has stopped at site %s: %s", fleet_kind_name(r->release.kind), r->release.version, site,
                              json_text_at(r->row, "reason"))));
+        else if (fleet_rollout_is_running(r))
+            add_if_unproven(now, s, r);
     }
+    add_sites_without_spare(now, s, conf);
     replace_alarms(&of_rollouts, now);
 }
 

@@ -4,6 +4,8 @@
  *
  *   federation_site_alarms/SITE/ALARM     the site has last reported this alarm; it stays while the site is away
  *   federation_rollout_halted/ID
+ *   federation_rollout_unproven/ID        a site has a finding about a setting or a rule; devices have their own alarms
+ *   federation_spare_unavailable/SITE     installed.h
  *   federation_site_refused/SITE          refused.h
  *
  * Threads    the fleet thread.
@@ -12,5 +14,5 @@
 
 /* Once a second. */
 void fleet_alarms_follow_sites(void);
-void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s);
+void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s, const struct conf *conf);
 void fleet_alarms_close(void);

@@ -33,7 +33,7 @@
 enum {
     TRANSFER_BYTES = 32 * KIB,       /* of one answer to `fetch` */
     REPORT_MS = 1000,                /* a site's health and log are written at most so often */
-    REPORTS_MAX_BYTES = 410 * KIB,   /* of one site, in one request */
+    REPORTS_MAX_BYTES = 470 * KIB,   /* of one site, in one request */
     TIME_MS = 10 * 60 * 1000,
     BUSY_MS = 1000,                  /* between two reviews while waves or a rotation wait for sites */
     IDLE_MS = 60 * 1000,
@@ -114,6 +114,11 @@ static bool takes_refusals(void)
     return node_state_all_know(fed.broker->state, LINK_FEATURE_0_5);
 }
 
+static bool takes_findings(void)
+{
+    return node_state_all_know(fed.broker->state, LINK_FEATURE_0_6);
+}
+
 static void on_received(struct fleet_connection *c, const struct fleet_message *m)
 {
     struct site_state *site = c->state;
@@ -177,6 +182,8 @@ static void add_reports(struct tables_request *r, struct fleet_connection *c)
     site->is_being_stored = true;
     if (!fleet_installed_is_recorded())
         fleet_progress_drop_installed(site->progress);
+    if (!takes_findings())
+        fleet_progress_drop_findings(site->progress);
     if (site->health)
         fleet_request_put(r, fleet_key_of(ROW_HEALTH, c->peer->name), site->health);
     if (site->progress)
@@ -268,6 +275,8 @@ static void review_site(const struct review *review, struct fleet_connection *c)
                         fleet_filters_of(&fed_policy(c->peer)->may_receive), "bundle_secret", *secret ? secret : NULL);
     if (takes_refusals())
         (void)json_object_set_new(desired, "takes_refusals", json_true());
+    if (takes_findings())
+        (void)json_object_set_new(desired, "takes_findings", json_true());
     replace_json(&state->offered, json_object());
     fleet_offers_add(desired, &review->snapshot, site, state->offered);
     if (!json_equal(desired, state->desired))
@@ -302,7 +311,7 @@ static void review_all(struct conf *conf)
     review_due_ms = clock_monotonic_ms() + (waits_for_sites(&review) ? BUSY_MS : IDLE_MS);
     if (tables_are_led_here(fleet_tables()))
         lead(&review.snapshot);
-    fleet_alarms_follow_rollouts(&review.snapshot);
+    fleet_alarms_follow_rollouts(&review.snapshot, conf);
     for (struct fleet_connection *c = fleet_connections(); c; c = c->next) {
         if (c->role == &fleet_cloud_role)
             review_site(&review, c);

@@ -98,11 +98,12 @@ static void answer_issued(const struct fleet_enrolment *e, const struct issuing 
     log_info(NULL, "federation_certificate_issued site=%s address=%s key=%.16s", e->admitted.site, e->address,
              i->issued.key.text);
     answer(e,
-           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*, s:b}", "type", "issued", "generation", (json_int_t)i->issued.generation,
+           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*, s:b, s:o*}", "type", "issued", "generation", (json_int_t)i->issued.generation,
                      "proof", fleet_proof_of(record, &i->issued).text, "authorities", fleet_authority_facts().hashes,
                      "signing_keys", signing_keys, "up", fleet_filters_of(&policy->may_send), "down",
                      fleet_filters_of(&policy->may_receive), "layers", layers_of_predecessor(record, has_predecessor),
-                     "has_predecessor", has_predecessor),
+                     "has_predecessor", has_predecessor, "guards",
+                     fleet_parse(view_of(json_text_at(json_object_get(record, "installed"), "guards")))),
            buffer_view(&pem));
     buffer_fini(&pem);
 }

@@ -26,9 +26,12 @@ json_t *fleet_installed_of_report(const struct fleet_site *site)
     const json_t *reported = json_object_get(site->progress, "installed"),
                  *step = json_object_get(site->progress, "bundle");
     bool          is_on_trial = fleet_text_is(step, "state", "trial") || fleet_text_is(step, "state", "retrying");
+    bool needs_no_bundles =
+        *json_text_at(reported, "guards") && json_array_size(fleet_installed_layers(site->record)) == 0;
     json_t       *layers;
 
-    if (!site->progress || fleet_site_has_spare(site) || (is_on_trial && fleet_installed_layers(site->record)))
+    if (!site->progress || (fleet_site_has_spare(site) && !needs_no_bundles) ||
+        (is_on_trial && fleet_installed_layers(site->record)))
         return NULL;
     if (*json_text_at(reported, "guards"))
         return json_deep_copy(reported);
@@ -98,4 +101,21 @@ bool fleet_layers_include(const json_t *layers, const struct fleet_rollout *r, b
             return true;
     }
     return false;
+}
+
+bool fleet_spare_can_be_equipped(const struct fleet_snapshot *s, const struct fleet_site *site, const json_t *untrusted,
+                                 char reason[static FLEET_REASON_SIZE])
+{
+    const json_t *recorded = fleet_installed_layers(site->record), *layers = recorded ? recorded : site->layers;
+
+    for (size_t i = 0; i < json_array_size(layers); i++) {
+        const json_t               *layer = json_array_get(layers, i);
+        const struct fleet_rollout *r = fleet_snapshot_rollout_of(s, layer);
+
+        if (!r || fleet_list_has(untrusted, r->release.digest.text))
+            return fleet_fail(reason, "its bundle %s@%s is %s", json_text_at(layer, "target"),
+                              json_text_at(layer, "version"),
+                              r ? "not signed by a key of federation.fleet.signing_keys" : "not in this cloud");
+    }
+    return true;
 }

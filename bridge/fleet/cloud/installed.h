@@ -29,3 +29,6 @@ json_t *fleet_installed_layers(const json_t *record);
 bool fleet_layer_is_of(const json_t *layer, const struct fleet_rollout *r);
 /* Whether one of `layers` is. `with_replaced`: or one that a revert would return to. */
 bool fleet_layers_include(const json_t *layers, const struct fleet_rollout *r, bool with_replaced);
+/* Whether this cloud has the site's bundles. `untrusted` has the digests of those whose signature a spare would refuse. */
+MUST_USE bool fleet_spare_can_be_equipped(const struct fleet_snapshot *s, const struct fleet_site *site,
+                                          const json_t *untrusted, char reason[static FLEET_REASON_SIZE]);

@@ -63,6 +63,8 @@ MUST_USE enum status fleet_rollout_start(const json_t *request, uint64_t *id, ch
 MUST_USE enum status fleet_rollout_resume(uint64_t id, char reason[static FLEET_REASON_SIZE]);
 /* `opens`: the consent, as for `sign bundle --opens`. */
 MUST_USE enum status fleet_rollout_revert(uint64_t id, const char *opens, char reason[static FLEET_REASON_SIZE]);
+/* Lets the sites that have this update raise the format of their stores, which ends the way back. */
+MUST_USE enum status fleet_rollout_finish(uint64_t id, char reason[static FLEET_REASON_SIZE]);
 /* *out is described in preview.h. */
 MUST_USE enum status fleet_rollout_changes(uint64_t id, json_t **out, char reason[static FLEET_REASON_SIZE]);
 MUST_USE enum status fleet_rollout_delete(uint64_t id, char reason[static FLEET_REASON_SIZE]);

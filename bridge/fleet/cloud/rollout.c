@@ -8,6 +8,7 @@
 #include "bridge/fleet/cloud/preview.h"
 #include "bridge/fleet/cloud/release_files.h"
 #include "bridge/fleet/cloud/rows.h"
+#include "bridge/fleet/cloud/site_health.h"
 #include "bridge/fleet/cloud/waves.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/node_state.h"
@@ -241,6 +242,31 @@ enum status fleet_rollout_revert(uint64_t id, const char *opens, char reason[sta
     return st == ST_DENIED ? fail_unknown(reason) : st;
 }
 
+static bool mark_finished(void *status, json_t *row)
+{
+    struct fleet_rollout r = { .row = row };
+    char                 reason[FLEET_REASON_SIZE];
+
+    *(enum status *)status = is_deleted(row) ? ST_NOT_FOUND : ST_INVALID;
+    return fleet_release_parse(json_text_at(row, "manifest"), &r.release, reason) && r.release.kind == FLEET_UPDATE &&
+           fleet_rollout_is_running(&r) && json_object_set_new(row, "finished", json_true()) == 0;
+}
+
+enum status fleet_rollout_finish(uint64_t id, char reason[static FLEET_REASON_SIZE])
+{
+    enum status refusal = ST_INVALID, st;
+
+    if (!node_state_all_know(fed.broker->state, LINK_FEATURE_0_6)) {
+        (void)fleet_fail(reason, "an update can be finished once all nodes run at feature level %d", LINK_FEATURE_0_6);
+        return ST_INVALID;
+    }
+    st = fleet_explain_write(fleet_row_change(ROW_ROLLOUT, row_name_of(id).text, mark_finished, &refusal), reason);
+    if (st != ST_DENIED)
+        return st;
+    (void)fleet_fail(reason, "only an update that has started, and is not reverted, can be finished");
+    return refusal == ST_NOT_FOUND ? fail_unknown(reason) : refusal;
+}
+
 enum status fleet_rollout_changes(uint64_t id, json_t **out, char reason[static FLEET_REASON_SIZE])
 {
     struct fleet_snapshot s = fleet_snapshot_take();
@@ -275,19 +301,43 @@ enum status fleet_rollout_delete(uint64_t id, char reason[static FLEET_REASON_SI
 
 /* ---- as JSON ---- */
 
+/* What the site has last reported to run, whatever the rollout asks for. */
+static json_t *describe_running(const struct fleet_site *site)
+{
+    json_t *bundles = json_array(), *layer;
+    size_t  i;
+
+    json_array_foreach(site->layers, i, layer) {
+        (void)json_array_append_new(
+            bundles,
+            json_string(fleet_release_name(json_text_at(layer, "target"), json_text_at(layer, "version")).text));
+    }
+    return json_pack("{s:s, s:o, s:o, s:b, s:b}", "version", json_text_at(json_object_get(site->progress, "update"), "version"),
+                     "bundles", bundles, "findings", fleet_progress_findings(site->progress), "reports_devices",
+                     json_object_get(site->progress, "findings") && fleet_list_has(json_object_get(site->progress, "functions"), "findings"),
+                     "awaits_finish", fleet_flag(site->progress, "awaits_finish"));
+}
+
 static json_t *describe_site(const struct fleet_rollout *r, const struct fleet_site *site)
 {
     const json_t *step = json_object_get(site->progress, fleet_kind_name(r->release.kind));
     bool          is_about_it = fleet_rollout_is_reported(r, site);
-    const char   *stage = fleet_rollout_stage(r, site);
-    bool          lacks_layers = site->progress && r->release.format != FLEET_WHOLE && strcmp(stage, "unavailable") == 0;
+    const char   *stage = fleet_rollout_stage(r, site), *reason = is_about_it ? json_text_at(step, "reason") : "";
+    bool          is_unavailable = site->progress && strcmp(stage, "unavailable") == 0;
+    char          finding[FLEET_REASON_SIZE];
+    json_t       *row;
 
-    return json_pack("{s:s, s:s, s:s, s:I, s:b, s:b}", "name", site->peer->name, "stage", stage, "reason",
-                     is_about_it    ? json_text_at(step, "reason")
-                     : lacks_layers ? FLEET_NO_LAYERS
-                                    : "",
-                     "percent", (json_int_t)(is_about_it ? fleet_number(step, "percent") : 0), "connected",
-                     site->is_live, "skipped", fleet_list_has(json_object_get(r->row, "skipped"), site->peer->name));
+    if (is_unavailable && fleet_flag(r->row, "reverted"))
+        reason = "the gateway's release cannot revert";
+    else if (is_unavailable && !is_about_it && r->release.format != FLEET_WHOLE)
+        reason = FLEET_NO_LAYERS;
+    else if (fleet_rollout_is_unproven(r, site, true, finding))
+        stage = "unproven";
+    row = json_pack("{s:s, s:s, s:s, s:I, s:b, s:b}", "name", site->peer->name, "stage", stage, "reason", reason,
+                    "percent", (json_int_t)(is_about_it ? fleet_number(step, "percent") : 0), "connected",
+                    site->is_live, "skipped", fleet_list_has(json_object_get(r->row, "skipped"), site->peer->name));
+    (void)json_object_update_new(row, describe_running(site));
+    return row;
 }
 
 static json_t *describe_sites(const struct fleet_snapshot *s, const struct fleet_rollout *r)
@@ -307,10 +357,15 @@ static json_t *describe_sites(const struct fleet_snapshot *s, const struct fleet
     return sites;
 }
 
-static const char *state_of(const struct fleet_rollout *r)
+static const char *state_of(const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     static const char *const flags[] = { "reverted", "planned", "ended" };
 
+    for (const struct fleet_site *site = s->sites; fleet_flag(r->row, "reverted") && site < s->sites + s->site_count;
+         site++) {
+        if (site->progress && fleet_rollout_includes(r, site) && strcmp(fleet_rollout_stage(r, site), "reverted") != 0)
+            return "reverting";
+    }
     for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
         if (fleet_flag(r->row, flags[i]))
             return flags[i];
@@ -323,12 +378,12 @@ static json_t *describe_rollout(const struct fleet_snapshot *s, const struct fle
     const struct fleet_release *release = &r->release;
     const char                 *halted_by = json_text_at(r->row, "halted_by");
 
-    return json_pack("{s:I, s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s, s:s, s:s, s:o}", "id", (json_int_t)id_of(r), "kind",
+    return json_pack("{s:I, s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:s, s:s, s:s, s:b, s:o}", "id", (json_int_t)id_of(r), "kind",
                      fleet_kind_name(release->kind), "version", release->version, "site", release->site, "label", release->label,
                      "architecture", release->architecture, "size", (json_int_t)release->size, "created_ms",
                      (json_int_t)fleet_number(r->row, "created_ms"), "wave_size", (json_int_t)fleet_number(r->row, "wave_size"),
-                     "state", state_of(r), "halted_by", halted_by, "reason",
-                     json_text_at(r->row, "reason"), "sites", describe_sites(s, r));
+                     "state", state_of(s, r), "halted_by", halted_by, "reason",
+                     json_text_at(r->row, "reason"), "finished", fleet_flag(r->row, "finished"), "sites", describe_sites(s, r));
 }
 
 json_t *fleet_rollouts_describe(void)

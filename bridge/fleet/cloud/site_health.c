@@ -72,7 +72,12 @@ static const struct field installed_fields[] = {
     { NULL, NUMBER, 0, NULL },
 };
 
+static const struct field finding_fields[] = {
+    { "kind", TEXT, 16, NULL }, { "name", TEXT, 120, NULL }, { "detail", TEXT, 200, NULL }, { "target", TEXT, 72, NULL }, { NULL, NUMBER, 0, NULL },
+};
+
 static const struct field progress_fields[] = {
+    { "awaits_finish", FLAG, 0, NULL },   { "findings", OBJECTS, FLEET_FINDINGS_MAX, finding_fields },
     { "awaits_bundles", FLAG, 0, NULL },  { "installed", OBJECT, 0, installed_fields },
     { "functions", TEXTS, 16, NULL },     { "authorities", TEXTS, 4, NULL }, { "bundle", OBJECT, 0, step_fields },
     { "update", OBJECT, 0, step_fields }, { NULL, NUMBER, 0, NULL },
@@ -155,6 +160,42 @@ void fleet_progress_drop_installed(json_t *progress)
 {
     (void)json_object_del(progress, "awaits_bundles");
     (void)json_object_del(progress, "installed");
+}
+
+void fleet_progress_drop_findings(json_t *progress)
+{
+    (void)json_object_del(progress, "awaits_finish");
+    (void)json_object_del(progress, "findings");
+}
+
+void fleet_finding_add(json_t *list, const char *kind, const char *name, json_t *detail, const char *target)
+{
+    if (json_array_size(list) < FLEET_FINDINGS_MAX)
+        (void)json_array_append_new(list, json_pack("{s:s, s:s, s:O*, s:s}", "kind", kind, "name", name, "detail", detail, "target", target));
+    else
+        (void)json_object_update_new(
+            json_array_get(list, FLEET_FINDINGS_MAX - 1),
+            json_pack("{s:s, s:s}", "detail", "and further findings do not fit into this list", "target", ""));
+    json_decref(detail);
+}
+
+void fleet_finding_add_overridden(json_t *list, const json_t *setting, const char *target)
+{
+    fleet_finding_add(list, "setting", json_text_at(setting, "key"),
+                      json_sprintf("is overridden by %s", json_text_at(setting, "where")), target);
+}
+
+json_t *fleet_progress_findings(const json_t *progress)
+{
+    const json_t *overridden = json_object_get(json_object_get(progress, "bundle"), "overridden");
+    json_t       *list = json_object_get(progress, "findings");
+
+    if (json_array_size(list) > 0)
+        return json_incref(list);
+    list = json_array();
+    for (size_t i = 0; i < json_array_size(overridden); i++)
+        fleet_finding_add_overridden(list, json_array_get(overridden, i), "");
+    return list;
 }
 
 json_t *fleet_log_clean(const json_t *said)

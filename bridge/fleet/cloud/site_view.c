@@ -59,6 +59,7 @@ void fleet_describe_site(struct fed_peer *p, const struct fed_report *report, js
     (void)json_object_set_new(object, "health", health);
     (void)json_object_del(progress, "authorities");
     fleet_progress_drop_installed(progress);
+    fleet_progress_drop_findings(progress);
     (void)json_object_update_new(object, progress);
     (void)json_object_set_new(object, "complete_until_ms",
                               json_integer((json_int_t)fed_progress_unless_ahead(report->complete_until_ms)));

@@ -2,6 +2,7 @@
 #include "bridge/fleet/cloud/waves.h"
 
 #include "bridge/fleet/cloud/installed.h"
+#include "bridge/fleet/cloud/site_health.h"
 #include "bridge/fleet/layers.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -132,13 +133,21 @@ static const char *reported_stage(const struct fleet_rollout *r, const struct fl
                : "pending";
 }
 
+static bool is_on_trial(const struct fleet_rollout *r, const struct fleet_site *site)
+{
+    const json_t *step = step_of(site, r->release.kind);
+
+    return is_one_of(json_text_at(step, "state"), " trial retrying ") &&
+           fleet_list_has(json_object_get(step, "offers"), r->release.digest.text);
+}
+
 const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct fleet_site *site)
 {
     if (!site->progress)
         return fed_peer_report(site->peer).connects > 0 && !fed_policy(site->peer)->enrolment ? "unavailable"
                                                                                               : "pending";
     if (is_set(r, "reverted") && !fleet_rollout_is_in_force(r, site))
-        return "reverted";
+        return is_on_trial(r, site) ? "trial" : "reverted";
     if (is_set(r, "reverted"))
         return has_function(site, "reverts") ? reported_stage(r, site) : "unavailable";
     if (!can_take(r, site))
@@ -146,6 +155,31 @@ const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct flee
     if (fleet_rollout_is_in_force(r, site))
         return "done";
     return is_superseded(r, site) ? "superseded" : reported_stage(r, site);
+}
+
+static bool concerns_bundle(const json_t *finding, const struct fleet_release *bundle)
+{
+    if (fleet_text_is(finding, "kind", "setting") && fleet_consent_names(bundle->opens, "overridden"))
+        return false;
+    return fleet_text_is(finding, "target", "") || fleet_text_is(finding, "target", fleet_release_target(bundle).text);
+}
+
+bool fleet_rollout_is_unproven(const struct fleet_rollout *r, const struct fleet_site *site, bool with_devices,
+                               char reason[static FLEET_REASON_SIZE])
+{
+    bool    is_kept = r->release.kind == FLEET_BUNDLE && !is_set(r, "reverted") && fleet_rollout_is_in_force(r, site);
+    json_t *findings = is_kept ? fleet_progress_findings(site->progress) : NULL;
+    bool    is_proven = true;
+
+    for (size_t i = 0; is_proven && i < json_array_size(findings); i++) {
+        const json_t *f = json_array_get(findings, i);
+
+        if (concerns_bundle(f, &r->release) && (with_devices || !fleet_text_is(f, "kind", "device")))
+            is_proven = fleet_fail(reason, "it is in force, but the %s %s %s", json_text_at(f, "kind"),
+                                   json_text_at(f, "name"), json_text_at(f, "detail"));
+    }
+    json_decref(findings);
+    return !is_proven;
 }
 
 /* ---- offers ---- */
@@ -157,7 +191,28 @@ static bool is_due_to_spare(const struct fleet_rollout *r, const struct fleet_si
            can_take(r, site) && fleet_layers_include(fleet_installed_layers(site->record), r, false);
 }
 
-static bool is_offered(const struct fleet_rollout *r, const struct fleet_site *site)
+static bool is_released(const struct fleet_rollout *r)
+{
+    return is_set(r, "open") && is_set(r, "proven") && fleet_rollout_is_running(r);
+}
+
+/* A new site must not go without passwords because another one halts a bundle. It gets the one whose waves are over. If there is
+ * none, it gets one that some site runs. */
+static bool is_due_to_new_site(const struct fleet_snapshot *s, const struct fleet_rollout *r,
+                               const struct fleet_site *site)
+{
+    if (r->release.kind != FLEET_BUNDLE || !is_set(r, "proven") || layer_of(r, site))
+        return false;
+    if (is_released(r) && json_array_size(site->layers) == 0)
+        return true;
+    for (size_t i = 0; !is_released(r) && i < s->rollout_count; i++) {
+        if (fleet_releases_compete(&r->release, &s->rollouts[i].release) && is_released(&s->rollouts[i]))
+            return false;
+    }
+    return fed_peer_report(site->peer).first_connected_ms > fleet_number(r->row, "created_ms");
+}
+
+static bool is_offered(const struct fleet_snapshot *s, const struct fleet_rollout *r, const struct fleet_site *site)
 {
     const char *stage;
 
@@ -174,6 +229,8 @@ static bool is_offered(const struct fleet_rollout *r, const struct fleet_site *s
         return true;
     if (strcmp(stage, "pending") == 0 && is_listed(r, "rolled_back", site))
         return false;
+    if (is_due_to_new_site(s, r, site))
+        return true;
     return (!*json_text_at(r->row, "halted_by") ||
             (strcmp(stage, "pending") != 0 && fleet_text_is(r->row, "halted_by", site->peer->name))) &&
            (is_set(r, "open") || is_listed(r, "released", site) || only_reports(r, site));
@@ -196,7 +253,7 @@ static bool is_outbid(const struct fleet_snapshot *s, const struct fleet_rollout
                         : -1;
 
         if ((order > 0 || (order == 0 && fleet_number(other->row, "id") > fleet_number(r->row, "id"))) &&
-            is_offered(other, site))
+            is_offered(s, other, site))
             return true;
     }
     return false;
@@ -225,7 +282,7 @@ size_t fleet_rollouts_offered(const struct fleet_snapshot *s, const struct fleet
 
     for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count && count < FLEET_OFFERS_MAX;
          r++) {
-        if (r->release.kind != kind || !is_offered(r, site) || is_outbid(s, r, site))
+        if (r->release.kind != kind || !is_offered(s, r, site) || is_outbid(s, r, site))
             continue;
         if (was_alone && has_failed(fleet_rollout_stage(r, site)))
             failed = r;
@@ -257,8 +314,7 @@ bool fleet_rollout_is_obsolete(const struct fleet_snapshot *s, const struct flee
     if (is_set(r, "deleted"))
         return !fleet_rollout_is_needed_by_spares(s, r);
     for (const struct fleet_rollout *newer = r + 1; newer < s->rollouts + s->rollout_count; newer++)
-        successors += fleet_releases_compete(&r->release, &newer->release) && is_set(newer, "open") &&
-                      is_set(newer, "proven") && fleet_rollout_is_running(newer);
+        successors += fleet_releases_compete(&r->release, &newer->release) && is_released(newer);
     if (successors == 0 || r->release.kind == FLEET_UPDATE || *json_text_at(r->row, "halted_by"))
         return successors > 0;
     for (size_t i = 0; i < s->site_count; i++)
@@ -281,6 +337,34 @@ static bool holds_up(const struct fleet_rollout *r, const struct fleet_site *sit
     if (has_failed(stage))
         return is_set(r, "open") || is_listed(r, "released", site);
     return !is_set(r, "open") && is_listed(r, "released", site) && !is_settled(stage);
+}
+
+static bool is_in_last_wave(const struct fleet_rollout *r, const struct fleet_site *site)
+{
+    const json_t *released = json_object_get(r->row, "released");
+    size_t        count = json_array_size(released), size = (size_t)max_u64(fleet_number(r->row, "wave_size"), 1);
+
+    for (size_t i = count > 1 ? 1 + (count - 2) / size * size : 0; i < count; i++) {
+        if (strcmp(fleet_item(released, i), site->peer->name) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Returns a site of the last wave that has a finding, and writes that; NULL if another one has the bundle without. */
+static const struct fleet_site *find_wave_without_proof(const struct fleet_snapshot *s, const struct fleet_rollout *r,
+                                                        char reason[static FLEET_REASON_SIZE])
+{
+    const struct fleet_site *unproven = NULL;
+
+    for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
+        if (!is_in_last_wave(r, site) || !takes_part(s, r, site) || !fleet_rollout_is_in_force(r, site))
+            continue;
+        if (!fleet_rollout_is_unproven(r, site, true, reason))
+            return NULL;
+        unproven = site;
+    }
+    return unproven;
 }
 
 /* Sites that are away are left out, and get the release when the waves are over. */
@@ -329,6 +413,7 @@ bool fleet_rollout_advance(const struct fleet_snapshot *s, struct fleet_rollout 
     json_t                  *before;
     const struct fleet_site *failed = NULL, *gone = failed_and_gone(s, r);
     bool                     is_held_up = false, has_changed;
+    char                     reason[FLEET_REASON_SIZE] = "";
 
     if (!fleet_rollout_is_running(r))
         return false;
@@ -349,9 +434,13 @@ bool fleet_rollout_advance(const struct fleet_snapshot *s, struct fleet_rollout 
         if (holds_up(r, site) && has_failed(stage))
             failed = site;
     }
+    if (failed)
+        (void)fleet_fail(reason, "%s", json_text_at(step_of(failed, r->release.kind), "reason"));
+    else if (!is_held_up && !is_set(r, "open"))
+        failed = find_wave_without_proof(s, r, reason);
     fleet_set_text(r->row, "halted_by", failed ? failed->peer->name : "");
-    fleet_set_text(r->row, "reason", failed ? json_text_at(step_of(failed, r->release.kind), "reason") : "");
-    if (!is_held_up && !is_set(r, "open"))
+    fleet_set_text(r->row, "reason", failed ? reason : "");
+    if (!failed && !is_held_up && !is_set(r, "open"))
         release_wave(s, r);
     has_changed = !json_equal(before, r->row);
     json_decref(before);
@@ -371,6 +460,7 @@ bool fleet_rollout_skip_stragglers(const struct fleet_snapshot *s, struct fleet_
 {
     const struct fleet_site *gone = failed_and_gone(s, r);
     bool                     has_skipped = gone != NULL;
+    char                     reason[FLEET_REASON_SIZE];
 
     if (is_set(r, "reverted"))
         return false;
@@ -382,9 +472,13 @@ bool fleet_rollout_skip_stragglers(const struct fleet_snapshot *s, struct fleet_
     }
     if (gone)
         add_to_list(r, "skipped", gone);
-    for (size_t i = 0; i < s->site_count; i++) {
-        if (takes_part(s, r, &s->sites[i]) && holds_up(r, &s->sites[i]) && !is_about_to_decide(r, &s->sites[i])) {
-            add_to_list(r, "skipped", &s->sites[i]);
+    for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
+        bool is_unproven = fleet_rollout_is_unproven(r, site, true, reason);
+
+        if (is_unproven) /* it has committed the bundle, and no longer counts once it is skipped */
+            (void)json_object_set_new(r->row, "proven", json_true());
+        if (takes_part(s, r, site) && (is_unproven || (holds_up(r, site) && !is_about_to_decide(r, site)))) {
+            add_to_list(r, "skipped", site);
             has_skipped = true;
         }
     }

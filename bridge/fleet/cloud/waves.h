@@ -5,14 +5,16 @@
  *   id, manifest, signature, created_ms
  *   wave_size     0: no waves
  *   released      the sites of the waves so far; the first wave is one site
- *   skipped       sites whose failure or silence an operator has passed over
+ *   skipped       sites whose failure, findings or silence an operator has passed over
  *   open          the waves are over, and every site gets it when it connects
  *   proven        a site has committed it
- *   halted_by, reason     the site that has refused it or rolled it back; no further site begins meanwhile
+ *   halted_by, reason     the site that has refused it or rolled it back, or one of a wave in which all have findings; only
+ *                 new sites begin meanwhile
  *   rolled_back   the sites that have rolled it back; it is not offered to them again
  *   planned       it is stored for a preview, and has not started
  *   ended         it was for one site, which has failed and has taken something else since
  *   deleted       it has `ended` too, and operators no longer see it; it stays while a spare would need its bundle
+ *   finished      the sites that have this update are to raise the format of their stores
  *   reverted, opens       the sites that have it are to return to what they had before, with this consent
  *
  * Threads    any.
@@ -31,6 +33,9 @@ bool fleet_rollout_is_reported(const struct fleet_rollout *r, const struct fleet
 bool fleet_rollout_is_in_force(const struct fleet_rollout *r, const struct fleet_site *site);
 /* The site's own state, or pending, done, superseded, unavailable or reverted. */
 const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct fleet_site *site);
+/* Whether the bundle is in force at the site with a finding (gateway/findings.h) that it can have caused. Writes the first. */
+bool fleet_rollout_is_unproven(const struct fleet_rollout *r, const struct fleet_site *site, bool with_devices,
+                               char reason[static FLEET_REASON_SIZE]);
 /* The releases of this kind that the site is to have and lacks: the newest of each target. Returns their number. */
 size_t fleet_rollouts_offered(const struct fleet_snapshot *s, const struct fleet_site *site, enum fleet_kind kind,
                               const struct fleet_rollout *out[static FLEET_OFFERS_MAX]);

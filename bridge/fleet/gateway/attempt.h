@@ -13,7 +13,7 @@
  *   period_ms                   of the trial
  *   feature_level, replaces     the level and the version of the old program, for an update
  *   previous                    { sha256, version } of the old program's slot
- *   active                      { sha256, version, previous } of the update that has passed
+ *   active                      { sha256, version, previous, finished } of the update that has passed; for bundles, see findings.h
  *
  * An update's file is shared by the old and the new program, so fields are only ever added.
  *

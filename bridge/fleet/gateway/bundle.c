@@ -10,6 +10,7 @@
 #include "bridge/federation/connection/dialer.h"
 #include "bridge/federation/routing/policy.h"
 #include "bridge/fleet/gateway/closure.h"
+#include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/gateway.h"
 #include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/installer.h"
@@ -177,29 +178,22 @@ static bool keeps_listeners(struct fleet_installer *i, const struct conf *candid
     return are_kept;
 }
 
-/* A spare is compared with its predecessor. NULL: there is nothing to keep. */
-static json_t *guards_to_keep(const struct fleet_installer *i, const json_t *after)
-{
-    const json_t *restores = json_object_get(i->change, "restores");
-
-    if (!restores)
-        return fleet_guards_of(fed.broker->conf, fleet_flag(i->state, "has_sources"), NULL);
-    if (json_object_get(restores, "guards"))
-        return json_incref(json_object_get(restores, "guards"));
-    return fleet_flag(restores, "has_other_layers") ? fleet_guards_assumed(after) : NULL;
-}
-
+/* An overridden guard is only reported, unless the cloud would not show it, or the change also opens something. */
 static bool keeps_guards(const struct step *step, const struct conf *candidate, const json_t *overridden)
 {
     struct fleet_installer *i = step->installer;
+    const json_t           *restores = json_object_get(i->change, "restores");
     json_t *in_force = NULL, *state = fleet_stack_read(fed.broker->data_dir, &in_force);
     json_t *after = fleet_guards_of(candidate, fleet_bundles_have_sources(step->settings), NULL);
-    json_t *before = guards_to_keep(i, after);
-    bool    was_overridden = !before || fleet_flag(before, "overridden");
-    bool                    are_kept =
-        fleet_guards_are_kept(before, after, i->opens, may_listen(step), i->reason) &&
-        (was_overridden || fleet_guards_take_effect(overridden, in_force, step->settings, i->opens, i->reason));
+    json_t *before = fleet_guards_of(fed.broker->conf, fleet_flag(i->state, "has_sources"), NULL);
+    bool    are_kept = restores || fleet_guards_are_kept(before, after, i->opens, may_listen(step), i->reason);
 
+    if (restores)
+        are_kept = fleet_spare_keeps_guards(restores, candidate, step->settings, overridden, i->opens, i->reason);
+    else if (are_kept && !fleet_flag(step->desired, "takes_findings"))
+        are_kept = fleet_guards_take_effect(overridden, in_force, step->settings, i->opens, i->reason);
+    else if (are_kept && !fleet_guards_are_kept(before, after, "", false, i->reason))
+        are_kept = fleet_guards_take_effect(overridden, NULL, step->settings, i->opens, i->reason);
     json_decref(in_force);
     json_decref(state);
     json_decref(before);
@@ -305,7 +299,8 @@ static bool load_candidate(struct fleet_installer *i, struct conf **conf, struct
 
 static void plan_trial(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    (void)s;
+    (void)json_object_set(json_object_get(i->attempt, "watch_list"), "is_reported",
+                          json_object_get(s->desired, "takes_findings"));
     (void)json_object_set_new(i->attempt, "links", fed_policies_save());
 }
 
@@ -382,6 +377,8 @@ static void watch_trial(struct fleet_installer *i, const struct fleet_situation 
     bool               is_connected = s->connection && s->connection->login.dial >= i->trial_dial;
     enum fleet_verdict verdict = fleet_trial_watch(i, s->conf, is_connected, fleet_number(i->attempt, "period_ms"));
 
+    if (verdict == FLEET_PASSED && !fleet_is_closed() && fleet_findings_are_pending(i))
+        return;
     if (verdict == FLEET_PASSED && on_main(commit, (struct step){ .installer = i })) {
         fleet_trial_passed(i);
         fleet_stack_prune_files(fed.broker->data_dir, i->state);

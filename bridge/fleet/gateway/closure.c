@@ -3,6 +3,7 @@
 
 #include "auth/client_info.h"
 #include "bridge/federation/peer.h"
+#include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/stack.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
@@ -14,7 +15,7 @@
 
 static atomic_bool is_closed;
 
-bool fleet_closure_store(const char *data_dir, const char *site, const char *cause)
+bool fleet_closure_store(const char *data_dir, const char *site, const char *cause, json_t *guards)
 {
     json_t *settings = NULL, *state = fleet_stack_read(data_dir, &settings);
     bool    is_stored;
@@ -22,6 +23,7 @@ bool fleet_closure_store(const char *data_dir, const char *site, const char *cau
     settings = settings ? settings : json_object();
     fleet_set_text(state, "site", site);
     fleet_set_text(state, "closed", cause);
+    (void)json_object_set(state, "guards", guards);
     is_stored = fleet_stack_write(data_dir, CONF_BUNDLE_FILE, state, settings);
     json_decref(settings);
     json_decref(state);
@@ -63,16 +65,40 @@ static void close_gateway(void)
     if (atomic_exchange(&is_closed, true))
         return;
     (void)alarm_activate("federation_bundles_awaited", NULL,
-                         "this gateway admits no MQTT client until it has its site's bundles from the cloud");
+                         "this gateway admits no MQTT client until it has its site's bundles from the cloud, and the "
+                         "guards of the previous gateway");
     for (unsigned i = 0; fed.broker->workers && i < fed.broker->worker_count; i++)
         worker_call(fed.broker->workers[i], disconnect_clients, NULL);
 }
 
-void fleet_closure_follow_file(bool is_managed)
+/* This needs no link. If a guard is missing, the installer finds that too, and tells the cloud. */
+static bool open_if_guards_are_kept(const struct conf *conf)
+{
+    const char *dir = fed.broker->data_dir;
+    json_t     *bundles = NULL, *state = fleet_stack_read(dir, &bundles);
+    json_t     *overridden = conf_managed_overridden(&fed.broker->source);
+    char        reason[FLEET_REASON_SIZE];
+    bool        is_open = fleet_spare_keeps_guards(state, conf, bundles, overridden, "", reason);
+
+    (void)json_object_del(state, "closed");
+    (void)json_object_del(state, "guards");
+    if (is_open && json_array_size(json_object_get(state, "layers")) == 0)
+        fleet_remove_file(dir, CONF_BUNDLE_FILE);
+    else if (is_open)
+        is_open = fleet_stack_write(dir, CONF_BUNDLE_FILE, state, bundles);
+    json_decref(overridden);
+    json_decref(bundles);
+    json_decref(state);
+    return is_open;
+}
+
+/* Guards that come from a bundle on trial may be rolled back. */
+void fleet_closure_follow_file(const struct conf *conf, bool is_managed)
 {
     json_t *state = is_managed ? fleet_read_first_line(fed.broker->data_dir, CONF_BUNDLE_FILE) : NULL;
+    bool    may_open = fleet_text_is(state, "closed", FLEET_CLOSED_FOR_GUARDS) && !conf_managed_uses_trial();
 
-    if (json_object_get(state, "closed"))
+    if (json_object_get(state, "closed") && !(may_open && open_if_guards_are_kept(conf)))
         close_gateway();
     else
         fleet_closure_end();

@@ -51,7 +51,7 @@ void fleet_gateway_configure(const struct conf *conf)
     fleet_warnings_collect(fleet_managed_link(conf) != NULL);
     fleet_usage_record(fleet_managed_link(conf) != NULL);
     fleet_repair_report();
-    fleet_closure_follow_file(fleet_managed_link(conf) != NULL);
+    fleet_closure_follow_file(conf, fleet_managed_link(conf) != NULL);
     atomic_store(&gateway.is_reloaded, true);
 }
 
@@ -97,7 +97,7 @@ static json_t *describe_health(void)
 
 static json_t *describe_progress(const struct conf *conf)
 {
-    json_t *said = json_pack("{s:[s, s, s, s, s, s, s, s], s:O*, s:o, s:o}", "functions", "health", "log", "commands", "bundles", "updates", "layers", "reverts", "refusals",
+    json_t *said = json_pack("{s:[s, s, s, s, s, s, s, s, s], s:O*, s:o, s:o}", "functions", "health", "log", "commands", "bundles", "updates", "layers", "reverts", "refusals", "findings",
                              "authorities", gateway.authorities, "bundle", fleet_installer_describe(FLEET_BUNDLE, conf), "update",
                              fleet_installer_describe(FLEET_UPDATE, conf));
     json_t *progress;
@@ -236,6 +236,8 @@ static void on_connected(struct fleet_connection *c)
 
 static void take_desired(json_t *desired)
 {
+    if (gateway.desired && fleet_flag(desired, "takes_findings") != fleet_flag(gateway.desired, "takes_findings"))
+        replace_json(&gateway.progress, NULL); /* the cloud has dropped them so far */
     replace_json(&gateway.desired, json_incref(desired));
     fleet_installers_retry_refused();
     if (fleet_is_closed() && !atomic_load(&gateway.is_reloaded)) { /* the plant's clients are waiting */

@@ -1,6 +1,7 @@
 /* guards.c - see guards.h. */
 #include "bridge/fleet/gateway/guards.h"
 
+#include "bridge/fleet/layers.h"
 #include "bridge/fleet/release.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -55,40 +56,19 @@ static bool overrides_guard(const json_t *overridden)
     return false;
 }
 
-static const json_t *setting_at(const json_t *settings, const char *key)
-{
-    for (size_t len; *key; key += len + (key[len] == '.')) {
-        len = strcspn(key, ".");
-        settings = json_object_getn(settings, key, len);
-    }
-    return settings;
-}
-
 bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after, const char *opens,
                               char reason[static FLEET_REASON_SIZE])
 {
     for (size_t i = 0; i < json_array_size(overridden) && !fleet_consent_names(opens, "overridden"); i++) {
         const char *key = json_text_at(json_array_get(overridden, i), "key");
 
-        if (is_guard_key(key) && !json_equal(setting_at(before, key), setting_at(after, key)))
+        if (is_guard_key(key) && !json_equal(fleet_setting_at(before, key), fleet_setting_at(after, key)))
             return fleet_fail(reason,
                               "its `%.80s` has no effect until that setting is removed from %.160s; if that is meant, "
                               "allow it with --opens overridden",
                               key, json_text_at(json_array_get(overridden, i), "where"));
     }
     return true;
-}
-
-json_t *fleet_guards_assumed(const json_t *guards)
-{
-    json_t     *assumed = json_deep_copy(guards), *listener;
-    const char *id;
-
-    json_object_foreach(json_object_get(assumed, "listeners"), id, listener) {
-        fleet_set_number(listener, "authentication", 2);
-    }
-    fleet_set_number(assumed, "bundle_sources", 1);
-    return assumed;
 }
 
 json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources, const json_t *overridden)

@@ -5,8 +5,8 @@
 
 #include "bridge/fleet/gateway/closure.h"
 #include "bridge/fleet/gateway/download.h"
+#include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/gateway.h"
-#include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/impact.h"
 #include "bridge/fleet/gateway/listeners.h"
 #include "bridge/fleet/gateway/spare.h"
@@ -139,6 +139,8 @@ void fleet_trial_passed(struct fleet_installer *i)
     fleet_usage_unwatch();
     log_info(NULL, "federation_release_committed kind=%s version=%s", kind_of(i), json_text_at(i->attempt, "version"));
     i->phase = FLEET_IDLE;
+    if (i->ops->kind == FLEET_BUNDLE)
+        fleet_findings_commit(i->attempt);
     fleet_attempt_clear(i->attempt);
     (void)!store_attempt(i);
 }
@@ -174,6 +176,7 @@ static enum fleet_impact assess_change(struct fleet_installer *i, const struct c
         change.after = candidate;
     (void)json_object_set_new(plant, "watch_list", json_object());
     impact = fleet_impact_of(&change, json_object_get(plant, "watch_list"), i->reason);
+    fleet_findings_plan(&change, json_object_get(plant, "watch_list"));
     for (size_t k = json_array_size(devices); k-- > 0;) {
         if (!fleet_change_concerns_device(&change, json_text_at(json_array_get(devices, k), "name")))
             (void)json_array_remove(devices, k);
@@ -467,13 +470,14 @@ static void open_if_nothing_is_due(struct fleet_installer *i, const struct fleet
         i->ops->read_version(i);
 }
 
-/* The failure of a rollout stays, because the cloud halts by it. That of labels or variables ends when they are set back. */
+/* The failure of a rollout stays, because the cloud halts by it. That of labels or variables ends when they are set back,
+ * and that of a spare when its own file is corrected. */
 static void forget_withdrawn_change(struct fleet_installer *i)
 {
     const json_t *names = json_object_get(i->attempt, "offers");
 
     if (i->change || !names || !fleet_attempt_has_failed(i->attempt) ||
-        json_array_size(names) > (size_t)fleet_list_has(names, "labels"))
+        json_array_size(names) > (size_t)fleet_list_has(names, "labels") + fleet_list_has(names, "predecessor"))
         return;
     fleet_attempt_clear(i->attempt);
     (void)!store_attempt(i);
@@ -483,6 +487,10 @@ static void advance(struct fleet_installer *i, const struct fleet_situation *s)
 {
     open_if_nothing_is_due(i, s);
     forget_withdrawn_change(i);
+    if (i->ops->kind == FLEET_UPDATE)
+        fleet_update_finish_if_asked(i, s);
+    else if (fleet_findings_forget_resolved(i->attempt, s->conf->federation.gateway.trial_period))
+        (void)!store_attempt(i);
     if (i->phase == FLEET_IDLE && i->change)
         consider_offer(i, s);
     if (i->phase == FLEET_FETCHING &&
@@ -541,15 +549,16 @@ static void prune(void)
 
 static void set_alarm(const char *name, const struct fleet_installer *i, bool is_active, const char *what)
 {
+    const char *version = i->offer_count > 0 ? i->release.version : i->version;
     char message[FLEET_REASON_SIZE + 100];
 
     if (!is_active) {
         (void)alarm_deactivate(name);
         return;
     }
-    (void)snprintf(message, sizeof(message), "%s %s %s%s", kind_of(i), i->release.version, what,
+    (void)snprintf(message, sizeof(message), "%s %s %s%s", kind_of(i), version, what,
                    i->is_due ? "" : json_text_at(i->attempt, "reason"));
-    alarm_update(name, json_pack("{s:s}", "version", i->release.version), message);
+    alarm_update(name, json_pack("{s:s}", "version", version), message);
 }
 
 static void set_alarms(void)
@@ -566,7 +575,8 @@ static void set_alarms(void)
     set_alarm("federation_bundle_failed", bundle, has_bundle_failed,
               bundle->offer_count > 0 ? "is not in force: "
                                       : "stays in force, without the revert or the change of the site's record: ");
-    set_alarm("federation_update_failed", update, has_update_failed, "is not installed: ");
+    set_alarm("federation_update_failed", update, has_update_failed,
+              update->offer_count > 0 ? "is not installed: " : "keeps running, because its revert has failed: ");
     set_alarm("federation_update_due", update, update->is_due,
               "is due; install it with the package manager, or as a new image");
 }
@@ -676,13 +686,11 @@ json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf)
 void fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden)
 {
     const json_t *state = installers[FLEET_BUNDLE].state;
-    json_t       *guards = fleet_guards_of(conf, fleet_flag(state, "has_sources"), overridden);
 
-    if (fleet_spare_awaits_bundles(state))
-        (void)json_object_set_new(progress, "awaits_bundles", json_true());
-    else
-        (void)json_object_set_new(progress, "installed", fleet_spare_describe(state, guards));
-    json_decref(guards);
+    (void)json_object_set_new(progress, "awaits_bundles", json_boolean(fleet_spare_awaits_bundles(state)));
+    (void)json_object_set_new(progress, "installed", fleet_spare_describe(state, conf, overridden));
+    (void)json_object_set_new(progress, "findings", fleet_findings_list(&installers[FLEET_BUNDLE], overridden));
+    (void)json_object_set_new(progress, "awaits_finish", json_boolean(fleet_update_awaits_finish()));
 }
 
 void fleet_installers_close(void)

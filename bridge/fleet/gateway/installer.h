@@ -75,7 +75,7 @@ void fleet_installers_reconsider(void);
 void fleet_installers_retry_refused(void);
 /* A STEP of cloud/site_health.h. */
 json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf);
-/* Adds `awaits_bundles` and `installed` (cloud/installed.h) to a progress. `overridden` is as in guards.h. */
+/* Adds `awaits_bundles`, `installed` (cloud/installed.h), `findings` and `awaits_finish` to a progress. `overridden` is as in guards.h. */
 void    fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden);
 void    fleet_installers_close(void);
 
@@ -90,3 +90,7 @@ enum fleet_verdict fleet_trial_watch(struct fleet_installer *i, const struct con
 /* False, with i->reason, if `version` is below the one in force. */
 MUST_USE bool fleet_is_not_older(struct fleet_installer *i, const char *version, const char *in_force);
 bool          fleet_updates_are_installed(const struct conf *conf);
+/* Whether the store is kept in an older format, for a revert of the update that runs. */
+bool fleet_update_awaits_finish(void);
+/* Ends that with a restart in the maintenance window, once an operator has finished the rollout. */
+void fleet_update_finish_if_asked(struct fleet_installer *i, const struct fleet_situation *s);

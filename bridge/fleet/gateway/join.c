@@ -12,6 +12,7 @@
 #include "bridge/fleet/gateway/identity.h"
 #include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/stack.h"
+#include "bridge/fleet/layers.h"
 #include "bridge/fleet/token.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
@@ -24,7 +25,8 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               replaces, is_closed;
+    bool               replaces;
+    const char        *closed_for; /* closure.h; NULL: it is open */
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -155,17 +157,23 @@ static bool may_be_spare(const struct joining *j, const json_t *issued)
     return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(store);
 }
 
+/* A gateway with a newer bundle than the cloud has recorded may have given up a guard with consent. */
 static bool close_if_spare(struct joining *j, const json_t *issued)
 {
     const json_t *recorded = json_object_get(issued, "layers");
+    json_t       *guards = json_object_get(issued, "guards");
     json_t       *state = fleet_stack_read(j->data_dir, NULL), *keys = signing_keys_of(j, issued);
     bool          may_get_first_bundle = !json_object_get(state, "site") && json_array_size(keys) > 0;
 
-    j->is_closed = recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
+    if (fleet_spare_is_behind(state, recorded))
+        j->closed_for = FLEET_CLOSED_FOR_BUNDLES;
+    else if (guards && fleet_version_compare(json_text_at(state, "version"), fleet_layers_version(recorded)) <= 0)
+        j->closed_for = FLEET_CLOSED_FOR_GUARDS;
+    else if (!recorded && may_get_first_bundle && may_be_spare(j, issued))
+        j->closed_for = FLEET_CLOSED_FOR_ANSWER;
     json_decref(state);
     json_decref(keys);
-    return !j->is_closed || fleet_closure_store(j->data_dir, j->token.site,
-                                                recorded ? FLEET_CLOSED_FOR_BUNDLES : FLEET_CLOSED_FOR_ANSWER);
+    return !j->closed_for || fleet_closure_store(j->data_dir, j->token.site, j->closed_for, guards);
 }
 
 static bool store(struct joining *j, const json_t *issued, struct view identity)
@@ -182,8 +190,14 @@ static void print_result(const struct joining *j, const json_t *issued)
     json_t *keys = signing_keys_of(j, issued);
 
     (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
-    if (j->is_closed)
+    if (j->closed_for && strcmp(j->closed_for, FLEET_CLOSED_FOR_GUARDS) == 0)
+        (void)printf("This gateway admits MQTT clients only if it has the guards of the previous one.\n");
+    else if (j->closed_for)
         (void)printf("This gateway admits no MQTT client until it has the site's bundles.\n");
+    if (fleet_flag(issued, "has_predecessor") && !json_object_get(issued, "guards"))
+        (void)printf(
+            "Warning: the cloud does not know the previous gateway's guards. Check that this one's own file has "
+            "the same passwords and access rules.\n");
     if (json_array_size(keys) == 0)
         (void)printf("No signing key is pinned, so this gateway takes no bundle or update until "
                      "federation.gateway.signing_keys has one.\n");

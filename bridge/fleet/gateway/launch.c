@@ -19,6 +19,7 @@
 #include "bridge/fleet/gateway/attempt.h"
 #include "bridge/fleet/gateway/repair.h"
 #include "bridge/fleet/gateway/stack.h"
+#include "broker/core/node/kept_format.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/version.h"
@@ -29,7 +30,6 @@
 
 #define SLOT_VARIABLE  "MAINSPRING_SLOT_VERSION"
 #define TRIAL_VARIABLE "MAINSPRING_UPDATE_TRIAL"
-#define LEVEL_VARIABLE "MAINSPRING_CLUSTER__LINK__FEATURE_LEVEL"
 
 enum {
     EXIT_PASSED = 90,
@@ -285,7 +285,7 @@ static pid_t start_child(const json_t *attempt, const struct slot *slot)
     pid_t    parent = getpid(), child;
     sigset_t none;
 
-    (void)snprintf(level, sizeof(level), LEVEL_VARIABLE "=%" PRIu64, fleet_number(attempt, "feature_level"));
+    (void)snprintf(level, sizeof(level), FLEET_LEVEL_VARIABLE "=%" PRIu64, fleet_number(attempt, "feature_level"));
     environment = environment_with((const char *const[]){ slot->variable, (TRIAL_VARIABLE "=1"), level, "NOTIFY_SOCKET",
                                                           "WATCHDOG_USEC", program.conf_variable, NULL });
     (void)sigemptyset(&none);
@@ -407,6 +407,13 @@ static void prepare_bundles(void)
     json_decref(state);
 }
 
+/* The new program decides this, because the one that has installed it may be of a release that does not. */
+static bool may_be_reverted(const json_t *active)
+{
+    return getenv(SLOT_VARIABLE) && fleet_text_is(active, "version", fleet_running_version()) &&
+           json_object_get(active, "previous") && !fleet_flag(active, "finished");
+}
+
 void fleet_launch(const struct conf_source *source)
 {
     const char *conf_file = source->nanomq ? nanomq_file(source->nanomq) : NULL;
@@ -424,6 +431,8 @@ void fleet_launch(const struct conf_source *source)
         return;
     attempt = fleet_attempt_read(program.data_dir, FLEET_UPDATE);
     enter_active_slot(attempt, take_up_trial(FLEET_UPDATE, attempt) && run_update_trial(attempt));
+    if (may_be_reverted(json_object_get(attempt, "active")))
+        kept_format_request();
     json_decref(attempt);
     fleet_repair_files(program.data_dir);
     prepare_bundles();

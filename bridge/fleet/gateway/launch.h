@@ -7,11 +7,14 @@
  *                                                  it fails or takes too long: this program goes on
  *
  * The process ID stays the same, so a supervisor notices nothing. The child is held at the old feature level, so its store stays
- * readable for the old program. The environment variables and exit codes in launch.c are a protocol between releases.
+ * readable for the old program. The new program stays at that level until an operator finishes the update.
+ * The environment variables and exit codes in launch.c are a protocol between releases.
  *
  * Threads    any, after fleet_launch().
  */
 #include "bridge/fleet/message.h"
+
+#define FLEET_LEVEL_VARIABLE "MAINSPRING_CLUSTER__LINK__FEATURE_LEVEL"
 
 /* Of the slot that runs, or else of this program. */
 const char *fleet_running_version(void);

@@ -1,8 +1,11 @@
 /* spare.c - see spare.h. */
 #include "bridge/fleet/gateway/spare.h"
 
+#include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/stack.h"
 #include "bridge/fleet/layers.h"
+
+enum { OVERRIDDEN_KEYS_MAX_BYTES = 4 * KIB }; /* the cloud keeps 8 KiB of the guards */
 
 bool fleet_spare_awaits_bundles(const json_t *state)
 {
@@ -116,6 +119,83 @@ void fleet_spare_copy_history(json_t *state, const json_t *change)
     }
 }
 
+/* ---- the guards ---- */
+
+/* For a predecessor whose guards are unknown: an authenticator and access rules everywhere. */
+static json_t *assume_guards(const json_t *own)
+{
+    json_t     *assumed = json_deep_copy(own), *listener;
+    const char *id;
+
+    json_object_foreach(json_object_get(assumed, "listeners"), id, listener) {
+        fleet_set_number(listener, "authentication", 2);
+    }
+    fleet_set_number(assumed, "bundle_sources", 1);
+    return assumed;
+}
+
+/* A listener that the predecessor lacked must be guarded as well as one that it had. */
+static bool has_counterpart(json_t *listeners, const json_t *own)
+{
+    const char *id;
+    json_t     *other;
+
+    json_object_foreach(listeners, id, other) {
+        if (fleet_number(own, "authentication") >= fleet_number(other, "authentication") &&
+            fleet_number(own, "verify_peer") >= fleet_number(other, "verify_peer"))
+            return true;
+    }
+    return false;
+}
+
+static bool guards_new_listeners(const json_t *before, const json_t *own, const char *opens,
+                                 char reason[static FLEET_REASON_SIZE])
+{
+    json_t     *listeners = json_object_get(before, "listeners"), *listener;
+    const char *id;
+
+    json_object_foreach(json_object_get(own, "listeners"), id, listener) {
+        if (!json_object_get(listeners, id) && !has_counterpart(listeners, listener) &&
+            !fleet_has_consent(opens, id, "has weaker guards than the previous gateway on", id, reason))
+            return false;
+    }
+    return true;
+}
+
+/* Release 0.5.0 recorded only whether a guard was overridden. */
+static bool overrides_nothing_new(const json_t *before, const json_t *bundles, const json_t *overridden,
+                                  const char *opens, char reason[static FLEET_REASON_SIZE])
+{
+    const json_t *known = json_object_get(before, "overridden_keys");
+
+    if (!known)
+        return fleet_flag(before, "overridden") || fleet_guards_take_effect(overridden, NULL, bundles, opens, reason);
+    for (size_t i = 0; i < json_array_size(overridden); i++) {
+        const char *key = json_text_at(json_array_get(overridden, i), "key");
+
+        if (!fleet_list_has(known, key))
+            return fleet_has_consent(opens, "overridden", "has a local setting that overrides", key, reason);
+    }
+    return true;
+}
+
+bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf, const json_t *bundles,
+                              const json_t *overridden, const char *opens, char reason[static FLEET_REASON_SIZE])
+{
+    json_t *own = fleet_guards_of(conf, fleet_bundles_have_sources(bundles), NULL);
+    json_t *before = json_incref(json_object_get(predecessor, "guards"));
+    bool    are_kept;
+
+    if (!before && fleet_flag(predecessor, "has_other_layers"))
+        before = assume_guards(own);
+    are_kept = !before || (fleet_guards_are_kept(before, own, opens, true, reason) &&
+                           guards_new_listeners(before, own, opens, reason) &&
+                           overrides_nothing_new(before, bundles, overridden, opens, reason));
+    json_decref(before);
+    json_decref(own);
+    return are_kept;
+}
+
 /* ---- the report ---- */
 
 static json_t *describe_layers(const json_t *layers)
@@ -145,12 +225,26 @@ static json_t *as_text(const json_t *value)
     return string;
 }
 
-json_t *fleet_spare_describe(const json_t *state, const json_t *guards)
+static json_t *describe_guards(const json_t *state, const struct conf *conf, const json_t *overridden)
+{
+    json_t *guards = fleet_guards_of(conf, fleet_flag(state, "has_sources"), overridden), *keys = json_array(), *text;
+
+    for (size_t i = 0; i < json_array_size(overridden); i++)
+        (void)json_array_append(keys, json_object_get(json_array_get(overridden, i), "key"));
+    if (json_dumpb(keys, NULL, 0, JSON_COMPACT) <= OVERRIDDEN_KEYS_MAX_BYTES)
+        (void)json_object_set(guards, "overridden_keys", keys);
+    text = as_text(guards);
+    json_decref(keys);
+    json_decref(guards);
+    return text;
+}
+
+json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden)
 {
     const json_t *layers = json_object_get(state, "layers");
 
-    if (fleet_flag(json_array_get(layers, 0), "guessed"))
+    if (json_object_get(state, "closed") || fleet_flag(json_array_get(layers, 0), "guessed"))
         return NULL;
     return json_pack("{s:s, s:o, s:o, s:o}", "whole", json_text_at(state, "whole"), "layers", describe_layers(layers), "variables",
-                     as_text(json_object_get(state, "variables")), "guards", as_text(guards));
+                     as_text(json_object_get(state, "variables")), "guards", describe_guards(state, conf, overridden));
 }

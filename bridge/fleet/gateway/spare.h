@@ -13,6 +13,7 @@
  * Threads    any. Nothing here has a side effect.
  */
 #include "bridge/fleet/release.h"
+#include "conf/settings/conf.h"
 
 /* The gateway is closed (closure.h), or has never had a bundle. */
 bool fleet_spare_awaits_bundles(const json_t *state);
@@ -23,5 +24,10 @@ json_t *fleet_spare_change(const json_t *state, const json_t *desired, const str
                            bool is_amended);
 /* Gives the restored `state` the predecessor's `whole`, and removes each step back that the predecessor did not have. */
 void fleet_spare_copy_history(json_t *state, const json_t *change);
-/* The report for the site's record. NULL: the gateway does not know what its bundle is for. */
-json_t *fleet_spare_describe(const json_t *state, const json_t *guards);
+/* Compares `conf` with the field `guards` of `predecessor`. `bundles` are the merged settings of the bundles in `conf`; the other
+ * arguments are as in guards.h. */
+MUST_USE bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf, const json_t *bundles,
+                                       const json_t *overridden, const char *opens,
+                                       char reason[static FLEET_REASON_SIZE]);
+/* The report for the site's record. NULL: the gateway is closed, or does not know what its bundle is for. */
+json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden);

@@ -3,11 +3,13 @@
 #include "bridge/fleet/gateway/launch.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/durable_store.h"
+#include "broker/core/node/kept_format.h"
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/expr/json_text.h"
 #include "cluster/link/links.h"
+#include "conf/settings/features/fleet_settings.h"
 
 enum { SETTLE_MAX_MS = 30000, SETTLE_PARTS = 10, PROGRAM_MAX = 512 * MIB };
 
@@ -62,12 +64,27 @@ static bool accept_change(struct fleet_installer *i, const struct fleet_situatio
     return true;
 }
 
+/* A program's `check` refuses a feature level that it does not know. */
+static bool can_read_store(struct fleet_installer *i, const char *program)
+{
+    unsigned level = fed.broker->state->level_limit;
+    char     variable[80];
+
+    (void)snprintf(variable, sizeof(variable), FLEET_LEVEL_VARIABLE "=%u", level);
+    return fleet_run_check(program, variable, i->reason) ||
+           fleet_fail(i->reason,
+                      "version %s cannot read the store, which is at feature level %u; only a backup from before the "
+                      "update leads back",
+                      i->release.version, level);
+}
+
 static bool prepare(struct fleet_installer *i, const struct fleet_situation *s)
 {
+    struct fleet_path program = fleet_download_path(fed.broker->data_dir, FLEET_UPDATE, i->release.sha256.text);
+
     (void)s;
     i->needs_restart = true;
-    return fleet_run_check(fleet_download_path(fed.broker->data_dir, FLEET_UPDATE, i->release.sha256.text).text, NULL,
-                           i->reason);
+    return fleet_run_check(program.text, NULL, i->reason) && (i->offer_count > 0 || can_read_store(i, program.text));
 }
 
 /* The installed file gets a slot of its own, because a package may replace it. NULL: there is no room. */
@@ -93,10 +110,9 @@ static json_t *copy_running_program(const char *version)
 static void plan_trial(struct fleet_installer *i, const struct fleet_situation *s)
 {
     const json_t *active = json_object_get(i->attempt, "active");
-    uint32_t      limit = fed.conf->cluster.link.feature_level;
 
     (void)s;
-    fleet_set_number(i->attempt, "feature_level", limit ? limit : LINK_FEATURE);
+    fleet_set_number(i->attempt, "feature_level", fed.broker->state->level_limit);
     fleet_set_text(i->attempt, "replaces", i->version);
     fleet_set_text(i->attempt, "version", i->release.version);
     fleet_set_text(i->attempt, "sha256", i->release.sha256.text);
@@ -121,6 +137,22 @@ static void watch_trial(struct fleet_installer *i, const struct fleet_situation 
         fleet_pass_update_trial();
     else if (verdict == FLEET_FAILED)
         fleet_fail_update_trial(i->attempt, i->reason);
+}
+
+bool fleet_update_awaits_finish(void)
+{
+    return kept_format_is_requested() && !fed.conf->cluster.link.feature_level &&
+           !node_state_all_know(fed.broker->state, LINK_FEATURE);
+}
+
+void fleet_update_finish_if_asked(struct fleet_installer *i, const struct fleet_situation *s)
+{
+    if (!fleet_update_awaits_finish() || !fleet_text_is(s->desired, "finishes", i->version) || i->phase != FLEET_IDLE ||
+        !conf_maintenance_window_is_open(s->conf, clock_unix_ms()))
+        return;
+    (void)json_object_set_new(json_object_get(i->attempt, "active"), "finished", json_true());
+    if (fleet_attempt_write(fed.broker->data_dir, FLEET_UPDATE, i->attempt))
+        broker_restart();
 }
 
 const struct fleet_installer_ops fleet_update_ops = {

@@ -3,6 +3,7 @@
 
 #include "bridge/fleet/gateway/survey.h"
 #include "bridge/fleet/release.h"
+#include "bridge/fleet/service.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
@@ -197,32 +198,46 @@ static struct fleet_use_key key_of_result(const json_t *rule, size_t index)
 }
 
 /* One result is enough, because the machines behind the others may pause. */
-static bool is_rule_silent(const json_t *rule, uint64_t since_ms)
+bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms)
 {
-    uint64_t            now_ms = clock_monotonic_ms(), pause_ms = max_u64(2 * fleet_number(rule, "interval_ms"), PAUSE_MIN_MS);
-    struct input_search search = { json_object_get(rule, "inputs"), now_ms - min_u64(now_ms, pause_ms), false };
-
     for (size_t i = 0; i < json_array_size(json_object_get(rule, "results")); i++) {
         if (fleet_usage_get(key_of_result(rule, i)).last_ms >= since_ms)
-            return false;
+            return true;
     }
-    fleet_usage_each_topic(look_for_input, &search);
-    return search.is_found;
+    return false;
+}
+
+/* Whether the rule is silent while its input flows, and has had an error or may still give a result. */
+static bool is_rule_awaited(const json_t *list, json_t *rule, const json_t *metrics, uint64_t since_ms)
+{
+    uint64_t            now_ms = clock_monotonic_ms(), pause_ms = max_u64(2 * fleet_number(rule, "interval_ms"), PAUSE_MIN_MS);
+    uint64_t            errors = fleet_number(metrics, "failed.exception") + fleet_number(metrics, "actions.failed.unknown");
+    struct input_search search = { json_object_get(rule, "inputs"), now_ms - min_u64(now_ms, pause_ms), false };
+
+    if (!json_object_get(rule, "errors"))
+        fleet_set_number(rule, "errors", errors);
+    if (!fleet_rule_has_result(rule, since_ms))
+        fleet_usage_each_topic(look_for_input, &search);
+    (void)json_object_set_new(rule, "is_silent", json_boolean(search.is_found));
+    return search.is_found &&
+           (errors > fleet_number(rule, "errors") || now_ms < since_ms + pause_ms || !fleet_flag(list, "is_reported"));
 }
 
 static void find_silent_rules(const json_t *list, uint64_t since_ms, struct fleet_losses *losses)
 {
     const char *id;
-    json_t     *rule;
+    json_t     *rule, *metrics = fleet_host()->rule_metrics();
     char        cause[64];
 
     json_object_foreach(json_object_get(list, "rules"), id, rule) {
-        size_t count = is_rule_silent(rule, since_ms) ? json_array_size(json_object_get(rule, "results")) : 0;
+        bool   is_awaited = is_rule_awaited(list, rule, json_object_get(metrics, id), since_ms);
+        size_t count = is_awaited ? json_array_size(json_object_get(rule, "results")) : 0;
 
         (void)snprintf(cause, sizeof(cause), "the rule %.20s no longer publishes it", id);
         for (size_t i = 0; i < count; i++)
             fleet_losses_add(losses, key_of_result(rule, i), cause);
     }
+    json_decref(metrics);
 }
 
 /* ---- all of it ---- */

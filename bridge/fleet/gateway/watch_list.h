@@ -4,7 +4,8 @@
  *
  *   uses          [{ kind, client, name, routed }] that must not be refused; silence is no refusal
  *   reconnects    { client ID: { user, listener, host } } that the trial disconnects, and that must come back
- *   rules         { ID: { inputs, results, interval_ms } } that have changed, and must give a result while their input flows
+ *   rules         { ID: { inputs, results, interval_ms, errors, is_silent } } that have changed, and must give a result while their
+ *                 input flows; with `is_reported`, silence without errors is only a finding (findings.h)
  *   has_traffic   messages flow, so the trial gives them time to be refused
  *
  * Threads    the fleet thread.
@@ -25,6 +26,8 @@ void fleet_watch_list_disconnect(json_t *list);
 /* Logins count from `logins_ms` on, and messages from `messages_ms` on. Writes the reason unless the result is FLEET_USES_WORK. */
 enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins_ms, uint64_t messages_ms,
                                              char reason[static FLEET_REASON_SIZE]);
+/* `rule` is an entry of `rules`. */
+bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
 
 /* The uses that a change ends, for its reason. All zero is none. */
 struct fleet_losses {

@@ -1,6 +1,7 @@
 /* api_feature_level.c - the feature level of the cluster, what waits for a higher one, and raising it. */
 #include "broker/admin/api/api.h"
 #include "broker/core/broker.h"
+#include "broker/core/node/kept_format.h"
 #include "broker/core/node/node_state.h"
 #include "cluster/link/links.h"
 #include "cluster/membership/feature_level.h"
@@ -17,7 +18,12 @@ static const char *const features_of_level[] = {
 
 _Static_assert(ARRAY_LEN(features_of_level) == LINK_FEATURE + 1, "a new feature level needs a row above");
 
-#define SINGLE_NODE_OBSTACLE "remove cluster.link.feature_level, and restart the node"
+static const char *single_node_obstacle(void)
+{
+    return kept_format_is_requested() ? "run `ctl rollouts finish ID` in the cloud, or set cluster.link.feature_level "
+                                        "to the newest level and restart"
+                                      : "remove cluster.link.feature_level, and restart the node";
+}
 
 void api_feature_level(struct call *c)
 {
@@ -33,7 +39,7 @@ void api_feature_level(struct call *c)
     if (level < LINK_FEATURE && state->membership)
         (void)feature_level_can_rise(state->membership, LINK_FEATURE, &obstacle);
     else if (level < LINK_FEATURE)
-        buffer_printf(&obstacle, SINGLE_NODE_OBSTACLE);
+        buffer_printf(&obstacle, "%s", single_node_obstacle());
     reply_json(c, 200, json_pack("{s:i, s:i, s:o, s:o}", "level", level, "newest", LINK_FEATURE, "waiting", waiting,
                                  "obstacle", json_text(buffer_view(&obstacle))));
     buffer_fini(&obstacle);
@@ -49,7 +55,7 @@ void api_feature_level_raise(struct call *c)
         st = feature_level_raise(state->membership, LINK_FEATURE, &why);
     } else if (!node_state_all_know(state, LINK_FEATURE)) {
         st = ST_UNSUPPORTED;
-        buffer_printf(&why, SINGLE_NODE_OBSTACLE);
+        buffer_printf(&why, "%s", single_node_obstacle());
     }
     if (st == ST_OK)
         api_feature_level(c);

@@ -223,6 +223,14 @@ void api_rollout_revert(struct call *c)
         reply_nothing(c);
 }
 
+void api_rollout_finish(struct call *c)
+{
+    char reason[FLEET_REASON_SIZE];
+
+    if (is_available(c) && succeeded(c, fleet_rollout_finish(number_in(c->path[0]), reason), reason))
+        reply_nothing(c);
+}
+
 void api_rollout_changes(struct call *c)
 {
     char    reason[FLEET_REASON_SIZE];

@@ -14,6 +14,7 @@
 #include "broker/core/node/disk_watch.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/health.h"
+#include "broker/core/node/kept_format.h"
 #include "broker/core/node/node_clock.h"
 #include "broker/core/session/expiry_alarm.h"
 #include "broker/lib/base/clock.h"
@@ -84,6 +85,9 @@ static enum status apply_feature_level(struct node_state *n, const struct conf *
     uint16_t level = limit ? limit : LINK_FEATURE;
     uint16_t stored_level = first_level_of_format[n->disk->format];
 
+    if (kept_format_is_requested() && !limit &&
+        n->disk->format > STORE_FORMAT_FIRST) /* a new store has nothing to keep */
+        level = stored_level;
     if (level < stored_level) {
         log_error(
             NULL,

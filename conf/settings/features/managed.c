@@ -23,6 +23,11 @@ void conf_managed_use_trial(bool is_on)
     atomic_store(&uses_trial, is_on);
 }
 
+bool conf_managed_uses_trial(void)
+{
+    return atomic_load(&uses_trial);
+}
+
 static const char *data_dir_of(const struct conf_source *src, const struct conf_value *local)
 {
     const struct conf_value *v = conf_value_at(local, "node.data_dir");

@@ -24,6 +24,7 @@ struct hocon;
 
 /* Thread: any. */
 void conf_managed_use_trial(bool is_on);
+bool conf_managed_uses_trial(void);
 
 /* For conf_load(): `local` with the managed settings under it. NULL: see h's report. */
 MUST_USE struct conf_value *conf_managed_add(struct hocon *h, const struct conf_source *src, struct conf_value *local);

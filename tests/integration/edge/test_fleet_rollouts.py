@@ -248,7 +248,7 @@ def test_a_bundle_brings_rules_access_rules_devices_and_a_setting_that_needs_a_r
         devices.press { driver = modbus, topic = "local/press", tcp = "127.0.0.1:%d", tags.speed.address = 0 }"""
     with Fleet() as fleet:
         edge = fleet.gateway("basel", "log.level = info\nfederation.links.cloud.heartbeat = 2s\n")
-        fleet.await_stage(fleet.roll_out(fleet.sign("bundle", settings % free_port(), "--all")), "basel", "done")
+        fleet.await_stage(fleet.roll_out(fleet.sign("bundle", settings % free_port(), "--all")), "basel", "unproven")
         assert "restarts=true" in edge.log_text()
         with mqtt(fleet.cloud.port(), "reader", "plant/basel/raw") as reader, mqtt(edge.port(), "plc") as plc:
             assert plc.publish("raw/denied", b"1", 1).code == 0x87

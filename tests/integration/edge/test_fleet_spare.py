@@ -110,6 +110,71 @@ def test_a_spare_gets_the_bundles_from_another_node_while_its_predecessors_node_
         assert installed(spare) == installed(original)
 
 
+def test_a_spare_of_a_site_without_bundles_opens_only_with_its_predecessors_guards():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "mainspring." + PASSWORDS).stop()
+        spare = fleet.spare("basel", "mainspring." + PASSWORDS)
+        fleet.line.close()
+        with spare:
+            await_guarded(spare)
+        fleet.line.open()
+        spare = fleet.enter_context(fleet.spare("basel"))
+        assert is_closed(spare)
+        eventually(lambda: "admits anonymous clients" in fleet.site("basel")["bundle"]["reason"])
+        spare.write_conf(GATEWAY + "mainspring." + PASSWORDS + 'mainspring.listeners.tcp.open { bind = "127.0.0.2:0", enable_authn = false }')
+        ok(spare, "conf", "reload")
+        assert is_closed(spare)
+        spare.write_conf(GATEWAY + "mainspring." + PASSWORDS)
+        ok(spare, "conf", "reload")
+        await_guarded(spare)
+        eventually(lambda: not fleet.site("basel")["bundle"]["state"])
+        spare.stop()
+        spare = fleet.enter_context(fleet.spare("basel"))
+        fleet.send(PASSWORDS, "--all")
+        await_guarded(spare)
+
+
+def test_a_spare_may_override_only_the_keys_that_its_predecessor_did():
+    own = "mainspring.mqtt.max_topic_levels = 30\n"
+    with Fleet(SECURE) as fleet:
+        original = fleet.gateway("basel", own)
+        fleet.send(PASSWORDS + "mqtt { max_topic_levels = 20, max_clientid_len = 200 }", "--all")
+        fleet.await_layers("basel")
+        original.stop()
+        spare = fleet.enter_context(fleet.spare("basel", own + "mainspring.mqtt.max_clientid_len = 300\n"))
+        eventually(lambda: "overrides mqtt.max_clientid_len" in fleet.site("basel")["bundle"]["reason"])
+        assert is_closed(spare)
+        spare.write_conf(GATEWAY + own)
+        ok(spare, "conf", "reload")
+        await_guarded(spare)
+
+
+def test_a_new_site_gets_the_bundle_that_another_one_has_refused():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "", "--var", "n=20")
+        rollout = fleet.roll_out(fleet.sign("bundle", PASSWORDS + 'mqtt.max_topic_levels = "${site.n}"', "--all"))
+        eventually(lambda: fleet.rollout(rollout)["state"] == "released")
+        fleet.gateway("bern")
+        eventually(lambda: fleet.rollout(rollout)["halted_by"] == "bern")
+        newcomer = fleet.gateway("chur", "", "--var", "n=21")
+        fleet.await_stage(rollout, "chur", "done")
+        await_guarded(newcomer)
+
+
+def test_the_cloud_warns_of_a_site_whose_bundle_it_no_longer_has():
+    with Fleet(SECURE + "cluster.link.feature_level = 13") as fleet:    # at which a deletion removes the bundle too
+        fleet.gateway("basel")
+        signed = fleet.sign("bundle", PASSWORDS, "--all", "--version", 1)
+        rollout = fleet.roll_out(signed)
+        fleet.await_stage(rollout, "basel", "done")
+        ok(fleet.cloud, "rollouts", "delete", str(rollout))
+        eventually(lambda: "site basel: its bundle all@1 is not in this cloud" in ok(fleet.cloud, "alarms", "list"))
+        fleet.roll_out(signed)
+        eventually(lambda: "federation_spare_unavailable" not in ok(fleet.cloud, "alarms", "list"))
+        fleet.cloud.change(f'"{fleet.public_key}"', "")
+        eventually(lambda: "its bundle all@1 is not signed by a key" in ok(fleet.cloud, "alarms", "list"))
+
+
 def test_at_level_13_a_first_invitation_leaves_a_plant_running_and_a_replacement_is_closed():
     with Fleet(SECURE + "cluster.link.feature_level = 13") as fleet, Edge(GATEWAY) as edge, Edge(GATEWAY) as spare:
         rollout = fleet.send('mqtt.max_topic_levels = "${site.n}"', "--all")

@@ -10,7 +10,6 @@ from support.mqtt.mqtt_raw import Client
 from support.nodes.ctl import ok
 from support.nodes.edge import mqtt
 from support.nodes.fleet import SMALL, Fleet, Readings, login_code, passwords
-from support.nodes.ports import free_port
 from support.servers.authority import Authority
 from support.servers.gate import Gate
 from support.servers.modbus import tcp_server
@@ -32,9 +31,9 @@ class Site(ExitStack):
         return self.fleet.send(settings, "--site", self.name, "--version", next(numbers), *options)
 
     def verdict(self, rollout):
-        """The reason of a failure; empty if the bundle is kept."""
-        row = eventually(lambda: (row := self.fleet.rollout(rollout)["sites"][0])["stage"] in ("done", "refused", "rolled_back") and row)
-        return "" if row["stage"] == "done" else row["reason"]
+        """The reason of a failure, or the findings; empty if the bundle is kept and works."""
+        row = eventually(lambda: (row := self.fleet.rollout(rollout)["sites"][0])["stage"] in ("done", "unproven", "refused", "rolled_back") and row)
+        return "" if row["stage"] == "done" else row["reason"] or "; ".join("{kind} {name} {detail}".format(**f) for f in row["findings"])
 
     def failure(self, settings, *options):
         return self.verdict(self.send(settings, *options))
@@ -123,17 +122,16 @@ def test_a_down_filter_must_keep_the_commands_that_are_awaited_or_have_come(flee
 
 def test_a_device_keeps_the_writers_that_send_it_commands(fleet):
     device = 'devices.press { driver = modbus, topic = press, tcp = "127.0.0.1:%d", writers = [%s], tags.speed { address = 0, writable = true } }'
-    port = free_port()
-    with Site(fleet) as site:
+    with tcp_server([7]) as port, Site(fleet) as site:
         assert not site.failure(passwords(scada="s3cret") + device % (port, "scada"))
         site.client("panel", username="scada", password="s3cret").publish("press/speed/set", b"{}", 1)
         assert "no longer in `writers`" in site.failure(passwords(scada="s3cret") + device % (port, "sacda"))
 
 
-def test_a_password_that_the_gateways_own_file_overrides_is_a_failure(fleet):
+def test_a_password_that_the_gateways_own_file_overrides_is_reported(fleet):
     with Site(fleet, "auth { allow_anonymous = false, password { oven: old } }\n") as site:
         reason = site.failure(passwords(oven="new"))
-        assert "`authentication` has no effect" in reason and "nanomq.conf" in reason
+        assert "setting authentication is overridden" in reason and "nanomq.conf" in reason
         assert not site.failure(passwords(oven="new"), "--opens", "overridden")
         assert login_code(site.edge, "plc", username="oven", password="old") == 0
 
@@ -189,7 +187,7 @@ def test_a_client_that_new_tls_settings_keep_out_fails_the_trial(fleet, tmp_path
 
 @pytest.mark.slow
 @pytest.mark.feature
-def test_messages_that_are_refused_renamed_or_no_longer_computed_fail_the_trial(fleet):
+def test_messages_that_are_refused_or_renamed_fail_the_trial_and_a_mistyped_input_is_reported(fleet):
     rule = ('rule_engine.rules.copy { sql = "SELECT payload FROM \\"%s\\"", '
             'actions = [{ function = republish, args { topic = "plant/${site}/oven" } }] }\n')
     validation = ('schema_validation.validations = [{ name = never, topics = [raw], strategy = all_pass, failure_action = drop, '
@@ -198,12 +196,12 @@ def test_messages_that_are_refused_renamed_or_no_longer_computed_fail_the_trial(
     with Site(fleet, "federation.gateway.trial_period = 20s\n") as site:
         assert not site.failure(rule % "raw")
         with Readings(site.edge, "raw") as readings:
-            for settings, reason in ((rule % "rwa", "the rule copy no longer publishes it"),
-                                     (rule % "raw" + rewrite, "raw from client sensor (topic_changed)"),
+            for settings, reason in ((rule % "raw" + rewrite, "raw from client sensor (topic_changed)"),
                                      (rule % "raw" + validation, "raw from client sensor (validation_failed)")):
                 readings.await_more(30)
                 assert reason in site.failure(settings)
             assert not site.failure(rule % "raw/#")
+            assert site.failure(rule % "rwa") == f"rule copy no longer publishes plant/{site.name}/oven"
 
 
 @pytest.mark.slow

@@ -95,6 +95,12 @@ class Fleet(ExitStack):
         """Signs a bundle, and returns the identifier of its rollout, which has no waves."""
         return self.roll_out(self.sign("bundle", settings, *options), "--wave-size", 0)
 
+    def update(self, name, version, program):
+        """Like send(), for an update that runs `program` at all sites with the architecture of this one."""
+        signed = self.sign("update", f'#!/bin/sh\nexec {program} "$@"\n', "--all", "--version", version,
+                           "--architecture", self.site(name)["update"]["architecture"])
+        return self.roll_out(signed, "--wave-size", 0)
+
     def site(self, name):
         return self.api.get(f"/federation/sites/{name}").json
 

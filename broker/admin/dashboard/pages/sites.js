@@ -9,7 +9,7 @@ const EVERY_MS = 2000;
 const MINUTE_MS = 60000;
 const KINDS = {
     connected: "good", online: "good", done: "good", released: "good", unknown: "warn", suspended: "warn", retrying: "warn", planned: "warn",
-    disconnected: "bad", offline: "bad", halted: "bad", rolled_back: "bad", refused: "bad",
+    unproven: "warn", reverting: "warn", disconnected: "bad", offline: "bad", halted: "bad", rolled_back: "bad", refused: "bad",
 };
 
 const badge = (word) => pill(word.replace("_", " "), KINDS[word]);
@@ -123,10 +123,21 @@ function changesCard(sites) {
     ], sites.flatMap((site) => site.changes.map((change) => ({ site: site.name, ...change }))), "Nothing changes."));
 }
 
-function rolloutActions(place, path, { state, kind }) {
-    return h("div.bar", {}, ["halted", "planned"].includes(state) && button(place, state === "planned" ? "Start" : "Resume", () => api("POST", `${path}/resume`)),
-        !["planned", "reverted"].includes(state) && button(place, "Revert", () => api("POST", `${path}/revert`, {}),
+function rolloutActions(place, path, { state, kind, finished, sites }) {
+    const canResume = ["halted", "planned"].includes(state) || sites.some((s) => s.stage === "unproven" && !s.skipped);
+    const canFinish = kind === "update" && !finished && sites.some((s) => s.stage === "done" && s.awaits_finish);
+
+    return h("div.bar", {}, canResume && button(place, state === "planned" ? "Start" : "Resume", () => api("POST", `${path}/resume`)),
+        canFinish && button(place, "Finish", () => api("POST", `${path}/finish`),
+            { kind: "danger", sure: "Restart these gateways with the new features? The update can then no longer be reverted." }),
+        !["planned", "reverting", "reverted"].includes(state) && button(place, "Revert", () => api("POST", `${path}/revert`, {}),
             { kind: "danger", sure: `Return the sites that have this ${kind} to the one that they had before?` }));
+}
+
+function findingsOf({ findings = [], reports_devices }) {
+    const lines = findings.map((f) => `${f.kind} ${f.name} ${f.detail}`).concat(reports_devices ? [] : "devices unknown");
+
+    return lines.length ? h("div", {}, lines.map((line) => h("div", {}, line))) : undefined;
 }
 
 function oneRollout(place, id) {
@@ -144,6 +155,9 @@ function oneRollout(place, id) {
             ["Site", (s) => siteLink(s.name)],
             ["Stage", (s) => [badge(s.stage), s.stage === "downloading" && ` ${s.percent}%`]],
             ["Connected", (s) => s.connected ? "yes" : "no"],
+            ["Version", (s) => s.version ? [s.version, s.awaits_finish && h("div.details", {}, "not finished")] : undefined],
+            ["Bundles", (s) => s.bundles?.join(", ") || undefined],
+            ["Findings", findingsOf],
             ["Reason", (s) => s.reason || undefined],
         ], rollout.sites, "No site matches.")));
     });

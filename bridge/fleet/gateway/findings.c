@@ -1,0 +1,153 @@
+/* findings.c - see findings.h. */
+#include "bridge/fleet/gateway/findings.h"
+
+#include "bridge/fleet/cloud/site_health.h"
+#include "bridge/fleet/gateway/watch_list.h"
+#include "bridge/fleet/layers.h"
+#include "broker/lib/base/clock.h"
+
+enum { FIRST_READINGS_MS = 3000 }; /* the list of devices is renewed every second */
+
+static uint64_t observed_since_ms; /* the latest commit, or the start */
+
+static json_t *changed_devices(const json_t *attempt)
+{
+    return json_object_get(json_object_get(attempt, "watch_list"), "changed_devices");
+}
+
+static json_t *kept_subjects(const json_t *attempt, const char *kind)
+{
+    return json_object_get(json_object_get(attempt, "active"), kind);
+}
+
+/* Returns { name: device } for those of `names` that are not online, or have bad tags. */
+static json_t *failing_devices(const json_t *names)
+{
+    json_t *devices = json_object_size(names) > 0 ? fleet_host()->devices() : NULL, *failing = json_object(), *device;
+    size_t  k;
+
+    json_array_foreach(devices, k, device) {
+        bool works = fleet_text_is(device, "state", "online") && fleet_number(device, "bad_tags") == 0;
+
+        if (!works && json_object_get(names, json_text_at(device, "name")))
+            (void)json_object_set(failing, json_text_at(device, "name"), device);
+    }
+    json_decref(devices);
+    return failing;
+}
+
+void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list)
+{
+    const struct conf_value *devices = change->after->devices;
+    json_t                  *names = json_object();
+
+    for (uint32_t k = 0; devices && devices->type == CONF_V_OBJECT && k < devices->count; k++) {
+        if (!conf_value_is_same(conf_value_get(change->before->devices, view_of(devices->keys[k])), devices->items[k]))
+            (void)json_object_set_new(names, devices->keys[k], json_true());
+    }
+    (void)json_object_set_new(watch_list, "changed_devices", names);
+}
+
+bool fleet_findings_are_pending(const struct fleet_installer *i)
+{
+    uint64_t    elapsed_ms = clock_monotonic_ms() - i->trial_start_ms;
+    json_t     *failing = failing_devices(changed_devices(i->attempt)), *device;
+    bool        is_pending = json_object_size(changed_devices(i->attempt)) > 0 && elapsed_ms < FIRST_READINGS_MS;
+    const char *name;
+
+    json_object_foreach(failing, name, device) {
+        is_pending |= fleet_text_is(device, "state", "connecting");
+    }
+    json_decref(failing);
+    return is_pending && elapsed_ms < fleet_trial_settle_ms(fleet_number(i->attempt, "period_ms"));
+}
+
+void fleet_findings_commit(json_t *attempt)
+{
+    json_t     *devices = json_object(), *rules = json_object(), *rule;
+    const char *id;
+
+    (void)json_object_update(devices, kept_subjects(attempt, "devices"));
+    (void)json_object_update(devices, changed_devices(attempt));
+    json_object_foreach(json_object_get(json_object_get(attempt, "watch_list"), "rules"), id, rule) {
+        if (fleet_flag(rule, "is_silent"))
+            (void)json_object_set(rules, id, rule);
+    }
+    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o}", "devices", devices, "rules", rules));
+    observed_since_ms = clock_monotonic_ms();
+}
+
+bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms)
+{
+    json_t     *devices = kept_subjects(attempt, "devices"), *rules = kept_subjects(attempt, "rules");
+    json_t     *failing = failing_devices(devices), *subject;
+    bool        has_changed = false;
+    const char *name;
+    void       *next;
+
+    if (observed_since_ms == 0)
+        observed_since_ms = clock_monotonic_ms();
+    json_object_foreach_safe(devices, next, name, subject)
+    {
+        if (!json_object_get(failing, name) && clock_monotonic_ms() - observed_since_ms >= trial_period_ms)
+            has_changed |= json_object_del(devices, name) == 0;
+    }
+    json_object_foreach_safe(rules, next, name, subject)
+    {
+        if (fleet_rule_has_result(subject, observed_since_ms))
+            has_changed |= json_object_del(rules, name) == 0;
+    }
+    json_decref(failing);
+    return has_changed;
+}
+
+/* A layer that has only files may replace those which another layer names. */
+static const char *target_of_key(const json_t *layers, const char *section, const char *key)
+{
+    const char *target = "";
+    size_t      count = 0;
+
+    for (size_t k = 0; k < json_array_size(layers); k++) {
+        const json_t *layer = json_array_get(layers, k);
+        const json_t *settings = fleet_setting_at(json_object_get(layer, "settings"), section);
+
+        if (settings ? fleet_setting_at(settings, key) != NULL
+                     : json_object_size(json_object_get(layer, "files")) > 0) {
+            target = json_text_at(layer, "target");
+            count++;
+        }
+    }
+    return count == 1 ? target : "";
+}
+
+static json_t *describe_failure(const json_t *device)
+{
+    const char *reason = json_text_at(device, "reason");
+
+    if (!fleet_text_is(device, "state", "online"))
+        return json_sprintf("is %s%s%s", json_text_at(device, "state"), *reason ? ": " : "", reason);
+    return json_sprintf("has bad tags: %u of %u", (unsigned)fleet_number(device, "bad_tags"),
+                        (unsigned)fleet_number(device, "tags"));
+}
+
+json_t *fleet_findings_list(const struct fleet_installer *i, const json_t *overridden)
+{
+    const json_t *layers = json_object_get(i->state, "layers");
+    json_t       *list = json_array(), *failing = failing_devices(kept_subjects(i->attempt, "devices")), *subject;
+    const char   *name;
+    size_t        k;
+
+    json_object_foreach(failing, name, subject) {
+        fleet_finding_add(list, "device", name, describe_failure(subject), target_of_key(layers, "devices", name));
+    }
+    json_object_foreach(kept_subjects(i->attempt, "rules"), name, subject) {
+        fleet_finding_add(list, "rule", name,
+                          json_sprintf("no longer publishes %s", fleet_item(json_object_get(subject, "results"), 0)),
+                          target_of_key(layers, "rule_engine.rules", name));
+    }
+    json_array_foreach(overridden, k, subject) {
+        fleet_finding_add_overridden(list, subject, target_of_key(layers, "", json_text_at(subject, "key")));
+    }
+    json_decref(failing);
+    return list;
+}

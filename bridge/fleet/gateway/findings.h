@@ -1,0 +1,28 @@
+#pragma once
+/*
+ * findings.h - what the bundles in force have not achieved at this gateway. The cloud shows it, and holds a wave by it.
+ *
+ *   kind       name     reported while
+ *   device     its name a bundle has added or changed it, and it is not online or has bad tags
+ *   rule       its ID   the latest change has silenced it
+ *   setting    its key  a local file overrides it
+ *
+ * A finding is { kind, name, detail, target }. `target` is that of the only layer which it can come from, or "".
+ * The devices and rules are in `active` of the bundle's attempt (attempt.h), so they outlast a restart. A device that works a trial
+ * period after its change is forgotten, because a later outage is not the bundle's.
+ *
+ * Threads    the fleet thread.
+ */
+#include "bridge/fleet/gateway/impact.h"
+#include "bridge/fleet/gateway/installer.h"
+
+/* Adds `changed_devices` to the watch list of a trial. */
+void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list);
+/* Whether a changed device has yet to show if it works. That ends with the settling time of the trial. */
+bool fleet_findings_are_pending(const struct fleet_installer *i);
+/* Keeps the subjects of a trial that has passed. The caller stores the attempt. */
+void fleet_findings_commit(json_t *attempt);
+/* Forgets the devices and rules that work. True: the attempt is to be stored. */
+bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms);
+/* `overridden` is from conf_managed_overridden(), or NULL. The caller owns the list. */
+json_t *fleet_findings_list(const struct fleet_installer *i, const json_t *overridden);

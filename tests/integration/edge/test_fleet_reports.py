@@ -1,0 +1,234 @@
+"""What the cloud reports of a rollout is what each gateway does. MAINSPRING_SEEDS=5 runs more histories. docs/deploy/fleet.md"""
+import itertools
+import json
+import os
+import random
+import shutil
+from collections import namedtuple
+from pathlib import Path
+
+import pytest
+
+from support.devices.modbus_quirks import QuirkyDevice
+from support.nodes.broker import binary
+from support.nodes.ctl import ok, refused
+from support.nodes.devices import Watcher, command
+from support.nodes.edge import mqtt
+from support.nodes.fleet import SECURE, Fleet, Readings, login_code, passwords
+from support.nodes.ports import free_port
+from support.nodes.releases import THIS_FORMAT, store_format
+from support.waiting import eventually
+
+CONF = "federation.gateway { updates = install, trial_period = 40s }\n"
+ILLEGAL_REGISTER = 9
+
+
+def device(name, port, address=0, settings=""):
+    return (f'devices.{name} {{ driver = modbus, topic = {name}, tcp = "127.0.0.1:{port}", {settings}\n'
+            f"tags.speed {{ address = {address}, writable = {json.dumps('writers' in settings)} }} }}\n")
+
+
+def findings(row):
+    return {(finding["kind"], finding["name"]) for finding in row["findings"]}
+
+
+def stages(fleet, rollout):
+    return {row["name"]: row["stage"] for row in fleet.rollout(rollout)["sites"]}
+
+
+def test_a_device_that_does_not_work_holds_its_wave_until_it_works_or_is_accepted():
+    with Fleet(SECURE) as fleet, QuirkyDevice() as plc:
+        edges = {name: fleet.gateway(name, CONF, "--var", f"port={free_port()}") for name in ("basel", "bern")}
+        rollout = fleet.roll_out(fleet.sign("bundle", device("press", "${site.port}"), "--all", "--version", 1))
+        first = eventually(lambda: fleet.rollout(rollout)["halted_by"])
+        second, = edges.keys() - {first}
+        assert stages(fleet, rollout) == {first: "unproven", second: "pending"}
+        assert "bundles=all@1)\n    device press is " in ok(fleet.cloud, "rollouts", "show", str(rollout))
+
+        edges[first].restart()
+        other_layer = fleet.send("mqtt.max_topic_levels = 20", "--site", first)
+        assert findings(fleet.await_stage(other_layer, first, "done")) == {("device", "press")}
+        ok(fleet.cloud, "sites", "set", first, "--var", f"port={plc.port}")
+        eventually(lambda: fleet.rollout(rollout)["halted_by"] == second)
+        ok(fleet.cloud, "rollouts", "resume", str(rollout))
+        assert fleet.rollout(rollout)["state"] == "released" and stages(fleet, rollout) == {first: "done", second: "unproven"}
+
+
+def test_an_overridden_key_raises_an_alarm_and_no_listener_opens_without_its_passwords():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "mainspring { authentication = [], mqtt.max_topic_levels = 30 }\n")
+        settings = passwords(oven="s3cret") + "mqtt.max_topic_levels = 20\n"
+        rollout = fleet.send(settings, "--all", "--version", 1)
+        assert findings(fleet.await_stage(rollout, "basel", "unproven")) == {("setting", "authentication"), ("setting", "mqtt.max_topic_levels")}
+        eventually(lambda: f"federation_rollout_unproven/{rollout}" in ok(fleet.cloud, "alarms", "list"))
+        ok(fleet.cloud, "rollouts", "resume", str(rollout))
+        eventually(lambda: "federation_rollout" not in ok(fleet.cloud, "alarms", "list"))
+        assert "only an update" in refused(fleet.cloud, "rollouts", "finish", str(rollout))
+        assert "Not Found" in refused(fleet.cloud, "rollouts", "finish", "99")
+        opening = fleet.send(settings + 'listeners.tcp.plc.bind = "127.0.0.2:0"', "--all", "--version", 2, "--opens", "tcp:plc")
+        assert "`authentication` has no effect" in fleet.await_stage(opening, "basel", "refused")["reason"]
+
+
+def test_a_cloud_that_stores_no_findings_gets_a_refusal_for_an_overridden_password():
+    with Fleet(SECURE + "cluster.link.feature_level = 14") as fleet:
+        fleet.gateway("basel", "mainspring.authentication = []\n")
+        row = fleet.await_stage(fleet.send(passwords(oven="s3cret"), "--all"), "basel", "refused")
+        assert "`authentication` has no effect" in row["reason"] and not row["reports_devices"]
+
+
+@pytest.mark.slow
+def test_a_rule_that_fails_is_rolled_back_and_one_that_stops_firing_is_reported():
+    rule = ('rule_engine.rules.hot { sql = "SELECT %s AS t FROM raw WHERE int(payload) > %d", '
+            'actions = [{ function = republish, args { topic = "plant/${site}/hot" } }] }')
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", "federation.gateway.trial_period = 20s\n")
+        fleet.await_stage(fleet.send(rule % ("payload", 0), "--all", "--version", 1), "basel", "done")
+        with Readings(edge, "raw") as readings, mqtt(edge.port(), "oven") as oven:
+            readings.await_more(30)
+            broken = fleet.send(rule % ("int(topic)", 0), "--all", "--version", 2)
+            assert "the rule hot" in fleet.await_stage(broken, "basel", "rolled_back")["reason"]
+            readings.await_more(30)
+            raised = fleet.send(rule % ("payload", 90000), "--all", "--version", 3)
+            assert findings(fleet.await_stage(raised, "basel", "unproven")) == {("rule", "hot")}
+            oven.publish("raw", b"90001", 1)
+            fleet.await_stage(raised, "basel", "done")
+
+
+@pytest.mark.slow
+def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
+    """A limit on the feature level stands for the old release. tests/long/test_fleet_releases.py has the real ones."""
+    limit = "mainspring.cluster.link.feature_level = 14\n"
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", CONF + limit)
+        edge.write_conf(edge.conf_file.read_text().replace(limit, ""))
+        rollout = fleet.update("basel", "99.0.0", binary())
+        assert fleet.await_stage(rollout, "basel", "done")["awaits_finish"]
+        edge.restart()
+        assert store_format(edge) == 4 and "rollouts finish" in refused(edge, "cluster", "raise-level")
+        ok(fleet.cloud, "rollouts", "finish", str(rollout))
+        eventually(lambda: not fleet.rollout(rollout)["sites"][0]["awaits_finish"])
+        assert store_format(edge) == THIS_FORMAT
+        fleet.assert_data_flows(edge, "basel")
+
+
+Bundle = namedtuple("Bundle", "password writer devices")
+USERS = ("scada", "vendor")
+OVERRIDES = {"authentication": "mainspring." + passwords(scada="local", vendor="local"),
+             "devices.press.writers": "mainspring.devices.press.writers = [scada, vendor]\n"}
+
+
+class History:
+    """An operator's steps. compare() predicts each gateway's behaviour from the cloud's report alone, and then tries it."""
+
+    def __init__(self, fleet, plc, folder, seed):
+        self.fleet, self.plc, self.folder, self.random = fleet, plc, folder, random.Random(seed)
+        self.numbers, self.bundles = itertools.count(100), {}
+        self.edges = {name: fleet.gateway(name, CONF) for name in ("basel", "bern")}
+        self.installed_version = fleet.site("basel")["update"]["version"]
+        self.roll_out()
+
+    def settle(self, rollout, *wanted):
+        eventually(lambda: set(stages(self.fleet, rollout).values()) <= set(wanted))
+        self.compare(rollout)
+
+    def roll_out(self, port=None, address=0):
+        version = next(self.numbers)
+        bundle = self.bundles[f"all@{version}"] = Bundle(f"pw{version}", self.random.choice(USERS), ("press", f"mill{version}"))
+        settings = (passwords(**dict.fromkeys(USERS, bundle.password)) + device("press", self.plc.port, 0, f"writers = [{bundle.writer}]")
+                    + device(f"mill{version}", port or self.plc.port, address))
+        rollout = self.fleet.send(settings, "--all", "--version", version, "--closes", "*")
+        self.settle(rollout, "done", "unproven")
+        return rollout
+
+    def mistype_port(self):
+        self.roll_out(port=free_port())
+
+    def mistype_register(self):
+        self.roll_out(address=ILLEGAL_REGISTER)
+
+    def override(self):
+        """Each file gets one of the overrides, or loses it."""
+        for edge, line in zip(self.edges.values(), self.random.sample(list(OVERRIDES.values()), 2)):
+            text = edge.conf_file.read_text()
+            edge.write_conf(text.replace(line, "") if line in text else text + line)
+            ok(edge, "conf", "reload")
+        self.roll_out()
+
+    def refuse(self):
+        rollout = self.fleet.send('mqtt.max_inflight = "${site.absent}"', "--all", "--version", next(self.numbers))
+        eventually(lambda: self.fleet.rollout(rollout)["state"] == "halted")
+        self.compare(rollout)
+        ok(self.fleet.cloud, "rollouts", "delete", str(rollout))
+
+    def revert(self, rollout=None):
+        rollout = rollout or self.roll_out()
+        ok(self.fleet.cloud, "rollouts", "revert", str(rollout))
+        eventually(lambda: self.fleet.rollout(rollout)["state"] == "reverted")
+        self.compare(rollout)
+
+    def update_and_revert(self):
+        version = f"{next(self.numbers)}.0.0"
+        (self.folder / version).mkdir()
+        rollout = self.fleet.update("basel", version, shutil.copy(binary(), self.folder / version))
+        self.settle(rollout, "done")
+        self.revert(rollout)
+        shutil.rmtree(self.folder / version)
+
+    def replace(self):
+        name = self.random.choice(list(self.edges))
+        self.edges[name].stop()
+        overrides = OVERRIDES["authentication"] * (OVERRIDES["authentication"] in self.edges[name].conf_file.read_text())
+        self.edges[name] = self.fleet.enter_context(self.fleet.spare(name, CONF + overrides))
+        self.fleet.await_layers(name)
+        self.roll_out()
+
+    def compare(self, identifier):
+        """After a restart, a device is connecting for a moment, and has not been read."""
+        def settled_report():
+            report = self.fleet.rollout(identifier)
+            return all({name for kind, name in findings(row) if kind == "device"} == self.failing_devices(row) for row in report["sites"]) and report
+
+        rollout = eventually(settled_report)
+        for row in rollout["sites"]:
+            edge, bundle = self.edges[row["name"]], self.bundles[row["bundles"][0]]
+            program = Path(f"/proc/{edge.pid}/exe").readlink()
+            assert row["version"] == (program.parent.name if self.folder in program.parents else self.installed_version)
+            runs_it = rollout["version"] == row["version"] or row["bundles"] == [f"all@{rollout['version']}"]
+            assert runs_it == (row["stage"] in ("done", "unproven"))
+            assert (row["stage"] == "unproven") == (runs_it and rollout["kind"] == "bundle" and bool(row["findings"]))
+            tried = ["local", *(other.password for other in list(self.bundles.values())[-3:]), bundle.password]
+            assert {word for word in tried if login_code(edge, "probe", username="scada", password=word) == 0} == {self.password(row)}
+            assert login_code(edge, "stranger") >= 0x80
+            writers = set(USERS) if ("setting", "devices.press.writers") in findings(row) else {bundle.writer}
+            assert {user for user in USERS if self.can_write(row, user)} == writers
+
+    def password(self, row):
+        return "local" if ("setting", "authentication") in findings(row) else self.bundles[row["bundles"][0]].password
+
+    def failing_devices(self, row):
+        """Asks the gateway itself. None while a device is connecting."""
+        listed = json.loads(ok(self.edges[row["name"]], "devices", "list", "--json"))
+        assert {each["name"] for each in listed} == set(self.bundles[row["bundles"][0]].devices)
+        if any(each["state"] == "connecting" for each in listed):
+            return None
+        return {each["name"] for each in listed if each["state"] != "online" or each["bad_tags"]}
+
+    def can_write(self, row, user):
+        value = next(self.numbers)
+        with mqtt(self.edges[row["name"]].port(), "probe", "press/cmd_resp", username=user, password=self.password(row)) as client:
+            client.publish("press/cmd", command(str(value), "speed", value))
+            assert Watcher(client).next("press/cmd_resp")["result"] in ("ok", "denied")
+        return self.plc.written.get(0) == value
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(int(os.environ.get("MAINSPRING_SEEDS", "1"))))
+def test_after_each_step_of_a_history_the_cloud_reports_what_each_gateway_does(tmp_path, seed):
+    with Fleet(SECURE) as fleet, QuirkyDevice(refused=[ILLEGAL_REGISTER]) as plc:
+        history = History(fleet, plc, tmp_path, seed)
+        steps = [history.mistype_port, history.mistype_register, history.override, history.refuse, history.revert,
+                 history.update_and_revert, history.replace]
+        steps += history.random.choices(steps, k=4 if seed else 0)
+        for step in history.random.sample(steps, len(steps)):
+            print(step.__name__)
+            step()
