@@ -147,6 +147,73 @@ static void test_resume_does_not_pass_over_a_site_that_is_trying_the_bundle(void
     }
 }
 
+static void test_a_wave_goes_on_only_if_one_of_its_sites_has_no_finding(void **state)
+{
+#define RUNS(findings) \
+    "{'functions': ['layers'], 'findings': [" findings "], 'bundle': {'layers': [{'target': 'all', 'version': '3'}]}}"
+    static struct fed_peer bern = { .name = "bern", ._policy = &policy };
+    static const struct {
+        const char *released, *progress_of_bern;
+        bool        goes_on;
+    } cases[] = {
+        { "['chur', 'bern', 'basel']", RUNS(""), true },
+        { "['chur', 'bern', 'basel']", RUNS("{'kind': 'rule', 'target': 'site:bern'}"), true },
+        { "['chur', 'bern', 'basel']", RUNS("{'kind': 'rule', 'target': ''}"), false },
+        { "['bern', 'basel']", RUNS(""), false },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fleet_site     sites[] = { { .peer = &basel, .progress = json_of(RUNS("{'kind': 'device', 'target': 'all'}")) },
+                                          { .peer = &bern, .progress = json_of(cases[i].progress_of_bern) } };
+        struct fleet_rollout  r = { json_pack("{s:i, s:o}", "wave_size", 2, "released", json_of(cases[i].released)), { .version = "3" } };
+        struct fleet_snapshot s = { sites, ARRAY_LEN(sites), &r, 1 };
+
+        for (size_t k = 0; k < ARRAY_LEN(sites); k++)
+            fleet_site_find_layers(&s, &sites[k]);
+        assert_true(fleet_rollout_advance(&s, &r));
+        assert_int_equal(fleet_flag(r.row, "open"), cases[i].goes_on);
+        assert_int_equal(fleet_text_is(r.row, "halted_by", ""), cases[i].goes_on);
+        for (size_t k = 0; k < ARRAY_LEN(sites); k++) {
+            json_decref(sites[k].progress);
+            json_decref(sites[k].layers);
+        }
+        json_decref(r.row);
+    }
+}
+
+static void test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_tried(void **state)
+{
+#define HALTED(more) "{'created_ms': 50, 'halted_by': 'bern'" more "}"
+    static const struct {
+        const char *older_row, *newer_row;
+        uint64_t    first_connected_ms;
+        const char *offered;
+    } cases[] = {
+        { "{'open': true, 'proven': true}", HALTED(", 'proven': true, 'open': true"), 51, "2" },
+        { "{'open': true, 'proven': true}", HALTED(", 'proven': true"), 51, "1" },
+        { "{'ended': true}", HALTED(", 'proven': true"), 51, "2" },
+        { "{'ended': true}", HALTED(", 'proven': true"), 49, "" },
+        { "{'ended': true}", HALTED(", 'open': true"), 51, "" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fleet_site           site = { .peer = &basel, .progress = json_of(NEW("{}")) };
+        struct fleet_rollout        rollouts[] = { { json_of(cases[i].older_row), { .version = "1", .digest = { "1" } } },
+                                                   { json_of(cases[i].newer_row), { .version = "2", .digest = { "2" } } } };
+        const struct fleet_rollout *offered[FLEET_OFFERS_MAX];
+        size_t                      count;
+
+        basel.report.first_connected_ms = cases[i].first_connected_ms;
+        count = fleet_rollouts_offered(&(struct fleet_snapshot){ &site, 1, rollouts, 2 }, &site, FLEET_BUNDLE, offered);
+        assert_string_equal(count ? offered[0]->release.version : "", cases[i].offered);
+        json_decref(site.progress);
+        json_decref(rollouts[0].row);
+        json_decref(rollouts[1].row);
+    }
+}
+
 #define AUTHORITY(current, more) "{'current': {'certificate': '" current "'}" more "}"
 
 static void test_the_later_decision_wins_between_a_primary_and_its_standby(void **state)
@@ -185,6 +252,8 @@ int main(void)
         cmocka_unit_test(test_a_failed_bundle_is_not_tried_again_with_a_revert_or_a_lost_label),
         cmocka_unit_test(test_a_halted_rollout_ends_when_its_only_site_has_taken_another_bundle),
         cmocka_unit_test(test_resume_does_not_pass_over_a_site_that_is_trying_the_bundle),
+        cmocka_unit_test(test_a_wave_goes_on_only_if_one_of_its_sites_has_no_finding),
+        cmocka_unit_test(test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_tried),
         cmocka_unit_test(test_the_later_decision_wins_between_a_primary_and_its_standby),
     };
 
