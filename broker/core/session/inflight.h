@@ -37,6 +37,7 @@ struct inflight_slot {
     bool                 resend;     /* the connection is another: to be sent again (session_delivery.c) */
     bool                 queued : 1; /* SENT, but not written yet: an earlier message is still PREPARED */
     bool                 dup : 1;    /* ... and is written with DUP */
+    bool                 withheld : 1; /* not sent on this connection: its subscription is suspended */
     uint16_t             sent_ms;    /* when it was first sent: the low bits of the monotonic clock */
 };
 _Static_assert(sizeof(struct inflight_slot) <= 32, "two to a cache line");
