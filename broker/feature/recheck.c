@@ -6,7 +6,9 @@
  *                          └─► the housekeeping thread lists the sessions that are only on disk ─► the same
  *   a session is resumed ─► a job; nothing is delivered until it is done
  *
- * Only a definite denial ends a subscription. A job that meets a failing source is repeated later.
+ * Only a definite answer suspends a subscription or resumes it (suspension.h). A job that meets a failing source is repeated later.
+ * A server announces no change, so sessions with a suspension are also checked from time to time, and before it expires.
+ * They stay in memory while offline, as far as there is room; the others wait on disk for a later listing.
  */
 #include <pthread.h>
 #include <stdlib.h>
@@ -14,23 +16,29 @@
 #include "auth/authn/users.h"
 #include "auth/changes.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/session_visit.h"
 #include "broker/core/hook.h"
+#include "broker/core/limits/memory_budget.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/session/leftover.h"
+#include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/subscription_review.h"
+#include "broker/core/session/suspension_expiry.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/suspension_alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/text/log_refusals.h"
 
@@ -38,7 +46,10 @@ enum {
     STEPS_PER_TURN = 1000, /* sessions and subscriptions */
     ASKING_MAX = 32,       /* a sweep pauses while so many jobs of its worker wait for a source */
     RETRY_S = 10,
+    POLL_MAX_S = 300,
+    OFFLINE_MAX = 5000, /* sessions with a suspension that one worker keeps in memory */
     LISTED_AT_ONCE = 1000,
+    RELISTING_MS = 3600 * 1000,
     LISTING_MS = 100, /* of each second */
 };
 
@@ -65,11 +76,14 @@ static struct sweep {
     uint64_t     covered; /* the latest change that a whole sweep has seen */
     uint64_t     target;  /* the same of the sweep under way; equal to `covered` if there is none */
     uint32_t     place;
+    uint32_t     offline; /* sessions with a suspension, as of the last tick and those since */
     atomic_bool  is_posted;
 } sweeps[TOPIC_WORKERS_MAX];
 
 static pthread_mutex_t workers_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct worker  *workers[TOPIC_WORKERS_MAX]; /* under workers_lock: those that run */
+
+static atomic_bool has_left_on_disk; /* a session with a denied subscription, since the last listing began */
 
 static void take_turn(struct worker *w, void *arg);
 
@@ -134,12 +148,10 @@ static void apply_answer(struct job *j, enum auth_review answer)
     struct log_context ctx = connection_log(j->connection);
 
     j->source_failed |= answer == REVIEW_SOURCE_FAILED;
-    if (answer != REVIEW_DENIED)
+    if (!j->is_at_will)
+        subscription_review_apply(&j->review, s, answer);
+    if (!j->is_at_will || answer != REVIEW_DENIED)
         return;
-    if (!j->is_at_will) {
-        subscription_review_end(&j->review, s, j->connection->client);
-        return;
-    }
     log_refusal(REFUSAL_AT(ACCESS, NO_COUNTER, .ctx = &ctx, .reason = "not_authorized", .topic = s->will->topic),
                 "will_refused reason=not_authorized topic=\"%.*s\"", VIEW_ARG(s->will->topic));
     s->will->topic.len = 0; /* like a placeholder, it publishes nothing and leaves its row at the disconnect */
@@ -159,6 +171,16 @@ static void ask_about(struct job *j, const struct auth_access *a)
         apply_answer(j, answer);
 }
 
+static void ask_about_subscription(struct job *j)
+{
+    enum auth_review answer = subscription_review_screen(&j->review, j->connection->worker, j->connection->client);
+
+    if (answer == REVIEW_ASKING)
+        ask_about(j, &j->review.access);
+    else
+        apply_answer(j, answer);
+}
+
 static void ask_about_will(struct job *j)
 {
     struct worker     *w = j->connection->worker;
@@ -166,6 +188,8 @@ static void ask_about_will(struct job *j)
 
     j->is_at_will = true;
     if (j->is_resume || !will || will->topic.len == 0) /* CONNECT has just had it authorized */
+        return;
+    if (!w->conf->authorization.recheck_sessions) /* the job only lifts suspensions */
         return;
     ask_about(j, &(struct auth_access){ AUTH_PUBLISH,
                                         w->conf->delayed.enable ? delayed_real_topic(will->topic) : will->topic,
@@ -181,13 +205,24 @@ static void release_delivery(struct job *j, struct session *s)
     session_resume_delivery(s);
 }
 
+/* After a review. The session may be freed. */
+static void expire_if_due(struct session *s, bool is_certain)
+{
+    if (LIKELY(!s->has_suspension))
+        return;
+    suspension_of(s)->checked_s = s->worker->now_s;
+    if (is_certain && suspension_is_due(suspension_of(s)))
+        suspension_expire(s);
+}
+
 static void finish_job(struct job *j)
 {
     struct connection *c = j->connection;
     bool               disconnects =
-        j->review.ended > 0 && !j->is_resume && c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT;
+        j->review.suspended > 0 && !j->is_resume && c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT;
+    bool is_certain = !j->review.has_doubt && !j->is_stale && !j->is_resume;
 
-    subscription_review_fini(&j->review, c->session);
+    subscription_review_fini(&j->review);
     release_delivery(j, c->session);
     if (j->is_stale || j->source_failed)
         postpone(j, j->source_failed ? RETRY_S : 0);
@@ -196,6 +231,8 @@ static void finish_job(struct job *j)
         job_free(j);
     if (disconnects)
         connection_close(c, RC_NOT_AUTHORIZED, "not_authorized");
+    else
+        expire_if_due(c->session, is_certain);
 }
 
 /* False: the job waits for a source or for its next turn. True: it is done, and may have been freed. */
@@ -209,8 +246,8 @@ static bool run_job(struct job *j, unsigned *steps)
     }
     while (!j->question && !j->is_at_will && *steps > 0) {
         (*steps)--;
-        if (subscription_review_next(&j->review, c->session, c->client))
-            ask_about(j, &j->review.access);
+        if (subscription_review_step(&j->review))
+            ask_about_subscription(j);
         else
             ask_about_will(j);
     }
@@ -244,7 +281,13 @@ static void on_answer(void *arg, enum auth_review answer)
 
 static bool is_subject_to_rules(const struct connection *c)
 {
-    return !c->client->is_site && !c->client->is_partial && !auth_allows_everything(c->client);
+    uint64_t expires_ms = client_info_expires(c->client);
+    bool     is_about_to_be_closed = expires_ms != 0 && expires_ms <= clock_unix_ms();
+
+    if (c->client->is_site || c->client->is_partial || is_about_to_be_closed)
+        return false;
+    return c->session->has_suspension ||
+           (c->worker->conf->authorization.recheck_sessions && !auth_allows_everything(c->client));
 }
 
 /* False: the client was disconnected. */
@@ -253,7 +296,7 @@ static bool follow_user(struct connection *c)
     struct log_context ctx = connection_log(c);
     bool               is_superuser = true;
 
-    if (!auth_user_was_deleted(c->client, &is_superuser)) {
+    if (!c->worker->conf->authorization.recheck_sessions || !auth_user_was_deleted(c->client, &is_superuser)) {
         c->client->superuser &= is_superuser;
         return true;
     }
@@ -286,17 +329,18 @@ static void on_connected(struct connection *c)
 {
     struct session *s = c->session;
     unsigned        steps = STEPS_PER_TURN;
+    uint16_t        quota = s->send_quota;
     struct job     *j;
 
-    if (LIKELY(session_subscription_count(s) == 0) || !c->worker->conf->authorization.recheck_sessions ||
-        !is_subject_to_rules(c))
+    if (LIKELY(session_subscription_count(s) == 0) || !is_subject_to_rules(c))
         return;
     j = job_new(c);
     j->is_resume = true;
-    if (run_job(j, &steps))
-        return;
-    j->held_quota = s->send_quota;
     s->send_quota = 0;
+    if (run_job(j, &steps))
+        s->send_quota = quota;
+    else
+        j->held_quota = quota;
 }
 
 static void on_disconnected(struct connection *c, struct session *s, const char *reason)
@@ -313,34 +357,63 @@ static void on_disconnected(struct connection *c, struct session *s, const char 
     if (j->held_quota)
         s->send_quota = j->held_quota;
     if (j->has_begun)
-        subscription_review_fini(&j->review, s);
+        subscription_review_fini(&j->review);
     job_free(j);
 }
 
 /* ---- offline sessions ---- */
+
+static enum auth_review judge_locally(struct subscription_review *r, struct worker *w, const struct client_info *ci)
+{
+    enum auth_review answer = subscription_review_screen(r, w, ci);
+
+    return answer == REVIEW_ASKING ? auth_review_locally(ci, &r->access) : answer;
+}
 
 static void check_offline(struct session *s, const struct client_info *ci)
 {
     struct subscription_review r;
 
     subscription_review_init(&r, s);
-    while (subscription_review_next(&r, s, ci)) {
-        if (auth_review_locally(ci, &r.access) == REVIEW_DENIED)
-            subscription_review_end(&r, s, ci);
-    }
-    subscription_review_fini(&r, s);
+    while (subscription_review_step(&r))
+        subscription_review_apply(&r, s, judge_locally(&r, s->worker, ci));
+    subscription_review_fini(&r);
+    /* Without a new answer, the backlog goes only if publishers would be refused for it. */
+    expire_if_due(s, !r.has_doubt || (s->durable && durable_is_full(s->worker)));
 }
 
-static void check_session(struct session *s, uint64_t since, unsigned *steps)
+/* False if no more sessions with a suspension fit into this worker's memory. */
+static bool has_offline_room(const struct worker *w)
+{
+    bool has_room = sweeps[w->index].offline < OFFLINE_MAX && memory_pressure() == MEMORY_PLENTIFUL;
+
+    if (!has_room)
+        atomic_store(&has_left_on_disk, true);
+    return has_room;
+}
+
+static bool on_rests(struct session *s)
+{
+    if (LIKELY(!s->has_suspension))
+        return true;
+    if (!suspension_of(s)->stays_in_memory && has_offline_room(s->worker)) {
+        suspension_of(s)->stays_in_memory = true;
+        sweeps[s->worker->index].offline++;
+    }
+    return !suspension_of(s)->stays_in_memory && !suspension_holds_messages(s);
+}
+
+static void check_session(struct session *s, bool is_polled, unsigned *steps)
 {
     const struct client_info *ci = s->connection ? s->connection->client : NULL;
     struct client_info       *stored = NULL;
 
     if (s->dead)
         return;
-    if (!ci && !s->transit && durable_last_attributes(s).len > 0)
+    if (!ci && durable_last_attributes(s).len > 0 && /* a session that is being claimed is checked when it resumes */
+        registry_session_on(s->worker->broker->registry, session_client_id(s), s->worker) == s)
         ci = stored = last_connection_client(session_client_id(s), durable_last_attributes(s));
-    if (ci && auth_changes_concern(ci->client_id, ci->username, since)) {
+    if (ci && (is_polled || auth_changes_concern(ci->client_id, ci->username, sweeps[s->worker->index].covered))) {
         if (stored)
             check_offline(s, stored);
         else
@@ -359,12 +432,10 @@ static void on_visit(struct session *s, void *ci)
 static bool has_denied_subscription(struct worker *w, const struct listed_session *l, const struct client_info *ci)
 {
     for (const struct listed_subscription *sub = l->subs; sub; sub = sub->next) {
-        struct topic_filter f;
-        struct auth_access  a;
+        struct subscription_review r = { .access.qos = sub_options_unpack(sub->options).qos };
 
-        if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &f) &&
-            subscription_review_access(w, ci, f.filter, sub_options_unpack(sub->options).qos, &a) &&
-            auth_review_locally(ci, &a) == REVIEW_DENIED)
+        if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &r.mounted) &&
+            judge_locally(&r, w, ci) == REVIEW_DENIED)
             return true;
     }
     return false;
@@ -379,7 +450,7 @@ static void check_listed(struct worker *w, void *arg)
         struct client_info *ci =
             l->rests_here ? last_connection_client((struct view){ l->text, l->client_id_len }, l->attributes) : NULL;
 
-        if (ci && has_denied_subscription(w, l, ci))
+        if (ci && has_denied_subscription(w, l, ci) && has_offline_room(w))
             session_visit(w->broker, l, on_visit, ci);
         else
             client_info_free(ci);
@@ -391,6 +462,7 @@ static void check_listed(struct worker *w, void *arg)
 /* Of the housekeeping thread. */
 static struct {
     uint64_t      covered, target; /* as in struct sweep */
+    uint64_t      began_ms;
     struct buffer from;
 } listing;
 
@@ -415,10 +487,15 @@ static void on_node_tick(struct broker *b)
     uint64_t     until_ms = clock_monotonic_ms() + LISTING_MS;
     struct conf *conf;
 
+    if (listing.covered == listing.target && until_ms - listing.began_ms > RELISTING_MS &&
+        atomic_exchange(&has_left_on_disk, false))
+        listing.covered = listing.target = UINT64_MAX;
     if (!b->durable || LIKELY(listing.covered == auth_changes_latest()))
         return;
-    if (listing.covered == listing.target)
+    if (listing.covered == listing.target) {
         listing.target = auth_changes_latest();
+        listing.began_ms = until_ms;
+    }
     conf = broker_conf(b);
     if (!conf->authorization.recheck_sessions) {
         listing.covered = listing.target;
@@ -444,7 +521,7 @@ static void sweep_some(struct worker *w, unsigned *steps)
 
         (*steps)--;
         if (s && w->conf->authorization.recheck_sessions)
-            check_session(s, sweep->covered, steps);
+            check_session(s, false, steps);
         else
             sweep->covered = sweep->target;
     }
@@ -469,6 +546,52 @@ static void take_turn(struct worker *w, void *arg)
     arena_reset(&w->arena);
 }
 
+static bool needs_poll(const struct suspension *x)
+{
+    const struct session *s = x->session;
+    uint64_t              age_s = (max_u64(store_clock_ms(), x->since_ms) - x->since_ms) / 1000;
+    uint64_t              interval_s = min_u64(max_u64(age_s / 10, RETRY_S), POLL_MAX_S);
+
+    if (s->connection && (find_job(s->connection) || sweep_of(s->connection)->asking >= ASKING_MAX))
+        return false;
+    return s->worker->now_s - x->checked_s >= interval_s || !s->worker->conf->authorization.recheck_sessions ||
+           (s->worker->now_s - x->checked_s >= interval_s / 30 && suspension_is_due(x)); /* it may stay due without an answer */
+}
+
+/* A session that has been polled goes to the end, so that all get a turn. */
+static void poll_suspensions(struct worker *w)
+{
+    struct list *all = suspensions_of(w);
+    struct list  polled;
+    unsigned     steps = STEPS_PER_TURN, count = 0;
+
+    list_init(&polled);
+    sweeps[w->index].offline = 0;
+    LIST_FOREACH(n, all) {
+        struct suspension *x = NODE_OWNER(n, struct suspension, link);
+
+        if (x->session->dead || x->session->transit || !suspension_tick(x))
+            continue;
+        sweeps[w->index].offline += x->stays_in_memory;
+        if (count == STEPS_PER_TURN || !needs_poll(x))
+            continue;
+        count++;
+        list_remove(n);
+        list_push_back(&polled, n);
+    }
+    while (!list_empty(&polled)) {
+        struct suspension *x = NODE_OWNER(list_pop_front(&polled), struct suspension, link);
+
+        list_push_back(all, &x->link);
+        if (x->session->durable && !x->session->connection)
+            session_visit_verify(x->session);
+        x->checked_s = w->now_s;
+        check_session(x->session, true, &steps);
+        arena_reset(&w->arena);
+    }
+    suspension_alarm_count(w);
+}
+
 static void on_worker_tick(struct worker *w)
 {
     struct sweep *sweep = &sweeps[w->index];
@@ -488,6 +611,7 @@ static void on_worker_tick(struct worker *w)
         else
             job_free(j);
     }
+    poll_suspensions(w);
     if (!list_empty(&sweep->ready) || sweep->covered != auth_changes_latest())
         request_turn(w);
 }
@@ -546,11 +670,11 @@ static void on_worker_stopped(struct worker *w)
     set_worker(w->index, NULL);
 }
 
-/* What was read at the start is no change: each stored session is checked when it is resumed. */
+/* Suspensions are not stored, so the first listing finds them again. */
 static void on_store_ready(struct broker *b)
 {
     (void)b;
-    listing.covered = listing.target = auth_changes_latest();
+    listing.covered = listing.target = UINT64_MAX;
     auth_changes_watch(on_change);
 }
 
@@ -563,6 +687,8 @@ void recheck_start(struct broker *b)
     hook_add_worker_tick(on_worker_tick);
     hook_add_conf_changed(on_conf_changed);
     hook_add_node_tick(on_node_tick);
+    hook_add_node_tick(suspension_alarm_tick);
+    hook_add_session_rests(on_rests);
     hook_add_client_connected(on_connected);
     hook_add_client_disconnected(on_disconnected);
     hook_add_sender_has_access(on_sender);

@@ -11,6 +11,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/inspect/share.h"
 #include "broker/core/session/registry.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
@@ -24,6 +25,7 @@ struct clients_look {
     uint64_t             skip;
     uint64_t             want;
     bool                 ended;
+    bool                 is_portion;  /* another node asks */
     struct client_row   *rows;
     struct client_row  **end;
 };
@@ -56,14 +58,14 @@ static void look_at_clients(struct worker *w, struct question *question)
     struct share          share = share_begin();
     const struct session *s;
 
-    if (q->filter.takes_all)
+    if (q->filter.takes_all && (!q->is_portion || list_empty(suspensions_of(w))))
         q->skip -= session_table_skip(&w->sessions, &q->at, q->skip);
     while ((q->skip > 0 || q->want > 0) && !share_is_over(&share)) {
         if (!next_session(w, q, &s)) {
             q->ended = true;
             return;
         }
-        if (!s || !client_filter_takes(&q->filter, s))
+        if (!s || !client_filter_takes(&q->filter, s) || (q->is_portion && suspension_keeps_offline(s)))
             continue;
         if (q->skip > 0) {
             q->skip--;
@@ -161,6 +163,7 @@ static bool look_at_worker(struct clients_gather *g, struct standing *at, struct
     q->skip = p->skip;
     q->want = p->want;
     q->ended = false;
+    q->is_portion = g->call->request->relayed && call_query(g->call, "portion_at").p;
     q->end = &q->rows;
     if (!question_ask(&q->question, g->call->broker, (int)at->source))
         return false;

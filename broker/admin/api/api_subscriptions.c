@@ -9,12 +9,16 @@
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_list.h"
 #include "broker/core/inspect/share.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/link/links.h"
 
 #define SHARED (1u << 31)    /* in subs_place.inside: the n-th membership of a shared group */
 
@@ -30,6 +34,8 @@ struct subs_filter {
     int           qos;            /* -1: any */
     int           durable;
     bool          takes_all;
+    bool          is_portion;     /* another node asks */
+    bool          wants_offline;  /* ... for the sessions with suspension_keeps_offline(), instead of all others */
 };
 
 static struct view keep(struct subs_filter *f, struct view v)
@@ -54,6 +60,8 @@ static void filter_init(struct subs_filter *f, const struct call *c, struct view
     f->match = keep(f, call_query(c, "match_topic"));
     f->covered = keep(f, call_query(c, "covers"));
     f->group = keep(f, call_query(c, "share_group"));
+    f->is_portion = c->request->relayed && call_query(c, "portion_at").p;
+    f->wants_offline = f->is_portion && call_query(c, "portion_offline").p;
     f->takes_all = !f->topic.p && !f->match.p && !f->covered.p && !f->group.p && f->qos < 0 && f->durable < 0;
 }
 
@@ -78,9 +86,10 @@ static bool takes(const struct subs_filter *f, struct view filter, struct view g
 static json_t *row_json(const struct call *c, struct view client_id, struct view topic, struct sub_options o,
                         bool durable)
 {
-    return json_pack("{s:s, s:o, s:o, s:i, s:i, s:i, s:i, s:b}", "node", c->broker->node_name, "clientid",
+    return json_pack("{s:s, s:o, s:o, s:i, s:i, s:i, s:i, s:b, s:o*}", "node", c->broker->node_name, "clientid",
                      json_text(client_id), "topic", json_text(topic), "qos", (int)o.qos, "nl", (int)o.no_local, "rap",
-                     (int)o.retain_as_published, "rh", (int)o.retain_handling, "durable", (int)durable);
+                     (int)o.retain_as_published, "rh", (int)o.retain_handling, "durable", (int)durable, "suspended",
+                     o.state == SUBSCRIPTION_ACTIVE ? NULL : json_true());
 }
 
 /* ---- on a worker ---- */
@@ -177,6 +186,8 @@ static bool look_at_session(struct subs_look *q, const struct session *s)
 {
     const struct shared_member *m = s->shared;
 
+    if (q->filter.is_portion && suspension_keeps_offline(s) != q->filter.wants_offline)
+        return true;
     if (q->place.inside == 0 && q->filter.takes_all && session_subscription_count(s) <= q->skip) {
         q->skip -= session_subscription_count(s);
         return true;
@@ -211,7 +222,7 @@ static void look_at_subscriptions(struct worker *w, struct question *question)
             s = session_table_next(&w->sessions, &behind);
         else
             s = q->place.at == 0 ? registry_session_on(w->broker->registry, q->filter.client_id, w) : NULL;
-        if (!s) {
+        if (!s || (q->filter.wants_offline && list_empty(suspensions_of(w)))) {
             q->ended = true;
             return;
         }
@@ -229,6 +240,7 @@ struct subs_gather {
     struct gather     gather;    /* first */
     struct call      *call;
     struct subs_look *look;
+    json_t           *suspended; /* suspended_elsewhere(); NULL until it is needed */
 };
 
 static bool look_at_worker(struct subs_gather *g, struct standing *at, struct portion *p, bool *ended)
@@ -274,14 +286,50 @@ static json_t *away_json(const struct call *c, const struct listed_session *s, c
                     sub_options_unpack(sub->options), true);
 }
 
+/* { client ID: { topic: true } }. Only the node that an offline session was connected to knows its suspensions. */
+static json_t *suspended_elsewhere(struct call *c)
+{
+    json_t *all = elsewhere_documents(c, NULL, "&portion_at=0000&portion_want=10000&portion_offline=true");
+    json_t *by_client = json_object(), *node, *row;
+    size_t  i, k;
+
+    json_array_foreach(all, i, node) {
+        json_array_foreach(json_object_get(json_object_get(node, "document"), "rows"), k, row) {
+            json_t *one = json_pack("{s:{s:O*}}", json_text_at(row, "clientid"), json_text_at(row, "topic"), json_object_get(row, "suspended"));
+
+            (void)json_object_update_recursive(by_client, one);
+            json_decref(one);
+        }
+    }
+    json_decref(all);
+    return by_client;
+}
+
+static void mark_suspended(struct subs_gather *g, json_t *stored_rows)
+{
+    json_t *row;
+    size_t  i;
+
+    if (json_array_size(stored_rows) == 0 || g->gather.own == 0 || !elsewhere_is_some(g->call) ||
+        call_query(g->call, "node").p || !node_state_all_know(g->call->broker->state, LINK_FEATURE_0_6))
+        return;
+    if (!g->suspended)
+        g->suspended = suspended_elsewhere(g->call);
+    json_array_foreach(stored_rows, i, row) {
+        if (json_object_get(json_object_get(g->suspended, json_text_at(row, "clientid")), json_text_at(row, "topic")))
+            (void)json_object_set_new(row, "suspended", json_true());
+    }
+}
+
 static bool look(struct gather *gather, struct standing *at, struct portion *p, bool *ended)
 {
     struct subs_gather       *g = (struct subs_gather *)gather;
     const struct subs_filter *f = &g->look->filter;
+    bool is_answered;
 
     if (at->source < g->call->broker->worker_count)
         return look_at_worker(g, at, p, ended);
-    return disk_rows_look(g->call,
+    is_answered = disk_rows_look(g->call,
                           &(struct disk_rows){ .client_id = f->client_id,
                                                .subscriptions = true,
                                                .takes_all = f->takes_all,
@@ -289,6 +337,8 @@ static bool look(struct gather *gather, struct standing *at, struct portion *p, 
                                                .row = away_json,
                                                .arg = f },
                           at, p, ended);
+    mark_suspended(g, p->rows);
+    return is_answered;
 }
 
 static void begin(struct subs_gather *g, struct call *c, struct view client_id)
@@ -321,6 +371,7 @@ void api_subscriptions(struct call *c)
     gather_reply_page(c, &g.gather,
                       g.look->filter.takes_all && !client_id.p ? (uint64_t)metric_get(METRIC_SUBSCRIPTIONS_COUNT)
                                                                : GATHER_COUNT);
+    json_decref(g.suspended);
     question_unref(&g.look->question);
 }
 

@@ -146,6 +146,13 @@ static void follow_client(struct diagnosis *d, const struct traced_message *m, c
         r.fault = DIAGNOSIS_TEXT(d, "has a disturbed session: %s", misuse);
     else if (client && !json_is_true(json_object_get(client, "connected")))
         r.fault = DIAGNOSIS_TEXT(d, "is offline since %s", json_text_at(client, "disconnected_at"));
+    for (size_t i = 0; i < json_array_size(subs); i++) {
+        if (!json_is_true(json_object_get(json_array_get(subs, i), "suspended")))
+            continue;
+        r.fault = DIAGNOSIS_TEXT(d, "has a suspended subscription: the access rules deny %s",
+                                 json_text_at(json_array_get(subs, i), "topic"));
+        r.fault_stops = !r.is_optional;
+    }
     if (!r.loss && may_miss_uncounted(d, client))
         r.loss = "and an unknown number of QoS 0 messages that were not stored";
     for (size_t i = 0; (r.fault || r.waiting > 0) && i < json_array_size(subs); i++)

@@ -216,7 +216,7 @@ static void on_session_taken(void *owner, struct view client_id, const struct se
 {
     struct durable *d = owner;
 
-    if (d->membership && before->owner_site == d->site && before->owner_incarnation == d->incarnation &&
+    if (d->membership && before->owner_site == d->site && /* session_visit() also loads those of an earlier process */
         atomic_load_explicit(&d->serving, memory_order_acquire))
         takeover_elsewhere(d->broker, client_id, before->sid, before->epoch);
     else if (d->membership && before->owner_site != d->site)

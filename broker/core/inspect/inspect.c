@@ -414,9 +414,9 @@ json_t *inspect_clients(struct broker *b, struct view client_id)
 
 static void subscription_row(struct rows *rows, const struct session *s, json_t *topic, struct sub_options o)
 {
-    add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i}", "clientid", text(session_client_id(s)), "topic", topic,
+    add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i, s:o*}", "clientid", text(session_client_id(s)), "topic", topic,
                             "qos", (int)o.qos, "nl", (int)o.no_local, "rh", (int)o.retain_handling, "rap",
-                            (int)o.retain_as_published));
+                            (int)o.retain_as_published, "suspended", o.state == SUBSCRIPTION_ACTIVE ? NULL : json_true()));
 }
 
 static void plain_subscription(struct session *s, struct subscription *sub, void *arg)

@@ -46,11 +46,12 @@ static void find_candidates(struct nodes *n, const struct remote_group_item *g, 
 {
     uint64_t there = atomic_load_explicit(&g->group.nodes, memory_order_relaxed) &
                      atomic_load_explicit(&n->up, memory_order_acquire);
+    uint32_t own = here ? shared_count(here) : 0;
 
     out->count = 0;
     out->members = 0;
-    if (here)
-        add(out, (struct candidate){ n->site, max_u32(shared_count(here), 1), HERE });
+    if (own > 0)
+        add(out, (struct candidate){ n->site, own, HERE });
     for (; there; there &= there - 1) {
         unsigned i = (unsigned)__builtin_ctzll(there);
 

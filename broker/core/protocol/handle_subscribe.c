@@ -25,6 +25,7 @@
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/subscription_review.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -518,6 +519,7 @@ static uint8_t subscribe_one(struct session *s, const struct client_info *ci, st
     if (w->options.exclusive && (refusal = hold_topic(s, w->mounted.filter, claim)) != RC_SUCCESS)
         return (uint8_t)refuse_filter(s, w, refusal, "exclusive_subscription");
     w->is_new = session_subscribe(s, &w->mounted, &w->options) == SUBSCRIBED_NEW;
+    suspension_set(s, &w->mounted, SUBSCRIPTION_ACTIVE);
     metric_inc(METRIC_CLIENT_SUBSCRIBE);
     return w->options.qos;
 }

@@ -15,6 +15,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/routing/topic_index.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
@@ -59,7 +60,7 @@ static void deliver_to(struct subscription *sub, struct message *m, struct overl
         message_unref(m);
         return;
     }
-    if (o.log_fed && !s->connection) {
+    if (o.log_fed && (!s->connection || o.state != SUBSCRIPTION_ACTIVE)) {
         if (was_missed_by_publisher(sub, m))
             session_report_drop(s, m, METRIC_DELIVERY_DROPPED_QOS0_MSG);
         message_unref(m);
@@ -79,6 +80,13 @@ static void deliver_to(struct subscription *sub, struct message *m, struct overl
         .qos = s->zone->mqtt.upgrade_qos ? o.qos : (m->qos < o.qos ? m->qos : o.qos),
         .retain = o.retain_as_published && (m->flags & MESSAGE_RETAIN),    /* [MQTT-3.3.1-12], -13 */
     };
+    if (UNLIKELY(o.state != SUBSCRIPTION_ACTIVE)) {
+        if (o.state == SUBSCRIPTION_SUSPENDED)
+            suspension_hold(s, &d);
+        else
+            message_unref(m);
+        return;
+    }
     if (UNLIKELY(copies != NULL) && overlap_copies_is_surplus(copies, s, &d)) {
         message_unref(m);
         return;

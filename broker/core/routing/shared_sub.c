@@ -9,6 +9,7 @@
 #include "broker/core/peers/nodes.h"
 #include "broker/core/routing/member_turns.h"
 #include "broker/core/routing/router.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/stats.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/buffer.h"
@@ -186,6 +187,12 @@ static struct shared_member *member_find(const struct session *s, const struct s
 
 /* ---- joining and leaving ---- */
 
+/* An expired member has a private copy of its group, in no table, so that it does not keep the group's backlog. */
+static bool is_apart(const struct shared_member *m)
+{
+    return m->options.state == SUBSCRIPTION_EXPIRED && !m->group->is_queue;
+}
+
 /* The session is on this worker: what is found stays. */
 static struct shared_member *membership(const struct session *s, const struct topic_filter *f)
 {
@@ -199,6 +206,8 @@ static struct shared_member *membership(const struct session *s, const struct to
     if (g)
         m = member_find(s, g);
     (void)pthread_mutex_unlock(&shared.lock);
+    for (struct shared_member *own = s->has_suspension ? s->shared : NULL; own && !m; own = own->next)
+        m = is_apart(own) && is_group_of(&own->group->item, f) ? own : NULL;
     return m;
 }
 
@@ -224,6 +233,11 @@ struct shared_group *shared_group_of(const struct session *s, const struct topic
     return m ? m->group : NULL;
 }
 
+static bool is_denied(const struct shared_member *m)
+{
+    return m->options.state != SUBSCRIPTION_ACTIVE;
+}
+
 /* Under the group's lock. */
 static void group_append(struct shared_group *g, struct shared_member *m)
 {
@@ -233,6 +247,7 @@ static void group_append(struct shared_group *g, struct shared_member *m)
     }
     m->id = g->next_id++;
     g->members[g->count++] = m;
+    g->denied += is_denied(m);
 }
 
 static void chain(struct session *s, struct shared_member *m)
@@ -260,8 +275,11 @@ bool shared_join(struct session *s, const struct topic_filter *f, const struct s
     struct shared_member *m = membership(s, f);
 
     if (m) {
+        uint8_t state = m->options.state;
+
         (void)pthread_mutex_lock(&m->group->lock);
         m->options = *o;
+        m->options.state = state;
         (void)pthread_mutex_unlock(&m->group->lock);
         return false;
     }
@@ -272,7 +290,8 @@ bool shared_join(struct session *s, const struct topic_filter *f, const struct s
     m->room = s->connection ? s->send_quota : 0;    /* else it says so when its client comes */
 
     (void)pthread_mutex_lock(&shared.lock);
-    struct shared_group *g = group_find(f);
+    bool                 stays_apart = o->state == SUBSCRIPTION_EXPIRED && !shared_names_queue(f);
+    struct shared_group *g = stays_apart ? group_new(f) : group_find(f);
     bool                 is_new = !g;
 
     if (is_new)
@@ -284,17 +303,45 @@ bool shared_join(struct session *s, const struct topic_filter *f, const struct s
     table_add(&shared.memberships, &m->item, membership_hash(s, g));
     if (is_new)
         (void)topic_index_add(s->worker->broker->index, g->filter, TOPIC_SLOT_GLOBAL, &g->member);
-    if (s->worker->broker->nodes)
-        nodes_group(s->worker, g, g->count);
+    if (s->worker->broker->nodes && !stays_apart)
+        nodes_group(s->worker, g, g->count - g->denied);
     (void)pthread_mutex_unlock(&shared.lock);
     chain(s, m);
-    log_group_joined(s->worker, g, m);
+    if (!stays_apart)
+        log_group_joined(s->worker, g, m);
     metric_inc(METRIC_SUBSCRIPTIONS_SHARED_COUNT);
     if (!s->on_disk)
         metric_inc(METRIC_SUBSCRIPTIONS_COUNT);
     else
         stats_add_durable_subscription(1);
     return true;
+}
+
+struct shared_member *shared_set_state(struct session *s, const struct topic_filter *f, enum subscription_state state)
+{
+    struct shared_member *m = membership(s, f);
+    struct shared_group  *g;
+
+    assert(m);
+    if (is_apart(m)) {
+        struct sub_options options = m->options;
+
+        options.state = (uint8_t)state;
+        (void)shared_leave(s, f);
+        (void)shared_join(s, f, &options);
+        return membership(s, f);
+    }
+    g = m->group;
+    (void)pthread_mutex_lock(&shared.lock);
+    (void)pthread_mutex_lock(&g->lock);
+    g->denied -= is_denied(m);
+    m->options.state = (uint8_t)state;
+    g->denied += is_denied(m);
+    (void)pthread_mutex_unlock(&g->lock);
+    if (s->worker->broker->nodes)
+        nodes_group(s->worker, g, g->count - g->denied);
+    (void)pthread_mutex_unlock(&shared.lock);
+    return m;
 }
 
 static uint32_t member_position(const struct shared_group *g, uint64_t id)
@@ -319,6 +366,7 @@ static bool group_take_out(struct shared_group *g, const struct shared_member *m
     uint32_t at = member_position(g, m->id);
 
     memmove(&g->members[at], &g->members[at + 1], (g->count - at - 1) * sizeof(struct shared_member *));
+    g->denied -= is_denied(m);
     return --g->count == 0;
 }
 
@@ -344,9 +392,11 @@ static void leave(struct session *s, struct shared_member *m)
     (void)pthread_mutex_unlock(&g->lock);
     if (shared_log(g))
         log_group_member_left(s->worker, g, m);
-    if (s->worker->broker->nodes)
-        nodes_group(s->worker, g, g->count);
-    if (was_last)
+    if (s->worker->broker->nodes && !is_apart(m))
+        nodes_group(s->worker, g, g->count - g->denied);
+    if (is_apart(m))
+        shared_group_unref(g);    /* in place of the table's */
+    else if (was_last)
         drop_group(s->worker, g);
     (void)pthread_mutex_unlock(&shared.lock);
     shared_group_unref(g);
@@ -425,7 +475,7 @@ static enum session_presence presence(const struct shared_member *m)
 
 bool shared_is_here(const struct shared_member *m)
 {
-    return presence(m) == SESSION_PRESENT;
+    return presence(m) == SESSION_PRESENT && !is_denied(m);
 }
 
 static uint32_t pick_local(const struct shared_group *g, const struct worker *w)
@@ -485,8 +535,13 @@ static struct shared_member *pick(struct worker *w, struct shared_group *g, cons
             found = candidate;
             break;
         }
-        if (!found && presence(candidate) != SESSION_LEAVING)
+        if (!found && presence(candidate) != SESSION_LEAVING && !is_denied(candidate))
             found = candidate;
+    }
+    /* A suspended member holds what nobody else can take. Every worker picks the same one, or they would pass it around. */
+    for (uint32_t i = 0; !found && i < g->count; i++) {
+        if (g->members[i]->options.state == SUBSCRIPTION_SUSPENDED && presence(g->members[i]) != SESSION_LEAVING)
+            return g->members[i];
     }
     if (found)
         g->stuck[shared_publisher(m)] = found->id;
@@ -542,13 +597,23 @@ struct delivery shared_delivery(const struct session *s, const struct sub_option
                               .retain = o->retain_as_published && (m->flags & MESSAGE_RETAIN) };
 }
 
+static bool redispatch_elsewhere(struct worker *w, const struct shared_group *g, struct message *m)
+{
+    return w->broker->nodes && nodes_redispatch(w, m, topic_index_find(w->broker->index, g->filter), g->log_name);
+}
+
 /* Into the member's session, which lives on this worker. Takes over the message's reference. */
 static void deliver_to(struct session *s, struct shared_member *member, const struct sub_options *o, struct message *m)
 {
     struct delivery d = shared_delivery(s, o, m);
 
     d.shared = member;
-    session_deliver(s, d);
+    if (LIKELY(!is_denied(member)))
+        session_deliver(s, d);
+    else if (redispatch_elsewhere(s->worker, member->group, m))
+        message_unref(m);
+    else
+        suspension_hold(s, &d);
 }
 
 bool shared_stays_here(const struct worker *w, struct shared_group *g)
@@ -569,7 +634,7 @@ uint32_t shared_count(struct shared_group *g)
     uint32_t count;
 
     (void)pthread_mutex_lock(&g->lock);
-    count = g->count;
+    count = g->count - g->denied;
     (void)pthread_mutex_unlock(&g->lock);
     return count;
 }
@@ -604,7 +669,7 @@ void shared_deliver(struct worker *w, struct shared_group *g, uint64_t member_id
     (void)pthread_mutex_lock(&g->lock);
     logged = log_group_entry(g, m) != NULL;
     member = shared_member_find(g, member_id);
-    if (member && (member->worker != w || presence(member) == SESSION_LEAVING))
+    if (member && (member->worker != w || presence(member) == SESSION_LEAVING || is_denied(member)))
         member = NULL;
     (void)pthread_mutex_unlock(&g->lock);
     if (logged) {
@@ -617,11 +682,6 @@ void shared_deliver(struct worker *w, struct shared_group *g, uint64_t member_id
         message_unref(m);
     }
     shared_group_unref(g);
-}
-
-static bool redispatch_elsewhere(struct worker *w, const struct shared_group *g, struct message *m)
-{
-    return w->broker->nodes && nodes_redispatch(w, m, topic_index_find(w->broker->index, g->filter), g->log_name);
 }
 
 void shared_redispatch(struct worker *w, struct shared_group *g, struct message *m)

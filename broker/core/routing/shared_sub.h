@@ -70,6 +70,7 @@ struct shared_group {
     pthread_mutex_t        lock;
     struct shared_member **members;    /* by ascending id */
     uint32_t               count;
+    uint32_t               denied;     /* members that are not SUBSCRIPTION_ACTIVE */
     uint32_t               capacity;
     uint64_t               next_id;
     bool                   queue;      /* $queue/ */
@@ -90,6 +91,8 @@ bool shared_join(struct session *s, const struct topic_filter *filter, const str
 /* False: the session is not in that group. */
 bool shared_leave(struct session *s, const struct topic_filter *filter);
 bool shared_is_member(const struct session *s, const struct topic_filter *filter);
+/* For suspension_set(). Returns the membership, which must exist. */
+struct shared_member *shared_set_state(struct session *s, const struct topic_filter *filter, enum subscription_state state);
 /* Leaves up to `count` groups; true: it is in none any more. */
 bool shared_leave_some(struct session *s, uint32_t count);
 
@@ -101,7 +104,7 @@ struct shared_strategy {
 struct shared_strategy shared_strategy(const struct worker *w, struct view group);
 /* Which of SHARED_PUBLISHERS the message is from. */
 unsigned shared_publisher(const struct message *m);
-uint32_t shared_count(struct shared_group *g);    /* members */
+uint32_t shared_count(struct shared_group *g);    /* active members */
 /* The strategy is `local`, and a member is connected to this node: no other node gets a message that was published here. */
 bool shared_stays_here(const struct worker *w, struct shared_group *g);
 /* Gives the message to one member. Takes no reference. False: there is none. */

@@ -12,6 +12,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/expiry_alarm.h"
 #include "broker/core/session/registry.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
 #include "broker/core/session/will.h"
 #include "broker/core/stats.h"
@@ -189,6 +190,7 @@ void session_free(struct session *s)
     timer_stop(&s->worker->wheel, &s->timer);
     session_table_remove(&s->worker->sessions, s->place);
     takeover_forget(s);
+    suspension_free(suspension_take(s));
     will_free(s->will);
     receipts_free(s->receipts);
     free(s->traffic);
@@ -230,6 +232,8 @@ void session_end(struct session *s, enum session_end_reason why)
         return;
     s->dead = true;
     set_presence(s, SESSION_LEAVING);
+    if (UNLIKELY(s->has_suspension))
+        suspension_requeue_all(s);
     if (why == SESSION_MOVED)
         forget_here(s);
     if (why != SESSION_STOPPED)

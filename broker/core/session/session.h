@@ -40,6 +40,9 @@ struct traffic;
 
 #define SESSION_NEVER_EXPIRES UINT32_MAX
 
+/* Whether the access rules still allow a subscription (suspension.h). */
+enum subscription_state { SUBSCRIPTION_ACTIVE, SUBSCRIPTION_SUSPENDED, SUBSCRIPTION_EXPIRED };
+
 /* Options of a subscription [MQTT-3.8.3.1]. */
 struct sub_options {
     uint8_t  qos;
@@ -48,6 +51,7 @@ struct sub_options {
     uint8_t  retain_handling;
     bool     exclusive;    /* the session holds the topic (exclusive.h) */
     bool     log_fed;      /* stored messages come from the log (durable_session.h) */
+    uint8_t  state;        /* enum subscription_state; a replaced subscription keeps its own */
     uint32_t id;           /* Subscription Identifier, 0: none */
 };
 
@@ -61,7 +65,7 @@ struct subscription_more {
     char     conditions[];    /* message_filter.h */
 };
 
-/* A plain or exclusive subscription; 32 bytes. member.spare: its options, whether nodes know it as durable, has_more. */
+/* A plain or exclusive subscription; 32 bytes. member.spare: its options; its state and whether nodes know it as durable; has_more. */
 enum { SUBSCRIPTION_HAS_MORE = 2 };
 struct subscription {
     struct topic_member member;
@@ -108,7 +112,8 @@ struct session {
     uint32_t                 expiry_s;
     uint32_t                 place;        /* in worker.sessions */
     uint32_t                 quiet_packets;    /* received before there was traffic */
-    uint32_t                 shared_count : 29;
+    uint32_t                 shared_count : 28;
+    uint32_t                 has_suspension : 1; /* suspension.h */
     uint32_t                 awaits_retained : 1; /* retained messages are on their way to one of its subscriptions */
     uint32_t                 reads_streams : 1; /* it has subscriptions to streams (durable/stream/stream_subscription.h) */
     uint32_t                 group_waits : 1;    /* a shared group in the log may have something when there is room */
@@ -174,6 +179,8 @@ MUST_USE enum status session_unsubscribe(struct session *s, const struct topic_f
 bool session_has_subscription(struct session *s, const struct topic_filter *filter);
 uint32_t session_subscription_count(const struct session *s);
 struct sub_options subscription_options(const struct subscription *sub);
+/* For suspension_set(). */
+void subscription_set_state(struct subscription *sub, enum subscription_state state);
 /* Empty for most: any message will do. */
 static inline struct view subscription_conditions(const struct subscription *sub)
 {
@@ -190,7 +197,7 @@ static inline bool subscription_takes(const struct subscription *sub, const stru
 struct subscription *session_find_subscription(struct session *s, struct view filter);
 /* From now on copies of stored messages are ignored: they come from the log. */
 void session_set_log_fed(struct session *s, struct view filter);
-/* All but the identifier in a byte, and back. */
+/* All but the identifier and the state in a byte, and back. */
 uint8_t            sub_options_pack(const struct sub_options *o);
 struct sub_options sub_options_unpack(uint8_t packed);
 /* Calls fn for each plain subscription. */
@@ -257,6 +264,10 @@ void session_await_release(struct session *s, uint16_t packet_id, uint16_t shard
 
 /* What a timer does while a client is attached: retries, and QoS 2 messages whose PUBREL never came. */
 void session_housekeep(struct session *s);
+/* Sends the withheld messages that are no longer denied. */
+void session_resend_withheld(struct session *s);
+/* Drops and reports denied messages that wait to be resent. */
+void session_abandon_inflight(struct session *s, const uint16_t *packet_ids, uint32_t count);
 /* Takes up to `count` subscriptions out of the index and the groups; the set is not for searching any more. Returns
  * whether that were all. */
 bool session_leave_some(struct session *s, uint32_t count);

@@ -16,6 +16,7 @@
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -34,6 +35,36 @@ static void housekeeping_start(struct session *s)
 }
 
 /* ---- sending again ---- */
+
+/* The messages that count towards Receive Maximum, now or when they are resent. */
+static uint32_t open_count(const struct session *s)
+{
+    return s->inflight.count - (UNLIKELY(s->has_suspension) ? suspension_of(s)->withheld : 0);
+}
+
+static bool is_denied(const struct session *s, const struct inflight_slot *slot)
+{
+    return UNLIKELY(s->has_suspension) && slot->message && suspension_denies(s, slot->message, slot->group);
+}
+
+static void withhold(struct session *s, struct inflight_slot *slot)
+{
+    assert(!slot->withheld && !slot->resend);
+    slot->withheld = true;
+    suspension_of(s)->withheld++;
+    if (s->durable)
+        durable_window_remove(s, slot->message);
+}
+
+static void stop_withholding(struct session *s, struct inflight_slot *slot)
+{
+    if (LIKELY(!slot->withheld))
+        return;
+    slot->withheld = false;
+    suspension_of(s)->withheld--;
+    if (s->durable)
+        durable_window_add(s, slot->message);
+}
 
 static void resend(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
 {
@@ -56,13 +87,16 @@ static void resend(struct session *s, struct inflight_slot *slot, uint16_t packe
  * client's Receive Maximum allows [MQTT-3.3.4-9], the rest as it acknowledges. */
 static void resend_waiting(struct session *s)
 {
-    while (s->resend_left > 0 && s->inflight.count - s->resend_left < s->send_quota) {
+    while (s->resend_left > 0 && open_count(s) - s->resend_left < s->send_quota) {
         struct inflight_slot *slot = inflight_find(&s->inflight, s->resend_id);
 
         if (slot && slot->resend) {
             slot->resend = false;
             s->resend_left--;
-            resend(s, slot, s->resend_id);
+            if (is_denied(s, slot))
+                withhold(s, slot);
+            else
+                resend(s, slot, s->resend_id);
         }
         s->resend_id = s->resend_id == UINT16_MAX ? 1 : (uint16_t)(s->resend_id + 1);
     }
@@ -72,6 +106,7 @@ static void resend_waiting(struct session *s)
 static void need_not_resend(struct session *s, struct inflight_slot *slot)
 {
     slot->queued = false;
+    stop_withholding(s, slot);
     if (UNLIKELY(slot->resend)) {
         slot->resend = false;
         s->resend_left--;
@@ -92,6 +127,7 @@ void session_resume_delivery(struct session *s)
         uint16_t              packet_id;
         struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
 
+        stop_withholding(s, slot);
         slot->resend = is_sent(slot);
         s->resend_left += slot->resend;
     }
@@ -103,6 +139,23 @@ void session_resume_delivery(struct session *s)
     if (s->shared)
         group_member_attached(s);
     housekeeping_start(s);
+}
+
+void session_resend_withheld(struct session *s)
+{
+    for (uint32_t i = 0; i < s->inflight.span && suspension_of(s)->withheld > 0; i++) {
+        uint16_t              packet_id;
+        struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (!slot->withheld || is_denied(s, slot))
+            continue;
+        stop_withholding(s, slot);
+        slot->resend = true;
+        s->resend_left++;
+        (void)inflight_at(&s->inflight, 0, &s->resend_id);
+    }
+    if (s->connection)
+        resend_waiting(s);
 }
 
 /* ---- delivery ---- */
@@ -360,7 +413,7 @@ static bool send_now(struct session *s, const struct delivery *d, struct shared_
 
 bool session_window_is_open(const struct session *s)
 {
-    return s->resend_left == 0 && s->inflight.count < s->send_quota && !inflight_full(&s->inflight) &&
+    return s->resend_left == 0 && open_count(s) < s->send_quota && !inflight_full(&s->inflight) &&
            (!s->durable || durable_window_has_room(s));
 }
 
@@ -377,7 +430,7 @@ static bool would_overrun_bridge(const struct session *s)
 {
     enum { MOSQUITTO_INFLIGHT = 20 };
 
-    return s->inflight.count >= MOSQUITTO_INFLIGHT && s->version != MQTT_5_0 &&
+    return open_count(s) >= MOSQUITTO_INFLIGHT && s->version != MQTT_5_0 &&
            s->connection->flags & (CONN_BRIDGE | CONN_LIKE_BRIDGE);
 }
 
@@ -405,7 +458,7 @@ static void write_queued(struct session *s, struct inflight_slot *slot, uint16_t
         return;    /* the next connection gets it, as what was in flight */
     count_delivery(s, slot->message, qos, slot->retain, slot->subscription_id);
     /* Older messages are still to be sent again; or it got its slot under an earlier connection's larger Receive Maximum. */
-    if (UNLIKELY(s->resend_left > 0 || s->inflight.count > s->send_quota)) {
+    if (UNLIKELY(s->resend_left > 0 || open_count(s) > s->send_quota || is_denied(s, slot))) {
         slot->resend = true;
         s->resend_left++;
         s->resend_id = s->inflight.first;
@@ -516,6 +569,15 @@ void session_send_prepared(struct session *s, uint16_t packet_id, bool again)
     queue_in_order(s, slot, again);
 }
 
+/* A live message that has waited for retained ones comes here again, and its subscription may be suspended by then. */
+static bool defers_live(struct session *s, const struct delivery *d)
+{
+    if (!s->has_suspension || s->transit || !suspension_denies(s, d->message, NULL))
+        return !hook_session_takes_live(s, d);
+    suspension_hold(s, d);
+    return true;
+}
+
 void session_deliver(struct session *s, struct delivery d)
 {
     struct shared_group *group = NULL;
@@ -527,7 +589,7 @@ void session_deliver(struct session *s, struct delivery d)
     }
     if (UNLIKELY(s->transit != NULL) && takeover_passing(s, &d))
         return;
-    if (UNLIKELY(s->awaits_retained) && !d.from_store && !d.shared && !hook_session_takes_live(s, &d))
+    if (UNLIKELY(s->awaits_retained) && !d.from_store && !d.shared && defers_live(s, &d))
         return;
     if (d.shared)
         group = shared_group_ref(d.shared->group);
@@ -632,6 +694,27 @@ static void give_up_message(struct session *s, struct inflight_slot *slot)
     slot->group = NULL;
 }
 
+void session_abandon_inflight(struct session *s, const uint16_t *packet_ids, uint32_t count)
+{
+    uint16_t quota = s->send_quota;
+
+    s->send_quota = 0; /* dropping one must not resend the next */
+    for (uint32_t i = 0; i < count; i++) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, packet_ids[i]);
+
+        session_report_drop(s, slot->message, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
+        if (slot->state == INFLIGHT_QOS1_SENT) {
+            session_unsend(s, packet_ids[i]);
+            continue;
+        }
+        need_not_resend(s, slot);
+        give_up_message(s, slot);
+        slot->state = INFLIGHT_QOS2_RELEASING; /* the client may know the identifier, so it gets the PUBREL */
+        session_released(s, packet_ids[i]);
+    }
+    s->send_quota = quota;
+}
+
 enum ack_outcome session_puback(struct session *s, uint16_t packet_id, uint8_t reason)
 {
     struct inflight_slot *slot = inflight_find(&s->inflight, packet_id);
@@ -719,7 +802,8 @@ static void retry_overdue(struct session *s)
         uint16_t              packet_id;
         struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
 
-        if (is_sent(slot) && !slot->resend && s->worker->now_s - slot->sent_s >= interval_s)
+        if (is_sent(slot) && !slot->resend && !slot->withheld && s->worker->now_s - slot->sent_s >= interval_s &&
+            !is_denied(s, slot))
             resend(s, slot, packet_id);
     }
 }

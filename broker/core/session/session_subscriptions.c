@@ -5,9 +5,11 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/group/group_member.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/stats.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
@@ -17,6 +19,8 @@
 /* ---- options: in member.spare[0] ---- */
 
 enum { OPT_QOS = 3, OPT_NO_LOCAL = 4, OPT_RAP = 8, OPT_RH_SHIFT = 4, OPT_RH = 3 << OPT_RH_SHIFT, OPT_EXCLUSIVE = 64, OPT_LOG_FED = 128 };
+
+enum { STATE_MASK = 3, KNOWN_AS_DURABLE = 4 }; /* in member.spare[1] */
 
 uint8_t sub_options_pack(const struct sub_options *o)
 {
@@ -40,7 +44,13 @@ struct sub_options subscription_options(const struct subscription *sub)
     struct sub_options o = sub_options_unpack(sub->member.spare[0]);
 
     o.id = sub->member.spare[SUBSCRIPTION_HAS_MORE] ? sub->more->id : sub->id;
+    o.state = sub->member.spare[1] & STATE_MASK;
     return o;
+}
+
+void subscription_set_state(struct subscription *sub, enum subscription_state state)
+{
+    sub->member.spare[1] = (uint8_t)((sub->member.spare[1] & KNOWN_AS_DURABLE) | (int)state);
 }
 
 static void free_more(struct subscription *sub)
@@ -164,9 +174,9 @@ static void tell_nodes(struct session *s, struct subscription *sub, int by)
 {
     if (LIKELY(!s->worker->broker->nodes))
         return;
-    if (by > 0)
-        sub->member.spare[1] = s->durable != NULL;
-    nodes_subscribed(s->worker, filter_entry_filter(sub->member.entry), sub->member.spare[1], by);
+    if (by > 0 && s->durable)
+        sub->member.spare[1] |= KNOWN_AS_DURABLE;
+    nodes_subscribed(s->worker, filter_entry_filter(sub->member.entry), sub->member.spare[1] & KNOWN_AS_DURABLE, by);
 }
 
 static void drop_subscription(struct session *s, struct subscription *sub)
@@ -207,6 +217,7 @@ enum subscribe_outcome session_subscribe(struct session *s, const struct topic_f
     sub->session = s;
     set_id(sub, o->id, f->conditions);
     sub->member.spare[0] = sub_options_pack(o);
+    sub->member.spare[1] = o->state;
     (void)topic_index_add(s->worker->broker->index, f->filter, s->worker->index, &sub->member);
     tell_nodes(s, sub, 1);
     set_add(&s->subscriptions, sub);
@@ -217,7 +228,7 @@ enum subscribe_outcome session_subscribe(struct session *s, const struct topic_f
     return SUBSCRIBED_NEW;
 }
 
-enum status session_unsubscribe(struct session *s, const struct topic_filter *f)
+static enum status remove_subscription(struct session *s, const struct topic_filter *f)
 {
     uint32_t at;
 
@@ -234,6 +245,19 @@ enum status session_unsubscribe(struct session *s, const struct topic_filter *f)
     release_exclusive(s, sub);
     drop_subscription(s, sub);
     return ST_OK;
+}
+
+enum status session_unsubscribe(struct session *s, const struct topic_filter *f)
+{
+    enum subscription_state state = suspension_state(s, f);
+    enum status             st;
+
+    if (UNLIKELY(state != SUBSCRIPTION_ACTIVE) && topic_filter_is_shared(f))
+        group_member_return_denied(s);
+    st = remove_subscription(s, f);
+    if (UNLIKELY(state != SUBSCRIPTION_ACTIVE))
+        suspension_unsubscribed(s, f, state);
+    return st;
 }
 
 struct subscription *session_find_subscription(struct session *s, struct view filter)

@@ -3,14 +3,15 @@
 
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
-#include "broker/core/hook.h"
 #include "broker/core/placeholder.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension_expiry.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/text/log_refusals.h"
 #include "storage/shard/collection/collection_command.h"
 
 /* ---- which request a subscription stands for ---- */
@@ -111,29 +112,45 @@ void subscription_review_init(struct subscription_review *r, struct session *s)
     r->rest = buffer_view(&r->all);
 }
 
-bool subscription_review_next(struct subscription_review *r, struct session *s, const struct client_info *ci)
+void subscription_review_fini(struct subscription_review *r)
 {
-    while (r->rest.len > 0) {
-        struct cursor c = cursor_of(r->rest);
-        uint8_t       qos;
-        bool          is_reviewed;
-
-        r->mounted.kind = (enum filter_kind)read_le(&c, 1);
-        qos = (uint8_t)read_le(&c, 1);
-        r->mounted.group = read_le_view(&c, 2);
-        r->mounted.full = r->mounted.filter = read_le_view(&c, 2);
-        r->mounted.has_wildcard = topic_has_wildcard(r->mounted.filter);
-        r->rest = read_bytes(&c, cursor_left(&c));
-        is_reviewed = subscription_review_access(s->worker, ci, r->mounted.filter, qos, &r->access);
-        if (subscription_name_is_denied(s->worker, ci, &r->mounted, qos))
-            subscription_review_end(r, s, ci);
-        else if (is_reviewed)
-            return true;
-    }
-    return false;
+    buffer_fini(&r->all);
 }
 
-/* ---- ending ---- */
+void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted, uint8_t qos)
+{
+    put_subscription(&r->all, mounted->kind, qos, mounted->group, mounted->filter);
+    r->rest = buffer_view(&r->all);
+}
+
+bool subscription_review_step(struct subscription_review *r)
+{
+    struct cursor c;
+
+    if (r->rest.len == 0)
+        return false;
+    c = cursor_of(r->rest);
+    r->mounted.kind = (enum filter_kind)read_le(&c, 1);
+    r->access.qos = (uint8_t)read_le(&c, 1);
+    r->mounted.group = read_le_view(&c, 2);
+    r->mounted.full = r->mounted.filter = read_le_view(&c, 2);
+    r->mounted.has_wildcard = topic_has_wildcard(r->mounted.filter);
+    r->rest = read_bytes(&c, cursor_left(&c));
+    return true;
+}
+
+/* ---- answers ---- */
+
+enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w, const struct client_info *ci)
+{
+    bool is_reviewed = subscription_review_access(w, ci, r->mounted.filter, r->access.qos, &r->access);
+
+    if (!w->conf->authorization.recheck_sessions)
+        return REVIEW_ALLOWED;
+    if (subscription_name_is_denied(w, ci, &r->mounted, r->access.qos))
+        return REVIEW_DENIED;
+    return is_reviewed ? REVIEW_ASKING : REVIEW_ALLOWED;
+}
 
 static bool is_unchanged(const struct subscription_review *r, struct session *s)
 {
@@ -145,78 +162,24 @@ static bool is_unchanged(const struct subscription_review *r, struct session *s)
     return sub && subscription_options(sub).qos == r->access.qos;
 }
 
-void subscription_review_end(struct subscription_review *r, struct session *s, const struct client_info *ci)
+void subscription_review_apply(struct subscription_review *r, struct session *s, enum auth_review answer)
 {
-    struct topic_filter asked = r->mounted;
-    struct buffer       text;
+    enum subscription_state state = suspension_state(s, &r->mounted);
+    struct log_context      ctx = { .client_id = session_client_id(s) };
 
-    if (!is_unchanged(r, s))
+    if (answer != REVIEW_ALLOWED && answer != REVIEW_DENIED) {
+        r->has_doubt |= state != SUBSCRIPTION_ACTIVE;
         return;
-    durable_unsubscribe(s, &r->mounted, NULL, NULL);
-    if (session_unsubscribe(s, &r->mounted) != ST_OK)
+    }
+    if ((answer == REVIEW_ALLOWED) == (state == SUBSCRIPTION_ACTIVE) || !is_unchanged(r, s))
         return;
-    r->ended++;
-    asked.filter = r->access.topic;
-    buffer_init(&text);
-    topic_filter_print(&text, &asked);
-    metric_inc(METRIC_AUTHORIZATION_SUBSCRIPTIONS_ENDED);
-    log_limited(LOG_WARN, client_info_log(ci), "subscription_ended reason=not_authorized filter=\"%.*s\"",
-                VIEW_ARG(buffer_view(&text)));
-    s->worker->hooked.qos = r->access.qos;
-    hook_session_unsubscribed(s, buffer_view(&text));
-    buffer_fini(&text);
-}
-
-/* ---- the queue ---- */
-
-static bool is_member(struct session *s, const struct shared_group *g)
-{
-    return session_has_subscription(s, &(struct topic_filter){ .kind = g->queue ? FILTER_QUEUE : FILTER_SHARED,
-                                                               .group = g->name,
-                                                               .filter = g->filter });
-}
-
-static bool is_still_wanted(struct session *s, const struct queued *item)
-{
-    struct view topic = message_topic(item->message);
-
-    if (item->group)
-        return is_member(s, item->group);
-    for (uint32_t i = 0; i < s->subscriptions.capacity; i++) {
-        const struct subscription *sub = s->subscriptions.slots[i];
-
-        if (sub && topic_matches(filter_entry_filter(sub->member.entry), topic))
-            return true;
+    if (answer == REVIEW_ALLOWED) {
+        log_limited(LOG_INFO, &ctx, "subscription_resumed filter=\"%.*s\"", VIEW_ARG(r->mounted.filter));
+        suspension_lift(s, &r->mounted);
+        return;
     }
-    return false;
-}
-
-static void drop_unwanted(struct session *s)
-{
-    struct mqueue *old = s->mqueue;
-    struct queued  item;
-
-    s->mqueue = NULL;
-    while (old && mqueue_pop(old, &item)) {
-        metric_dec(METRIC_MQUEUE_MESSAGES);
-        if (is_still_wanted(s, &item)) {
-            session_requeue(s, item);
-            continue;
-        }
-        if (item.group && item.qos > 0) {
-            shared_redispatch(s->worker, item.group, item.message);
-        } else {
-            session_report_drop(s, item.message, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
-        }
-        shared_group_unref(item.group);
-        message_unref(item.message);
-    }
-    mqueue_free(old);
-}
-
-void subscription_review_fini(struct subscription_review *r, struct session *s)
-{
-    if (s && r->ended > 0)
-        drop_unwanted(s);
-    buffer_fini(&r->all);
+    log_refusal(REFUSAL_AT(SUBSCRIBE, NO_COUNTER, .ctx = &ctx, .reason = "not_authorized", .topic = r->mounted.filter),
+                "subscription_suspended reason=not_authorized filter=\"%.*s\"", VIEW_ARG(r->mounted.filter));
+    suspension_set(s, &r->mounted, SUBSCRIPTION_SUSPENDED);
+    r->suspended++;
 }

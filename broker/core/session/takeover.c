@@ -13,6 +13,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -60,6 +61,7 @@ struct handover {
     struct will                 *will;
     struct durable_session      *durable;
     struct stream_subscriptions *streams;
+    struct suspension           *suspension;
     struct seen                  seen;
 };
 
@@ -255,6 +257,7 @@ static void open_luggage(struct letter *l, void *owner)
     durable_arrive(s);
     stream_subscriptions_give(s, h->streams);
     deliver_collected(s, h);
+    suspension_give(s, h->suspension);
     free_seen(&h->seen);
     free(h);
     claim->handover = NULL;
@@ -288,6 +291,7 @@ static void pack_up(struct worker *w, struct claim *claim)
     assert_on_worker(w);
     durable_leave(s);
     h->streams = stream_subscriptions_take(s);
+    h->suspension = suspension_take(s);
     session_leave_index(s);
     h->inflight = s->inflight;
     h->mqueue = s->mqueue;

@@ -55,7 +55,8 @@ def send(b, *topics, username="root"):
 
 
 def filters_of(b, client_id):
-    return sorted(row["topic"] for row in Api(b).login().get("/subscriptions", clientid=client_id).json["data"])
+    """Those that deliver."""
+    return sorted(row["topic"] for row in Api(b).login().get("/subscriptions", clientid=client_id).json["data"] if not row.get("suspended"))
 
 
 # ---- users and API keys of files, and sites ----
@@ -548,7 +549,7 @@ def test_a_stored_session_loses_its_subscription_while_it_is_offline(secure):
     assert api.post(RULES, [{"username": "bob", "rules": rules}]).status == 204
     eventually(lambda: filters_of(b, "stored") == ["open", "secret/auto/stored"])
     assert api.delete(RULES + "/bob").status == 204
-    assert "subscription_ended reason=not_authorized" in b.log_text()
+    assert "subscription_suspended reason=not_authorized" in b.log_text()
 
 
 def test_a_deleted_user_is_disconnected_and_leaves_nothing_behind(secure):

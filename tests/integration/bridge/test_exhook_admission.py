@@ -21,4 +21,4 @@ def test_subscriptions_that_only_a_removed_server_has_granted_end():
         with Broker(servers + "authorization { sources = [], no_match = deny, recheck_sessions = true }") as b, client(b, "c", "t"):
             api = Api(b).login()
             b.change(servers, "")
-            eventually(lambda: api.get("/clients/c/subscriptions").json == [])
+            eventually(lambda: [row.get("suspended") for row in api.get("/clients/c/subscriptions").json] == [True])

@@ -224,9 +224,10 @@ def test_a_mountpoint_confines_a_reader_and_withdrawn_access_ends_it(site, kind)
     assert site.api.post("/authorization/sources/built_in_database/rules/clients", rules).status == 204
     send(writer, f"tenant/{kind}", [2])
     reader = site.client(f"tenant-{kind}", listener="tcp:tenant", **KEPT)
-    assert reader.unsubscribe(f"${kind}/inside").codes == [0x11]
+    site.node.barrier()
     writer.publish("tenant/end", "", 1)
     assert reader.message().topic == "end"
+    assert reader.unsubscribe(f"${kind}/inside").codes == [0]
 
 
 @pytest.mark.slow

@@ -130,7 +130,7 @@ async function one(place, clientid) {
     const isLive = Boolean(path) && client.connected;
     const leave = (s) => path ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic }),
         { sure: `Unsubscribe "${clientid}" from ${s.topic}? The client is not told.` }) : "";
-    const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
+    const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic + (s.suspended ? " (suspended: access denied)" : "")], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
         Boolean(path) && subscribing(place, path)));
 
     place.append(h("div.bar.middle", {}, h("div.grow", {}, crumbs("clients", "Clients", clientid)), state(client), mayChange() && kick),

@@ -21,7 +21,7 @@ async function subscriptions(place, _, query) {
     const { data, meta } = await get("/subscriptions", { limit: 50, ...query });
 
     place.append(h("section.card", {}, table([
-        ["Topic filter", (s) => s.topic], ["Client", (s) => link(s.clientid)], ["QoS", (s) => s.qos, "number"],
+        ["Topic filter", (s) => s.topic + (s.suspended ? " (suspended: access denied)" : "")], ["Client", (s) => link(s.clientid)], ["QoS", (s) => s.qos, "number"],
         ["No local", (s) => s.nl ? "yes" : ""], ["Retain as published", (s) => s.rap ? "yes" : ""], ["Durable", (s) => s.durable ? "yes" : ""],
     ], data, "No subscriptions found."), pages("subscriptions", query, meta)));
     await tree(place);

@@ -16,6 +16,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/mqueue.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
@@ -406,7 +407,8 @@ static struct session *find_taker(struct worker *w, struct shared_group *g, uint
     found = log_group_entry(g, m);
     member = found && found->member == member_id ? shared_member_find(g, member_id) : NULL;
     would_overtake = member && member->must_return && found->is_in_transit;
-    if (member && member->worker == w && member->session->connection && !would_overtake) {
+    if (member && member->worker == w && member->session->connection &&
+        member->options.state == SUBSCRIPTION_ACTIVE && !would_overtake) {
         member->in_transit -= found->is_in_transit;
         found->is_in_transit = false;
         s = member->session;
@@ -586,6 +588,11 @@ void group_member_attached(struct session *s)
         offer_room(s, member, true);
 }
 
+void group_member_changed(struct session *s, struct shared_member *member)
+{
+    offer_room(s, member, true);
+}
+
 static void offer_room_again(struct session *s, struct shared_member *member)
 {
     offer_room(s, member, false);
@@ -633,6 +640,17 @@ static void give_back(struct session *s, struct inflight_slot *slot, uint16_t pa
         log_group_pump(s->worker, g);
     }
     shared_group_unref(g);
+}
+
+static void give_back_if_denied(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+{
+    if ((slot->withheld || slot->resend || !s->connection) && suspension_denies(s, slot->message, slot->group))
+        give_back(s, slot, packet_id);
+}
+
+void group_member_return_denied(struct session *s)
+{
+    each_given(s, give_back_if_denied);
 }
 
 /* Only a job that its consumer had alone can be blamed. */

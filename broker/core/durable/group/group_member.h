@@ -21,6 +21,7 @@
 struct message;
 struct session;
 struct shared_group;
+struct shared_member;
 struct worker;
 
 /* A message the dispatcher gives to a member here. Takes over its reference. */
@@ -32,6 +33,10 @@ void group_member_ask_again(struct session *s, uint16_t packet_id, bool stays);
 
 /* The client is there: its session has room in all its groups. */
 void group_member_attached(struct session *s);
+/* The membership has been suspended, or is active again. */
+void group_member_changed(struct session *s, struct shared_member *member);
+/* Other members get the QoS 1 messages that a suspended membership would have to resend. */
+void group_member_return_denied(struct session *s);
 /* It has room again. */
 void group_member_has_room(struct session *s);
 /* The client has gone. What it has not acknowledged stays with its session until it is back; but not QoS 1 where there are

@@ -28,6 +28,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -84,6 +85,14 @@ static void make_cursors(struct durable_sub *sub, const struct subscription_row 
     }
 }
 
+/* Of active subscriptions, only the members of a queue, and those of a group with QoS 0, name no index. */
+static bool has_expired(const struct subscription_row *row, const struct topic_filter *f)
+{
+    bool needs_no_index = topic_filter_is_shared(f) && (shared_names_queue(f) || !(row->wants & WANTS_QOS12));
+
+    return row->place_count == 0 && !needs_no_index;
+}
+
 static void make_subscription(struct session *s, const struct load *load, const struct subscription_row *from)
 {
     struct sub_options  options = sub_options_unpack(from->options);
@@ -101,7 +110,10 @@ static void make_subscription(struct session *s, const struct load *load, const 
     else if (options.exclusive)
         log_warn(NULL, "exclusive_topic_taken clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
                  VIEW_ARG(f.filter));
+    options.state = has_expired(from, &f) ? SUBSCRIPTION_EXPIRED : SUBSCRIPTION_ACTIVE;
     (void)session_subscribe(s, &f, &options);
+    if (options.state == SUBSCRIPTION_EXPIRED)
+        suspension_add_expired(s);
     is_shared = f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE;
     if (options.exclusive || (is_shared && !load->durable->membership && !shared_names_queue(&f)))
         s->durable->in_memory = true;

@@ -101,6 +101,14 @@ void durable_subscribe(struct session *s, const struct durable_wish *wishes, uns
 /* Is about to leave the topic index. */
 void durable_unsubscribe(struct session *s, const struct topic_filter *filter, durable_subscribed_fn *done, void *arg);
 
+/* The plain subscription has been suspended, or is active again: its cursors stop or go on. */
+void durable_follow_subscription_state(struct session *s, struct view filter);
+/* Finds the end of a suspended subscription's backlog. Returns the number of reads; done() follows each, in a later turn, unless
+ * the session has ended. */
+MUST_USE unsigned durable_measure_backlog(struct session *s, struct view filter, void (*done)(struct session *s));
+/* Its messages that are neither done nor in flight, as last measured. */
+uint64_t durable_unsent_count(struct session *s, struct view filter);
+
 /* ---- retained messages for a new subscription (durable_retained.c) ---- */
 
 /*

@@ -96,11 +96,19 @@ static void settle(struct durable_sub *sub)
         return;
     }
     for (unsigned k = 0; k < sub->cursor_count && !sub->is_stream; k++) {
-        if (!ds->attached)
+        if (!ds->attached || (sub->sub && subscription_options(sub->sub).state != SUBSCRIPTION_ACTIVE))
             cursor_unfeed(&sub->cursors[k]);
         else if (sub->sub)    /* else it was unsubscribed */
             cursor_resume(&sub->cursors[k]);
     }
+}
+
+void durable_follow_subscription_state(struct session *s, struct view filter)
+{
+    struct durable_sub *sub = s->durable ? durable_sub_find(s->durable, filter) : NULL;
+
+    if (sub)
+        settle(sub);
 }
 
 /* True: all of them are. A table that grows meanwhile has those of a bucket in it and behind the old end: some are looked

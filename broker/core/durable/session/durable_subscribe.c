@@ -58,6 +58,7 @@ struct subscribe_job {
     unsigned                committed;   /* items in SUBC commands that were proposed */
     unsigned                waiting;     /* requests not answered */
     bool                    failed;
+    bool                    adds_interest; /* false: it must not delay the deletion of an index */
     durable_subscribed_fn  *done;
     void                   *arg;
 };
@@ -98,7 +99,7 @@ static void job_end(struct subscribe_job *job, bool ok)
 {
     struct durable_session *ds = job->ds;
 
-    atomic_fetch_sub_explicit(subscribing(ds), 1, memory_order_release);
+    atomic_fetch_sub_explicit(subscribing(ds), job->adds_interest, memory_order_release);
     list_remove(&job->link);
     if (!ok && ds->session)
         take_back(job);
@@ -185,7 +186,7 @@ static void make_cursors(struct durable_session *ds, struct job_item *it, uint8_
         if (!is_new || it->is_shared)
             continue;
         cursor_init(&sub->cursors[k], sub, (uint16_t)k, it->places[k].t, it->places[k].fid, base);
-        if (ds->attached && sub->sub && !sub->is_import &&
+        if (ds->attached && sub->sub && !sub->is_import && subscription_options(sub->sub).state == SUBSCRIPTION_ACTIVE &&
             !sub->is_stream) /* unsubscribed meanwhile; or for who comes next */
             cursor_feed(&sub->cursors[k]);
     }
@@ -477,7 +478,8 @@ void durable_subscribe(struct session *s, const struct durable_wish *wishes, uns
     job->done = done;
     job->arg = arg;
     job->waiting = 1;    /* until all is proposed */
-    atomic_fetch_add_explicit(subscribing(ds), 1, memory_order_relaxed);    /* proposing makes it seen */
+    job->adds_interest = count > 1 || wishes[0].options->state != SUBSCRIPTION_EXPIRED;
+    atomic_fetch_add_explicit(subscribing(ds), job->adds_interest, memory_order_relaxed);    /* proposing makes it seen */
     ds->pending++;
     node_init(&job->link);
     list_push_back(&ds->subscribe_jobs, &job->link);
@@ -502,6 +504,8 @@ void durable_subscribe(struct session *s, const struct durable_wish *wishes, uns
             take_stream_places(it, &wishes[i]);
             continue;
         }
+        if (wishes[i].options->state == SUBSCRIPTION_EXPIRED)
+            continue;
         if (shared_names_queue(f)) /* it stays without members */
             continue;
         if (it->is_shared && !(it->wants & WANTS_QOS12))    /* a group's QoS 0 comes from memory */

@@ -9,6 +9,7 @@
 #include "broker/core/durable/feed/pending_qos0.h"
 #include "broker/core/durable/session/qos0_late.h"
 #include "broker/core/hook.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -235,7 +236,10 @@ void qos0_order_pump(struct durable_session *ds)
         o->count--;
         o->bytes -= message_size(live->delivery.message);
         qos0_late_note_live(ds, live->delivery.message);
-        session_deliver(ds->session, live->delivery);
+        if (UNLIKELY(ds->session->has_suspension) && suspension_denies(ds->session, live->delivery.message, NULL))
+            suspension_hold(ds->session, &live->delivery);
+        else
+            session_deliver(ds->session, live->delivery);
         free(live);
     }
 }

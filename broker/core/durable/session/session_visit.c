@@ -5,8 +5,12 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/row_query.h"
+#include "broker/core/durable/session/session_counters.h"
+#include "broker/core/durable/session/session_far.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/takeover.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
@@ -58,6 +62,7 @@ static void begin(struct worker *w, void *arg)
 void session_visit(struct broker *b, const struct listed_session *listed, session_visit_fn *then, void *arg)
 {
     struct visit *v = mem_zalloc(sizeof(*v) + listed->client_id_len + listed->attributes.len);
+    struct session_counters counters = session_counters_get(listed->counters);
 
     memcpy(v->text, listed->text, listed->client_id_len);
     memcpy(v->text + listed->client_id_len, listed->attributes.p, listed->attributes.len);
@@ -69,7 +74,45 @@ void session_visit(struct broker *b, const struct listed_session *listed, sessio
     v->claim.epoch = listed->epoch;
     v->claim.created_ms = listed->created_ms;
     v->claim.detached_ms = listed->detached_ms;
+    v->claim.dropped = counters.dropped;
+    memcpy(v->claim.drops, counters.traffic.drops, sizeof(v->claim.drops));
     v->then = then;
     v->arg = arg;
     worker_call(b->workers[0], begin, v);
+}
+
+struct verification {
+    struct far_question question;
+    uint64_t            sid;
+    uint32_t            epoch;
+    size_t              client_id_len;
+    char                client_id[];
+};
+
+static void on_row(struct far_question *q, struct worker *w)
+{
+    struct verification *v = CONTAINER_OF(q, struct verification, question);
+    struct row_answer    a;
+
+    if (!w->stopping && row_query_read(far_answered(q), &a) &&
+        (!a.found || (a.is_whole && (a.row.sid != v->sid || a.row.epoch > v->epoch))))
+        takeover_elsewhere(w->broker, (struct view){ v->client_id, v->client_id_len }, v->sid, v->epoch);
+    buffer_fini(&q->bytes);
+    free(v);
+}
+
+void session_visit_verify(struct session *s)
+{
+    struct view          id = session_client_id(s);
+    struct verification *v;
+
+    assert(s->durable && !s->connection);
+    if (!s->worker->broker->durable->membership || !s->durable->let_go)
+        return;
+    v = mem_alloc(sizeof(*v) + id.len);
+    *v = (struct verification){ .sid = s->durable->sid, .epoch = s->durable->epoch, .client_id_len = id.len };
+    memcpy(v->client_id, id.p, id.len);
+    session_ask_begin(&v->question, s->durable->shard, ASK_IS_THERE, on_row);
+    row_query_put(&v->question.bytes, id, false);
+    far_ask(s->worker, &v->question);
 }

@@ -16,3 +16,5 @@ typedef void session_visit_fn(struct session *s, void *arg);
 
 /* `listed` has rests_here set, and is copied. */
 void session_visit(struct broker *b, const struct listed_session *listed, session_visit_fn *then, void *arg);
+/* For an offline durable session that stays in memory: it leaves memory if another node has ended or taken it. Thread: its worker. */
+void session_visit_verify(struct session *s);

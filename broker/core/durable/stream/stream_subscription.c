@@ -11,6 +11,7 @@
 #include "broker/core/durable/stream/stream_worker.h"
 #include "broker/core/hook.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -413,9 +414,13 @@ static void begin_binding(struct stream_subscription *sub, bool stores, durable_
 /* Returns as send_some(). */
 static bool bind_and_send(struct stream_subscription *sub)
 {
-    if (sub->reader && stream_reader_is_gone(sub->reader))
+    struct session *s = sub->all->session;
+    bool            is_denied = UNLIKELY(s->has_suspension) &&
+                     suspension_state(s, &(struct topic_filter){ .filter = sub->text }) != SUBSCRIPTION_ACTIVE;
+
+    if (sub->reader && (is_denied || stream_reader_is_gone(sub->reader)))
         unbind(sub);
-    if (!sub->reader && !sub->binding && !sub->waits)
+    if (!is_denied && !sub->reader && !sub->binding && !sub->waits)
         begin_binding(sub, false, NULL, NULL);
     return sub->reader && send_some(sub);
 }

@@ -1,0 +1,340 @@
+/* suspension.c - see suspension.h. */
+#include "broker/core/session/suspension.h"
+
+#include <stdlib.h>
+
+#include "broker/core/durable/group/group_member.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/limits/memory_budget.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/store_clock.h"
+
+static struct {
+    struct table by_session;
+    struct list  all;
+} workers[TOPIC_WORKERS_MAX];
+
+static uint64_t hash_of(const struct session *s)
+{
+    return hash_mix((uintptr_t)s, UINT64_C(0x9e3779b97f4a7c15));
+}
+
+static bool is_of_session(const struct table_item *item, const void *session)
+{
+    return CONTAINER_OF(item, const struct suspension, _item)->session == session;
+}
+
+struct suspension *suspension_of(const struct session *s)
+{
+    struct table_item *item = table_find(&workers[s->worker->index].by_session, hash_of(s), is_of_session, s);
+
+    assert(s->has_suspension && item);
+    return CONTAINER_OF(item, struct suspension, _item);
+}
+
+struct list *suspensions_of(const struct worker *w)
+{
+    if (workers[w->index].by_session.count == 0)
+        list_init(&workers[w->index].all);
+    return &workers[w->index].all;
+}
+
+/* ---- which subscription a message belongs to ---- */
+
+enum subscription_state suspension_state(struct session *s, const struct topic_filter *f)
+{
+    const struct subscription *sub;
+    const struct shared_group *group;
+
+    if (LIKELY(!s->has_suspension))
+        return SUBSCRIPTION_ACTIVE;
+    if (topic_filter_is_shared(f)) {
+        group = shared_group_of(s, f);
+        return group ? shared_membership(s, group)->options.state : SUBSCRIPTION_ACTIVE;
+    }
+    sub = session_find_subscription(s, f->filter);
+    return sub ? subscription_options(sub).state : SUBSCRIPTION_ACTIVE;
+}
+
+static bool filter_matches(const struct session *s, struct view filter, const struct message *m)
+{
+    return topic_matches(collection_filter_topics(s->worker, filter), message_topic(m));
+}
+
+/* A bit for each state that a matching subscription has. The search ends at the first active one. */
+static unsigned matching_states(const struct session *s, const struct message *m, const struct shared_group *group)
+{
+    const unsigned active = 1u << SUBSCRIPTION_ACTIVE;
+    unsigned       states = 0;
+
+    for (const struct shared_member *member = s->shared; member && !(states & active); member = member->next) {
+        if (group ? member->group == group : filter_matches(s, member->group->filter, m))
+            states |= 1u << member->options.state;
+    }
+    for (uint32_t i = 0; !group && i < s->subscriptions.capacity && !(states & active); i++) {
+        const struct subscription *sub = s->subscriptions.slots[i];
+
+        if (sub && filter_matches(s, filter_entry_filter(sub->member.entry), m))
+            states |= 1u << subscription_options(sub).state;
+    }
+    return states;
+}
+
+bool suspension_denies(const struct session *s, const struct message *m, const struct shared_group *group)
+{
+    unsigned states = matching_states(s, m, group);
+
+    return states != 0 && !(states & 1u << SUBSCRIPTION_ACTIVE);
+}
+
+static bool is_abandoned(const struct session *s, const struct message *m, const struct shared_group *group)
+{
+    return (matching_states(s, m, group) & ~(1u << SUBSCRIPTION_EXPIRED)) == 0;
+}
+
+/* ---- the two queues ---- */
+
+static void release_item(struct queued item)
+{
+    shared_group_unref(item.group);
+    message_unref(item.message);
+}
+
+static void drop_item(struct session *s, struct queued item, enum metric why)
+{
+    session_report_drop(s, item.message, why);
+    release_item(item);
+}
+
+static void push_item(struct session *s, struct mqueue **queue, uint32_t limit, struct queued item)
+{
+    struct queued dropped;
+
+    if (!*queue)
+        *queue = mqueue_new(limit);
+    if (mqueue_push(queue, session_priority(s, item.message), item, &dropped))
+        drop_item(s, dropped, METRIC_DELIVERY_DROPPED_QUEUE_FULL);
+    else
+        metric_inc(METRIC_MQUEUE_MESSAGES);
+}
+
+/* True: it has taken over the item. */
+typedef bool item_taker_fn(struct session *s, struct queued item);
+
+/* Offers `take` the items that match `f`, or all for NULL. The rest keep their order. */
+static void sift_queue(struct session *s, struct mqueue **queue, const struct topic_filter *f, item_taker_fn *take)
+{
+    struct mqueue *old = *queue;
+    struct queued  item;
+
+    *queue = NULL;
+    while (old && mqueue_pop(old, &item)) {
+        metric_dec(METRIC_MQUEUE_MESSAGES);
+        if ((f && !filter_matches(s, f->filter, item.message)) || !take(s, item))
+            push_item(s, queue, old->limit, item);
+    }
+    mqueue_free(old);
+}
+
+static bool hold_if_denied(struct session *s, struct queued item)
+{
+    if (!suspension_denies(s, item.message, item.group))
+        return false;
+    if (item.group) {
+        shared_redispatch(s->worker, item.group, item.message);
+        release_item(item);
+    } else {
+        push_item(s, &suspension_of(s)->_queue, s->zone->mqtt.max_mqueue_len, item);
+    }
+    return true;
+}
+
+/* Both queues may have been full, and neither is to lose a message by their union. */
+static bool requeue_item(struct session *s, struct queued item)
+{
+    if (s->mqueue)
+        s->mqueue->limit = max_u32(s->mqueue->limit, s->mqueue->count + 1);
+    push_item(s, &s->mqueue, s->zone->mqtt.max_mqueue_len, item);
+    return true;
+}
+
+static bool requeue_if_allowed(struct session *s, struct queued item)
+{
+    return !suspension_denies(s, item.message, item.group) && requeue_item(s, item);
+}
+
+static bool drop_if_abandoned(struct session *s, struct queued item)
+{
+    if (!is_abandoned(s, item.message, item.group))
+        return false;
+    drop_item(s, item, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
+    return true;
+}
+
+static bool drop_for_memory(struct session *s, struct queued item)
+{
+    drop_item(s, item, METRIC_DELIVERY_DROPPED_MEMORY);
+    return true;
+}
+
+void suspension_hold(struct session *s, const struct delivery *d)
+{
+    struct queued item = { d->message, NULL, d->subscription_id, d->qos, d->retain, d->from_store };
+
+    if (s->transit || s->dead) { /* suspension_give() sorts what a moving session has queued */
+        session_deliver(s, *d);
+        return;
+    }
+    item.group = d->shared ? shared_group_ref(d->shared->group) : NULL;
+    if (!session_is_persistent(s) || (d->qos == 0 && !s->zone->mqtt.mqueue_store_qos0))
+        drop_item(s, item, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
+    else if (memory_pressure() != MEMORY_PLENTIFUL)
+        drop_item(s, item, METRIC_DELIVERY_DROPPED_MEMORY);
+    else
+        push_item(s, &suspension_of(s)->_queue, s->zone->mqtt.max_mqueue_len, item);
+}
+
+bool suspension_holds_messages(const struct session *s)
+{
+    return suspension_of(s)->_queue != NULL;
+}
+
+void suspension_requeue_all(struct session *s)
+{
+    sift_queue(s, &suspension_of(s)->_queue, NULL, requeue_item);
+}
+
+static void drop_abandoned(struct session *s, const struct topic_filter *f)
+{
+    uint16_t *ids = mem_alloc((s->inflight.count + 1u) * sizeof(*ids));
+    uint32_t  count = 0;
+
+    sift_queue(s, &suspension_of(s)->_queue, f, drop_if_abandoned);
+    for (uint32_t i = 0; i < s->inflight.span; i++) {
+        const struct inflight_slot *slot = inflight_at(&s->inflight, i, &ids[count]);
+        bool                        awaits_resend = slot->withheld || slot->resend || !s->connection;
+
+        count += slot->message && awaits_resend && slot->state != INFLIGHT_QOS2_PREPARED &&
+                 filter_matches(s, f->filter, slot->message) && is_abandoned(s, slot->message, slot->group);
+    }
+    session_abandon_inflight(s, ids, count);
+    free(ids);
+}
+
+/* ---- changes of state ---- */
+
+static void attach_to(struct session *s, struct suspension *x)
+{
+    assert(!s->has_suspension);
+    x->session = s;
+    s->has_suspension = true;
+    list_push_back(suspensions_of(s->worker), &x->link);
+    table_add(&workers[s->worker->index].by_session, &x->_item, hash_of(s));
+}
+
+static void record_change(struct session *s, enum subscription_state from, enum subscription_state to)
+{
+    struct suspension *x = s->has_suspension ? suspension_of(s) : mem_zalloc(sizeof(*x));
+
+    if (!s->has_suspension)
+        attach_to(s, x);
+    x->counts[from] -= from != SUBSCRIPTION_ACTIVE;
+    x->counts[to] += to != SUBSCRIPTION_ACTIVE;
+    if (to == SUBSCRIPTION_SUSPENDED || x->since_ms == 0)
+        x->since_ms = store_clock_ms();
+}
+
+void suspension_set(struct session *s, const struct topic_filter *f, enum subscription_state to)
+{
+    enum subscription_state from = suspension_state(s, f);
+    struct shared_member   *member = NULL;
+
+    if (LIKELY(from == to))
+        return;
+    record_change(s, from, to);
+    if (topic_filter_is_shared(f)) {
+        member = shared_set_state(s, f, to);
+    } else {
+        subscription_set_state(session_find_subscription(s, f->filter), to);
+        durable_follow_subscription_state(s, f->filter);
+    }
+    if (to == SUBSCRIPTION_ACTIVE) {
+        sift_queue(s, &suspension_of(s)->_queue, f, requeue_if_allowed);
+        session_resend_withheld(s);
+    } else {
+        sift_queue(s, &s->mqueue, f, hold_if_denied);
+    }
+    if (member)
+        group_member_changed(s, member);
+    if (s->connection && to == SUBSCRIPTION_ACTIVE)
+        session_pump(s);
+}
+
+void suspension_add_expired(struct session *s)
+{
+    record_change(s, SUBSCRIPTION_ACTIVE, SUBSCRIPTION_EXPIRED);
+}
+
+void suspension_unsubscribed(struct session *s, const struct topic_filter *f, enum subscription_state was)
+{
+    assert(was != SUBSCRIPTION_ACTIVE);
+    suspension_of(s)->counts[was]--;
+    drop_abandoned(s, f);
+}
+
+/* ---- life ---- */
+
+bool suspension_tick(struct suspension *x)
+{
+    struct session *s = x->session;
+
+    if (memory_pressure() != MEMORY_PLENTIFUL)
+        sift_queue(s, &x->_queue, NULL, drop_for_memory);
+    if (s->shared)
+        group_member_return_denied(s);
+    if (x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED] + x->reads > 0)
+        return true;
+    suspension_requeue_all(s); /* what is left matches a newer subscription */
+    session_resend_withheld(s);
+    assert(x->withheld == 0);
+    suspension_free(suspension_take(s));
+    if (s->connection)
+        session_pump(s);
+    else if (s->durable)
+        durable_rest_if_idle(s);
+    return false;
+}
+
+struct suspension *suspension_take(struct session *s)
+{
+    struct suspension *x;
+
+    if (LIKELY(!s->has_suspension))
+        return NULL;
+    x = suspension_of(s);
+    table_remove(&workers[s->worker->index].by_session, &x->_item);
+    list_remove(&x->link);
+    s->has_suspension = false;
+    return x;
+}
+
+void suspension_give(struct session *s, struct suspension *x)
+{
+    if (LIKELY(!x))
+        return;
+    attach_to(s, x);
+    sift_queue(s, &s->mqueue, NULL, hold_if_denied);
+}
+
+void suspension_free(struct suspension *x)
+{
+    if (LIKELY(!x))
+        return;
+    metric_add(METRIC_MQUEUE_MESSAGES, -(long long)(x->_queue ? x->_queue->count : 0));
+    mqueue_free(x->_queue);
+    free(x);
+}

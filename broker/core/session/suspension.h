@@ -1,0 +1,71 @@
+#pragma once
+/*
+ * suspension.h - subscriptions that the access rules deny: they deliver nothing, and keep their messages.
+ *
+ *   ACTIVE ──denied──► SUSPENDED ──grace period (suspension_expiry.h)──► EXPIRED
+ *      ▲                   │                                                │
+ *      └──────allowed──────┴────────────────────────────────────────────────┘
+ *
+ *   messages in the log         stay there, as for an offline client
+ *   queued in memory            move to a second queue; that of a persistent session also takes new ones
+ *   sent, not acknowledged      are withheld instead of resent, and do not count towards Receive Maximum
+ *   of a shared group           go to other members
+ *
+ * A queued or inflight message does not name its subscription. It is denied if only denied subscriptions match its topic.
+ * SUSPENDED is not stored: each node derives it from its own rules (feature/recheck.c).
+ *
+ * Ownership  a session with has_suspension owns one struct suspension.
+ * Threads    the session's worker.
+ */
+#include "broker/core/session/session.h"
+#include "broker/lib/base/table.h"
+
+struct suspension {
+    struct table_item _item;
+    struct node       link; /* suspensions_of() */
+    struct session   *session;
+    struct mqueue    *_queue;
+    uint64_t          since_ms;   /* of the latest suspension, as store_clock_ms() */
+    uint32_t          counts[3];  /* of subscriptions, by enum subscription_state; active ones are not counted */
+    uint32_t          withheld;   /* inflight slots */
+    uint32_t          reads;      /* suspension_expiry.c is measuring the backlogs */
+    uint32_t          checked_s;  /* when the subscriptions were last authorized, as worker.now_s */
+    bool              stays_in_memory; /* while its client is offline */
+};
+
+/* The session must have one. */
+struct suspension *suspension_of(const struct session *s);
+struct list       *suspensions_of(const struct worker *w);
+
+/* `f` has the mountpoint. SUBSCRIPTION_ACTIVE if the session has no such subscription. */
+enum subscription_state suspension_state(struct session *s, const struct topic_filter *f);
+/* Changes the state of an existing subscription, and moves its messages. It neither deletes nor stores anything. */
+void suspension_set(struct session *s, const struct topic_filter *f, enum subscription_state to);
+/* A subscription has been added as SUBSCRIPTION_EXPIRED. */
+void suspension_add_expired(struct session *s);
+/* A subscription in that state has been removed. Drops the messages that waited for it alone. */
+void suspension_unsubscribed(struct session *s, const struct topic_filter *f, enum subscription_state was);
+
+/* `group` is the one that the message came through, or NULL. Looks at all subscriptions of the session. */
+MUST_USE bool suspension_denies(const struct session *s, const struct message *m, const struct shared_group *group);
+/* Keeps or drops a delivery for a suspended subscription. Takes over its reference. */
+void suspension_hold(struct session *s, const struct delivery *d);
+
+/* Whether the session is offline, and only its suspension keeps it in memory. Other nodes list it from its rows. */
+static inline bool suspension_keeps_offline(const struct session *s)
+{
+    return s->has_suspension && s->durable && !s->connection;
+}
+
+/* Whether the session has messages in its second queue. */
+MUST_USE bool suspension_holds_messages(const struct session *s);
+
+/* Once a second. False: all subscriptions are active again, and `x` has been freed. */
+MUST_USE bool suspension_tick(struct suspension *x);
+
+/* For a session that moves to another worker, or ends. NULL stands for none. */
+struct suspension *suspension_take(struct session *s);
+void               suspension_give(struct session *s, struct suspension *x);
+void               suspension_free(struct suspension *x);
+/* The session ends: its held messages join its queue, and are reported with it. */
+void suspension_requeue_all(struct session *s);

@@ -1,0 +1,174 @@
+/* suspension_expiry.c - see suspension_expiry.h. */
+#include "broker/core/session/suspension_expiry.h"
+
+#include <stdlib.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
+#include "broker/core/node/deletion_guard.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/registry.h"
+#include "broker/core/session/subscription_review.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
+#include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/store_clock.h"
+
+static bool is_past_grace_period(const struct suspension *x)
+{
+    uint64_t age_ms = max_u64(store_clock_ms(), x->since_ms) - x->since_ms;
+
+    return age_ms >= x->session->worker->conf->durable.deletion_grace_period;
+}
+
+static bool ends_session(const struct suspension *x)
+{
+    uint32_t denied = x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED];
+
+    return denied > 0 && denied == session_subscription_count(x->session) && is_past_grace_period(x);
+}
+
+bool suspension_is_due(const struct suspension *x)
+{
+    const struct session *s = x->session;
+    const struct worker  *w = s->worker;
+    bool has_messages = x->counts[SUBSCRIPTION_SUSPENDED] > 0 && (s->durable || is_past_grace_period(x));
+
+    return x->reads == 0 && (has_messages || ends_session(x)) &&
+           deletion_is_due(w->broker, w->conf, "authorization", x->since_ms) &&
+           deletion_is_agreed(w->broker, w->conf, "authentication") &&
+           registry_session_on(w->broker->registry, session_client_id(s), w) == s;
+}
+
+/* The messages of a stream or queue belong to it, and not to its readers. */
+static bool reads_collection(const struct session *s, const struct topic_filter *f)
+{
+    if (topic_filter_is_shared(f))
+        return shared_names_queue(f);
+    return collection_filter_topics(s->worker, f->filter).len < f->filter.len;
+}
+
+/* Also copies the subscription's conditions into `f`; they lie in the worker's arena. */
+static struct sub_options read_subscription(struct session *s, struct topic_filter *f)
+{
+    const struct subscription *sub;
+
+    if (topic_filter_is_shared(f))
+        return shared_membership(s, shared_group_of(s, f))->options;
+    sub = session_find_subscription(s, f->filter);
+    if (subscription_conditions(sub).len > 0)
+        f->conditions = arena_copy(&s->worker->arena, subscription_conditions(sub));
+    return subscription_options(sub);
+}
+
+static void store_subscription(struct session *s, struct topic_filter f)
+{
+    struct sub_options o = read_subscription(s, &f);
+
+    durable_subscribe(s, &(struct durable_wish){ .filter = &f, .options = &o }, 1, NULL, NULL);
+}
+
+void suspension_lift(struct session *s, const struct topic_filter *f)
+{
+    bool has_expired = suspension_state(s, f) == SUBSCRIPTION_EXPIRED;
+
+    suspension_set(s, f, SUBSCRIPTION_ACTIVE);
+    if (has_expired && !reads_collection(s, f))
+        store_subscription(s, *f);
+}
+
+static void report_expiry(struct session *s, const struct topic_filter *f, uint8_t qos)
+{
+    struct log_context ctx = { .client_id = session_client_id(s) };
+    uint64_t           lost = topic_filter_is_shared(f) ? 0 : durable_unsent_count(s, f->filter);
+
+    metric_inc(METRIC_AUTHORIZATION_SUBSCRIPTIONS_ENDED);
+    log_limited(LOG_WARN, &ctx, "subscription_ended reason=not_authorized filter=\"%.*s\"", VIEW_ARG(f->filter));
+    s->dropped += (uint32_t)lost;
+    if (lost > 0)
+        log_drop(qos > 0, REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN, .count = lost, .ctx = &ctx,
+                            .client_id = ctx.client_id, .reason = "access_withdrawn", .topic = f->filter),
+                 "messages_dropped reason=access_withdrawn count=%llu", (unsigned long long)lost);
+}
+
+static void announce_end(struct session *s, struct topic_filter f, uint8_t qos)
+{
+    struct buffer text = { 0 };
+
+    if (s->mountpoint && view_starts_with(f.filter, session_mountpoint(s)))
+        f.filter = view_skip(f.filter, session_mountpoint(s).len);
+    topic_filter_print(&text, &f);
+    s->worker->hooked.qos = qos;
+    hook_session_unsubscribed(s, buffer_view(&text));
+    buffer_fini(&text);
+}
+
+/* Unsubscribing reports the messages in memory as dropped. Here nobody has asked for that, so they are also a loss. */
+static void remove_with_messages(struct session *s, const struct topic_filter *f, uint8_t qos)
+{
+    uint32_t dropped = s->dropped;
+
+    durable_unsubscribe(s, f, NULL, NULL);
+    if (session_unsubscribe(s, f) == ST_OK && s->dropped != dropped && qos > 0 && session_is_persistent(s))
+        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = s->dropped - dropped, .reason = "access_withdrawn",
+                                      .client_id = session_client_id(s)));
+}
+
+static void expire_subscription(struct session *s, struct topic_filter f, bool session_stays)
+{
+    struct sub_options o = read_subscription(s, &f);
+
+    report_expiry(s, &f, o.qos);
+    if (reads_collection(s, &f)) {
+        suspension_set(s, &f, SUBSCRIPTION_EXPIRED);
+        return;
+    }
+    remove_with_messages(s, &f, o.qos);
+    if (!session_stays || o.exclusive) { /* another client may have the exclusive topic now */
+        announce_end(s, f, o.qos);
+        return;
+    }
+    o.log_fed = false;
+    o.state = SUBSCRIPTION_EXPIRED;
+    (void)session_subscribe(s, &f, &o);
+    suspension_add_expired(s);
+    store_subscription(s, f);
+}
+
+static void expire_measured(struct session *s)
+{
+    struct subscription_review all;
+    bool                       session_stays = session_is_persistent(s) && !ends_session(suspension_of(s));
+
+    if (--suspension_of(s)->reads > 0 || s->worker->stopping || !suspension_is_due(suspension_of(s)))
+        return;
+    subscription_review_init(&all, s);
+    while (subscription_review_step(&all)) {
+        if (suspension_state(s, &all.mounted) == SUBSCRIPTION_SUSPENDED)
+            expire_subscription(s, all.mounted, session_stays);
+    }
+    subscription_review_fini(&all);
+    if (!session_stays)
+        s->expiry_s = 0;
+    if (s->connection)
+        connection_close(s->connection, RC_NOT_AUTHORIZED, "not_authorized");
+    else if (!session_stays)
+        session_end(s, SESSION_DISCARDED);
+}
+
+static void measure_backlog(struct session *s, struct subscription *sub, UNUSED void *arg)
+{
+    if (subscription_options(sub).state == SUBSCRIPTION_SUSPENDED)
+        suspension_of(s)->reads += durable_measure_backlog(s, filter_entry_filter(sub->member.entry), expire_measured);
+}
+
+void suspension_expire(struct session *s)
+{
+    assert(suspension_of(s)->reads == 0);
+    suspension_of(s)->reads = 1; /* until all have begun */
+    session_each_subscription(s, measure_backlog, NULL);
+    expire_measured(s);
+}

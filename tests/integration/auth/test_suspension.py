@@ -1,0 +1,242 @@
+"""A denial suspends a subscription, and correcting the rule restores its flow."""
+import pytest
+
+from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, PUBCOMP, PUBREL, ack
+from support.nodes.api import Api
+from support.nodes.broker import Broker
+from support.nodes.cluster import Cluster, Node
+from support.nodes.ctl import ctl, ok
+from support.nodes.login import NOT_AUTHORIZED, metrics
+from support.nodes.plant_access import ALLOW, CONF, DENY, alarms, expect_only_marker, login, prepared, send, set_rules, subscribed, take
+from support.servers.http_auth import HttpAuth
+from support.waiting import eventually
+
+ALARM, DROPPED = "subscriptions_suspended", "delivery.dropped.access_withdrawn"
+WINDOW, HOUR = 32, 3600
+LONG_RETENTION = "durable_sessions.message_retention_period = 7d\n"
+
+
+@pytest.fixture
+def b():
+    with prepared(Broker(CONF + LONG_RETENTION)) as broker:
+        yield broker
+
+
+def listed(b, **query):
+    return sorted((row["topic"], row.get("suspended", False)) for row in Api(b).login().get("/subscriptions", **query).json["data"])
+
+
+@pytest.mark.parametrize("kind, version", [("clean", 4), ("memory", 5), ("durable", 4)])
+def test_a_connected_client_goes_on_when_the_rule_is_corrected(b, kind, version):
+    with subscribed(login(b, "c", kind=kind, version=version), "plant/#", "open") as c:
+        send(b, "plant/a", range(40))
+        sent = [c.message(False) for _ in range(WINDOW)]
+        set_rules(DENY, b)
+        c.send_bytes(*(ack(PUBACK, m.packet_id) for m in sent))
+        send(b, "plant/a", range(40, 50))
+        expect_only_marker(b, c)
+        assert listed(b) == [("open", False), ("plant/#", True)]
+        assert ok(b, "subscriptions", "list").count("suspended:true") == 1
+        assert "client c" in eventually(lambda: alarms(b).get(ALARM))
+        diagnosis = ctl(b, "diagnose", "--topic", "plant/a", "--wait", "0")
+        assert diagnosis.returncode != 0 and "the access rules deny plant/#" in diagnosis.stdout
+
+        set_rules(ALLOW, b)
+        send(b, "plant/a", [50])
+        missed = range(40, 50) if kind == "clean" else []
+        expected = [n for n in range(WINDOW, 51) if n not in missed]
+        assert take(c, len(expected)) == expected
+        assert metrics(b).get(DROPPED, 0) == len(missed)
+        eventually(lambda: ALARM not in alarms(b))
+
+
+@pytest.mark.parametrize("kind, qos, restarts", [("memory", 1, False), ("memory", 2, False), ("durable", 1, True), ("durable", 2, False)])
+def test_a_full_window_is_not_resent_and_blocks_no_other_subscription(b, kind, qos, restarts):
+    with subscribed(login(b, "c", kind=kind), "plant/#", "open", qos=qos) as c:
+        send(b, "plant/a", range(40), qos)
+        ids = [c.message(False).packet_id for _ in range(WINDOW)]
+        c.disconnect()
+    set_rules(DENY, b)
+    if restarts:
+        b.restart()
+        eventually(lambda: ALARM in alarms(b))
+    for n in range(40, 44):    # on both workers
+        send(b, "plant/a", [n], qos)
+        with login(b, "c", kind=kind) as c:
+            expect_only_marker(b, c)
+            c.disconnect()
+    with login(b, "c", kind=kind) as c:
+        set_rules(ALLOW, b)
+        got = [c.message() for _ in range(44)]
+        assert [int(m.payload) for m in got] == list(range(44)) and [m.packet_id for m in got[:WINDOW]] == ids
+        expect_only_marker(b, c)
+
+
+def test_an_offline_session_keeps_its_backlog(b):
+    subscribed(login(b, "c"), "plant/#").disconnect()
+    send(b, "plant/a", range(5))
+    set_rules(DENY, b)
+    eventually(lambda: listed(b) != [("plant/#", False)])
+    assert listed(b) == [("plant/#", True)]
+    send(b, "plant/a", range(5, 10))
+    set_rules(ALLOW, b)
+    assert listed(b) == [("plant/#", False)]
+    with login(b, "c") as c:
+        assert take(c, 10) == list(range(10))
+
+
+@pytest.mark.parametrize("kind", ["clean", "durable"])
+def test_retained_messages_wait_too(b, kind):
+    with login(b, "", "root", "clean") as writer:
+        for n in range(50):
+            writer.publish(f"plant/{n}", str(n), 1, retain=True)
+    with subscribed(login(b, "c", kind=kind), "open", "plant/#") as c:
+        sent = [c.message(False) for _ in range(WINDOW)]
+        set_rules(DENY, b)
+        c.send_bytes(*(ack(PUBACK, m.packet_id) for m in sent))
+        expect_only_marker(b, c)
+        set_rules(ALLOW, b)
+        assert sorted([int(m.payload) for m in sent] + take(c, 50 - WINDOW)) == list(range(50))
+
+
+def share_and_return(nodes, topic_filter, kind):
+    first, last = nodes[0], nodes[-1]
+    prefix, name, topics = topic_filter[1:].split("/", 2)
+    if prefix != "share":
+        assert Api(first).login().post(f"/{prefix}s", {"name": name, "topic_filter": topics, "is_lastvalue": False}).status == 200
+    with subscribed(login(first, "c", kind=kind), topic_filter, "open") as c, \
+            subscribed(login(last, "spare", "spare", kind), topic_filter) as spare:
+        set_rules(DENY, *nodes)
+        for node in (first, last):
+            send(node, "plant/a", range(6))
+            assert take(spare, 6) == list(range(6))
+        spare.unsubscribe(topic_filter)
+        first.barrier()
+        send(first, "plant/a", [6, 7])
+        expect_only_marker(first, c)
+        set_rules(ALLOW, *nodes)
+        send(first, "plant/a", [8])
+        expected = [8] if kind == "clean" else [*range(6), *range(9)] if "$stream" in topic_filter else [6, 7, 8]
+        assert take(c, len(expected)) == expected
+        c.unsubscribe(topic_filter, "open")
+
+
+@pytest.mark.parametrize("prefix, kind", [("$share/g", "clean"), ("$share/g", "memory"), ("$share/g", "durable"), ("$queue/q", "durable"),
+                                          ("$stream/s", "durable"), ("$stream/s", "memory")])
+def test_groups_queues_and_streams(b, prefix, kind):
+    share_and_return([b], prefix + "/plant/#", kind)
+
+
+def test_a_group_gets_back_what_a_suspended_member_would_resend(b):
+    with subscribed(login(b, "c"), "$share/g/plant/#") as c:
+        send(b, "plant/a", range(3))
+        take(c, 3, False)
+        c.disconnect()
+    set_rules(DENY, b)
+    with subscribed(login(b, "spare", "spare"), "$share/g/plant/#") as spare:
+        assert take(spare, 3) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("qos", [1, 2])
+def test_unsubscribing_does_not_release_withheld_messages(b, qos):
+    with subscribed(login(b, "c"), "plant/#", "open", qos=qos) as c:
+        send(b, "plant/a", [0], qos)
+        take(c, 1, False)
+        set_rules(DENY, b)
+    with login(b, "c") as c:
+        assert c.unsubscribe("plant/#").codes == [0]
+        if qos == 2:
+            c.send_bytes(ack(PUBCOMP, c.expect(PUBREL).packet_id))
+        c.disconnect()
+    with login(b, "c") as c:
+        expect_only_marker(b, c)
+
+
+@pytest.mark.parametrize("topic_filter", ["plant/#", "$share/g/plant/#"])
+def test_after_the_grace_period_the_backlog_goes_and_no_client_stays_deaf(b, topic_filter):
+    subscribed(login(b, "offline"), "plant/#").disconnect()
+    if "$share" in topic_filter:
+        subscribed(login(b, "second"), topic_filter, "other").disconnect()
+    with subscribed(login(b, "clean", kind="clean"), "plant/b", "open") as clean, subscribed(login(b, "c"), topic_filter, "open") as c:
+        set_rules(DENY, b)
+        eventually(lambda: listed(b, clientid="offline") == [("plant/#", True)])
+        send(b, "plant/a", range(5))
+        b.advance_clock(23 * HOUR)
+        assert c.is_open() and clean.is_open() and metrics(b).get(DROPPED, 0) == 0
+        b.advance_clock(HOUR + 1)
+        assert c.expect(DISCONNECT).code == clean.expect(DISCONNECT).code == NOT_AUTHORIZED
+    eventually(lambda: ALARM not in alarms(b) and "messages_lost" in alarms(b))
+    eventually(lambda: metrics(b).get("delivery.dropped") == 10)
+    send(b, "plant/a", [5])
+    send(b, "open", [6])
+    b.restart()
+    with login(b, "offline") as offline, login(b, "c") as c:
+        assert not offline.connack.session_present and take(c, 1) == [6]
+        set_rules(ALLOW, b)
+        c.subscribe("#", 0), c.unsubscribe("#")    # these commits follow those of the restored subscription
+        c.disconnect()
+    send(b, "plant/a", [7])
+    b.restart()
+    with login(b, "c") as c:
+        assert take(c, 1) == [7]
+
+
+def test_a_short_disk_takes_only_the_suspended_backlog(b):
+    subscribed(login(b, "c"), "plant/#", "open").disconnect()
+    send(b, "plant/a", range(5))
+    send(b, "open", [5])
+    set_rules(DENY, b)
+    huge_reserve = "durable.disk_reserve = 1000000GB\n"
+    b.change(LONG_RETENTION, huge_reserve)
+    eventually(lambda: metrics(b).get(DROPPED) == 5)
+    b.change(huge_reserve, LONG_RETENTION)
+    with login(b, "c") as c:
+        assert take(c, 1) == [5]
+
+
+def test_a_server_is_asked_until_it_allows_again():
+    with HttpAuth({"/acl": (204, None)}) as server, \
+            prepared(Broker(CONF + f'authorization.sources = [{{ type = http, url = "{server.url}/acl", request_timeout = 1h }}]')) as b:
+        subscribed(login(b, "c"), "plant/#").disconnect()
+        send(b, "plant/a", range(3))
+        server.answers["/acl"] = (200, {"result": "deny"})
+        with login(b, "c") as c:
+            eventually(lambda: listed(b) == [("plant/#", True)])
+            server.answers["/acl"] = (204, None)
+            b.advance_clock(11)
+            assert take(c, 3) == [0, 1, 2]
+
+
+@pytest.mark.slow
+def test_three_nodes_of_which_one_has_an_outdated_file():
+    conf = CONF + "durable.deletion_grace_period = 20s"
+    with Cluster(3, conf, make=lambda _, text: prepared(Node(text))) as (one, two, three):
+        subscribed(login(one, "historian"), "plant/#", "open").disconnect()
+        send(one, "plant/a", range(50))
+        set_rules(DENY, three)
+        with login(three, "historian") as c:
+            for _ in range(15):
+                three.advance_clock(2)
+            expect_only_marker(one, c)
+            c.disconnect()
+        one.barrier()
+        assert listed(two) == listed(two, clientid="historian") == [("open", False), ("plant/#", True)]
+        assert [row["clientid"] for row in Api(two).login().get("/clients").json["data"]] == ["historian"]
+        three.restart()
+        eventually(lambda: ALARM in alarms(three))
+        with login(two, "historian") as c:
+            assert take(c, 50) == list(range(50))
+            eventually(lambda: ALARM not in alarms(three))
+            set_rules(DENY, one, two)
+            send(one, "plant/a", range(3))
+            two.hurry_until(lambda: metrics(two).get(DROPPED) == 3)
+            assert c.expect(DISCONNECT).code == NOT_AUTHORIZED
+        login(one, "historian", kind="clean").close()
+        two.hurry_until(lambda: listed(two) == [])
+
+
+@pytest.mark.slow
+def test_a_suspended_member_takes_no_share_on_three_nodes():
+    with Cluster(3, CONF, make=lambda _, text: prepared(Node(text))) as nodes:
+        for prefix, kind in ("$share/a", "clean"), ("$share/b", "durable"), ("$queue/q", "durable"):
+            share_and_return(list(nodes), prefix + "/plant/#", kind)
