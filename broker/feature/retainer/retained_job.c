@@ -9,6 +9,7 @@
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/session/session_restore.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/feature/banned.h"
 #include "broker/feature/retainer/retained_order.h"
@@ -261,6 +262,8 @@ static bool must_wait(const struct worker *w, const struct job *j)
 {
     bool is_at_limit = j->phase == PHASE_EARLY && retained_sent_count(&j->sent) >= SENT_EARLY_MAX;
 
+    if (suspension_state(j->session, &(struct topic_filter){ .filter = view_of(j->topics) }) != SUBSCRIPTION_ACTIVE)
+        return true;
     return j->phase == PHASE_WAITING || is_at_limit || retained_needs_late_shard(w, view_of(j->topics));
 }
 
