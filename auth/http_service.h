@@ -65,3 +65,9 @@ void http_service_tick(struct http_service *s);
 json_t *http_answer_read(struct view content_type, struct view body);
 /* Whether, and how, the status alone decides: by_status in backend.def. */
 enum conf_by_status http_service_by_status(const struct http_service *s);
+
+/* The status is no verdict: the server has failed, has timed out (408), or wants to be asked later (429). */
+static inline bool http_status_is_failure(unsigned status)
+{
+    return status >= 500 || status == 408 || status == 429;
+}

@@ -75,7 +75,7 @@ static enum verdict judge(const struct question *q, unsigned status, struct view
         return status == 200 ? VERDICT_ACCEPT : login_refuse(l, REFUSED_SERVER_DENIED);
     if (status == 204)
         return VERDICT_ACCEPT;
-    if (status >= 500)
+    if (http_status_is_failure(status))
         return login_backend_failed(l, REFUSED_BACKEND_FAILED);
     if (status != 200)
         return login_ignore(l, REFUSED_UNKNOWN_USER);

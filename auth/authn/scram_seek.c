@@ -115,7 +115,7 @@ static enum auth_refusal judge(struct scram_exchange *x, const struct http_reque
 {
     json_t *answer;
 
-    if (r->st != ST_OK || r->code >= 500) {
+    if (r->st != ST_OK || http_status_is_failure(r->code)) {
         log_limited(LOG_WARN, NULL, "auth_http_failed server=%s reason=\"%s\"", http_service_origin(x->of->server),
                     r->st != ST_OK ? r->error : "it answers with an error of its own");
         return r->st == ST_AGAIN ? REFUSED_BACKEND_TIMEOUT : REFUSED_BACKEND_FAILED;

@@ -83,12 +83,23 @@ static enum auth_verdict conclude(const struct acl_policy *p, struct client_info
     return count(allowed, answer == ACL_IGNORE ? "default" : by);
 }
 
-/* A denial that stands in for a source's answer is not cached. */
+/* Its rules deny everything then. The legacy profile leaves a client connected if its authenticator says so, as EMQX does. */
+static bool must_log_in_again(const struct acl_policy *p, const struct client_info *client)
+{
+    const struct client_acl *acl = client_info_acl(client);
+
+    return acl && acl->expires_unix_ms && clock_unix_ms() >= acl->expires_unix_ms &&
+           (p->denies_on_failure || client->_login->expires_unix_ms != 0);
+}
+
+/* A denial that stands in for a source's answer, or for a new login, is not cached. */
 static enum auth_verdict conclude_question(const struct acl_policy *p, struct client_info *client,
                                            const struct auth_access *a, enum acl_answer answer, const char *by,
                                            const struct auth_question *inquiry)
 {
-    if (!inquiry || !inquiry->source_failed || answer != ACL_DENY || !p->denies_on_failure)
+    bool lacks_answer = inquiry && inquiry->source_failed && p->denies_on_failure;
+
+    if (answer != ACL_DENY || !(lacks_answer || must_log_in_again(p, client)))
         return conclude(p, client, a, answer, by);
     (void)count(false, by);
     has_provider_failed = true;

@@ -26,6 +26,7 @@
 #include "broker/core/session/session.h"
 #include "broker/core/session/subscription_review.h"
 #include "broker/core/session/suspension.h"
+#include "broker/core/session/will.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -327,13 +328,27 @@ static void take_verdict(struct subscribe_job *job, struct view filter, bool all
     job->codes[job->at - 1] = RC_NOT_AUTHORIZED;
 }
 
+/* Few clients repeat a refused SUBSCRIBE, so a denial that only stands for a missing answer closes the connection. */
+static void take_rules_verdict(struct subscribe_job *job, struct view filter, bool allowed)
+{
+    struct connection *c = job->connection;
+
+    if (allowed || !auth_provider_has_failed() || c->worker->conf->profile == CONF_PROFILE_LEGACY) {
+        take_verdict(job, filter, allowed);
+        return;
+    }
+    (void)refuse_filter(c->session, &(struct wanted){ .filter.full = filter }, RC_SERVER_BUSY, auth_failure_name());
+    memset(job->codes, RC_SERVER_BUSY, job->count);
+    hook_client_authorized(c, "subscribe", filter, false);
+}
+
 static void on_verdict(void *arg, bool allowed)
 {
     struct subscribe_job *job = arg;
 
     job->question = NULL;    /* it was answered */
     if (job->connection->state == CONN_CONNECTED)
-        take_verdict(job, job->asked, allowed);
+        take_rules_verdict(job, job->asked, allowed);
     subscribe_job_go_on(job);
 }
 
@@ -378,7 +393,7 @@ static void ask_next(struct subscribe_job *job)
     if (verdict == AUTH_ASKING)
         job->asked = w.filter.full;
     else
-        take_verdict(job, w.filter.full, verdict == AUTH_ALLOWED);
+        take_rules_verdict(job, w.filter.full, verdict == AUTH_ALLOWED);
 }
 
 static void ask_some(struct subscribe_job *job, unsigned n)
@@ -400,8 +415,21 @@ static void count_refusals(const struct subscribe_job *job)
         metric_inc(METRIC_PACKETS_SUBSCRIBE_AUTH_ERROR);
 }
 
+/* Nothing is lost if it ends. A durable session that has been resumed may have receipts that are only in the log. */
+static bool is_empty_session(const struct session *s)
+{
+    return session_subscription_count(s) == 0 && s->inflight.count == 0 && !s->mqueue && durable_epoch(s) <= 1 &&
+           !(s->receipts && s->receipts->count > 0) && !(s->will && s->will->delay_s > 0);
+}
+
 static enum mqtt_reason all_asked(struct subscribe_job *job)
 {
+    if (job->codes[0] == RC_SERVER_BUSY) {
+        count_refusals(job);
+        if (is_empty_session(job->connection->session)) /* with Session Present, the client might not subscribe again */
+            job->connection->session->expiry_s = 0;
+        return RC_SERVER_BUSY;
+    }
     if (job->connection->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT &&
         memchr(job->codes, RC_NOT_AUTHORIZED, job->count)) {
         count_refusals(job);
