@@ -18,6 +18,7 @@
 #include "broker/core/protocol/redirect.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_access.h"
 #include "broker/core/session/session_restore.h"
 #include "broker/core/session/will.h"
 #include "broker/core/transport/departures.h"
@@ -157,6 +158,7 @@ static void part_with_session(struct connection *c)
     struct session *s;
 
     if (c->state == CONN_CLAIMING) {
+        session_access_cancel(c->claim);
         if (!registry_withdraw(c->worker->broker->registry, c->claim))
             c->claim->connection = NULL;
         c->claim = NULL;

@@ -246,7 +246,9 @@ static uint32_t monotonic_s(void)
 
 void registry_note_connected(struct claim *c)
 {
-    atomic_store_explicit(&c->entry->session_owner, c->identity.owner, memory_order_relaxed);
+    uint64_t digest = c->identity.owner ? c->identity.owner : c->identity.username & ~OWNER_NEVER_ZERO;
+
+    atomic_store_explicit(&c->entry->session_owner, digest, memory_order_relaxed);
     atomic_store_explicit(&c->entry->connected_s, monotonic_s(), memory_order_relaxed);
 }
 

@@ -9,10 +9,11 @@
 #include "broker/core/session/session_restore.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/tls_cert.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "conf/settings/conf.h"
 
-enum owner_kind { BY_USERNAME = 0, BY_CERTIFICATE = 1, KIND_BIT = 1, NEVER_ZERO = 2 };
+enum owner_kind { BY_USERNAME = 0, BY_CERTIFICATE = 1, KIND_BIT = 1 };
 
 static uint64_t digest_of(struct view name, enum owner_kind kind)
 {
@@ -23,7 +24,7 @@ static uint64_t digest_of(struct view name, enum owner_kind kind)
     if (!tls_der_fingerprint(name, TLS_DIGEST_SHA256, hex))
         abort();    /* only without memory */
     hex[16] = '\0';
-    return (strtoull(hex, NULL, 16) & ~(uint64_t)KIND_BIT) | NEVER_ZERO | (uint64_t)kind;
+    return (strtoull(hex, NULL, 16) & ~(uint64_t)KIND_BIT) | OWNER_NEVER_ZERO | (uint64_t)kind;
 }
 
 /* A proxy may pass on the common name alone, and a certificate may have alternative names instead of a subject. */
@@ -36,6 +37,11 @@ static struct view certificate_name(const struct client_tls *tls)
     if (tls->common_name.len || !tls->san)
         return tls->common_name;
     return tls->san->uri.len ? tls->san->uri : tls->san->dns.len ? tls->san->dns : tls->san->email;
+}
+
+uint64_t session_user_of(const struct client_info *ci)
+{
+    return client_info_name_is_unproved(ci) ? 0 : digest_of(ci->username, BY_USERNAME);
 }
 
 struct session_identity session_identity_of(const struct connection *c)
@@ -53,8 +59,8 @@ struct session_identity session_identity_of(const struct connection *c)
     who.certificate = digest_of(certificate_name(c->client->tls), BY_CERTIFICATE);
     if (client_info_name_is_unproved(c->client)) /* anybody with a login could give that name */
         rule = CONF_OWNER_CERTIFICATE;
-    else
-        who.username = digest_of(c->client->username, BY_USERNAME);
+    who.username = session_user_of(c->client);
+    who.needs_access = c->worker->conf->authorization.recheck_sessions;
     who.owner = rule == CONF_OWNER_CERTIFICATE ? who.certificate : who.username;
     return who;
 }

@@ -13,6 +13,7 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_access.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
@@ -502,6 +503,16 @@ static void open_other_owner(struct letter *l, void *owner)
     hand_to(w->broker->workers[claim->entry->owner], claim, open_stays);
 }
 
+static void on_access_checked(struct claim *claim)
+{
+    struct worker *owner = claim->worker->broker->workers[claim->entry->owner];
+
+    if (claim->connection)
+        takeover_queue(owner, claim);
+    else
+        hand_to(owner, claim, open_stays);
+}
+
 static void let_go(struct worker *w, struct claim *claim)
 {
     struct session *s = claim->entry->session;
@@ -523,6 +534,8 @@ static void let_go(struct worker *w, struct claim *claim)
         hand_to(claim->worker, claim, open_other_owner);
         return;
     }
+    if (session_access_check(claim, s, on_access_checked))
+        return;
     evict(claim, s);
     if (!claim->has_waited && session_is_expired(s)) {
         end_for(w, claim, s, SESSION_EXPIRED);

@@ -29,6 +29,7 @@
 #include "broker/core/receipts/sync_pace.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_access.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -380,6 +381,22 @@ static void settle_will(struct claim *claim, const struct session_row *row)
     go_on(claim);
 }
 
+static void look_at_row(struct claim *claim);
+
+static void on_access_checked(struct claim *claim)
+{
+    if (claim->connection)
+        look_at_row(claim);
+    else
+        connect_claimed(claim);
+}
+
+static bool begins_access_check(struct claim *claim, const struct row_answer *a)
+{
+    return !a->is_over && a->row.expiry_s > 0 && session_attributes_get(a->row.attributes).owner == 0 &&
+           session_access_check_stored(claim, shard_of(claim), a->row.sid, a->row.attributes, on_access_checked);
+}
+
 static void follow_row(struct worker *w, struct look *look, const struct row_answer *a)
 {
     struct claim           *claim = look->claim;
@@ -390,6 +407,10 @@ static void follow_row(struct worker *w, struct look *look, const struct row_ans
         look_free(look);
         connect_refuse_other_owner(claim);
         connect_claimed(claim);
+        return;
+    }
+    if (connects && begins_access_check(claim, a)) {
+        look_free(look);
         return;
     }
     if (connects && look->waited_ms < HANDOVER_MS && is_being_handed_over(w, &a->row)) {

@@ -1,0 +1,25 @@
+#pragma once
+/*
+ * session_access.h - whether a client may take a persistent session that another user has left (session_owner.h).
+ *
+ * It may if the access rules allow it all of the session's subscriptions. The check comes before the session's connection is
+ * closed, and before Clean Start ends the session.
+ *
+ * Ownership  the claim has its check until done() is called.
+ * Threads    done() runs on the claimant's worker, in a later turn.
+ */
+#include "broker/lib/base/view.h"
+
+struct claim;
+struct session;
+
+/* If the client was refused, or has gone, claim->connection is NULL. Otherwise the claim needs no further check. */
+typedef void session_access_fn(struct claim *claim);
+
+/* False: no check is needed. Thread: the session's worker. */
+MUST_USE bool session_access_check(struct claim *claim, struct session *s, session_access_fn *done);
+/* The same for a persistent session that is not in this node's memory. Thread: the claimant's worker. */
+MUST_USE bool session_access_check_stored(struct claim *claim, uint16_t shard, uint64_t sid, struct view attributes,
+                                          session_access_fn *done);
+/* The claim's connection has gone. Thread: the claimant's worker. */
+void session_access_cancel(struct claim *claim);
