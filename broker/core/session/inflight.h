@@ -40,6 +40,7 @@ struct inflight_slot {
     bool                 resend;     /* the connection is another: to be sent again (session_delivery.c) */
     bool                 queued : 1; /* SENT, but not written yet: an earlier message is still PREPARED */
     bool                 dup : 1;    /* ... and is written with DUP */
+    bool                 withheld : 1; /* not sent on this connection: its subscription is suspended */
     uint16_t             sent_ms;    /* when it was first sent: the low bits of the monotonic clock */
     uint16_t             packet_id;
 };

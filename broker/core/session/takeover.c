@@ -13,6 +13,8 @@
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_access.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -60,6 +62,7 @@ struct handover {
     struct will                 *will;
     struct durable_session      *durable;
     struct stream_subscriptions *streams;
+    struct suspension           *suspension;
     struct seen                  seen;
 };
 
@@ -255,6 +258,7 @@ static void open_luggage(struct letter *l, void *owner)
     durable_arrive(s);
     stream_subscriptions_give(s, h->streams);
     deliver_collected(s, h);
+    suspension_give(s, h->suspension);
     free_seen(&h->seen);
     free(h);
     claim->handover = NULL;
@@ -288,6 +292,7 @@ static void pack_up(struct worker *w, struct claim *claim)
     assert_on_worker(w);
     durable_leave(s);
     h->streams = stream_subscriptions_take(s);
+    h->suspension = suspension_take(s);
     session_leave_index(s);
     h->inflight = s->inflight;
     h->mqueue = s->mqueue;
@@ -498,6 +503,16 @@ static void open_other_owner(struct letter *l, void *owner)
     hand_to(w->broker->workers[claim->entry->owner], claim, open_stays);
 }
 
+static void on_access_checked(struct claim *claim)
+{
+    struct worker *owner = claim->worker->broker->workers[claim->entry->owner];
+
+    if (claim->connection)
+        takeover_queue(owner, claim);
+    else
+        hand_to(owner, claim, open_stays);
+}
+
 static void let_go(struct worker *w, struct claim *claim)
 {
     struct session *s = claim->entry->session;
@@ -519,6 +534,8 @@ static void let_go(struct worker *w, struct claim *claim)
         hand_to(claim->worker, claim, open_other_owner);
         return;
     }
+    if (session_access_check(claim, s, on_access_checked))
+        return;
     evict(claim, s);
     if (!claim->has_waited && session_is_expired(s)) {
         end_for(w, claim, s, SESSION_EXPIRED);
