@@ -88,7 +88,8 @@ static void answered(struct letter *letter, void *worker)
         answer = judge_by_status(a->service, r->st == ST_OK && r->code == 200);
     else if (r->st == ST_OK && !http_status_is_failure(r->code))
         answer = judge(r, inquiry);
-    if (r->st != ST_CLOSED && (r->st != ST_OK || http_status_is_failure(r->code)))    /* closed: the service has gone, too */
+    if (r->st != ST_CLOSED &&
+        (r->st != ST_OK || http_status_is_failure(r->code))) /* closed: the service has gone, too */
         log_limited(LOG_WARN, NULL, "authorization_http_failed server=%s reason=\"%s\" status=%u",
                     http_service_origin(a->service), r->st == ST_OK ? "its answer" : r->error, r->code);
     http_question_fini(&a->http);

@@ -555,7 +555,8 @@ static bool needs_poll(const struct suspension *x)
     if (s->connection && (find_job(s->connection) || sweep_of(s->connection)->asking >= ASKING_MAX))
         return false;
     return s->worker->now_s - x->checked_s >= interval_s || !s->worker->conf->authorization.recheck_sessions ||
-           (s->worker->now_s - x->checked_s >= interval_s / 30 && suspension_is_due(x)); /* it may stay due without an answer */
+           (s->worker->now_s - x->checked_s >= interval_s / 30 &&
+            suspension_is_due(x)); /* it may stay due without an answer */
 }
 
 /* A session that has been polled goes to the end, so that all get a turn. */

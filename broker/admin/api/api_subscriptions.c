@@ -330,13 +330,13 @@ static bool look(struct gather *gather, struct standing *at, struct portion *p, 
     if (at->source < g->call->broker->worker_count)
         return look_at_worker(g, at, p, ended);
     is_answered = disk_rows_look(g->call,
-                          &(struct disk_rows){ .client_id = f->client_id,
-                                               .subscriptions = true,
-                                               .takes_all = f->takes_all,
-                                               .takes = takes_away,
-                                               .row = away_json,
-                                               .arg = f },
-                          at, p, ended);
+                                 &(struct disk_rows){ .client_id = f->client_id,
+                                                      .subscriptions = true,
+                                                      .takes_all = f->takes_all,
+                                                      .takes = takes_away,
+                                                      .row = away_json,
+                                                      .arg = f },
+                                 at, p, ended);
     mark_suspended(g, p->rows);
     return is_answered;
 }

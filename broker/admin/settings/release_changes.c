@@ -102,7 +102,8 @@ static void review_defaults(struct review *r)
                     "the default outside a container is 75% of the machine's memory; raise it if the broker normally "
                     "uses more than half");
     if (r->conf->profile == CONF_PROFILE_SECURE)
-        note_changed_default(r, "authorization.no_match", "saving only `deny` also denies loopback clients");
+        note_changed_default(r, "authorization.no_match",
+                             "saving `deny` without loopback_exception also denies loopback clients");
 }
 
 void release_changes_report(const struct conf *conf, struct conf_report *report)

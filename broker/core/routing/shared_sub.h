@@ -92,7 +92,8 @@ bool shared_join(struct session *s, const struct topic_filter *filter, const str
 bool shared_leave(struct session *s, const struct topic_filter *filter);
 bool shared_is_member(const struct session *s, const struct topic_filter *filter);
 /* For suspension_set(). Returns the membership, which must exist. */
-struct shared_member *shared_set_state(struct session *s, const struct topic_filter *filter, enum subscription_state state);
+struct shared_member *shared_set_state(struct session *s, const struct topic_filter *filter,
+                                       enum subscription_state state);
 /* Leaves up to `count` groups; true: it is in none any more. */
 bool shared_leave_some(struct session *s, uint32_t count);
 

@@ -171,7 +171,8 @@ static void ask_for_rows(struct access_check *k, const struct session_place *fro
 bool session_access_check_stored(struct claim *claim, uint16_t shard, uint64_t sid, struct view attributes,
                                  session_access_fn *done)
 {
-    struct access_check *k = claim->identity.needs_access ? check_new(claim, stored_user(claim, attributes), done) : NULL;
+    struct access_check *k =
+        claim->identity.needs_access ? check_new(claim, stored_user(claim, attributes), done) : NULL;
 
     if (!k)
         return false;

@@ -141,7 +141,8 @@ bool subscription_review_step(struct subscription_review *r)
 
 /* ---- answers ---- */
 
-enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w, const struct client_info *ci)
+enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w,
+                                            const struct client_info *ci)
 {
     bool is_reviewed = subscription_review_access(w, ci, r->mounted.filter, r->access.qos, &r->access);
 

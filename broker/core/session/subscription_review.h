@@ -28,7 +28,8 @@ void subscription_review_add(struct subscription_review *r, const struct topic_f
 /* Moves to the next subscription, and sets `mounted` and access.qos. False: there is none. */
 MUST_USE bool subscription_review_step(struct subscription_review *r);
 /* Sets `access`. REVIEW_ASKING: the access rules decide about the current subscription. Anything else is the answer. */
-MUST_USE enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w, const struct client_info *ci);
+MUST_USE enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w,
+                                                     const struct client_info *ci);
 /* Suspends the current subscription or makes it active, unless the client has replaced it meanwhile. */
 void subscription_review_apply(struct subscription_review *r, struct session *s, enum auth_review answer);
 

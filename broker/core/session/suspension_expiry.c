@@ -89,7 +89,8 @@ static void report_expiry(struct session *s, const struct topic_filter *f, uint8
     log_limited(LOG_WARN, &ctx, "subscription_ended reason=not_authorized filter=\"%.*s\"", VIEW_ARG(f->filter));
     s->dropped += (uint32_t)lost;
     if (lost > 0)
-        log_drop(qos > 0, REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN, .count = lost, .ctx = &ctx,
+        log_drop(qos > 0,
+                 REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN, .count = lost, .ctx = &ctx,
                             .client_id = ctx.client_id, .reason = "access_withdrawn", .topic = f->filter),
                  "messages_dropped reason=access_withdrawn count=%llu", (unsigned long long)lost);
 }

@@ -407,8 +407,8 @@ static struct session *find_taker(struct worker *w, struct shared_group *g, uint
     found = log_group_entry(g, m);
     member = found && found->member == member_id ? shared_member_find(g, member_id) : NULL;
     would_overtake = member && member->must_return && found->is_in_transit;
-    if (member && member->worker == w && member->session->connection &&
-        member->options.state == SUBSCRIPTION_ACTIVE && !would_overtake) {
+    if (member && member->worker == w && member->session->connection && member->options.state == SUBSCRIPTION_ACTIVE &&
+        !would_overtake) {
         member->in_transit -= found->is_in_transit;
         found->is_in_transit = false;
         s = member->session;

@@ -186,7 +186,8 @@ static void make_cursors(struct durable_session *ds, struct job_item *it, uint8_
         if (!is_new || it->is_shared)
             continue;
         cursor_init(&sub->cursors[k], sub, (uint16_t)k, it->places[k].t, it->places[k].fid, base);
-        if (ds->attached && sub->sub && !sub->is_import && subscription_options(sub->sub).state == SUBSCRIPTION_ACTIVE &&
+        if (ds->attached && sub->sub && !sub->is_import &&
+            subscription_options(sub->sub).state == SUBSCRIPTION_ACTIVE &&
             !sub->is_stream) /* unsubscribed meanwhile; or for who comes next */
             cursor_feed(&sub->cursors[k]);
     }
