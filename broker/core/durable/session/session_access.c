@@ -1,5 +1,5 @@
 /* session_access.c - see session_access.h. */
-#include "broker/core/session/session_access.h"
+#include "broker/core/durable/session/session_access.h"
 
 #include <stdlib.h>
 
