@@ -1,10 +1,14 @@
-"""Bundles between this build and releases 0.3.0 and 0.4.0."""
+"""Bundles and updates between this build and earlier releases."""
+import filecmp
 import subprocess
 
+import pytest
+
+from support.nodes.broker import binary
 from support.nodes.ctl import ok, refused
 from support.nodes.edge import Edge
-from support.nodes.fleet import GATEWAY, SMALL, Fleet, join, login_code, passwords
-from support.nodes.releases import program_of
+from support.nodes.fleet import GATEWAY, SECURE, SMALL, Fleet, join, login_code, passwords
+from support.nodes.releases import FORMATS, THIS_FORMAT, program_of, store_format
 from support.waiting import eventually
 
 CONNECTOR = 'connectors.mqtt.mes { enable = false, server = "127.0.0.1:1", username = plant, password = t0ken }\n'
@@ -130,3 +134,47 @@ def test_a_spare_works_with_a_cloud_of_0_4_and_replaces_a_gateway_that_failed_be
         ok(fleet.cloud, "rollouts", "delete", str(edited))
         replace(fleet, edge)
         assert fleet.await_layers("basel") == {"all": "2"}
+
+
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+def test_an_update_from_an_earlier_release_can_be_reverted_until_it_is_finished(release):
+    def runs(program):
+        fleet.assert_data_flows(edge, "basel")
+        return filecmp.cmp(f"/proc/{edge.pid}/exe", program, shallow=False)
+
+    with Fleet(SECURE) as fleet:
+        edge = fleet.enter_context(fleet.spare("basel", "federation.gateway.updates = install\n", program_of(release)))
+        fleet.await_connected("basel")
+        fleet.await_stage(fleet.send("mqtt.max_topic_levels = 20", "--all"), "basel", "done")
+        rollout = fleet.update("basel", "98.0.0", binary())
+        fleet.await_stage(rollout, "basel", "done")
+        edge.restart()
+        assert runs(binary()) and store_format(edge) == FORMATS[release]
+        fleet.await_stage(fleet.send("mqtt.max_inflight = 20", "--site", "basel"), "basel", "done")
+        ok(fleet.cloud, "rollouts", "revert", str(rollout))
+        eventually(lambda: fleet.rollout(rollout)["state"] == "reverted")
+        assert runs(program_of(release)) and fleet.rollout(rollout)["sites"][0]["version"] == release
+
+        rollout = fleet.update("basel", "99.0.0", binary())
+        assert fleet.await_stage(rollout, "basel", "done")["awaits_finish"]
+        ok(fleet.cloud, "rollouts", "finish", str(rollout))
+        eventually(lambda: store_format(edge) == THIS_FORMAT)
+        ok(fleet.cloud, "rollouts", "revert", str(rollout))
+        assert f"version {release} cannot read the store" in fleet.await_stage(rollout, "basel", "refused")["reason"]
+        assert runs(binary()) and fleet.rollout(rollout)["state"] == "reverting"
+        assert "update 99.0.0 keeps running" in ok(edge, "alarms", "list")
+
+
+@pytest.mark.parametrize("release, level", [("0.4.0", 13), ("0.5.0", 13), ("0.5.0", 14)])
+def test_joining_an_earlier_cloud_leaves_a_plant_running(release, level):
+    fleet = Fleet(SECURE + f"cluster.link.feature_level = {level}")
+    fleet.cloud.program = program_of(release)
+    with fleet, Edge(GATEWAY) as edge:
+        rollout = fleet.send(passwords(oven="s3cret") + 'mqtt.max_topic_levels = "${site.n}"', "--all", "--closes", "clients")
+        assert join(edge, fleet.invite("basel")).returncode == 0
+        fleet.await_stage(rollout, "basel", "refused")
+        assert login_code(edge, "plc") == 0
+        ok(fleet.cloud, "sites", "set", "basel", "--var", "n=20")
+        fleet.await_stage(rollout, "basel", "done")
+        eventually(lambda: fleet.rollout(rollout)["state"] == "released")
+        replace(fleet, replace(fleet, edge, program_of(release)))
