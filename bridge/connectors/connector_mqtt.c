@@ -71,7 +71,7 @@ static bool needs_session(const struct pool *p)
     return a && !p->provider && (p->names.key_prefix || (strcmp(a->qos, "0") != 0 && strcmp(a->qos, "1") != 0));
 }
 
-bool mqtt_pool_starts_clean(const struct pool *p)
+static bool starts_clean(const struct pool *p)
 {
     if (p->names.two_way.has_default_session && p->names.two_way.term)
         return false;
@@ -92,7 +92,7 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
 {
     char                    *full_id, *key = NULL;
     char                    *id = mqtt_name(&p->names, i, &full_id);
-    bool                     clean = mqtt_pool_starts_clean(p);
+    bool                     clean = starts_clean(p);
     uint64_t                 term = p->names.two_way.cluster[0] ? p->names.two_way.term : 0;
     struct mqtt_login        login = mqtt_pool_login(p, id, clean);
     struct mqtt_link        *link;
@@ -101,6 +101,7 @@ static struct mqtt_link *open_link(const struct pool *p, size_t i, char *error, 
         abort();
     login.term = term;
     login.expiry_s = p->names.two_way.has_default_session ? DEFAULT_SESSION_EXPIRY_S : 0;
+    login.may_be_clean = !clean && p->names.two_way.has_default_session && !mqtt_pool_had_session(p, id);
     login.former_id = p->server->clean_start || term || p->names.receiver_count == 0 ? NULL : full_id;
     link =
         mqtt_link_open(&(struct mqtt_link_options){ .login = login,

@@ -6,11 +6,12 @@
 
 #include "bridge/connectors/mqtt_properties.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/log.h"
 #include "broker/lib/client/server.h"
 #include "broker/lib/client/tcp.h"
 #include "broker/lib/mqtt/packet.h"
 
-enum { CONNACK_MAX = 256 * 1024, WINDOW_MAX = 30000, V3_BAD_VERSION = 1, V3_UNAVAILABLE = 3, NO_CONNACK = 0x100 };
+enum { CONNACK_MAX = 256 * 1024, WINDOW_MAX = 30000, V3_BAD_VERSION = 1, V3_UNAVAILABLE = 3, V3_BAD_PASSWORD = 4, NO_CONNACK = 0x100 };
 
 /* One server, and what came of the last CONNECT to it. */
 struct attempt {
@@ -192,7 +193,14 @@ static void apply_provider(struct mqtt_provider *p, unsigned code, struct mqtt_l
         limits->max_packet_bytes = min_u32(limits->max_packet_bytes, p->max_packet_bytes);
 }
 
-static enum status read_connack(struct attempt *a, struct stream *s, uint64_t until_ms)
+static bool grants_expiry(const struct mqtt_login *login, const struct props *answer)
+{
+    if (version_of(login->server) != MQTT_5_0)
+        return true;
+    return (props_has(answer, PROP_SESSION_EXPIRY) ? answer->session_expiry_s : session_expiry_s(login, false)) > 0;
+}
+
+static enum status read_connack(struct attempt *a, struct stream *s, bool clean, uint64_t until_ms)
 {
     struct connack    answer;
     struct frame      f;
@@ -214,6 +222,7 @@ static enum status read_connack(struct attempt *a, struct stream *s, uint64_t un
     if (f.remaining == 2)
         answer.props.seen = 0;
     take_limits(a->login->server, &answer, a->limits);
+    a->limits->is_persistent = !clean && grants_expiry(a->login, &answer.props);
     if (a->login->provider)
         apply_provider(a->login->provider, a->code, a->limits);
     buffer_consume(a->in, f.header_len + f.remaining);
@@ -249,7 +258,7 @@ static struct stream *connect_once(struct attempt *a, const char *client_id, boo
     st = stream_write(s, buffer_view(&out), until_ms);
     buffer_fini(&out);
     if (st == ST_OK)
-        st = read_connack(a, s, until_ms);
+        st = read_connack(a, s, clean, until_ms);
     if (st == ST_OK && a->code == 0)
         return s;
     if (st == ST_OK)
@@ -315,6 +324,22 @@ static void remove_session(struct attempt *a, struct stream *s, const char *clie
     }
 }
 
+/* After a refusal. Its cause may just have passed, so a persistent session is tried once more when a clean one has worked. */
+static struct stream *connect_clean_if_needed(struct attempt *a, const char *client_id)
+{
+    struct stream *s = connect_as(a, client_id, true);
+
+    if (!s)
+        return NULL;
+    mqtt_say_goodbye(s, a->limits->version);
+    stream_close(s);
+    s = connect_as(a, client_id, false);
+    if (s || !a->rejected)
+        return s;
+    log_limited(LOG_WARN, NULL, "mqtt_session_refused clientid=%s reason=\"%s\"", client_id, a->error);
+    return connect_as(a, client_id, true);
+}
+
 static struct stream *connect_to_server(struct attempt *a)
 {
     const struct mqtt_login *login = a->login;
@@ -329,7 +354,11 @@ static struct stream *connect_to_server(struct attempt *a)
         else if (!a->rejected)
             return NULL;
     }
-    return connect_as(a, login->client_id, login->clean);
+    s = connect_as(a, login->client_id, login->clean);
+    if (s || !login->may_be_clean || !a->rejected || a->code == V3_BAD_PASSWORD ||
+        a->code == RC_BAD_USERNAME_OR_PASSWORD)
+        return s;
+    return connect_clean_if_needed(a, login->client_id);
 }
 
 struct stream *mqtt_connect(const struct mqtt_login *login, struct mqtt_limits *limits, struct buffer *in, char *error,

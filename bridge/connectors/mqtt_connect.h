@@ -24,6 +24,7 @@ struct mqtt_login {
     const char               *client_id;
     const char               *former_id;    /* used in place of client_id while the server has its session; or NULL */
     bool                      clean;
+    bool                      may_be_clean; /* if the server refuses a persistent session */
     uint32_t                  expiry_s;     /* of a persistent session, unless the settings have one; 0: without end */
     uint64_t                  term;         /* not 0: other nodes may have used the session before this term */
     uint64_t                  timeout_ms;
@@ -37,6 +38,7 @@ struct mqtt_limits {
     uint8_t  max_qos;
     bool     retain_available;
     bool     session_present;
+    bool     is_persistent; /* the session outlasts the connection */
     uint32_t max_packet_bytes;
     uint32_t window;           /* unacknowledged PUBLISH packets */
     uint64_t keep_alive_ms;    /* 0: none */

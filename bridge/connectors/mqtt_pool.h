@@ -59,7 +59,6 @@ MUST_USE enum status mqtt_pool_open(const struct connector_place *at, struct mqt
                                     char *error, size_t error_size);
 /* It points to the pool and to `client_id`. */
 struct mqtt_login mqtt_pool_login(const struct pool *p, const char *client_id, bool clean);
-bool              mqtt_pool_starts_clean(const struct pool *p);
 MUST_USE bool mqtt_pool_open_lane(const struct pool *p, size_t i, char *error, size_t error_size);
 /* Between two batches or turns: opens other connections if a two-way bridge has begun, ended or moved. False: the link is lost. */
 MUST_USE bool mqtt_pool_follow_bridge(struct pool *p, char *error, size_t error_size);
@@ -86,6 +85,8 @@ void mqtt_pool_remove_old_subscriptions(struct pool *p);
 void mqtt_pool_record_sessions(struct pool *p);
 /* Before any pool closes: records when a failed connection last worked, or forgets the sessions of a deleted source. */
 void mqtt_pool_record_end(const struct pool *p, bool is_stopping);
+/* Whether the server has ever granted this session. Does not wait. */
+bool mqtt_pool_had_session(const struct pool *p, const char *client_id);
 /* The source has removed this session itself. */
 void mqtt_pool_forget_session(const struct pool *p, const char *client_id);
 /* mqtt_link_options.on_connack: raises an alarm if a recorded session is gone. Does not wait. */

@@ -16,6 +16,7 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/text/rfc3339.h"
 #include "cluster/tables/tables.h"
 
@@ -50,14 +51,6 @@ static struct view row_key_of_lane(const char *kind, const struct pool *p, size_
 
 /* ---- lost sessions ---- */
 
-static bool is_persistent(const struct mqtt_server *s, bool clean)
-{
-    bool ends_with_connection = strcmp(s->proto_ver, "v5") == 0 &&
-                                mqtt_setting_number(s->connect_properties, "session_expiry_interval", 1) == 0;
-
-    return !clean && !ends_with_connection;
-}
-
 static void raise_lost_session(const char *source, const struct mqtt_login *login, uint64_t seen_ms)
 {
     uint64_t now_ms = clock_unix_ms();
@@ -68,6 +61,7 @@ static void raise_lost_session(const char *source, const struct mqtt_login *logi
         message, sizeof(message),
         "The other broker has lost the session of source %s. Its backlog, and messages from %s to %s, may be missing",
         source, rfc3339_format(seen_ms * 1000, 3, "Z").text, rfc3339_format(now_ms * 1000, 3, "Z").text);
+    message_loss_announce(view_of(source), "source_session_lost", 0);
     (void)alarm_deactivate(name); /* an earlier period stays in the history */
     (void)alarm_activate(name, json_pack("{s:s, s:s, s:I, s:I}", "source", source, "clientid", login->client_id, "from_ms", (json_int_t)seen_ms, "to_ms", (json_int_t)now_ms), "%s", message);
 }
@@ -78,8 +72,7 @@ void mqtt_report_lost_session(const struct mqtt_link_options *o, const struct mq
     const struct mqtt_login *login = &o->login;
     struct buffer            key = { 0 }, row = { 0 };
 
-    if (o->receiver_count == 0 || limits->session_present || limits->version == MQTT_3_1 ||
-        !is_persistent(login->server, login->clean))
+    if (o->receiver_count == 0 || limits->session_present || limits->version == MQTT_3_1 || !limits->is_persistent)
         return;
     if (tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, login->server, login->client_id, &key), &row)) {
         struct cursor c = cursor_of(buffer_view(&row));
@@ -121,7 +114,7 @@ static enum status write_session_rows(const struct pool *p, bool are_kept)
 
 static bool has_persistent_sessions(const struct pool *p)
 {
-    return is_persistent(p->server, mqtt_pool_starts_clean(p));
+    return p->count > 0 && mqtt_link_limits(p->lanes[0].link)->is_persistent;
 }
 
 void mqtt_pool_record_sessions(struct pool *p)
@@ -141,14 +134,24 @@ void mqtt_pool_record_end(const struct pool *p, bool is_stopping)
         (void)write_session_rows(p, !is_stopping && has_persistent_sessions(p));
 }
 
-void mqtt_pool_forget_session(const struct pool *p, const char *client_id)
+bool mqtt_pool_had_session(const struct pool *p, const char *client_id)
 {
     struct buffer key = { 0 }, row = { 0 };
+    bool          is_recorded =
+        tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, p->server, client_id, &key), &row);
 
-    if (tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, p->server, client_id, &key), &row))
-        (void)!tables_delete_wait(node_tables(), TABLES_FEATURES, buffer_view(&key));
     buffer_fini(&key);
     buffer_fini(&row);
+    return is_recorded;
+}
+
+void mqtt_pool_forget_session(const struct pool *p, const char *client_id)
+{
+    struct buffer key = { 0 };
+
+    if (mqtt_pool_had_session(p, client_id))
+        (void)!tables_delete_wait(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, p->server, client_id, &key));
+    buffer_fini(&key);
 }
 
 /* ---- subscriptions that have left the settings ---- */

@@ -8,7 +8,7 @@ from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, rule
 from support.nodes.edge import mqtt
-from support.servers.mqtt_peers import Upstream
+from support.servers.mqtt_peers import ScriptedServer, Upstream
 from support.waiting import eventually
 
 VERSIONS = ["proto_ver = v5", "bridge_mode = true"]
@@ -114,6 +114,22 @@ def test_three_nodes_miss_nothing_when_each_restarts(settings, end):
             assert not any("source_session_lost" in node.log_text() for node in nodes)
 
 
+@pytest.mark.parametrize("refusals, expected", [(1, [False, True, False]), (2, [False, True, False, True])])
+def test_a_clean_session_is_used_only_if_the_server_keeps_refusing_a_persistent_one(refusals, expected):
+    with ScriptedServer() as up, DataPath(two_way(up, "bridge_mode = true")) as b:
+        clean_starts, bridge_id = [], None
+        while len(clean_starts) < len(expected):
+            connection = up.accept()
+            is_clean = bool(connection.connect[7] & 2)
+            if connection.connect[10:] == bridge_id or not is_clean:    # not the connector's own check
+                bridge_id = connection.connect[10:]
+                clean_starts.append(is_clean)
+            connection.sock.sendall(bytes([0x20, 2, 0, 0 if is_clean or clean_starts.count(False) > refusals else 2]))
+        assert clean_starts == expected and connection.read()[0] == 8    # SUBSCRIBE
+        b.barrier()
+        assert ("mqtt_session_refused" in b.log_text()) == expected[-1]
+
+
 def lost_sessions(b):
     return [alarm["details"] for alarm in b.api.get("/alarms", activated="true").json["data"] if alarm["name"] == "source_session_lost/old"]
 
@@ -146,3 +162,5 @@ def test_the_session_of_a_running_source_is_missed_and_that_of_a_deleted_one_is_
         assert lost_sessions(b) == []
         mqtt(up.port, up.subscribers()[-1]).close()
         eventually(lambda: lost_sessions(b))
+        b.restart()
+        assert "source_session_lost" in b.alarms()["messages_lost"]
