@@ -250,7 +250,8 @@ void api_collections_conf_put(struct call *c)
 /* ---- contents ---- */
 
 /* False after an answer. */
-static bool sum_up(struct call *c, struct collection *of, bool dead_letters, struct collection_figures *sum)
+static bool sum_up(struct call *c, struct collection *of, bool dead_letters, struct collection_figures *sum,
+                   uint64_t *reach_ms)
 {
     struct survey s;
     enum status   st = collection_survey_wait(c->broker, of, (struct survey_wish){ .dead_letters = dead_letters }, &s);
@@ -268,6 +269,8 @@ static bool sum_up(struct call *c, struct collection *of, bool dead_letters, str
         if (f->oldest_us && (!sum->oldest_us || f->oldest_us < sum->oldest_us))
             sum->oldest_us = f->oldest_us;
     }
+    if (reach_ms && st == ST_OK)
+        *reach_ms = repair_stream_complete_since_ms(c->broker, c->conf, &s);
     free(s.places);
     return is_done(c, st == ST_NOT_FOUND ? ST_OK : st);
 }
@@ -281,14 +284,18 @@ void api_collection_metrics(struct call *c)
 {
     struct collection        *found = named(c, true);
     struct collection_figures own, dead = { 0 };
+    uint64_t                  reach_ms = 0;
 
-    if (found && sum_up(c, found, false, &own) && (found->kind == COLLECTION_STREAM || sum_up(c, found, true, &dead))) {
+    if (found && sum_up(c, found, false, &own, &reach_ms) &&
+        (found->kind == COLLECTION_STREAM || sum_up(c, found, true, &dead, NULL))) {
         uint64_t retention_ms = collection_retention_ms(found, c->conf);
         json_t  *o = json_pack("{s:I, s:I, s:I, s:I, s:o, s:o, s:o}", "messages", (json_int_t)own.count, "bytes", (json_int_t)own.bytes, "stored",
                                (json_int_t)own.head, "dropped", (json_int_t)own.dropped + (json_int_t)dead.dropped, "oldest_at", stamp_json(own.oldest_us),
                                "newest_at", stamp_json(own.newest_us), "retention_period",
                                retention_ms == UINT64_MAX ? json_string("infinity") : json_integer((json_int_t)retention_ms));
 
+        if (reach_ms)
+            (void)json_object_set_new(o, "reaches_back_to", json_time(reach_ms));
         if (found->kind == COLLECTION_QUEUE)
             (void)json_object_update_new(o, json_pack("{s:I, s:o}", "dead_letters", (json_int_t)dead.count,
                                                       "last_done_at", stamp_json(own.done_ms * 1000)));
