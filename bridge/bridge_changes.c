@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "bridge/bridge.h"
+#include "bridge/connectors/mqtt_settings.h"
 #include "bridge/connectors/mqtt_two_way.h"
 #include "bridge/delivery/conduit.h"
 
@@ -39,10 +40,13 @@ static const char *change_of_connector(const struct conf *conf, struct view type
 
     if (!conduit_entry_is_enabled(connector))
         return "a disabled connector stops its actions, sources, backups and file exports";
-    if (is_two_way && (!static_ids || static_ids->count == 0))
-        return "the actions of a two-way bridge use the connection of its source, which has a new client ID in a "
-               "cluster; check the access rules of the other broker";
-    return NULL;
+    if (!is_two_way || (static_ids && static_ids->count > 0))
+        return NULL;
+    if (mqtt_setting_flag(connector, "clean_start", false))
+        return "the actions of a two-way bridge use the connection of its source; with clean_start = true, a restart "
+               "loses the messages that the other broker gets meanwhile";
+    return "the actions of a two-way bridge use the connection of its source, which has a new client ID in a "
+           "cluster; check the access rules of the other broker";
 }
 
 void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *arg)

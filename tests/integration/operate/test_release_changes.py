@@ -32,11 +32,14 @@ CHANGES = {
 }
 
 
-def named_keys(b, text):
+def check(b, text):
     file = b.folder / "checked.conf"
     file.write_text(b.conf_file.read_text() + text.replace("CERTIFICATE", str(certificates().server_cert)) + "\n")
-    report = run("check", "-c", file, "--data", b.data_dir).stdout
-    return set(re.findall(r"^notice.* (\S+): (?:since release|the next start raises)", report, re.M))
+    return run("check", "-c", file, "--data", b.data_dir).stdout
+
+
+def named_keys(b, text):
+    return set(re.findall(r"^notice.* (\S+): (?:since release|the next start raises)", check(b, text), re.M))
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +53,11 @@ def test_a_change_is_named_only_where_it_applies(installed, key):
     concerned, remedy = CHANGES[key]
     assert key in named_keys(installed, concerned)
     assert key not in named_keys(installed, f"{concerned}\n{remedy}")
+
+
+@pytest.mark.parametrize("value", ["true", "false"])
+def test_a_two_way_bridge_with_a_clean_session_is_told_of_the_loss(installed, value):
+    assert ("a restart loses" in check(installed, f"{BRIDGE}connectors.mqtt.far.clean_start = {value}")) == (value == "true")
 
 
 def test_changed_defaults_are_named_only_for_the_store_of_an_earlier_release(installed):
