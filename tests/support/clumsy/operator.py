@@ -131,7 +131,7 @@ def installation(node_count, rng, ways):
 
 def play(seed, node_count, steps):
     """An announced loss ends the history, because its alarm stays."""
-    rng, ways = random.Random(seed), STORED_WAYS if seed % 2 else FILE_WAYS
+    rng, ways = random.Random(f"{seed} {node_count}"), STORED_WAYS if seed % 2 else FILE_WAYS
     with installation(node_count, random.Random(seed), ways) as (plant, settings):
         for _ in range(steps):
             mistake = draw(rng, settings)
