@@ -62,14 +62,29 @@ bool fleet_findings_are_pending(const struct fleet_installer *i)
     return is_pending && elapsed_ms < fleet_trial_settle_ms(fleet_number(i->attempt, "period_ms"));
 }
 
-void fleet_findings_commit(json_t *attempt)
+/* The version of the highest layer that has the rule, or "". */
+static const char *version_of_rule(const json_t *layers, const char *id)
+{
+    for (size_t k = json_array_size(layers); k-- > 0;) {
+        if (json_object_get(fleet_setting_at(json_array_get(layers, k), "settings.rule_engine.rules"), id))
+            return json_text_at(json_array_get(layers, k), "version");
+    }
+    return "";
+}
+
+void fleet_findings_commit(json_t *attempt, const json_t *layers)
 {
     json_t     *devices = json_object(), *rules = json_object(), *rule;
     const char *id;
 
     (void)json_object_update(devices, kept_subjects(attempt, "devices"));
     (void)json_object_update(devices, changed_devices(attempt));
+    json_object_foreach(kept_subjects(attempt, "rules"), id, rule) {
+        if (*json_text_at(rule, "version") && fleet_text_is(rule, "version", version_of_rule(layers, id)))
+            (void)json_object_set(rules, id, rule);
+    }
     json_object_foreach(json_object_get(json_object_get(attempt, "watch_list"), "rules"), id, rule) {
+        fleet_set_text(rule, "version", version_of_rule(layers, id));
         if (fleet_flag(rule, "is_silent"))
             (void)json_object_set(rules, id, rule);
     }

@@ -4,7 +4,7 @@
  *
  *   kind       name     reported while
  *   device     its name a bundle has added or changed it, and it is not online or has bad tags
- *   rule       its ID   the latest change has silenced it
+ *   rule       its ID   a change has silenced it, and its layer has not been replaced since
  *   setting    its key  a local file overrides it
  *
  * A finding is { kind, name, detail, target }. `target` is that of the only layer which it can come from, or "".
@@ -21,7 +21,7 @@ void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list);
 /* Whether a changed device has yet to show if it works. That ends with the settling time of the trial. */
 bool fleet_findings_are_pending(const struct fleet_installer *i);
 /* Keeps the subjects of a trial that has passed. The caller stores the attempt. */
-void fleet_findings_commit(json_t *attempt);
+void fleet_findings_commit(json_t *attempt, const json_t *layers);
 /* Forgets the devices and rules that work. True: the attempt is to be stored. */
 bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms);
 /* `overridden` is from conf_managed_overridden(), or NULL. The caller owns the list. */

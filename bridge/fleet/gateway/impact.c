@@ -601,7 +601,7 @@ static void watch_rule_if_changed(struct comparison *c, const json_t *topic)
     if (!after || strcmp(before->sql, after->sql) != 0 || !conf_value_is_same(before->actions, after->actions) ||
         has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change))
         fleet_watch_list_add_result(c->watch_list, before->id, inputs_of(before), json_text_at(topic, "name"),
-                                    interval_ms);
+                                    interval_ms, !after);
 }
 
 /* ---- all of it ---- */

@@ -140,7 +140,7 @@ void fleet_trial_passed(struct fleet_installer *i)
     log_info(NULL, "federation_release_committed kind=%s version=%s", kind_of(i), json_text_at(i->attempt, "version"));
     i->phase = FLEET_IDLE;
     if (i->ops->kind == FLEET_BUNDLE)
-        fleet_findings_commit(i->attempt);
+        fleet_findings_commit(i->attempt, json_object_get(i->state, "layers"));
     fleet_attempt_clear(i->attempt);
     (void)!store_attempt(i);
 }

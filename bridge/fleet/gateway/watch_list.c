@@ -99,11 +99,12 @@ void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *clie
 }
 
 void fleet_watch_list_add_result(json_t *list, const char *rule, json_t *inputs, const char *topic,
-                                 uint64_t interval_ms)
+                                 uint64_t interval_ms, bool is_removed)
 {
     json_t *entry = member_of(member_of(list, "rules", json_object), rule, json_object);
 
     (void)json_object_set_new(entry, "inputs", inputs);
+    (void)json_object_set_new(entry, "is_removed", json_boolean(is_removed));
     (void)json_array_append_new(member_of(entry, "results", json_array), json_string(topic));
     fleet_set_number(entry, "interval_ms", max_u64(interval_ms, fleet_number(entry, "interval_ms")));
 }
@@ -207,7 +208,7 @@ bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms)
     return false;
 }
 
-/* Whether the rule is silent while its input flows, and has had an error or may still give a result. */
+/* Whether the rule is silent while its input flows, and is removed, has had an error or may still give a result. */
 static bool is_rule_awaited(const json_t *list, json_t *rule, const json_t *metrics, uint64_t since_ms)
 {
     uint64_t            now_ms = clock_monotonic_ms(), pause_ms = max_u64(2 * fleet_number(rule, "interval_ms"), PAUSE_MIN_MS);
@@ -219,8 +220,8 @@ static bool is_rule_awaited(const json_t *list, json_t *rule, const json_t *metr
     if (!fleet_rule_has_result(rule, since_ms))
         fleet_usage_each_topic(look_for_input, &search);
     (void)json_object_set_new(rule, "is_silent", json_boolean(search.is_found));
-    return search.is_found &&
-           (errors > fleet_number(rule, "errors") || now_ms < since_ms + pause_ms || !fleet_flag(list, "is_reported"));
+    return search.is_found && (fleet_flag(rule, "is_removed") || errors > fleet_number(rule, "errors") ||
+                               now_ms < since_ms + pause_ms || !fleet_flag(list, "is_reported"));
 }
 
 static void find_silent_rules(const json_t *list, uint64_t since_ms, struct fleet_losses *losses)

@@ -4,8 +4,8 @@
  *
  *   uses          [{ kind, client, name, routed }] that must not be refused; silence is no refusal
  *   reconnects    { client ID: { user, listener, host } } that the trial disconnects, and that must come back
- *   rules         { ID: { inputs, results, interval_ms, errors, is_silent } } that have changed, and must give a result while their
- *                 input flows; with `is_reported`, silence without errors is only a finding (findings.h)
+ *   rules         { ID: { inputs, results, interval_ms, errors, is_silent, is_removed } } that have changed, and must give a result while their
+ *                 input flows; with `is_reported`, a running rule's silence without errors is only a finding (findings.h)
  *   has_traffic   messages flow, so the trial gives them time to be refused
  *
  * Threads    the fleet thread.
@@ -17,7 +17,7 @@ void fleet_watch_list_add(json_t *list, struct fleet_use_key key, const char *ro
 void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *client);
 /* Takes over `inputs`, which are the topic filters of the rule. */
 void fleet_watch_list_add_result(json_t *list, const char *rule, json_t *inputs, const char *topic,
-                                 uint64_t interval_ms);
+                                 uint64_t interval_ms, bool is_removed);
 
 /* Before the new settings apply; fleet_usage_unwatch() ends it. */
 void fleet_watch_list_start(const json_t *list);

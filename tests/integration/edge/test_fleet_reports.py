@@ -77,19 +77,21 @@ def test_a_cloud_that_stores_no_findings_gets_a_refusal_for_an_overridden_passwo
 
 
 @pytest.mark.slow
-def test_a_rule_that_fails_is_rolled_back_and_one_that_stops_firing_is_reported():
+def test_a_rule_that_fails_or_is_missing_is_rolled_back_and_one_that_stops_firing_is_reported():
     rule = ('rule_engine.rules.hot { sql = "SELECT %s AS t FROM raw WHERE int(payload) > %d", '
             'actions = [{ function = republish, args { topic = "plant/${site}/hot" } }] }')
     with Fleet(SECURE) as fleet:
         edge = fleet.gateway("basel", "federation.gateway.trial_period = 20s\n")
         fleet.await_stage(fleet.send(rule % ("payload", 0), "--all", "--version", 1), "basel", "done")
         with Readings(edge, "raw") as readings, mqtt(edge.port(), "oven") as oven:
+            for version, settings in enumerate(("mqtt.max_topic_levels = 20", rule % ("int(topic)", 0)), 2):
+                readings.await_more(30)
+                assert "the rule hot" in fleet.await_stage(fleet.send(settings, "--all", "--version", version), "basel", "rolled_back")["reason"]
             readings.await_more(30)
-            broken = fleet.send(rule % ("int(topic)", 0), "--all", "--version", 2)
-            assert "the rule hot" in fleet.await_stage(broken, "basel", "rolled_back")["reason"]
-            readings.await_more(30)
-            raised = fleet.send(rule % ("payload", 90000), "--all", "--version", 3)
+            raised = fleet.send(rule % ("payload", 90000), "--all", "--version", 4)
             assert findings(fleet.await_stage(raised, "basel", "unproven")) == {("rule", "hot")}
+            other_layer = fleet.send("mqtt.max_topic_levels = 20", "--site", "basel")
+            assert findings(fleet.await_stage(other_layer, "basel", "done")) == {("rule", "hot")}
             oven.publish("raw", b"90001", 1)
             fleet.await_stage(raised, "basel", "done")
 
