@@ -33,7 +33,7 @@ bool fleet_bundles_have_sources(const json_t *bundles)
     return json_array_size(json_object_get(json_object_get(bundles, "authorization"), "sources")) > 0;
 }
 
-static bool is_guard_key(const char *key)
+bool fleet_is_guard_key(const char *key)
 {
     static const char *const roots[] = { "authentication", "authorization.sources", "authorization.roles", "authorization.no_match" };
     static const char *const of_listeners[] = { ".authentication", ".enable_authn", ".access_rules", ".ssl_options.verify",
@@ -50,7 +50,7 @@ static bool is_guard_key(const char *key)
 static bool overrides_guard(const json_t *overridden)
 {
     for (size_t i = 0; i < json_array_size(overridden); i++) {
-        if (is_guard_key(json_text_at(json_array_get(overridden, i), "key")))
+        if (fleet_is_guard_key(json_text_at(json_array_get(overridden, i), "key")))
             return true;
     }
     return false;
@@ -62,7 +62,7 @@ bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, co
     for (size_t i = 0; i < json_array_size(overridden) && !fleet_consent_names(opens, "overridden"); i++) {
         const char *key = json_text_at(json_array_get(overridden, i), "key");
 
-        if (is_guard_key(key) && !json_equal(fleet_setting_at(before, key), fleet_setting_at(after, key)))
+        if (fleet_is_guard_key(key) && !json_equal(fleet_setting_at(before, key), fleet_setting_at(after, key)))
             return fleet_fail(reason,
                               "its `%.80s` has no effect until that setting is removed from %.160s; if that is meant, "
                               "allow it with --opens overridden",

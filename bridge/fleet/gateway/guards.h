@@ -13,6 +13,8 @@
 bool fleet_bundles_have_sources(const json_t *bundles);
 /* `overridden` is from conf_managed_overridden(), or NULL. The caller owns the result. */
 json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources, const json_t *overridden);
+/* Whether the setting has passwords, access rules or the verification of clients. */
+bool fleet_is_guard_key(const char *key);
 /* False if the gateway's own file overrides a guard that differs between the merged settings `before` and `after`. */
 MUST_USE bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after,
                                        const char *opens, char reason[static FLEET_REASON_SIZE]);

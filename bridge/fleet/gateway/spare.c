@@ -162,9 +162,9 @@ static bool guards_new_listeners(const json_t *before, const json_t *own, const 
     return true;
 }
 
-/* Release 0.5.0 recorded only whether a guard was overridden. */
-static bool overrides_nothing_new(const json_t *before, const json_t *bundles, const json_t *overridden,
-                                  const char *opens, char reason[static FLEET_REASON_SIZE])
+/* Other keys may adapt the spare to its hardware. Release 0.5.0 recorded only whether a guard was overridden. */
+static bool overrides_no_new_guard(const json_t *before, const json_t *bundles, const json_t *overridden,
+                                   const char *opens, char reason[static FLEET_REASON_SIZE])
 {
     const json_t *known = json_object_get(before, "overridden_keys");
 
@@ -172,8 +172,9 @@ static bool overrides_nothing_new(const json_t *before, const json_t *bundles, c
         return fleet_flag(before, "overridden") || fleet_guards_take_effect(overridden, NULL, bundles, opens, reason);
     for (size_t i = 0; i < json_array_size(overridden); i++) {
         const char *key = json_text_at(json_array_get(overridden, i), "key");
+        bool        is_writers = view_starts_with(view_of(key), VIEW("devices.")) && strstr(key, ".writers");
 
-        if (!fleet_list_has(known, key))
+        if ((fleet_is_guard_key(key) || is_writers) && !fleet_list_has(known, key))
             return fleet_has_consent(opens, "overridden", "has a local setting that overrides", key, reason);
     }
     return true;
@@ -190,7 +191,7 @@ bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf
         before = assume_guards(own);
     are_kept = !before || (fleet_guards_are_kept(before, own, opens, true, reason) &&
                            guards_new_listeners(before, own, opens, reason) &&
-                           overrides_nothing_new(before, bundles, overridden, opens, reason));
+                           overrides_no_new_guard(before, bundles, overridden, opens, reason));
     json_decref(before);
     json_decref(own);
     return are_kept;

@@ -9,6 +9,7 @@ import pytest
 from support.nodes.ctl import ok, refused
 from support.nodes.edge import Edge, mqtt
 from support.nodes.fleet import GATEWAY, SECURE, SMALL, Fleet, join, login_code, passwords
+from support.servers.modbus import tcp_server
 from support.waiting import eventually
 
 PASSWORDS = passwords(oven="s3cret")
@@ -134,17 +135,21 @@ def test_a_spare_of_a_site_without_bundles_opens_only_with_its_predecessors_guar
         await_guarded(spare)
 
 
-def test_a_spare_may_override_only_the_keys_that_its_predecessor_did():
-    own = "mainspring.mqtt.max_topic_levels = 30\n"
-    with Fleet(SECURE) as fleet:
+def test_only_a_newly_overridden_guard_keeps_a_spare_closed():
+    own = "mainspring.authorization.no_match = allow\n"
+    device = 'devices.press { driver = modbus, topic = press, tcp = "127.0.0.1:%d", writers = [oven], tags.speed { address = 0, writable = true } }\n'
+    with Fleet(SECURE) as fleet, tcp_server([7]) as port:
         original = fleet.gateway("basel", own)
-        fleet.send(PASSWORDS + "mqtt { max_topic_levels = 20, max_clientid_len = 200 }", "--all")
+        fleet.send(PASSWORDS + device % port + "authorization.no_match = deny, mqtt.max_clientid_len = 200", "--all")
         fleet.await_layers("basel")
         original.stop()
-        spare = fleet.enter_context(fleet.spare("basel", own + "mainspring.mqtt.max_clientid_len = 300\n"))
-        eventually(lambda: "overrides mqtt.max_clientid_len" in fleet.site("basel")["bundle"]["reason"])
+        spare = fleet.enter_context(fleet.spare("basel", own + "mainspring." + passwords(oven="old")))
+        eventually(lambda: "overrides authentication" in fleet.site("basel")["bundle"]["reason"])
+        spare.write_conf(GATEWAY + own + "mainspring.devices.press.writers = [vendor]\n" + "mainspring." + device.replace("writers = [oven], ", "") % port)
+        ok(spare, "conf", "reload")
+        eventually(lambda: "overrides devices.press.writers" in fleet.site("basel")["bundle"]["reason"])
         assert is_closed(spare)
-        spare.write_conf(GATEWAY + own)
+        spare.write_conf(GATEWAY + own + "mainspring.mqtt.max_clientid_len = 300\n")
         ok(spare, "conf", "reload")
         await_guarded(spare)
 
