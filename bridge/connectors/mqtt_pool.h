@@ -82,7 +82,7 @@ void mqtt_pool_retire_former_session(struct pool *p);
 
 /* Removes from a default session the subscriptions that have left the settings, as a clean start would. */
 void mqtt_pool_remove_old_subscriptions(struct pool *p);
-/* Records from time to time that the source's persistent sessions exist. */
+/* Records that the source's persistent sessions exist, if that is due. */
 void mqtt_pool_record_sessions(struct pool *p);
 /* Before any pool closes: records when a failed connection last worked, or forgets the sessions of a deleted source. */
 void mqtt_pool_record_end(const struct pool *p, bool is_stopping);

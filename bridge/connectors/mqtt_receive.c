@@ -13,6 +13,7 @@
 #include "broker/lib/base/log.h"
 
 enum { GATHERED_MAX = 500, GATHERED_BYTES = 16 * 1024 * 1024, TURN_MS = 1000, FOLLOW_MS = 250 };
+enum { RECORD_EVERY_MS = 600000 }; /* only while messages arrive, to spare the flash of an idle gateway */
 
 /* ---- subscribing ---- */
 
@@ -213,6 +214,8 @@ static bool receive_turn(struct pool *p, struct inflow *to, char *error, size_t 
         if (!mqtt_pool_wait(p, until_ms))
             break;
     }
+    if (p->gathered > 0)
+        p->record_due_ms = min_u64(p->record_due_ms, clock_monotonic_ms() + RECORD_EVERY_MS);
     p->gathered = 0;
     p->gathered_bytes = 0;
     if (!inflow_settle(to)) {    /* also after a loss: QoS 0 messages do not come again */

@@ -22,7 +22,7 @@
 #define SESSION_ROW "mqtt-session"
 #define FILTERS_ROW "mqtt-filters"
 
-enum { RETRY_MS = 60000, RECORD_EVERY_MS = 600000 };
+enum { RETRY_MS = 60000 };
 
 static struct tables *node_tables(void)
 {
@@ -131,7 +131,7 @@ void mqtt_pool_record_sessions(struct pool *p)
     if (clock_monotonic_ms() < p->record_due_ms)
         return;
     st = write_session_rows(p, has_persistent_sessions(p));
-    p->record_due_ms = clock_monotonic_ms() + (st == ST_OK ? RECORD_EVERY_MS : RETRY_MS);
+    p->record_due_ms = st == ST_OK ? UINT64_MAX : clock_monotonic_ms() + RETRY_MS;
 }
 
 /* A node that stops does not wait for the cluster. Its last record then stands, and a reported period begins earlier. */

@@ -146,3 +146,23 @@ def test_the_session_of_a_running_source_is_missed_and_that_of_a_deleted_one_is_
         assert lost_sessions(b) == []
         mqtt(up.port, up.subscribers()[-1]).close()
         eventually(lambda: lost_sessions(b))
+
+
+def test_only_a_source_that_receives_messages_renews_the_record_of_its_session():
+    def records():
+        return sum(file.read_bytes().count(b"mqtt-session") for file in (b.data_dir / "store" / "log").glob("*.log"))
+
+    def relay_after_a_pause():
+        b.advance_clock(700)
+        for payload in ("first", "second"):    # the source decides about its record between the two
+            plc.publish("plant/value", payload, qos=1)
+            payloads_until(reader, payload)
+
+    with Upstream() as up, DataPath(inbound(up, "clean_start = false, keepalive = 2h, pool_size = 1")) as b:
+        b.await_connected("mqtt:old", "sources")
+        before = eventually(records)
+        with mqtt(up.port, "plc") as plc, mqtt(b.port(), "reader", "plant/#", keepalive=0) as reader:
+            relay_after_a_pause()
+            assert records() == before
+            relay_after_a_pause()
+            eventually(lambda: records() > before)
