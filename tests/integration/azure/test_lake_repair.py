@@ -1,6 +1,7 @@
 """The shipped rules and views of the table `measurements`, before and after a repair."""
 import json
 import re
+import struct
 import time
 from contextlib import contextmanager
 
@@ -66,7 +67,8 @@ def test_a_repair_on_the_next_day_leaves_the_view_as_it_was(cloud, tmp_path):
 def test_a_broken_batch_is_a_failure_with_a_gap_and_is_stored_raw(cloud, tmp_path):
     good = batch(int(time.time()) * 1000, [1, 2]).encode()
     broken = [batch(0, [1, float("nan")]).encode(), good + b"\0", good[:-5], b"\n" + good.replace(b"good", b"g\xf6od")[:-1]]
-    others = [("data", good), ("note", b"shift B"), ("block", b"{\xff\x00"), ("empty", b""), ("cmd", b'{"go'), ("list", b'[{"a": 1}]')]
+    others = [("data", good), ("note", b"shift B"), ("block", b"{\xff\x00"), ("empty", b""), ("cmd", b'{"go'), ("list", b'[{"a": 1}]'),
+              ("samples", struct.pack("<4h", 8700, 8827, 8760, 8738)), ("counter", struct.pack(">I", 31522))]    # both have the bytes {"
     with plant(cloud, tmp_path, "broken") as (b, plc, query):
         messages = [(f"{DEVICE}/{name}", payload) for name, payload in others + [("data", payload) for payload in broken]]
         assert max(send_all(plc, messages)) < 0x80
