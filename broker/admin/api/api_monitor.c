@@ -72,6 +72,7 @@ void api_monitor_current(struct call *c)
         { "sent_msg_rate", MONITOR_sent },
         { "dropped_msg_rate", MONITOR_dropped },
         { "rejected_msg_rate", MONITOR_rejected },
+        { "lost_msg_rate", MONITOR_lost },
         { "persisted_rate", MONITOR_persisted },
         { "validation_succeeded_rate", MONITOR_validation_succeeded },
         { "validation_failed_rate", MONITOR_validation_failed },
@@ -95,6 +96,7 @@ void api_monitor_current(struct call *c)
     for (size_t i = 0; i < ARRAY_LEN(figures); i++)
         (void)json_object_set_new(o, figures[i].field, json_integer(monitor_now(figures[i].figure)));
     (void)json_object_set_new(o, "rejected_msg_count", json_integer(monitor_rejected_messages()));
+    (void)json_object_set_new(o, "lost_msg_count", json_integer(metric_get(METRIC_DELIVERY_LOST)));
     if (is_of_one(c))
         (void)json_object_set_new(o, "connections", json_integer(stats_node_sessions()));
     else

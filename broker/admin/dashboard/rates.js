@@ -31,7 +31,7 @@ export function growthOf(key, count, now = performance.now()) {
     return rateOf(key, now > since ? Math.floor(Math.max(0, count - before) * 1000 / (now - since)) : 0, count, now);
 }
 
-// `name` is received, sent or rejected; `current` is the answer of GET /monitor_current followed by `scope`.
+// `name` is received, sent, rejected or lost; `current` is the answer of GET /monitor_current followed by `scope`.
 export const brokerRate = (current, name, scope = "") => rateOf(`broker${scope}/${name}`, current[`${name}_msg_rate`], current[`${name}_msg_count`]);
 export const ruleRate = (id, metrics) => rateOf(`rule/${id}`, metrics["matched.rate"], metrics.matched);
 export const actionRate = ({ type, name, metrics }) => rateOf(`action/${type}:${name}`, metrics.rate, metrics.matched);

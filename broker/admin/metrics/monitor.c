@@ -56,7 +56,7 @@ static long long memory_bytes(void) { return monitor_memory_bytes(); }
 /* The reasons are added up, because the difference of two counters that grow meanwhile would not be exact. */
 long long monitor_rejected_messages(void)
 {
-    long long sum = metric_get(METRIC_DELIVERY_LOST);
+    long long sum = 0;
 
     for (enum metric m = 0; m < METRIC_COUNT; m++) {
         if (m != METRIC_MESSAGES_DROPPED_NO_SUBSCRIBERS &&

@@ -37,7 +37,7 @@ long long monitor_now(enum monitor_figure f);
 /* The field is a number of events in the sample's time, not of what there was. */
 bool monitor_is_counted(const char *field);
 
-/* Inbound messages dropped since the start, for any reason but the lack of a subscriber, and stored ones that were lost. */
+/* Inbound messages dropped since the start, for any reason but the lack of a subscriber. */
 long long monitor_rejected_messages(void);
 
 /* Bytes of memory this process uses. */

@@ -20,7 +20,8 @@ const tiles = [
 // title, series, unit, the values from GET /monitor_current, the values from a sample of GET /monitor that covers t seconds
 const charts = [
     ["Messages", ["received", "sent"], "per second", (n, scope) => [brokerRate(n, "received", scope), brokerRate(n, "sent", scope)], (s, t) => [s.received / t, s.sent / t]],
-    ["Dropped messages", ["dropped"], "per second", (n, scope) => [brokerRate(n, "rejected", scope)], (s, t) => [s.rejected / t]],
+    ["Dropped messages", ["dropped"], "per second", (n, scope) => [brokerRate(n, "rejected", scope) + (brokerRate(n, "lost", scope) ?? 0)],
+        (s, t) => [(s.rejected + (s.lost ?? 0)) / t]],
     ["Connections", ["connected"], "clients", (n) => [n.live_connections], (s) => [s.live_connections]],
     ["CPU", ["used"], "% of a core", (n) => [n.cpu_use], (s, t) => [s.cpu_ms / 10 / t]],
     ["Memory", ["used"], "MB", (n) => [n.memory_bytes / MB], (s) => [s.memory_bytes / MB]],
