@@ -522,8 +522,8 @@ void sender_obey_limits(struct sender *s)
         return;
     if (s->deferred_until_ms && s->at == s->count && now_ms < s->look.next_ms + DEFERRED_LOOK_MS)
         return;
-    if (!deletion_limits_apply("actions"))
-        return;
+    /* The age limit needs no agreement, because a record that stays is sent, and it may be an outdated command. */
+    drops = drops && (!s->queue->replicated || deletion_limits_apply(QUEUES_OF_ACTIONS));
     s->look.next_ms = now_ms + 1000;
     sender_await_commit(s);    /* so that the queue counts no record that has left the window */
     s->look.since_ms = age_ms == CONF_INFINITY ? 0 : max_u64(store_clock_ms(), age_ms) - age_ms;

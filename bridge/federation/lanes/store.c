@@ -13,6 +13,7 @@
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
+#include "broker/core/node/health.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -114,7 +115,7 @@ static void keep_what_other_nodes_keep(const struct fed_peer *p, struct lane_lim
         if (limits[lane].max_age_ms != UINT64_MAX)
             limits[lane].max_age_ms =
                 deletion_limit(names[lane], p->role == FED_LINK ? p->name : NULL, limits[lane].max_age_ms);
-        if (limits[lane].overflow != LANE_REJECT_NEW && !deletion_limits_apply("federation"))
+        if (limits[lane].overflow != LANE_REJECT_NEW && !deletion_limits_apply(QUEUES_OF_FEDERATION))
             limits[lane].max_bytes = UINT64_MAX;
     }
 }
@@ -298,8 +299,9 @@ struct poll {
 static bool needs_limits(struct poll *poll, const struct lanes_state *state)
 {
     bool exceeds = false;
+    bool may_be_sending = poll->peer->down_since_ms == 0 && !health_is_starting(NULL);
 
-    if (!deletion_limits_are_known())
+    if (!deletion_limits_are_known() && !may_be_sending)
         return false;
     keep_what_other_nodes_keep(poll->peer, poll->limits);
     for (unsigned lane = 0; lane < LANES; lane++)

@@ -14,7 +14,7 @@
 #include "cluster/link/links.h"
 #include "cluster/membership/membership.h"
 
-enum { EVERY_MS = 10000, QUICK_ROUNDS = 10, NO_LIMIT = -1 };
+enum { EVERY_MS = 10000, QUICK_ROUNDS = 10, SILENCE_MS = 10 * 60000, NO_LIMIT = -1 };
 
 /* The admin thread and the job take turns with it, by is_busy. */
 static struct {
@@ -22,6 +22,8 @@ static struct {
     struct broker *broker;
     atomic_bool    is_busy;
     uint64_t       due_ms;
+    uint64_t       unknown_ms;   /* monotonic: since when a majority has waited for some node's limits; 0: it does not */
+    bool           infers;       /* the limits of nodes that report none */
     uint64_t       members;      /* the admin thread's: the signature at its last tick */
     bool           has_news;     /* the admin thread's: the members have changed since the last job began */
     unsigned       version;      /* of the digests */
@@ -61,7 +63,7 @@ static void put_federation_limits(json_t *limits, const char *link, const struct
 json_t *agreement_own_limits(const struct conf *conf)
 {
     json_t *limits = json_object();
-    uint64_t retention_ms = 0;
+    uint64_t retention_ms = 0, override_ms = zero_as_unlimited(conf->retainer.msg_expiry_interval_override);
 
     for (size_t i = 0; i < conf->zones_count; i++) {
         put_zone_limits(limits, &conf->zones[i]);
@@ -74,6 +76,9 @@ json_t *agreement_own_limits(const struct conf *conf)
     put_limit(limits, "durable_sessions.overflow", "", conf->durable_sessions.overflow != CONF_SESSIONS_ISOLATE);
     put_limit(limits, "streams.regular_stream_retention_period", "", conf->streams.regular_stream_retention_period);
     put_limit(limits, "mq.regular_queue_retention_period", "", conf->mq.regular_queue_retention_period);
+    put_limit(limits, "retainer.msg_expiry_interval_override", "", override_ms);
+    put_limit(limits, "retainer.msg_expiry_interval", "",
+              override_ms == UINT64_MAX ? zero_as_unlimited(conf->retainer.msg_expiry_interval) : override_ms);
     put_limit(limits, "durable.storage_quota", "", zero_as_unlimited(conf->durable.storage_quota));
     put_limit(limits, "durable.deletion_grace_period", "", conf->durable.deletion_grace_period);
     return limits;
@@ -84,7 +89,7 @@ json_t *agreement_own_limits(const struct conf *conf)
 struct members {
     json_t  *connected; /* the names of the others, as keys; may be NULL */
     unsigned cores, connected_cores;
-    uint64_t signature; /* of the connected processes */
+    uint64_t signature; /* of the connected processes and their level */
 };
 
 static void add_member(void *arg, const struct member_node *node)
@@ -97,7 +102,8 @@ static void add_member(void *arg, const struct member_node *node)
     if (!node->up || node->is_self)
         return;
     m->signature += node->site + node->incarnation;
-    if (m->connected)
+    if (m->connected &&
+        (node->feature == 0 || node->feature >= LINK_FEATURE_0_5)) /* earlier releases have no digests */
         (void)json_object_set_new(m->connected, node->name, json_true());
 }
 
@@ -143,13 +149,13 @@ static json_t *compare_node(const json_t *own, const json_t *answer, json_t *dif
     add_differences(own, answer, found);
     add_differences(answer, own, found);
     if (!limits)
-        limits = infer_limits(own, found);
+        limits = watch.infers ? infer_limits(own, found) : json_object();
     (void)json_object_update_new(differing, found);
     return limits;
 }
 
 /* Publishes the limits. Returns the differing parts, or NULL if they are unknown. */
-static json_t *compare_answers(struct broker *b, const json_t *own, const json_t *answers)
+static json_t *compare_answers(struct broker *b, const struct conf *conf, const json_t *own, const json_t *answers)
 {
     struct members m = { .connected = json_object() };
     json_t        *differing = json_object(), *limits = json_object(), *value;
@@ -157,6 +163,7 @@ static json_t *compare_answers(struct broker *b, const json_t *own, const json_t
     bool           has_majority, have_all_answered = true;
 
     membership_each(b->state->membership, add_member, &m);
+    watch.infers = clock_monotonic_ms() - b->started_ms < conf->durable.deletion_grace_period;
     has_majority =
         2 * m.connected_cores > m.cores; /* else a deletion would wait, and be committed after the others return */
     if (!node_state_all_know(b->state,
@@ -169,7 +176,13 @@ static json_t *compare_answers(struct broker *b, const json_t *own, const json_t
         (void)json_object_set_new(limits, node,
                                   answer ? compare_node(own, answer, differing)
                                          : json_incref(json_object_get(watch.limits, node)));
+        if (!json_object_get(limits, node) && watch.unknown_ms && clock_monotonic_ms() - watch.unknown_ms >= SILENCE_MS)
+            (void)json_object_set_new(limits, node, json_object());
     }
+    if (!has_majority || json_object_size(limits) == json_object_size(m.connected))
+        watch.unknown_ms = 0;
+    else if (!watch.unknown_ms)
+        watch.unknown_ms = clock_monotonic_ms();
     if (has_majority && json_object_size(limits) == json_object_size(m.connected)) {
         deletion_guard_set_limits(json_deep_copy(limits), true);
         json_decref(watch.limits);
@@ -192,7 +205,7 @@ static void compare_nodes(UNUSED struct job *job)
     struct conf      *conf = broker_conf(b);
     bool              is_described = digests_describe(conf);
     json_t           *own = digests_own(b), *answers = elsewhere_ask_all(b, (struct view){ request, sizeof(request) });
-    json_t           *differing = compare_answers(b, own, answers);
+    json_t           *differing = compare_answers(b, conf, own, answers);
     struct conf      *latest = broker_conf(b);
     bool              is_known = differing && is_described && conf == latest;
 
@@ -216,6 +229,7 @@ struct job *agreement_due(struct broker *b)
     if (!b->state || !b->state->membership)
         return NULL;
     membership_each(b->state->membership, add_member, &m);
+    m.signature += membership_level(b->state->membership);
     if (m.signature != watch.members) {
         watch.members = m.signature;
         watch.has_news = true;
@@ -227,6 +241,8 @@ struct job *agreement_due(struct broker *b)
         watch.quick_rounds = QUICK_ROUNDS;
     else if (clock_monotonic_ms() < watch.due_ms)
         return NULL;
+    if (watch.has_news) /* a node that has just connected may be slow to answer */
+        deletion_guard_set_limits(json_deep_copy(watch.limits), false);
     watch.has_news = false;
     watch.version = digests_version();
     watch.due_ms = clock_monotonic_ms() + EVERY_MS;

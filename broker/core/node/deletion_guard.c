@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/node_state.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/os/store_clock.h"
 
 static pthread_mutex_t         lock = PTHREAD_MUTEX_INITIALIZER;
@@ -14,6 +15,14 @@ static json_t *differing_parts GUARDED_BY(lock);
 static json_t *peer_limits     GUARDED_BY(lock);
 static atomic_bool             has_all_limits;
 static struct broker          *cluster_node; /* NULL on a single node */
+static json_t *rule_requests   GUARDED_BY(lock); /* { ID: monotonic time of its end } */
+
+enum { REQUEST_MS = 60000 };
+
+static struct {
+    const char   *name;
+    atomic_ullong agreed_ms; /* store time */
+} queue_sections[] = { [QUEUES_OF_ACTIONS] = { .name = "actions" }, [QUEUES_OF_FEDERATION] = { .name = "federation" } };
 
 static bool is_part_of(const char *part, const char *section)
 {
@@ -22,19 +31,27 @@ static bool is_part_of(const char *part, const char *section)
     return strncmp(part, section, len) == 0 && (part[len] == '\0' || part[len] == '.');
 }
 
-bool deletion_is_agreed(const struct broker *b, const struct conf *conf, const char *section)
+static bool has_section(json_t *parts, const char *section)
 {
     const char *part;
     json_t     *value;
-    bool        is_agreed;
+
+    json_object_foreach(parts, part, value) {
+        if (is_part_of(part, section) || is_part_of(section, part))
+            return true;
+    }
+    return false;
+}
+
+bool deletion_is_agreed(const struct broker *b, const struct conf *conf, const char *section)
+{
+    bool is_agreed;
 
     assert(conf && section);
     if (!b->state || !b->state->membership)
         return true;
     (void)pthread_mutex_lock(&lock);
-    is_agreed = conf == compared;
-    json_object_foreach(differing_parts, part, value)
-        is_agreed &= !is_part_of(part, section) && !is_part_of(section, part);
+    is_agreed = conf == compared && !has_section(differing_parts, section);
     (void)pthread_mutex_unlock(&lock);
     return is_agreed;
 }
@@ -53,17 +70,48 @@ bool deletion_is_due(const struct broker *b, const struct conf *conf, const char
     return deletion_is_agreed(b, conf, section) && deletion_grace_is_over(b, conf, since_ms);
 }
 
-bool deletion_limits_apply(const char *section)
+bool deletion_limits_apply(enum limited_queues queues)
 {
     struct conf *conf;
-    bool         is_agreed;
+    bool         apply;
 
-    if (!cluster_node || disk_reserve_is_short(&cluster_node->state->disk->reserve))
+    if (!cluster_node)
         return true;
     conf = broker_conf(cluster_node);
-    is_agreed = deletion_is_agreed(cluster_node, conf, section);
+    apply = deletion_is_agreed(cluster_node, conf, queue_sections[queues].name) ||
+            deletion_grace_is_over(cluster_node, conf, atomic_load(&queue_sections[queues].agreed_ms));
     conf_unref(conf);
-    return is_agreed;
+    return apply;
+}
+
+void deletion_request_for_rule(struct view id)
+{
+    json_int_t  now_ms = (json_int_t)clock_monotonic_ms();
+    const char *key;
+    json_t     *until_ms;
+    void       *next;
+
+    (void)pthread_mutex_lock(&lock);
+    if (!rule_requests)
+        rule_requests = json_object();
+    json_object_foreach_safe(rule_requests, next, key, until_ms)
+    {
+        if (json_integer_value(until_ms) < now_ms)
+            (void)json_object_del(rule_requests, key);
+    }
+    (void)json_object_setn_new(rule_requests, id.p, id.len, json_integer(now_ms + REQUEST_MS));
+    (void)pthread_mutex_unlock(&lock);
+}
+
+bool deletion_take_request_for_rule(const char *id)
+{
+    uint64_t until_ms;
+
+    (void)pthread_mutex_lock(&lock);
+    until_ms = (uint64_t)json_integer_value(json_object_get(rule_requests, id));
+    (void)json_object_del(rule_requests, id);
+    (void)pthread_mutex_unlock(&lock);
+    return clock_monotonic_ms() < until_ms;
 }
 
 uint64_t deletion_limit(const char *name, const char *subject, uint64_t own)
@@ -97,6 +145,10 @@ void deletion_guard_set_sections(struct conf *conf, json_t *differing)
     json_decref(differing_parts);
     compared = conf;
     differing_parts = differing;
+    for (size_t i = 0; differing && i < ARRAY_LEN(queue_sections); i++) {
+        if (!has_section(differing, queue_sections[i].name))
+            atomic_store(&queue_sections[i].agreed_ms, store_clock_ms());
+    }
     (void)pthread_mutex_unlock(&lock);
 }
 
@@ -112,6 +164,8 @@ void deletion_guard_set_limits(json_t *by_node, bool is_complete)
 void deletion_guard_start(struct broker *b)
 {
     cluster_node = b->state && b->state->membership ? b : NULL;
+    for (size_t i = 0; i < ARRAY_LEN(queue_sections); i++)
+        atomic_store(&queue_sections[i].agreed_ms, store_clock_ms());
 }
 
 /* The limits stay, because workers may still be applying them. */

@@ -11,7 +11,7 @@
  */
 #include <jansson.h>
 
-#include "broker/lib/base/base.h"
+#include "broker/lib/base/view.h"
 
 struct broker;
 struct conf;
@@ -23,8 +23,13 @@ bool deletion_is_agreed(const struct broker *b, const struct conf *conf, const c
 bool deletion_grace_is_over(const struct broker *b, const struct conf *conf, uint64_t since_ms);
 /* Both: data that a change of `section` has made unusable at `since_ms` is to be deleted now. */
 bool deletion_is_due(const struct broker *b, const struct conf *conf, const char *section, uint64_t since_ms);
-/* The queue limits in `section` may drop messages: the nodes agree on the settings in force, or the disk is short. */
-bool deletion_limits_apply(const char *section);
+/* Size limits may drop messages: the nodes agree on the queues' section, or the grace period since they last did is over. */
+enum limited_queues { QUEUES_OF_ACTIONS, QUEUES_OF_FEDERATION };
+bool deletion_limits_apply(enum limited_queues queues);
+
+/* An operator is about to delete the rule, so its state gets no grace period. A request lasts for a minute, or until it is taken. */
+void deletion_request_for_rule(struct view id);
+bool deletion_take_request_for_rule(const char *id);
 
 /* The largest of `own` and the values that other nodes have reported for a limit of agreement.c. `subject` is a zone or a
  * queue, or NULL. UINT64_MAX is no limit. */

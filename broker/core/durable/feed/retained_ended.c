@@ -125,13 +125,21 @@ static void tell_log(struct worker *w, struct view topics)
     free(commands);
 }
 
+/* Then the node with the longest interval ends the messages. */
+static bool others_may_keep_longer(struct retained_life life)
+{
+    const char *limit = life.overrides ? "retainer.msg_expiry_interval_override" : "retainer.msg_expiry_interval";
+
+    return life.ms > 0 && (!deletion_limits_are_known() || deletion_limit(limit, NULL, life.ms) > life.ms);
+}
+
 void retained_ended_tick(struct worker *w)
 {
     struct buffer due;
 
     if (w->broker->durable && !node_state_all_know(w->broker->state, LINK_FEATURE_RETAINED_ENDS))
         return;
-    if (life_of(&w->conf->retainer).ms > 0 && !deletion_is_agreed(w->broker, w->conf, "retainer"))
+    if (others_may_keep_longer(life_of(&w->conf->retainer)))
         return;
     due = take_due();
     if (w->broker->durable && w->conf->retainer.backend.storage_type == CONF_RETAINER_DISC && buffer_len(&due) > 0)
