@@ -1,8 +1,8 @@
 /*
  * orphans.c - the input queues that this node leads, and whose rule does not run here.
  *
- * A rule that is disabled or invalid keeps its state, which gets a record of the pause. A rule that is deleted while it runs loses
- * its state at once. Any other queue goes after an hour without input: the rule may be back soon, or may run on other nodes.
+ * A rule that is disabled or invalid keeps its state, which gets a record of the pause. A rule that an operator deletes loses
+ * its state at once. One that has only left the settings keeps it for the grace period, and while it may run on other nodes.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,25 +11,28 @@
 #include "bridge/rules/stateful/owner_parts.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/node/deletion_guard.h"
+#include "broker/core/node/health.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "cluster/consensus/cluster.h"
 
 enum {
     PAUSE_MARGIN_MS = 1000,    /* a rule stops a moment before its owner notices */
     SETTLE_MS = 3000,          /* for the settings of all nodes to agree */
     ALARM_MS = 10000,          /* since the last input */
-    FORGET_MS = 3600 * 1000,
 };
 
 struct orphan {
     struct orphan *next;
     struct sink   *sink;
     uint64_t       found_ms, changed_ms;    /* monotonic */
+    uint64_t       used_ms;                 /* store time: it last got input, or had its rule in the settings */
     uint64_t       waiting;
     bool           is_paused, has_alarm, is_seen;
 };
@@ -104,7 +107,7 @@ static void delete_queue(struct worker *w, struct sink *sink)
 
 void orphan_leave(struct worker *w, struct sink *queue)
 {
-    if (is_idle(queue))
+    if (is_idle(queue) || !deletion_take_request_for_rule(rule_id_of(queue)))
         orphan_note_pause(w, queue, 0);
     else
         delete_queue(w, queue);
@@ -149,7 +152,10 @@ static void watch_orphan(struct worker *w, struct sink *sink, uint64_t waiting)
         orphan_note_pause(w, sink, now_ms - o->found_ms);
     }
     set_alarm(o, o->changed_ms > o->found_ms + ALARM_MS && now_ms - o->changed_ms < ALARM_MS);
-    if (now_ms - o->changed_ms >= FORGET_MS && !is_idle(sink))
+    if (o->changed_ms == now_ms || is_idle(sink) || health_is_starting(NULL))
+        o->used_ms = store_clock_ms();
+    else if (deletion_take_request_for_rule(rule_id_of(sink)) ||
+             (o->is_paused && deletion_is_due(w->broker, w->conf, "rule_engine", o->used_ms)))
         delete_queue(w, sink);
 }
 

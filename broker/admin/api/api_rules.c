@@ -7,6 +7,7 @@
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/queries/ask.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/queries/notices.h"
 #include "broker/admin/queries/together.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/core/broker.h"
@@ -326,7 +327,12 @@ static void remove_one(struct call *c)
 
 void api_rules_add(struct call *c) { settings_change(c, create); }
 void api_rule_change(struct call *c) { settings_update(c, show_rule, change); }
-void api_rule_delete(struct call *c) { settings_change(c, remove_one); }
+
+void api_rule_delete(struct call *c)
+{
+    notices_rule_deletion(c, c->path[0]);
+    settings_change(c, remove_one);
+}
 
 /* ---- the engine ---- */
 

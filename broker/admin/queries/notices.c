@@ -3,6 +3,7 @@
  *
  *   kind1 index8 { shard2 index8 }  NOTICE_CHANGE, NOTICE_KEPT_MESSAGE
  *   kind1 username2 address2        NOTICE_LOGIN_FAILED, NOTICE_LOGIN_SUCCEEDED; little-endian
+ *   kind1 id                        NOTICE_RULE_DELETION
  */
 #include "broker/admin/queries/notices.h"
 
@@ -18,6 +19,7 @@
 #include "broker/admin/settings/shared_settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -224,6 +226,17 @@ static bool count_login(enum notice_kind kind, struct cursor *in)
     return true;
 }
 
+void notices_rule_deletion(struct call *c, struct view id)
+{
+    struct buffer notice = { 0 };
+
+    deletion_request_for_rule(id);
+    put_le(&notice, NOTICE_RULE_DELETION, 1);
+    buffer_append_view(&notice, id);
+    elsewhere_notify(c, buffer_view(&notice), FAILURE_TIMEOUT_MS(CONFIRM_MS), NULL);
+    buffer_fini(&notice);
+}
+
 static bool take_notice(struct broker *b, struct view notice)
 {
     struct cursor in = cursor_of(notice);
@@ -231,6 +244,10 @@ static bool take_notice(struct broker *b, struct view notice)
 
     if (kind == NOTICE_LOGIN_FAILED || kind == NOTICE_LOGIN_SUCCEEDED)
         return count_login((enum notice_kind)kind, &in);
+    if (kind == NOTICE_RULE_DELETION) {
+        deletion_request_for_rule(view_skip(notice, 1));
+        return true;
+    }
     if (kind == NOTICE_KEPT_MESSAGE) /* one that is retained only in memory has reached a worker ahead of this notice */
         return apply_change(b, &in) && question_pass_workers(b);
     return kind == NOTICE_CHANGE && apply_change(b, &in);

@@ -21,6 +21,7 @@ enum notice_kind {
     NOTICE_CHECK_SETTINGS, /* peer_check.h; answered with a JSON object, as are the next two */
     NOTICE_GET_DIGESTS,    /* digests.h */
     NOTICE_CHECK_LISTENER, /* listener_check.h */
+    NOTICE_RULE_DELETION,
 };
 
 /* Runs the route's handler, and then shares what it has changed in the tables and the shards. Connected nodes that do not confirm are
@@ -32,6 +33,8 @@ void notices_note_kept_message(void);
 void notices_login_failed(struct call *c, const char *username);
 /* Forgets the wrong passwords of the user and the request's address, on all nodes. */
 void notices_login_succeeded(struct call *c, const char *username);
+/* Calls deletion_request_for_rule() on all nodes. */
+void notices_rule_deletion(struct call *c, struct view id);
 
 /* Carries out another node's notice, and appends the answer. The byte 0: not in time, or it is of an unknown kind. */
 void notices_answer(struct broker *b, struct view notice, struct buffer *answer);

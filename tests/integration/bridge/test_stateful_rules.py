@@ -7,6 +7,7 @@ import pytest
 from support.mqtt.mqtt_raw import Client
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, action
 from support.nodes.federation_peers import Site, accepting, await_log, client, send_all
 from support.nodes.ports import free_port
@@ -15,6 +16,7 @@ from support.waiting import eventually
 
 HOUR_MS = 3600 * 1000
 COUNT = 'SELECT count(*) AS n, avg(payload.v) AS a FROM "plant/#" TIMESTAMP BY payload.ts GROUP BY TumblingWindow(hour, 1)'
+PREVIOUS = 'SELECT lag(payload.v) OVER () AS previous FROM "plant/#"'
 
 
 def republishing(sql, name="kpi"):
@@ -74,6 +76,43 @@ def test_a_result_says_what_it_lacks():
 
 
 @pytest.mark.slow
+def test_a_rule_that_leaves_the_settings_keeps_its_state_for_the_grace_period():
+    def rename(old, new):
+        b.write_conf(b.conf_file.read_text().replace(f"rules.{old} ", f"rules.{new} "))
+        ok(b, "conf", "reload")
+
+    def wait_hours(hours):
+        for seconds in (1, 1, 1, 1, hours * 3600, 1, 1):
+            b.advance_clock(seconds)
+
+    def previous_of(value):
+        with client(b, "reader", "out/kpi") as reader:
+            send(b, [value], 0)
+            return result(reader)["previous"]
+
+    with Broker("profile = secure\n" + republishing(PREVIOUS)) as b:
+        assert previous_of(1) is None
+        rename("kpi", "kip")
+        wait_hours(2)
+        rename("kip", "kpi")
+        assert previous_of(2) == 1
+        wait_hours(23)
+        assert "rule_state_deleted" not in b.log_text()
+        wait_hours(2)
+        await_log(b, "rule_state_deleted rule=kip")
+
+
+def test_deleting_a_rule_on_any_node_discards_its_state_at_once():
+    rule = {"id": "kpi", "sql": PREVIOUS, "actions": [{"function": "republish", "args": {"topic": "out", "payload": "${.}"}}]}
+    with Cluster(3, "profile = secure\nlog.console.level = info\n") as nodes, client(nodes[0], "reader", "out") as reader:
+        for count, node in enumerate(nodes, 1):
+            assert b" 201 " in node._ask_locally(b"POST /api/v5/rules", json.dumps(rule).encode())[0]
+            send(node, [count], 0)
+            assert result(reader) == {"previous": None}
+            assert b" 204 " in node._ask_locally(b"DELETE /api/v5/rules/kpi")[0]
+            eventually(lambda: sum(n.log_text().count("rule_state_deleted") for n in nodes) == count)
+
+
 def test_a_disabled_rule_keeps_its_state_and_marks_the_pause():
     sql = 'SELECT count(*) AS n FROM "plant/#" WHERE payload.v > 0 GROUP BY SessionWindow(second, 20)'
     with DataPath(republishing(sql) + "rule_engine.rules.kpi.enable = true\n" + republishing(
