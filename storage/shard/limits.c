@@ -2,6 +2,7 @@
 #include "storage/shard/limits.h"
 
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/qos0.h"
 #include "storage/shard/relimit.h"
 #include "storage/shard/shard_state.h"
 
@@ -78,6 +79,21 @@ uint64_t limits_lowest_cursor(struct shard *s, uint64_t fid)
     struct filter *f = filters_find(&s->filters, fid);
 
     return f ? filter_lowest_floor(f) : UINT64_MAX;
+}
+
+bool limits_drop_only_qos0(struct shard *s, uint64_t fid, uint64_t from, uint64_t to)
+{
+    const struct filter *f = filters_find(&s->filters, fid);
+
+    return f && f->has_qos0 &&
+           ((from == to && to == qos0_oldest(&s->filters, f)) || to <= qos0_floor_behind(&s->filters, f, 0));
+}
+
+bool limits_is_collection(struct shard *s, uint64_t fid)
+{
+    const struct filter *f = filters_find(&s->filters, fid);
+
+    return f && f->is_collection;
 }
 
 uint64_t limits_longest_pause_ms(const struct shard *s, uint64_t now_ms)

@@ -39,6 +39,9 @@ bool shard_has_garbage(const struct shard *s);
 bool shard_waits_for_time(const struct shard *s);
 /* Every reader of the filter is known to have passed this ordinal. UINT64_MAX: there is no such filter. */
 uint64_t limits_lowest_cursor(struct shard *s, uint64_t fid);
+/* The length limit drops these ordinals as QoS 0 messages, or has done so. Nothing is read. */
+bool limits_drop_only_qos0(struct shard *s, uint64_t fid, uint64_t from, uint64_t to);
+bool limits_is_collection(struct shard *s, uint64_t fid);
 /* The longest time without an entry, from the last checkpoint before this process began until now. */
 uint64_t limits_longest_pause_ms(const struct shard *s, uint64_t now_ms);
 /* Of the filters that the next limits_find_old() looks at, adds those to `fids` whose length is limited below `max_len`: relimit.h. */

@@ -3,6 +3,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/offline_drops.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/drops/unread_trims.h"
@@ -33,6 +34,7 @@
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/collection/collection_command.h"
 #include "storage/shard/filters.h"
+#include "storage/shard/limits.h"
 #include "storage/shard/placement.h"
 #include "storage/shard/shard.h"
 
@@ -161,6 +163,7 @@ static void on_filter_removed(void *owner, struct shard *s, uint64_t fid, struct
 {
     struct durable *d = owner;
 
+    harmless_trims_forget(shard_group(s), fid);
     durable_interest_removed(d, shard_group(s), fid, interest_of(d, s, name));
     interest_far_tell(d->interest, shard_group(s), ITEM_REMOVED, &(struct told_filter){ .fid = fid });
 }
@@ -304,10 +307,15 @@ static void on_group_ending(void *owner, struct shard *s, uint64_t fid)
     group_backlog_report(owner, s, fid);
 }
 
+static bool is_harmless_trim; /* from on_dropping() to the on_collection_dropped() that follows it */
+
 static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why)
 {
     struct durable *d = owner;
 
+    is_harmless_trim = atomic_load_explicit(&d->running, memory_order_acquire) && harmless_trims_note(s, fid, from, to);
+    if (limits_is_collection(s, fid))
+        return;
     unread_trims_note(d, s, fid, from, to, why);
     if (hook_delivery_dropped_is_watched() && durable_start_is_recorded(d, shard_group(s)))
         trimmed_keep(d->trimmed, s, fid, from, to);
@@ -327,7 +335,7 @@ static void on_collection_dropped(void *owner, struct shard *s, struct view text
 {
     struct durable *d = owner;
 
-    collection_upkeep_dropped(d->upkeep, shard_group(s), text, is_queue, why, count);
+    collection_upkeep_dropped(d->upkeep, shard_group(s), !is_harmless_trim, text, is_queue, why, count);
 }
 
 static void on_collection_has_news(void *owner, struct shard *s)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
@@ -112,6 +113,7 @@ static void remove_with_messages(struct session *s, const struct topic_filter *f
 {
     uint32_t dropped = s->dropped;
 
+    group_backlog_note_eviction(f);
     durable_unsubscribe(s, f, NULL, NULL);
     if (session_unsubscribe(s, f) == ST_OK && s->dropped != dropped && qos > 0 && session_is_persistent(s))
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = s->dropped - dropped, .reason = "access_withdrawn",

@@ -8,8 +8,8 @@
  * A loss counts in delivery.lost, and raises the alarm messages_lost with the next tick. The alarm lists receivers and reasons. It
  * outlasts restarts, and only an operator clears it. In a cluster, one node reports each loss.
  *
- * No losses are: what a client or an operator has asked for, such as Message Expiry, Clean Start or a kick; the ordinary trimming of
- * a stream; and the messages of a QoS 0 subscription.
+ * No losses are: what a client or an operator has asked for, such as Message Expiry, its own Session Expiry, Clean Start or a kick;
+ * the ordinary trimming of a stream; and messages or subscriptions of QoS 0.
  *
  * Threads    any.
  */

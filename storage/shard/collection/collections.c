@@ -85,6 +85,8 @@ void collection_trim(struct shard *s, struct filter *f, uint64_t n, enum trim_re
     uint64_t before = collection_message_count(s, f);
     uint64_t lost;
 
+    if ((is_queue || why == TRIM_QUOTA) && n > f->floor && s->events.dropping)
+        s->events.dropping(s->owner, s, f->fid, f->floor + 1, n, why);
     if (filter_is_last_value(f))
         last_values_trim(s, f, n);
     else

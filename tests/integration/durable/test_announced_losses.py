@@ -38,8 +38,8 @@ def unreachable_action(topic_filter):
         rule_engine.rules.r {{ sql = "SELECT * FROM \\"{topic_filter}\\"", actions = ["http:a"] }}\n"""
 
 
-def leave_subscribed(b, name, topic_filter, qos=1, version=5):
-    with come(b, name, version, properties=FOR_EVER) as c:
+def leave_subscribed(b, name, topic_filter, qos=1, version=5, expiry_s=0xFFFFFFFF):
+    with come(b, name, version, properties=[("session_expiry_interval", expiry_s)]) as c:
         assert c.subscribe(topic_filter, qos).codes == [qos]
         c.disconnect()
 
@@ -52,6 +52,15 @@ def fetch(b, name, count):
 def let_limits_act(b, rounds=8):
     for _ in range(rounds):
         b.advance_clock(1)
+
+
+def advance_until(b, check):
+    """Unlike hurry_until(), it moves the clocks of all nodes."""
+    def look():
+        b.advance_clock(5)
+        return check()
+
+    eventually(look)
 
 
 def reload_with(b, line):
@@ -77,7 +86,8 @@ def test_a_weekend_is_announced_for_every_kind_of_reader_until_an_operator_clear
         b.hurry_until(lambda: len(losses(b)) == 3)
         lost = losses(b)
         assert lost == {("historian", "retention"): 3, ("$share/g/shared", "retention"): 4, ("a subscriber of held", "retention"): 5}
-        assert metrics(b)["delivery.lost"] == get(b, "/monitor_current")["rejected_msg_count"] == 7
+        assert metrics(b)["delivery.lost"] == get(b, "/monitor_current")["lost_msg_count"] == 7
+        assert get(b, "/monitor_current")["rejected_msg_count"] == 0
         assert "backlog_old" not in alarms(b)
         ok(b, "clients", "kick", "stuck")    # its own report follows when it reads on or ends
         b.hurry_until(lambda: ("stuck", "retention") in losses(b))
@@ -184,7 +194,7 @@ def test_an_import_from_emqx_does_not_limit_durable_sessions(tmp_path):
 
 def test_a_limit_deletes_only_when_all_connected_nodes_have_it():
     lower = "durable_sessions.message_retention_period = 2s\nretainer.msg_expiry_interval = 2s\n"
-    lower += "actions.http.a.resource_opts.request_ttl = 2s\n"
+    lower += "actions.http.a.resource_opts { overflow = drop_oldest, max_buffer_records = 2 }\n"
     others = "durable_sessions.max_queue_len = 2\ndurable.storage_quota = 1B\nmqtt.session_expiry_interval = 1s\n"
     cluster = Cluster(3, SECURE + unreachable_action("plant/#"), make=lambda number, conf: Node(conf + (lower + others if number < 2 else "")))
     cluster.nodes[2].env["POD_REVISION"] = "next"
@@ -193,8 +203,9 @@ def test_a_limit_deletes_only_when_all_connected_nodes_have_it():
             return sum(metrics(node)[name] for node in nodes)
 
         leave_subscribed(nodes[2], "historian", "plant/#")
-        with come(nodes[0], "probe", keepalive=0):
-            eventually(lambda: get(nodes[0], "/clients/probe")["mqueue_max"] != 2)
+        for node in nodes[:2]:
+            with come(node, "probe", keepalive=0):
+                eventually(lambda: get(node, "/clients/probe")["mqueue_max"] != 2)
         leave_subscribed(nodes[0], "old", "plant/+", version=4)
         for i in range(12):
             send(nodes[2], f"plant/{i}", [b"x"], retain=True)
@@ -207,7 +218,78 @@ def test_a_limit_deletes_only_when_all_connected_nodes_have_it():
         assert get(nodes[2], "/actions/http:a/metrics")["metrics"]["dropped"] == 0
 
         reload_with(nodes[2], lower)
-        nodes[0].hurry_until(lambda: total("delivery.lost") == 24)
-        nodes[0].hurry_until(lambda: losses(nodes[1]) == {("historian", "retention"): 12, ("http:a", "expired"): 12})
+        nodes[0].hurry_until(lambda: total("delivery.lost") == 22)
+        nodes[0].hurry_until(lambda: losses(nodes[1]) == {("historian", "retention"): 12, ("http:a", "queue_full"): 10})
         ok(nodes[1], "alarms", "deactivate", "messages_lost")
         assert not losses(nodes[0])
+
+
+def test_the_limits_of_actions_apply_on_nodes_that_differ_for_ever():
+    conf = SECURE + unreachable_action("t") + """durable.deletion_grace_period = 1h
+        actions.http.a.resource_opts.request_ttl = 2s
+        actions.http.ring { connector = c, resource_opts { overflow = drop_oldest, max_buffer_records = 2 } }
+        rule_engine.rules.r.actions = ["http:a", "http:ring"]\n"""
+    with Cluster(3, conf, make=lambda number, text: Node(text + f"actions.http.a.description = n{number}\n")) as nodes:
+        send(nodes[0], "t", numbered(5))
+        nodes[0].hurry_until(lambda: losses(nodes[0]) == {("http:a", "expired"): 5})
+        nodes[0].advance_clock(HOUR)
+        nodes[0].hurry_until(lambda: losses(nodes[0]).get(("http:ring", "queue_full")) == 3)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_it(size):
+    conf = SECURE + "mqtt.max_session_expiry_interval = 2h\n"
+    with Cluster(size, conf) if size > 1 else Broker(conf) as started:
+        nodes = started if size > 1 else [started]
+        b = nodes[0]
+        for name, expiry_s in {"own": HOUR, "capped": DAY, "kicked": DAY, "fresh": DAY, "leaves": DAY}.items():
+            leave_subscribed(b, name, "t", expiry_s=expiry_s)
+            leave_subscribed(b, name, f"$share/{name}/t", expiry_s=expiry_s)
+        send(b, "t", numbered(3))
+        b.advance_clock(600)
+        ok(b, "clients", "kick", "kicked")
+        come(b, "fresh", clean=True).disconnect()
+        with come(b, "leaves", properties=[("session_expiry_interval", 60), ("receive_maximum", 1)]) as c:
+            c.unsubscribe("$share/leaves/t")
+        b.advance_clock(HOUR)
+        advance_until(b, lambda: sum(metrics(node)["delivery.dropped.no_member"] for node in nodes) >= 11 and "session_expired" in alarms(b))
+        b.advance_clock(HOUR)
+        advance_until(b, lambda: len(losses(b)) >= 2)
+        assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3}
+
+
+@pytest.mark.parametrize("limit", ["", "durable_sessions.max_queue_len = 2"])
+def test_dropped_messages_of_qos_0_or_past_their_expiry_are_no_loss(limit):
+    with Broker(SECURE + "mqtt.session_expiry_interval = 1h\n" + limit) as b:
+        queue = {"name": "q", "topic_filter": "t", "is_lastvalue": False, "data_retention_period": "1h"}
+        assert b" 200 " in b._ask_locally(b"POST /api/v5/queues", json.dumps(queue).encode())[0]
+        leave_subscribed(b, "historian", "t")
+        leave_subscribed(b, "member", "$share/g/t")
+        leave_subscribed(b, "old", "t", version=4)
+        with come(b, "writer", clean=True, properties=()) as writer:
+            for qos in (0, 1, 0, 0, 0, 1):
+                writer.publish("t", b"x", qos, properties=[("message_expiry_interval", 600)] if qos else [])
+        b.advance_clock(2 * HOUR)
+        b.hurry_until(lambda: "session_expired" in alarms(b) and metrics(b)["mq.dropped"])
+        b.advance_clock(DAY)
+        b.hurry_until(lambda: metrics(b)["delivery.dropped"] == 6 + 6 + 2)
+        let_limits_act(b, 35)
+        assert not losses(b)
+
+        send(b, "t", [b"x"], properties=[("message_expiry_interval", 7 * DAY)])
+        b.advance_clock(2 * DAY)
+        b.hurry_until(lambda: len(losses(b)) == 3)
+        assert losses(b) == {(name, "retention"): 1 for name in ("historian", "$share/g/t", "$queue/q")}
+
+
+def test_the_filter_of_a_kicked_client_loses_nothing_while_a_cluster_still_has_it():
+    with Cluster(3, SECURE + "durable_sessions.max_queue_len = 2") as nodes:
+        leave_subscribed(nodes[0], "kicked", "t")
+        with come(nodes[0], "reader", properties=FOR_EVER, keepalive=0) as reader:
+            reader.subscribe("t", 1)
+            ok(nodes[0], "clients", "kick", "kicked")
+            for text in numbered(5):
+                send(nodes[0], "t", [text])
+                assert reader.message().payload == text
+            let_limits_act(nodes[0], 35)
+        assert metrics(nodes[0])["durable.trimmed.queue_full"] > 0 and not losses(nodes[0])

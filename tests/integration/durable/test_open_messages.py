@@ -7,6 +7,7 @@ from support.nodes.broker import Broker, not_in_static_file
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
 from support.nodes.featured import client
+from support.nodes.login import metrics
 from support.overload.site import DURABLE, publish_all
 from support.waiting import eventually
 
@@ -118,6 +119,21 @@ def test_a_group_goes_on_and_keeps_it_through_a_crash(topic_filter, nodes, tmp_p
             with client(b, "reader", **DURABLE) as reader:
                 assert reader.message().payload == b"open"
                 assert_nothing_else(b, reader)
+
+
+@pytest.mark.slow
+def test_retention_counts_each_open_message_of_a_group_once():
+    with Broker(SECURE) as b, client(b, "reader", keepalive=0, **DURABLE) as reader:
+        reader.subscribe(f"$share/g/{TOPIC}", 1)
+        for payload in b"first", b"second":
+            leave_open(b, reader, payload)
+            b.advance_clock(4 * 3600)
+        pass_messages(b, reader, 34_000)
+        assert_nothing_else(b, reader)
+        for count, hours in (1, 17), (2, 4):
+            b.advance_clock(hours * 3600)
+            b.hurry_until(lambda: metrics(b)["durable.trimmed.retention"] == count)
+            assert metrics(b)["delivery.lost"] == count
 
 
 @pytest.mark.slow

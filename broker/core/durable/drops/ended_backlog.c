@@ -4,6 +4,8 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
@@ -20,6 +22,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
 
 enum { REPORTS_AT_ONCE = 64 };
 
@@ -33,11 +36,13 @@ struct report {
     struct session_place  next_rows;
     bool                  has_more_rows;
     bool                  has_expired;
+    bool                  is_imposed; /* the expiry */
+    bool                  has_loss;   /* a message was found that is not harmless to drop */
     uint16_t              shard;
     uint64_t              sid;
     uint64_t              head; /* of the current cursor's index, at its first read */
     uint64_t              count;
-    uint64_t              acknowledged; /* of these, for subscriptions of QoS 1 and 2 */
+    uint64_t              acknowledged; /* of these, for subscriptions of QoS 1 and 2, and not known to be harmless */
     unsigned              events;
     size_t                client_id_len;
     char                  client_id[];
@@ -48,6 +53,11 @@ static void ask_for_rows(struct report *r);
 static bool wants_events(const struct report *r)
 {
     return r->events < ENDED_BACKLOG_EVENTS_MAX && hook_delivery_dropped_is_watched();
+}
+
+static bool looks_for_loss(const struct report *r)
+{
+    return r->is_imposed && !r->has_loss && r->cursors.all[r->next_cursor].qos > 0;
 }
 
 /* Takes over the message. */
@@ -88,7 +98,7 @@ static void finish_report(struct report *r)
                 "messages_dropped reason=session_ended count=%llu clientid=\"%.*s\"",
                     (unsigned long long)r->count, (int)r->client_id_len, r->client_id);
     }
-    if (r->has_expired && r->acknowledged > 0)
+    if (r->is_imposed && r->acknowledged > 0)
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = r->acknowledged, .reason = "session_expired", .client_id = { r->client_id, r->client_id_len }));
     if (r->has_expired)
         expiry_alarm_note((struct view){ r->client_id, r->client_id_len }, r->count);
@@ -112,7 +122,7 @@ static void read_index(struct report *r, uint64_t from)
                                   .fid = c->name.fid,
                                   .from = from,
                                   .max_bytes = READ_BYTES,
-                                  .max_count = wants_events(r) ? READ_COUNT : 1,
+                                  .max_count = wants_events(r) || looks_for_loss(r) ? READ_COUNT : 1,
                                   .no_big = true,
                                   .done = on_read };
     log_feed_read(&r->read);
@@ -140,7 +150,7 @@ static void count_index(struct report *r, const struct stored_cursor *c, const s
     r->count += kept - gaps;
     r->acknowledged += c->qos > 0 ? kept - gaps : 0;
     if (trimmed > 0)
-        log_drop(c->qos > 0,
+        log_drop(c->qos > 0 && trimmed > gaps && !harmless_trims_cover(c->name.t, c->name.fid, read->from, first - 1),
                  REFUSAL_AT(DELIVERY, session_drop_counter(why), .count = trimmed, .reason = session_drop_name(why),
                             .client_id = { r->client_id, r->client_id_len }),
                  "messages_dropped reason=%s count=%llu clientid=\"%.*s\"", session_drop_name(why),
@@ -162,8 +172,13 @@ static void on_read(struct feed_read *read, struct worker *w)
         count_index(r, c, read);
     for (unsigned i = 0; i < read->count; i++) {
         const struct feed_message *fm = &read->messages[i];
+        bool is_open = w->durable && fm->n <= r->head && !stored_cursor_is_done(c, fm->n);
 
-        if (w->durable && fm->n <= r->head && !stored_cursor_is_done(c, fm->n) && wants_events(r))
+        if (is_open && c->qos > 0 && harmless_to_drop(fm->message))
+            r->acknowledged -= r->acknowledged > 0;
+        else
+            r->has_loss |= is_open && c->qos > 0;
+        if (is_open && wants_events(r))
             raise_event(r, message_ref(fm->message), "session_ended");
         message_unref(fm->message);
     }
@@ -175,7 +190,7 @@ static void on_read(struct feed_read *read, struct worker *w)
                         "session_ended");
         next++;
     }
-    if (w->durable && next > read->from && next <= r->head && wants_events(r)) {
+    if (w->durable && next > read->from && next <= r->head && (wants_events(r) || looks_for_loss(r))) {
         read_index(r, next);
         return;
     }
@@ -193,8 +208,13 @@ static void on_rows(struct far_question *q, struct worker *w)
     (void)w;
     stored_cursors_fini(&r->cursors);
     r->next_cursor = 0;
-    while (session_rows_next(&rows, &item) && item.kind == SESSION_HAS_SUBSCRIPTION)
+    while (session_rows_next(&rows, &item) && item.kind == SESSION_HAS_SUBSCRIPTION) {
+        struct topic_filter f;
+
+        if (r->is_imposed && topic_filter_parse(item.subscription.filter, &f))
+            group_backlog_note_eviction(&f);
         stored_cursors_add(&r->cursors, &item.subscription);
+    }
     r->has_more_rows = item.kind == SESSION_GOES_ON && !item.next.windows;
     r->next_rows = item.next;
     buffer_fini(&q->bytes);
@@ -208,7 +228,8 @@ static void ask_for_rows(struct report *r)
     far_ask(r->worker, &r->question);
 }
 
-static void queue_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id, bool has_expired)
+static void queue_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id, bool has_expired,
+                         bool is_imposed)
 {
     struct report *r;
 
@@ -219,6 +240,7 @@ static void queue_report(struct worker *w, uint16_t shard, uint64_t sid, struct 
     r->shard = shard;
     r->sid = sid;
     r->has_expired = has_expired;
+    r->is_imposed = is_imposed;
     r->client_id_len = client_id.len;
     if (client_id.len)
         memcpy(r->client_id, client_id.p, client_id.len);
@@ -230,17 +252,22 @@ static void queue_report(struct worker *w, uint16_t shard, uint64_t sid, struct 
 
 void ended_backlog_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id)
 {
-    queue_report(w, shard, sid, client_id, false);
+    queue_report(w, shard, sid, client_id, false, false);
 }
 
-void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w)
+bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t version, uint32_t expiry_s)
+{
+    return version != MQTT_5_0 || expiry_s >= zone->mqtt.max_session_expiry_interval / 1000;
+}
+
+void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w, bool is_imposed)
 {
     struct cursor      c = cursor_of(view_skip(buffer_view(&expire->commands), COMMAND_HEAD + 1));
     struct session_ref ended;
     bool               force;
 
     if (durable_applied(expire) && expire->answer.value != 0 && expire_get(&c, &ended, &force))
-        queue_report(w, expire->proposal.group, expire->answer.value, ended.client_id, true);
+        queue_report(w, expire->proposal.group, expire->answer.value, ended.client_id, true, is_imposed);
 }
 
 void ended_backlog_stop(struct worker *w)

@@ -11,6 +11,7 @@
  */
 #include "broker/lib/base/view.h"
 
+struct conf_zone;
 struct durable_request;
 struct worker;
 
@@ -19,6 +20,8 @@ enum { ENDED_BACKLOG_EVENTS_MAX = 1000 };
 /* client_id is copied, and may be empty. */
 void ended_backlog_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id);
 /* The same for the answer to an EXPIRE of a session whose time is over. A backlog also raises the alarm session_expired. */
-void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w);
+void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w, bool is_imposed);
+/* The settings have chosen the interval, not the client. Only then is the backlog a loss. */
+bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t version, uint32_t expiry_s);
 /* The worker stops: sessions that wait for their turn are left to the next start. */
 void ended_backlog_stop(struct worker *w);

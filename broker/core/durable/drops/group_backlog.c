@@ -4,11 +4,15 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/message_loss.h"
@@ -16,11 +20,15 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/backlog_scan.h"
 #include "storage/shard/shard.h"
 
-enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000 };
+enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000, EVICTION_SLOTS = 1024 };
+enum { EVICTION_MS = 3600000 }; /* a cluster ends a group only after two rounds of durable_audit.c */
+
+static atomic_ullong evicted_until_ms[EVICTION_SLOTS]; /* monotonic, by the hash of the group's filter */
 
 struct backlog {
     struct group_state state;
@@ -56,14 +64,15 @@ static void raise_events(struct worker *w, void *arg)
     free(b);
 }
 
-static uint64_t count_open(const struct group_state *state, uint64_t from, uint64_t head)
+/* From the floor of the index up to `head`. */
+static uint64_t count_open(const struct group_state *state, uint64_t head)
 {
-    uint64_t count = head >= from ? head - from + 1 : 0;
+    uint64_t from = state->base + 1, count = head >= from ? head - from + 1 : 0;
 
     for (uint64_t n = from; n <= head && n <= state->base + GROUP_AHEAD; n++)
         count -= group_state_is_done(state, n);
     for (unsigned i = 0; i < state->straggler_count; i++)
-        count += state->stragglers[i] < from;
+        count += state->stragglers[i] < from && state->stragglers[i] <= head;
     return count;
 }
 
@@ -77,19 +86,36 @@ void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uin
 
     if (!shard_group_state(s, fid, &state) || !shard_find_filter(s, fid, &wants, &name))
         return;
-    count = count_open(&state, max_u64(from, state.base + 1), to);
+    count = count_open(&state, to);
     if (count > 0)
-        log_drop(wants & WANTS_QOS12,
+        log_drop(wants & WANTS_QOS12 && !harmless_trims_cover(shard_group(s), fid, from, to),
                  REFUSAL_AT(DELIVERY, session_drop_counter(drop), .count = count, .reason = session_drop_name(drop),
                             .topic = name.text),
                  "messages_dropped reason=%s count=%llu topic=\"%.*s\"", session_drop_name(drop),
                  (unsigned long long)count, VIEW_ARG(name.text));
 }
 
-/* The shard does not know why the last member has left. One that unsubscribes under traffic leaves only new messages behind. */
-static bool has_waited(struct shard *s, uint64_t fid)
+static atomic_ullong *eviction_of(const struct topic_filter *f)
 {
-    return backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
+    return &evicted_until_ms[(hash_view(f->group) + 3 * hash_view(f->filter)) % EVICTION_SLOTS];
+}
+
+void group_backlog_note_eviction(const struct topic_filter *f)
+{
+    if (f->kind == FILTER_SHARED)
+        atomic_store(eviction_of(f), clock_monotonic_ms() + EVICTION_MS);
+}
+
+/* Only the node that has evicted a member knows why the group ends. Where that node may lack the shard, the leader goes by the age
+ * of the backlog: a member that unsubscribes under traffic leaves only new messages behind. */
+static bool reports_loss(const struct durable *d, struct shard *s, uint64_t fid, struct view text)
+{
+    struct topic_filter f;
+
+    if (d->broker->state->partial)
+        return cluster_leads(d->cluster, shard_group(s)) &&
+               backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
+    return topic_filter_parse(text, &f) && clock_monotonic_ms() < atomic_load(eviction_of(&f));
 }
 
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
@@ -100,19 +126,20 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
     uint64_t           floor, head, count;
     uint8_t            wants;
 
-    if (!atomic_load_explicit(&d->serving, memory_order_acquire) || !cluster_leads(d->cluster, shard_group(s)))
+    if (!atomic_load_explicit(&d->serving, memory_order_acquire))
         return;
     if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) ||
         !shard_find_filter(s, fid, &wants, &name))
         return;
-    count = count_open(&state, max_u64(floor, state.base) + 1, head);
-    if (count == 0)
+    count = count_open(&state, head);
+    if (count > 0 && reports_loss(d, s, fid, name.text) && !harmless_range(s, fid, floor + 1, head))
+        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = "no_member", .topic = name.text));
+    if (count == 0 || !cluster_leads(d->cluster, shard_group(s)))
         return;
-    log_drop(has_waited(s, fid),
-             REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",
-                        .topic = name.text),
-             "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
-             VIEW_ARG(name.text));
+    log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",
+                           .topic = name.text),
+                "messages_dropped reason=no_member count=%llu topic=\"%.*s\"", (unsigned long long)count,
+                VIEW_ARG(name.text));
     if (!hook_delivery_dropped_is_watched())
         return;
     b = mem_zalloc(sizeof(*b));

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
@@ -43,7 +44,7 @@ struct loss {
     struct loss           *next;
     struct offline_drops  *walk;
     uint32_t               counts[SESSION_DROPS];
-    uint32_t               losses[SESSION_DROPS]; /* of these, the ones that are not known to be QoS 0 */
+    uint32_t               losses[SESSION_DROPS]; /* of these, the ones that are not known to be harmless */
     uint32_t               total;
     struct buffer          events; /* of struct drop; only while somebody watches */
     struct buffer          client_id, username;
@@ -140,7 +141,6 @@ static void record_drop(struct review *r, struct stored_cursor *c, uint64_t n, e
 {
     stored_cursor_mark(c, n);
     r->loss->counts[why]++;
-    r->loss->losses[why] += c->qos > 0;
     r->loss->total++;
     if (m)
         buffer_append(&r->loss->events, &(struct drop){ m, why }, sizeof(struct drop));
@@ -153,7 +153,8 @@ static void pass_trimmed(struct review *r, struct stored_cursor *c)
     struct shard *s = index_of(r, c, &floor, &head);
 
     for (uint64_t n = c->base + 1; s && n <= min_u64(floor, c->base + STORED_CURSOR_REACH); n++) {
-        struct message *m = NULL;
+        enum session_drop why = durable_drop_of_trim(shard_trimmed_by(s, c->name.fid));
+        struct message   *m = NULL;
 
         if (r->loss->total == DROPS_MAX)
             return;
@@ -161,7 +162,8 @@ static void pass_trimmed(struct review *r, struct stored_cursor *c)
             continue;
         if (hook_delivery_dropped_is_watched())
             m = trimmed_message(r->walk->durable->trimmed, c->name.t, c->name.fid, n, view_of(c->filter));
-        record_drop(r, c, n, durable_drop_of_trim(shard_trimmed_by(s, c->name.fid)), m);
+        record_drop(r, c, n, why, m);
+        r->loss->losses[why] += c->qos > 0 && !harmless_trims_cover(c->name.t, c->name.fid, n, n);
     }
 }
 
@@ -257,7 +259,7 @@ static void drop_excess(struct review *r, uint32_t limit)
         if (backlog > kept && r->loss->total < DROPS_MAX && (c->is_qos0 || c->time_ms <= complete_until_ms)) {
             record_drop(r, c->cursor, c->n, DROP_QUEUE_FULL,
                         hook_delivery_dropped_is_watched() ? message_ref(c->message) : NULL);
-            r->loss->losses[DROP_QUEUE_FULL] -= c->is_qos0 && c->cursor->qos > 0;
+            r->loss->losses[DROP_QUEUE_FULL] += c->cursor->qos > 0 && !harmless_to_drop(c->message);
             backlog--;
         }
         message_unref(c->message);

@@ -4,10 +4,13 @@
 #include <stdio.h>
 
 #include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/lib/base/message_loss.h"
 #include "cluster/consensus/cluster.h"
+#include "storage/shard/backlog_scan.h"
+#include "storage/shard/client/client_shard.h"
 #include "storage/shard/limits.h"
 #include "storage/shard/shard.h"
 
@@ -49,8 +52,22 @@ void unread_trims_note(const struct durable *d, struct shard *s, uint64_t fid, u
     to = min_u64(to, head);
     if (name.kind == KIND_SHARED)
         group_backlog_report_trim(s, fid, from, to, why);
-    else if (wants & WANTS_QOS12 && from == floor + 1) /* else a full queue gives up a QoS 0 message */
+    else if (wants & WANTS_QOS12 && !harmless_trims_cover(shard_group(s), fid, from, to))
         watch_trim((struct trim){ .fid = fid, .after = floor, .to = to, .later_to = to, .why = why, .shard = shard_group(s) });
+}
+
+/* In a cluster, the cursor of a reader that has left stays in the topic shard for a minute or more. */
+static bool has_reader_behind(const struct durable *d, const struct trim *t)
+{
+    uint64_t reported;
+    uint16_t c;
+
+    for (unsigned i = 0; backlog_reader_shard(d->shards[t->shard], t->fid, i, &c); i++) {
+        if (c >= d->placement.shards || !durable_has(d, c) ||
+            (client_reads(shard_client(d->shards[c]), t->shard, t->fid, &reported) && reported < t->to))
+            return true;
+    }
+    return false;
 }
 
 static void announce_if_unread(struct shard *s, const struct trim *t)
@@ -73,7 +90,7 @@ void unread_trims_tick(const struct durable *d)
 
         if (++t->ticks < WAIT_TICKS)
             continue;
-        if (durable_has(d, t->shard))
+        if (durable_has(d, t->shard) && has_reader_behind(d, t))
             announce_if_unread(d->shards[t->shard], t);
         t->after = t->to;
         t->to = t->later_to;

@@ -154,6 +154,8 @@ static void take_due(void *arg, enum client_due what, struct view client_id, con
     f = found_new(round->shard, client_id, row);
     if (what == DUE_WILL)
         f->will = row_will_new(round->shard, client_id, row);
+    else
+        buffer_append_view(&f->attributes, row->attributes);
     f->next = round->found;
     round->found = f;
 }
@@ -163,6 +165,7 @@ struct expiry {
     struct due_round      *round;
     char                  *client_id;
     bool                   had_interval;    /* else its client wanted it to end */
+    bool                   is_imposed;
 };
 
 static void expired(struct durable_request *r, struct worker *w)
@@ -174,7 +177,7 @@ static void expired(struct durable_request *r, struct worker *w)
         hook_session_terminated(w, view_of(x->client_id), "expired");
     }
     if (x->had_interval)
-        ended_backlog_report_expiry(r, w);
+        ended_backlog_report_expiry(r, w, x->is_imposed);
     else
         durable_ended_done(r, w);
     finish_due_item(x->round);
@@ -203,7 +206,10 @@ static void open_due(struct letter *l, void *owner)
             row_will_publish_due(w, f->will, finish_due_item, round);
         } else {
             struct expiry *x = mem_zalloc(sizeof(*x));
+            char          *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
 
+            x->is_imposed = ended_backlog_expiry_is_imposed(conf_zone_find(w->conf, zone), f->version, f->expiry_s);
+            free(zone);
             x->round = round;
             x->client_id = mem_strndup(ref.client_id);
             x->had_interval = f->expiry_s > 0;

@@ -5,6 +5,7 @@
 
 #include "broker/core/backup/restored_commands.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
@@ -555,7 +556,8 @@ static void report_skipped(const struct durable_cursor *c)
         s->dropped++;
     else
         session_add_drops(s, why, 1);
-    log_drop(!c->sub->sub || subscription_options(c->sub->sub).qos > 0,
+    log_drop((!c->sub->sub || subscription_options(c->sub->sub).qos > 0) &&
+                 !harmless_trims_cover(c->shard, c->fid, c->next, c->next),
              REFUSAL_AT(DELIVERY, is_damaged ? METRIC_DELIVERY_DROPPED_DAMAGED : session_drop_counter(why),
                         .reason = reason, .client_id = session_client_id(s)),
              "message_dropped reason=%s clientid=\"%.*s\"", reason, VIEW_ARG(session_client_id(s)));

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/queue_limit.h"
 #include "broker/core/hook.h"
@@ -328,7 +329,7 @@ static void report_drop(const struct durable_cursor *c, struct message *m)
 
     hook_delivery_dropped(s, m, "queue_full");
     session_add_drops(s, DROP_QUEUE_FULL, 1);
-    log_drop(m->qos > 0 && subscription_options(c->sub->sub).qos > 0,
+    log_drop(!harmless_to_drop(m) && (!c->sub->sub || subscription_options(c->sub->sub).qos > 0),
              REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_QUEUE_FULL, .reason = "queue_full",
                         .client_id = session_client_id(s), .topic = message_topic(m)),
              "message_dropped reason=queue_full clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),

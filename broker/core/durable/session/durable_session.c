@@ -531,7 +531,7 @@ bool durable_reports_expiry(const struct session *s)
     return s->durable && reports_expiry(s->durable);
 }
 
-static void expired_done(struct session_request *r, struct worker *w)
+static void report_expiry(struct session_request *r, struct worker *w, bool is_imposed)
 {
     struct cursor      command = cursor_of(view_skip(buffer_view(&r->request.commands), COMMAND_HEAD + 1));
     struct session_ref ended;
@@ -541,8 +541,11 @@ static void expired_done(struct session_request *r, struct worker *w)
         metric_inc(METRIC_SESSION_TERMINATED);
         hook_session_terminated(w, ended.client_id, "expired");
     }
-    ended_backlog_report_expiry(&r->request, w);
+    ended_backlog_report_expiry(&r->request, w, is_imposed);
 }
+
+static void expired_done(struct session_request *r, struct worker *w) { report_expiry(r, w, false); }
+static void imposed_expiry_done(struct session_request *r, struct worker *w) { report_expiry(r, w, true); }
 
 /* Its will goes into the log first: the row ends when that is done (durable_away.c). */
 static void end_rows(struct durable_session *ds, bool has_expired)
@@ -556,6 +559,8 @@ static void end_rows(struct durable_session *ds, bool has_expired)
     }
     ref = durable_ref(ds);
     r = session_request_new(ds, has_expired ? expired_done : ended_done);
+    if (has_expired && ended_backlog_expiry_is_imposed(ds->session->zone, ds->session->version, ds->session->expiry_s))
+        r->done = imposed_expiry_done;
     expire_put(durable_command(&r->request), &ref, true);
     session_request_send(r);
 }

@@ -342,8 +342,8 @@ static void raise_drop_alarm(struct view name, bool is_queue, const char *reason
                  message);
 }
 
-void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, struct view text, bool is_queue,
-                               enum trim_reason why, uint64_t count)
+void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, bool is_loss, struct view text,
+                               bool is_queue, enum trim_reason why, uint64_t count)
 {
     static const char *const reasons[TRIM_REASONS] = {
         [TRIM_RETENTION] = "its retention period",
@@ -357,7 +357,7 @@ void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, stru
     if (!atomic_load_explicit(&u->durable->running,
                               memory_order_acquire)) /* the log is replayed: it was counted before */
         return;
-    if (cluster_leads(u->durable->cluster, shard))
+    if (is_loss && cluster_leads(u->durable->cluster, shard))
         count_loss(name_in_index(text, is_queue), is_queue, why, count);
     metric_add(is_queue ? METRIC_MQ_DROPPED : METRIC_STREAMS_DROPPED_QUOTA, (long long)count);
     log_refusal(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = reasons[why], .client_id = text,

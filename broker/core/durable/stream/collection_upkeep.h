@@ -26,5 +26,5 @@ void collection_upkeep_tick(struct collection_upkeep *u, struct worker *w);
 
 /* Events of a shard. Thread: state. */
 void collection_upkeep_news(struct collection_upkeep *u, uint16_t shard);
-void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, struct view text, bool is_queue,
-                               enum trim_reason why, uint64_t count);
+void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, bool is_loss, struct view text,
+                               bool is_queue, enum trim_reason why, uint64_t count);
