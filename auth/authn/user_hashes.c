@@ -81,10 +81,10 @@ static bool is_self_describing(enum conf_password_hash_name name)
 /* A hash must never count as its own plain password. */
 static bool may_be_plain(const struct conf_password_hash *how, const struct user *u)
 {
-    if (u->salt.len > 0)
-        return how->salt_position != CONF_SALT_DISABLE;
+    bool uses_salt = u->salt.len > 0 && how->salt_position != CONF_SALT_DISABLE;
+
     return !is_self_describing(algorithm_by_form(u->hash)) &&
-           !(is_hex(u->hash) && u->hash.len >= SHORTEST_DIGEST_DIGITS);
+           (uses_salt || !is_hex(u->hash) || u->hash.len < SHORTEST_DIGEST_DIGITS);
 }
 
 struct search {
@@ -109,9 +109,11 @@ void user_hashes_find(const struct conf_password_hash *configured, struct user_s
 {
     enum conf_password_hash_name form = algorithm_by_form(u->hash);
     bool                         is_digest = form != CONF_HASH_PLAIN && !is_self_describing(form);
+    /* Without a salt, a hash cannot be told from a plain password that looks like one. */
+    bool is_ruled_out = configured->name == CONF_HASH_PLAIN && u->salt.len > 0 && !may_be_plain(configured, u);
 
     out->count = 0;
-    if (!is_self_describing(configured->name))
+    if (!is_self_describing(configured->name) && !is_ruled_out)
         out->items[out->count++] = *configured;
     if (is_self_describing(form))
         out->items[out->count++] = (struct conf_password_hash){ .name = form };

@@ -47,6 +47,20 @@ def test_imported_hashes_survive_a_corrected_algorithm_and_a_new_one():
             assert api.put(PATH, DATABASE | {"password_hash_algorithm": algorithm}).status == 204 and code(b, "u", "pw") == 0
 
 
+def test_a_salted_hash_is_no_plain_password():
+    digest, bcrypt = hashlib.sha256(b"spw").hexdigest(), "$2b$05$" + "e" * 53
+    rows = [{"user_id": "u", "salt": "s", "password_hash": digest}, {"user_id": "v", "salt": bcrypt[:29], "password_hash": bcrypt}]
+    with Broker(SECURE) as b:
+        api = admin(b)
+        assert api.post("/authentication", DATABASE).status == 200
+        assert api.post(PATH + "/import_users", rows, type="hash").json["success"] == 2
+        for name, position in ("plain", "prefix"), ("sha256", "suffix"), ("plain", "disable"):
+            assert api.put(PATH, DATABASE | {"password_hash_algorithm": {"name": name, "salt_position": position}}).status == 204
+            assert api.post(PATH + "/users", {"user_id": position, "password": digest}).status == 201
+            assert code(b, "u", "pw") == code(b, position, digest) == 0
+            assert code(b, "u", digest) != 0 and code(b, "v", bcrypt[29:]) != 0
+
+
 def test_scram_keeps_its_algorithm_while_it_has_users():
     scram, path = {"mechanism": "scram", "backend": "built_in_database"}, "/authentication/scram:built_in_database"
     with Broker(SECURE) as b:
