@@ -279,12 +279,14 @@ static void on_answer(void *arg, enum auth_review answer)
 
 /* ---- connected clients ---- */
 
+static bool is_about_to_be_closed(const struct connection *c)
+{
+    return client_info_expires(c->client) != 0 && client_info_expires(c->client) <= clock_unix_ms();
+}
+
 static bool is_subject_to_rules(const struct connection *c)
 {
-    uint64_t expires_ms = client_info_expires(c->client);
-    bool     is_about_to_be_closed = expires_ms != 0 && expires_ms <= clock_unix_ms();
-
-    if (c->client->is_site || c->client->is_partial || is_about_to_be_closed)
+    if (c->client->is_site || c->client->is_partial)
         return false;
     return c->session->has_suspension ||
            (c->worker->conf->authorization.recheck_sessions && !auth_allows_everything(c->client));
@@ -311,7 +313,7 @@ static void check_connected(struct connection *c, unsigned *steps)
 {
     struct job *j;
 
-    if (c->state != CONN_CONNECTED || !follow_user(c) || !is_subject_to_rules(c))
+    if (c->state != CONN_CONNECTED || !follow_user(c) || !is_subject_to_rules(c) || is_about_to_be_closed(c))
         return;
     j = find_job(c);
     if (j && j->has_begun) {
@@ -671,7 +673,7 @@ static void on_worker_stopped(struct worker *w)
     set_worker(w->index, NULL);
 }
 
-/* Suspensions are not stored, so the first listing finds them again. */
+/* The first listing finds the offline sessions with a suspension. */
 static void on_store_ready(struct broker *b)
 {
     (void)b;

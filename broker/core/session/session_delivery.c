@@ -39,7 +39,7 @@ static void housekeeping_start(struct session *s)
 /* The messages that count towards Receive Maximum, now or when they are resent. */
 static uint32_t open_count(const struct session *s)
 {
-    return s->inflight.count - (UNLIKELY(s->has_suspension) ? suspension_of(s)->withheld : 0);
+    return s->inflight.count - suspension_withheld(s);
 }
 
 static bool is_denied(const struct session *s, const struct inflight_slot *slot)
@@ -623,7 +623,10 @@ void session_requeue(struct session *s, struct queued item)
         .message = item.message, .subscription_id = item.subscription_id, .qos = item.qos, .retain = item.retain
     };
 
-    enqueue(s, &d, item.group);
+    if (UNLIKELY(s->has_suspension) && !s->transit && !item.group && suspension_denies(s, d.message, NULL))
+        suspension_hold(s, &d);
+    else
+        enqueue(s, &d, item.group);
 }
 
 void session_pump(struct session *s)

@@ -262,6 +262,7 @@ void suspension_set(struct session *s, const struct topic_filter *f, enum subscr
         subscription_set_state(session_find_subscription(s, f->filter), to);
         durable_follow_subscription_state(s, f->filter);
     }
+    durable_store_suspension(s, f);
     if (to == SUBSCRIPTION_ACTIVE) {
         sift_queue(s, &suspension_of(s)->_queue, f, requeue_if_allowed);
         session_resend_withheld(s);
@@ -274,9 +275,9 @@ void suspension_set(struct session *s, const struct topic_filter *f, enum subscr
         session_pump(s);
 }
 
-void suspension_add_expired(struct session *s)
+void suspension_add(struct session *s, enum subscription_state state)
 {
-    record_change(s, SUBSCRIPTION_ACTIVE, SUBSCRIPTION_EXPIRED);
+    record_change(s, SUBSCRIPTION_ACTIVE, state);
 }
 
 void suspension_unsubscribed(struct session *s, const struct topic_filter *f, enum subscription_state was)

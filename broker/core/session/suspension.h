@@ -12,7 +12,7 @@
  *   of a shared group           go to other members
  *
  * A queued or inflight message does not name its subscription. It is denied if only denied subscriptions match its topic.
- * SUSPENDED is not stored: each node derives it from its own rules (feature/recheck.c).
+ * Each node decides by its own rules (feature/recheck.c). The stored state holds until they give a definite answer.
  *
  * Ownership  a session with has_suspension owns one struct suspension.
  * Threads    the session's worker.
@@ -39,10 +39,12 @@ struct list       *suspensions_of(const struct worker *w);
 
 /* `f` has the mountpoint. SUBSCRIPTION_ACTIVE if the session has no such subscription. */
 enum subscription_state suspension_state(struct session *s, const struct topic_filter *f);
-/* Changes the state of an existing subscription, and moves its messages. It neither deletes nor stores anything. */
+/* Changes the state of an existing subscription, and moves its messages. It deletes nothing. */
 void suspension_set(struct session *s, const struct topic_filter *f, enum subscription_state to);
-/* A subscription has been added as SUBSCRIPTION_EXPIRED. */
-void suspension_add_expired(struct session *s);
+/* A subscription has been added in a state other than SUBSCRIPTION_ACTIVE. */
+void suspension_add(struct session *s, enum subscription_state state);
+/* Writes into the subscription's row, if it has one, whether it is denied. */
+void durable_store_suspension(struct session *s, const struct topic_filter *f);
 /* A subscription in that state has been removed. Drops the messages that waited for it alone. */
 void suspension_unsubscribed(struct session *s, const struct topic_filter *f, enum subscription_state was);
 
@@ -50,6 +52,11 @@ void suspension_unsubscribed(struct session *s, const struct topic_filter *f, en
 MUST_USE bool suspension_denies(const struct session *s, const struct message *m, const struct shared_group *group);
 /* Keeps or drops a delivery for a suspended subscription. Takes over its reference. */
 void suspension_hold(struct session *s, const struct delivery *d);
+
+static inline uint32_t suspension_withheld(const struct session *s)
+{
+    return UNLIKELY(s->has_suspension) ? suspension_of(s)->withheld : 0;
+}
 
 /* Whether the session is offline, and only its suspension keeps it in memory. Other nodes list it from its rows. */
 static inline bool suspension_keeps_offline(const struct session *s)

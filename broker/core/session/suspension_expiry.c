@@ -135,7 +135,7 @@ static void expire_subscription(struct session *s, struct topic_filter f, bool s
     o.log_fed = false;
     o.state = SUBSCRIPTION_EXPIRED;
     (void)session_subscribe(s, &f, &o);
-    suspension_add_expired(s);
+    suspension_add(s, SUBSCRIPTION_EXPIRED);
     store_subscription(s, f);
 }
 

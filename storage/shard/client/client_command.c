@@ -1,6 +1,7 @@
 /* client_command.c - commands of a client shard to bytes and back. */
 #include "storage/shard/client/client_command.h"
 
+#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/command_bytes.h"
 
 static void put_session(struct buffer *b, enum command_kind kind, const struct session_ref *s)
@@ -157,7 +158,7 @@ void progress_add(struct buffer *b, const struct progress_item *item)
         cursor_state_put(b, &item->cursor);
     } else if (item->kind == PROGRESS_RETAINED) {
         put_cursor_name(b, &item->name);
-    } else if (item->kind == PROGRESS_RETAINED_AT) {
+    } else if (item->kind == PROGRESS_RETAINED_AT || item->kind == PROGRESS_SUSPENDED) {
         put_cursor_name(b, &item->name);
         put_le(b, item->at, 8);
     } else if (item->kind == PROGRESS_COUNTERS) {
@@ -180,6 +181,7 @@ bool progress_next(struct cursor *c, struct progress_item *item)
         get_cursor_name(c, &item->name);
         return !cursor_failed(c);
     case PROGRESS_RETAINED_AT:
+    case PROGRESS_SUSPENDED:
         get_cursor_name(c, &item->name);
         item->at = read_le(c, 8);
         return !cursor_failed(c);

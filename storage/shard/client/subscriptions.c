@@ -3,6 +3,7 @@
 
 #include "broker/lib/base/mem.h"
 #include "storage/shard/client/client_tables.h"
+#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/placement.h"
 
 /*
@@ -341,6 +342,23 @@ void apply_subc(struct client_shard *cs, const struct apply_context *at, struct 
     if (out->more)
         buffer_append_view(out->more, buffer_view(&job.freed));
     buffer_fini(&job.freed);
+}
+
+void subscription_set_suspended(struct client_shard *cs, uint64_t sid, const struct cursor_name *name, bool is_set)
+{
+    struct state_key key = key_subscription(TABLE_U, cs->shard, sid, name->hash, name->collision);
+    struct buffer    room = { 0 }, changed = { 0 };
+    struct view      value;
+
+    if (rows_get(cs->rows, state_key_view(&key), &room, &value)) {
+        int others = subscription_value_read(value).wants & ~WANTS_SUSPENDED;
+
+        buffer_append_view(&changed, value);
+        changed.data[changed.start + WANTS_AT] = (char)(others | (is_set ? WANTS_SUSPENDED : 0));
+        row_put(cs, &key, &changed);
+    }
+    buffer_fini(&changed);
+    buffer_fini(&room);
 }
 
 /* The row with another end. at NULL: it is owed nothing any more. */

@@ -1,4 +1,6 @@
 """A denial suspends a subscription, and correcting the rule restores its flow."""
+import time
+
 import pytest
 
 from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, PUBCOMP, PUBREL, ack
@@ -240,3 +242,84 @@ def test_a_suspended_member_takes_no_share_on_three_nodes():
     with Cluster(3, CONF, make=lambda _, text: prepared(Node(text))) as nodes:
         for prefix, kind in ("$share/a", "clean"), ("$share/b", "durable"), ("$queue/q", "durable"):
             share_and_return(list(nodes), prefix + "/plant/#", kind)
+
+
+def http_source(server):
+    return f'authorization.sources = [{{ type = http, url = "{server.url}/acl", request_timeout = 1h, body.topic = "${{topic}}" }}]\n'
+
+
+def deny_plant(request):
+    return 200, {"result": "deny" if b"plant" in request[3] else "allow"}
+
+
+@pytest.mark.parametrize("prefix", ["", "$share/g/", "$stream/s/"])
+def test_the_last_answer_of_a_failed_server_holds_after_a_restart(prefix):
+    def resume_during_outage():
+        server.answers["/acl"] = (503, None)
+        b.restart()
+        return login(b, "c")
+
+    with HttpAuth({"/acl": (204, None)}) as server, prepared(Broker(CONF + http_source(server))) as b:
+        assert Api(b).login().post("/streams", {"name": "s", "topic_filter": "plant/#", "is_lastvalue": False}).status == 200
+        subscribed(login(b, "c"), prefix + "plant/#", "open").disconnect()
+        server.answers["/acl"] = deny_plant
+        with login(b, "c") as c:
+            expect_only_marker(b, c)
+        send(b, "plant/a", [0])
+        with resume_during_outage() as c:
+            expect_only_marker(b, c)
+            server.answers["/acl"] = (204, None)
+            b.advance_clock(11)
+            assert take(c, 1) == [0]
+            c.disconnect()
+        send(b, "plant/a", [1])
+        with resume_during_outage() as c:
+            assert take(c, 1) == [1]
+
+
+@pytest.mark.slow
+def test_a_login_that_expires_during_connect_gets_no_denied_backlog():
+    def outlast_login(request):
+        if b"will" in request[3]:
+            eventually(lambda: time.time() > expires)
+        return deny_plant(request)
+
+    with HttpAuth({"/acl": (204, None), "/login": (204, None)}) as server, prepared(Broker(CONF + http_source(server) + f"""
+            authentication = [{{ mechanism = password_based, backend = http, url = "{server.url}/login" }}]
+            authentication_settings.node_cache.enable = false, mqtt.idle_timeout = 1h""")) as b:
+        subscribed(login(b, "c", kind="memory"), "plant/#").disconnect()
+        send(b, "plant/a", [0])
+        expires = int(time.time()) + 4
+        server.answers |= {"/acl": outlast_login, "/login": (200, {"result": "allow", "expire_at": expires})}
+        with login(b, "c", kind="memory", will={"topic": "will", "payload": b""}) as c:
+            assert [packet.type for packet in c.expect_close()] == [DISCONNECT]
+
+
+def test_a_live_message_behind_retained_ones_waits_through_a_reconnect():
+    with prepared(Broker(CONF + "node.workers = 1, mqtt.max_mqueue_len = 20, mqtt.max_inflight = 1")) as b:
+        with login(b, "", "root", "clean") as writer:
+            for n in range(100):
+                writer.publish(f"plant/{n}", str(n), 1, retain=True)
+        with subscribed(login(b, "c", kind="memory"), "open", "plant/#") as c:
+            take(c, 1, False)
+            send(b, "plant/live", [100])
+            set_rules(DENY, b)
+        with login(b, "c", kind="memory") as c:
+            expect_only_marker(b, c)
+            set_rules(ALLOW, b)
+            assert 100 in (take(c, 1)[0] for _ in range(101))
+
+
+@pytest.mark.parametrize("allowed, size", [("open", 600_000), ("$stream/s/open", 1)])
+def test_a_withheld_message_holds_up_no_large_message_and_no_stream(allowed, size):
+    with prepared(Broker(CONF)) as b, login(b, "", "root", "clean") as writer:
+        stream = {"name": "s", "topic_filter": "open", "is_lastvalue": False, "read_max_unacked": 1}
+        assert Api(b).login().post("/streams", stream).status == 200
+        with subscribed(login(b, "c"), "plant/#", allowed) as c:
+            writer.publish("plant/a", bytes(size), 1)
+            c.message(False)
+            set_rules(DENY, b)
+            c.disconnect()
+        writer.publish("open", bytes(size), 1)
+        with login(b, "c") as c:
+            assert c.message().topic == "open"

@@ -650,7 +650,9 @@ struct cursor_read {
 /* The client has a big message and has not acknowledged it: the next one waits on disk, not in memory. */
 static bool has_big(const struct durable_session *ds)
 {
-    return ds->big_id && origins_find(&ds->origins, ds->big_id);
+    const struct inflight_slot *slot = ds->big_id ? inflight_find(&ds->session->inflight, ds->big_id) : NULL;
+
+    return slot && !slot->withheld && origins_find(&ds->origins, ds->big_id);
 }
 
 bool cursor_may_read(const struct durable_cursor *c)

@@ -37,6 +37,7 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/client/client_shard.h"
+#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/shard.h"
 
 struct load {
@@ -111,10 +112,12 @@ static void make_subscription(struct session *s, const struct load *load, const 
     else if (options.exclusive)
         log_warn(NULL, "exclusive_topic_taken clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
                  VIEW_ARG(f.filter));
-    options.state = has_expired(from, &f) ? SUBSCRIPTION_EXPIRED : SUBSCRIPTION_ACTIVE;
+    options.state = from->wants & WANTS_SUSPENDED ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
+    if (has_expired(from, &f))
+        options.state = SUBSCRIPTION_EXPIRED;
     (void)session_subscribe(s, &f, &options);
-    if (options.state == SUBSCRIPTION_EXPIRED)
-        suspension_add_expired(s);
+    if (options.state != SUBSCRIPTION_ACTIVE)
+        suspension_add(s, options.state);
     is_shared = f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE;
     if (options.exclusive || (is_shared && !load->durable->membership && !shared_names_queue(&f)))
         s->durable->in_memory = true;

@@ -16,8 +16,10 @@
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/stored.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -25,6 +27,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/link/links.h"
+#include "storage/shard/client/suspended_flag.h"
 
 enum {
     SUBC_ROWS = 500,       /* in one command (I16), */
@@ -90,6 +94,37 @@ static void take_back(struct subscribe_job *job)
     }
 }
 
+void durable_store_suspension(struct session *s, const struct topic_filter *f)
+{
+    struct progress_item    item = { .kind = PROGRESS_SUSPENDED, .at = suspension_state(s, f) != SUBSCRIPTION_ACTIVE };
+    struct buffer           text = { 0 };
+    struct durable_sub     *sub;
+    struct session_request *r;
+
+    if (!s->durable || s->worker->stopping || !node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_6))
+        return;
+    topic_filter_print(&text, f);
+    sub = durable_sub_find(s->durable, buffer_view(&text));
+    buffer_fini(&text);
+    if (!sub)
+        return;
+    item.name = sub->name;
+    r = durable_progress_begin(s->durable);
+    progress_add(&r->request.commands, &item);
+    session_request_send(r);
+}
+
+/* A SUBC clears the flag of a subscription that was denied while it was being stored. */
+static void store_suspensions(const struct subscribe_job *job, struct session *s)
+{
+    struct topic_filter f;
+
+    for (unsigned i = 0; s && s->has_suspension && i < job->count; i++) {
+        if (topic_filter_parse(job->items[i].text, &f) && suspension_state(s, &f) != SUBSCRIPTION_ACTIVE)
+            durable_store_suspension(s, &f);
+    }
+}
+
 static atomic_uint *subscribing(const struct durable_session *ds)
 {
     return &ds->worker->broker->durable->subscribing[ds->shard];
@@ -101,6 +136,7 @@ static void job_end(struct subscribe_job *job, bool ok)
 
     atomic_fetch_sub_explicit(subscribing(ds), job->adds_interest, memory_order_release);
     list_remove(&job->link);
+    store_suspensions(job, ds->session);
     if (!ok && ds->session)
         take_back(job);
     else if (!job->done && ds->session && ds->session->connection)    /* on its behalf: announced before this */

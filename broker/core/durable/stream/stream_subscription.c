@@ -234,7 +234,7 @@ static bool send_item(struct stream_subscription *sub, const struct subscription
             pass_gaps(sub, c);
         while (cursor_pass_stragglers(c, item->n));
     }
-    if ((c && !cursor_in_reach(c, item->n)) || inflight >= sub->max_unacked ||
+    if ((c && !cursor_in_reach(c, item->n)) || inflight - suspension_withheld(s) >= sub->max_unacked ||
         message_expiry_is_unknown(item->message, s->worker->now_ms))
         return false;
     if (cursor_qos(s, item->message, subscription_options(plain).qos) > 0 && !session_window_is_open(s))
