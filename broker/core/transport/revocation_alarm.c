@@ -8,7 +8,7 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 
-#define ALARM_NAME "certificate_status_unknown"
+#define STATUS_ALARM "certificate_status_unknown"
 
 enum { CLIENTS_MAX = 1000, KEPT_MS = 25 * 3600 * 1000, NAME_MAX_BYTES = 400 };
 
@@ -53,7 +53,7 @@ void revocation_alarm_review(void)
                        count, json_object_iter_key(json_object_iter(refused)));
     (void)pthread_mutex_unlock(&lock);
     if (count > 0)
-        alarm_update(ALARM_NAME, json_pack("{s:I}", "count", (json_int_t)count), message);
+        alarm_update(STATUS_ALARM, json_pack("{s:I}", "count", (json_int_t)count), message);
     else
-        (void)alarm_deactivate(ALARM_NAME);
+        (void)alarm_deactivate(STATUS_ALARM);
 }

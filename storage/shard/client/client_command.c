@@ -1,7 +1,6 @@
 /* client_command.c - commands of a client shard to bytes and back. */
 #include "storage/shard/client/client_command.h"
 
-#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/command_bytes.h"
 
 static void put_session(struct buffer *b, enum command_kind kind, const struct session_ref *s)

@@ -89,6 +89,7 @@ enum progress_kind {
     PROGRESS_RETAINED,
     PROGRESS_RETAINED_AT,
     PROGRESS_COUNTERS,
+    PROGRESS_SUSPENDED, /* `name`, and WANTS_SUSPENDED as 0 or 1 in `at`; from level 15 on */
 };
 struct progress_item {
     uint8_t             kind;      /* enum progress_kind */

@@ -100,6 +100,7 @@ bool subscriptions_remove_some(struct client_shard *cs, uint64_t sid, struct ans
 /* It has had its retained messages; or those up to `at`. */
 void subscription_retained_done(struct client_shard *cs, uint64_t sid, const struct cursor_name *name);
 void subscription_retained_at(struct client_shard *cs, uint64_t sid, const struct cursor_name *name, uint64_t at);
+void subscription_set_suspended(struct client_shard *cs, uint64_t sid, const struct cursor_name *name, bool is_set);
 /* Does the subscription still read that index at that place? */
 bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct cursor_name *name);
 

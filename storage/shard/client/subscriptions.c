@@ -3,7 +3,6 @@
 
 #include "broker/lib/base/mem.h"
 #include "storage/shard/client/client_tables.h"
-#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/placement.h"
 
 /*

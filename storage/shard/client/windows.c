@@ -1,6 +1,5 @@
 /* windows.c - table W: packet identifiers a client has, or may have, and what they stand for. */
 #include "storage/shard/client/client_tables.h"
-#include "storage/shard/client/suspended_flag.h"
 
 /*
  * W  23 c2 sid8 pid2    layout1 | struct window_row as in client_command.h
@@ -106,14 +105,14 @@ void progress_apply(struct client_shard *cs, uint64_t sid, struct cursor *items)
     struct progress_item item;
 
     while (progress_next(items, &item)) {
-        switch (item.kind) {
+        switch ((enum progress_kind)item.kind) {
         case PROGRESS_CURSOR:        cursor_advance(cs, sid, &item.name, &item.cursor); break;
         case PROGRESS_WINDOW_PUT:    window_put(cs, sid, &item.window); break;
         case PROGRESS_WINDOW_DELETE: window_delete(cs, sid, &item.window); break;
         case PROGRESS_RETAINED:      subscription_retained_done(cs, sid, &item.name); break;
         case PROGRESS_RETAINED_AT:   subscription_retained_at(cs, sid, &item.name, item.at); break;
         case PROGRESS_SUSPENDED:     subscription_set_suspended(cs, sid, &item.name, item.at != 0); break;
-        default:                     break;    /* PROGRESS_COUNTERS: the caller has the session's row */
+        case PROGRESS_COUNTERS: break; /* the caller has the session's row */
         }
     }
 }

@@ -16,7 +16,7 @@ MISTAKE_SECONDS = (3, 70)    # to take effect, and for the sweeps that run once 
 # The purpose of these keys is to discard. They may, if all nodes have the value and an alarm says so.
 DISCARDING_KEYS = {
     "durable.storage_quota", "durable_sessions.max_queue_len", "durable_sessions.message_retention_period", "mqtt.max_mqueue_len",
-    "mqtt.session_expiry_interval",
+    "mqtt.session_expiry_interval", "mq.regular_queue_retention_period",
 }
 LOSS_ALARMS = ("messages_lost", "session_expired")
 

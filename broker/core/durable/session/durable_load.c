@@ -37,7 +37,6 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/client/client_shard.h"
-#include "storage/shard/client/suspended_flag.h"
 #include "storage/shard/shard.h"
 
 struct load {

@@ -28,7 +28,6 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "cluster/link/links.h"
-#include "storage/shard/client/suspended_flag.h"
 
 enum {
     SUBC_ROWS = 500,       /* in one command (I16), */
