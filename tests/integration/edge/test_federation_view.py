@@ -109,6 +109,7 @@ def test_the_dashboard_leads_from_the_overview_to_the_site(world):
     assert re.match("Complete until .*2020", earliest) and with_an_unknown_site == ["Complete until: unknown for bern"]
     (of_an_action,), with_an_unknown_action = seen["withActions"]
     assert re.match("Complete until .*2019", of_an_action) and with_an_unknown_action == ["Complete until: unknown for http:lake"]
+    assert "2016" in seen["withDirect"][0] and "by admin" in seen["direct"] and "<b>a test run</b>" in seen["direct"]
     assert "No known gaps" in seen["history"]
     assert all(text in seen["completeness"] for text in ("http:lake", "its rule lake is disabled", "2018", "queue full", "http:lake: rule disabled"))
     assert seen["isTileInSight"] and "/s" not in seen["clients"]    # the sites' messages are not the clients'

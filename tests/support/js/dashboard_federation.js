@@ -22,10 +22,10 @@ run(async () => {
   }
 
   // The note of the overview's tile when the sites are complete until these times, and each has these actions.
-  async function noteForTimes(times, actions = []) {
+  async function noteForTimes(times, actions = [], others = []) {
     const rows = sites.map((one, i) => ({ site: one.name, complete_until_ms: times[i], known_gaps: gaps, actions }))
 
-    await page.route('**/federation/completeness', (route) => route.fulfill({ json: rows }))
+    await page.route('**/federation/completeness', (route) => route.fulfill({ json: [...rows, ...others] }))
     await page.goto(`${url}#/overview`)
     await page.reload()
     await tile.waitFor()
@@ -66,6 +66,12 @@ run(async () => {
 
   seen.completeness = await completeness.innerText()
   await check('federation-completeness')
+  const accepted = { ...action, complete_until_ms: Date.UTC(2016, 5), known_gaps: [{ ...gaps[0], accepted_at: '2018-07-01T00:00:00Z', accepted_by: 'admin', note: '<b>a test run</b>' }] }
+
+  seen.withDirect = await noteForTimes([Date.UTC(2021, 5), Date.UTC(2020, 5)], [], [{ site: '$direct', complete_until_ms: Date.UTC(2021, 5), known_gaps: [], actions: [accepted] }])
+  await page.goto(`${url}#/sites`)
+  seen.direct = await page.locator('section.card', { has: page.getByRole('heading', { name: 'Direct publishers' }) }).innerText()
+  await check('federation-direct')
   console.log(JSON.stringify(seen))
   await browser.close()
 })

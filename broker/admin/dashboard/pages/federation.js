@@ -51,9 +51,11 @@ async function allPeers() {
     return Object.entries({ sites, links }).filter(([, peers]) => peers.length);
 }
 
-// The earliest time up to which these sites are complete, here and at the target of every action.
+export const isDirect = (row) => row.site === "$direct";
+
+// The earliest time up to which these sites and the direct publishers are complete, here and at the target of every action.
 async function completeUntil(sites) {
-    const rows = (await get("/federation/completeness").catch(() => [])).filter((row) => sites.some((site) => site.name === row.site));
+    const rows = (await get("/federation/completeness").catch(() => [])).filter((row) => isDirect(row) || sites.some((site) => site.name === row.site));
     const parts = rows.flatMap((row) => [row, ...row.actions.filter((action) => action.recorded !== false)]);
     const unknown = parts.find((part) => !part.complete_until_ms);
 
@@ -145,7 +147,7 @@ export function completenessCard(row) {
     const ofActions = row.actions.flatMap(({ id, known_gaps: gaps }) => gaps.slice(row.known_gaps.length).map((gap) => ({ ...gap, id })));
     const count = (key) => (part) => part.id ? marked(number(part[key]), part[key] > 0) : undefined;
 
-    return card("Complete until", table([
+    return card(isDirect(row) ? "Direct publishers" : "Complete until", table([
         ["Arrived at", (part) => part.id ? `the target of ${part.id}` : "this broker"],
         ["Complete until", (part) => part.complete_until_ms ? when(part.complete_until_ms) : [pill("unknown", "warn"), h("div.details", {}, part.reason)]],
         ["Since", (part) => part.complete_from_ms ? when(part.complete_from_ms) : undefined],
@@ -156,5 +158,6 @@ export function completenessCard(row) {
         ["Gap from", (gap) => gap.from_ms ? when(gap.from_ms) : "the beginning"],
         ["To", (gap) => when(gap.to_ms)],
         ["Reasons", (gap) => (gap.id ? `${gap.id}: ` : "") + gap.reasons.map((reason) => REASONS[reason] ?? reason.replaceAll("_", " ")).join(", ")],
+        ["Accepted", (gap) => gap.accepted_at && [`by ${gap.accepted_by}`, h("div.details", {}, gap.note)]],
     ], [...row.known_gaps, ...ofActions], "No known gaps."));
 }

@@ -3,7 +3,7 @@ import { api, get, has, mayChange } from "../api.js";
 import { chart } from "../chart.js";
 import { act, button, card, crumbs, duration, facts, field, goTo, h, number, pill, poll, table, update, values, when } from "../dom.js";
 import { manualLink } from "../manual.js";
-import { completenessCard, isManaged, peerQueues, peerSummary, peerTable } from "./federation.js";
+import { completenessCard, isDirect, isManaged, peerQueues, peerSummary, peerTable } from "./federation.js";
 
 const EVERY_MS = 2000;
 const MINUTE_MS = 60000;
@@ -48,12 +48,12 @@ function invitation(place, { fleet, accept }) {
 }
 
 async function overview(place) {
-    const content = h("div");
+    const content = h("div"), direct = h("div");
     const mayInvite = mayChange() && has("POST /federation/sites");
     // A user who may not read the settings cannot set the address either.
     const settings = mayInvite && has("GET /configs/{root}") ? await get("/configs/federation") : { fleet: { server: "unknown" }, accept: { up: ["unknown"], down: [] } };
 
-    place.append(content, mayInvite ? invitation(place, settings) : "");
+    place.append(content, direct, mayInvite ? invitation(place, settings) : "");
     return poll(place, EVERY_MS, async () => {
         const [sites, links, rollouts] = await Promise.all([get("/federation/sites"), get("/federation/links"), has("GET /federation/rollouts") ? get("/federation/rollouts") : []]);
 
@@ -69,6 +69,7 @@ async function overview(place) {
             ["Sites done", progressOf, "number"],
             ["State", (r) => badge(r.state)],
         ], rollouts)));
+        update(direct, (await get("/federation/completeness").catch(() => [])).filter(isDirect).map(completenessCard));
     });
 }
 
