@@ -211,7 +211,7 @@ def test_files_that_do_not_change_are_hard_links(node, tmp_path):
     path = node.folder / "backup"    # the volume of the data
     ok(node, "data", "backup", str(path))
     assert [p for p in path.rglob("*.sst") if p.stat().st_nlink > 1]
-    assert (path / "manifest").read_text().startswith("mainspring-backup 4\n")
+    assert (path / "manifest").read_text().startswith("mainspring-backup 5\n")
 
 
 def test_a_backup_is_refused_with_its_reason(node, tmp_path, monkeypatch):
