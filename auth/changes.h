@@ -9,6 +9,8 @@
  */
 #include "broker/lib/base/view.h"
 
+struct client_info;
+
 /* Records a change for the clients with this client ID or user name. An empty name stands for all clients. */
 void     auth_changes_note(struct view name);
 /* The number of the latest change; 0 if there was none. */
@@ -17,3 +19,6 @@ uint64_t auth_changes_latest(void);
 MUST_USE bool auth_changes_concern(struct view client_id, struct view username, uint64_t since);
 /* fn is called after each change, on the thread that made it, and must not wait. There is one watcher; NULL removes it. */
 void auth_changes_watch(void (*fn)(void));
+
+/* The access rules that came with the client's login have expired, so only a new login can tell what it may do. Thread: its worker. */
+MUST_USE bool auth_must_log_in_again(const struct client_info *client);

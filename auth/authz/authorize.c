@@ -6,6 +6,7 @@
 
 #include "auth/authz/acl_in_force.h"
 #include "auth/authz/acl_inquiry.h"
+#include "auth/changes.h"
 #include "auth/client_acl.h"
 #include "auth/provider.h"
 #include "broker/lib/base/clock.h"
@@ -90,6 +91,11 @@ static bool must_log_in_again(const struct acl_policy *p, const struct client_in
 
     return acl && acl->expires_unix_ms && clock_unix_ms() >= acl->expires_unix_ms &&
            (p->denies_on_failure || client->_login->expires_unix_ms != 0);
+}
+
+bool auth_must_log_in_again(const struct client_info *client)
+{
+    return !client->superuser && must_log_in_again(acl_policy_in_force(), client);
 }
 
 /* A denial that stands in for a source's answer, or for a new login, is not cached. */

@@ -38,6 +38,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/text/log_refusals.h"
@@ -213,6 +214,8 @@ static void expire_if_due(struct session *s, bool is_certain)
     suspension_of(s)->checked_s = s->worker->now_s;
     if (is_certain && suspension_is_due(suspension_of(s)))
         suspension_expire(s);
+    else if (s->connection)
+        suspension_measure(s);
 }
 
 static void finish_job(struct job *j)
@@ -315,6 +318,14 @@ static void check_connected(struct connection *c, unsigned *steps)
 
     if (c->state != CONN_CONNECTED || !follow_user(c) || !is_subject_to_rules(c) || is_about_to_be_closed(c))
         return;
+    if (c->worker->conf->authorization.recheck_sessions && auth_must_log_in_again(c->client)) {
+        struct log_context ctx = connection_log(c);
+
+        log_refusal(REFUSAL_AT(LOGIN, METRIC_AUTHENTICATION_EXPIRED, .ctx = &ctx, .reason = "login_expired"),
+                    "client_disconnected reason=login_expired");
+        connection_close(c, RC_NOT_AUTHORIZED, "login_expired");
+        return;
+    }
     j = find_job(c);
     if (j && j->has_begun) {
         j->is_stale = true;

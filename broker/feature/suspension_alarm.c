@@ -22,10 +22,11 @@ void suspension_alarm_count(const struct worker *w)
 
     LIST_FOREACH(n, all) {
         const struct suspension *x = NODE_OWNER(n, struct suspension, link);
+        uint32_t                 denied = x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED];
 
-        if (x->session->dead || x->counts[SUBSCRIPTION_SUSPENDED] == 0)
+        if (x->session->dead || denied == 0)
             continue;
-        t.subscriptions += x->counts[SUBSCRIPTION_SUSPENDED];
+        t.subscriptions += denied;
         if (!t.example)
             t.example = json_pack("{s:o?}", "clientid", json_stringn(session_client_id(x->session).p, session_client_id(x->session).len));
     }

@@ -447,10 +447,11 @@ static void away_subscriptions(struct rows *rows, const struct listed_session *s
     for (const struct listed_subscription *sub = s->subs; sub; sub = sub->next) {
         struct sub_options o = sub_options_unpack(sub->options);
 
-        add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i}", "clientid",
+        add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i, s:o*}", "clientid",
                                 text((struct view){ s->text, s->client_id_len }), "topic",
                                 text((struct view){ sub->filter, sub->filter_len }), "qos", (int)o.qos, "nl",
-                                (int)o.no_local, "rh", (int)o.retain_handling, "rap", (int)o.retain_as_published));
+                                (int)o.no_local, "rh", (int)o.retain_handling, "rap", (int)o.retain_as_published,
+                                "suspended", sub->is_suspended ? json_true() : NULL));
     }
 }
 

@@ -14,7 +14,8 @@ import pytest
 from support.waiting import eventually
 from support.nodes.login import BAD_PASSWORD, BUSY, NOT_AUTHORIZED, UNAVAILABLE, chain, code, ctl, may_publish, metrics, refused
 from support.nodes.api import Api
-from support.nodes.broker import Broker, certificates
+from support.nodes.broker import SECURE, Broker, certificates
+from support.nodes.ctl import ok
 from support.servers.http_auth import HttpAuth
 from support.mqtt.mqtt_raw import CONNACK, DISCONNECT, Client, connect
 
@@ -273,3 +274,23 @@ def test_a_server_may_be_shown_the_clients_certificate():
         serial, fingerprint = (line.partition("=")[2] for line in of.splitlines())
         assert seen == {"pem": certs.client_cert.read_text(), "serial": serial, "issuer": "CN=Test CA",
                         "print": fingerprint.replace(":", "").lower()}
+
+
+def test_a_change_of_rules_asks_a_client_with_expired_rules_to_log_in_again():
+    def log_in(lifetime_s):
+        c = Client(b.port(), 5)
+        password = token({"exp": int(time.time()) + lifetime_s, "acl": {"all": ["j/#"]}})
+        assert c.connect("c", username="u", password=password, keepalive=0, clean=False, properties={"session_expiry_interval": 86400}).code == 0
+        return c
+
+    conf = SECURE + chain(jwt(disconnect_after_expire=False))
+    with Broker(conf) as b:
+        with log_in(600) as c:
+            assert c.subscribe("j/#", 1).codes == [1]
+            b.advance_clock(700)
+            assert c.is_open()
+            b.write_conf(conf + '\nauthorization.roles.other { match.username = x, rules = [{ permission = allow, action = all, topic = x }] }')
+            ok(b, "conf", "reload")
+            assert c.expect(DISCONNECT).code == 0x87
+        with log_in(6000) as c:
+            assert c.connack.session_present and "subscription_suspended" not in b.log_text()

@@ -167,14 +167,16 @@ def test_after_the_grace_period_the_backlog_goes_and_no_client_stays_deaf(b, top
         assert c.is_open() and clean.is_open() and metrics(b).get(DROPPED, 0) == 0
         b.advance_clock(HOUR + 1)
         assert c.expect(DISCONNECT).code == clean.expect(DISCONNECT).code == NOT_AUTHORIZED
-    eventually(lambda: ALARM not in alarms(b) and "messages_lost" in alarms(b))
+    eventually(lambda: "messages_lost" in alarms(b))
     eventually(lambda: metrics(b).get("delivery.dropped") == 10)
     send(b, "plant/a", [5])
     send(b, "open", [6])
     b.restart()
     with login(b, "offline") as offline, login(b, "c") as c:
         assert not offline.connack.session_present and take(c, 1) == [6]
+        eventually(lambda: ALARM in alarms(b))    # the subscription still delivers nothing
         set_rules(ALLOW, b)
+        eventually(lambda: ALARM not in alarms(b))
         c.subscribe("#", 0), c.unsubscribe("#")    # these commits follow those of the restored subscription
         c.disconnect()
     send(b, "plant/a", [7])
@@ -210,6 +212,15 @@ def test_a_server_is_asked_until_it_allows_again():
 
 
 @pytest.mark.slow
+def test_the_queue_of_a_connected_client_includes_its_suspended_backlog(b):
+    with subscribed(login(b, "c"), "plant/#") as c:
+        set_rules(DENY, b)
+        send(b, "plant/a", range(7))
+        b.hurry_until(lambda: "enqueued_msgs=7" in ok(b, "clients", "show", "c"))
+        set_rules(ALLOW, b)
+        assert take(c, 7) == list(range(7))
+
+
 def test_three_nodes_of_which_one_has_an_outdated_file():
     conf = CONF + "durable.deletion_grace_period = 20s"
     with Cluster(3, conf, make=lambda _, text: prepared(Node(text))) as (one, two, three):
@@ -223,6 +234,7 @@ def test_three_nodes_of_which_one_has_an_outdated_file():
             c.disconnect()
         one.barrier()
         assert listed(two) == listed(two, clientid="historian") == [("open", False), ("plant/#", True)]
+        assert ok(two, "subscriptions", "list").count("suspended:true") == 1
         assert [row["clientid"] for row in Api(two).login().get("/clients").json["data"]] == ["historian"]
         three.restart()
         eventually(lambda: ALARM in alarms(three))

@@ -123,11 +123,12 @@ static void pass_subscription(void *arg, struct subscription_row *row)
     a->list->skipped++;
 }
 
-static void add_subscription(struct asking *a, uint8_t options, struct view filter)
+static void add_subscription(struct asking *a, uint8_t options, bool is_suspended, struct view filter)
 {
     struct listed_subscription *sub = mem_zalloc(sizeof(*sub) + filter.len);
 
     sub->options = options;
+    sub->is_suspended = is_suspended;
     sub->filter_len = filter.len;
     memcpy(sub->filter, filter.p, filter.len);
     *a->subs_end = sub;
@@ -146,7 +147,7 @@ static bool list_subscription(void *arg, struct subscription_row *row)
     struct asking *a = arg;
 
     if (!durable_is_import(row->filter))    /* nobody asked for it */
-        add_subscription(a, row->options, row->filter);
+        add_subscription(a, row->options, row->wants & WANTS_SUSPENDED, row->filter);
     return has_room(a);
 }
 
@@ -463,7 +464,7 @@ static void take_session(struct asking *a, struct cursor *c)
         struct view filter = read_le_view(c, 2);
 
         if (!known && !cursor_failed(c))
-            add_subscription(a, options, filter);
+            add_subscription(a, options, false, filter);
     }
 }
 

@@ -14,6 +14,7 @@ struct durable;
 struct listed_subscription {
     struct listed_subscription *next;
     uint8_t                     options;    /* sub_options_unpack() */
+    bool                        is_suspended; /* known only on a node that has the shard */
     size_t                      filter_len;
     char                        filter[];   /* with $share/group/ */
 };
