@@ -19,7 +19,7 @@ enum { SOON_DAYS = 30, VERY_SOON_DAYS = 7 };
 static const char renew[] = "renew it; the node loads changed files by itself";
 
 static void check_pair(json_t *findings, const struct conf *conf, const char *who, const char *certfile,
-                             const char *keyfile, const char *password)
+                       const char *keyfile, const char *password)
 {
     char                 *chain, *key;
     struct key_pair       pair;
@@ -38,7 +38,7 @@ static void check_pair(json_t *findings, const struct conf *conf, const char *wh
         doctor_say(findings, is_absent ? HEALTH_WARNING : HEALTH_ERROR, "certificates",
                    "ssl_options.certfile and keyfile must be one pair that the node's user can read; no listener opens "
                    "without it",
-                   "%s: %s (%s %s)", who, error.reason, error.setting, pem_is_text(source) ? "as PEM text" : source);
+                   "%s: %s: %s (%s)", who, pem_is_text(source) ? "(PEM text)" : source, error.reason, error.setting);
     }
     key_pair_fini(&pair);
     free(chain);
