@@ -118,12 +118,13 @@ def test_a_node_that_refuses_clients_says_why():
 
 
 def cpu_seconds_for_backlog(site, load, prefix=""):
+    """Of the workers, and of the whole process with its store."""
     load.store_backlog(site, prefix)
-    before = workers_cpu_seconds(site.nodes[0])
+    workers, process = workers_cpu_seconds(site.nodes[0]), site.cpu_seconds()
     load.receive_backlog(site)
-    seconds = workers_cpu_seconds(site.nodes[0]) - before
-    print(f"{load.topics} filters: {seconds:.2f} s")
-    return seconds
+    workers, process = workers_cpu_seconds(site.nodes[0]) - workers, site.cpu_seconds() - process
+    print(f"{load.topics} filters: {workers:.2f} s of {process:.2f} s")
+    return workers, process
 
 
 @pytest.mark.slow
@@ -133,7 +134,7 @@ def test_the_work_for_a_message_does_not_grow_with_the_filters(conf):
     """A visit to each filter for each message costs a hundred times as much as one filter."""
     with Site(GATEWAY, conf, 1024 * MIB) as site:
         one, many = (cpu_seconds_for_backlog(site, load) for load in (replace(HISTORIAN, name="one", topics=1), HISTORIAN))
-        assert 0 < many < 15 * max(one, 0.1)
+        assert all(0 < seconds < 15 * max(baseline, 0.1) for seconds, baseline in zip(many, one))
 
 
 @pytest.mark.slow
@@ -144,7 +145,7 @@ def test_the_work_for_a_message_does_not_grow_with_the_groups():
     few_groups = replace(many_groups, name="few", topics=many_groups.topics // 100)
     with Site(GATEWAY, "", 1024 * MIB) as site:
         few, many = (cpu_seconds_for_backlog(site, load, "$share/g/") for load in (few_groups, many_groups))
-        assert 0 < many < 5 * few
+        assert 0 < many[0] < 5 * few[0] and many[1] < 15 * few[1]
 
 
 @pytest.mark.slow
