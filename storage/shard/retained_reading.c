@@ -6,10 +6,12 @@
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
+#include "storage/state/key_gaps.h"
 #include "storage/state/row_map.h"
 #include "storage/state/state_store.h"
 
 enum { SKIPPED_BYTES_PER_BYTE = 32 }; /* a row that is passed over takes no memory, but the time of other readers */
+enum { LARGE_ROW_BYTES = 16 * KIB };
 enum { STEPS_PER_SEEK = 8, BYTES_PER_SEEK = 2 * KIB }; /* stepping over so many rows or bytes costs about as much as a seek */
 
 /* ---- where the topics of a filter lie ---- */
@@ -158,6 +160,9 @@ struct lists {
     struct view        disk_topic;
     struct view        disk_value;
     struct buffer      seek_target;
+    struct buffer      disk_end; /* the upper bound of the iterator */
+    struct buffer      gap_key;
+    uint64_t           gaps_version;
     struct cursor      newer;
     struct view        newer_topic;
     struct view        newer_value;
@@ -172,11 +177,55 @@ static enum status next_on_disk(const struct retained_reading *r, struct lists *
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
+static enum status seek_on_disk(const struct retained_reading *r, struct lists *l, const struct buffer *key)
+{
+    r->_db->ops->iter_seek(l->disk, buffer_view(key));
+    return next_on_disk(r, l);
+}
+
+/* Steps from the row at gap_key, and records the gap. Leaves a branch that cannot match after that one step. */
+static enum status learn_gap(const struct retained_reading *r, struct lists *l)
+{
+    struct view from = buffer_view(&l->gap_key);
+    enum status st = next_on_disk(r, l);
+
+    if (st != ST_OK)
+        return st;
+    if (!l->disk_topic.p) {
+        if (l->range.prefix.len == 0 &&
+            l->range.last == UINT8_MAX) /* the shard has ended, not only the filter's range */
+            key_gaps_add(l->gaps_version, from, buffer_view(&l->disk_end));
+        return ST_OK;
+    }
+    key_gaps_add(l->gaps_version, from, l->disk_key);
+    if (find_seek_target(r->filter, from, &l->seek_target) &&
+        key_compare(l->disk_key, buffer_view(&l->seek_target)) < 0)
+        return seek_on_disk(r, l, &l->seek_target);
+    return ST_OK;
+}
+
+/* From a large row, passes the unwanted large rows after it without reading them, as far as their keys are cached. */
+static enum status skip_large_rows(const struct retained_reading *r, struct lists *l)
+{
+    set_topic(&l->gap_key, l->disk_key);
+    if (!key_gaps_advance(l->gaps_version, &l->gap_key))
+        return learn_gap(r, l);
+    do {
+        if (key_compare(buffer_view(&l->gap_key), buffer_view(&l->disk_end)) >= 0) {
+            l->disk_topic = VIEW_NONE;
+            return ST_OK;
+        }
+    } while (!is_wanted(r, key_name_of(buffer_view(&l->gap_key))) && key_gaps_advance(l->gaps_version, &l->gap_key));
+    return seek_on_disk(r, l, &l->gap_key);
+}
+
 /* Goes to the next row on disk that may match. */
 static enum status skip_on_disk(const struct retained_reading *r, struct lists *l)
 {
     size_t bytes = l->disk_value.len;
 
+    if (bytes >= LARGE_ROW_BYTES)
+        return skip_large_rows(r, l);
     if (!find_seek_target(r->filter, l->disk_key, &l->seek_target))
         return next_on_disk(r, l);
     for (unsigned steps = 0; steps < STEPS_PER_SEEK && bytes < BYTES_PER_SEEK; steps++) {
@@ -186,8 +235,7 @@ static enum status skip_on_disk(const struct retained_reading *r, struct lists *
             return st;
         bytes += l->disk_value.len;
     }
-    r->_db->ops->iter_seek(l->disk, buffer_view(&l->seek_target));
-    return next_on_disk(r, l);
+    return seek_on_disk(r, l, &l->seek_target);
 }
 
 static void next_newer(struct lists *l)
@@ -204,18 +252,16 @@ static enum status open_lists(const struct retained_reading *r, struct lists *l)
     struct view   at = buffer_view(&r->at);
     struct view   from;
     struct buffer first;
-    struct buffer end;
 
     *l = (struct lists){ .range = range_of(r->filter), .newer = cursor_of(buffer_view(&r->_newer)) };
     buffer_init(&first);
-    buffer_init(&end);
+    l->gaps_version = key_gaps_version(r->_db);
     from = first_key(r, &l->range, &first);
     if (!r->_hidden)
         l->disk = r->_db->ops->iter_open(
             r->_db, FAMILY_RETAINED, from,
-            state_prefix_end((struct view){ from.p, STATE_PREFIX_LEN + l->range.prefix.len }, &end));
+            state_prefix_end((struct view){ from.p, STATE_PREFIX_LEN + l->range.prefix.len }, &l->disk_end));
     buffer_fini(&first);
-    buffer_fini(&end);
     do    /* the disk may have failed behind some of them */
         next_newer(l);
     while (l->newer_topic.p && at.len > 0 && !r->with_at && key_compare(l->newer_topic, at) <= 0);
@@ -294,6 +340,8 @@ enum status retained_reading_go(struct retained_reading *r)
     if (l.disk)
         r->_db->ops->iter_close(l.disk);
     buffer_fini(&l.seek_target);
+    buffer_fini(&l.disk_end);
+    buffer_fini(&l.gap_key);
     return st;
 }
 

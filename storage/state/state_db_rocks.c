@@ -13,6 +13,7 @@
 #include "storage/db/db.h"
 #include "storage/db/db_salvage.h"
 #include "storage/db/disk_reserve.h"
+#include "storage/state/key_gaps.h"
 #include "storage/state/state_db.h"
 #include "storage/state/state_keys.h"
 
@@ -33,6 +34,7 @@ struct state_batch {
     rocksdb_writebatch_t    *rocks;
     rocksdb_sstfilewriter_t *staged;    /* takes the rows of staged_family; NULL: all are in `rocks` */
     enum state_family        staged_family;
+    bool                     puts_retained;
 };
 
 struct state_iter {
@@ -164,6 +166,7 @@ static void rocks_batch_put(struct state_batch *b, enum state_family family, str
 {
     char *err = NULL;
 
+    b->puts_retained |= family == FAMILY_RETAINED;
     if (is_staged(b, family))
         rocksdb_sstfilewriter_put(b->staged, key.p, key.len, value.p, value.len, &err);
     else
@@ -242,6 +245,8 @@ static void rocks_write(struct state_db *db, struct state_batch *b)
         write_with_staged_file(r, b);
     else
         must(db_write(r->db, b->rocks, true), "write");
+    if (b->puts_retained)
+        key_gaps_reset(db);
     rocksdb_writebatch_destroy(b->rocks);
     free(b);
     bound_write_ahead_log(r, bytes);
@@ -442,6 +447,7 @@ static void rocks_close(struct state_db *db)
         disk_reserve_set_scratch(db->reserve, NULL, NULL);
     if (r->db && db_flush(r->db, true) != ST_OK)    /* so that the next start has nothing to replay */
         log_warn(NULL, "state_close_unflushed");
+    key_gaps_reset(NULL);
     db_close(r->db);
     rocksdb_ingestexternalfileoptions_destroy(r->ingest_options);
     rocksdb_envoptions_destroy(r->env_options);
@@ -479,6 +485,7 @@ static struct rocks_db *rocks_new(const struct state_db_options *o)
 
     (void)snprintf(path, sizeof(path), "%s/incoming", o->path);
     r->base = (struct state_db){ &rocks_ops, o->cipher, o->reserve };
+    key_gaps_reset(&r->base);
     r->incoming = mem_strdup(path);
     r->logged_max = o->edge ? 2 * MIB : 4 * MIB;    /* replaying costs some 60 ms of CPU for each MB of small rows */
     r->env_options = rocksdb_envoptions_create();

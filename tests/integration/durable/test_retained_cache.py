@@ -1,7 +1,8 @@
 """The cache of retained messages follows the free memory, and subscriptions stay cheap without it."""
 import itertools
 import re
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from pathlib import Path
 
 import pytest
 
@@ -39,6 +40,40 @@ def retained_under(b, level):
         reader.subscribe(f"{level}/#", 1)
         reader.publish(f"{level}/end", b"live", 1)
         return {m.topic: m.payload for m in itertools.takewhile(lambda m: m.retain, iter(reader.message, None))}
+
+
+def io_bytes(b, counter):
+    return int(re.search(rf"^{counter}: (\d+)$", Path(f"/proc/{b.pid}/io").read_text(), re.M)[1])
+
+
+def test_a_filter_does_not_read_the_large_messages_that_it_skips():
+    def found(topic_filter, end):
+        with client(b) as c:
+            c.subscribe(topic_filter, 1)
+            c.publish(end, b"live", 1)
+            return sorted(m.topic for m in itertools.takewhile(lambda m: m.retain, iter(c.message, None)))
+
+    not_in_static_file("preloaded libraries")
+    large = bytes(100_000)
+    with Broker(ON_DISK + "durable.shards = 1") as b:
+        retain(b, [("/first", large), *programs(range(100), large), ("programs/3/cmd", large), ("programs/5/cmd", b"small")])
+        b.stop()
+        b.start()
+        assert found("/#", "/end") == ["/first"]
+        for _ in range(2):
+            before = io_bytes(b, "rchar")
+            assert found("+/+/cmd", "a/b/cmd") == ["programs/3/cmd", "programs/5/cmd"]
+        assert io_bytes(b, "rchar") - before < 25 * len(large)
+
+        def is_in_a_table():
+            with suppress(FileNotFoundError):
+                return any(b"after the last" in table.read_bytes() for table in b.data_dir.glob("**/state/[0-9]*.sst"))
+
+        retain(b, [("programs/7/cmd", b"in a gap"), ("z/z/cmd", b"after the last"), ("programs/3/cmd", b""), *programs(range(30), large)])
+        b.hurry_until(is_in_a_table, step=10)
+        b.advance_clock(10)
+        for _ in range(2):
+            assert found("+/+/cmd", "a/b/cmd") == ["programs/5/cmd", "programs/7/cmd", "z/z/cmd"]
 
 
 def test_a_filter_with_a_plus_costs_what_it_matches_on_disk():
