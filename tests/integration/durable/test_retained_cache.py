@@ -76,6 +76,32 @@ def test_a_filter_does_not_read_the_large_messages_that_it_skips():
             assert found("+/+/cmd", "a/b/cmd") == ["programs/5/cmd", "programs/7/cmd", "z/z/cmd"]
 
 
+@pytest.mark.parametrize("conf", [SECURE, ON_DISK], ids=["cached", "on_disk"])
+def test_downloads_store_a_copy_only_for_a_client_that_disconnects(conf):
+    def resent(name):
+        with client(b, name, **DURABLE) as c:
+            m = c.message()
+            return m.dup, m.retain, m.payload == PROGRAM
+
+    with Broker(conf) as b, ExitStack() as stack:
+        retain(b, programs(range(2)))
+        readers = [stack.enter_context(client(b, f"machine{n}", **DURABLE)) for n in range(30)]
+        before = io_bytes(b, "wchar")
+        for n, reader in enumerate(readers):
+            reader.subscribe(f"programs/{n % 2}", 1)
+            assert reader.message(acknowledge=False).payload == PROGRAM
+        b.barrier()
+        assert io_bytes(b, "wchar") - before < 15 * len(PROGRAM)
+        readers[1].disconnect()
+        retain(b, programs([1], b"newer"))
+        b.barrier()
+        b.kill9()
+        b.start()
+        assert resent("machine0") == resent("machine1") == (True, True, True)
+        with client(b, "machine3", **DURABLE) as c:
+            assert c.message().payload == b"newer"
+
+
 def test_a_filter_with_a_plus_costs_what_it_matches_on_disk():
     machines = [f"acme/basel/press/line{n % 2}/m{n}" for n in range(50)]
 

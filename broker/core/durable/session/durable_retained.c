@@ -12,9 +12,14 @@
  * A payload no row has room for is named there by its hash. When the topic has
  * another one by then, what was in flight is taken for delivered, as an entry of
  * the log is that a limit took (§7.6): the new one comes by itself.
+ *
+ * A large QoS 1 payload is named, too, while its client is connected, or a burst of
+ * downloads would store a copy for each client. The copy is stored when the client
+ * disconnects without having acknowledged it.
  */
 #include <stdlib.h>
 
+#include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/hook.h"
@@ -25,6 +30,8 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/stored.h"
+
+enum { NAMED_MIN_BYTES = 64 * KIB };
 
 uint64_t durable_retained_order(struct view topic)
 {
@@ -79,14 +86,19 @@ struct message *durable_row_message(const struct window_row *row)
     return message_of_stored(store_clock_ms(), clock_monotonic_ms(), &stored);
 }
 
-bool durable_inline_row(struct durable_session *ds, struct origin *at, struct window_row *row, struct buffer *room)
+/* No earlier row of this session has that number: a late deletion of one means no other (§5.2, PROG). */
+static uint64_t next_row_number(struct durable_session *ds)
+{
+    return (uint64_t)ds->epoch << 32 | ++ds->inline_rows;
+}
+
+static bool make_row(struct durable_session *ds, const struct origin *at, bool by_name, struct window_row *row,
+                     struct buffer *room)
 {
     const struct inflight_slot *slot = inflight_find(&ds->session->inflight, at->packet_id);
     const struct message       *m = slot ? slot->message : NULL;
     uint8_t                     qos = slot && slot->state == INFLIGHT_QOS1_SENT ? 1 : 2;
 
-    /* No earlier row of this session has that number: a late deletion of one means no other (§5.2, PROG). */
-    at->n = (uint64_t)ds->epoch << 32 | ++ds->inline_rows;
     if (!slot || (m && log_channel_splits(m) && !is_retained(at)))
         return false;
     *row = (struct window_row){ .packet_id = at->packet_id, .kind = qos == 1 ? WINDOW_QOS1 : WINDOW_QOS2_RELEASED, .qos = qos, .n = at->n };
@@ -95,7 +107,7 @@ bool durable_inline_row(struct durable_session *ds, struct origin *at, struct wi
         char                  name[BLOB_REF_MAX];
 
         stored.flags = (uint8_t)((stored.flags & ~STORED_RETAIN) | (slot->retain ? STORED_RETAIN : 0));
-        if (log_channel_splits(m)) {
+        if (by_name || log_channel_splits(m)) {
             stored.flags |= STORED_BLOB;
             stored.props = VIEW_NONE;
             stored.payload = blob_ref_put(name_of(m), name);
@@ -109,6 +121,27 @@ bool durable_inline_row(struct durable_session *ds, struct origin *at, struct wi
     return true;
 }
 
+bool durable_inline_row(struct durable_session *ds, struct origin *at, struct window_row *row, struct buffer *room)
+{
+    at->n = next_row_number(ds);
+    return make_row(ds, at, false, row, room);
+}
+
+/* A name is enough only if the retained message itself survives a crash. */
+static bool is_named_while_attached(struct durable_session *ds, const struct origin *o)
+{
+    const struct inflight_slot *slot = inflight_find(&ds->session->inflight, o->packet_id);
+
+    return ds->worker->broker->durable->retains && slot && slot->state == INFLIGHT_QOS1_SENT && slot->retain &&
+           slot->message && slot->message->payload_len >= NAMED_MIN_BYTES && !log_channel_splits(slot->message);
+}
+
+/* True: the connection that has just ended may have left only a name in the row. */
+static bool needs_copy(struct durable_session *ds, const struct origin *o)
+{
+    return !ds->attached && o->n >> 32 == ds->epoch && is_named_while_attached(ds, o);
+}
+
 /* Rows for those in flight that have none, behind what r has; r may be NULL, and stays so when there are none. */
 static struct session_request *put_rows(struct durable_session *ds, struct session_request *r)
 {
@@ -117,10 +150,12 @@ static struct session_request *put_rows(struct durable_session *ds, struct sessi
         struct progress_item item = { .kind = PROGRESS_WINDOW_PUT };
         struct buffer        room;
 
-        if (!is_retained(o) || o->noted)
+        if (!is_retained(o) || (o->noted && !needs_copy(ds, o)))
             continue;
         buffer_init(&room);
-        o->noted = durable_inline_row(ds, o, &item.window, &room);
+        if (!o->noted) /* a copy keeps the number, which is its place in the window */
+            o->n = next_row_number(ds);
+        o->noted = make_row(ds, o, ds->attached && is_named_while_attached(ds, o), &item.window, &room);
         if (o->noted) {
             r = r ? durable_progress_next(r) : durable_progress_begin(ds);
             progress_add(&r->request.commands, &item);
