@@ -99,8 +99,9 @@ static json_t *describe_site(const struct feed *f, const struct queue *q, const 
     if (site.id != SOURCE_DIRECT)
         inherited_gaps_add(&p, f, &site);
     add_rules_with_state(&p, f, q);
-    return json_pack("{s:I, s:I, s:o, s:o*}", "from_ms", (json_int_t)p.from_ms, "until_ms", (json_int_t)p.until_ms, "gaps",
-                     known_gaps_json(&p.gaps), "reason", why_unknown(f, &p));
+    return json_pack("{s:I, s:I, s:I, s:o, s:o*}", "from_ms", (json_int_t)p.from_ms, "until_ms", (json_int_t)p.until_ms,
+                     "recorded_from_ms", (json_int_t)p.recorded_from_ms, "gaps", known_gaps_json(&p.gaps), "reason",
+                     why_unknown(f, &p));
 }
 
 /* On the state thread. */

@@ -13,7 +13,7 @@ struct marker;
 struct worker;
 
 /*
- * { ACTION: { rules: [ID], recorded, sites?: { SITE: { from_ms, until_ms, gaps, reason? } } } } for each action that a rule names. `sites` is
+ * { ACTION: { rules: [ID], recorded, sites?: { SITE: { from_ms, until_ms, recorded_from_ms, gaps, reason? } } } } for each action that a rule names. `sites` is
  * missing if this node has no replica of the queue. With `reason`, the times are not valid.
  * Thread: any that may wait, and is not known to qsbr.h.
  */

@@ -175,6 +175,7 @@ static void follow_clock_back(struct source_progress *p, uint64_t now_ms)
     p->from_ms = p->intake_from_ms = now_ms;
     p->last_arrival_ms = min_u64(p->last_arrival_ms, now_ms);
     p->first_arrival_ms = 0;
+    p->recorded_from_ms = min_u64(p->recorded_from_ms, now_ms);
     p->open_gap.from_ms = min_u64(p->open_gap.from_ms, now_ms);
     for (struct known_gap *gap = p->gaps.items; gap < p->gaps.items + KNOWN_GAPS_MAX; gap++) {
         gap->from_ms = min_u64(gap->from_ms, now_ms);
@@ -235,14 +236,14 @@ static void advance_source(struct source_progress *p, const struct marker *m, ui
     p->marked_ms = m->now_ms;
 }
 
-/* A queue with records is older than the recording. That time is a gap, so that an operator can repair or accept it. An empty queue
- * of a broker with direct publishers belongs to a new action, and has missed the leases so far. */
+/* A queue with records is older than the recording. That time is no gap and begins no period, or jobs written for release 0.5.0
+ * would reject every earlier day. An empty queue of a broker with direct publishers has missed the leases so far. */
 static void begin_direct_source(struct source_progress *p, const struct marker *m, uint64_t next)
 {
+    p->recorded_from_ms = m->now_ms;
     if (next > 1) {
-        known_gaps_add(&p->gaps, 0, m->now_ms, LOSS_UNRECORDED);
         p->feed = m->feed;
-        p->last_arrival_ms = m->now_ms;
+        p->last_arrival_ms = m->kind == MARKER_DIRECT ? m->now_ms : 0;
     } else if (m->kind == MARKER_DIRECT) {
         p->last_arrival_ms = m->now_ms + DIRECT_LEASE_MS;
     }
@@ -251,7 +252,7 @@ static void begin_direct_source(struct source_progress *p, const struct marker *
 /* A marker may have waited for a leader, so an old `now_ms` does not show that the clock went back. */
 static void mark_direct_source(struct source_progress *p, const struct marker *m, uint64_t next)
 {
-    if (p->marked_ms == 0)
+    if (p->recorded_from_ms == 0)
         begin_direct_source(p, m, next);
     limit_times(p, m->now_ms + CLOCK_SKEW_MS);
     if (p->open_gap.reasons == 0 || m->reason == LOSS_NONE)

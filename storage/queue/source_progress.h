@@ -72,6 +72,7 @@ struct source_progress {
     /* SOURCE_DIRECT only: */
     uint64_t last_arrival_ms;      /* the end of the latest lease */
     uint64_t first_arrival_ms;     /* the start of the first one; 0: there is none, or messages came before it */
+    uint64_t recorded_from_ms;     /* the time of the first marker; earlier losses are unknown */
 };
 
 /* `next` is the position of the queue's next record. */

@@ -115,6 +115,14 @@ static void put_period(json_t *entry, const json_t *row, const json_t *progress)
     put_complete_until(entry, until_ms);
 }
 
+static void put_recorded_from(json_t *entry, json_int_t from_ms)
+{
+    if (from_ms == 0)
+        return;
+    (void)json_object_set_new(entry, "recorded_from", json_time((uint64_t)from_ms));
+    (void)json_object_set_new(entry, "recorded_from_ms", json_integer(from_ms));
+}
+
 static void add_action(const struct call *c, json_t *row, const char *id, const json_t *action)
 {
     const json_t *progress = json_object_get(json_object_get(action, "sites"), json_text_at(row, "site"));
@@ -122,6 +130,7 @@ static void add_action(const struct call *c, json_t *row, const char *id, const 
 
     (void)json_object_set(entry, "recorded", json_object_get(action, "recorded"));
     put_period(entry, row, progress);
+    put_recorded_from(entry, number_at(progress, "recorded_from_ms"));
     (void)json_array_extend(gaps, with_times(json_object_get(progress, "gaps")));
     (void)json_object_set_new(entry, "known_gaps", gaps);
     accepted_gaps_mark(c->broker->state->tables, json_text_at(row, "site"), entry);

@@ -79,7 +79,7 @@ CREATE OR ALTER VIEW completeness AS
 SELECT r.*, CAST(r.filepath(1) AS DATE) AS dt, CAST(r.filepath(2) AS TINYINT) AS hh
 FROM OPENROWSET(BULK 'completeness/dt=*/hh=*/*.parquet', DATA_SOURCE = 'lake', FORMAT = 'PARQUET')
 WITH (published DATETIME2, site VARCHAR(128), action VARCHAR(512), complete_until DATETIME2, reason VARCHAR(128),
-      known_gaps VARCHAR(MAX), dropped BIGINT, dead_letters BIGINT, rule_failures BIGINT, complete_from DATETIME2) AS r;
+      known_gaps VARCHAR(MAX), dropped BIGINT, dead_letters BIGINT, rule_failures BIGINT, complete_from DATETIME2, recorded_from DATETIME2) AS r;
 GO
 
 -- One row for each of the known_gaps.

@@ -85,16 +85,21 @@ def test_a_direct_message_of_qos_2_gives_one_record_whose_refusal_is_a_gap(tmp_p
         assert [record["value"] for record in cloud.records()] == [100]
 
 
-def test_direct_messages_from_before_level_15_are_not_called_complete(tmp_path):
+@pytest.mark.parametrize("earlier", ((0, 1), (0,)), ids=("with_records", "only_failures"))
+def test_the_start_of_recording_direct_messages_is_stated_and_is_no_gap(tmp_path, earlier):
     level_14 = "cluster.link.feature_level = 14\n"
     with Cloud(tmp_path, PLAIN + level_14, sites="") as cloud:
-        cloud.publish("own", {"n": 0}, {"n": 1})
+        cloud.publish("own", *({"n": n} for n in earlier))
         after_ms = cloud.now_ms()
         assert cloud.rows() == {}
-        cloud.restart(level_14, "")
+        cloud.restart(level_14, "", stopped_s=60)
         cloud.publish("own", {"n": 1})
-        [(from_ms, to_ms, reasons)] = spans(cloud.settle(DIRECT))
-        assert from_ms == 0 and to_ms > after_ms and reasons == ["unrecorded"]
+        entry = cloud.settle(DIRECT)
+        assert spans(entry) == [] and entry["complete_from_ms"] == 0 and after_ms < entry["recorded_from_ms"] < cloud.now_ms()
+        cloud.restart()
+        cloud.publish("own", {"n": 0})
+        [(from_ms, _, reasons)] = spans(later := cloud.settle(DIRECT))
+        assert from_ms > after_ms and reasons == ["rule_failed"] and later["recorded_from"] == entry["recorded_from"]
 
 
 @pytest.mark.slow
