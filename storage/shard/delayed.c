@@ -58,7 +58,10 @@ static void fire_one(struct shard *s, const struct apply_context *at, const stru
         state_db_fatal("fire a delayed message", ST_CORRUPT);
     rows_delete(s->rows, state_key_view(key));
     count(s, -1);
+    buffer_clear(&s->annex);
     (void)index_message(s, at, &m, VIEW_NONE);
+    if (buffer_len(&s->annex) > 0) /* rules get the stamps that a replay will find */
+        m.sender = buffer_view(&s->annex);
     tell_fired(s, at, &m);
     if (m.flags & STORED_BLOB)
         blobs_let_go(s, &m);

@@ -6,6 +6,7 @@
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/stream/collection.h"
@@ -21,6 +22,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/random.h"
 #include "broker/lib/expr/variform.h"
+#include "broker/lib/mqtt/message_stamp.h"
 #include "broker/lib/mqtt/property.h"
 #include "storage/shard/collection/annex.h"
 
@@ -310,6 +312,17 @@ static bool has_stream(const struct annex_writer *a, const struct topic_route *r
     return false;
 }
 
+/* A client's delayed message has a sender record in place of an ID, and shares its origin stamp with all that were due with it.
+ * The shard's stamp identifies it. 0: it is another kind of message. */
+static uint64_t stamp_of_delayed(const struct message *m)
+{
+    struct annex a = annex_of_message(m);
+
+    if (a.ts_us == 0 || message_stamp_of(m).time_ms != 0)
+        return 0;
+    return delayed_sender_names(a.sender).len < a.sender.len ? a.ts_us : 0;
+}
+
 uint64_t collection_reserve_stamp(struct worker *w, const struct message *m)
 {
     uint64_t             version = m->flags & MESSAGE_STORED && stream_worker_of(w) ? collections_version(w->broker) : 0;
@@ -318,6 +331,8 @@ uint64_t collection_reserve_stamp(struct worker *w, const struct message *m)
 
     if (!a || !has_stream(a, route_of(w, m)))
         return 0;
+    if (UNLIKELY(m->has_store_time) && stamp_of_delayed(m) != 0)
+        return stamp_of_delayed(m);
     oldest = a->reserved;
     for (struct reservation *r = a->reserved + 1; r < a->reserved + RESERVATIONS && oldest->message; r++)
         oldest = !r->message || r->origin_us < oldest->origin_us ? r : oldest;
@@ -328,7 +343,9 @@ uint64_t collection_reserve_stamp(struct worker *w, const struct message *m)
 
 uint64_t collection_stamp_of(const struct message *m)
 {
-    return annex_of_message(m).origin_us;
+    uint64_t delayed_us = stamp_of_delayed(m);
+
+    return delayed_us != 0 ? delayed_us : annex_of_message(m).origin_us;
 }
 
 static void add_collections_of(struct annotation *n, struct view filter, const struct session *publisher)
