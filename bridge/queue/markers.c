@@ -67,7 +67,8 @@ static bool repeats_last_loss(const struct marker_batch *b, const struct marker 
     const struct marker *last = b->count > 0 ? &b->items[b->count - 1] : NULL;
     bool                 is_loss = m->kind == MARKER_LOSS || m->kind == MARKER_REPAIR_LOSS;
 
-    return is_loss && last && last->kind == m->kind && last->source == m->source && last->reason == m->reason;
+    return is_loss && last && last->kind == m->kind && last->source == m->source && last->reason == m->reason &&
+           last->from_ms <= m->from_ms;
 }
 
 static struct marker_batch *add_marker(struct sink *s, const struct marker *m, uint64_t due_ms)

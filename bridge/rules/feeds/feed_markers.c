@@ -162,9 +162,18 @@ void feeds_note_republish_failure(struct worker *w, const char *rule_id)
     note_loss(w, rule_id, true, LOSS_RULE_FAILED);
 }
 
-/* Release 0.5.0 has no name for the reason. */
-void feeds_note_dropped_reading(struct worker *w, const char *rule_id)
+/* Release 0.5.0 has no name for the reason, and ignores the start of a loss. */
+void feeds_note_dropped_reading(struct worker *w, const char *rule_id, uint64_t source, uint64_t from_ms)
 {
-    note_loss(w, rule_id, false,
-              node_state_all_know(w->broker->state, LINK_FEATURE_0_6) ? LOSS_READING_DROPPED : LOSS_RULE_FAILED);
+    const struct feeds *all = current_feeds();
+    struct marker       loss = { .kind = MARKER_LOSS, .reason = LOSS_READING_DROPPED, .source = source, .from_ms = from_ms };
+
+    if (!node_state_all_know(w->broker->state, LINK_FEATURE_0_6)) {
+        feeds_note_failure(w, rule_id);
+        return;
+    }
+    for (size_t i = 0; all && i < all->count; i++) {
+        if (feed_find_rule(&all->items[i], rule_id) && sink_has_markers(all->items[i].sink))
+            markers_send(w, all->items[i].sink, loss);
+    }
 }

@@ -26,5 +26,5 @@ void feeds_advance_rule(const char *rule_id, uint64_t until_ms);
 /* The rule has failed on the current source's message; or only its `republish` has. */
 void feeds_note_failure(struct worker *w, const char *rule_id);
 void feeds_note_republish_failure(struct worker *w, const char *rule_id);
-/* A rule with state has left a reading out of its result. */
-void feeds_note_dropped_reading(struct worker *w, const char *rule_id);
+/* A rule with state has left a reading of `source` out of its result. The gap begins no later than `from_ms`. */
+void feeds_note_dropped_reading(struct worker *w, const char *rule_id, uint64_t source, uint64_t from_ms);

@@ -2,7 +2,7 @@
  * owner_step.c - feeds a batch of records to the engine on a thread of the pool, and gives its results to the actions on the worker.
  *
  *   results   { number8 depth1 lacks2 is_resent1 identity_time8 identity8 len4 record }, or for a failure { 0 len4 reason }.
- *             An empty reason says that readings were left out of their results.
+ *             An empty reason, followed by { source8 from8 }, says that readings were left out of their results.
  */
 #include "bridge/rules/action.h"
 #include "bridge/rules/feeds/feed_markers.h"
@@ -97,10 +97,46 @@ static bool feed_next_record(struct owner *o, struct eval *e)
     return true;
 }
 
+/* Consecutive readings of one source share an entry of the results. */
+struct dropped_readings {
+    uint64_t source;    /* 0: there are none */
+    uint64_t from_ms;
+};
+
+static void keep_dropped(struct owner *o, const struct dropped_readings *dropped)
+{
+    if (dropped->source == 0 || !atomic_load(&site_exchange.has_sites))
+        return;
+    put_le(&o->step.results, 0, 8);
+    put_le_view(&o->step.results, VIEW(""), 4);
+    put_le(&o->step.results, dropped->source, 8);
+    put_le(&o->step.results, dropped->from_ms, 8);
+}
+
+/* The gaps of the rule's own source count for all sites. */
+static uint64_t source_of_loss(const struct owner *o, const struct engine_loss *loss)
+{
+    if (loss->is_direct && atomic_load(&site_exchange.has_direct_publishers))
+        return SOURCE_DIRECT;
+    return loss->site ? loss->site : feed_source_of_rule(o->rule->id);
+}
+
+static void add_dropped(struct owner *o, struct dropped_readings *dropped, const struct engine_loss *loss)
+{
+    uint64_t source = source_of_loss(o, loss);
+
+    if (source != dropped->source) {
+        keep_dropped(o, dropped);
+        *dropped = (struct dropped_readings){ source, clock_unix_ms() };
+    }
+    if (loss->from_ms > 0)
+        dropped->from_ms = min_u64(dropped->from_ms, (uint64_t)loss->from_ms);
+}
+
 static void run_steps(struct owner *o, struct eval *e, struct engine_output *out)
 {
-    struct owner_step *step = &o->step;
-    bool               has_dropped = false;
+    struct owner_step      *step = &o->step;
+    struct dropped_readings dropped = { 0, 0 };
 
     for (unsigned n = 0; n < STEPS_MAX && buffer_len(&step->results) < RESULTS_BYTES && !step->is_done; n++) {
         if (!step->is_in_record) {
@@ -109,6 +145,7 @@ static void run_steps(struct owner *o, struct eval *e, struct engine_output *out
             continue;
         }
         out->unwanted = out->late = out->full = out->misplaced = 0;
+        out->loss = (struct engine_loss){ .site = 0 };
         step->is_in_record = engine_step(o->engine, out);
         if (!step->is_in_record)
             o->position = step->records.n + 1;
@@ -117,12 +154,10 @@ static void run_steps(struct owner *o, struct eval *e, struct engine_output *out
         step->unwanted += out->unwanted;
         step->late += out->late;
         step->full += out->full;
-        has_dropped |= out->late + out->full + out->misplaced > 0;
+        if (out->late + out->full + out->misplaced > 0)
+            add_dropped(o, &dropped, &out->loss);
     }
-    if (has_dropped && atomic_load(&site_exchange.has_sites)) {
-        put_le(&step->results, 0, 8);
-        put_le_view(&step->results, VIEW(""), 4);
-    }
+    keep_dropped(o, &dropped);
 }
 
 static void evaluate(struct job *j)
@@ -217,7 +252,9 @@ static void emit_result(struct owner *o, struct eval *e, struct cursor *c)
     struct value      selected;
 
     if (number == 0 && record.len == 0) {
-        feeds_note_dropped_reading(w, o->rule->id);
+        uint64_t source = read_le(c, 8);
+
+        feeds_note_dropped_reading(w, o->rule->id, source, read_le(c, 8));
         return;
     }
     eval_again(e);

@@ -39,6 +39,13 @@ struct engine_drop {
     int64_t     offset_ms;    /* the reading's time less its arrival */
 };
 
+/* A row that is missing from a result. */
+struct engine_loss {
+    uint64_t site;         /* that sent it; 0: none, or not known */
+    bool     is_direct;    /* it came neither from a site nor from another rule */
+    int64_t  from_ms;      /* its arrival, or the start of its first window; 0: not known */
+};
+
 struct engine_output {
     void (*result)(void *arg, struct eval *e, const struct engine_result *result);
     /* An evaluation has failed, and a row, one of its values or a result is left out. */
@@ -50,6 +57,7 @@ struct engine_output {
     uint64_t          stored;     /* results up to this number are not computed again */
     uint64_t          unwanted, late, full;    /* counted up: results or rows that a condition refused; dropped rows */
     uint64_t          misplaced;               /* likewise: rows that are kept, but too late for a result of their time */
+    struct engine_loss loss;                   /* set by a step that counts an arriving row as late, full or misplaced */
 };
 
 struct engine_site {

@@ -378,26 +378,67 @@ static bool may_wait(struct engine *g, const struct stored_row *row, struct view
            engine_has_room(g, waiting_bytes(row, topic), row->time_ms);
 }
 
-void rows_take_next(struct engine *g)
+static void take_arrival(struct engine *g, struct arrival *a)
 {
-    uint64_t       full = g->out->full;
-    struct view    topic = window_has_counter(g->plan) && !g->status.is_for_0_3 ? g->origin.topic : VIEW("");
-    struct arrival a;
+    uint64_t    full = g->out->full;
+    struct view topic = window_has_counter(g->plan) && !g->status.is_for_0_3 ? g->origin.topic : VIEW("");
 
-    if (!read_arrival(g, &a)) {
-        g->out->failure(g->out->arg, "a stored row cannot be read");
-        return;
-    }
-    if (!find_lane(g, &a) || !settle_time(g, &a))
+    if (!find_lane(g, a) || !settle_time(g, a))
         return;
     if (g->lane != &g->shared)
-        lane_note_row(g, a.row.time_ms);
+        lane_note_row(g, a->row.time_ms);
     if (!g->plan->needs_order)
-        process_row(g, &a.row, a.inputs);
-    else if (may_wait(g, &a.row, topic))
-        add_waiting_row(g, &a.row, topic);
+        process_row(g, &a->row, a->inputs);
+    else if (may_wait(g, &a->row, topic))
+        add_waiting_row(g, &a->row, topic);
     if (UNLIKELY(g->out->full > full)) {
-        report_drop(g, LACK_MEMORY_FULL, a.row.time_ms);
-        lane_blame(g, a.row.time_ms, g->origin.topic);
+        report_drop(g, LACK_MEMORY_FULL, a->row.time_ms);
+        lane_blame(g, a->row.time_ms, g->origin.topic);
     }
+}
+
+/* A message of a backlog is no older than the last progress of its site, whatever the site's clock shows. */
+static int64_t earliest_receipt_ms(const struct engine *g)
+{
+    for (size_t i = 0; i < g->status.site_count; i++) {
+        const struct engine_site *site = &g->status.sites[i];
+
+        if (site->id == g->origin.site && site->until_ms > 0)
+            return earlier(site->until_ms, g->origin.arrived_ms);
+    }
+    return g->origin.arrived_ms;
+}
+
+static int64_t first_window_start_ms(struct engine *g, int64_t time_ms)
+{
+    const struct grouping *w = g->plan->group;
+
+    return w && w->hop_ms > 0 ? grid_start_of(w, grid_part_at(g, time_ms) + 1 - w->length_ms / w->hop_ms) : time_ms;
+}
+
+static struct engine_loss describe_loss(struct engine *g, int64_t time_ms)
+{
+    enum { PLAUSIBLE_DELAY_MS = 7 * 24 * 3600 * 1000 };    /* an older time is taken for a wrong clock */
+    int64_t from_ms = earliest_receipt_ms(g);
+
+    if (time_ms >= from_ms - PLAUSIBLE_DELAY_MS && time_ms <= g->origin.arrived_ms)
+        from_ms = earlier(from_ms, first_window_start_ms(g, time_ms));
+    return (struct engine_loss){ g->origin.site, !g->origin.is_from_site && g->origin.depth == 0, from_ms };
+}
+
+void rows_take_next(struct engine *g)
+{
+    struct engine_output *out = g->out;
+    uint64_t              lost = out->late + out->full + out->misplaced;
+    struct arrival        a;
+    int64_t               own_time_ms;
+
+    if (!read_arrival(g, &a)) {
+        out->failure(out->arg, "a stored row cannot be read");
+        return;
+    }
+    own_time_ms = a.row.time_ms;
+    take_arrival(g, &a);
+    if (UNLIKELY(out->late + out->full + out->misplaced > lost))
+        out->loss = describe_loss(g, own_time_ms);
 }

@@ -56,6 +56,26 @@ def test_a_clock_that_is_years_behind_loses_nothing_and_one_that_is_ahead_makes_
         assert gap["reasons"] == ["reading_dropped"] and gap["from_ms"] <= before_ms <= gap["to_ms"]
 
 
+@pytest.mark.parametrize("sender, quiet", (("a", "$direct"), ("$direct", "a")))
+def test_a_late_reading_is_a_gap_of_its_own_site_from_the_start_of_its_window(tmp_path, sender, quiet):
+    def gap_start_after(time_ms):
+        cloud.publish(sender, {"ts": time_ms})
+        [gap] = cloud.settle(sender)["known_gaps"]
+        assert gap["reasons"] == ["reading_dropped"]
+        return gap["from_ms"]
+
+    with Cloud(tmp_path, counting("r", f"{EVENT_TIME} GROUP BY topic(2), {MINUTES}, LateArrival(second, 0)")) as cloud:
+        now_ms, day_ms = cloud.now_ms(), 86_400_000
+        for site in (sender, quiet):
+            cloud.publish(site, {"ts": now_ms})
+        cloud.await_arrival()
+        cloud.skip(120)
+        cloud.settle(sender)
+        assert gap_start_after(now_ms - 8 * day_ms) > now_ms
+        assert gap_start_after(now_ms - 6 * day_ms) == now_ms - now_ms % 60_000 - 6 * day_ms
+        assert reasons(cloud.settle(quiet)) == []
+
+
 @pytest.mark.slow
 def test_a_quiet_site_has_no_gap_after_the_cloud_was_stopped_for_hours(tmp_path):
     with Cloud(tmp_path, rule("r", 'SELECT * FROM "plant/#"', ACTION)) as cloud:
