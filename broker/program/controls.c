@@ -247,6 +247,17 @@ static void audit_for_fleet(struct broker *b, const struct fleet_audit *e)
     conf_unref(conf);
 }
 
+static json_t *rule_metrics_with_failures(void)
+{
+    json_t     *all = bridge_rule_metrics(), *metrics;
+    const char *id;
+
+    json_object_foreach(all, id, metrics) {
+        (void)json_object_set_new(metrics, "failures", bridge_rule_failures(id));
+    }
+    return all;
+}
+
 const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .reload = controls_reload,
                                                .serve_main = serve_main,
@@ -254,7 +265,7 @@ const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .run_command = run_cloud_command,
                                                .audit = audit_for_fleet,
                                                .devices = devices_summary,
-                                               .rule_metrics = bridge_rule_metrics };
+                                               .rule_metrics = rule_metrics_with_failures };
 
 static void serve_main_for_ctl(UNUSED void *arg)
 {

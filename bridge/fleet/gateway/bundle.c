@@ -299,6 +299,15 @@ static bool load_candidate(struct fleet_installer *i, struct conf **conf, struct
 
 static void plan_trial(struct fleet_installer *i, const struct fleet_situation *s)
 {
+    json_t     *rules = json_object_get(json_object_get(i->attempt, "watch_list"), "edited_rules"), *rule;
+    const char *id;
+
+    /* A new site must not go without the fleet's passwords because a rule does not fit its messages. */
+    if (fleet_spare_awaits_bundles(i->state) && fleet_flag(json_object_get(s->desired, "consent"), "proven")) {
+        json_object_foreach(rules, id, rule) {
+            (void)json_object_set_new(rule, "may_fail", json_true());
+        }
+    }
     (void)json_object_set(json_object_get(i->attempt, "watch_list"), "is_reported",
                           json_object_get(s->desired, "takes_findings"));
     (void)json_object_set_new(i->attempt, "links", fed_policies_save());

@@ -15,6 +15,11 @@ static json_t *changed_devices(const json_t *attempt)
     return json_object_get(json_object_get(attempt, "watch_list"), "changed_devices");
 }
 
+static json_t *edited_rules(const json_t *attempt)
+{
+    return json_object_get(json_object_get(attempt, "watch_list"), "edited_rules");
+}
+
 static json_t *kept_subjects(const json_t *attempt, const char *kind)
 {
     return json_object_get(json_object_get(attempt, "active"), kind);
@@ -51,7 +56,7 @@ void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list)
 bool fleet_findings_are_pending(const struct fleet_installer *i)
 {
     uint64_t    elapsed_ms = clock_monotonic_ms() - i->trial_start_ms;
-    json_t     *failing = failing_devices(changed_devices(i->attempt)), *device;
+    json_t     *failing = failing_devices(changed_devices(i->attempt)), *device, *rule;
     bool        is_pending = json_object_size(changed_devices(i->attempt)) > 0 && elapsed_ms < FIRST_READINGS_MS;
     const char *name;
 
@@ -59,6 +64,10 @@ bool fleet_findings_are_pending(const struct fleet_installer *i)
         is_pending |= fleet_text_is(device, "state", "connecting");
     }
     json_decref(failing);
+    json_object_foreach(edited_rules(i->attempt), name, rule) {
+        if (fleet_edited_rule_only_fails(rule))
+            return elapsed_ms < fleet_number(i->attempt, "period_ms");
+    }
     return is_pending && elapsed_ms < fleet_trial_settle_ms(fleet_number(i->attempt, "period_ms"));
 }
 
@@ -74,11 +83,13 @@ static const char *version_of_rule(const json_t *layers, const char *id)
 
 void fleet_findings_commit(json_t *attempt, const json_t *layers)
 {
-    json_t     *devices = json_object(), *rules = json_object(), *rule;
+    json_t     *devices = json_object(), *rules = json_object(), *edited = json_object(), *rule;
     const char *id;
 
     (void)json_object_update(devices, kept_subjects(attempt, "devices"));
     (void)json_object_update(devices, changed_devices(attempt));
+    (void)json_object_update(edited, kept_subjects(attempt, "edited_rules"));
+    (void)json_object_update(edited, edited_rules(attempt));
     json_object_foreach(kept_subjects(attempt, "rules"), id, rule) {
         if (*json_text_at(rule, "version") && fleet_text_is(rule, "version", version_of_rule(layers, id)))
             (void)json_object_set(rules, id, rule);
@@ -88,14 +99,14 @@ void fleet_findings_commit(json_t *attempt, const json_t *layers)
         if (fleet_flag(rule, "is_silent"))
             (void)json_object_set(rules, id, rule);
     }
-    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o}", "devices", devices, "rules", rules));
+    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o, s:o}", "devices", devices, "rules", rules, "edited_rules", edited));
     observed_since_ms = clock_monotonic_ms();
 }
 
 bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms)
 {
     json_t     *devices = kept_subjects(attempt, "devices"), *rules = kept_subjects(attempt, "rules");
-    json_t     *failing = failing_devices(devices), *subject;
+    json_t     *failing = failing_devices(devices), *edited = kept_subjects(attempt, "edited_rules"), *subject;
     bool        has_changed = false;
     const char *name;
     void       *next;
@@ -111,6 +122,13 @@ bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms)
     {
         if (fleet_rule_has_result(subject, observed_since_ms))
             has_changed |= json_object_del(rules, name) == 0;
+    }
+    fleet_edited_rules_update(edited);
+    json_object_foreach_safe(edited, next, name, subject)
+    {
+        if (fleet_flag(subject, "works") &&
+            clock_unix_ms() >= fleet_number(subject, "quiet_since_ms") + trial_period_ms)
+            has_changed |= json_object_del(edited, name) == 0;
     }
     json_decref(failing);
     return has_changed;
@@ -159,6 +177,11 @@ json_t *fleet_findings_list(const struct fleet_installer *i, const json_t *overr
         fleet_finding_add(list, "rule", name,
                           json_sprintf("no longer publishes %s", fleet_item(json_object_get(subject, "results"), 0)),
                           target_of_key(layers, "rule_engine.rules", name));
+    }
+    json_object_foreach(kept_subjects(i->attempt, "edited_rules"), name, subject) {
+        if (*json_text_at(subject, "error"))
+            fleet_finding_add(list, "rule", name, json_sprintf("has failed: %s", json_text_at(subject, "error")),
+                              target_of_key(layers, "rule_engine.rules", name));
     }
     json_array_foreach(overridden, k, subject) {
         fleet_finding_add_overridden(list, subject, target_of_key(layers, "", json_text_at(subject, "key")));

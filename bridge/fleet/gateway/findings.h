@@ -5,6 +5,7 @@
  *   kind       name     reported while
  *   device     its name a bundle has added or changed it, and it is not online or has bad tags
  *   rule       its ID   a change has silenced it, and its layer has not been replaced since
+ *   rule       its ID   a bundle has added or changed it, it has failed, and it has not worked for a trial period since
  *   setting    its key  a local file overrides it
  *
  * A finding is { kind, name, detail, target }. `target` is that of the only layer which it can come from, or "".
@@ -18,7 +19,8 @@
 
 /* Adds `changed_devices` to the watch list of a trial. */
 void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list);
-/* Whether a changed device has yet to show if it works. That ends with the settling time of the trial. */
+/* Whether a changed device has yet to show if it works. That ends with the settling time of the trial.
+ * A rule that has only failed so far gets the whole trial period. */
 bool fleet_findings_are_pending(const struct fleet_installer *i);
 /* Keeps the subjects of a trial that has passed. The caller stores the attempt. */
 void fleet_findings_commit(json_t *attempt, const json_t *layers);

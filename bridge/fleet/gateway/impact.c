@@ -589,6 +589,27 @@ static json_t *inputs_of(const struct conf_rule *rule)
     return filters;
 }
 
+static bool is_same_rule(const struct conf_rule *a, const struct conf_rule *b)
+{
+    return a && b && strcmp(a->sql, b->sql) == 0 && conf_value_is_same(a->actions, b->actions);
+}
+
+/* A revert and the first bundles of a closed gateway come with "*", so a rule cannot fail them. */
+static void watch_edited_rules(const struct fleet_change *change, json_t *watch_list)
+{
+    json_t *metrics = fleet_host()->rule_metrics();
+
+    for (size_t i = 0; i < change->after->rule_engine.rules_count; i++) {
+        const struct conf_rule *rule = &change->after->rule_engine.rules[i];
+
+        if (rule->enable && !is_same_rule(find_rule(change->before, rule->id), rule))
+            fleet_watch_list_add_edited_rule(watch_list, rule->id, json_object_get(metrics, rule->id),
+                                             change->before->federation.gateway.trial_period,
+                                             fleet_consent_names(change->closes, "*"));
+    }
+    json_decref(metrics);
+}
+
 static void watch_rule_if_changed(struct comparison *c, const json_t *topic)
 {
     const struct conf_rule *before = find_rule(c->change->before, json_text_at(topic, "rule"));
@@ -598,8 +619,7 @@ static void watch_rule_if_changed(struct comparison *c, const json_t *topic)
     if (!before || !is_steady(c, topic) ||
         interval_ms > c->change->before->federation.gateway.trial_period / STEADY_PARTS)
         return;
-    if (!after || strcmp(before->sql, after->sql) != 0 || !conf_value_is_same(before->actions, after->actions) ||
-        has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change))
+    if (!is_same_rule(before, after) || has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change))
         fleet_watch_list_add_result(c->watch_list, before->id, inputs_of(before), json_text_at(topic, "name"),
                                     interval_ms, !after);
 }
@@ -651,6 +671,7 @@ enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *wat
         compare_client(&c, &c.survey.clients[i]);
     for (size_t i = 0; i < json_array_size(c.survey.topics); i++)
         compare_topic_without_client(&c, json_array_get(c.survey.topics, i));
+    watch_edited_rules(change, watch_list);
     if (c.survey.is_partial)
         log_warn(NULL, "federation_trial_incomplete clients=%zu", c.survey.client_count);
     if (c.impact != FLEET_HARMLESS)

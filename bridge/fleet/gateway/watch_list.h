@@ -6,6 +6,8 @@
  *   reconnects    { client ID: { user, listener, host } } that the trial disconnects, and that must come back
  *   rules         { ID: { inputs, results, interval_ms, errors, is_silent, is_removed } } that have changed, and must give a result while their
  *                 input flows; with `is_reported`, a running rule's silence without errors is only a finding (findings.h)
+ *   edited_rules  { ID: { may_fail, metrics, matched, exceptions, successes, error, quiet_since_ms, works } } that are added or changed,
+ *                 and must not fail on every message; the counts begin with the trial
  *   has_traffic   messages flow, so the trial gives them time to be refused
  *
  * Threads    the fleet thread.
@@ -18,6 +20,9 @@ void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *clie
 /* Takes over `inputs`, which are the topic filters of the rule. */
 void fleet_watch_list_add_result(json_t *list, const char *rule, json_t *inputs, const char *topic,
                                  uint64_t interval_ms, bool is_removed);
+/* A rule that has failed within the last `period_ms` may fail too. */
+void fleet_watch_list_add_edited_rule(json_t *list, const char *id, const json_t *metrics, uint64_t period_ms,
+                                      bool may_fail);
 
 /* Before the new settings apply; fleet_usage_unwatch() ends it. */
 void fleet_watch_list_start(const json_t *list);
@@ -28,6 +33,10 @@ enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins
                                              char reason[static FLEET_REASON_SIZE]);
 /* `rule` is an entry of `rules`. */
 bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
+/* Updates the entries of `edited_rules`, and removes those of rules that do not run. */
+void fleet_edited_rules_update(json_t *rules);
+/* Whether such a rule must work, and has only failed so far. */
+bool fleet_edited_rule_only_fails(const json_t *rule);
 
 /* The uses that a change ends, for its reason. All zero is none. */
 struct fleet_losses {
