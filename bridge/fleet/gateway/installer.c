@@ -558,6 +558,8 @@ static void set_alarm(const char *name, const struct fleet_installer *i, bool is
     }
     (void)snprintf(message, sizeof(message), "%s %s %s%s", kind_of(i), version, what,
                    i->is_due ? "" : json_text_at(i->attempt, "reason"));
+    if (!*version && i->offer_count == 0 && fleet_is_closed())
+        (void)snprintf(message, sizeof(message), "this gateway stays closed: %s", json_text_at(i->attempt, "reason"));
     alarm_update(name, json_pack("{s:s}", "version", version), message);
 }
 

@@ -191,9 +191,14 @@ static void print_result(const struct joining *j, const json_t *issued)
 
     (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
     if (j->closed_for && strcmp(j->closed_for, FLEET_CLOSED_FOR_GUARDS) == 0)
-        (void)printf("This gateway admits MQTT clients only if it has the guards of the previous one.\n");
+        (void)printf("This gateway admits MQTT clients only if it has the guards of the previous one.\n"
+                     "It compares whether listeners demand a login or a certificate, the number of sources of access "
+                     "rules, and no_match.\n");
     else if (j->closed_for)
         (void)printf("This gateway admits no MQTT client until it has the site's bundles.\n");
+    if (json_object_get(issued, "guards"))
+        (void)printf("The passwords and access rules in its own files are not compared. Copy those files from the "
+                     "previous gateway.\n");
     if (fleet_flag(issued, "has_predecessor") && !json_object_get(issued, "guards"))
         (void)printf(
             "Warning: the cloud does not know the previous gateway's guards. Check that this one's own file has "
