@@ -7,6 +7,7 @@
 #include "bridge/fleet/cloud/operator.h"
 #include "bridge/fleet/cloud/rows.h"
 #include "bridge/fleet/cloud/waves.h"
+#include "bridge/fleet/layers.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -125,6 +126,38 @@ static void add_sites_without_spare(json_t *now, const struct fleet_snapshot *s,
     json_decref(untrusted);
 }
 
+static bool runs_without_rollout(const struct fleet_snapshot *s, const struct fleet_rollout *deleted)
+{
+    bool is_in_force = false;
+
+    for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count; r++) {
+        if (fleet_rollout_is_running(r) && fleet_releases_compete(&r->release, &deleted->release))
+            return false;
+    }
+    for (size_t i = 0; i < s->site_count; i++)
+        is_in_force |= fleet_rollout_is_in_force(deleted, &s->sites[i]);
+    return is_in_force;
+}
+
+/* The bundle is not offered, because its rollout may have been deleted for a fault. */
+static void add_new_sites_without_bundle(json_t *now, const struct fleet_snapshot *s, const struct fleet_rollout *r)
+{
+    char name[FED_NAME_MAX + 32];
+
+    for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
+        uint64_t joined_ms = max_u64(fed_peer_report(site->peer).first_connected_ms,
+                                     fleet_number(json_object_get(site->record, "labelled_ms"), r->release.label));
+
+        if (!site->progress || joined_ms <= fleet_number(r->row, "created_ms") || !fleet_rollout_includes(r, site) ||
+            fleet_layers_find(site->layers, fleet_release_target(&r->release).text))
+            continue;
+        (void)snprintf(name, sizeof(name), "federation_bundle_missing/%s", site->peer->name);
+        (void)json_object_set_new(now, name, json_pack("[{s:s}, o]", "site", site->peer->name,
+            json_sprintf("site %s lacks the bundle %s@%s, which other sites run, because its rollout was deleted",
+                         site->peer->name, fleet_release_target(&r->release).text, r->release.version)));
+    }
+}
+
 void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s, const struct conf *conf)
 {
     json_t *now = json_object();
@@ -141,6 +174,8 @@ void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s, const struct c
                              json_text_at(r->row, "reason"))));
         else if (fleet_rollout_is_running(r))
             add_if_unproven(now, s, r);
+        else if (fleet_flag(r->row, "deleted") && runs_without_rollout(s, r))
+            add_new_sites_without_bundle(now, s, r);
     }
     add_sites_without_spare(now, s, conf);
     replace_alarms(&of_rollouts, now);

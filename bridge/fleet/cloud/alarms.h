@@ -5,6 +5,7 @@
  *   federation_site_alarms/SITE/ALARM     the site has last reported this alarm; it stays while the site is away
  *   federation_rollout_halted/ID
  *   federation_rollout_unproven/ID        a site has a finding about a setting or a rule; devices have their own alarms
+ *   federation_bundle_missing/SITE        a new site lacks the bundle of a deleted rollout
  *   federation_spare_unavailable/SITE     installed.h
  *   federation_site_refused/SITE          refused.h
  *
