@@ -4,7 +4,10 @@
 #include "bridge/fleet/cloud/installed.h"
 #include "bridge/fleet/cloud/site_health.h"
 #include "bridge/fleet/layers.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/expr/json_text.h"
+
+enum { DEVICE_REPORT_MS = 10000, WATCHED_MAX_BYTES = 16 * KIB };
 
 static const json_t *step_of(const struct fleet_site *site, enum fleet_kind kind)
 {
@@ -164,12 +167,62 @@ static bool concerns_bundle(const json_t *finding, const struct fleet_release *b
     return fleet_text_is(finding, "target", "") || fleet_text_is(finding, "target", fleet_release_target(bundle).text);
 }
 
+/* An older gateway's own trial judges only the devices that it had before. */
+static void watch_new_devices(struct fleet_rollout *r, const struct fleet_site *site)
+{
+    const json_t *devices = json_object_get(site->progress, "devices");
+    json_t       *names, *update;
+
+    if (!devices || r->release.kind != FLEET_BUNDLE ||
+        json_dumpb(json_object_get(r->row, "watched"), NULL, 0, JSON_COMPACT) > WATCHED_MAX_BYTES)
+        return;
+    names = json_array();
+    for (size_t i = 0; i < json_array_size(devices); i++)
+        (void)json_array_append(names, json_object_get(json_array_get(devices, i), "name"));
+    update = json_pack("{s:{s:{s:o}}}", "watched", site->peer->name, "devices", names);
+    (void)json_object_update_recursive(r->row, update);
+    json_decref(update);
+}
+
+static bool check_new_devices(const struct fleet_rollout *r, const struct fleet_site *site,
+                              char reason[static FLEET_REASON_SIZE])
+{
+    const json_t *watch = json_object_get(json_object_get(r->row, "watched"), site->peer->name), *device;
+    size_t        i;
+
+    json_array_foreach(json_object_get(site->progress, "devices"), i, device) {
+        const char *name = json_text_at(device, "name");
+
+        if (watch && fleet_text_is(device, "state", "offline") &&
+            !fleet_list_has(json_object_get(watch, "devices"), name))
+            return fleet_fail(reason, "it is in force, but the device %s is offline: %s", name,
+                              json_text_at(device, "reason"));
+    }
+    return true;
+}
+
+/* True: the wave waits, because such a gateway commits a bundle before it has tried a new device. */
+static bool advance_device_watch(struct fleet_rollout *r, const struct fleet_site *site)
+{
+    json_t *watched = json_object_get(r->row, "watched"), *watch = json_object_get(watched, site->peer->name);
+    char    reason[FLEET_REASON_SIZE];
+
+    if (!watch || !fleet_rollout_is_in_force(r, site) || !check_new_devices(r, site, reason))
+        return false;
+    if (!json_object_get(watch, "since_ms"))
+        fleet_set_number(watch, "since_ms", clock_unix_ms());
+    if (clock_unix_ms() - fleet_number(watch, "since_ms") < DEVICE_REPORT_MS)
+        return true;
+    (void)json_object_del(watched, site->peer->name);
+    return false;
+}
+
 bool fleet_rollout_is_unproven(const struct fleet_rollout *r, const struct fleet_site *site, bool with_devices,
                                char reason[static FLEET_REASON_SIZE])
 {
     bool    is_kept = r->release.kind == FLEET_BUNDLE && !is_set(r, "reverted") && fleet_rollout_is_in_force(r, site);
     json_t *findings = is_kept ? fleet_progress_findings(site->progress) : NULL;
-    bool    is_proven = true;
+    bool    is_proven = !is_kept || !with_devices || check_new_devices(r, site, reason);
 
     for (size_t i = 0; is_proven && i < json_array_size(findings); i++) {
         const json_t *f = json_array_get(findings, i);
@@ -378,6 +431,7 @@ static void release_wave(const struct fleet_snapshot *s, struct fleet_rollout *r
         if (site->is_live && site->progress && takes_part(s, r, site) && !only_reports(r, site) &&
             !is_listed(r, "released", site) && !is_settled(fleet_rollout_stage(r, site))) {
             add_to_list(r, "released", site);
+            watch_new_devices(r, site);
             count++;
         }
     }
@@ -431,6 +485,7 @@ bool fleet_rollout_advance(const struct fleet_snapshot *s, struct fleet_rollout 
         if (strcmp(stage, "rolled_back") == 0)
             add_to_list(r, "rolled_back", site);
         is_held_up |= holds_up(r, site);
+        is_held_up |= advance_device_watch(r, site);
         if (holds_up(r, site) && has_failed(stage))
             failed = site;
     }
