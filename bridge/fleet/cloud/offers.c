@@ -137,8 +137,8 @@ static void add_offers_for_spare(json_t *desired, const struct fleet_snapshot *s
 void fleet_offers_add(json_t *desired, const struct fleet_snapshot *s, const struct fleet_site *site, json_t *files)
 {
     for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count; r++) {
-        if (fleet_flag(r->row, "finished") && !fleet_flag(r->row, "reverted") && fleet_rollout_includes(r, site) &&
-            fleet_rollout_is_in_force(r, site))
+        if (fleet_list_has(json_object_get(r->row, "finished"), site->peer->name) && !fleet_flag(r->row, "reverted") &&
+            fleet_rollout_includes(r, site) && fleet_rollout_is_in_force(r, site))
             fleet_set_text(desired, "finishes", r->release.version);
     }
     if (fleet_flag(site->progress, "awaits_bundles") && fleet_installed_layers(site->record))

@@ -242,14 +242,23 @@ enum status fleet_rollout_revert(uint64_t id, const char *opens, char reason[sta
     return st == ST_DENIED ? fail_unknown(reason) : st;
 }
 
+/* A site that gets the update later keeps its revert until the next call. */
 static bool mark_finished(void *status, json_t *row)
 {
-    struct fleet_rollout r = { .row = row };
-    char                 reason[FLEET_REASON_SIZE];
+    struct fleet_snapshot s = fleet_snapshot_take();
+    struct fleet_rollout  r = { .row = row };
+    json_t               *sites = json_array();
+    char                  reason[FLEET_REASON_SIZE];
+    bool                  is_running_update = fleet_release_parse(json_text_at(row, "manifest"), &r.release, reason) &&
+                             r.release.kind == FLEET_UPDATE && fleet_rollout_is_running(&r);
 
     *(enum status *)status = is_deleted(row) ? ST_NOT_FOUND : ST_INVALID;
-    return fleet_release_parse(json_text_at(row, "manifest"), &r.release, reason) && r.release.kind == FLEET_UPDATE &&
-           fleet_rollout_is_running(&r) && json_object_set_new(row, "finished", json_true()) == 0;
+    for (size_t i = 0; is_running_update && i < s.site_count; i++) {
+        if (fleet_rollout_includes(&r, &s.sites[i]) && fleet_rollout_is_in_force(&r, &s.sites[i]))
+            (void)json_array_append_new(sites, json_string(s.sites[i].peer->name));
+    }
+    fleet_snapshot_fini(&s);
+    return json_object_set_new(row, "finished", sites) == 0 && json_array_size(sites) > 0;
 }
 
 enum status fleet_rollout_finish(uint64_t id, char reason[static FLEET_REASON_SIZE])
@@ -263,7 +272,7 @@ enum status fleet_rollout_finish(uint64_t id, char reason[static FLEET_REASON_SI
     st = fleet_explain_write(fleet_row_change(ROW_ROLLOUT, row_name_of(id).text, mark_finished, &refusal), reason);
     if (st != ST_DENIED)
         return st;
-    (void)fleet_fail(reason, "only an update that has started, and is not reverted, can be finished");
+    (void)fleet_fail(reason, "only an update that a site runs, and that is not reverted, can be finished");
     return refusal == ST_NOT_FOUND ? fail_unknown(reason) : refusal;
 }
 
@@ -304,6 +313,7 @@ enum status fleet_rollout_delete(uint64_t id, char reason[static FLEET_REASON_SI
 /* What the site has last reported to run, whatever the rollout asks for. */
 static json_t *describe_running(const struct fleet_site *site)
 {
+    struct fed_report report = fed_peer_report(site->peer);
     json_t *bundles = json_array(), *layer;
     size_t  i;
 
@@ -312,7 +322,7 @@ static json_t *describe_running(const struct fleet_site *site)
             bundles,
             json_string(fleet_release_name(json_text_at(layer, "target"), json_text_at(layer, "version")).text));
     }
-    return json_pack("{s:s, s:o, s:o, s:b, s:b}", "version", json_text_at(json_object_get(site->progress, "update"), "version"),
+    return json_pack("{s:s, s:o, s:o, s:b, s:b}", "version", report.software,
                      "bundles", bundles, "findings", fleet_progress_findings(site->progress), "reports_devices",
                      json_object_get(site->progress, "findings") && fleet_list_has(json_object_get(site->progress, "functions"), "findings"),
                      "awaits_finish", fleet_flag(site->progress, "awaits_finish"));
@@ -333,6 +343,8 @@ static json_t *describe_site(const struct fleet_rollout *r, const struct fleet_s
         reason = FLEET_NO_LAYERS;
     else if (fleet_rollout_is_unproven(r, site, true, finding))
         stage = "unproven";
+    if (strcmp(stage, "unproven") == 0 && json_object_get(site->progress, "devices"))
+        reason = finding;
     row = json_pack("{s:s, s:s, s:s, s:I, s:b, s:b}", "name", site->peer->name, "stage", stage, "reason", reason,
                     "percent", (json_int_t)(is_about_it ? fleet_number(step, "percent") : 0), "connected",
                     site->is_live, "skipped", fleet_list_has(json_object_get(r->row, "skipped"), site->peer->name));
@@ -383,7 +395,7 @@ static json_t *describe_rollout(const struct fleet_snapshot *s, const struct fle
                      "architecture", release->architecture, "size", (json_int_t)release->size, "created_ms",
                      (json_int_t)fleet_number(r->row, "created_ms"), "wave_size", (json_int_t)fleet_number(r->row, "wave_size"),
                      "state", state_of(s, r), "halted_by", halted_by, "reason",
-                     json_text_at(r->row, "reason"), "finished", fleet_flag(r->row, "finished"), "sites", describe_sites(s, r));
+                     json_text_at(r->row, "reason"), "finished", json_object_get(r->row, "finished") != NULL, "sites", describe_sites(s, r));
 }
 
 json_t *fleet_rollouts_describe(void)

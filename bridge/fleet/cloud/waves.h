@@ -14,7 +14,8 @@
  *   planned       it is stored for a preview, and has not started
  *   ended         it was for one site, which has failed and has taken something else since
  *   deleted       it has `ended` too, and operators no longer see it; it stays while a spare would need its bundle
- *   finished      the sites that have this update are to raise the format of their stores
+ *   watched       { site: { devices, since_ms } }: the devices that a gateway without findings had before its wave
+ *   finished      the sites that ran this update when it was finished; they are to raise the format of their stores
  *   reverted, opens       the sites that have it are to return to what they had before, with this consent
  *
  * Threads    any.

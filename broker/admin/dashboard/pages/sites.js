@@ -123,9 +123,9 @@ function changesCard(sites) {
     ], sites.flatMap((site) => site.changes.map((change) => ({ site: site.name, ...change }))), "Nothing changes."));
 }
 
-function rolloutActions(place, path, { state, kind, finished, sites }) {
+function rolloutActions(place, path, { state, kind, sites }) {
     const canResume = ["halted", "planned"].includes(state) || sites.some((s) => s.stage === "unproven" && !s.skipped);
-    const canFinish = kind === "update" && !finished && sites.some((s) => s.stage === "done" && s.awaits_finish);
+    const canFinish = kind === "update" && sites.some((s) => s.stage === "done" && s.awaits_finish);
 
     return h("div.bar", {}, canResume && button(place, state === "planned" ? "Start" : "Resume", () => api("POST", `${path}/resume`)),
         canFinish && button(place, "Finish", () => api("POST", `${path}/finish`),
