@@ -1,9 +1,10 @@
-"""Bundles between this build and releases 0.3.0 and 0.4.0."""
+"""Bundles between this build and releases 0.3.0 to 0.5.0."""
 import subprocess
 
 from support.nodes.ctl import ok, refused
 from support.nodes.edge import Edge
-from support.nodes.fleet import GATEWAY, SMALL, Fleet, join, login_code, passwords
+from support.nodes.fleet import GATEWAY, SECURE, SMALL, Fleet, join, login_code, passwords
+from support.nodes.ports import free_port
 from support.nodes.releases import program_of
 from support.waiting import eventually
 
@@ -71,6 +72,23 @@ def test_a_new_gateway_works_with_an_old_cloud_and_through_its_upgrade():
         fleet.await_stage(fleet.roll_out(fleet.sign("bundle", "mqtt.max_clientid_len = 201", "--site", "basel", "--version", 4)), "basel", "done")
         assert "max_topic_levels = 23" in settings() and "max_clientid_len = 201" in settings()
         fleet.assert_data_flows(edge, "basel")
+
+
+def test_an_added_device_that_is_offline_at_an_old_gateway_halts_its_wave_but_no_later_one():
+    device = f'devices.press {{ driver = modbus, topic = press, tcp = "127.0.0.1:{free_port()}", tags.speed.address = 0 }}\n'
+    with Fleet(SECURE) as fleet:
+        edge = Edge(GATEWAY)
+        edge.program = program_of("0.5.0")
+        assert join(edge, fleet.invite("basel")).returncode == 0
+        fleet.enter_context(edge)
+        fleet.await_connected("basel")
+        first = fleet.roll_out(fleet.sign("bundle", device, "--all", "--version", 1))
+        assert "the device press is offline" in fleet.await_stage(first, "basel", "unproven")["reason"]
+        eventually(lambda: fleet.rollout(first)["state"] == "halted")
+        ok(fleet.cloud, "rollouts", "resume", str(first))
+        assert fleet.rollout(first)["state"] == "released"
+        second = fleet.roll_out(fleet.sign("bundle", device + "mqtt.max_topic_levels = 20", "--all", "--version", 2))
+        eventually(lambda: fleet.rollout(second)["state"] == "released")
 
 
 def send_as_0_4(fleet, settings, *options):

@@ -13,8 +13,8 @@ from support.devices.modbus_quirks import QuirkyDevice
 from support.nodes.broker import binary
 from support.nodes.ctl import ok, refused
 from support.nodes.devices import Watcher, command
-from support.nodes.edge import mqtt
-from support.nodes.fleet import SECURE, Fleet, Readings, login_code, passwords
+from support.nodes.edge import Edge, mqtt
+from support.nodes.fleet import GATEWAY, SECURE, Fleet, Readings, join, login_code, passwords
 from support.nodes.ports import free_port
 from support.nodes.releases import THIS_FORMAT, store_format
 from support.waiting import eventually
@@ -97,20 +97,96 @@ def test_a_rule_that_fails_or_is_missing_is_rolled_back_and_one_that_stops_firin
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("before, after, stage", [
+    (None, "topic * 2 AS t FROM raw", "rolled_back"),
+    ("payload FROM raw", "topic * 2 AS t FROM raw", "rolled_back"),
+    ("topic * 3 AS t FROM raw", "topic * 2 AS t FROM raw", "unproven"),
+    (None, "CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END AS t FROM raw", "unproven"),
+], ids=["added", "changed", "failed_before", "some_messages"])
+def test_a_rule_with_an_mqtt_action_is_rolled_back_only_if_it_newly_fails_on_every_message(before, after, stage):
+    with Fleet(SECURE) as fleet:
+        settings = (f'connectors.mqtt.mes.server = "127.0.0.1:{fleet.cloud.port()}"\n'
+                    'actions.mqtt.mes { connector = mes, parameters.topic = lamp }\n'
+                    'rule_engine.rules.hot { sql = "SELECT %s", actions = ["mqtt:mes"] }')
+        edge = fleet.gateway("basel", "federation.gateway.trial_period = 15s\n")
+        fleet.await_stage(fleet.send(settings % before if before else "{}", "--all", "--version", 1), "basel", "done")
+        with Readings(edge, "raw") as readings:
+            readings.await_more(10)
+            rollout = fleet.send(settings % after, "--all", "--version", 2)
+            fleet.await_stage(rollout, "basel", stage)
+            shown = ok(fleet.cloud, "rollouts", "show", str(rollout))
+            assert "rule hot" in shown and "no number" in shown and "--closes" not in shown
+            corrected = fleet.send(settings % "topic FROM raw", "--all", "--version", 3)
+            assert not findings(fleet.await_stage(corrected, "basel", "done"))
+
+
+@pytest.mark.slow
+def test_a_new_site_keeps_the_bundle_of_the_fleet_although_its_rule_fails_there():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "", "--label", "ovens")
+        rollout = fleet.roll_out(fleet.sign("bundle", 'rule_engine.rules.hot.sql = "SELECT topic * 2 AS t FROM raw"', "--label", "ovens"))
+        eventually(lambda: fleet.rollout(rollout)["state"] == "released")
+        with Readings(fleet.gateway("bern"), "raw") as readings:
+            readings.await_more(10)
+            ok(fleet.cloud, "sites", "set", "bern", "--label", "ovens")
+            assert findings(fleet.await_stage(rollout, "bern", "unproven")) == {("rule", "hot")}
+
+
+def test_a_new_site_that_lacks_the_bundle_of_a_deleted_rollout_raises_an_alarm():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "", "--label", "ovens")
+        rollout = fleet.send(passwords(oven="s3cret"), "--label", "ovens", "--version", 1)
+        fleet.await_stage(rollout, "basel", "done")
+        ok(fleet.cloud, "rollouts", "delete", str(rollout))
+        fleet.gateway("chur")
+        fleet.gateway("bern", "", "--label", "ovens")
+        eventually(lambda: "site bern lacks the bundle label:ovens@1" in ok(fleet.cloud, "alarms", "list"))
+        assert ok(fleet.cloud, "alarms", "list").count("federation_bundle_missing") == 1
+        fleet.await_stage(fleet.send(passwords(oven="s3cret"), "--label", "ovens", "--version", 2), "bern", "done")
+        eventually(lambda: "federation_bundle_missing" not in ok(fleet.cloud, "alarms", "list"))
+
+
+def test_a_spare_says_what_it_compares_and_why_it_stays_closed():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "mainspring." + passwords(oven="s3cret")).stop()
+        spare = Edge(GATEWAY)
+        assert "access rules in its own files are not compared" in join(spare, fleet.invite("basel", "--replace")).stdout
+        with spare:
+            eventually(lambda: "this gateway stays closed: it admits anonymous clients" in ok(spare, "alarms", "list"))
+
+
+@pytest.mark.slow
 def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
     """A limit on the feature level stands for the old release. tests/long/test_fleet_releases.py has the real ones."""
     limit = "mainspring.cluster.link.feature_level = 14\n"
+
+    def update(gateway, name):
+        fleet.line.close()
+        gateway.start()
+        gateway.write_conf(gateway.conf_file.read_text().replace(limit, ""))
+        fleet.line.open()
+        row = fleet.await_stage(rollout, name, "done")
+        assert row["awaits_finish"] and row["version"] == fleet.site(name)["version"] != "99.0.0"
+
     with Fleet(SECURE) as fleet:
         edge = fleet.gateway("basel", CONF + limit)
-        edge.write_conf(edge.conf_file.read_text().replace(limit, ""))
+        late = fleet.gateway("bern", CONF + limit)
+        for each in (edge, late):
+            each.stop()
         rollout = fleet.update("basel", "99.0.0", binary())
-        assert fleet.await_stage(rollout, "basel", "done")["awaits_finish"]
+        assert "that a site runs" in refused(fleet.cloud, "rollouts", "finish", str(rollout))
+        update(edge, "basel")
         edge.restart()
         assert store_format(edge) == 4 and "rollouts finish" in refused(edge, "cluster", "raise-level")
         ok(fleet.cloud, "rollouts", "finish", str(rollout))
         eventually(lambda: not fleet.rollout(rollout)["sites"][0]["awaits_finish"])
         assert store_format(edge) == THIS_FORMAT
         fleet.assert_data_flows(edge, "basel")
+        update(late, "bern")
+        fleet.await_stage(fleet.send("mqtt.max_topic_levels = 20", "--site", "bern"), "bern", "done")
+        assert store_format(late) == 4
+        ok(fleet.cloud, "rollouts", "finish", str(rollout))
+        eventually(lambda: store_format(late) == THIS_FORMAT)
 
 
 Bundle = namedtuple("Bundle", "password writer devices")
@@ -194,8 +270,10 @@ class History:
         for row in rollout["sites"]:
             edge, bundle = self.edges[row["name"]], self.bundles[row["bundles"][0]]
             program = Path(f"/proc/{edge.pid}/exe").readlink()
-            assert row["version"] == (program.parent.name if self.folder in program.parents else self.installed_version)
-            runs_it = rollout["version"] == row["version"] or row["bundles"] == [f"all@{rollout['version']}"]
+            signed_version = self.fleet.site(row["name"])["update"]["version"]
+            assert row["version"] == self.installed_version
+            assert signed_version == (program.parent.name if self.folder in program.parents else self.installed_version)
+            runs_it = rollout["version"] == signed_version or row["bundles"] == [f"all@{rollout['version']}"]
             assert runs_it == (row["stage"] in ("done", "unproven"))
             assert (row["stage"] == "unproven") == (runs_it and rollout["kind"] == "bundle" and bool(row["findings"]))
             tried = ["local", *(other.password for other in list(self.bundles.values())[-3:]), bundle.password]
