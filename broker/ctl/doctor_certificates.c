@@ -19,7 +19,7 @@ enum { SOON_DAYS = 30, VERY_SOON_DAYS = 7 };
 static const char renew[] = "renew it; the node loads changed files by itself";
 
 static void check_pair(json_t *findings, const struct conf *conf, const char *who, const char *certfile,
-                       const char *keyfile, const char *password)
+                             const char *keyfile, const char *password)
 {
     char                 *chain, *key;
     struct key_pair       pair;

@@ -145,12 +145,13 @@ export const peerQueues = (kind, peer) => h("div.charts", {}, Object.entries(DIR
 // `row` is the site's part of GET /federation/completeness.
 export function completenessCard(row) {
     const ofActions = row.actions.flatMap(({ id, known_gaps: gaps }) => gaps.slice(row.known_gaps.length).map((gap) => ({ ...gap, id })));
+    const since = (part) => Math.max(part.complete_from_ms ?? 0, part.recorded_from_ms ?? 0);
     const count = (key) => (part) => part.id ? marked(number(part[key]), part[key] > 0) : undefined;
 
     return card(isDirect(row) ? "Direct publishers" : "Complete until", table([
         ["Arrived at", (part) => part.id ? `the target of ${part.id}` : "this broker"],
         ["Complete until", (part) => part.complete_until_ms ? when(part.complete_until_ms) : [pill("unknown", "warn"), h("div.details", {}, part.reason)]],
-        ["Since", (part) => part.complete_from_ms ? when(part.complete_from_ms) : undefined],
+        ["Since", (part) => since(part) ? when(since(part)) : undefined],
         ["Dropped", count("dropped"), "number"],
         ["Dead letters", count("dead_letters"), "number"],
         ["Rule failures", count("rule_failures"), "number"],
