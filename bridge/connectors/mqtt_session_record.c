@@ -30,6 +30,12 @@ static struct tables *node_tables(void)
     return sinks_broker()->state->tables;
 }
 
+/* `mainspring check` opens connectors without a broker, and so without rows. */
+static bool read_row(struct view key, struct buffer *row)
+{
+    return sinks_broker() && tables_get(node_tables(), TABLES_FEATURES, key, row);
+}
+
 static struct view row_key(const char *kind, const struct mqtt_server *s, const char *client_id, struct buffer *key)
 {
     buffer_clear(key);
@@ -74,7 +80,7 @@ void mqtt_report_lost_session(const struct mqtt_link_options *o, const struct mq
 
     if (o->receiver_count == 0 || limits->session_present || limits->version == MQTT_3_1 || !limits->is_persistent)
         return;
-    if (tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, login->server, login->client_id, &key), &row)) {
+    if (read_row(row_key(SESSION_ROW, login->server, login->client_id, &key), &row)) {
         struct cursor c = cursor_of(buffer_view(&row));
         uint64_t      seen_ms = read_le(&c, 8);
 
@@ -95,8 +101,7 @@ static enum status write_session_rows(const struct pool *p, bool are_kept)
     for (size_t i = 0; i < min_size(p->count, p->names.count) && p->lanes[i].link; i++) {
         uint64_t heard_ms = mqtt_link_progress(p->lanes[i].link).heard_ms;
 
-        has_changes |=
-            tables_get(node_tables(), TABLES_FEATURES, row_key_of_lane(SESSION_ROW, p, i, &key), &row) || are_kept;
+        has_changes |= read_row(row_key_of_lane(SESSION_ROW, p, i, &key), &row) || are_kept;
         buffer_clear(&row);
         put_le(&row, clock_unix_ms() - (clock_monotonic_ms() - heard_ms), 8);
         if (are_kept)
@@ -137,8 +142,7 @@ void mqtt_pool_record_end(const struct pool *p, bool is_stopping)
 bool mqtt_pool_had_session(const struct pool *p, const char *client_id)
 {
     struct buffer key = { 0 }, row = { 0 };
-    bool          is_recorded =
-        tables_get(node_tables(), TABLES_FEATURES, row_key(SESSION_ROW, p->server, client_id, &key), &row);
+    bool          is_recorded = read_row(row_key(SESSION_ROW, p->server, client_id, &key), &row);
 
     buffer_fini(&key);
     buffer_fini(&row);
@@ -200,7 +204,7 @@ static enum status update_filters(const struct pool *p)
     enum status   st;
 
     encode_configured_filters(&p->names, &configured);
-    (void)!tables_get(node_tables(), TABLES_FEATURES, row_key_of_lane(FILTERS_ROW, p, 0, &key), &recorded);
+    (void)!read_row(row_key_of_lane(FILTERS_ROW, p, 0, &key), &recorded);
     st = unsubscribe_removed(p, buffer_view(&recorded), buffer_view(&configured));
     if (st == ST_OK && !view_eq(buffer_view(&recorded), buffer_view(&configured)))
         st = tables_put_wait(node_tables(), TABLES_FEATURES, buffer_view(&key), buffer_view(&configured));
