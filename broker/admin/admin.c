@@ -309,24 +309,34 @@ static void write_ports(struct admin *a, const struct buffer *ports)
 
 /* ---- life ---- */
 
+enum { PERIODIC_JOBS = 7 };
+
+static struct job *periodic_job_due(struct admin *a, unsigned index)
+{
+    switch (index) {
+    case 0: return import_resumption_due(a);
+    case 1: return part_history_due(a);
+    case 2: return auth_data_due(admin_broker(a));
+    case 3: return signon_due();
+    case 4: return completeness_watch_due(a);
+    case 5: return drift_due(admin_broker(a));
+    default: return push_due(a);
+    }
+}
+
 /* Each second. */
 static struct job *what_is_due(void *arg)
 {
-    static unsigned ticks;
-    struct job *job;
+    static unsigned ticks, turn;
+    struct job     *job;
 
     if (health_is_starting(NULL))
         return NULL;
     auth_counts_sample();
     authorization_counts_sample();
     job = ticks++ % 2 == 0 ? agreement_due(admin_broker(arg)) : NULL; /* it may be due each second, as may others */
-    job = job ? job : import_resumption_due(arg);
-    job = job ? job : part_history_due(arg);
-    job = job ? job : auth_data_due(admin_broker(arg));
-    job = job ? job : signon_due();
-    job = job ? job : completeness_watch_due(arg);
-    job = job ? job : drift_due(admin_broker(arg));
-    job = job ? job : push_due(arg);
+    for (unsigned i = 0; !job && i < PERIODIC_JOBS; i++) /* in turn, so that none starves */
+        job = periodic_job_due(arg, turn++ % PERIODIC_JOBS);
     return job ? job : agreement_due(admin_broker(arg));
 }
 
