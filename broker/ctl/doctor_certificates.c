@@ -21,6 +21,8 @@ static const char renew[] = "renew it; the node loads changed files by itself";
 static void check_pair(json_t *findings, const struct conf *conf, const char *who, const char *certfile,
                              const char *keyfile, const char *password)
 {
+    static const char advice[] = "ssl_options.certfile and keyfile must be one pair that the node's user can read; "
+                                     "no listener opens without it";
     char                 *chain, *key;
     struct key_pair       pair;
     struct key_pair_error error;
@@ -31,14 +33,14 @@ static void check_pair(json_t *findings, const struct conf *conf, const char *wh
     chain = conf_expand_path(conf, certfile);
     key = conf_expand_path(conf, keyfile);
     error = key_pair_load(&(struct key_pair_files){ .certfile = chain, .keyfile = key, .password = password }, &pair);
-    if (error.reason) {
-        const char *source = strcmp(error.setting, "keyfile") == 0 ? key : chain;
-        bool        is_absent = !pem_is_text(chain) && access(chain, R_OK) != 0;
+    if (error.reason && strcmp(error.setting, "keyfile") == 0) {
+        doctor_say(findings, HEALTH_ERROR, "certificates", advice, "%s: %s (private key %s)", who, error.reason,
+                   pem_is_text(key) ? "as PEM text" : key);
+    } else if (error.reason) {
+        bool is_absent = !pem_is_text(chain) && access(chain, R_OK) != 0;
 
-        doctor_say(findings, is_absent ? HEALTH_WARNING : HEALTH_ERROR, "certificates",
-                   "ssl_options.certfile and keyfile must be one pair that the node's user can read; no listener opens "
-                   "without it",
-                   "%s: %s: %s (%s)", who, pem_is_text(source) ? "(PEM text)" : source, error.reason, error.setting);
+        doctor_say(findings, is_absent ? HEALTH_WARNING : HEALTH_ERROR, "certificates", advice, "%s: %s: %s", who,
+                   pem_is_text(chain) ? "(PEM text)" : chain, error.reason);
     }
     key_pair_fini(&pair);
     free(chain);
