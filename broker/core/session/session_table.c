@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "broker/core/session/session_scan.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 
@@ -90,6 +91,11 @@ void session_table_remove(struct session_table *t, uint32_t place)
 struct session *session_table_next(const struct session_table *t, uint32_t *place)
 {
     metric_inc(METRIC_SESSIONS_VISITED);
+    return session_table_scan(t, place);
+}
+
+struct session *session_table_scan(const struct session_table *t, uint32_t *place)
+{
     for (; *place / SLOTS < t->chunk_count; *place = (*place / SLOTS + 1) * SLOTS) {
         const struct session_chunk *c = t->chunks[*place / SLOTS];
 

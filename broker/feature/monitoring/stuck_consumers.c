@@ -15,6 +15,7 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/session_restore.h"
+#include "broker/core/session/session_scan.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
 #include "broker/lib/base/alarm.h"
@@ -110,7 +111,7 @@ static void on_tick(struct worker *w)
             raise_alarm(one);
     }
     for (unsigned i = 0; i < SESSIONS_PER_TICK && all->count < WATCHED_MAX; i++) {
-        struct session *s = session_table_next(&w->sessions, &all->place);
+        struct session *s = session_table_scan(&w->sessions, &all->place);
 
         if (!s) {
             all->place = 0;
