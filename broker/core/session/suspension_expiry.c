@@ -170,8 +170,10 @@ static void measure_backlog(struct session *s, struct subscription *sub, UNUSED 
 
 void suspension_expire(struct session *s)
 {
-    assert(suspension_of(s)->reads == 0);
-    suspension_of(s)->reads = 1; /* until all have begun */
+    struct suspension *x = suspension_of(s);
+
+    assert(x->reads == 0);
+    x->reads = 1; /* until all have begun */
     session_each_subscription(s, measure_backlog, NULL);
     expire_measured(s);
 }
