@@ -143,3 +143,30 @@ def test_an_unstored_message_reaches_another_node_and_is_not_reported_as_dropped
                 plc.publish("plant/t", payload, published_qos)
             assert [message.payload for message in until(laptop, b"end") if message.payload != b"probe"] == numbered(10)
             assert counts() == [dropped, unknown + 11]
+
+
+def test_a_waiting_live_message_precedes_later_stored_ones(tmp_path):
+    """While the laptop is away, the panel gets its messages through the log too."""
+    sync_file = tmp_path / "sync-ms"
+    sync_file.write_bytes(bytes(8))
+    b = Broker("node.workers = 1\ndurable.shards = 1")
+    b.env.update(LD_PRELOAD=preload(shim("slow_sync"), binary()), SLOW_SYNC_FILE=str(sync_file))
+    with b, come(b, "plc", clean=True, properties=()) as plc, come(b, "panel") as panel:
+        def send(payload):
+            plc.send_bytes(publish("plant/t", payload, 0, None, 5))
+            assert plc.wait_for(PUBLISH).payload == payload
+
+        plc.subscribe("plant/#", 0)
+        panel.subscribe("plant/#", 1)
+        subscribed(b, "laptop", "plant/#", 1)
+        b.barrier()
+        send(b"stored")
+        with come(b, "laptop") as laptop:
+            assert laptop.message().payload == panel.message().payload == b"stored"
+            b.barrier()
+            set_sync_ms(sync_file, 5 * SYNC_MS)
+            send(b"live")
+            laptop.disconnect()
+        send(b"later")
+        set_sync_ms(sync_file, 0)
+        assert [panel.message().payload for _ in range(2)] == [b"live", b"later"]

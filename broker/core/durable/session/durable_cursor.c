@@ -518,6 +518,8 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
     }
     if (UNLIKELY(c->catching_up) && m->qos == 0)
         qos0_order_note_stored(s, m);
+    if (UNLIKELY(ds->qos0 != NULL) && d.qos == 0 && !c->sub->is_stream)
+        qos0_order_send_predecessors(ds, &d, cursor_stored_ms(fm));
     switch (session_send_logged(s, &d, fm->n <= c->again_until, &packet_id)) {
     case LOG_NO_ROOM:
         return false;

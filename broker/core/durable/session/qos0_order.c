@@ -8,9 +8,11 @@
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/feed/pending_qos0.h"
 #include "broker/core/durable/session/qos0_late.h"
+#include "broker/core/durable/stored.h"
 #include "broker/core/hook.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
@@ -19,6 +21,7 @@
 enum {
     TOPICS = 128,
     QUEUE_MAX = 4096,
+    CLOCK_SLACK_MS = 20,    /* between the time of a live message and that of a stored one */
     BARRIER_COMMITS = 2,    /* the state thread posts answers before pushes, so the first answer may still pass a push */
 };
 
@@ -29,6 +32,8 @@ struct live_message {
     struct delivery delivery;
     enum live_state state;
     uint16_t        shard;
+    bool            is_sent;     /* ahead of its successor; it stays, because the messages behind it rely on its barrier */
+    uint64_t        successor;   /* digest of the next stored message of its publisher and topic; 0: none */
 };
 
 struct shard_order {
@@ -68,10 +73,29 @@ static uint32_t topic_tag(const struct message *m)
     return (uint32_t)(m->topic_hash >> 32) | 1u;
 }
 
+static bool is_same_flow(const struct live_message *live, const struct message *m)
+{
+    return live->delivery.message->topic_hash == m->topic_hash && live->delivery.message->publisher == m->publisher;
+}
+
+static uint64_t digest_of(const struct message *m)
+{
+    return (hash_view((struct view){ message_payload(m).p, min_size(m->payload_len, 256) }) + 2 * m->payload_len) | 1;
+}
+
 void qos0_order_note_stored(struct session *s, const struct message *m)
 {
-    if (s->durable && s->durable->attached)
-        order_of(s->durable)->stored_topics[m->topic_hash % TOPICS] = topic_tag(m);
+    if (!s->durable || !s->durable->attached)
+        return;
+    order_of(s->durable)->stored_topics[m->topic_hash % TOPICS] = topic_tag(m);
+    if (m->has_store_time)
+        return;
+    LIST_FOREACH(n, &s->durable->qos0->queue) {
+        struct live_message *live = NODE_OWNER(n, struct live_message, link);
+
+        if (live->successor == 0 && is_same_flow(live, m))
+            live->successor = digest_of(m);
+    }
 }
 
 /* True once for each topic that was noted. */
@@ -220,6 +244,32 @@ static bool must_wait(const struct durable_session *ds, const struct live_messag
     return live->state != LIVE_AWAITS_CURSORS || ds->qos0->shards[live->shard].cursors_behind > 0;
 }
 
+static void send_live(struct durable_session *ds, struct live_message *live)
+{
+    live->is_sent = true;
+    live->delivery.message = message_ref(live->delivery.message);
+    qos0_late_note_live(ds, live->delivery.message);
+    if (UNLIKELY(ds->session->has_suspension) && suspension_denies(ds->session, live->delivery.message, NULL))
+        suspension_hold(ds->session, &live->delivery);
+    else
+        session_deliver(ds->session, live->delivery);
+}
+
+void qos0_order_send_predecessors(struct durable_session *ds, const struct delivery *d, uint64_t stored_ms)
+{
+    assert(ds->qos0);
+    LIST_FOREACH(n, &ds->qos0->queue) {
+        struct live_message *live = NODE_OWNER(n, struct live_message, link);
+        bool                 is_candidate = live->successor != 0 && !live->is_sent &&
+                            live->delivery.message->topic_hash == d->message->topic_hash &&
+                            live->delivery.subscription_id == d->subscription_id;
+
+        if (is_candidate && live->successor == digest_of(d->message) &&
+            instant_of(stored_ms) + CLOCK_SLACK_MS >= live->delivery.message->received_ms)
+            send_live(ds, live);
+    }
+}
+
 void qos0_order_pump(struct durable_session *ds)
 {
     struct qos0_order *o = ds->qos0;
@@ -235,11 +285,9 @@ void qos0_order_pump(struct durable_session *ds)
         list_remove(&live->link);
         o->count--;
         o->bytes -= message_size(live->delivery.message);
-        qos0_late_note_live(ds, live->delivery.message);
-        if (UNLIKELY(ds->session->has_suspension) && suspension_denies(ds->session, live->delivery.message, NULL))
-            suspension_hold(ds->session, &live->delivery);
-        else
-            session_deliver(ds->session, live->delivery);
+        if (!live->is_sent)
+            send_live(ds, live);
+        message_unref(live->delivery.message);
         free(live);
     }
 }
@@ -275,11 +323,13 @@ void qos0_order_clear(struct durable_session *ds)
     while (ds->qos0 && (n = list_pop_front(&ds->qos0->queue)) != NULL) {
         struct live_message *live = NODE_OWNER(n, struct live_message, link);
 
-        hook_delivery_dropped(ds->session, live->delivery.message, "qos0_msg");
-        log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_QOS0_MSG, .reason = "qos0_msg",
-                               .client_id = session_client_id(ds->session),
-                               .topic = message_topic(live->delivery.message)),
-                    "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(live->delivery.message)));
+        if (!live->is_sent) {
+            hook_delivery_dropped(ds->session, live->delivery.message, "qos0_msg");
+            log_refusal(
+                REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_QOS0_MSG, .reason = "qos0_msg",
+                           .client_id = session_client_id(ds->session), .topic = message_topic(live->delivery.message)),
+                "message_dropped reason=qos0_msg topic=\"%.*s\"", VIEW_ARG(message_topic(live->delivery.message)));
+        }
         message_unref(live->delivery.message);
         free(live);
     }

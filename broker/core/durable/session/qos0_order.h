@@ -23,6 +23,8 @@ struct durable_cursor;
 
 /* The session begins to read this shard. The router already finds its subscription. */
 void qos0_order_note_pending(struct durable_session *ds, uint16_t shard);
+/* A cursor is about to send `d` with QoS 0. Sends the waiting live messages that its publisher sent just before it. */
+void qos0_order_send_predecessors(struct durable_session *ds, const struct delivery *d, uint64_t stored_ms);
 /* Sends the messages that need not wait any longer. */
 void qos0_order_pump(struct durable_session *ds);
 /* The client has left: waiting messages are dropped and counted. */
