@@ -18,6 +18,8 @@ DISCARDING_KEYS = {
     "durable.storage_quota", "durable_sessions.max_queue_len", "durable_sessions.message_retention_period", "mqtt.max_mqueue_len",
     "mqtt.session_expiry_interval", "mq.regular_queue_retention_period",
 }
+# These set the ordinary trimming of streams, which is no loss.
+TRIMMING_KEYS = {"streams.regular_stream_retention_period": "/stream/", "federation.repair.max_age": "/stream/federation-repair/"}
 LOSS_ALARMS = ("messages_lost", "session_expired")
 
 
@@ -102,8 +104,10 @@ def make_and_undo(plant, settings, mistake, way):
     owed = {reader.name: before + meanwhile for reader in plant.readers if reader.is_durable}
     owed["action"] = before    # the settings decide which new messages a rule takes
     lost = {(name, number) for name in owed for number in set(owed[name]) - set(plant.received()[name])} | (items - plant.stored_items())
+    nodes_agreed = way != "one file" or len(plant.nodes) == 1
+    if mistake.key in TRIMMING_KEYS and nodes_agreed:
+        lost = {(name, item) for name, item in lost if not name.startswith(TRIMMING_KEYS[mistake.key])}
     if lost:
-        nodes_agreed = way != "one file" or len(plant.nodes) == 1
         assert mistake.key in DISCARDING_KEYS and nodes_agreed, f"lost {sorted(lost)}"
         plant.nodes[0].hurry_until(lambda: any(name.startswith(LOSS_ALARMS) for name in plant.alarms()))
         return False
