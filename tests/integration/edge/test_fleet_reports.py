@@ -156,6 +156,7 @@ def test_a_spare_says_what_it_compares_and_why_it_stays_closed():
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
     """A limit on the feature level stands for the old release. tests/long/test_fleet_releases.py has the real ones."""
     limit = "mainspring.cluster.link.feature_level = 14\n"

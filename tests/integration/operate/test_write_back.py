@@ -85,6 +85,7 @@ def stored(b, api):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_every_answer_can_be_written_back():
     with Broker(SECURE + 'compat = "5.8"') as b:    # which also serves /bridges
         api = Api(b).login(password="first-Hour-1")
