@@ -214,8 +214,6 @@ static void expire_if_due(struct session *s, bool is_certain)
     suspension_of(s)->checked_s = s->worker->now_s;
     if (is_certain && suspension_is_due(suspension_of(s)))
         suspension_expire(s);
-    else if (s->connection)
-        suspension_measure(s);
 }
 
 static void finish_job(struct job *j)

@@ -177,16 +177,3 @@ void suspension_expire(struct session *s)
     session_each_subscription(s, measure_backlog, NULL);
     expire_measured(s);
 }
-
-static void keep_backlog(UNUSED struct session *s) {}
-
-static void refresh_backlog(struct session *s, struct subscription *sub, UNUSED void *arg)
-{
-    if (subscription_options(sub).state == SUBSCRIPTION_SUSPENDED)
-        (void)!durable_measure_backlog(s, filter_entry_filter(sub->member.entry), keep_backlog);
-}
-
-void suspension_measure(struct session *s)
-{
-    session_each_subscription(s, refresh_backlog, NULL);
-}

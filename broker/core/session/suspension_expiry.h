@@ -16,5 +16,3 @@ MUST_USE bool suspension_is_due(const struct suspension *x);
 void suspension_expire(struct session *s);
 /* Makes a denied subscription active, and lets an expired one store messages again. */
 void suspension_lift(struct session *s, const struct topic_filter *f);
-/* Updates the queue length that the session reports, because no new message reaches a suspended cursor. */
-void suspension_measure(struct session *s);

@@ -211,16 +211,6 @@ def test_a_server_is_asked_until_it_allows_again():
             assert take(c, 3) == [0, 1, 2]
 
 
-@pytest.mark.slow
-def test_the_queue_of_a_connected_client_includes_its_suspended_backlog(b):
-    with subscribed(login(b, "c"), "plant/#") as c:
-        set_rules(DENY, b)
-        send(b, "plant/a", range(7))
-        b.hurry_until(lambda: "enqueued_msgs=7" in ok(b, "clients", "show", "c"))
-        set_rules(ALLOW, b)
-        assert take(c, 7) == list(range(7))
-
-
 def test_three_nodes_of_which_one_has_an_outdated_file():
     conf = CONF + "durable.deletion_grace_period = 20s"
     with Cluster(3, conf, make=lambda _, text: prepared(Node(text))) as (one, two, three):
