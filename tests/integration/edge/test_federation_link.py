@@ -317,8 +317,9 @@ def test_retained_state_converges(authority, cloud):
             c.subscribe("plant/state/#", 1, retain_handling=2)
         site.connect()
         assert len([arrived.message() for _ in range(6)]) == 6
+        assert [(m.topic, m.payload) for m in (watcher.message(), watcher.message())] == [("plant/state/both", b"cloud"), ("plant/state/both", b"3")]
         arrived.publish("plant/state/end", b"end", 1)
-        assert [(m.topic, m.payload) for m in until(watcher, b"end")] == [("plant/state/both", b"cloud"), ("plant/state/both", b"3")]
+        assert until(watcher, b"end") == []
 
 
 def test_a_scan_does_not_send_back_what_the_cloud_has_changed_or_deleted(authority, cloud):
