@@ -166,6 +166,13 @@ static uint32_t granted_expiry_s(const struct connection *c, const struct connec
         deletion_limit("mqtt.max_session_expiry_interval", c->zone->name, m->max_session_expiry_interval) / 1000);
 }
 
+uint32_t connect_expiry_at_close_s(const struct connection *c, uint32_t granted_s)
+{
+    if (granted_s == 0 || c->version == MQTT_5_0 || connection_restores_session(c))
+        return granted_s;
+    return max_u32(granted_s, mqtt3_expiry_s(conf_zone_find(c->worker->conf, c->zone->name)));
+}
+
 static void replace_will(struct session *s, const struct connect *p)
 {
     will_free(s->will);    /* a delay that was running is over: the client is back [MQTT-3.1.3-9] */

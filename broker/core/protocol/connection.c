@@ -16,6 +16,7 @@
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/protocol/output.h"
+#include "broker/core/protocol/pending_connect.h"
 #include "broker/core/protocol/redirect.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
@@ -180,7 +181,7 @@ static void part_with_session(struct connection *c)
     durable_keep_client(s, c);
     if (c->extra && c->extra->waits)
         ack_queue_doubt_receipts(&c->extra->waits->acks, s->receipts, s->durable != NULL);
-    session_detach(s, s->expiry_s);
+    session_detach(s, connect_expiry_at_close_s(c, s->expiry_s));
 }
 
 static void begin_closing(struct connection *c, enum mqtt_reason reason, const char *why)

@@ -28,3 +28,6 @@ struct pending_connect {
 
 /* Its client is known and may come in: CONNACK follows, when the client id is its own. */
 void connect_claim(struct connection *c);
+/* The interval with which a session outlives `c`. An MQTT 3 client is never told its interval, so a setting that was raised
+ * after its CONNECT counts. */
+MUST_USE uint32_t connect_expiry_at_close_s(const struct connection *c, uint32_t granted_s);
