@@ -99,6 +99,8 @@ def make_and_undo(plant, settings, mistake, way):
         print(f"{way}: {mistake.key} = {mistake.value!r}{'' if is_accepted else ' (refused)'}", flush=True)
         meanwhile = run_with_mistake(plant) if is_accepted else []
     plant.nodes[0].advance_clock(MISTAKE_SECONDS[0])
+    for reader in plant.readers:
+        reader.renew_shortened_session()
     plant.resume()
 
     owed = {reader.name: before + meanwhile for reader in plant.readers if reader.is_durable}
@@ -137,7 +139,8 @@ def play(seed, node_count, steps):
     """An announced loss ends the history, because its alarm stays."""
     rng, ways = random.Random(f"{seed} {node_count}"), STORED_WAYS if seed % 2 else FILE_WAYS
     with installation(node_count, random.Random(seed), ways) as (plant, settings):
-        for _ in range(steps):
+        for step in range(steps):
+            plant.rng.seed(f"{seed} {step}")    # the number of draws in a step depends on timing
             mistake = draw(rng, settings)
             way = "one file" if mistake.needs_restart and ways == FILE_WAYS else rng.choice(ways)
             if not make_and_undo(plant, settings, mistake, way):

@@ -100,6 +100,14 @@ class Reader:
             self.client.disconnect()
         self.client = None
 
+    def renew_shortened_session(self):
+        """The Session Expiry Interval of a CONNACK holds for its connection, so the client takes its own session over."""
+        self.read()
+        if self.client and "session_expiry_interval" in dict(self.client.connack.properties):
+            with self.client:
+                self.client = None
+                self.connect(self.node)
+
     def is_denied(self):
         words = ["acl", "explain", "--username", self.name, "subscribe", "plant/#"]
         return request(self.node, "POST /ctl", words)[1].splitlines()[-1] == "deny"
