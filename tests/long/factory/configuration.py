@@ -22,7 +22,7 @@ CLOUD_ROLES = {    # the pattern of the certificate's common name: what the role
     "probe": [("all", "probe/#")],
     "laptop": [("all", "bulk/#")],
 }
-# The ledgers allow no gap, so a queue on a full disk refuses even a message that has other receivers.
+# The ledgers allow no gap, so the cloud's queue on a full disk refuses even a message that has other receivers. Gateways have their defaults.
 KEEP_ALL = "queues { high.overflow = reject_new, normal.overflow = reject_new }"
 
 
@@ -83,7 +83,6 @@ federation.links.cloud {{
   ssl {{ enable = true, verify = verify_peer, {tls_files(factory.ca, factory.ca.certify(name))} }}
   up = [{{ topic = "plant/{name}/+/alarm", priority = high }}, {{ topic = "plant/{name}/#" }}, {{ topic = "lines/{name}/#" }}]
   down = [{{ topic = "plant/{name}/+/cmd" }}]
-  {KEEP_ALL}
   heartbeat = 1s, reconnect_min = 100ms, reconnect_max = 2s
 }}
 mainspring {{ listeners.tcp.default.enable = false {common(factory, site_roles(name))} }}
