@@ -4,11 +4,14 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/session/session_access.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/peers/nodes_parts.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/registry.h"
+#include "broker/core/session/session.h"
+#include "broker/core/session/subscription_review.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
@@ -21,6 +24,8 @@ struct session_query {
     struct session_summary local; /* when the query was sent */
     bool                   has_other_owner;
     bool                   is_superseded;
+    bool is_incomplete; /* a node could not list its subscriptions */
+    struct buffer subscriptions; /* of the sessions of other users */
     uint64_t               awaited;                /* a bit for each node that has not answered */
     uint64_t               connections[NODES_MAX]; /* over which they were asked */
 };
@@ -30,6 +35,17 @@ struct session_answer {
     uint64_t               from;
     uint64_t               number;
     struct session_summary session;
+    bool is_incomplete;
+    size_t subscriptions_len;
+    char subscriptions[];
+};
+
+/* An answer that the session's worker completes. */
+struct pending_answer {
+    struct buffer bytes;
+    uint64_t to;
+    size_t client_id_len;
+    char client_id[];
 };
 
 /* After a partition, two owners can each have a session with one ID. Each of them keeps access to its own. */
@@ -47,11 +63,17 @@ static void end_query(struct worker *w, struct session_query *q)
     list_remove(&q->link);
     if (q->has_other_owner && !owns_local_session(q)) {
         connect_refuse_other_owner(claim);
+    } else if (q->is_incomplete && claim->connection) {
+        connect_refuse(claim->connection, RC_SERVER_UNAVAILABLE, "authorization_failed");
     } else if (q->is_superseded && s && !s->durable) {
         claim->session = NULL;
         session_end(s, SESSION_DISCARDED);
     }
-    q->done(claim);
+    if (claim->connection && buffer_len(&q->subscriptions) > 0)
+        session_access_check_remote(claim, buffer_view(&q->subscriptions), q->done);
+    else
+        q->done(claim);
+    buffer_fini(&q->subscriptions);
     free(q);
 }
 
@@ -71,6 +93,8 @@ static void apply_answer(struct worker *w, struct session_query *q, const struct
 {
     q->has_other_owner |= !session_owner_admits(a->session.owner, &q->claim->identity);
     q->is_superseded |= supersedes(a->session, q->local);
+    q->is_incomplete |= a->is_incomplete;
+    buffer_append(&q->subscriptions, a->subscriptions, a->subscriptions_len);
     q->awaited &= ~(UINT64_C(1) << nodes_number_of(w->broker->nodes, a->from));
     if (!q->awaited)
         end_query(w, q);
@@ -87,6 +111,23 @@ static void open_answer(struct letter *l, void *worker)
     free(a);
 }
 
+static bool checks_access(const struct claim *claim)
+{
+    return claim->identity.checked && claim->worker->conf->authorization.recheck_sessions;
+}
+
+/* A client ID is the same in all zones, so a client of a durable zone would also end a session that has no row. */
+static bool may_meet_session_without_row(const struct claim *claim)
+{
+    const struct conf *conf = claim->worker->conf;
+
+    for (size_t i = 0; checks_access(claim) && i < conf->zones_count; i++) {
+        if (!conf->zones[i].durable_sessions.enable)
+            return true;
+    }
+    return !claim->connection->zone->durable_sessions.enable;
+}
+
 static void send_query(struct worker *w, struct session_query *q, uint64_t number)
 {
     struct nodes *n = w->broker->nodes;
@@ -95,6 +136,8 @@ static void send_query(struct worker *w, struct session_query *q, uint64_t numbe
     put_le(&bytes, w->index, 1);
     put_le(&bytes, number, 8);
     put_le_view(&bytes, registry_client_id(q->claim->entry), 2);
+    if (checks_access(q->claim))
+        put_le(&bytes, q->claim->identity.username, 8);
     for (uint64_t left = atomic_load_explicit(&n->up, memory_order_acquire); left; left &= left - 1) {
         unsigned i = (unsigned)__builtin_ctzll(left);
         uint64_t site = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
@@ -113,8 +156,7 @@ bool session_query_start(struct claim *claim, void (*done)(struct claim *claim))
     struct nodes_worker  *own;
     struct session_query *q;
 
-    if (!w->broker->nodes || claim->connection->zone->durable_sessions.enable ||
-        (!claim->identity.checked && !claim->session) ||
+    if (!w->broker->nodes || !may_meet_session_without_row(claim) || (!claim->identity.checked && !claim->session) ||
         !node_state_all_know(w->broker->state, LINK_FEATURE_SESSION_QUERIES))
         return false;
     own = nodes_worker_of(w);
@@ -150,6 +192,30 @@ void session_queries_tick(struct worker *w)
     }
 }
 
+static void answer_with_subscriptions(struct worker *w, void *arg)
+{
+    struct pending_answer *p = arg;
+    struct nodes *n = w->broker->nodes;
+    struct view client_id = { p->client_id, p->client_id_len };
+    struct subscription_review review = { 0 };
+
+    if (atomic_load_explicit(&n->serving, memory_order_acquire)) {
+        struct session *s = registry_session_on(w->broker->registry, client_id, w);
+        bool is_incomplete = !s && registry_knows(w->broker->registry, client_id); /* it is being claimed */
+
+        if (s && !s->durable && session_is_persistent(s) && !session_is_expired(s))
+            subscription_review_init(&review, s);
+        is_incomplete |= buffer_len(&p->bytes) + review.rest.len >= LINK_MESSAGE_MAX;
+        put_le(&p->bytes, is_incomplete, 1);
+        if (!is_incomplete)
+            buffer_append_view(&p->bytes, review.rest);
+        (void)links_send_owed(n->links, p->to, LANE_CONSENSUS, LINK_SESSION_ANSWER, buffer_view(&p->bytes));
+    }
+    subscription_review_fini(&review);
+    buffer_fini(&p->bytes);
+    free(p);
+}
+
 /* ---- on the links thread ---- */
 
 static void on_query(void *nodes, uint64_t from, struct view message)
@@ -160,6 +226,7 @@ static void on_query(void *nodes, uint64_t from, struct view message)
     struct view            client_id = read_le_view(&c, 2);
     struct buffer          answer = { 0 };
     struct session_summary session;
+    bool is_of_other_user;
 
     if (cursor_failed(&c))
         return;
@@ -167,6 +234,16 @@ static void on_query(void *nodes, uint64_t from, struct view message)
     buffer_append_view(&answer, worker_and_number);
     put_le(&answer, session.owner, 8);
     put_le(&answer, session.age_s, 4);
+    is_of_other_user =
+        session.owner == 0 && session.user != 0 && cursor_left(&c) >= 8 && read_le(&c, 8) != session.user;
+    if (is_of_other_user && atomic_load_explicit(&n->serving, memory_order_acquire)) {
+        struct pending_answer *p = mem_alloc(sizeof(*p) + client_id.len);
+
+        *p = (struct pending_answer){ .bytes = answer, .to = from, .client_id_len = client_id.len };
+        memcpy(p->client_id, client_id.p, client_id.len);
+        worker_call(n->broker->workers[session.worker], answer_with_subscriptions, p);
+        return;
+    }
     (void)links_send_owed(n->links, from, LANE_CONSENSUS, LINK_SESSION_ANSWER, buffer_view(&answer));
     buffer_fini(&answer);
 }
@@ -176,11 +253,16 @@ static void on_answer(void *nodes, uint64_t from, struct view message)
     struct nodes          *n = nodes;
     struct cursor          c = cursor_of(message);
     uint64_t               worker = read_le(&c, 1);
-    struct session_answer *a = mem_alloc(sizeof(*a));
+    struct session_answer *a = mem_alloc(sizeof(*a) + message.len);
 
     *a = (struct session_answer){ .letter.open = open_answer, .from = from, .number = read_le(&c, 8) };
     a->session.owner = read_le(&c, 8);
     a->session.age_s = (uint32_t)read_le(&c, 4);
+    if (!cursor_failed(&c) && cursor_left(&c) > 0) {
+        a->is_incomplete = read_le(&c, 1) != 0;
+        a->subscriptions_len = cursor_left(&c);
+        memcpy(a->subscriptions, c.p, a->subscriptions_len);
+    }
     if (!cursor_failed(&c) && atomic_load_explicit(&n->serving, memory_order_acquire) &&
         worker < n->broker->worker_count)
         mailbox_post(&n->broker->workers[worker]->mailbox, &a->letter);

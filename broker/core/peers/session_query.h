@@ -1,15 +1,18 @@
 #pragma once
 /*
- * session_query.h - asks the other nodes about a client ID, in a zone without durable sessions.
+ * session_query.h - asks the other nodes about a client ID, where a zone has no durable sessions.
  *
  * Such sessions have no row in the log. Before CONNACK, the node asks every connected node for the owner and the age of
  * its session with that ID. It refuses the client if a session has another owner. It discards its own session if the
  * client has connected elsewhere since, which this node has missed if it was cut off then.
  *
- *      LINK_SESSION_QUERY    worker1 number8 len2 client_id
- *      LINK_SESSION_ANSWER   worker1 number8 owner8 age4      seconds since the latest CONNECT; FFFFFFFF: no session
+ *      LINK_SESSION_QUERY    worker1 number8 len2 client_id [user8]
+ *      LINK_SESSION_ANSWER   worker1 number8 owner8 age4 [incomplete1 subscriptions]
  *
- * The links thread answers, and neither message is dropped under load. So a query waits for a node until it answers or its
+ * The age is the seconds since the latest CONNECT; FFFFFFFF: no session. If the query names a user and the session is another
+ * user's, its worker adds the subscriptions for session_access.h. Earlier releases ignore the parts in brackets.
+ *
+ * Otherwise the links thread answers, and neither message is dropped under load. So a query waits for a node until it answers or its
  * link goes down.
  *
  * Threads    session_queries_init(): main, before the links start. The rest: the claim's worker.

@@ -257,15 +257,17 @@ struct session_summary registry_summary(struct registry *r, struct view client_i
     uint64_t               hash = hash_view(client_id);
     struct shard          *s = shard_of(r, hash);
     struct registry_entry *e;
-    uint64_t               owner;
+    struct session_summary summary = { 0 };
     uint32_t               connected_s;
 
     (void)pthread_mutex_lock(&s->lock);
     e = entry_of(table_find(&s->entries, hash, has_client_id, &client_id));
-    owner = e ? registry_session_owner(e) : 0;
+    if (e)
+        summary = (struct session_summary){ .owner = registry_session_owner(e), .worker = e->owner, .user = registry_session_user(e) };
     connected_s = e ? atomic_load_explicit(&e->connected_s, memory_order_relaxed) : 0;
     (void)pthread_mutex_unlock(&s->lock);
-    return (struct session_summary){ owner, connected_s ? monotonic_s() - connected_s : SESSION_AGE_NONE };
+    summary.age_s = connected_s ? monotonic_s() - connected_s : SESSION_AGE_NONE;
+    return summary;
 }
 
 void registry_drop(struct registry *r, struct registry_entry *e)

@@ -123,6 +123,8 @@ unsigned registry_pending(struct registry *r);
 struct session_summary {
     uint64_t owner;
     uint32_t age_s; /* since its latest CONNECT, or SESSION_AGE_NONE */
+    uint8_t worker;
+    uint64_t user; /* registry_session_user() */
 };
 /* Records that the claim's client has its session now. */
 void registry_note_connected(struct claim *claim);

@@ -69,3 +69,23 @@ def test_a_server_that_fails_denies_or_outlasts_the_client(kind):
         server.answers["/acl"] = (204, None)
         with login(b, "c", "spare", kind) as c:
             assert take(c, 1) == [1]
+
+
+def test_a_session_in_the_memory_of_another_node():
+    def refuse():
+        for kind, clean in ("memory", False), ("memory", True), ("durable", False), ("clean", True):
+            login(other, "c", "vendor", kind, code=NOT_AUTHORIZED, clean=clean).close()
+
+    with Cluster(3, CONF + "cluster.link.feature_level = 14", make=lambda _, text: prepared(Node(text))) as (home, other, _):
+        with subscribed(login(home, "c", kind="memory"), "open", "plant/#") as c:
+            refuse()
+            c.disconnect()
+        send(home, "plant/a", [0])
+        refuse()
+        with login(home, "c", kind="memory") as c:
+            assert take(c, 1) == [0]
+            home.barrier()
+            with login(other, "c", "spare", "memory"):
+                assert c.expect_close()[-1].code == 0x8E
+        with subscribed(login(home, "brief", kind="clean"), "plant/#"):
+            login(other, "brief", "vendor", "memory").close()

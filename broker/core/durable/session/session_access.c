@@ -25,6 +25,7 @@ struct access_check {
     struct far_question        rows; /* of a stored session, as the next two */
     uint64_t                   sid;
     uint16_t                   shard;
+    bool is_remote;
 };
 
 static void refuse_unless_allowed(struct claim *claim, enum auth_review answer)
@@ -74,7 +75,8 @@ static void run_check(struct worker *w, void *check)
             return;
         }
     }
-    claim->identity.needs_access = false;
+    if (!k->is_remote)
+        claim->identity.needs_access = false;
     subscription_review_fini(&k->review);
     free(k);
     done(claim);
@@ -136,6 +138,16 @@ bool session_access_check(struct claim *claim, struct session *s, session_access
     subscription_review_init(&k->review, s);
     worker_call(claim->worker, run_check, k);
     return true;
+}
+
+void session_access_check_remote(struct claim *claim, struct view subscriptions, session_access_fn *done)
+{
+    struct access_check *k = mem_alloc(sizeof(*k));
+
+    *k = (struct access_check){ .claim = claim, .done = done, .is_remote = true };
+    buffer_append_view(&k->review.all, subscriptions);
+    k->review.rest = buffer_view(&k->review.all);
+    worker_call(claim->worker, run_check, k);
 }
 
 static void ask_for_rows(struct access_check *k, const struct session_place *from);

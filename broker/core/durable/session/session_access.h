@@ -21,5 +21,8 @@ MUST_USE bool session_access_check(struct claim *claim, struct session *s, sessi
 /* The same for a persistent session that is not in this node's memory. Thread: the claimant's worker. */
 MUST_USE bool session_access_check_stored(struct claim *claim, uint16_t shard, uint64_t sid, struct view attributes,
                                           session_access_fn *done);
+/* Checks the subscriptions of sessions in the memory of other nodes, as subscription_review.all has them. A stored session still
+ * needs its own check. Thread: the claimant's worker. */
+void session_access_check_remote(struct claim *claim, struct view subscriptions, session_access_fn *done);
 /* The claim's connection has gone. Thread: the claimant's worker. */
 void session_access_cancel(struct claim *claim);
