@@ -3,15 +3,19 @@
 
 #include <stdlib.h>
 
+#include "auth/client_info.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/delayed_review.h"
+#include "broker/core/durable/delayed_sender.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/stream/stream_worker.h"
+#include "broker/core/hook.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/session/leftover.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/link/links.h"
@@ -212,7 +216,19 @@ static void propose_fire(struct round *r)
     durable_propose(r->worker, &r->fire);
 }
 
-static void on_dropped(struct durable_request *request, UNUSED struct worker *w)
+/* An operator has asked for a ban, a revocation or the deletion of a user. A denial by the access rules may be a mistake. */
+static void report_dropped(const struct conf *conf, const struct delayed_check *check)
+{
+    struct delayed_grant grant = delayed_sender_grant(check->sender);
+
+    leftover_report_delayed(check->sender, check->topic);
+    if (grant.client && grant.access.qos > 0 && delayed_sender_has_access(conf, check->sender) &&
+        hook_sender_has_access(conf, grant.client))
+        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .reason = "access_withdrawn", .topic = check->topic));
+    client_info_free(grant.client);
+}
+
+static void on_dropped(struct durable_request *request, struct worker *w)
 {
     struct drop  *d = CONTAINER_OF(request, struct drop, request);
     struct round *r = d->round;
@@ -220,7 +236,7 @@ static void on_dropped(struct durable_request *request, UNUSED struct worker *w)
     if (request->proposal.status != ST_OK)
         r->is_held_up = true;
     else if (request->answer.value == 1)
-        leftover_report_delayed(d->check->sender, d->check->topic);
+        report_dropped(w->conf, d->check);
     r->has_removed |= request->proposal.status == ST_OK;
     durable_request_fini(request);
     free(d);

@@ -312,10 +312,13 @@ static bool is_harmless_trim; /* from on_dropping() to the on_collection_dropped
 static void on_dropping(void *owner, struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why)
 {
     struct durable *d = owner;
+    bool is_running = atomic_load_explicit(&d->running, memory_order_acquire);
 
-    is_harmless_trim = atomic_load_explicit(&d->running, memory_order_acquire) && harmless_trims_note(s, fid, from, to);
+    is_harmless_trim = is_running && harmless_trims_note(s, fid, from, to);
     if (limits_is_collection(s, fid))
         return;
+    if (!is_running)
+        harmless_trims_replay(s, fid, from, to);
     unread_trims_note(d, s, fid, from, to, why);
     if (hook_delivery_dropped_is_watched() && durable_start_is_recorded(d, shard_group(s)))
         trimmed_keep(d->trimmed, s, fid, from, to);

@@ -299,3 +299,30 @@ def test_the_filter_of_a_kicked_client_loses_nothing_while_a_cluster_still_has_i
                 assert reader.message().payload == text
             let_limits_act(nodes[0], 35)
         assert metrics(nodes[0])["durable.trimmed.queue_full"] > 0 and not losses(nodes[0])
+
+
+def test_a_trim_is_judged_the_same_after_a_restart():
+    with Broker(SECURE + "mqtt.exclusive_subscription = true") as b:
+        for name, expiry_s in ("expired", 600), ("lost", 7 * DAY):
+            leave_subscribed(b, name, f"$exclusive/{name}")    # such a session reports a trim only when its client returns
+            send(b, name, numbered(3), properties=[("message_expiry_interval", expiry_s)])
+        b.advance_clock(DAY + HOUR)
+        b.hurry_until(lambda: metrics(b)["durable.trimmed.retention"] == 6)
+        b.restart()
+        for name in ("expired", "lost"):
+            send(b, name, [b"marker"])
+            assert fetch(b, name, 1) == [b"marker"]
+        assert (metrics(b)["delivery.dropped"], metrics(b)["delivery.lost"]) == (6, 3)
+
+
+@pytest.mark.slow
+def test_the_end_of_a_group_is_announced_after_a_restart_that_follows_the_eviction():
+    with Cluster(3, SECURE + "mqtt.max_session_expiry_interval = 1h") as nodes:
+        for topic_filter in ("t", "$share/g/t"):
+            leave_subscribed(nodes[0], "capped", topic_filter)
+        send(nodes[0], "t", numbered(3))
+        nodes[0].advance_clock(HOUR)
+        eventually(lambda: ("capped", "session_expired") in losses(nodes[0]))
+        for node in nodes:
+            node.restart()
+        advance_until(nodes[0], lambda: losses(nodes[0]).get(("$share/g/t", "no_member")) == 3)

@@ -1,6 +1,8 @@
 /* group_backlog.c - see group_backlog.h. */
 #include "broker/core/durable/drops/group_backlog.h"
 
+#include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
@@ -12,7 +14,6 @@
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/message_loss.h"
@@ -23,12 +24,16 @@
 #include "broker/lib/mqtt/topic.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/backlog_scan.h"
+#include "storage/shard/placement.h"
 #include "storage/shard/shard.h"
 
-enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000, EVICTION_SLOTS = 1024 };
+enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000, KEY_BYTES = 40 };
 enum { EVICTION_MS = 3600000 }; /* a cluster ends a group only after two rounds of durable_audit.c */
 
-static atomic_ullong evicted_until_ms[EVICTION_SLOTS]; /* monotonic, by the hash of the group's filter */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+/* { hash of the group: { "until_ms": monotonic time, and a key for each reported index } }; lives as long as the process */
+static json_t *evictions GUARDED_BY(lock);
+static atomic_bool has_change;
 
 struct backlog {
     struct group_state state;
@@ -95,15 +100,96 @@ void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uin
                  (unsigned long long)count, VIEW_ARG(name.text));
 }
 
-static atomic_ullong *eviction_of(const struct topic_filter *f)
+static void print_group_key(char key[KEY_BYTES], const struct topic_filter *f)
 {
-    return &evicted_until_ms[(hash_view(f->group) + 3 * hash_view(f->filter)) % EVICTION_SLOTS];
+    (void)snprintf(key, KEY_BYTES, "%llx/%llx", (unsigned long long)stable_hash(f->group),
+                   (unsigned long long)stable_hash(f->filter));
+}
+
+static void renew_eviction(json_t *eviction)
+{
+    (void)json_object_set_new(eviction, "until_ms", json_integer((json_int_t)clock_monotonic_ms() + EVICTION_MS));
+}
+
+static bool is_recent(const json_t *eviction)
+{
+    return (json_int_t)clock_monotonic_ms() < json_integer_value(json_object_get(eviction, "until_ms"));
 }
 
 void group_backlog_note_eviction(const struct topic_filter *f)
 {
-    if (f->kind == FILTER_SHARED)
-        atomic_store(eviction_of(f), clock_monotonic_ms() + EVICTION_MS);
+    char key[KEY_BYTES];
+
+    if (f->kind != FILTER_SHARED)
+        return;
+    print_group_key(key, f);
+    (void)pthread_mutex_lock(&lock);
+    if (!json_object_get(evictions, key))
+        (void)json_object_set_new(evictions, key, json_object());
+    renew_eviction(json_object_get(evictions, key));
+    (void)pthread_mutex_unlock(&lock);
+    atomic_store(&has_change, true);
+}
+
+/* True once for each index, because a restart may replay the end of the group. */
+static bool take_eviction(const struct topic_filter *f, uint16_t shard, uint64_t fid)
+{
+    char key[KEY_BYTES], index[KEY_BYTES];
+    json_t *eviction;
+    bool is_unreported;
+
+    print_group_key(key, f);
+    (void)snprintf(index, sizeof(index), "%u/%llu", (unsigned)shard, (unsigned long long)fid);
+    (void)pthread_mutex_lock(&lock);
+    eviction = json_object_get(evictions, key);
+    is_unreported = is_recent(eviction) && !json_object_get(eviction, index);
+    if (is_unreported) {
+        (void)json_object_set_new(eviction, index, json_true());
+        atomic_store(&has_change, true);
+    }
+    (void)pthread_mutex_unlock(&lock);
+    return is_unreported;
+}
+
+bool group_backlog_take_change(void)
+{
+    return atomic_exchange(&has_change, false);
+}
+
+json_t *group_backlog_export_evictions(void)
+{
+    const char *key;
+    json_t *eviction, *copy;
+    void *next;
+
+    (void)pthread_mutex_lock(&lock);
+    json_object_foreach_safe(evictions, next, key, eviction)
+    {
+        if (!is_recent(eviction))
+            (void)json_object_del(evictions, key);
+    }
+    copy = json_deep_copy(evictions);
+    (void)pthread_mutex_unlock(&lock);
+    return copy;
+}
+
+/* The period begins again, because the group may have outlasted any downtime. */
+void group_backlog_import_evictions(const json_t *saved)
+{
+    const char *key;
+    json_t *eviction;
+
+    (void)pthread_mutex_lock(&lock);
+    json_decref(evictions);
+    evictions = json_is_object(saved) ? json_deep_copy(saved) : json_object();
+    json_object_foreach(evictions, key, eviction)
+        renew_eviction(eviction);
+    (void)pthread_mutex_unlock(&lock);
+}
+
+static bool serves_as_leader(const struct durable *d, struct shard *s)
+{
+    return atomic_load_explicit(&d->serving, memory_order_acquire) && cluster_leads(d->cluster, shard_group(s));
 }
 
 /* Only the node that has evicted a member knows why the group ends. Where that node may lack the shard, the leader goes by the age
@@ -113,9 +199,8 @@ static bool reports_loss(const struct durable *d, struct shard *s, uint64_t fid,
     struct topic_filter f;
 
     if (d->broker->state->partial)
-        return cluster_leads(d->cluster, shard_group(s)) &&
-               backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
-    return topic_filter_parse(text, &f) && clock_monotonic_ms() < atomic_load(eviction_of(&f));
+        return serves_as_leader(d, s) && backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
+    return topic_filter_parse(text, &f) && take_eviction(&f, shard_group(s), fid);
 }
 
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
@@ -126,15 +211,13 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
     uint64_t           floor, head, count;
     uint8_t            wants;
 
-    if (!atomic_load_explicit(&d->serving, memory_order_acquire))
-        return;
     if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) ||
         !shard_find_filter(s, fid, &wants, &name))
         return;
     count = count_open(&state, head);
     if (count > 0 && reports_loss(d, s, fid, name.text) && !harmless_range(s, fid, floor + 1, head))
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = "no_member", .topic = name.text));
-    if (count == 0 || !cluster_leads(d->cluster, shard_group(s)))
+    if (count == 0 || !serves_as_leader(d, s))
         return;
     log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",
                            .topic = name.text),

@@ -7,6 +7,8 @@
  *
  * Threads    state.
  */
+#include <jansson.h>
+
 #include "storage/shard/command.h"
 
 struct durable;
@@ -18,3 +20,9 @@ void group_backlog_note_eviction(const struct topic_filter *f);
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid);
 /* On the leader: a limit is about to drop these ordinals of a group's index. */
 void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why);
+
+/* For loss_notes.h. The export also forgets old evictions. The caller owns the value in both cases. Thread: any. */
+json_t *group_backlog_export_evictions(void);
+void group_backlog_import_evictions(const json_t *saved);
+/* Whether an eviction has been noted or reported since the last call. */
+bool group_backlog_take_change(void);

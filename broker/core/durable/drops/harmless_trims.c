@@ -20,6 +20,7 @@ struct range {
     struct table_item item;
     uint64_t          fid;
     uint16_t          shard;
+    bool is_collection; /* its trims are reported at once, so the range is not saved */
     uint64_t          after, to;
     uint64_t          next_read_ms; /* a queue that keeps losing messages must not read the disk for each publish */
 };
@@ -38,6 +39,15 @@ static bool is_same_filter(const struct table_item *item, const void *key)
 static struct range *find_range(uint16_t shard, uint64_t fid)
 {
     return (void *)table_find(&ranges, filter_key_hash(shard, fid), is_same_filter, &(struct range){ .fid = fid, .shard = shard });
+}
+
+static struct range *add_range(struct range range)
+{
+    struct range *r = mem_alloc(sizeof(*r));
+
+    *r = range;
+    table_add(&ranges, &r->item, filter_key_hash(r->shard, r->fid));
+    return r;
 }
 
 bool harmless_to_drop(const struct message *m)
@@ -68,11 +78,8 @@ bool harmless_trims_note(struct shard *s, uint64_t fid, uint64_t from, uint64_t 
     to = min_u64(to, head);
     is_harmless = limits_drop_only_qos0(s, fid, from, to) || (may_read && harmless_range(s, fid, from, to));
     (void)pthread_mutex_lock(&lock);
-    if (!r) {
-        r = mem_alloc(sizeof(*r));
-        *r = (struct range){ .fid = fid, .shard = shard_group(s) };
-        table_add(&ranges, &r->item, filter_key_hash(r->shard, fid));
-    }
+    if (!r)
+        r = add_range((struct range){ .fid = fid, .shard = shard_group(s), .is_collection = limits_is_collection(s, fid) });
     if (!is_harmless || floor > r->to) /* a snapshot may have brought trims that were not judged here */
         r->after = is_harmless ? floor : to;
     if (!is_harmless && may_read)
@@ -80,6 +87,14 @@ bool harmless_trims_note(struct shard *s, uint64_t fid, uint64_t from, uint64_t 
     r->to = max_u64(r->to, to);
     (void)pthread_mutex_unlock(&lock);
     return is_harmless;
+}
+
+void harmless_trims_replay(struct shard *s, uint64_t fid, uint64_t from, uint64_t to)
+{
+    const struct range *r = find_range(shard_group(s), fid);
+
+    if (!r || to > r->to)
+        (void)harmless_trims_note(s, fid, from, to);
 }
 
 void harmless_trims_forget(uint16_t shard, uint64_t fid)
@@ -104,4 +119,34 @@ bool harmless_trims_cover(uint16_t shard, uint64_t fid, uint64_t from, uint64_t 
     covers = r && from > r->after && to <= r->to;
     (void)pthread_mutex_unlock(&lock);
     return covers;
+}
+
+json_t *harmless_trims_export(void)
+{
+    json_t *rows = json_array();
+
+    (void)pthread_mutex_lock(&lock);
+    for (size_t i = 0; i < ranges.bucket_count; i++) {
+        for (const struct table_item *item = ranges.buckets[i]; item; item = item->next) {
+            const struct range *r = (const void *)item;
+
+            if (r->after < r->to && !r->is_collection)
+                (void)json_array_append_new(rows, json_pack("[iIII]", (int)r->shard, (json_int_t)r->fid,
+                                                            (json_int_t)r->after, (json_int_t)r->to));
+        }
+    }
+    (void)pthread_mutex_unlock(&lock);
+    return rows;
+}
+
+void harmless_trims_import(const json_t *rows)
+{
+    json_int_t shard, fid, after, to;
+
+    (void)pthread_mutex_lock(&lock);
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        if (json_unpack(json_array_get(rows, i), "[IIII]", &shard, &fid, &after, &to) == 0)
+            (void)add_range((struct range){ .shard = (uint16_t)shard, .fid = (uint64_t)fid, .after = (uint64_t)after, .to = (uint64_t)to });
+    }
+    (void)pthread_mutex_unlock(&lock);
 }

@@ -1,0 +1,64 @@
+/* loss_notes.c - see loss_notes.h. */
+#include "broker/core/durable/drops/loss_notes.h"
+
+#include <errno.h>
+#include <pthread.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/drops/harmless_trims.h"
+#include "broker/core/hook.h"
+#include "broker/lib/base/file.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
+
+#define FILE_NAME "store/loss_notes.json"
+
+enum { SAVE_TICKS = 60 };
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static json_t *saved GUARDED_BY(lock); /* lives as long as the process */
+
+static json_t *current_notes(void)
+{
+    return json_pack("{s:o, s:o}", "evictions", group_backlog_export_evictions(), "harmless_trims", harmless_trims_export());
+}
+
+static void save_if_changed(struct broker *b)
+{
+    struct file_path path = file_join(b->data_dir, FILE_NAME);
+    json_t *notes;
+
+    (void)pthread_mutex_lock(&lock);
+    notes = current_notes();
+    if (json_equal(notes, saved) || json_text_save(path.text, notes) == ST_OK)
+        (void)json_object_update(saved, notes);
+    else
+        log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", path.text, strerror(errno));
+    json_decref(notes);
+    (void)pthread_mutex_unlock(&lock);
+}
+
+static void on_node_tick(struct broker *b)
+{
+    static unsigned ticks;
+
+    if (group_backlog_take_change() || ++ticks % SAVE_TICKS == 0)
+        save_if_changed(b);
+}
+
+void loss_notes_start(const struct broker *b)
+{
+    struct file_path path = file_join(b->data_dir, FILE_NAME);
+    json_t *notes = json_load_file(path.text, 0, NULL);
+
+    group_backlog_import_evictions(json_object_get(notes, "evictions"));
+    harmless_trims_import(json_object_get(notes, "harmless_trims"));
+    json_decref(notes);
+    (void)pthread_mutex_lock(&lock);
+    json_decref(saved);
+    saved = current_notes();
+    (void)pthread_mutex_unlock(&lock);
+    hook_add_node_tick(on_node_tick);
+    hook_add_workers_ended(save_if_changed);
+}
