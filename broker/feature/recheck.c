@@ -223,6 +223,10 @@ static void finish_job(struct job *j)
         j->review.suspended > 0 && !j->is_resume && c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT;
     bool is_certain = !j->review.has_doubt && !j->is_stale && !j->is_resume;
 
+    if (j->is_resume && suspension_take_notice(c->session)) {
+        connection_close(c, RC_NOT_AUTHORIZED, "not_authorized"); /* on_disconnected() frees the job */
+        return;
+    }
     subscription_review_fini(&j->review);
     release_delivery(j, c->session);
     if (j->is_stale || j->source_failed)
@@ -348,6 +352,8 @@ static void on_connected(struct connection *c)
     j = job_new(c);
     j->is_resume = true;
     s->send_quota = 0;
+    if (s->has_suspension && suspension_of(s)->owes_notice)
+        steps = 0; /* the job may close the connection, which must not happen inside this hook */
     if (run_job(j, &steps))
         s->send_quota = quota;
     else
@@ -440,11 +446,14 @@ static void on_visit(struct session *s, void *ci)
     client_info_free(ci);
 }
 
-static bool has_denied_subscription(struct worker *w, const struct listed_session *l, const struct client_info *ci)
+/* A subscription is denied, or is stored as denied: access may have returned while the node was down. */
+static bool needs_visit(struct worker *w, const struct listed_session *l, const struct client_info *ci)
 {
     for (const struct listed_subscription *sub = l->subs; sub; sub = sub->next) {
         struct subscription_review r = { .access.qos = sub_options_unpack(sub->options).qos };
 
+        if (sub->is_suspended)
+            return true;
         if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &r.mounted) &&
             judge_locally(&r, w, ci) == REVIEW_DENIED)
             return true;
@@ -461,7 +470,7 @@ static void check_listed(struct worker *w, void *arg)
         struct client_info *ci =
             l->rests_here ? last_connection_client((struct view){ l->text, l->client_id_len }, l->attributes) : NULL;
 
-        if (ci && has_denied_subscription(w, l, ci) && has_offline_room(w))
+        if (ci && needs_visit(w, l, ci) && has_offline_room(w))
             session_visit(w->broker, l, on_visit, ci);
         else
             client_info_free(ci);

@@ -282,11 +282,14 @@ static bool takes_away(const void *filter, const struct listed_session *s, const
 
 static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
 {
+    struct sub_options o = sub_options_unpack(sub->options);
+
+    o.state = sub->is_suspended ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
     return row_json(c, (struct view){ s->text, s->client_id_len }, (struct view){ sub->filter, sub->filter_len },
-                    sub_options_unpack(sub->options), true);
+                    o, true);
 }
 
-/* { client ID: { topic: true } }. Only the node that an offline session was connected to knows its suspensions. */
+/* { client ID: { topic: true } }. The rows of a shard that this node lacks come without their suspensions. */
 static json_t *suspended_elsewhere(struct call *c)
 {
     json_t *all = elsewhere_documents(c, NULL, "&portion_at=0000&portion_want=10000&portion_offline=true");

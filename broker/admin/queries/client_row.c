@@ -18,6 +18,7 @@
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/session/mqueue.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/session/will.h"
 #include "broker/core/transport/listener.h"
 #include "broker/lib/base/clock.h"
@@ -143,7 +144,8 @@ struct client_row *client_row_copy(const struct session *s)
     r->awaiting_rel = s->receipts ? s->receipts->count : 0;
     r->awaiting_rel_max = s->connection && s->connection->session == s ? publish_awaiting_rel_max(s->connection)
                                                                        : s->zone->mqtt.max_awaiting_rel;
-    r->mqueue = (uint32_t)min_u64((s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s), UINT32_MAX);
+    r->mqueue = (uint32_t)min_u64((s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s) + suspension_queue_len(s),
+                                  UINT32_MAX);
     r->mqueue_max = s->zone->mqtt.max_mqueue_len;
     r->sid = durable_sid(s);
     set_queue_limit(r, s->durable ? durable_max_queue_len(s->zone) : 0);

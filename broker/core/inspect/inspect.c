@@ -20,6 +20,7 @@
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/stats.h"
 #include "broker/core/transport/departures.h"
 #include "broker/core/worker.h"
@@ -235,7 +236,8 @@ static void client_row(struct session *s, struct rows *rows)
     set_number(row, "inflight", s->inflight.count);
     set_number(row, "awaiting_rel", s->receipts ? s->receipts->count : 0);
     set_number(row, "delivered_msgs", s->delivered);
-    set_number(row, "enqueued_msgs", (s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s));
+    set_number(row, "enqueued_msgs",
+               (s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s) + suspension_queue_len(s));
     set_number(row, "dropped_msgs", s->dropped);
     for (unsigned i = 0; drops && i < SESSION_DROPS; i++) {
         if (drops[i])
@@ -248,6 +250,14 @@ static void client_row(struct session *s, struct rows *rows)
     else
         set_number(row, "disconnected_at", clock_unix_ms() - (clock_monotonic_ms() - s->detached_ms));
     add_row(rows, row);
+}
+
+/* list_one() replaces the "sid" of an offline durable session by its stored backlog. */
+static void single_client_row(struct session *s, struct rows *rows)
+{
+    client_row(s, rows);
+    if (s->durable && !s->connection)
+        set_number(json_array_get(rows->list, 0), "sid", durable_sid(s));
 }
 
 /* ---- ... who are rows on disk ---- */
@@ -349,15 +359,20 @@ static enum session_place look_in_memory(void *arg)
     return json_array_size(json_object_get(q->document, "data")) ? PLACE_MEMORY : PLACE_NOWHERE;
 }
 
-/* It takes a request to each shard, so only the row of a single client has it. */
-static void add_stored_backlog(struct durable *d, const struct listed_session *s, json_t *row)
+static uint64_t number_at(const json_t *row, const char *key)
 {
-    struct session_copy   *copy = s->sid && s->subscriptions ? session_copy_of(d, (struct view){ s->text, s->client_id_len }, s->sid) : NULL;
+    return (uint64_t)json_integer_value(json_object_get(row, key));
+}
+
+/* It takes a request to each shard, so only the row of a single client has it. */
+static void add_stored_backlog(struct durable *d, struct view client_id, uint64_t sid, json_t *row)
+{
+    struct session_copy   *copy = sid ? session_copy_of(d, client_id, sid) : NULL;
     struct session_backlog backlog;
 
     if (copy && row && session_copy_backlog(copy, d, &backlog)) {
-        set_number(row, "enqueued_msgs", backlog.waiting);
-        set_number(row, "inflight", backlog.inflight);
+        set_number(row, "enqueued_msgs", number_at(row, "enqueued_msgs") + backlog.waiting);
+        set_number(row, "inflight", max_u64(number_at(row, "inflight"), backlog.inflight));
     }
     session_copy_free(copy);
 }
@@ -368,11 +383,15 @@ static json_t *list_one(struct broker *b, struct view client_id, const struct li
     struct session_wish  wish = { .client_id = client_id, .subscriptions = how->subscriptions, .max = INSPECT_ROWS_MAX };
     struct session_list *away;
     enum session_place   place = session_seek(b, &wish, INSPECT_WAIT_S, look_in_memory, &q, &away);
+    json_t *row;
 
     if (place == PLACE_DISK)
         complete(q.document, how, away);
-    if (place == PLACE_DISK && !how->subscriptions && away && away->first)
-        add_stored_backlog(b->durable, away->first, json_array_get(json_object_get(q.document, "data"), 0));
+    row = json_array_get(json_object_get(q.document, "data"), 0);
+    if (number_at(row, "subscriptions") > 0)
+        add_stored_backlog(b->durable, client_id,
+                           place == PLACE_DISK && away && away->first ? away->first->sid : number_at(row, "sid"), row);
+    (void)json_object_del(row, "sid");
     session_list_free(away);
     if (place != PLACE_UNKNOWN)
         return q.document;
@@ -407,7 +426,7 @@ static void away_client(struct rows *rows, const struct listed_session *s)
 
 json_t *inspect_clients(struct broker *b, struct view client_id)
 {
-    return list_sessions(b, client_id, &(struct listing){ .in_memory = client_row, .away = away_client });
+    return list_sessions(b, client_id, &(struct listing){ .in_memory = client_id.p ? single_client_row : client_row, .away = away_client });
 }
 
 /* ---- subscriptions ---- */

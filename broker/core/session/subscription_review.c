@@ -175,8 +175,8 @@ void subscription_review_apply(struct subscription_review *r, struct session *s,
     if ((answer == REVIEW_ALLOWED) == (state == SUBSCRIPTION_ACTIVE) || !is_unchanged(r, s))
         return;
     if (answer == REVIEW_ALLOWED) {
-        log_limited(LOG_INFO, &ctx, "subscription_resumed filter=\"%.*s\"", VIEW_ARG(r->mounted.filter));
-        suspension_lift(s, &r->mounted);
+        if (suspension_lift(s, &r->mounted))
+            log_limited(LOG_INFO, &ctx, "subscription_resumed filter=\"%.*s\"", VIEW_ARG(r->mounted.filter));
         return;
     }
     log_refusal(REFUSAL_AT(SUBSCRIBE, NO_COUNTER, .ctx = &ctx, .reason = "not_authorized", .topic = r->mounted.filter),

@@ -5,6 +5,7 @@
 
 #include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
@@ -12,6 +13,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
+
+enum { REFRESHES_PER_S = 50 }; /* subscriptions whose backlog a worker measures, on average */
 
 static struct {
     struct table by_session;
@@ -58,6 +61,18 @@ enum subscription_state suspension_state(struct session *s, const struct topic_f
     }
     sub = session_find_subscription(s, f->filter);
     return sub ? subscription_options(sub).state : SUBSCRIPTION_ACTIVE;
+}
+
+struct sub_options suspension_read_subscription(struct session *s, struct topic_filter *f)
+{
+    const struct subscription *sub;
+
+    if (topic_filter_is_shared(f))
+        return shared_membership(s, shared_group_of(s, f))->options;
+    sub = session_find_subscription(s, f->filter);
+    if (subscription_conditions(sub).len > 0)
+        f->conditions = arena_copy(&s->worker->arena, subscription_conditions(sub));
+    return subscription_options(sub);
 }
 
 static bool filter_matches(const struct session *s, struct view filter, const struct message *m)
@@ -287,6 +302,48 @@ void suspension_unsubscribed(struct session *s, const struct topic_filter *f, en
     drop_abandoned(s, f);
 }
 
+/* ---- the length of the backlog ---- */
+
+uint64_t suspension_queue_len(const struct session *s)
+{
+    const struct suspension *x;
+    uint64_t count;
+
+    if (LIKELY(!s->has_suspension))
+        return 0;
+    x = suspension_of(s);
+    count = x->_queue ? x->_queue->count : 0;
+    for (uint32_t i = 0; s->connection && i < s->subscriptions.capacity; i++) {
+        const struct subscription *sub = s->subscriptions.slots[i];
+
+        if (sub && subscription_options(sub).state == SUBSCRIPTION_SUSPENDED)
+            count += durable_unsent_count(x->session, filter_entry_filter(sub->member.entry));
+    }
+    return count;
+}
+
+static void end_refresh(struct session *s)
+{
+    suspension_of(s)->refreshes--;
+}
+
+/* The log pushes nothing to a suspended cursor, so the end of its backlog has to be read. */
+static void refresh_backlog(struct session *s, struct subscription *sub, UNUSED void *arg)
+{
+    if (subscription_options(sub).state == SUBSCRIPTION_SUSPENDED)
+        suspension_of(s)->refreshes += durable_measure_backlog(s, filter_entry_filter(sub->member.entry), end_refresh);
+}
+
+static bool is_refresh_due(const struct suspension *x)
+{
+    const struct session *s = x->session;
+    uint64_t suspended = x->counts[SUBSCRIPTION_SUSPENDED];
+    uint64_t interval_s = 1 + suspended * workers[s->worker->index].by_session.count / REFRESHES_PER_S;
+
+    return s->durable && s->connection && suspended > 0 && x->refreshes == 0 &&
+           (hash_of(s) + s->worker->now_s) % interval_s == 0;
+}
+
 /* ---- life ---- */
 
 bool suspension_tick(struct suspension *x)
@@ -297,7 +354,9 @@ bool suspension_tick(struct suspension *x)
         sift_queue(s, &x->_queue, NULL, drop_for_memory);
     if (s->shared)
         group_member_return_denied(s);
-    if (x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED] + x->reads > 0)
+    if (is_refresh_due(x))
+        session_each_subscription(s, refresh_backlog, NULL);
+    if (x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED] + x->reads + x->refreshes > 0)
         return true;
     suspension_requeue_all(s); /* what is left matches a newer subscription */
     session_resend_withheld(s);

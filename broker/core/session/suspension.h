@@ -29,8 +29,10 @@ struct suspension {
     uint32_t          counts[3];  /* of subscriptions, by enum subscription_state; active ones are not counted */
     uint32_t          withheld;   /* inflight slots */
     uint32_t          reads;      /* suspension_expiry.c is measuring the backlogs */
+    uint32_t          refreshes;  /* reads that update suspension_queue_len() */
     uint32_t          checked_s;  /* when the subscriptions were last authorized, as worker.now_s */
     bool              stays_in_memory; /* while its client is offline */
+    bool              owes_notice;     /* a subscription expired while its client was offline */
 };
 
 /* The session must have one. */
@@ -43,8 +45,8 @@ enum subscription_state suspension_state(struct session *s, const struct topic_f
 void suspension_set(struct session *s, const struct topic_filter *f, enum subscription_state to);
 /* A subscription has been added in a state other than SUBSCRIPTION_ACTIVE. */
 void suspension_add(struct session *s, enum subscription_state state);
-/* Writes into the subscription's row, if it has one, whether it is denied. */
-void durable_store_suspension(struct session *s, const struct topic_filter *f);
+/* The options of an existing subscription. Also copies its conditions into `f`; they lie in the worker's arena. */
+struct sub_options suspension_read_subscription(struct session *s, struct topic_filter *f);
 /* A subscription in that state has been removed. Drops the messages that waited for it alone. */
 void suspension_unsubscribed(struct session *s, const struct topic_filter *f, enum subscription_state was);
 
@@ -66,6 +68,9 @@ static inline bool suspension_keeps_offline(const struct session *s)
 
 /* Whether the session has messages in its second queue. */
 MUST_USE bool suspension_holds_messages(const struct session *s);
+
+/* The messages in the second queue and, while the client is connected, the suspended backlogs as last measured. */
+uint64_t suspension_queue_len(const struct session *s);
 
 /* Once a second. False: all subscriptions are active again, and `x` has been freed. */
 MUST_USE bool suspension_tick(struct suspension *x);

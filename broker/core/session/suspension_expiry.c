@@ -6,9 +6,12 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/routing/exclusive.h"
+#include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/subscription_review.h"
@@ -52,33 +55,51 @@ static bool reads_collection(const struct session *s, const struct topic_filter 
     return collection_filter_topics(s->worker, f->filter).len < f->filter.len;
 }
 
-/* Also copies the subscription's conditions into `f`; they lie in the worker's arena. */
-static struct sub_options read_subscription(struct session *s, struct topic_filter *f)
-{
-    const struct subscription *sub;
-
-    if (topic_filter_is_shared(f))
-        return shared_membership(s, shared_group_of(s, f))->options;
-    sub = session_find_subscription(s, f->filter);
-    if (subscription_conditions(sub).len > 0)
-        f->conditions = arena_copy(&s->worker->arena, subscription_conditions(sub));
-    return subscription_options(sub);
-}
-
 static void store_subscription(struct session *s, struct topic_filter f)
 {
-    struct sub_options o = read_subscription(s, &f);
+    struct sub_options o = suspension_read_subscription(s, &f);
 
     durable_subscribe(s, &(struct durable_wish){ .filter = &f, .options = &o }, 1, NULL, NULL);
 }
 
-void suspension_lift(struct session *s, const struct topic_filter *f)
+/* False: the subscription is exclusive, and another client has taken its topic. */
+static bool regain_topic(struct session *s, struct topic_filter f)
+{
+    if (!suspension_read_subscription(s, &f).exclusive)
+        return true;
+    if (exclusive_is_taken(s, f.filter) || !exclusive_acquire(s, f.filter))
+        return false;
+    exclusive_settle(s, f.filter, NULL);
+    return true;
+}
+
+bool suspension_lift(struct session *s, const struct topic_filter *f)
 {
     bool has_expired = suspension_state(s, f) == SUBSCRIPTION_EXPIRED;
 
+    if (has_expired && !regain_topic(s, *f))
+        return false;
     suspension_set(s, f, SUBSCRIPTION_ACTIVE);
     if (has_expired && !reads_collection(s, f))
         store_subscription(s, *f);
+    return true;
+}
+
+bool suspension_take_notice(struct session *s)
+{
+    struct subscription_review all;
+    bool is_still_denied = false;
+
+    if (LIKELY(!s->has_suspension) || !suspension_of(s)->owes_notice)
+        return false;
+    suspension_of(s)->owes_notice = false;
+    subscription_review_init(&all, s);
+    while (subscription_review_step(&all)) {
+        is_still_denied |= suspension_state(s, &all.mounted) != SUBSCRIPTION_ACTIVE;
+        durable_store_suspension(s, &all.mounted);
+    }
+    subscription_review_fini(&all);
+    return is_still_denied;
 }
 
 static void report_expiry(struct session *s, const struct topic_filter *f, uint8_t qos)
@@ -122,7 +143,7 @@ static void remove_with_messages(struct session *s, const struct topic_filter *f
 
 static void expire_subscription(struct session *s, struct topic_filter f, bool session_stays)
 {
-    struct sub_options o = read_subscription(s, &f);
+    struct sub_options o = suspension_read_subscription(s, &f);
 
     report_expiry(s, &f, o.qos);
     if (reads_collection(s, &f)) {
@@ -130,7 +151,7 @@ static void expire_subscription(struct session *s, struct topic_filter f, bool s
         return;
     }
     remove_with_messages(s, &f, o.qos);
-    if (!session_stays || o.exclusive) { /* another client may have the exclusive topic now */
+    if (!session_stays) {
         announce_end(s, f, o.qos);
         return;
     }
@@ -148,6 +169,7 @@ static void expire_measured(struct session *s)
 
     if (--suspension_of(s)->reads > 0 || s->worker->stopping || !suspension_is_due(suspension_of(s)))
         return;
+    suspension_of(s)->owes_notice |= !s->connection;
     subscription_review_init(&all, s);
     while (subscription_review_step(&all)) {
         if (suspension_state(s, &all.mounted) == SUBSCRIPTION_SUSPENDED)

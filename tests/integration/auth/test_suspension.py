@@ -28,6 +28,11 @@ def listed(b, **query):
     return sorted((row["topic"], row.get("suspended", False)) for row in Api(b).login().get("/subscriptions", **query).json["data"])
 
 
+def expect_notice(b, client_id, version=5):
+    with login(b, client_id, version=version) as c:
+        assert [(packet.type, packet.code) for packet in c.expect_close()] == ([(DISCONNECT, NOT_AUTHORIZED)] if version == 5 else [])
+
+
 @pytest.mark.parametrize("kind, version", [("clean", 4), ("memory", 5), ("durable", 4)])
 def test_a_connected_client_goes_on_when_the_rule_is_corrected(b, kind, version):
     with subscribed(login(b, "c", kind=kind, version=version), "plant/#", "open") as c:
@@ -194,6 +199,7 @@ def test_a_short_disk_takes_only_the_suspended_backlog(b):
     b.change(LONG_RETENTION, huge_reserve)
     eventually(lambda: metrics(b).get(DROPPED) == 5)
     b.change(huge_reserve, LONG_RETENTION)
+    expect_notice(b, "c")
     with login(b, "c") as c:
         assert take(c, 1) == [5]
 
@@ -255,13 +261,14 @@ def deny_plant(request):
 
 
 @pytest.mark.parametrize("prefix", ["", "$share/g/", "$stream/s/"])
-def test_the_last_answer_of_a_failed_server_holds_after_a_restart(prefix):
+@pytest.mark.parametrize("level", [14, 15])
+def test_the_last_answer_of_a_failed_server_holds_after_a_restart(prefix, level):
     def resume_during_outage():
         server.answers["/acl"] = (503, None)
         b.restart()
         return login(b, "c")
 
-    with HttpAuth({"/acl": (204, None)}) as server, prepared(Broker(CONF + http_source(server))) as b:
+    with HttpAuth({"/acl": (204, None)}) as server, prepared(Broker(CONF + http_source(server) + f"cluster.link.feature_level = {level}")) as b:
         assert Api(b).login().post("/streams", {"name": "s", "topic_filter": "plant/#", "is_lastvalue": False}).status == 200
         subscribed(login(b, "c"), prefix + "plant/#", "open").disconnect()
         server.answers["/acl"] = deny_plant
@@ -325,3 +332,89 @@ def test_a_withheld_message_holds_up_no_large_message_and_no_stream(allowed, siz
         writer.publish("open", bytes(size), 1)
         with login(b, "c") as c:
             assert c.message().topic == "open"
+
+
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_the_queue_of_a_client_includes_its_suspended_backlog(b, kind):
+    def is_shown(count):
+        return f"enqueued_msgs={count}," in ok(b, "clients", "show", "c")
+
+    api = Api(b).login()
+    with subscribed(login(b, "c", kind=kind), "plant/#") as c:
+        set_rules(DENY, b)
+        send(b, "plant/a", range(7))
+        b.hurry_until(lambda: is_shown(7))
+        assert api.get("/clients/c").json["mqueue_len"] == 7
+        assert "waiting 7" in ctl(b, "diagnose", "--topic", "plant/a", "--wait", "0").stdout
+        c.disconnect()
+    send(b, "plant/a", [7])
+    b.barrier()
+    assert is_shown(8) and api.get("/clients/c").json["mqueue_len"] == 8
+    with login(b, "c", kind=kind) as c:
+        set_rules(ALLOW, b)
+        assert take(c, 8) == list(range(8)) and is_shown(0)
+
+
+def expire_while_offline(b, count):
+    set_rules(DENY, b)
+    b.hurry_until(lambda: f"suspended: {count}," in alarms(b).get(ALARM, ""))
+    b.advance_clock(24 * HOUR + 1)
+    b.hurry_until(lambda: metrics(b).get("authorization.subscriptions_ended") == count)
+    b.barrier()
+
+
+def test_an_offline_client_is_told_once_of_an_expiry_unless_access_has_returned(b):
+    for name in ("early", "late", "restored"):
+        subscribed(login(b, name), "plant/#", "open").disconnect()
+    expire_while_offline(b, 3)
+    send(b, "open", [0])
+    expect_notice(b, "early")
+    b.restart()
+    expect_notice(b, "late", version=4)
+    for name in ("early", "late"):
+        with login(b, name) as c:
+            assert take(c, 1) == [0]
+            c.disconnect()
+    b.stop()
+    prepared(b, ALLOW).start()
+    b.hurry_until(lambda: listed(b, clientid="restored") == [("open", False), ("plant/#", False)])
+    subscribed(login(b, "later"), "#").disconnect()    # its commits follow those of the restored subscription
+    send(b, "plant/a", [1])
+    with login(b, "restored") as c:
+        assert sorted(take(c, 2)) == [0, 1]
+
+
+def test_an_exclusive_topic_is_kept_for_the_grace_period_and_regained_when_it_is_free():
+    topic, taken = "$exclusive/plant/a", [0x97]
+    with prepared(Broker(CONF + "mqtt.exclusive_subscription = true")) as b:
+        with subscribed(login(b, "c"), topic, "open") as c, login(b, "spare", "spare", "clean") as spare:
+            set_rules(DENY, b)
+            assert spare.subscribe(topic, 1).codes == taken
+            c.disconnect()
+        expire_while_offline(b, 1)
+        b.restart()
+        expect_notice(b, "c")
+        with login(b, "c") as c, subscribed(login(b, "spare", "spare", "clean"), topic) as spare:
+            set_rules(ALLOW, b)
+            send(b, "plant/a", [0])
+            assert take(spare, 1) == [0]
+            expect_only_marker(b, c)
+            spare.unsubscribe(topic)
+            b.hurry_until(lambda: ("plant/a", False) in listed(b, clientid="c"), step=5)
+            subscribed(login(b, "later"), "#").disconnect()    # its commits follow those of the restored subscription
+            assert spare.subscribe(topic, 1).codes == taken
+            send(b, "plant/a", [1])
+            assert take(c, 1) == [1]
+
+
+def test_a_denied_delayed_message_is_a_loss_unless_its_sender_is_banned(b):
+    for user, qos in ("scada", 0), ("scada", 1), ("spare", 1):
+        with login(b, user, user, "clean") as c:
+            c.publish(f"$delayed/600/plant/{user}", "x", qos)
+            c.disconnect()
+    assert Api(b).login().post("/banned", {"as": "username", "who": "spare"}).status == 200
+    set_rules(DENY, b)
+    b.advance_clock(601)
+    b.hurry_until(lambda: metrics(b).get("messages.dropped.access_withdrawn") == 3)
+    assert "1 for plant/scada (access_withdrawn)" in b.hurry_until(lambda: alarms(b).get("messages_lost"))
+    assert metrics(b)["delivery.lost"] == 1

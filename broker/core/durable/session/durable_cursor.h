@@ -81,6 +81,9 @@ struct durable_sub {
     uint64_t                retained_since_ms;    /* monotonic; what was retained later comes from the log */
     uint64_t                subscribed_ns;        /* monotonic; before its last SUBSCRIBE reached the log. 0: it was loaded */
     struct retained_walk   *walk;        /* on its way through them; NULL: nobody is */
+    struct sub_place       *group_places; /* owned; the indexes that the row of a shared subscription names */
+    uint16_t                group_place_count;
+    uint8_t                 wants; /* of its row */
     unsigned                cursor_count;
     struct durable_cursor  *cursors;
     size_t                  filter_len;

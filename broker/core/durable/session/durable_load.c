@@ -20,6 +20,7 @@
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/durable/session/window_messages.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/durable/stream/stream_subscription.h"
@@ -54,7 +55,8 @@ struct load {
 /* ---- making the session; on its worker ---- */
 
 /* The group was in the log, and is again. */
-static void make_membership(struct session *s, const struct subscription_row *from, const struct topic_filter *f)
+static void make_membership(struct session *s, struct durable_sub *sub, const struct subscription_row *from,
+                            const struct topic_filter *f)
 {
     struct sub_place *places = mem_zalloc(max_size(from->place_count, 1) * sizeof(*places));
     struct cursor     c = from->places;
@@ -63,7 +65,8 @@ static void make_membership(struct session *s, const struct subscription_row *fr
         place_get(&c, &places[i].t, &places[i].fid);
     if (from->place_count)
         log_group_open(s->worker, shared_group_of(s, f), places, from->place_count);
-    free(places);
+    sub->group_places = places;
+    sub->group_place_count = from->place_count;
 }
 
 /* Where each of its indexes stands. */
@@ -86,12 +89,14 @@ static void make_cursors(struct durable_sub *sub, const struct subscription_row 
     }
 }
 
-/* Of active subscriptions, only the members of a queue, and those of a group with QoS 0, name no index. */
-static bool has_expired(const struct subscription_row *row, const struct topic_filter *f)
+/* Before anybody else can. */
+static void hold_exclusive_topic(struct session *s, struct view topic)
 {
-    bool needs_no_index = topic_filter_is_shared(f) && (shared_names_queue(f) || !(row->wants & WANTS_QOS12));
-
-    return row->place_count == 0 && !needs_no_index;
+    if (exclusive_acquire(s, topic))
+        exclusive_settle(s, topic, NULL);
+    else
+        log_warn(NULL, "exclusive_topic_taken clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
+                 VIEW_ARG(topic));
 }
 
 static void make_subscription(struct session *s, const struct load *load, const struct subscription_row *from)
@@ -106,17 +111,16 @@ static void make_subscription(struct session *s, const struct load *load, const 
     f.conditions = from->conditions;
     options.id = from->subscription_id;
     options.log_fed = from->place_count > 0 && !(from->wants & WANTS_STREAM);
-    if (options.exclusive && exclusive_acquire(s, f.filter))    /* before anybody else can */
-        exclusive_settle(s, f.filter, NULL);
-    else if (options.exclusive)
-        log_warn(NULL, "exclusive_topic_taken clientid=\"%.*s\" topic=\"%.*s\"", VIEW_ARG(session_client_id(s)),
-                 VIEW_ARG(f.filter));
     options.state = from->wants & WANTS_SUSPENDED ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
-    if (has_expired(from, &f))
+    if (stored_suspension_has_expired(&f, from->wants, from->place_count))
         options.state = SUBSCRIPTION_EXPIRED;
+    else if (options.exclusive)
+        hold_exclusive_topic(s, f.filter);
     (void)session_subscribe(s, &f, &options);
-    if (options.state != SUBSCRIPTION_ACTIVE)
+    if (options.state != SUBSCRIPTION_ACTIVE) {
         suspension_add(s, options.state);
+        suspension_of(s)->owes_notice |= (from->wants & WANTS_NOTICE) != 0;
+    }
     is_shared = f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE;
     if (options.exclusive || (is_shared && !load->durable->membership && !shared_names_queue(&f)))
         s->durable->in_memory = true;
@@ -124,8 +128,9 @@ static void make_subscription(struct session *s, const struct load *load, const 
     if (sub->is_import)
         s->durable->import = strtoull(sub->filter + sizeof(IMPORT_PREFIX) - 1, NULL, 16);
     sub->name.collision = from->collision;
+    sub->wants = from->wants;
     if (is_shared) {
-        make_membership(s, from, &f);
+        make_membership(s, sub, from, &f);
         return;
     }
     sub->sub = session_find_subscription(s, f.filter);

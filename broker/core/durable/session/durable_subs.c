@@ -74,6 +74,7 @@ void durable_sub_free(struct durable_sub *sub)
         if (o->slots[i].packet_id && o->slots[i].cursor && o->slots[i].cursor->sub == sub)
             o->slots[i].cursor = NULL;
     }
+    free(sub->group_places);
     free(sub->cursors);
     free(sub);
 }

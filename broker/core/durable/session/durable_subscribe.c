@@ -15,8 +15,8 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/durable/stored.h"
-#include "broker/core/node/node_state.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/suspension.h"
@@ -27,7 +27,6 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
-#include "cluster/link/links.h"
 
 enum {
     SUBC_ROWS = 500,       /* in one command (I16), */
@@ -93,24 +92,17 @@ static void take_back(struct subscribe_job *job)
     }
 }
 
-void durable_store_suspension(struct session *s, const struct topic_filter *f)
+bool durable_is_subscribing(struct durable_session *ds, struct view text)
 {
-    struct progress_item    item = { .kind = PROGRESS_SUSPENDED, .at = suspension_state(s, f) != SUBSCRIPTION_ACTIVE };
-    struct buffer           text = { 0 };
-    struct durable_sub     *sub;
-    struct session_request *r;
+    LIST_FOREACH(n, &ds->subscribe_jobs) {
+        const struct subscribe_job *job = NODE_OWNER(n, struct subscribe_job, link);
 
-    if (!s->durable || s->worker->stopping || !node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_6))
-        return;
-    topic_filter_print(&text, f);
-    sub = durable_sub_find(s->durable, buffer_view(&text));
-    buffer_fini(&text);
-    if (!sub)
-        return;
-    item.name = sub->name;
-    r = durable_progress_begin(s->durable);
-    progress_add(&r->request.commands, &item);
-    session_request_send(r);
+        for (unsigned i = 0; i < job->count; i++) {
+            if (view_eq(job->items[i].text, text))
+                return true;
+        }
+    }
+    return false;
 }
 
 /* A SUBC clears the flag of a subscription that was denied while it was being stored. */
@@ -205,6 +197,13 @@ static void make_cursors(struct durable_session *ds, struct job_item *it, uint8_
     if (is_new)
         sub = durable_sub_new(ds, it->text, it->is_shared ? 0 : it->place_count);
     sub->name.collision = collision;
+    sub->wants = it->wants;
+    sub->group_place_count = it->is_shared ? (uint16_t)it->place_count : 0;
+    if (sub->group_place_count > 0) {
+        assert(!sub->group_places);
+        sub->group_places = mem_alloc(it->place_count * sizeof(*it->places));
+        memcpy(sub->group_places, it->places, it->place_count * sizeof(*it->places));
+    }
     sub->is_stream = it->wants & WANTS_STREAM;
     sub->sub = it->is_shared ? NULL : session_find_subscription(ds->session, it->filter);
     durable_owe_retained(sub, it->wants);
@@ -540,8 +539,10 @@ void durable_subscribe(struct session *s, const struct durable_wish *wishes, uns
             take_stream_places(it, &wishes[i]);
             continue;
         }
-        if (wishes[i].options->state == SUBSCRIPTION_EXPIRED)
+        if (wishes[i].options->state == SUBSCRIPTION_EXPIRED) {
+            it->wants |= stored_suspension_flags(s, f);
             continue;
+        }
         if (shared_names_queue(f)) /* it stays without members */
             continue;
         if (it->is_shared && !(it->wants & WANTS_QOS12))    /* a group's QoS 0 comes from memory */

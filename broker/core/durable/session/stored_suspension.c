@@ -1,0 +1,95 @@
+/* stored_suspension.c - see stored_suspension.h. */
+#include "broker/core/durable/session/stored_suspension.h"
+
+#include <stdlib.h>
+
+#include "broker/core/broker.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/node/node_state.h"
+#include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/suspension.h"
+#include "broker/core/worker.h"
+#include "broker/lib/base/mem.h"
+#include "cluster/link/links.h"
+
+uint8_t stored_suspension_flags(struct session *s, const struct topic_filter *f)
+{
+    enum subscription_state state = suspension_state(s, f);
+
+    if (state == SUBSCRIPTION_EXPIRED && suspension_of(s)->owes_notice)
+        return WANTS_SUSPENDED | WANTS_NOTICE;
+    return state == SUBSCRIPTION_ACTIVE ? 0 : WANTS_SUSPENDED;
+}
+
+/* Of active subscriptions, only the members of a queue, and those of a group with QoS 0, name no index. */
+bool stored_suspension_has_expired(const struct topic_filter *f, uint8_t wants, unsigned place_count)
+{
+    bool needs_no_index = topic_filter_is_shared(f) && (shared_names_queue(f) || !(wants & WANTS_QOS12));
+
+    return place_count == 0 && !needs_no_index;
+}
+
+static unsigned count_places(const struct durable_sub *sub)
+{
+    return sub->group_places ? sub->group_place_count : sub->cursor_count;
+}
+
+/* A SUBC with the row's own indexes keeps their cursors. It resets the progress through retained messages, which is written again. */
+static void rewrite_row(struct durable_sub *sub, struct topic_filter f)
+{
+    struct sub_options options = suspension_read_subscription(sub->owner->session, &f);
+    struct session_request *r = session_request_new(sub->owner, NULL);
+    struct session_ref ref = durable_ref(sub->owner);
+    struct sub_place *places = mem_zalloc(max_size(sub->cursor_count, 1) * sizeof(*places));
+    int wants = sub->wants & ~(WANTS_RETAINED | WANTS_CONDITIONS);
+
+    wants |= sub->retained ? WANTS_RETAINED : 0;
+    wants |= f.conditions.len > 0 ? WANTS_CONDITIONS : 0;
+    for (unsigned i = 0; i < sub->cursor_count; i++)
+        places[i] = (struct sub_place){ .t = sub->cursors[i].shard, .fid = sub->cursors[i].fid, .start = sub->cursors[i].base };
+    subc_begin(durable_command(&r->request), &ref);
+    subc_add(&r->request.commands, &(struct subc_item){ .options = sub_options_pack(&options),
+                                                        .wants = (uint8_t)wants,
+                                                        .subscription_id = options.id,
+                                                        .filter = { sub->filter, sub->filter_len },
+                                                        .conditions = f.conditions,
+                                                        .place_count = (uint16_t)count_places(sub),
+                                                        .places = sub->group_places ? sub->group_places : places });
+    session_request_send(r);
+    free(places);
+    sub->retained_told = 0;
+    if (sub->retained)
+        durable_sub_changed(sub);
+}
+
+static void write_suspended_flag(struct durable_sub *sub)
+{
+    struct progress_item item = { .kind = PROGRESS_SUSPENDED, .name = sub->name, .at = (sub->wants & WANTS_SUSPENDED) != 0 };
+    struct session_request *r = durable_progress_begin(sub->owner);
+
+    progress_add(&r->request.commands, &item);
+    session_request_send(r);
+}
+
+void durable_store_suspension(struct session *s, const struct topic_filter *f)
+{
+    uint8_t flags = stored_suspension_flags(s, f), changed;
+    struct buffer text = { 0 };
+    struct durable_sub *sub;
+
+    if (!s->durable || s->worker->stopping)
+        return;
+    topic_filter_print(&text, f);
+    sub = durable_sub_find(s->durable, buffer_view(&text));
+    buffer_fini(&text);
+    if (!sub || durable_is_subscribing(s->durable, (struct view){ sub->filter, sub->filter_len }))
+        return;
+    if (flags == 0 && stored_suspension_has_expired(f, sub->wants, count_places(sub)))
+        return; /* the row stays marked until a SUBC gives it indexes again */
+    changed = (uint8_t)((sub->wants ^ flags) & (WANTS_SUSPENDED | WANTS_NOTICE));
+    sub->wants ^= changed;
+    if (changed == WANTS_SUSPENDED && node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_6))
+        write_suspended_flag(sub);
+    else if (changed)
+        rewrite_row(sub, *f);
+}

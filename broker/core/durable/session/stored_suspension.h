@@ -1,0 +1,25 @@
+#pragma once
+/*
+ * stored_suspension.h - the state of a denied subscription (broker/core/session/suspension.h) in its row.
+ *
+ * The state is two bits of the row's `wants`. Earlier releases store that byte as a SUBC gives it and ignore both bits, so a SUBC
+ * can set them at every feature level. An expired subscription also names no index.
+ *
+ * Threads    the session's worker.
+ */
+#include "storage/shard/command.h"
+
+struct durable_session;
+struct session;
+struct topic_filter;
+
+/* The subscription expired while its client was offline. WANTS_LEFT has no meaning for a subscription. */
+enum { WANTS_NOTICE = WANTS_LEFT };
+
+/* WANTS_SUSPENDED and WANTS_NOTICE, as the subscription's present state calls for them. */
+uint8_t stored_suspension_flags(struct session *s, const struct topic_filter *f);
+MUST_USE bool stored_suspension_has_expired(const struct topic_filter *f, uint8_t wants, unsigned place_count);
+/* Writes the flags into the subscription's row, if it has one. */
+void durable_store_suspension(struct session *s, const struct topic_filter *f);
+/* Whether durable_subscribe() is storing the subscription. It then writes the flags when it has finished. */
+MUST_USE bool durable_is_subscribing(struct durable_session *ds, struct view text);
