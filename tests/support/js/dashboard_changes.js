@@ -54,6 +54,11 @@ run(async () => {
 
   await page.goto(`${url}#/connectors/actions/http:a`)
   await decline('Disable')
+  for (const [name, value] of [['max_buffer_records', '5'], ['max_buffer_age', '1h']]) {
+    await setting(name).evaluate((input) => input.form.querySelectorAll('details').forEach((d) => { d.open = true }))
+    await setting(name).fill(value)
+  }
+  await decline('Save')
   console.log(JSON.stringify({ errors, questions }))
   await browser.close()
 })
