@@ -85,6 +85,36 @@ def test_a_durable_session_goes_on_and_keeps_them_through_a_crash(topic_filter, 
             assert_nothing_else(b, reader)
 
 
+@pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.slow)])
+def test_large_open_messages_hold_up_neither_large_nor_small_ones(nodes):
+    with Cluster(nodes, SECURE) if nodes > 1 else Broker(SECURE) as target:
+        b = target[0] if nodes > 1 else target
+        with client(b, "reader", **DURABLE) as reader:
+            reader.subscribe(TOPIC, 2)
+            first = leave_open(b, reader, b"a" * 1_047_700)
+            send(b, b"b" * 600_000, 2)
+            b.advance_clock(6)
+            second = reader.message(acknowledge=False)
+            pass_messages(b, reader, PAST_A_CURSOR)
+            assert_nothing_else(b, reader)
+            crash(b)
+        with client(b, "reader", **DURABLE) as reader:
+            for m in first, second:
+                again = reader.message()
+                assert (again.payload == m.payload, again.packet_id, again.qos, again.dup) == (True, m.packet_id, m.qos, True)
+            assert_nothing_else(b, reader)
+
+
+def test_a_large_window_holds_more_open_messages_than_a_cursor_records():
+    with Broker(SECURE + "mqtt.max_inflight = 2000") as b, client(b, "reader", **DURABLE) as reader, client(b) as writer:
+        reader.subscribe(TOPIC, 1)
+        publish_all(writer, ((TOPIC, b"%d" % n) for n in range(1200)))
+        for n in range(1200):
+            if n == 1024:
+                b.advance_clock(6)
+            assert reader.message(acknowledge=n % 100 == 99).payload == b"%d" % n
+
+
 @pytest.mark.slow
 def test_a_clean_session_goes_on_past_all_packet_identifiers():
     with Broker(SECURE) as b, client(b) as reader:
@@ -170,11 +200,11 @@ def test_an_alarm_names_only_the_consumers_that_are_stuck():
         return client(b, name, keepalive=0, properties=[("receive_maximum", size)])
 
     not_in_static_file("preloaded libraries")    # its clock cannot be moved
-    with Broker(SECURE) as b, with_window("stuck", 2) as stuck, with_window("slow", 1) as slow, with_window("roomy", 20) as roomy, \
+    with Broker(SECURE + "mqtt.max_packet_size = 2MB") as b, with_window("stuck", 2) as stuck, with_window("slow", 1) as slow, with_window("roomy", 20) as roomy, \
             client(b, "large", keepalive=0, **DURABLE) as large:
         api = Api(b).login(password=PASSWORD)
         large.subscribe(TOPIC, 1)
-        leave_open(b, large, bytes(600_000))    # too large to be moved out of its cursor's way
+        leave_open(b, large, bytes(1_100_000))    # too large to be moved out of its cursor's way
         pass_messages(b, large, 1000)
         for _ in range(23):
             send(b, b"last")

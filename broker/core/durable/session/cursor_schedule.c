@@ -41,7 +41,7 @@ static void move_to_end(struct durable_cursor *c, enum cursor_wait wait)
     c->wait = (uint8_t)wait;
     if (wait != CURSOR_IDLE)
         list_push_back(&c->sub->owner->schedule.waiting[wait], &c->scheduled);
-    if (wait == CURSOR_FOR_TICK)
+    if (wait == CURSOR_FOR_TICK || wait == CURSOR_FOR_BIG_ACK)
         pump_at_next_tick(c->sub->owner);
 }
 
@@ -67,8 +67,11 @@ void cursor_reschedule(struct durable_cursor *c)
     struct durable_session *ds = c->sub->owner;
     enum cursor_wait        wait;
 
-    if (UNLIKELY(c->done != NULL) && c->filter)
+    if (UNLIKELY(c->done != NULL) && c->filter) {
         (void)cursor_pass_stragglers(c, c->next);
+        if (c->next > c->base + LOOK_AHEAD)
+            pump_at_next_tick(ds);
+    }
     if (UNLIKELY(ds->queue != NULL))
         durable_queue_update(c);
     if (UNLIKELY(c->qos0_until != 0))
@@ -284,10 +287,27 @@ void cursors_read_ahead(struct durable_session *ds)
     }
 }
 
+/* An open message becomes a straggler by its age alone. */
+static void retry_behind_open_messages(struct durable_session *ds)
+{
+    if (!ds->session || !cursors_await_straggler(ds->session))
+        return;
+    pump_at_next_tick(ds);
+    LIST_FOREACH(n, &ds->schedule.waiting[CURSOR_STALLED]) {
+        struct durable_cursor *c = NODE_OWNER(n, struct durable_cursor, scheduled);
+
+        if (c->done && cursor_pass_stragglers(c, c->next)) {
+            cursor_reschedule(c);
+            return;
+        }
+    }
+}
+
 void cursors_retry_reads(struct durable_session *ds)
 {
     struct durable_cursor *c;
 
+    retry_behind_open_messages(ds);
     while ((c = first_waiting(ds, CURSOR_FOR_TICK)) != NULL) {
         c->big = FEED_BIG_NONE;
         cursor_reschedule(c);

@@ -9,7 +9,17 @@
 
 #define STRAGGLER_MARK (UINT64_C(1) << 31) /* in the number of an inline row */
 
-enum { OVERTAKEN_BY = LOOK_AHEAD / 4, STREAM_WAIT_S = 5, ROW_BYTES_MAX = PROPOSAL_MAX - 128 * KIB };
+enum { OVERTAKEN_BY = LOOK_AHEAD / 4, STRAGGLER_AGE_S = 5, COMMAND_OVERHEAD_MAX = 512 };
+
+static bool fits_row(const struct durable_session *ds, const struct message *m)
+{
+    return !m || message_size(m) + session_client_id(ds->session).len + COMMAND_OVERHEAD_MAX <= PROPOSAL_MAX;
+}
+
+bool slot_is_straggler(const struct durable_session *ds, const struct inflight_slot *slot)
+{
+    return ds->worker->now_s >= slot->sent_s + STRAGGLER_AGE_S && fits_row(ds, slot->message);
+}
 
 /* False for a client that has a large window and acknowledges in order. */
 static bool is_overtaken(const struct durable_cursor *c)
@@ -21,19 +31,17 @@ static bool is_overtaken(const struct durable_cursor *c)
     return done >= OVERTAKEN_BY;
 }
 
-/* NULL: the oldest open message is no straggler, or cannot be copied. The ordinals of a stream have gaps, so age counts there. */
+/* NULL: the oldest open message is no straggler, or cannot be copied. Age counts where few messages can overtake it: in
+ * a stream, whose ordinals have gaps, and among many open ones. */
 static struct origin *oldest_straggler(const struct durable_cursor *c)
 {
     const struct durable_session *ds = c->sub->owner;
-    bool                          overtaken = is_overtaken(c);
-    struct origin *o = overtaken || c->sub->is_stream ? origins_find_ordinal(&ds->origins, c, c->base + 1) : NULL;
+    struct origin *o = c->done || c->sub->is_stream ? origins_find_ordinal(&ds->origins, c, c->base + 1) : NULL;
     const struct inflight_slot *slot = o ? inflight_find(&ds->session->inflight, o->packet_id) : NULL;
 
     if (!slot || slot->state == INFLIGHT_QOS2_PREPARED)
         return NULL;
-    if (slot->message && (log_channel_splits(slot->message) || message_size(slot->message) > ROW_BYTES_MAX))
-        return NULL;
-    return overtaken || ds->worker->now_s >= slot->sent_s + STREAM_WAIT_S ? o : NULL;
+    return slot_is_straggler(ds, slot) || (is_overtaken(c) && fits_row(ds, slot->message)) ? o : NULL;
 }
 
 /* A session's commands are applied in order, so no later progress of the cursor can be stored without this row. */
@@ -42,7 +50,7 @@ static void move_into_row(struct durable_cursor *c, struct origin *o)
     struct session_request *r = durable_progress_begin(c->sub->owner);
     struct progress_item    item = { .kind = PROGRESS_WINDOW_PUT };
     struct buffer           message = { 0 };
-    UNUSED bool             has_row = durable_inline_row(c->sub->owner, o, &item.window, &message);
+    UNUSED bool             has_row = durable_straggler_row(c->sub->owner, o, &item.window, &message);
 
     assert(has_row);
     item.window.n |= STRAGGLER_MARK;

@@ -11,6 +11,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/qos0_cutoff.h"
 #include "broker/core/durable/session/qos0_late.h"
@@ -651,12 +652,14 @@ struct cursor_read {
     uint16_t                generation;
 };
 
-/* The client has a big message and has not acknowledged it: the next one waits on disk, not in memory. */
+/* The client has a big message and has not acknowledged it: the next one waits on disk, not in memory. A straggler
+ * holds up nothing. */
 static bool has_big(const struct durable_session *ds)
 {
     const struct inflight_slot *slot = ds->big_id ? inflight_find(&ds->session->inflight, ds->big_id) : NULL;
 
-    return slot && !slot->withheld && origins_find(&ds->origins, ds->big_id);
+    return slot && !slot->withheld && origins_find(&ds->origins, ds->big_id) &&
+           !(slot_is_straggler(ds, slot) && session_window_is_open(ds->session));
 }
 
 bool cursor_may_read(const struct durable_cursor *c)

@@ -21,6 +21,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/hook.h"
 #include "broker/core/session/session.h"
@@ -92,14 +93,17 @@ static uint64_t next_row_number(struct durable_session *ds)
     return (uint64_t)ds->epoch << 32 | ++ds->inline_rows;
 }
 
-static bool make_row(struct durable_session *ds, const struct origin *at, bool by_name, struct window_row *row,
-                     struct buffer *room)
+enum row_payload { PAYLOAD_IF_SMALL, PAYLOAD_BY_NAME, PAYLOAD_WHOLE };
+
+static bool make_row(struct durable_session *ds, const struct origin *at, enum row_payload payload,
+                     struct window_row *row, struct buffer *room)
 {
     const struct inflight_slot *slot = inflight_find(&ds->session->inflight, at->packet_id);
     const struct message       *m = slot ? slot->message : NULL;
     uint8_t                     qos = slot && slot->state == INFLIGHT_QOS1_SENT ? 1 : 2;
+    bool is_too_large = m && payload != PAYLOAD_WHOLE && log_channel_splits(m);
 
-    if (!slot || (m && log_channel_splits(m) && !is_retained(at)))
+    if (!slot || (is_too_large && !is_retained(at)))
         return false;
     *row = (struct window_row){ .packet_id = at->packet_id, .kind = qos == 1 ? WINDOW_QOS1 : WINDOW_QOS2_RELEASED, .qos = qos, .n = at->n };
     if (m) {
@@ -107,7 +111,7 @@ static bool make_row(struct durable_session *ds, const struct origin *at, bool b
         char                  name[BLOB_REF_MAX];
 
         stored.flags = (uint8_t)((stored.flags & ~STORED_RETAIN) | (slot->retain ? STORED_RETAIN : 0));
-        if (by_name || log_channel_splits(m)) {
+        if (payload == PAYLOAD_BY_NAME || is_too_large) {
             stored.flags |= STORED_BLOB;
             stored.props = VIEW_NONE;
             stored.payload = blob_ref_put(name_of(m), name);
@@ -124,7 +128,13 @@ static bool make_row(struct durable_session *ds, const struct origin *at, bool b
 bool durable_inline_row(struct durable_session *ds, struct origin *at, struct window_row *row, struct buffer *room)
 {
     at->n = next_row_number(ds);
-    return make_row(ds, at, false, row, room);
+    return make_row(ds, at, PAYLOAD_IF_SMALL, row, room);
+}
+
+bool durable_straggler_row(struct durable_session *ds, struct origin *at, struct window_row *row, struct buffer *room)
+{
+    at->n = next_row_number(ds);
+    return make_row(ds, at, PAYLOAD_WHOLE, row, room);
 }
 
 /* A name is enough only if the retained message itself survives a crash. */
@@ -155,7 +165,8 @@ static struct session_request *put_rows(struct durable_session *ds, struct sessi
         buffer_init(&room);
         if (!o->noted) /* a copy keeps the number, which is its place in the window */
             o->n = next_row_number(ds);
-        o->noted = make_row(ds, o, ds->attached && is_named_while_attached(ds, o), &item.window, &room);
+        o->noted = make_row(ds, o, ds->attached && is_named_while_attached(ds, o) ? PAYLOAD_BY_NAME : PAYLOAD_IF_SMALL,
+                            &item.window, &room);
         if (o->noted) {
             r = r ? durable_progress_next(r) : durable_progress_begin(ds);
             progress_add(&r->request.commands, &item);

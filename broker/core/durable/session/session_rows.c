@@ -4,7 +4,7 @@
 #include "broker/lib/base/little_endian.h"
 
 enum {
-    PORTION_BYTES = 1024 * 1024,    /* and then a row, of which the largest have 0.7 MB: FAR_ANSWER_MAX is more */
+    PORTION_BYTES = 1024 * 1024,    /* and then a row, of which the largest have 1 MiB: FAR_ANSWER_MAX is more */
     SUBS_MAX = 1000,                /* in a portion: the worker has others to serve */
     PLACE_LEN = 2 + 8,
 };
