@@ -35,7 +35,6 @@ enum {
     TRIM_BYTES = 256 * KIB,   /* of one command; the rest comes a second later */
     CLOCK_EVERY_S = 60,
     VOLUMES_ASKED = 32,       /* remote shards, each second */
-    DOWNTIME_MIN_MS = 45 * 60000, /* an idle gateway writes an entry only every half hour */
     RETURN_MS = 3600000,
 };
 

@@ -14,6 +14,9 @@
 struct durable;
 struct worker;
 
+/* A shorter pause in a shard's log is no downtime: an idle gateway writes an entry only every half hour. */
+enum { DOWNTIME_MIN_MS = 45 * 60000 };
+
 void durable_limits_tick(struct worker *w);
 /* Whether some limit is so near that messages which everybody has read must not count against it for seconds. */
 bool durable_limits_are_tight(const struct worker *w);

@@ -3,6 +3,7 @@
  *
  *   Z rows that are due ──► a will is published, a session expires        once a second, and at once after a full round
  *   S rows after a start ─► those that were attached are away now (LOST); the few that must be in memory come there
+ *                         MQTT 3 sessions get back the time that the broker was down
  *
  * Neither looks at more than its slice before others have their turn, and
  * listeners do not wait for the end of the walk.
@@ -13,6 +14,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/ended_backlog.h"
+#include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/durable_start.h"
 #include "broker/core/durable/session/durable_will.h"
@@ -33,6 +35,7 @@
 #include "broker/lib/base/os/timed_wait.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
+#include "storage/shard/limits.h"
 #include "storage/shard/shard.h"
 
 enum {
@@ -60,6 +63,7 @@ struct found {
     uint8_t          version;
     bool             is_lost;     /* attached to a process that is no more */
     bool             in_memory;
+    uint64_t         downtime_ms; /* that may be added to its expiry */
     struct buffer    attributes;
     size_t           client_id_len;
     char             client_id[];
@@ -94,6 +98,45 @@ static void found_free(struct found *f)
     free(f);
 }
 
+/* ---- downtime ---- */
+
+static atomic_uint walks_running;
+
+/* Thread: state. */
+static uint64_t downtime_of_shard_ms(const struct durable *d, uint16_t shard)
+{
+    uint64_t pause_ms = limits_longest_pause_ms(d->shards[shard], store_clock_ms());
+
+    return pause_ms >= DOWNTIME_MIN_MS ? pause_ms : 0;
+}
+
+/* An MQTT 5 client knows its interval, and may rely on it [MQTT-3.1.2-23]. */
+static bool may_be_extended(const struct session_row *row)
+{
+    return row->version != MQTT_5_0 && row->expiry_s > 0 && row->expiry_s < UINT32_MAX;
+}
+
+static bool awaits_extension(const struct durable *d, uint16_t shard, const struct session_row *row)
+{
+    return may_be_extended(row) && (!atomic_load(&d->serving) || atomic_load(&walks_running) > 0) &&
+           downtime_of_shard_ms(d, shard) > 0;
+}
+
+/* Every node that starts does this, so the result is limited to one interval from now. False: the session has time enough. */
+static bool extend_expiry(const struct conf *conf, struct found *f)
+{
+    char    *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
+    uint64_t expiry_ms = f->expiry_s * UINT64_C(1000), end_ms = f->detached_ms + expiry_ms, now_ms = store_clock_ms();
+    uint64_t interval_ms = min_u64(expiry_ms, conf_zone_find(conf, zone)->mqtt.session_expiry_interval);
+
+    free(zone);
+    if (end_ms >= now_ms + interval_ms / 2)
+        return false;
+    end_ms = min_u64(end_ms + f->downtime_ms, now_ms + interval_ms);
+    f->expiry_s = (uint32_t)min_u64((end_ms - f->detached_ms) / 1000, UINT32_MAX - 1);
+    return true;
+}
+
 /* ---- what is due (sessions.md §7.7, §7.10) ---- */
 
 struct due_round {
@@ -102,7 +145,7 @@ struct due_round {
     struct worker  *worker;
     struct found   *found;
     size_t          will_bytes;    /* found in this shard */
-    bool            has_skipped;   /* a will of this shard */
+    bool            has_skipped;   /* something of this shard */
     bool            is_full;       /* more is due */
     uint16_t        shard;
     unsigned        pending;       /* wills and expiries */
@@ -145,7 +188,8 @@ static void take_due(void *arg, enum client_due what, struct view client_id, con
     if (what == DUE_WILL && round->will_bytes >= DUE_WILL_BYTES)
         return;
     /* A will that is being published may be done before this round reaches its worker, which would publish it again. */
-    if (what == DUE_WILL && will_order_has(round->durable, client_id)) {
+    if (what == DUE_WILL ? will_order_has(round->durable, client_id)
+                         : awaits_extension(round->durable, round->shard, row)) {
         round->has_skipped = true;
         return;
     }
@@ -290,6 +334,8 @@ struct finds {
     unsigned      sweeps_passed;  /* and these were not */
     unsigned      sessions;
     unsigned      lost;
+    uint64_t      downtime_ms; /* 0 in an answer to another node */
+    struct client_shard *clients;
 };
 
 struct walk {
@@ -319,6 +365,7 @@ static void walk_ends(struct walk *walk)
 {
     bool left;
 
+    atomic_fetch_sub(&walks_running, 1);
     log_info(NULL, "sessions_found count=%u lost=%u", walk->finds.sessions, walk->finds.lost);
     (void)pthread_mutex_lock(&walk->lock);
     walk->is_over = true;
@@ -334,16 +381,24 @@ static void look_at(void *arg, struct view client_id, const struct session_row *
     struct finds *finds = arg;
     bool          lost = row->state == SESSION_ROW_ATTACHED && row->owner_site == finds->site &&
                 row->owner_incarnation != finds->incarnation;
+    bool in_memory = row->in_memory && row->owner_site == finds->site; /* else it is in another node's memory */
+    uint64_t      left_ms = 0;
     struct found *f;
 
     finds->sessions++;
     finds->lost += lost;
-    if (!lost && (!row->in_memory || row->owner_site != finds->site))    /* else it is in another node's memory */
+    if (finds->downtime_ms > 0 && may_be_extended(row))
+        left_ms = session_row_is_away(row) ? row->detached_ms : client_session_lost_ms(finds->clients, row);
+    if (!lost && !in_memory && left_ms == 0)
         return;
     f = found_new(finds->shard, client_id, row);
     f->is_lost = lost;
-    f->in_memory = row->in_memory;
-    if (f->in_memory)
+    f->in_memory = in_memory;
+    if (left_ms > 0) {
+        f->detached_ms = left_ms;
+        f->downtime_ms = finds->downtime_ms;
+    }
+    if (in_memory || left_ms > 0)
         buffer_append_view(&f->attributes, row->attributes);
     f->next = finds->first;
     finds->first = f;
@@ -399,6 +454,7 @@ static bool find_some(struct durable *d, struct finds *finds, struct session_mar
 {
     struct client_shard *cs = shard_client(d->shards[finds->shard]);
 
+    finds->clients = cs;
     if (buffer_len(&at->client_id) == 0)
         client_each_sweep(cs, sweep_found, finds);
     return client_some_sessions(cs, at, max, look_at, finds);
@@ -549,6 +605,7 @@ static void open_walk(struct letter *l, void *owner)
     }
     if (buffer_len(&walk->at.client_id) == 0)
         shard_each_empty_group(d->shards[walk->finds.shard], group_found, walk);
+    walk->finds.downtime_ms = downtime_of_shard_ms(d, walk->finds.shard);
     if (!find_some(d, &walk->finds, &walk->at, WALK_AT_ONCE))
         end_of_shard(walk);
     back_to_worker(walk);
@@ -616,7 +673,7 @@ static void said_lost(struct durable_request *request, struct worker *w)
     free(r);
 }
 
-/* DETACH, which sees that the owner is gone, and since when (lost.c). */
+/* DETACH, which sees that the owner is gone, and since when (lost.c). It also stores the expiry. */
 static void say_lost(struct walk *walk, struct found *f)
 {
     struct walk_request *r = mem_zalloc(sizeof(*r));
@@ -640,13 +697,13 @@ static void open_slice(struct letter *l, void *owner)
         struct found *f = walk->finds.first;
 
         walk->finds.first = f->next;
-        if (f->is_lost) {
+        if ((f->downtime_ms > 0 && extend_expiry(walk->worker->conf, f)) || f->is_lost) {
             say_lost(walk, f);
             continue;
         }
         if (f->in_memory)
             bring_into_memory(walk, f);
-        else
+        else if (f->downtime_ms == 0)
             ended_backlog_report(walk->worker, f->shard, f->sid, VIEW_NONE);
         found_free(f);
     }
@@ -657,6 +714,7 @@ static struct walk *walk_new(struct durable *d, uint16_t first, uint16_t end)
 {
     struct walk *walk = mem_zalloc(sizeof(*walk));
 
+    atomic_fetch_add(&walks_running, 1);
     walk->letter.open = open_walk;
     walk->durable = d;
     walk->finds.site = d->site;
