@@ -7,6 +7,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/durable/offline_watch.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
@@ -52,6 +53,7 @@ struct backlogs {
     atomic_bool         guards_gateway, is_crowded;
     bool                is_disk_low, lends_headroom; /* the state thread's */
     unsigned            old_surveys; /* the state thread's: in a row that have found an old backlog */
+    struct offline_watch offline; /* the state thread's */
     struct backlog_scan scans[];      /* [shards] */
 };
 
@@ -76,6 +78,7 @@ void backlogs_free(struct backlogs *b)
         return;
     for (unsigned i = 0; i < b->count; i++)
         backlog_fini(&b->listed[i]);
+    offline_watch_fini(&b->offline);
     (void)pthread_mutex_destroy(&b->lock);
     free(b);
 }
@@ -188,6 +191,22 @@ static void add_largest(struct backlogs *b, uint16_t t)
     }
 }
 
+/* A filter with many subscribers also keeps messages that all of them have read. */
+static bool has_reader_behind(const struct durable *d, uint16_t t, uint64_t fid)
+{
+    uint64_t floor, head;
+    uint16_t c;
+
+    if (!shard_bounds(d->shards[t], fid, &floor, &head))
+        return false;
+    for (unsigned i = 0; backlog_reader_shard(d->shards[t], fid, i, &c); i++) {
+        if (c >= d->placement.shards || !durable_has(d, c) ||
+            client_has_reader_below(shard_client(d->shards[c]), t, fid, head))
+            return true;
+    }
+    return false;
+}
+
 /* `oldest` becomes the shard's oldest backlog of QoS 1 and 2, if that is older. */
 static uint64_t oldest_ms_in(struct backlogs *b, uint16_t t, struct backlog *oldest)
 {
@@ -198,7 +217,8 @@ static uint64_t oldest_ms_in(struct backlogs *b, uint16_t t, struct backlog *old
         if (!backlog_of_filter(b->durable->shards[t], b->scans[t].oldest[i], &part) || !part.oldest_ms)
             continue;
         oldest_ms = min_u64(oldest_ms, part.oldest_ms);
-        if (!part.is_qos0 && part.oldest_ms < oldest->oldest_ms)
+        if (!part.is_qos0 && part.oldest_ms < oldest->oldest_ms &&
+            has_reader_behind(b->durable, t, b->scans[t].oldest[i]))
             *oldest = (struct backlog){ .oldest_ms = part.oldest_ms, .fid = b->scans[t].oldest[i], .shard = t };
     }
     return oldest_ms;
@@ -224,35 +244,51 @@ static void set_gauge(enum metric gauge, uint64_t value)
     metric_add(gauge, (long long)value - metric_get(gauge));
 }
 
-static void raise_age_alarm(const struct durable *d, struct backlog x)
+static void raise_age_alarm(const char *filter, const char *client_id, uint64_t oldest_ms, const char *limit)
+{
+    char message[400];
+
+    (void)snprintf(message, sizeof(message), "messages for %.80s%s%.80s %s", filter, client_id ? " of client " : "",
+                   client_id ? client_id : "", limit);
+    alarm_update(
+        "backlog_old",
+        json_pack("{s:s?, s:s?, s:I}", "filter", filter, "clientid", client_id, "age_s", (json_int_t)age_s(oldest_ms)),
+        message);
+}
+
+static void report_old_backlog(const struct durable *d, struct backlog x)
 {
     struct filter_backlog part;
-    char                  message[400];
 
     if (!backlog_of_filter(d->shards[x.shard], x.fid, &part))
         return;
     x.filter = mem_strndup(part.name.text);
     find_owner(d, &x);
-    (void)snprintf(
-        message, sizeof(message),
-        "messages for %.80s%s%.80s have waited for more than half of durable_sessions.message_retention_period",
-        x.filter, x.client_id ? " of client " : "", x.client_id ? x.client_id : "");
-    alarm_update("backlog_old",
-                 json_pack("{s:s?, s:s?, s:I}", "filter", x.filter, "clientid", x.client_id, "age_s",
-                           (json_int_t)age_s(x.oldest_ms)),
-                 message);
+    raise_age_alarm(x.filter, x.client_id, x.oldest_ms,
+                    "have waited for more than half of durable_sessions.message_retention_period");
     backlog_fini(&x);
 }
 
 static void watch_age(struct backlogs *b, struct backlog oldest, uint64_t retention_ms)
 {
-    bool is_old = age_s(oldest.oldest_ms) > retention_ms / 2000;
+    bool is_old = age_s(oldest.oldest_ms) > retention_ms / 2000, is_at_risk;
 
-    if (!is_old && b->old_surveys >= OLD_AFTER_SURVEYS)
+    if (b->count > 0)
+        offline_watch_step(&b->offline, b->durable, retention_ms);
+    else
+        offline_watch_fini(&b->offline);
+    is_at_risk = is_old || b->offline.client_id;
+    if (!is_at_risk && b->old_surveys >= OLD_AFTER_SURVEYS)
         (void)alarm_deactivate("backlog_old");
-    b->old_surveys = is_old ? b->old_surveys + 1 : 0;
-    if (b->old_surveys % OLD_UPDATE_SURVEYS == OLD_AFTER_SURVEYS)
-        raise_age_alarm(b->durable, oldest);
+    b->old_surveys = is_at_risk ? b->old_surveys + 1 : 0;
+    if (b->old_surveys % OLD_UPDATE_SURVEYS != OLD_AFTER_SURVEYS)
+        return;
+    if (is_old)
+        report_old_backlog(b->durable, oldest);
+    else
+        raise_age_alarm(b->offline.filter, b->offline.client_id, b->offline.oldest_ms,
+                        "wait, and the client has been offline for more than half of its session expiry interval or "
+                        "of the retention period");
 }
 
 void backlogs_survey(struct backlogs *b, uint64_t retention_ms)

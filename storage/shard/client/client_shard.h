@@ -145,6 +145,9 @@ void client_each_sweep(struct client_shard *cs, void (*fn)(void *arg, uint64_t s
 
 /* Has it a subscription that reads this index? Then *reported is the floor it has told of, by the answer to a FLOORTICK. */
 bool client_reads(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t *reported);
+/* A subscription is known not to have completed ordinal `n` of this index. With more than 16 subscriptions, one that is less
+ * than 1,024 ordinals behind may be missed. */
+bool client_has_reader_below(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t n);
 /* Takes up to `max` filters whose lowest cursor may have moved since they were taken last, for FLOORTICK. */
 size_t client_take_moved(struct client_shard *cs, size_t max, void (*fn)(void *arg, uint16_t t, uint64_t fid),
                          void *arg);

@@ -328,6 +328,16 @@ bool client_reads(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t *r
     return reads;
 }
 
+bool client_has_reader_below(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t n)
+{
+    struct state_key key = key_x(cs->shard, t, fid);
+    struct interest  x;
+    bool is_below = interest_load(cs, &key, &x) && lowest(&x) < (x.buckets ? n >> BUCKET_SHIFT << BUCKET_SHIFT : n);
+
+    interest_free(&x);
+    return is_below;
+}
+
 static void tick(struct client_shard *cs, uint16_t t, uint64_t fid, struct buffer *more)
 {
     struct state_key key = key_x(cs->shard, t, fid);

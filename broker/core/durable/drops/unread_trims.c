@@ -59,12 +59,11 @@ void unread_trims_note(const struct durable *d, struct shard *s, uint64_t fid, u
 /* In a cluster, the cursor of a reader that has left stays in the topic shard for a minute or more. */
 static bool has_reader_behind(const struct durable *d, const struct trim *t)
 {
-    uint64_t reported;
     uint16_t c;
 
     for (unsigned i = 0; backlog_reader_shard(d->shards[t->shard], t->fid, i, &c); i++) {
         if (c >= d->placement.shards || !durable_has(d, c) ||
-            (client_reads(shard_client(d->shards[c]), t->shard, t->fid, &reported) && reported < t->to))
+            client_has_reader_below(shard_client(d->shards[c]), t->shard, t->fid, t->to))
             return true;
     }
     return false;
