@@ -34,7 +34,7 @@ export const session = {
 // A viewer may only read, so pages offer a viewer nothing else.
 export const mayChange = () => session.role === "administrator";
 
-const SILENCE_MS = 5000;
+const SILENCE_MS = 4000;    // a read fails at most three of these after the node's last answer
 let answers = 0;    // so far, to any request
 let probe = null;
 
