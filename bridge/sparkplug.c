@@ -184,11 +184,48 @@ static void write_birth(struct worker *w, struct birth *b, struct hold *hold)
         tables_delete(tables, TABLES_SPARKPLUG, topic_of(b), &w->mailbox, on_written, write);
 }
 
+struct alarm_topic {
+    const char *alarm;
+    json_t     *topic;
+};
+
+static void find_alarm_topic(const struct alarm *a, void *arg)
+{
+    struct alarm_topic *wanted = arg;
+
+    if (strcmp(a->name, wanted->alarm) == 0)
+        wanted->topic = json_deep_copy(json_object_get(a->details, "topic"));
+}
+
+/* The topic that the active alarm names has no birth yet, or none that can be stored. */
+static bool still_lacks_birth(const char *alarm)
+{
+    struct alarm_topic  wanted = { .alarm = alarm };
+    struct buffer       of_data = { 0 };
+    struct view         topic;
+    const struct birth *b;
+    bool                is_data, lacks;
+
+    alarms_each(true, find_alarm_topic, &wanted);
+    if (!wanted.topic)
+        return false;
+    topic = view_of(json_string_value(wanted.topic));
+    is_data = !sparkplug_is_birth_topic(topic) && sparkplug_birth_topic(topic, &of_data);
+    (void)pthread_rwlock_rdlock(&births.lock);
+    b = find_birth(is_data ? buffer_view(&of_data) : topic);
+    lacks = is_data ? !b : sparkplug_is_birth_topic(topic) && !(b && fits_table(b));
+    (void)pthread_rwlock_unlock(&births.lock);
+    buffer_fini(&of_data);
+    json_decref(wanted.topic);
+    return lacks && atomic_load(&births.is_enabled);
+}
+
 static void end_alarm_if_due(const char *name, _Atomic(uint64_t) *ends_ms, uint64_t now_ms)
 {
     uint64_t seen_ms = atomic_load(ends_ms);
 
-    if (seen_ms && now_ms >= seen_ms && atomic_compare_exchange_strong(ends_ms, &seen_ms, 0))
+    if (seen_ms && now_ms >= seen_ms && !still_lacks_birth(name) &&
+        atomic_compare_exchange_strong(ends_ms, &seen_ms, 0))
         (void)alarm_deactivate(name);
 }
 

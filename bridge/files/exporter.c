@@ -18,6 +18,7 @@ enum { LOOK_MS = 250, FIRST_PAUSE_MS = 500, PAUSE_MAX_MS = 30000, IDLE_MS = 6000
 /* A round tries each waiting file once, so one that cannot be exported does not hold up the others. */
 struct exporter {
     struct ft_key last;        /* the file that was tried last in this round; len 0: none */
+    struct ft_key failed;      /* the file that the alarm names; len 0: none */
     bool          has_failure; /* in this round */
     uint64_t      pause_ms, due_ms, used_ms;
     struct conf  *conf;
@@ -134,6 +135,7 @@ static bool export_next(struct exporter *x)
         return true; /* the same file goes on when the link is back */
     } else {
         report_failure(&x->file, &e);
+        x->failed = ft_row_key(&x->file);
         x->has_failure = true;
         back_off(x);
     }
@@ -152,10 +154,19 @@ static void follow_settings(struct exporter *x)
     x->conf = conf;
 }
 
-static bool may_export(const struct exporter *x)
+/* A former leader keeps its alarm until the file has been exported or discarded. */
+static void review_alarm_as_follower(struct exporter *x)
+{
+    if (x->failed.len == 0 || (ft_row_get(x->failed, &x->bytes, &x->file) && x->file.state == FT_WAITING))
+        return;
+    x->failed.len = 0;
+    (void)alarm_deactivate(ALARM);
+}
+
+static bool may_export(struct exporter *x)
 {
     if (!tables_are_led_here(ft_tables())) {
-        (void)alarm_deactivate(ALARM);
+        review_alarm_as_follower(x);
         return false;
     }
     return clock_monotonic_ms() >= x->due_ms &&

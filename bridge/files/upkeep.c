@@ -10,6 +10,8 @@
 #include "bridge/files/spool.h"
 #include "bridge/files/transfer.h"
 #include "bridge/files/upload.h"
+#include "broker/core/node/durable_store.h"
+#include "broker/core/node/node_state.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -36,6 +38,21 @@ void ft_upkeep_note_full(const char *reason)
 {
     atomic_store(&full_since_ms, clock_monotonic_ms());
     (void)alarm_activate(FULL_ALARM, NULL, "Files are refused: %s", reason);
+}
+
+static void review_full_alarm(const struct conf *conf, uint64_t now_ms)
+{
+    unsigned long long since_ms = atomic_load(&full_since_ms);
+    struct ft_census   census;
+    bool               is_full;
+
+    if (since_ms == 0 || now_ms < since_ms + FULL_ALARM_MS)
+        return;
+    census = ft_rows_count();
+    is_full = census.uploads + census.waiting >= conf->file_transfer.max_files ||
+              disk_reserve_is_low(&ft.broker->state->disk->reserve);
+    if (!is_full && atomic_compare_exchange_strong(&full_since_ms, &since_ms, 0))
+        (void)alarm_deactivate(FULL_ALARM);
 }
 
 /* ---- spools ---- */
@@ -217,8 +234,7 @@ static void run_round(struct upkeep *u, const struct conf *conf)
         u->has_leftovers = !remove_unneeded_spools();
         u->swept_ms = now_ms;
     }
-    if (now_ms >= atomic_load(&full_since_ms) + FULL_ALARM_MS)
-        (void)alarm_deactivate(FULL_ALARM);
+    review_full_alarm(conf, now_ms);
     ft_transfers_release_idle(IDLE_MS);
     ft_spools_close_idle(IDLE_MS);
 }

@@ -7,14 +7,15 @@
 #include "bridge/sql/stateful/engine.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 
 enum {
-    QUIET_MS = 5 * 60 * 1000,    /* an alarm stays so long after the last loss */
+    QUIET_MS = 5 * 60 * 1000,    /* an alarm stays at least so long after the last loss */
     COLUMNS_MS = 60000,
 };
 
-static json_t *active;    /* the names of the active alarms, as keys */
+static json_t *active;    /* { alarm: activity_of() its rule at the last loss } */
 
 static uint64_t count_losses(const struct rule_counters *c, enum rule_alarm which)
 {
@@ -30,8 +31,7 @@ static void raise_failing(const struct rule *r, const char *name)
 
     reason = reason ? reason : "see the log event rule_failed";
     (void)alarm_activate(name, json_pack("{s:s, s:s}", "rule", r->id, "reason", reason),
-                         "rule %s has failed in the last 5 minutes, so messages did not reach its actions: %s", r->id,
-                         reason);
+                         "rule %s has failed, so messages did not reach its actions: %s", r->id, reason);
     json_decref(failures);
 }
 
@@ -80,29 +80,42 @@ static void raise_dropping(const struct rule *r, const char *name)
         len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "",
                                 json_string_value(json_object_get(json_array_get(drops, i), "reason")));
     (void)alarm_activate(name, json_pack("{s:s, s:s}", "rule", r->id, "reason", reason),
-                         "rule %s has left messages out of its windows, join or history in the last 5 minutes; %s",
-                         r->id, reason);
+                         "rule %s has left messages out of its windows, join or history; %s", r->id, reason);
     json_decref(drops);
 }
 
+/* Changes when the rule gets a message or is edited. The owner of a window also gets the messages of other nodes. */
+static json_int_t activity_of(const struct rule *r)
+{
+    uint64_t handled = rule_counters_total(r->counters, RULE_MATCHED) + atomic_load(&r->counters->advances);
+
+    return (json_int_t)(handled + (uint32_t)hash_view(view_of(r->text)));
+}
+
+/* Silence does not show that a rule works again, so its alarm also waits for activity without a loss. */
 static void sample_alarm(const struct rule *r, enum rule_alarm which, uint64_t now_ms, json_t *names)
 {
     struct rule_alarm_watch *watch = &r->counters->alarms[which];
     uint64_t                 losses = count_losses(r->counters, which);
     char                     name[600];
+    json_t                  *at_loss;
 
     if (losses > watch->losses)
         watch->until_ms = now_ms + QUIET_MS;
     watch->losses = losses;
-    if (now_ms >= watch->until_ms)
+    if (watch->until_ms == 0)
         return;
     if (which == RULE_ALARM_FAILING)
         (void)snprintf(name, sizeof(name), "rule_failing/%s", r->id);
     else
         (void)snprintf(name, sizeof(name), "rule_dropping/%s", r->id);
-    (void)json_object_set_new(names, name, json_true());
-    if (!json_object_get(active, name))
+    at_loss = json_object_get(active, name);
+    if (watch->until_ms == now_ms + QUIET_MS || (!at_loss && now_ms < watch->until_ms)) {
+        (void)json_object_set_new(names, name, json_integer(activity_of(r)));
         (which == RULE_ALARM_FAILING ? raise_failing : raise_dropping)(r, name);
+    } else if (at_loss && (now_ms < watch->until_ms || json_integer_value(at_loss) == activity_of(r))) {
+        (void)json_object_set(names, name, at_loss);
+    }
 }
 
 /* A column that no row has is null, so the rule neither fails nor fires. It is looked for only while the rule gets messages. */

@@ -670,11 +670,11 @@ static void on_tick(struct worker *w)
 
 /* ---- life ---- */
 
-/* The file is for a node that has no bans yet. */
+/* The file is for a node that has no bans yet, or has failed to load it. */
 static void on_store_ready(struct broker *b)
 {
     tables_watch(b->state->tables, TABLES_BANNED, on_row, NULL);
-    if (atomic_load(&bans.count) == 0)
+    if (atomic_load(&bans.count) == 0 || banned_load_has_failed(b))
         banned_load(b, b->conf);
 }
 

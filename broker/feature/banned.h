@@ -72,5 +72,7 @@ MUST_USE bool ban_is_valid(const struct ban *ban);
  * that is left out. With `b` NULL it only logs. */
 struct conf;
 void banned_load(struct broker *b, const struct conf *conf);
+/* The last attempt with this data directory has failed. */
+bool banned_load_has_failed(const struct broker *b);
 
 #define BANS_MAX 100000u

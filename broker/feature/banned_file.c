@@ -1,7 +1,12 @@
 /* banned_file.c - banned.bootstrap_file: EMQX's CSV of bans. */
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include <unistd.h>
 
+#include "broker/core/broker.h"
 #include "broker/feature/banned.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
@@ -126,6 +131,30 @@ static enum status load_rows(struct broker *b, struct text_file *f, unsigned *ta
     return st;
 }
 
+static const char *failure_marker(const struct broker *b, char path[static PATH_MAX])
+{
+    (void)snprintf(path, PATH_MAX, "%s/bans-not-loaded", b->data_dir);
+    return path;
+}
+
+bool banned_load_has_failed(const struct broker *b)
+{
+    char path[PATH_MAX];
+
+    return access(failure_marker(b, path), F_OK) == 0;
+}
+
+static void record_outcome(const struct broker *b, enum status st)
+{
+    char path[PATH_MAX];
+    int  fd;
+
+    if (st == ST_OK)
+        (void)unlink(failure_marker(b, path));
+    else if ((fd = open(failure_marker(b, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600)) >= 0)
+        (void)close(fd);
+}
+
 void banned_load(struct broker *b, const struct conf *conf)
 {
     struct text_file f;
@@ -145,6 +174,8 @@ void banned_load(struct broker *b, const struct conf *conf)
         log_info(NULL, "bans_loaded file=%s count=%u", path, taken);
     else
         log_error(NULL, "bans_not_loaded file=%s reason=\"%s\"", path, f.error);
+    if (b)
+        record_outcome(b, st);
     if (st != ST_OK && b)
         (void)alarm_activate("bans_not_loaded", NULL, "the bans of %s are not in force: %s", path, f.error);
     text_file_close(&f);

@@ -192,6 +192,7 @@ void owner_show_state(const struct owner *o, const struct engine_status *s)
     atomic_store(&o->rule->counters->state_bytes, s->bytes);
     atomic_store(&o->rule->counters->state_max_bytes, s->max_bytes);
     atomic_store(&o->rule->counters->clock_bytes, s->clock_bytes);
+    atomic_store(&o->rule->counters->advances, s->advances);
 }
 
 static void on_evaluated(struct owner *o)

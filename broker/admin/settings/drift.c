@@ -5,6 +5,7 @@
 #include "broker/admin/queries/notices.h"
 #include "broker/admin/settings/digests.h"
 #include "broker/core/broker.h"
+#include "broker/core/inspect/inspect.h"
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
@@ -75,16 +76,22 @@ static json_t *describe_difference(const char *section, json_t *groups)
     return row;
 }
 
-json_t *drift_find(struct broker *b)
+/* { node: its digests }; empty if no other node answers. */
+static json_t *collect_digests(struct broker *b)
 {
     static const char request[] = { NOTICE_GET_DIGESTS };
     json_t           *digests = elsewhere_ask_all(b, (struct view){ request, sizeof(request) });
-    json_t           *rows = json_array(), *rollouts, *parts, *groups;
-    const char       *rollout, *section;
 
     if (json_object_size(digests) > 0)
         (void)json_object_set_new(digests, b->node_name, digests_own(b));
-    rollouts = group_nodes(digests);
+    return digests;
+}
+
+static json_t *find_differences(json_t *digests)
+{
+    json_t     *rows = json_array(), *rollouts = group_nodes(digests), *parts, *groups;
+    const char *rollout, *section;
+
     json_object_foreach(rollouts, rollout, parts) {
         json_object_foreach(parts, section, groups) {
             if (json_object_size(groups) > 1)
@@ -92,6 +99,13 @@ json_t *drift_find(struct broker *b)
         }
     }
     json_decref(rollouts);
+    return rows;
+}
+
+json_t *drift_find(struct broker *b)
+{
+    json_t *digests = collect_digests(b), *rows = find_differences(digests);
+
     json_decref(digests);
     return rows;
 }
@@ -104,7 +118,34 @@ static struct {
     uint64_t       due_ms; /* the admin thread's */
     atomic_bool    is_busy;
     json_t        *since_ms; /* the job's: { message: when it was first seen }; lives as long as the process */
+    json_t        *reported; /* likewise: the rows of the active alarm */
 } watch;
+
+static bool has_row(const json_t *rows, const char *key, const json_t *value)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        if (json_equal(json_object_get(json_array_get(rows, i), key), value))
+            return true;
+    }
+    return false;
+}
+
+/* A member that does not answer has not been corrected. */
+static void keep_unanswered(json_t *rows, const json_t *digests)
+{
+    json_t *nodes = inspect_nodes(watch.broker), *members = json_object_get(nodes, "data"), *row, *node;
+    size_t  i, k;
+
+    json_array_foreach(watch.reported, i, row) {
+        json_array_foreach(json_object_get(row, "nodes"), k, node) {
+            if (json_array_size(members) > 1 && has_row(members, "node", node) &&
+                !json_object_get(digests, json_string_value(node)) &&
+                !has_row(rows, "section", json_object_get(row, "section")))
+                (void)json_array_append(rows, row);
+        }
+    }
+    json_decref(nodes);
+}
 
 static json_t *keep_lasting(json_t *rows, uint64_t now_ms)
 {
@@ -116,7 +157,7 @@ static json_t *keep_lasting(json_t *rows, uint64_t now_ms)
         uint64_t      first_ms = known ? (uint64_t)json_integer_value(known) : now_ms;
 
         (void)json_object_set_new(since_ms, json_text_at(row, "message"), json_integer((json_int_t)first_ms));
-        if (now_ms - first_ms >= LASTING_MS)
+        if (now_ms - first_ms >= LASTING_MS || has_row(watch.reported, "section", json_object_get(row, "section")))
             (void)json_array_append_new(lasting, json_deep_copy(row));
     }
     json_decref(watch.since_ms);
@@ -126,11 +167,19 @@ static json_t *keep_lasting(json_t *rows, uint64_t now_ms)
 
 static void compare_nodes(UNUSED struct job *job)
 {
-    json_t       *rows = tables_are_led_here(watch.broker->state->tables) ? drift_find(watch.broker) : NULL;
-    json_t       *lasting = keep_lasting(rows, clock_monotonic_ms()), *row;
+    bool          has_alarm = json_array_size(watch.reported) > 0;
+    json_t *digests =
+        has_alarm || tables_are_led_here(watch.broker->state->tables) ? collect_digests(watch.broker) : NULL;
+    json_t       *rows = find_differences(digests), *lasting, *row;
     struct buffer message = { 0 };
     size_t        i;
 
+    if (has_alarm)
+        keep_unanswered(rows, digests);
+    json_decref(digests);
+    lasting = keep_lasting(rows, clock_monotonic_ms());
+    json_decref(watch.reported);
+    watch.reported = json_deep_copy(lasting);
     json_array_foreach(lasting, i, row)
         buffer_printf(&message, "%s%s", i ? "; " : "", json_text_at(row, "message"));
     buffer_append(&message, "", 1);

@@ -5,6 +5,7 @@
  * The leader of the metadata group compares the nodes every 10 s, and raises cluster_nodes_differ for what has differed in the
  * same way for two minutes. That outlasts the time in which Kubernetes updates mounted files. Only nodes of the same release
  * and pod revision are compared, so a rollout may take any time. A listener or a file counts only on the nodes that have it.
+ * A node that has the alarm goes on comparing, also as a follower, until the named nodes have answered alike or left the cluster.
  *
  * Threads    see each function.
  */

@@ -94,4 +94,5 @@ def test_a_rule_that_fails_or_drops_input():
         metrics = b.api.get("/rules/parse/metrics").json["metrics"]
         assert (metrics["matched"], metrics["failed.exception"], metrics["actions.total"]) == (1, 1, 0)
         b.advance_clock(302)
+        b.publish("plc", ("late", {"t": 1, "ts": 1100001000000}))
         eventually(lambda: data_path_alarms(b) == set())
