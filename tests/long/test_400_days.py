@@ -2,7 +2,7 @@
 import pytest
 
 from long.unattended import DAY, HOUR, Plant
-from support.nodes.ctl import ok
+from support.nodes.ctl import ctl, ok
 
 STEP_S, WARNING_S = 20 * DAY, 14 * DAY
 REMINDERS = {"listener": "certificate_expiry/ssl:plant", "node": "certificate_expiry/cluster", "client": "certificate_expiry/clients",
@@ -92,6 +92,8 @@ def dead_node(plant):
         plant.pass_time(days * DAY)
         assert not work(plant)
         assert alarm in plant.alarms()
+        assert "stopped_nodes => ['n3@127.0.0.1']" in ok(plant.nodes[0], "cluster", "status")
+        assert "n3@127.0.0.1" in ctl(plant.nodes[0], "doctor").stdout
     plant.cluster.start(dead)
     plant.wait_for(lambda: alarm not in plant.alarms())
 

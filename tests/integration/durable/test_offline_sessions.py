@@ -35,17 +35,19 @@ def test_downtime_counts_only_for_an_expiry_that_the_client_has_chosen(how):
     with Broker(SMALL + "log.console.level = info") as b, subscriber(b, "connected", topic="quiet"):
         for name, version in ("returns", 4), ("forgotten", 4), ("chosen", 5):
             subscriber(b, name, version).disconnect()
+        subscriber(b, "member", topic="$share/g/t").disconnect()
         b.advance_clock(10 * HOUR)
         send(b, "t", [b"friday"])
         getattr(b, how)()
         b._add_clock_offset(14 * DAY)
         b.start()
-        eventually(lambda: "sessions_found count=4" in b.log_text())
+        eventually(lambda: "sessions_found count=5" in b.log_text())
         b.advance_clock(13 * HOUR)
         come(b, "chosen", present=False).disconnect()
         come(b, "connected", 4, present=True).disconnect()
-        with come(b, "returns", 4, present=True) as c:
-            assert c.message().payload == b"friday"
+        for name in "returns", "member":
+            with come(b, name, 4, present=True) as c:
+                assert c.message().payload == b"friday"
         b.advance_clock(2 * HOUR)
         come(b, "forgotten", 4, present=False).disconnect()
 

@@ -6,6 +6,7 @@ from support.nodes.api import Api
 from support.nodes.broker import Broker, not_in_static_file
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
+from support.nodes.edge import LOOPBACK, Edge
 from support.nodes.featured import client
 from support.nodes.login import metrics
 from support.overload.site import DURABLE, publish_all
@@ -103,6 +104,19 @@ def test_large_open_messages_hold_up_neither_large_nor_small_ones(nodes):
                 again = reader.message()
                 assert (again.payload == m.payload, again.packet_id, again.qos, again.dup) == (True, m.packet_id, m.qos, True)
             assert_nothing_else(b, reader)
+
+
+@pytest.mark.slow
+def test_a_gateway_goes_on_when_the_same_message_fails_on_each_connection():
+    with Edge(LOOPBACK) as b:
+        for is_first in True, False:
+            with client(b, "reader", **DURABLE) as reader:
+                if is_first:
+                    reader.subscribe(TOPIC, 1)
+                    send(b, b"open")
+                assert reader.message(acknowledge=False).payload == b"open"
+                pass_messages(b, reader, PAST_A_CURSOR)
+                reader.disconnect()
 
 
 def test_a_large_window_holds_more_open_messages_than_a_cursor_records():
