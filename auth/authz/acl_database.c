@@ -16,6 +16,7 @@
 #include "auth/backend/backend.h"
 #include "auth/client_acl.h"
 #include "auth/client_info.h"
+#include "auth/directory_name.h"
 #include "auth/services.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -210,7 +211,7 @@ static void log_unreadable(const struct row_check *c, const json_t *rule, const 
 /* ---- decisions ---- */
 
 /* Takes the rule over. */
-static enum acl_answer judge(const struct row_check *c, json_t *rule)
+static enum acl_answer judge_one_name(const struct row_check *c, json_t *rule)
 {
     json_t            *list = json_array();
     struct client_acl *acl = NULL;
@@ -228,6 +229,22 @@ static enum acl_answer judge(const struct row_check *c, json_t *rule)
     client_acl_free(acl);
     json_decref(list);
     return answer;
+}
+
+/* Takes the rule over. A deny rule also holds for the directory's spelling of the user name. */
+static enum acl_answer judge(const struct row_check *c, json_t *rule)
+{
+    if (directory_name_of(c->question->client).len > 0 && may_deny(rule)) {
+        struct client_info  client;
+        struct acl_question renamed = acl_question_by_directory_name(c->question, &client);
+        struct row_check    check = { c->database, &renamed, c->row, c->number };
+
+        if (judge_one_name(&check, json_incref(rule)) == ACL_DENY) {
+            json_decref(rule);
+            return ACL_DENY;
+        }
+    }
+    return judge_one_name(c, rule);
 }
 
 static enum acl_answer judge_hash(const struct row_check *c, json_t *hash)

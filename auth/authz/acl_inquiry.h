@@ -18,6 +18,7 @@ struct auth_question {
     auth_review_fn     *reviewed;   /* of a review; then `done` only says that somebody waits */
     void               *reviewed_arg;
     bool                source_failed;
+    bool                awaits_directory_name; /* the pending answer is about directory_name_of() */
     struct births      *births;     /* owned; while it is set, the steps are asked about these and not about `access` */
     char                text[];
 };

@@ -116,6 +116,7 @@ void acl_question_init(struct acl_question *q, const struct client_info *client,
     q->name = VIEW_NONE;
     q->grants = NULL;
     q->is_for_births = false;
+    q->sends_directory_name = false;
     q->hashed = false;
 }
 
@@ -221,13 +222,21 @@ static bool topics_match(const struct acl_rule *rule, const struct acl_question 
     return false;
 }
 
-static bool topics_match_directory_name(const struct acl_rule *rule, const struct acl_question *q)
+struct acl_question acl_question_by_directory_name(const struct acl_question *q, struct client_info *client)
 {
-    struct client_info  client = *q->client;
     struct acl_question renamed = *q;
 
-    client.username = directory_name_of(q->client);
-    renamed.client = &client;
+    *client = *q->client;
+    client->username = directory_name_of(q->client);
+    renamed.client = client;
+    return renamed;
+}
+
+static bool topics_match_directory_name(const struct acl_rule *rule, const struct acl_question *q)
+{
+    struct client_info  client;
+    struct acl_question renamed = acl_question_by_directory_name(q, &client);
+
     return topics_match(rule, &renamed);
 }
 

@@ -111,6 +111,7 @@ struct acl_question {
     struct view                name; /* auth_denies_by_name(); otherwise it has no `p` */
     struct buffer             *grants; /* auth_dry_list_grants(): no rule matches; otherwise NULL */
     bool                       is_for_births; /* with `name`: the filter is that of Sparkplug births */
+    bool                       sends_directory_name; /* ${username} in a request to a server is directory_name_of() */
     bool                       hashed;                  /* what follows is there: only long lists want it */
     uint32_t                   who[3];                  /* hashes: any, client id, user name */
     uint32_t                   topic[ACL_LEVELS + 1];    /* of its first n levels */
@@ -119,6 +120,9 @@ struct acl_question {
 
 void acl_question_init(struct acl_question *q, const struct client_info *client, const struct auth_access *access,
                        const struct acl_settings *settings);
+
+/* `q` with the user name directory_name_of(). The result points to *client, which gets a shallow copy. */
+struct acl_question acl_question_by_directory_name(const struct acl_question *q, struct client_info *client);
 
 /* The first rule that matches, or NULL. */
 const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_question *q);

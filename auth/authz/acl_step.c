@@ -46,6 +46,11 @@ static enum variform_kind proved_variable(void *client, struct view name, struct
                                                                                       : variable(client, name, out);
 }
 
+static enum variform_kind directory_variable(void *client, struct view name, struct buffer *out)
+{
+    return variable(client, view_eq_str(name, "username") ? VIEW("client_attrs." DIRECTORY_NAME_ATTR) : name, out);
+}
+
 static bool precondition_holds(const struct acl_step *s, const struct client_info *client, variform_lookup_fn *lookup)
 {
     struct buffer out;
@@ -65,10 +70,14 @@ enum standing acl_standing_in(const struct acl_step *s, const struct client_info
 {
     if (acl_who_matches(s->who, client, false) && precondition_holds(s, client, proved_variable))
         return STANDING_FULL;
-    return (client_info_name_is_unproved(client) || directory_name_of(client).len > 0) &&
-                   acl_who_matches(s->who, client, true) && precondition_holds(s, client, variable)
-               ? STANDING_CLAIMED
-               : STANDING_NONE;
+
+    bool has_other_name = directory_name_of(client).len > 0;
+
+    if (!(has_other_name || client_info_name_is_unproved(client)) || !acl_who_matches(s->who, client, true))
+        return STANDING_NONE;
+    if (has_other_name && precondition_holds(s, client, directory_variable))
+        return STANDING_CLAIMED;
+    return precondition_holds(s, client, variable) ? STANDING_CLAIMED : STANDING_NONE;
 }
 
 bool acl_step_asks_server(const struct acl_step *s, const struct client_info *client)

@@ -3,6 +3,7 @@
 
 #include "auth/authz/acl_rules.h"
 #include "auth/client_info.h"
+#include "auth/directory_name.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/mqtt/topic.h"
 
@@ -72,6 +73,8 @@ bool acl_question_placeholder(void *question, struct view name, struct buffer *o
         value = client_info_mountpoint(q->client);
     else if (view_eq_str(name, "proto_name"))
         value = view_of(protocols[q->client->version >= 3 && q->client->version <= 5 ? q->client->version : 4]);
+    else if (q->sends_directory_name && view_eq_str(name, "username"))
+        value = directory_name_of(q->client);
     else if (is_unproved(q, name) || !client_info_lookup(q->client, name, number, sizeof(number), &value))
         return false;
     buffer_append_view(out, value);

@@ -8,6 +8,7 @@
 #include "auth/authz/acl_inquiry.h"
 #include "auth/changes.h"
 #include "auth/client_acl.h"
+#include "auth/directory_name.h"
 #include "auth/provider.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
@@ -204,6 +205,21 @@ static void on_provider_answer(void *question, enum provider_answer given)
     acl_inquiry_free(x);
 }
 
+/* A server is first asked about the directory's spelling of the user name. Of that answer, only a denial counts. */
+static enum acl_answer ask_about_both_names(const struct acl_step *s, struct acl_question *q, struct auth_question *x)
+{
+    enum acl_answer answer = ACL_IGNORE;
+
+    if (x && directory_name_of(q->client).len > 0 && acl_step_asks_server(s, q->client)) {
+        struct acl_question first = *q;
+
+        first.sends_directory_name = true;
+        answer = acl_ask_step(s, &first, x, NULL);
+        x->awaits_directory_name = answer == ACL_LATER;
+    }
+    return answer == ACL_LATER || answer == ACL_DENY ? answer : acl_ask_step(s, q, x, NULL);
+}
+
 enum acl_answer acl_ask_steps(struct acl_policy *p, unsigned from, struct acl_question *q, struct client_info *client,
                               struct auth_question **inquiry, const char **by)
 {
@@ -215,7 +231,7 @@ enum acl_answer acl_ask_steps(struct acl_policy *p, unsigned from, struct acl_qu
             *inquiry = question_new(p, client, q->access);
         if (*inquiry)
             (*inquiry)->step = i;
-        answer = acl_ask_step(s, q, *inquiry, NULL);
+        answer = ask_about_both_names(s, q, *inquiry);
         count_answer(s, answer);
         if (answer != ACL_IGNORE) {
             *by = type_of(s);
@@ -357,8 +373,14 @@ void acl_source_answer(struct auth_question *x, enum acl_answer answer)
 {
     const struct acl_step *s = &x->policy->steps[x->step];
     unsigned               next = x->step + 1;
+    struct acl_question    q;
 
     assert(answer != ACL_LATER);
+    if (x->awaits_directory_name && answer != ACL_DENY && acl_source_question(x, &q))
+        answer = acl_ask_step(s, &q, x, NULL);
+    x->awaits_directory_name = false;
+    if (answer == ACL_LATER)
+        return;
     if (answer == ACL_SKIP_NEXT) {
         next += next < x->policy->step_count && x->policy->steps[next].ops == s->ops;
         answer = ACL_IGNORE;

@@ -2,23 +2,49 @@
 import hashlib
 import json
 
+import pytest
+
 from support.mqtt.mqtt_raw import DISCONNECT, Client
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import ctl, ok, run
 from support.nodes.login import code, may_publish
 from support.nodes.ports import free_port
-from support.servers.databases import Ldap, Postgres
+from support.servers.databases import Ldap, Postgres, Redis
+from support.servers.http_auth import HttpAuth
+from support.servers.mongodb import IS_INSTALLED, MongoDB
 from support.waiting import eventually
 
 PASSWORD = "a-long-Passw0rd"
 SECURE = f"profile = secure\ndashboard.default_password = {PASSWORD}\n"
 BANNED = 0x8A
+PEOPLE = [f"dn: uid={u},{Ldap.base}\nobjectClass: inetOrgPerson\nuid: {u}\ncn: {u}\nsn: {u}\nuserPassword: pw" for u in ("anna", "ben")]
 
 
 def authentication(backend, db, **more):
     return "authentication = " + json.dumps([{"mechanism": "password_based", "backend": backend, "server": f"127.0.0.1:{db.port}",
                                               "username": db.user, "password": db.password, "query_timeout": "1m", **more}]) + "\n"
+
+
+def source_in(db, kind, **more):
+    return {"type": kind, "server": f"127.0.0.1:{db.port}", "database": db.database, "password": db.password, "pool_size": 1, "query_timeout": "1m", **more}
+
+
+def with_sources(directory, *sources):
+    return Broker(SECURE + authentication("ldap", directory, base_dn=directory.base, filter="(uid=${username})", method={"type": "bind"})
+                  + f"authorization {{ no_match = allow, sources = {json.dumps(sources)} }}")
+
+
+@pytest.mark.slow
+def test_publishing_goes_on_after_a_column_of_the_rules_is_widened():
+    with Postgres(["CREATE TABLE acl (name TEXT, permission TEXT, action TEXT, topic VARCHAR(20))",
+                   "INSERT INTO acl VALUES ('a', 'allow', 'all', 't'), ('b', 'allow', 'all', 't')"]) as db:
+        source = source_in(db, "postgresql", username=db.user, query="SELECT permission, action, topic FROM acl WHERE name = ${clientid}")
+        with Broker(SECURE + f"authorization {{ no_match = deny, sources = [{json.dumps(source)}] }}") as b:
+            for client_id, width in ("a", 20), ("b", 200):
+                db.query(f"ALTER TABLE acl ALTER COLUMN topic TYPE VARCHAR({width})")
+                with Client(b.port()) as c:
+                    assert c.connect(client_id).code == 0 and c.publish("t", "", 1).code < 0x80
 
 
 def test_logins_go_on_after_a_column_changes_its_type():
@@ -49,10 +75,9 @@ def test_the_alarm_of_a_back_end_outlasts_a_change_of_its_settings():
 
 
 def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule():
-    people = [f"dn: uid={u},{Ldap.base}\nobjectClass: inetOrgPerson\nuid: {u}\ncn: {u}\nsn: {u}\nuserPassword: pw" for u in ("anna", "ben")]
     rules = '{deny, {username, "nobody"}, all, ["#"]}. ' * 8 + """{deny, {username, "anna"}, all, ["file"]}.
         {deny, all, all, ["own/${username}"]}. {allow, all, all, ["home/${username}"]}. {deny, all, all, ["home/#"]}. {allow, all}."""
-    with Ldap(people) as db, Broker(SECURE + authentication("ldap", db, base_dn=db.base, filter="(uid=${username})", method={"type": "bind"}) + f"""
+    with Ldap(PEOPLE) as db, Broker(SECURE + authentication("ldap", db, base_dn=db.base, filter="(uid=${username})", method={"type": "bind"}) + f"""
             authorization.sources = [{{ type = built_in_database }}, {{ type = file, rules = {json.dumps(rules)} }}]
             authorization.roles.limited {{ match.username = anna, rules = [{{ permission = deny, action = all, topic = role }}] }}""") as b:
         api, topics = Api(b).login("admin", PASSWORD), ["file", "stored", "role", "own/anna"]
@@ -67,6 +92,42 @@ def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule():
             assert api.post("/banned", {"as": "username", "who": "anna"}).status == 200
             c.expect(DISCONNECT)
         assert [code(b, name, "pw") for name in (*spellings, "Ben")] == [BANNED] * 4 + [0]
+
+
+def test_another_spelling_passes_no_deny_rule_of_a_server():
+    def decide(request):
+        asked = json.loads(request[3])
+        is_denied = (asked["name"], asked["topic"]) in (("anna", "http"), ("Ben", "as_sent"))
+        return 200, {"result": "deny" if is_denied else "allow"}
+
+    rows = """('anna', 'deny', 'sql'), ('ben', 'allow', 'home/guest'), ('', 'deny', 'own/${username}'), ('', 'allow', 'home/${username}'),
+              ('', 'deny', 'home/#'), ('', 'allow', 'sql')"""
+    with Ldap(PEOPLE) as directory, HttpAuth({"/": decide}) as http, \
+            Postgres(["CREATE TABLE acl (name TEXT, permission TEXT, topic TEXT, id SERIAL)", f"INSERT INTO acl VALUES {rows}"]) as sql, \
+            Redis([("HSET", "acl:anna", "redis", json.dumps({"permission": "deny", "action": "all"}))]) as redis, with_sources(
+                directory, {"type": "file", "precondition": "str_eq(username, 'anna')", "rules": '{deny, all, all, ["conditional"]}.'},
+                source_in(sql, "postgresql", username=sql.user,
+                          query="SELECT permission, 'all' AS action, topic FROM acl WHERE name IN (${username}, '') ORDER BY id"),
+                source_in(redis, "redis", redis_type="single", cmd="HGETALL acl:${username}"),
+                {"type": "http", "method": "post", "url": http.url + "/", "request_timeout": "1m", "body": {"name": "${username}", "topic": "${topic}"}}) as b:
+        topics = ["conditional", "sql", "own/anna", "redis", "http"]
+        for name in "anna", "Anna":
+            assert [t for t in (*topics, f"home/{name}", "open") if may_publish(b, t, name, "pw")] == [f"home/{name}", "open"], name
+        assert [t for t in (*topics, "as_sent", "home/guest") if may_publish(b, t, "Ben", "pw")] == topics
+        with Client(b.port(), 4) as c:
+            assert c.connect("old", username="ANNA", password="pw").code == 0
+            assert [c.subscribe(topic, 1).codes[0] for topic in ("sql", "http", "open")] == [0x80, 0x80, 1]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not IS_INSTALLED, reason="MongoDB is not installed")
+def test_another_spelling_passes_no_deny_rule_in_mongodb():
+    with Ldap(PEOPLE) as directory, MongoDB() as db:
+        db.db.acl.insert_many([{"username": "anna", "permission": "deny", "action": "all", "topic": "named"},
+                               {"username": "", "username_re": "^anna$", "permission": "deny", "action": "all", "topic": "pattern"}])
+        with with_sources(directory, source_in(db, "mongodb", username=db.user, mongo_type="single", collection="acl", limit=9,
+                                               filter={"$or": [{"username": "${username}"}, {"username": ""}]})) as b:
+            assert [name for name in ("anna", "Anna", "Ben") for t in ("named", "pattern") if may_publish(b, t, name, "pw")] == ["Ben"] * 2
 
 
 def test_an_edit_of_an_acl_file_that_the_api_has_replaced_is_reported():
