@@ -152,6 +152,7 @@ static enum status built_in_make_user(void *state, struct view password, struct 
     buffer_fini(&salt);
     out->hash = (struct view){ buffer_view(text).p, hash_len };
     out->salt = view_skip(buffer_view(text), hash_len);
+    out->is_hashed = out->salt.len == 0 && b->conf->password_hash_algorithm.name != CONF_HASH_PLAIN;
     return st;
 }
 

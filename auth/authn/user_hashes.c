@@ -109,8 +109,9 @@ void user_hashes_find(const struct conf_password_hash *configured, struct user_s
 {
     enum conf_password_hash_name form = algorithm_by_form(u->hash);
     bool                         is_digest = form != CONF_HASH_PLAIN && !is_self_describing(form);
-    /* Without a salt, a hash cannot be told from a plain password that looks like one. */
-    bool is_ruled_out = configured->name == CONF_HASH_PLAIN && u->salt.len > 0 && !may_be_plain(configured, u);
+    /* An unsalted hash from an import or an earlier release cannot be told from a plain password that looks like one. */
+    bool is_ruled_out =
+        configured->name == CONF_HASH_PLAIN && (u->is_hashed || (u->salt.len > 0 && !may_be_plain(configured, u)));
 
     out->count = 0;
     if (!is_self_describing(configured->name) && !is_ruled_out)

@@ -25,6 +25,7 @@ struct user {
     struct view salt;
     uint32_t    iterations;     /* SCRAM */
     bool        is_superuser;
+    bool        is_hashed;      /* `hash` is known to be no plain password; set only where no salt shows that */
     bool        is_quick;       /* out of a file with plain passwords, and not hashed as the settings say: by built_in.c's
                                  * quick_hash, or, for SCRAM, not at all */
 };

@@ -32,6 +32,8 @@ static char *make_row(const struct user *u)
 
     if (u->is_quick)
         (void)json_object_set_new(o, "is_quick", json_true());
+    if (u->is_hashed)
+        (void)json_object_set_new(o, "is_hashed", json_true());
     text = json_dumps(o, JSON_COMPACT);
     json_decref(o);
     return text;
@@ -62,6 +64,7 @@ static void changed(void *nothing, struct view key, const struct view *value)
                             .salt = json_view_at(o, "salt"),
                             .iterations = (uint32_t)json_integer_value(json_object_get(o, "iterations")),
                             .is_superuser = json_is_true(json_object_get(o, "is_superuser")),
+                            .is_hashed = json_is_true(json_object_get(o, "is_hashed")),
                             .is_quick = json_is_true(json_object_get(o, "is_quick")) },
             true);
     } else {

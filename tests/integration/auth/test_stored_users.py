@@ -61,6 +61,20 @@ def test_a_salted_hash_is_no_plain_password():
             assert code(b, "u", digest) != 0 and code(b, "v", bcrypt[29:]) != 0
 
 
+def test_an_unsalted_hash_that_the_broker_made_is_no_plain_password():
+    digest = hashlib.sha256(b"pw").hexdigest()
+    with Broker(SECURE) as b:
+        api = admin(b)
+        assert api.post("/authentication", DATABASE).status == 200
+        for name, password in ("sha256", "pw"), ("plain", digest):
+            assert api.put(PATH, DATABASE | {"password_hash_algorithm": {"name": name, "salt_position": "disable"}}).status == 204
+            assert api.post(PATH + "/users", {"user_id": name, "password": password}).status == 201
+        b.restart()
+        assert code(b, "sha256", digest) != 0
+        assert code(b, "sha256", "pw") == code(b, "plain", digest) == 0
+        assert admin(b).put(PATH + "/users/sha256", {"password": digest}).status == 200 and code(b, "sha256", digest) == 0
+
+
 def test_scram_keeps_its_algorithm_while_it_has_users():
     scram, path = {"mechanism": "scram", "backend": "built_in_database"}, "/authentication/scram:built_in_database"
     with Broker(SECURE) as b:
