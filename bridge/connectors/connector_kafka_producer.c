@@ -582,10 +582,19 @@ static enum request_result produce_all(void *link, struct batch *d, struct deliv
     return l->result;
 }
 
+/* A new client would send the unanswered messages a second time, so it waits for their answers. */
+static bool needs_new_client(struct link_kafka *l, char *error, size_t error_size)
+{
+    return list_empty(&l->late_flights) && kafka_has_renewal(l->service, error, error_size);
+}
+
 bool kafka_producer_send(void *link, struct batch *d)
 {
     struct link_kafka *l = link;
 
+    d->reconnect = needs_new_client(l, d->error, sizeof(d->error));
+    if (d->reconnect)
+        return false;
     l->delivery = d;
     l->answer_wait_ms = ANSWER_WAIT_MS;
     buffer_clear(&l->stopped_parts);
@@ -702,7 +711,7 @@ bool kafka_producer_check(void *link, char *error, size_t error_size)
     struct link_kafka *l = link;
 
     l->service->is_waiting = !list_empty(&l->late_flights);
-    return kafka_answers(l->producer, l->service, error, error_size) &&
+    return !needs_new_client(l, error, error_size) && kafka_answers(l->producer, l->service, error, error_size) &&
            rd_kafka_fatal_error(l->producer, error, error_size) == RD_KAFKA_RESP_ERR_NO_ERROR;
 }
 

@@ -8,6 +8,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/pem.h"
 #include "broker/lib/client/server.h"
 #include "broker/lib/client/tls_as_pem.h"
 
@@ -33,6 +34,7 @@ CONF_RAW_FIELDS(any, socket_opts, kafka_socket)
 
 enum {
     SESSION_TIMEOUT_MS = 10000,
+    CERTIFICATE_CHECK_MS = 5000,
     HELD_REQUEST_MS = 60000,        /* Event Hubs may hold a request for so long */
     STALL_MARGIN_MS = 15000,
     SOCKET_TIMEOUT_MAX_MS = 300000, /* librdkafka's limit */
@@ -112,6 +114,7 @@ void kafka_set_tls(struct kafka_settings *s, const struct http_tls *tls)
 {
     struct http_tls pem = tls_as_pem(tls);
 
+    s->tls = tls;
     kafka_set(s, "enable.ssl.certificate.verification", tls->verify ? "true" : "false");
     if (!tls->verify)
         kafka_set(s, "ssl.endpoint.identification.algorithm", "none");
@@ -123,6 +126,27 @@ void kafka_set_tls(struct kafka_settings *s, const struct http_tls *tls)
         kafka_set(s, "ssl.key.location", pem.key_file);
     if (*tls->key_password)
         kafka_set(s, "ssl.key.password", tls->key_password);
+}
+
+static X509 *load_accepted_certificate(const struct http_tls *tls)
+{
+    return tls && *tls->cert_file ? pem_take_first(pem_load_as_openssl(tls_as_pem(tls).cert_file, 1)) : NULL;
+}
+
+bool kafka_has_renewal(struct kafka_service *k, char *error, size_t error_size)
+{
+    X509 *accepted;
+    bool  differs;
+
+    if (!k->certificate || clock_monotonic_ms() < k->certificate_due_ms)
+        return false;
+    k->certificate_due_ms = clock_monotonic_ms() + CERTIFICATE_CHECK_MS;
+    accepted = load_accepted_certificate(k->tls);
+    differs = accepted && X509_cmp(accepted, k->certificate) != 0;
+    if (differs)
+        (void)snprintf(error, error_size, "reconnecting with the renewed certificate");
+    X509_free(accepted);
+    return differs;
 }
 
 struct plain_kafka {
@@ -191,6 +215,7 @@ struct kafka_service *kafka_service_new(const struct connector_place *p)
 void kafka_service_free(struct kafka_service *k)
 {
     kafka_line_free(k->line);
+    X509_free(k->certificate);
     k->destroy(k);
 }
 
@@ -249,6 +274,9 @@ rd_kafka_t *kafka_open(struct kafka_settings *s, rd_kafka_type_t type, struct ka
     kafka_set(s, "allow.auto.create.topics", k->creates_topics ? "true" : "false");
     watch_line(s, k);
     k->configure(k, s);
+    k->tls = s->tls;
+    X509_free(k->certificate);
+    k->certificate = load_accepted_certificate(k->tls);
     rd_kafka_conf_set_opaque(s->conf, k);
     rd_kafka_conf_set_log_cb(s->conf, on_log);
     if (s->error[0])

@@ -3,6 +3,7 @@
  * kafka.h - what producers and consumers of a Kafka server share: settings, and a client made from them by librdkafka.
  */
 #include <librdkafka/rdkafka.h>
+#include <openssl/types.h>
 
 #include "bridge/connectors/kafka_line.h"
 #include "bridge/delivery/connector.h"
@@ -31,6 +32,7 @@ bool kafka_validate(const struct connector_place *p, struct buffer *why);
 struct kafka_settings {
     rd_kafka_conf_t *conf;
     char             error[200];    /* the first that was refused */
+    const struct http_tls *tls;     /* of kafka_set_tls(), or NULL */
 };
 void kafka_set(struct kafka_settings *s, const char *name, const char *value);
 void kafka_set_number(struct kafka_settings *s, const char *name, uint64_t value);
@@ -56,6 +58,9 @@ struct kafka_service {
     bool                          is_waiting;           /* set by the link: a Produce or Fetch request is due to be answered */
     struct kafka_line            *line;                 /* from kafka_open() on */
     struct kafka_progress         progress;             /* as of the last kafka_attend() */
+    const struct http_tls        *tls;                  /* from kafka_open() on; NULL: none */
+    X509                         *certificate;          /* that the client presents; owned, NULL: none */
+    uint64_t                      certificate_due_ms;   /* monotonic: when it is next compared with the files */
 
     /* Sets servers, login and TLS, after all other settings. */
     void (*configure)(struct kafka_service *k, struct kafka_settings *s);
@@ -73,6 +78,8 @@ MUST_USE struct kafka_service *kafka_service_new(const struct connector_place *p
 /* For any service, after its clients. */
 void          kafka_service_free(struct kafka_service *k);
 MUST_USE bool kafka_attend(struct kafka_service *k, rd_kafka_t *client, char *error, size_t error_size);
+/* librdkafka reads its certificate only once. True: a renewal needs a new client, and `error` says so. */
+bool kafka_has_renewal(struct kafka_service *k, char *error, size_t error_size);
 /* Writes the text for `e`, and returns as kafka_service.explain. */
 bool kafka_describe(struct kafka_service *k, rd_kafka_resp_err_t e, char *error, size_t error_size);
 

@@ -152,13 +152,18 @@ class Connection:
 
 
 class KafkaFront:
-    def __init__(self, cluster, users):
+    def __init__(self, cluster, users, client_ca=None):
+        """With client_ca, clients need a certificate, and `presented` has its common name for each open connection."""
         host, port = cluster.split(":")
         self.cluster, self.users, self.known, self.refused = (host, int(port)), users, set(), 0
         self.inspect = lambda key, frame: None    # sees each request before the cluster does
         certs = certificates()
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.load_cert_chain(certs.server_cert, certs.server_key)
+        self.presented = {}
+        if client_ca:
+            self._tls.load_verify_locations(client_ca)
+            self._tls.verify_mode = ssl.CERT_REQUIRED
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=64)
         own = self._listener.getsockname()[1]
         self.address = f"localhost:{own}"
@@ -176,9 +181,14 @@ class KafkaFront:
 
     def _serve(self, client):
         try:
-            Connection(self, self._tls.wrap_socket(client, server_side=True)).run()
+            secured = self._tls.wrap_socket(client, server_side=True)
+            if certificate := secured.getpeercert():
+                self.presented[client] = certificate["subject"][0][0][1]
+            Connection(self, secured).run()
         except OSError:    # no TLS, or somebody who does not trust us
             client.close()
+        finally:
+            self.presented.pop(client, None)
 
     def __enter__(self):
         return self
