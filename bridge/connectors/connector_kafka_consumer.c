@@ -333,6 +333,8 @@ bool kafka_consumer_receive(void *link, struct inflow *to, char *error, size_t e
     uint64_t            until_ms = clock_monotonic_ms() + POLL_STEP_MS;
 
     l->inflow = to;
+    if (kafka_has_renewal(l->service, error, error_size))
+        return false;
     l->service->is_waiting = l->positions && l->positions->cnt > 0;
     if (!kafka_attend(l->service, l->consumer, error, error_size) || !check_server(l, error, error_size))
         return false;
@@ -607,7 +609,8 @@ bool kafka_consumer_check(void *link, char *error, size_t error_size)
 {
     struct link_kafka *l = link;
 
-    return kafka_answers(l->consumer, l->service, error, error_size);
+    return !kafka_has_renewal(l->service, error, error_size) &&
+           kafka_answers(l->consumer, l->service, error, error_size);
 }
 
 const struct connector_type connector_kafka_consumer = {
