@@ -9,7 +9,7 @@
 
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/pem.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/random.h"
 
 enum { LIFETIME_S = 600, SIGNATURE_MAX = 2048 };
@@ -89,31 +89,29 @@ static bool append_signature(EVP_PKEY *key, struct buffer *jwt)
 const char *client_assertion_write(const struct http_tls *files, const char *client_id, const char *token_endpoint,
                                    struct buffer *out)
 {
-    X509         *certificate = pem_take_first(pem_load_certificates(files->cert_file));
-    EVP_PKEY     *key = pem_load_key(*files->key_file ? files->key_file : files->cert_file, files->key_password);
+    const struct key_pair_files source = { KEY_FOR_SIGNING, files->cert_file, files->key_file, files->key_password, NULL, NULL };
+    struct key_pair       pair;
+    struct key_pair_error error = key_ring_load(&source, &pair);
     const char   *problem = NULL;
     struct buffer jwt;
 
     buffer_init(&jwt);
-    if (!certificate) {
-        problem = "certfile cannot be read, or has no PEM certificate";
-    } else if (!key) {
-        problem = "keyfile cannot be read, has no PEM key, or its password is wrong";
-    } else if (!EVP_PKEY_is_a(key, "RSA")) {
+    if (!pair.key && strcmp(error.setting, "certfile") == 0) {
+        problem = "certfile cannot be read as PEM, DER, P7B, or PFX with AES and the right password";
+    } else if (!pair.key) {
+        problem = "keyfile cannot be read, is not the key of certfile, or its password is wrong";
+    } else if (!EVP_PKEY_is_a(pair.key, "RSA")) {
         problem = "the key is not an RSA key";
-    } else if (X509_check_private_key(certificate, key) != 1) {
-        problem = "keyfile is not the key of certfile";
     } else {
-        append_header(certificate, &jwt);
+        append_header(sk_X509_value(pair.chain, 0), &jwt);
         buffer_append_view(&jwt, VIEW("."));
         append_claims(client_id, token_endpoint, &jwt);
-        problem = append_signature(key, &jwt) ? NULL : "the key cannot sign with PS256";
+        problem = append_signature(pair.key, &jwt) ? NULL : "the key cannot sign with PS256";
     }
     if (!problem)
         buffer_append_view(out, buffer_view(&jwt));
     buffer_fini(&jwt);
-    EVP_PKEY_free(key);
-    X509_free(certificate);
+    key_pair_fini(&pair);
     ERR_clear_error();
     return problem;
 }

@@ -6,12 +6,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "bridge/azure/key_vault_client.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/backoff.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/thread.h"
@@ -79,7 +81,8 @@ static const char *replace_file(struct secret *s, const char *value, bool is_pkc
     problem = key_vault_write_pem(value, is_pkcs12, &pem);
     if (!problem)
         fd = memfd_create("key-vault", MFD_CLOEXEC);
-    if (!problem && (fd < 0 || write(fd, buffer_view(&pem).p, buffer_len(&pem)) != (ssize_t)buffer_len(&pem) ||
+    if (!problem && (fd < 0 || fchmod(fd, 0600) != 0 || /* libpq refuses a key that others may read */
+                     write(fd, buffer_view(&pem).p, buffer_len(&pem)) != (ssize_t)buffer_len(&pem) ||
                      (s->fd >= 0 && dup3(fd, s->fd, O_CLOEXEC) < 0)))
         problem = "no memory file can be created for the certificate";
     if (!problem && s->fd < 0)
@@ -323,8 +326,10 @@ static void set_alarm(struct secret *s, bool is_failing)
 
 static void free_secret(struct secret *s)
 {
-    if (s->fd >= 0)
+    if (s->fd >= 0) {
+        key_ring_forget_fd(s->fd);
         (void)close(s->fd);
+    }
     free(s->reference);
     free(s->value);
     free(s);

@@ -291,52 +291,6 @@ static const char *convert_pkcs12(struct view der, BIO *pem)
            "or store it as PEM";
 }
 
-#define CERTIFICATE_BEGIN "-----BEGIN CERTIFICATE-----"
-#define CERTIFICATE_END   "-----END CERTIFICATE-----"
-
-static bool is_certificate_of(struct view block, EVP_PKEY *key)
-{
-    BIO  *in = BIO_new_mem_buf(block.p, (int)block.len);
-    X509 *certificate = in ? PEM_read_bio_X509(in, NULL, NULL, (char[]){ "" }) : NULL;
-    bool  matches = certificate && X509_check_private_key(certificate, key) == 1;
-
-    X509_free(certificate);
-    (void)BIO_free(in);
-    return matches;
-}
-
-/* The block of the private key's certificate, or VIEW_NONE. The empty password keeps OpenSSL from asking for one. */
-static struct view find_leaf(const char *pem)
-{
-    BIO        *in = BIO_new_mem_buf(pem, -1);
-    EVP_PKEY   *key = in ? PEM_read_bio_PrivateKey(in, NULL, NULL, (char[]){ "" }) : NULL;
-    struct view leaf = VIEW_NONE;
-    const char *begin, *end = pem;
-
-    while (key && !leaf.p && (begin = strstr(end, CERTIFICATE_BEGIN)) != NULL &&
-           (end = strstr(begin, CERTIFICATE_END)) != NULL) {
-        struct view block = { begin, (size_t)(end - begin) + strlen(CERTIFICATE_END) };
-
-        if (is_certificate_of(block, key))
-            leaf = block;
-    }
-    EVP_PKEY_free(key);
-    (void)BIO_free(in);
-    ERR_clear_error();
-    return leaf;
-}
-
-/* TLS takes the first certificate for its own, but a vault may return the chain in any order. */
-static void append_with_leaf_first(const char *pem, struct buffer *out)
-{
-    struct view leaf = find_leaf(pem);
-
-    if (!leaf.p || leaf.p == strstr(pem, CERTIFICATE_BEGIN))
-        buffer_append_view(out, view_of(pem));
-    else
-        buffer_printf(out, "%.*s\n%.*s%s", VIEW_ARG(leaf), (int)(leaf.p - pem), pem, leaf.p + leaf.len);
-}
-
 const char *key_vault_write_pem(const char *value, bool is_pkcs12, struct buffer *out)
 {
     struct buffer der;
@@ -345,7 +299,7 @@ const char *key_vault_write_pem(const char *value, bool is_pkcs12, struct buffer
     const char   *problem;
 
     if (!is_pkcs12) {
-        append_with_leaf_first(value, out);
+        buffer_append_view(out, view_of(value));
         return strstr(value, "-----BEGIN ") ? NULL : NO_CERTIFICATE;
     }
     buffer_init(&der);

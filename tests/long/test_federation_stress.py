@@ -13,6 +13,7 @@ from support.faults.crash import ShimBroker
 from support.faults.volume import small_volume
 from support.nodes.api import Api
 from support.nodes.broker import Broker, certificates
+from support.nodes.ctl import ok
 from support.nodes.edge import LOOPBACK, REST, Edge
 from support.nodes.federation_peers import (ACK, BATCH, HELLO, INTEREST, HandmadeSite, Site, accepting, await_backlog, await_log, batch,
                                             client, frame, gap_counts, hello, number, record, rules, send_all, until)
@@ -262,18 +263,19 @@ def test_server_certificate_and_authority_rotate_under_load(tmp_path):
 
             new.issue("rotor", start=-7200, end=-3600)
             install_pair("rotor", new)
-            eventually(lambda: any("certificate_refused" in line and "CN=rotor" in line and "certificate has expired" in line
-                                   for line in hub.log_text().splitlines()))
-            new.issue("rotor")
-            install_pair("rotor", new)
+            eventually(lambda: "the new certificate has expired" in ok(site.broker, "alarms", "list"))
             reconnect()
-
             new.issue("server", extensions=SERVER, start=-7200, end=-3600)
             install_pair("server", new)
-            eventually(lambda: not is_admitted(new, new))
-            site.gate.close()
-            site.gate.open()
-            eventually(lambda: "certificate has expired" in federation_of(site.broker)["links"][0]["reason"])
-            new.issue("server", extensions=SERVER)
-            install_pair("server", new)
+            await_log(hub, "the new certificate has expired")
+            reconnect()
         assert sent and payloads(until(reader, b"end")) == sent
+
+        site.broker.restart()    # a start has no previous certificate to keep
+        eventually(lambda: any("certificate_refused" in line and "CN=rotor" in line and "certificate has expired" in line
+                               for line in hub.log_text().splitlines()))
+        site.gate.close()
+        hub.restart()
+        with Site(old, "rotor", hub, UP % "rotor", make=lambda link: Broker(SMALL + with_installed_files(link))) as later:
+            later.gate.open()
+            eventually(lambda: "certificate has expired" in federation_of(later.broker)["links"][0]["reason"])

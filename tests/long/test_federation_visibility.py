@@ -45,6 +45,7 @@ def test_the_status_follows_the_site_and_names_an_expired_certificate(authority,
         assert b'"connected":false' in retained(cloud, "$SYS/sites/basel/status")["$SYS/sites/basel/status"]
 
         authority.issue("basel", start=-7200, end=-3600)
+        site.broker.restart()    # a running site keeps its working certificate
         site.gate.open()
         await_log(site.broker, "the site's certificate expired at 20")
         reason = await_status(watcher, lambda s: "certificate expired at 20" in s["reason"])["reason"]

@@ -79,7 +79,10 @@ static STACK_OF(X509) *read_certificates(const char *path, struct buffer *why)
     ERR_clear_error();
     if (all)
         return all;
-    buffer_printf(why, "%s has no certificate in PEM or DER, or one that cannot be read", path);
+    buffer_printf(why,
+                  "%s has no certificate in PEM or DER, or one that cannot be read; convert a PFX file with "
+                  "`openssl pkcs12 -noenc`",
+                  path);
     return NULL;
 }
 
@@ -242,8 +245,9 @@ bool opcua_identity_load(struct opcua_identity *id, const struct device_settings
             is_loaded = generate_identity(folder, why);
         (void)pthread_mutex_unlock(&generating);
     }
-    is_loaded = is_loaded && (certificates = read_certificates(id->path, why)) && (key = read_key(key_path, why)) &&
-                take_identity(id, sk_X509_value(certificates, 0), key, why);
+    is_loaded = is_loaded && (certificates = read_certificates(id->path, why)) && (key = read_key(key_path, why));
+    (void)pem_sort_chain(certificates, key);
+    is_loaded = is_loaded && take_identity(id, sk_X509_value(certificates, 0), key, why);
     EVP_PKEY_free(key);
     free_certificates(certificates);
     free(key_path);

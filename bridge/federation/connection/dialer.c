@@ -17,6 +17,7 @@
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/disk_failure.h"
@@ -169,7 +170,7 @@ static void wait_for_work(const struct dialer *d, int fd, uint64_t ms)
 static uint64_t stamp_files(const struct dialer *d)
 {
     const char *paths[] = { d->files.tls.ca_file, d->files.tls.cert_file, d->files.tls.key_file };
-    uint64_t    stamp = 0;
+    uint64_t    stamp = key_ring_late_renewals();
 
     if (d->settings.link->enrolled)
         return fleet_identity_stamp();

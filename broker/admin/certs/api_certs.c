@@ -1,4 +1,7 @@
 /* api_certs.c - /certs: managed bundles, and the list of all certificates. No answer contains a key. */
+#include <openssl/err.h>
+#include <stdlib.h>
+
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_access.h"
 #include "broker/admin/certs/bundle.h"
@@ -7,6 +10,7 @@
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/pem.h"
 #include "broker/lib/expr/json_text.h"
 #include "cluster/link/links.h"
@@ -106,10 +110,34 @@ static json_t *text_of_part(struct view content)
     return text ? text : json_null();
 }
 
-/* The fields of multipart/form-data as an object. The first line of the body has the boundary. NULL: it is malformed. */
-static json_t *read_form(struct view rest)
+/* Replaces a PFX file in the part `chain`, or a DER key in `key`, by PEM texts. Returns what is wrong with a PFX file. */
+static const char *convert_binary_key(json_t *fields, struct view chain, struct view key)
 {
-    struct view boundary = take_until(&rest, VIEW("\r\n"));
+    char           *password = bundle_password(fields);
+    struct key_pair pair = { 0 };
+    struct buffer   pem = { 0 };
+    enum status     st = ST_NOT_FOUND;
+
+    if (json_is_null(json_object_get(fields, "chain")) && json_object_get(fields, "key_password"))
+        st = pem_parse_pkcs12(chain, password, &pair.chain, &pair.key);
+    pem_write_certificates(pair.chain, &pem);
+    if (pair.chain)
+        (void)json_object_set_new(fields, "chain", json_text(buffer_view(&pem)));
+    else if (json_is_null(json_object_get(fields, "key")))
+        pair.key = pem_parse_key(key, password);
+    if (pair.key)
+        bundle_set_key(fields, "key", pair.key);
+    key_pair_fini(&pair);
+    buffer_fini(&pem);
+    free(password);
+    ERR_clear_error();
+    return st == ST_NOT_FOUND ? NULL : key_pair_pkcs12_reason(st);
+}
+
+/* The fields of multipart/form-data as an object. The first line of the body has the boundary. NULL: it is malformed. */
+static json_t *read_form(struct view rest, const char **pfx_problem)
+{
+    struct view boundary = take_until(&rest, VIEW("\r\n")), chain = VIEW_NONE, key = VIEW_NONE;
     json_t     *fields = json_object();
     bool        ok = boundary.len > 2;
 
@@ -120,9 +148,15 @@ static json_t *read_form(struct view rest)
         name = take_until(&head, VIEW("\""));
         ok = name.p && content.len >= 2 &&
              json_object_setn_new(fields, name.p, name.len, text_of_part((struct view){ content.p, content.len - 2 })) == 0;
+        if (ok && content.len <= TABLES_VALUE_MAX && view_eq_str(name, "chain"))
+            chain = (struct view){ content.p, content.len - 2 };
+        if (ok && content.len <= TABLES_VALUE_MAX && view_eq_str(name, "key"))
+            key = (struct view){ content.p, content.len - 2 };
     }
-    if (ok)
+    if (ok) {
+        *pfx_problem = convert_binary_key(fields, chain, key);
         return fields;
+    }
     json_decref(fields);
     return NULL;
 }
@@ -173,10 +207,10 @@ static const char *why_chain_is_out_of_date(const json_t *fields)
 
 void api_bundle_upload(struct call *c)
 {
+    const char *why = NULL;
     bool    is_form = view_starts_with(http_header_get(&c->request->head, "content-type"), VIEW("multipart/form-data"));
     json_t *fields =
-        is_form ? read_form(c->request->body) : json_text_read(c->request->body, JSON_REJECT_DUPLICATES, NULL);
-    const char *why;
+        is_form ? read_form(c->request->body, &why) : json_text_read(c->request->body, JSON_REJECT_DUPLICATES, NULL);
 
     if (!bundle_name_is_valid(c->path[0].p))
         reply_error(c, 400, "BAD_REQUEST",
@@ -184,11 +218,14 @@ void api_bundle_upload(struct call *c)
                     BUNDLE_NAME_MAX);
     else if (json_object_get(fields, "acc_key"))
         reply_error(c, 400, "BAD_REQUEST", "acc_key: ACME is not supported; upload chain and key");
+    else if (why)
+        reply_error(c, 400, "BAD_REQUEST", "chain: %s", why);
     else if (is_form && binary_part(fields))
-        reply_error(c, 400, "BAD_REQUEST",
-                    "%.40s: expected PEM; convert a PKCS#12 file with `openssl pkcs12 -noenc`, and a DER key with "
-                    "`openssl pkey`",
-                    binary_part(fields));
+        reply_error(
+            c, 400, "BAD_REQUEST",
+            "%.40s: expected PEM; convert a PKCS#12 file with `openssl pkcs12 -noenc`, or send it as chain with "
+            "a key_password, which may be empty. An encrypted DER key needs its key_password too",
+            binary_part(fields));
     else if (!has_only_parts(fields))
         reply_error(c, 400, "BAD_REQUEST",
                     "expected JSON or multipart/form-data with some of chain, key, ca and key_password, as text");

@@ -165,26 +165,32 @@ static bool tidy_certificates(json_t *bundle, const char *field, X509 **first)
 }
 
 /* A password file usually ends with a line break. */
+char *bundle_password(const json_t *bundle)
+{
+    const char *given = json_text_at(bundle, "key_password");
+
+    return mem_strndup((struct view){ given, strcspn(given, "\r\n") });
+}
+
 static EVP_PKEY *read_key(const json_t *bundle)
 {
-    const char *given = json_text_at(bundle, "key_password"), *text = json_text_at(bundle, "key");
-    char       *password = mem_strndup((struct view){ given, strcspn(given, "\r\n") });
-    EVP_PKEY   *key = pem_is_text(text) ? pem_load_key(text, password) : NULL; /* anything else would be a path */
+    char     *password = bundle_password(bundle);
+    EVP_PKEY *key = pem_parse_key(view_of(json_text_at(bundle, "key")), password);
 
     free(password);
     return key;
 }
 
-static void set_plain_key(json_t *bundle, EVP_PKEY *key)
+void bundle_set_key(json_t *bundle, const char *field, EVP_PKEY *key)
 {
     BIO  *bio = key ? BIO_new(BIO_s_mem()) : NULL;
     char *text = NULL;
 
-    (void)json_object_del(bundle, "plain_key");
+    (void)json_object_del(bundle, field);
     if (bio && PEM_write_bio_PrivateKey(bio, key, NULL, NULL, 0, NULL, NULL) == 1) {
         long len = BIO_get_mem_data(bio, &text);
 
-        (void)json_object_set_new(bundle, "plain_key", json_stringn(text, (size_t)len));
+        (void)json_object_set_new(bundle, field, json_stringn(text, (size_t)len));
     }
     BIO_free(bio);
 }
@@ -205,7 +211,7 @@ static const char *complete_bundle(json_t *bundle)
     else if (own && key && X509_check_private_key(own, key) != 1)
         wrong =
             "the key does not belong to the first certificate of the chain; to replace both, send them in one request";
-    set_plain_key(bundle, key);
+    bundle_set_key(bundle, "plain_key", key);
     EVP_PKEY_free(key);
     X509_free(own);
     X509_free(authority);

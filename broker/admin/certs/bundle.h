@@ -12,6 +12,7 @@
  * Threads    any that may wait.
  */
 #include <jansson.h>
+#include <openssl/types.h>
 
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/status.h"
@@ -28,6 +29,10 @@ extern const struct bundle_kind {
 
 bool bundle_name_is_valid(const char *name);
 bool bundle_is_kind(const char *field);
+/* The key_password of a bundle or an upload, to be freed. */
+char *bundle_password(const json_t *bundle);
+/* Sets the field to the unencrypted key as PEM. NULL removes the field. */
+void bundle_set_key(json_t *bundle, const char *field, EVP_PKEY *key);
 
 /* Takes the secrets of a snapshot. True: they differ from those before. */
 bool bundle_use_secrets(const struct conf *conf);

@@ -5,9 +5,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "broker/admin/certs/bundle.h"
+#include "broker/lib/base/key_ring.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -64,11 +66,12 @@ static uint64_t count_changes(const char *name)
 
 const struct bundle_provider bundle_files_provider = { find_part, count_changes };
 
-/* A reader that has opened the old file keeps it. */
+/* A reader that has opened the old file keeps it. libpq refuses a key that others may read. */
 static bool replace_file(int *fd, struct view text)
 {
     int  fresh = memfd_create("managed-certs", MFD_CLOEXEC);
-    bool ok = fresh >= 0 && (text.len == 0 || write(fresh, text.p, text.len) == (ssize_t)text.len) &&
+    bool ok = fresh >= 0 && fchmod(fresh, 0600) == 0 &&
+              (text.len == 0 || write(fresh, text.p, text.len) == (ssize_t)text.len) &&
               (*fd < 0 || dup3(fresh, *fd, O_CLOEXEC) >= 0);
 
     if (ok && *fd < 0)
@@ -96,6 +99,8 @@ static void write_copy(const char *name, const json_t *bundle)
         c->has[i] = text.len > 0;
         if (c->has[i] || c->fds[i] >= 0)
             c->is_usable &= replace_file(&c->fds[i], text);
+        if (!c->has[i] && c->fds[i] >= 0)
+            key_ring_forget_fd(c->fds[i]);
     }
     c->changes++;
     version++;

@@ -35,7 +35,7 @@ export async function uploadedPem(file, isKey = false) {
     const isDerCertificate = bytes[0] === 0x30 && bytes[1] === 0x82 && bytes[4] === 0x30 && bytes.length < 65536;
 
     if (text.includes("-----BEGIN ")) return text;
-    if (isKey || !isDerCertificate) throw new Error(`${file.name} is not in PEM format.`);
+    if (isKey || !isDerCertificate) throw new Error(`${file.name} is not in PEM format. Convert it with openssl, or upload it as a managed certificate.`);
     return `-----BEGIN CERTIFICATE-----\n${btoa(String.fromCharCode(...bytes)).replace(/.{1,64}/g, "$&\n")}-----END CERTIFICATE-----\n`;
 }
 

@@ -153,14 +153,15 @@ failed:
     return false;
 }
 
-static bool read_bundle(SSL_CTX *ctx, const struct conf_value *managed, const char *name, size_t i, struct named *out)
+static bool read_bundle(SSL_CTX *ctx, const struct conf_ssl_options *o, const char *name, size_t i, struct named *out)
 {
+    const struct conf_value *managed = o->managed_certs;
     char                *sni = mem_strdup(conf_bundle_sni(managed, i));
     struct conf_sni_cert files = { .server_names = { .items = &sni, .count = *sni ? 1 : 0 },
-                                   .certfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_CHAIN),
-                                   .keyfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_KEY),
-                                   .password = (char[]){ "" } };
-    bool                 ok = files.certfile && files.keyfile && read_one(ctx, &files, NULL, name, i + 1, out);
+                                       .certfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_CHAIN),
+                                       .keyfile = conf_bundle_path(conf_bundle_name(managed, i), BUNDLE_KEY),
+                                       .password = (char[]){ "" } };
+    bool                 ok = files.certfile && files.keyfile && read_one(ctx, &files, o->cacertfile, name, i + 1, out);
 
     free(files.certfile);
     free(files.keyfile);
@@ -210,7 +211,7 @@ void tls_names_attach(SSL_CTX *ctx, const struct conf_ssl_options *o, const char
     names = mem_zalloc(sizeof(*names) + (bundles + o->sni_certs_count) * sizeof(names->certs[0]));
     for (size_t i = 0; i < bundles; i++) {
         if ((i > 0 || *conf_bundle_sni(o->managed_certs, 0)) &&
-            read_bundle(ctx, o->managed_certs, name, i, &names->certs[names->count]))
+            read_bundle(ctx, o, name, i, &names->certs[names->count]))
             names->count++;
     }
     for (size_t i = 0; i < o->sni_certs_count; i++) {

@@ -182,7 +182,8 @@ static uint64_t stamp_of_files(const struct conf *conf)
 /* tls_watch.c raises this alarm for a listener's own certificate, whose use is TYPE:NAME. */
 static void raise_problem_alarm(json_t *raised, const struct inventory_use *use)
 {
-    bool is_listener = use->name[strcspn(use->name, ":.")] == ':' && !strchr(use->name, '/');
+    bool is_listener = use->name[strcspn(use->name, ":.")] == ':' && !strchr(use->name, '/') &&
+                       !view_starts_with(view_of(use->name), VIEW("bundle:"));
     char name[600], message[1000];
 
     if (!use->problem || is_listener)

@@ -35,17 +35,25 @@ static struct key_pair_error load_two_files(const struct key_pair_files *files, 
     return (struct key_pair_error){ 0 };
 }
 
+const char *key_pair_pkcs12_reason(enum status st)
+{
+    switch (st) {
+    case ST_OK:      return NULL;
+    case ST_DENIED:  return "the password of the PFX file is missing or wrong";
+    case ST_INVALID: return "the PFX file lacks a key; export it with its key";
+    default:
+        return "the PFX file has an outdated cipher such as RC2; export it with AES-256, or convert it with "
+               "`openssl pkcs12 -legacy`";
+    }
+}
+
 static struct key_pair_error load_any_form(const struct key_pair_files *files, struct key_pair *out)
 {
-    switch (pem_load_pkcs12(files->certfile, files->password, &out->chain, &out->key)) {
-    case ST_OK: return (struct key_pair_error){ 0 };
-    case ST_NOT_FOUND: return load_two_files(files, out);
-    case ST_DENIED: return (struct key_pair_error){ "certfile", "the password of the PFX file is missing or wrong" };
-    case ST_INVALID: return (struct key_pair_error){ "certfile", "the PFX file lacks a key; export it with its key" };
-    default:
-        return (struct key_pair_error){ "certfile", "the PFX file has an outdated cipher such as RC2; export it with "
-                                                    "AES-256, or convert it with `openssl pkcs12 -legacy`" };
-    }
+    enum status st = pem_load_pkcs12(files->certfile, files->password, &out->chain, &out->key);
+
+    if (st == ST_NOT_FOUND)
+        return load_two_files(files, out);
+    return (struct key_pair_error){ "certfile", key_pair_pkcs12_reason(st) };
 }
 
 struct key_pair_error key_pair_load(const struct key_pair_files *files, struct key_pair *out)
@@ -129,6 +137,8 @@ const char *key_pair_fault(const struct key_pair_files *files, const struct key_
     const char *fault;
 
     assert(leaf);
+    if (files->purpose == KEY_FOR_SIGNING)
+        return NULL;
     if (files->purpose != KEY_FOR_CLIENT && X509_check_purpose(leaf, X509_PURPOSE_SSL_SERVER, 0) != 1)
         return "the certificate is not for TLS servers; issue it with the extended key usage serverAuth";
     if (files->purpose != KEY_FOR_SERVER && X509_check_purpose(leaf, X509_PURPOSE_SSL_CLIENT, 0) != 1)
@@ -139,11 +149,15 @@ const char *key_pair_fault(const struct key_pair_files *files, const struct key_
     return fault ? fault : verify_as_node(files->cacertfile, pair, X509_PURPOSE_SSL_CLIENT);
 }
 
+static bool is_intermediate_issuer(X509 *issuer, X509 *cert)
+{
+    return X509_check_issued(issuer, cert) == X509_V_OK && X509_self_signed(issuer, 0) == 0;
+}
+
 static bool has_intermediate_issuer(const STACK_OF(X509) *all, X509 *cert)
 {
     for (int i = 0; i < sk_X509_num(all); i++) {
-        if (X509_check_issued(sk_X509_value(all, i), cert) == X509_V_OK &&
-            X509_self_signed(sk_X509_value(all, i), 0) == 0)
+        if (is_intermediate_issuer(sk_X509_value(all, i), cert))
             return true;
     }
     return false;
@@ -170,14 +184,41 @@ static bool names_node(X509 *cert, const char *name)
     return name && *name && (X509_check_ip_asc(cert, name, 0) == 1 || X509_check_host(cert, name, 0, 0, NULL) == 1);
 }
 
+static const char *date_fault(const X509 *cert)
+{
+    if (asn1_time_unix_ms(X509_get0_notAfter(cert)) <= clock_unix_ms())
+        return "the new certificate has expired";
+    if (asn1_time_unix_ms(X509_get0_notBefore(cert)) > clock_unix_ms())
+        return "the new certificate is not valid yet, and will be used when it is; check the clock";
+    return NULL;
+}
+
+/* Only the leaf's issuer counts: peers ignore an expired cross-certificate further up if they trust a newer root. */
+static bool has_outdated_issuer(const STACK_OF(X509) *chain)
+{
+    X509 *leaf = sk_X509_value(chain, 0);
+
+    for (int i = 1; i < sk_X509_num(chain); i++) {
+        if (is_intermediate_issuer(sk_X509_value(chain, i), leaf) && !date_fault(sk_X509_value(chain, i)))
+            return false;
+    }
+    return has_intermediate_issuer(chain, leaf);
+}
+
 const char *key_pair_renewal_fault(const struct key_pair_files *files, const struct key_pair *working,
                                    const struct key_pair *renewal)
 {
-    X509 *before = sk_X509_value(working->chain, 0);
+    X509       *before = sk_X509_value(working->chain, 0);
+    const char *fault = date_fault(sk_X509_value(renewal->chain, 0));
+    bool        has_sound_chain = !has_outdated_issuer(working->chain);
 
-    if (asn1_time_unix_ms(X509_get0_notAfter(before)) <= clock_unix_ms() || key_pair_fault(files, working))
+    if (date_fault(before) || key_pair_fault(files, working))
         return NULL; /* there is nothing to lose */
-    if (drops_issuer(files, working, renewal))
+    if (fault || files->purpose == KEY_FOR_SIGNING)
+        return fault;
+    if (has_sound_chain && has_outdated_issuer(renewal->chain))
+        return "the issuing CA in the chain has expired or is not valid yet; append its current certificate";
+    if (has_sound_chain && drops_issuer(files, working, renewal))
         return "the chain lacks the issuing CA; append that CA's certificate to certfile";
     if (names_node(before, files->node_name) && !names_node(sk_X509_value(renewal->chain, 0), files->node_name))
         return "the certificate lacks the name that the other nodes expect";

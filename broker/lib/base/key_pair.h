@@ -8,8 +8,9 @@
 #include <openssl/ssl.h>
 
 #include "broker/lib/base/base.h"
+#include "broker/lib/base/status.h"
 
-enum key_purpose { KEY_FOR_SERVER, KEY_FOR_CLIENT, KEY_FOR_NODE };
+enum key_purpose { KEY_FOR_SERVER, KEY_FOR_CLIENT, KEY_FOR_NODE, KEY_FOR_SIGNING };
 
 /* Sources as in pem.h. Only `certfile` must not be NULL. */
 struct key_pair_files {
@@ -34,6 +35,8 @@ struct key_pair_error {
 
 /* Reads every form of pem.h, with the chain in any order. After an error, *out is empty. */
 MUST_USE struct key_pair_error key_pair_load(const struct key_pair_files *files, struct key_pair *out);
+/* The cause and remedy for a failure of pem_load_pkcs12() or pem_parse_pkcs12(), other than ST_NOT_FOUND. */
+const char *key_pair_pkcs12_reason(enum status st);
 struct key_pair key_pair_copy(const struct key_pair *pair);
 void            key_pair_fini(struct key_pair *pair);
 MUST_USE bool   key_pair_use(const struct key_pair *pair, SSL_CTX *ctx);
@@ -42,6 +45,6 @@ MUST_USE bool key_pair_trust(X509_STORE *store, const char *cacertfile);
 
 /* Why peers will refuse the pair, apart from its dates; or NULL. */
 const char *key_pair_fault(const struct key_pair_files *files, const struct key_pair *pair);
-/* Why `renewal` must not replace `working`; or NULL. */
+/* Why `renewal` must not replace `working` now; or NULL. */
 const char *key_pair_renewal_fault(const struct key_pair_files *files, const struct key_pair *working,
                                    const struct key_pair *renewal);

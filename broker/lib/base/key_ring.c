@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/asn1_time.h"
-#include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/pem.h"
 #include "broker/lib/base/text_file.h"
@@ -16,7 +14,8 @@ struct ring_entry {
     struct ring_entry    *next;
     struct key_pair_files files; /* owns its texts, of which none is NULL */
     uint64_t              stamp;
-    struct key_pair       pair;
+    struct key_pair       pair;    /* empty: forgotten */
+    struct key_pair       refused; /* while the state is FILES_REFUSED */
     struct key_pair_error error;
     enum { FILES_IN_USE, FILES_UNREADABLE, FILES_REFUSED } state;
 };
@@ -67,11 +66,13 @@ static void try_renewal(struct ring_entry *e, uint64_t stamp, struct key_pair *l
     const char *reason_before = e->error.reason;
 
     assert(loaded->key || e->pair.key);
+    key_pair_fini(&e->refused);
     if (!loaded->key) {
         e->state = FILES_UNREADABLE;
         e->error = error;
     } else if (fault) {
         e->state = FILES_REFUSED;
+        e->refused = key_pair_copy(loaded);
         e->error = (struct key_pair_error){ "certfile", fault };
     } else {
         key_pair_fini(&e->pair);
@@ -92,7 +93,7 @@ struct key_pair_error key_ring_load(const struct key_pair_files *files, struct k
     struct key_pair_error error = key_pair_load(files, out);
     struct ring_entry    *e;
 
-    if (pem_is_text(files->certfile) || view_starts_with(view_of(files->certfile), VIEW("/proc/self/fd/")))
+    if (pem_is_text(files->certfile))
         return error;
     (void)pthread_mutex_lock(&lock);
     e = find_entry(entries, files->certfile, files->purpose);
@@ -105,7 +106,7 @@ struct key_pair_error key_ring_load(const struct key_pair_files *files, struct k
         set_files(e, files);
     }
     /* A setting with a wrong key file or password must not get the key of another setting. */
-    if (e && strcmp(e->files.keyfile, or_empty(files->keyfile)) == 0 &&
+    if (e && (out->key || e->pair.key) && strcmp(e->files.keyfile, or_empty(files->keyfile)) == 0 &&
         strcmp(e->files.password, or_empty(files->password)) == 0) {
         try_renewal(e, stamp, out, error);
         *out = key_pair_copy(&e->pair);
@@ -114,13 +115,30 @@ struct key_pair_error key_ring_load(const struct key_pair_files *files, struct k
     return error;
 }
 
+void key_ring_forget_fd(int fd)
+{
+    char path[32];
+
+    (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
+    (void)pthread_mutex_lock(&lock);
+    for (struct ring_entry *e = entries; e; e = e->next) {
+        if (strcmp(e->files.certfile, path) == 0 || strcmp(e->files.keyfile, path) == 0) {
+            key_pair_fini(&e->pair);
+            key_pair_fini(&e->refused);
+            e->error.reason = NULL;
+        }
+    }
+    (void)pthread_mutex_unlock(&lock);
+}
+
 static void refresh_entry(struct ring_entry *e)
 {
     uint64_t stamp = stamp_of_files(&e->files);
-    bool     has_expired = asn1_time_unix_ms(X509_get0_notAfter(sk_X509_value(e->pair.chain, 0))) <= clock_unix_ms();
+    bool     has_new_verdict =
+        e->refused.key && key_pair_renewal_fault(&e->files, &e->pair, &e->refused) != e->error.reason;
     struct key_pair loaded;
 
-    if (stamp != e->stamp || e->state == FILES_UNREADABLE || (e->state == FILES_REFUSED && has_expired))
+    if (e->pair.key && (stamp != e->stamp || e->state == FILES_UNREADABLE || has_new_verdict))
         try_renewal(e, stamp, &loaded, key_pair_load(&e->files, &loaded));
 }
 
@@ -150,7 +168,7 @@ struct key_ring_status key_ring_status(const char *certfile, enum key_purpose pu
 
     (void)pthread_mutex_lock(&lock);
     e = find_entry(entries, certfile, purpose);
-    if (e) {
+    if (e && e->pair.key) {
         refresh_entry(e);
         status.chain = X509_chain_up_ref(e->pair.chain);
     }

@@ -224,9 +224,9 @@ void pem_write_certificates(const STACK_OF(X509) *all, struct buffer *out)
 
 /* ---- keys ---- */
 
-enum status pem_load_pkcs12(const char *source, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key)
+/* Takes `in` over, which may be NULL. */
+static enum status read_pkcs12(BIO *in, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key)
 {
-    BIO            *in = pem_open(source);
     PKCS12         *bundle = in ? d2i_PKCS12_bio(in, NULL) : NULL;
     STACK_OF(X509) *all = sk_X509_new_null();
     EVP_PKEY       *own_key = NULL;
@@ -251,6 +251,16 @@ enum status pem_load_pkcs12(const char *source, const char *password, STACK_OF(X
     return st;
 }
 
+enum status pem_load_pkcs12(const char *source, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key)
+{
+    return read_pkcs12(pem_open(source), password, chain, key);
+}
+
+enum status pem_parse_pkcs12(struct view bytes, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key)
+{
+    return read_pkcs12(BIO_new_mem_buf(bytes.p, (int)bytes.len), password, chain, key);
+}
+
 bool pem_has_plain_key(const char *source, const char *password)
 {
     BIO      *in = pem_open(source);
@@ -272,18 +282,25 @@ static EVP_PKEY *parse_der_key(struct view bytes, const char *password)
     return key ? key : d2i_AutoPrivateKey(NULL, &at, (long)bytes.len);
 }
 
+EVP_PKEY *pem_parse_key(struct view bytes, const char *password)
+{
+    int       certificates;
+    BIO      *in = open_tidied(bytes, &certificates);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(in, NULL, give_password, (void *)(uintptr_t)password);
+
+    BIO_free(in);
+    if (!key && bytes.len > 0 && bytes.p[0] == DER_SEQUENCE)
+        key = parse_der_key(bytes, password);
+    if (key)
+        ERR_clear_error();
+    return key;
+}
+
 EVP_PKEY *pem_load_key(const char *source, const char *password)
 {
     struct buffer bytes = { 0 };
-    int           certificates;
-    BIO          *in = read_source(source, &bytes) ? open_tidied(buffer_view(&bytes), &certificates) : NULL;
-    EVP_PKEY     *key = in ? PEM_read_bio_PrivateKey(in, NULL, give_password, (void *)(uintptr_t)password) : NULL;
+    EVP_PKEY     *key = read_source(source, &bytes) ? pem_parse_key(buffer_view(&bytes), password) : NULL;
 
-    BIO_free(in);
-    if (!key && buffer_len(&bytes) > 0 && buffer_view(&bytes).p[0] == DER_SEQUENCE)
-        key = parse_der_key(buffer_view(&bytes), password);
-    if (key)
-        ERR_clear_error();
     if (bytes.data)
         OPENSSL_cleanse(bytes.data, bytes.capacity);
     buffer_fini(&bytes);

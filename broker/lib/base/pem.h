@@ -35,6 +35,7 @@ void pem_write_certificates(const STACK_OF(X509) *all, struct buffer *out);
 /* A PKCS #12 (PFX) file. ST_NOT_FOUND: `source` is something else. ST_DENIED: the password is wrong. ST_UNSUPPORTED: OpenSSL
  * lacks its cipher. ST_INVALID: it has no key with a certificate. */
 MUST_USE enum status pem_load_pkcs12(const char *source, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key);
+MUST_USE enum status pem_parse_pkcs12(struct view bytes, const char *password, STACK_OF(X509) **chain, EVP_PKEY **key);
 /* The first `max` certificates that OpenSSL's own reader finds, which skips what it does not recognize. */
 MUST_USE STACK_OF(X509) *pem_load_as_openssl(const char *source, int max);
 /* Whether OpenSSL's own reader finds a private key. */
@@ -42,3 +43,4 @@ bool pem_has_plain_key(const char *source, const char *password);
 
 /* `password` may be NULL or empty. The terminal is never asked for one. */
 MUST_USE EVP_PKEY *pem_load_key(const char *source, const char *password);
+MUST_USE EVP_PKEY *pem_parse_key(struct view bytes, const char *password);

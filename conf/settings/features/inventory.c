@@ -94,8 +94,12 @@ static bool is_among(const X509 *cert, const STACK_OF(X509) *all)
     return false;
 }
 
+/* `use` may also be the key of a setting that names a bundle. */
 static enum key_purpose purpose_of_use(const char *use)
 {
+    if (view_starts_with(view_of(use), VIEW("listeners.")) ||
+        view_starts_with(view_of(use), VIEW("dashboard.listeners.")))
+        return KEY_FOR_SERVER;
     if (strcmp(use, "cluster") == 0)
         return KEY_FOR_NODE;
     return use[strcspn(use, ":.")] == ':' ? KEY_FOR_SERVER : KEY_FOR_CLIENT;
@@ -106,13 +110,18 @@ static STACK_OF(X509) *load_chain_in_use(const char *source, json_t *row)
 {
     STACK_OF(X509) *shown = NULL;
     json_t         *problems = json_object(), *use;
+    const json_t   *first_use = json_array_get(json_object_get(row, "uses"), 0);
+    bool            is_bundle = first_use && strcmp(json_text_at(row, "source"), "bundle") == 0; /* it has one use */
     size_t          i;
 
-    json_array_foreach(json_object_get(row, "uses"), i, use) {
+    json_array_foreach(json_object_get(row, is_bundle ? "used_by" : "uses"), i, use) {
         struct key_ring_status status = key_ring_status(source, purpose_of_use(json_string_value(use)));
 
+        if (!status.chain) /* the certificate of an `entra` block */
+            status = key_ring_status(source, KEY_FOR_SIGNING);
         if (*status.problem)
-            (void)json_object_set_new(problems, json_string_value(use), json_string(status.problem));
+            (void)json_object_set_new(problems, json_string_value(is_bundle ? first_use : use),
+                                      json_string(status.problem));
         if (!shown || *status.problem) {
             pem_free_certificates(shown);
             shown = status.chain;
@@ -126,18 +135,21 @@ static STACK_OF(X509) *load_chain_in_use(const char *source, json_t *row)
     return shown;
 }
 
-static STACK_OF(X509) *load_for_row(const char *source, json_t *row)
+static STACK_OF(X509) *load_for_row(const char *source, const char *password, json_t *row)
 {
     STACK_OF(X509) *in_use = strcmp(json_text_at(row, "kind"), "chain") == 0 ? load_chain_in_use(source, row) : NULL;
+    EVP_PKEY       *key = NULL;
 
+    if (!in_use && password && pem_load_pkcs12(source, password, &in_use, &key) == ST_OK)
+        EVP_PKEY_free(key);
     return in_use ? in_use : pem_load_certificates(source);
 }
 
 /* Adds a row for each certificate of a file or PEM text. `common` has the fields that they share, and is taken over.
- * Beyond PER_FILE_MAX, only a certificate that ends before all earlier ones gets a row. */
-static void add_certificates(json_t *rows, const char *source, json_t *common, const char *error)
+ * Beyond PER_FILE_MAX, only a certificate that ends before all earlier ones gets a row. `password` NULL: it is no PFX file. */
+static void add_certificates(json_t *rows, const char *source, const char *password, json_t *common, const char *error)
 {
-    STACK_OF(X509) *all = source ? load_for_row(source, common) : NULL;
+    STACK_OF(X509) *all = source ? load_for_row(source, password, common) : NULL;
     STACK_OF(X509) *unwatched = sk_X509_num(all) > OWN_AUTHORITIES_MAX ? load_public_authorities() : NULL;
     uint64_t        first_end_ms = UINT64_MAX;
 
@@ -225,12 +237,12 @@ static void add_bundle(json_t *rows, const char *name, const json_t *users, bool
     char *ca = exists ? conf_bundle_path(name, BUNDLE_CA) : NULL;
 
     if (chain || !ca)
-        add_certificates(rows, chain, common_fields("bundle", name, "chain", users),
+        add_certificates(rows, chain, NULL, common_fields("bundle", name, "chain", users),
                          exists      ? "the bundle has no certificate"
                          : is_stored ? "this node cannot decrypt the bundle"
                                      : "the bundle does not exist");
     if (ca)
-        add_certificates(rows, ca, common_fields("bundle", name, "ca", users), "it cannot be read");
+        add_certificates(rows, ca, NULL, common_fields("bundle", name, "ca", users), "it cannot be read");
     free(chain);
     free(ca);
 }
@@ -254,7 +266,13 @@ static void add_bundles(json_t *rows, const struct conf *conf, const json_t *sto
 
 struct files {
     json_t *chains, *authorities; /* as `users` above */
+    json_t *passwords;            /* { certfile: password } */
 };
+
+static void note_password(const struct files *f, const char *certfile, const char *password)
+{
+    (void)json_object_set_new_nocheck(f->passwords, certfile, json_string_nocheck(password ? password : ""));
+}
 
 static void add_listener_files(const struct files *f, const struct conf_ssl_options *o, const char *key, const char *id)
 {
@@ -262,12 +280,14 @@ static void add_listener_files(const struct files *f, const struct conf_ssl_opti
 
     if (conf_bundle_count(o->managed_certs) == 0) {
         add_user(f->chains, o->certfile, view_of(key), view_of(id), "");
+        note_password(f, o->certfile, o->password);
         if (o->verify == CONF_VERIFY_PEER)
             add_user(f->authorities, o->cacertfile, view_of(key), view_of(id), "/ca");
     }
     for (size_t i = 0; i < o->sni_certs_count; i++) {
         (void)snprintf(suffix, sizeof(suffix), "/sni_certs.%zu", i + 1);
         add_user(f->chains, o->sni_certs[i].certfile, view_of(key), view_of(id), suffix);
+        note_password(f, o->sni_certs[i].certfile, o->sni_certs[i].password);
     }
 }
 
@@ -285,6 +305,7 @@ static void add_file(const struct files *f, struct view user, const char *field,
 static void add_other_files(const struct files *f, const struct conf_value *v, const char *key, const char *name)
 {
     const struct conf_value *enable = conf_value_get(v, VIEW("enable"));
+    const struct conf_value *password = conf_value_get(v, VIEW("password"));
     bool                     is_tls = strcmp(name, "ssl") == 0 || strcmp(name, "ssl_options") == 0;
 
     if ((conf_value_is_scalar(enable) && conf_words_include("false off", view_of(enable->text))) ||
@@ -299,6 +320,8 @@ static void add_other_files(const struct files *f, const struct conf_value *v, c
         if (conf_value_is_scalar(item)) {
             if (*item->text)
                 add_file(f, without_last_names(key, is_tls), inner, item->text);
+            if (strcmp(inner, "certfile") == 0)
+                note_password(f, item->text, conf_value_is_scalar(password) ? password->text : "");
             continue;
         }
         if (*inner)
@@ -309,7 +332,8 @@ static void add_other_files(const struct files *f, const struct conf_value *v, c
     }
 }
 
-static void add_file_rows(json_t *rows, const struct conf *conf, json_t *users, const char *kind)
+static void add_file_rows(json_t *rows, const struct conf *conf, json_t *users, const json_t *passwords,
+                          const char *kind)
 {
     const char *setting;
     json_t     *entry;
@@ -317,7 +341,7 @@ static void add_file_rows(json_t *rows, const struct conf *conf, json_t *users, 
     json_object_foreach(users, setting, entry) {
         char *source = conf_expand_path(conf, setting);
 
-        add_certificates(rows, source,
+        add_certificates(rows, source, json_string_value(json_object_get(passwords, setting)),
                          pem_is_text(setting)
                              ? common_fields("setting", "", kind, entry)
                              : common_fields("file", strstr(setting, "://") ? setting : source, kind, entry),
@@ -357,7 +381,7 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
 {
     const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
     const struct conf_cluster_ssl     *link = &conf->cluster.link.ssl_options;
-    const struct files                 f = { json_object(), json_object() };
+    const struct files                 f = { json_object(), json_object(), json_object() };
     json_t                            *rows = json_array();
     char                               key[KEY_MAX], id[KEY_MAX];
 
@@ -378,8 +402,9 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
         add_file(&f, VIEW("cluster.link"), "cacertfile", link->cacertfile);
     }
     add_other_files(&f, conf->_tree, "", "");
-    add_file_rows(rows, conf, f.chains, "chain");
-    add_file_rows(rows, conf, f.authorities, "ca");
+    add_file_rows(rows, conf, f.chains, f.passwords, "chain");
+    add_file_rows(rows, conf, f.authorities, NULL, "ca");
+    json_decref(f.passwords);
     return rows;
 }
 

@@ -1,5 +1,6 @@
 """The files of a corporate PKI work as they come, a renewal is tried first, and the status describes what is presented."""
 import os
+import re
 import socket
 import ssl
 from contextlib import suppress
@@ -12,14 +13,18 @@ from support.nodes.api import Api
 from support.nodes.broker import Broker, certificates, not_in_static_file
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ctl, ok, run
+from support.nodes.data_path import action
 from support.nodes.lifecycle import Backlog
-from support.servers.authority import Authority, openssl
+from support.servers.authority import AUTHORITY, Authority, moment, openssl
 from support.servers.databases import Postgres
+from support.servers.kafka_front import KafkaFront
+from support.servers.targets import KafkaServer
 from support.waiting import eventually
 
 PASSWORD = "a-long-Passw0rd"
-SECURE = f"profile = secure\ndashboard.default_password = {PASSWORD}\nnode.workers = 1\ndurable.shards = 1\n"
+SECURE = f"profile = secure\ndashboard.default_password = {PASSWORD}\nnode.workers = 1\ndurable.shards = 1\nnode.managed_certs_secret = {PASSWORD}\n"
 DAY_S = 86400
+BUNDLE = "/certs/global/name/plant"
 
 
 def issue(ca, name, usages="serverAuth,clientAuth", address="127.0.0.1", **dates):
@@ -71,6 +76,11 @@ def alarms(api, prefix):
     return {a["name"].removeprefix(prefix): a["message"] for a in api.get("/alarms").json["data"] if a["name"].startswith(prefix)}
 
 
+def upload(api, **parts):
+    form = b"".join(b'--x\r\nContent-Disposition: form-data; name="%s"\r\n\r\n%s\r\n' % (name.encode(), part) for name, part in parts.items())
+    return api.request("POST", BUNDLE, form + b"--x--\r\n", {"Content-Type": "multipart/form-data; boundary=x"})
+
+
 def is_admitted(b, tls):
     with suppress(ssl.SSLError, Closed, OSError), Client(b.port("ssl:plant"), tls=tls) as c:
         return c.connect("plc").code == 0
@@ -101,6 +111,9 @@ def test_libcurl_and_libpq_get_der_and_pfx_files(pki, tmp_path):
         api = Api(b).login("admin", PASSWORD)
         eventually(lambda: all(row["status"] != "connecting" for row in api.get("/connectors").json))
         assert [row.get("status_reason") or row["status"] for row in api.get("/connectors").json] == ["connected"] * 2
+        assert api.post(BUNDLE, {"chain": pki.good.leaf, "key": pki.good.key, "ca": certificates().ca.read_text()}).status == 204
+        assert api.post("/connectors_probe", {"type": "pgsql", "name": "managed", "server": f"localhost:{db.port}", "database": db.database, "username": db.user,
+                                              "password": db.password, "ssl": {"enable": True, "managed_certs": {"bundle_name": "plant"}}}).text == ""
 
 
 def test_check_names_the_cause_and_the_remedy(pki, tmp_path):
@@ -156,6 +169,109 @@ def test_a_refused_renewal_is_used_once_the_previous_certificate_has_expired(pki
         eventually(lambda: ssl.get_server_certificate(("127.0.0.1", b.port("ssl:a"))) == new.leaf)
 
 
+def test_a_renewal_is_used_only_within_its_dates(pki, tmp_path):
+    live, chain = tmp_path / "live.pem", pki.ca.chain
+    late, early, new = issue(pki.ca, "late", end=-60), issue(pki.ca, "early", start=3600), issue(pki.ca, "current")
+    (tmp_path / "ca.ext").write_text(AUTHORITY)
+    openssl("req", "-new", "-key", pki.ca.folder / "ca.key", "-subj", "/CN=issuing", "-out", "ca.csr", cwd=tmp_path)
+    outdated = openssl("ca", "-batch", "-notext", "-config", pki.root.folder / "ca.conf", "-in", "ca.csr", "-extfile", "ca.ext",
+                       "-startdate", moment(-DAY_S), "-enddate", moment(-60), cwd=tmp_path).decode()
+    install(live, pki.good.leaf + chain + pki.good.key)
+    with Broker(SECURE + listener("a", f'certfile = "{live}", keyfile = "{live}"')) as b:
+        def leaf_after(text, cause):
+            install(live, text)
+            assert cause in ok(b, "conf", "reload")
+            return ssl.get_server_certificate(("127.0.0.1", b.port("ssl:a")))
+
+        assert leaf_after(late.leaf + chain + late.key, "new certificate has expired") == pki.good.leaf
+        assert leaf_after(new.leaf + outdated + new.key, "issuing CA in the chain has expired") == pki.good.leaf
+        install(live, new.leaf + chain + outdated + new.key)
+        ok(b, "conf", "reload")
+        eventually(lambda: presented(pki, b.port("ssl:a")) == "current")
+        assert leaf_after(early.leaf + chain + early.key, "is not valid yet") == new.leaf
+        b.advance_clock(3700)
+        b.hurry_until(lambda: ssl.get_server_certificate(("127.0.0.1", b.port("ssl:a"))) == early.leaf)
+        api = Api(b).login("admin", PASSWORD)
+        b.hurry_until(lambda: not alarms(api, "listener_certificate/"))
+
+
+def test_a_faulty_upload_replaces_no_managed_certificate(pki):
+    not_in_static_file("managed certificates")
+    with Broker(SECURE + listener("a", "managed_certs.bundle_name = plant") + verifying(pki.root.pem)) as b:
+        api = Api(b).login("admin", PASSWORD)
+        connector = {"type": "mqtt", "name": "up", "server": f"localhost:{b.port('ssl:plant')}", "pool_size": 1,
+                     "ssl": {"enable": True, "cacertfile": str(certificates().ca), "managed_certs": {"bundle_name": "plant"}}}
+
+        def renew(pair, chain=pki.ca.chain):
+            assert api.post(BUNDLE, {"chain": pair.leaf + chain, "key": pair.key}).status == 204
+
+        def shown():
+            return next(row["subject"] for row in api.get("/certs").json if row["source"] == "bundle")
+
+        renew(pki.good)
+        port = int(b.hurry_until(lambda: re.search(r"ssl:a \S*:(\d+)", (b.data_dir / "listeners").read_text()))[1])
+        assert api.post("/connectors", connector).status == 201 and api.post("/connectors_probe", connector).status == 204
+        renew(issue(pki.ca, "alone"), "")
+        b.hurry_until(lambda: sum("lacks the issuing CA" in text for text in alarms(api, "listener_certificate/").values()) == 2)
+        assert (presented(pki, port), shown()) == ("good", "CN=good")
+        renew(issue(pki.ca, "serving", "serverAuth"))
+        b.hurry_until(lambda: presented(pki, port) == "serving" and "clientAuth" in alarms(api, "listener_certificate/").get("bundle:plant", ""))
+        assert (api.post("/connectors_probe", connector).status, shown()) == (204, "CN=good")
+        renew(issue(pki.ca, "both"))
+        b.hurry_until(lambda: presented(pki, port) == "both" and not alarms(api, "listener_certificate/"))
+        assert shown() == "CN=both"
+
+
+def test_an_upload_may_be_pfx_or_der_and_a_deleted_one_is_not_presented(pki):
+    not_in_static_file("managed certificates")
+    pfx, p7b, key = ((pki.ca.folder / name).read_bytes() for name in ("good.pfx", "der.p7b", "locked.der"))
+    with Broker(SECURE + verifying(pki.root.pem)) as b:
+        api = Api(b).login("admin", PASSWORD)
+        probe = {"type": "mqtt", "name": "up", "server": f"localhost:{b.port('ssl:plant')}",
+                 "ssl": {"enable": True, "cacertfile": str(certificates().ca), "managed_certs": {"bundle_name": "plant"}}}
+        for parts in {"chain": pfx}, {"chain": p7b, "key": key}:
+            refusal = upload(api, **parts, key_password=b"wrong")
+            assert refusal.status == 400 and "password" in refusal.text
+            assert upload(api, **parts, key_password=b"secret\n").status == 204
+            assert api.post("/connectors_probe", probe).status == 204
+            assert api.delete(BUNDLE).status == 204
+        assert api.post(BUNDLE, {"chain": pki.good.leaf, "key": pki.good.key}).status == 204
+        assert api.post("/connectors_probe", probe).status == 400
+
+
+def test_check_reads_the_dates_of_a_pfx_file(pki, tmp_path):
+    (tmp_path / "m.conf").write_text(SECURE + f"""node.data_dir = "{tmp_path}"
+        connectors.mqtt.up {{ server = "127.0.0.1:1", ssl {{ enable = true, {pki.forms['pfx']} }} }}""")
+    assert "certificate of connectors.mqtt.up expires in 0 days" in run("check", "-c", tmp_path / "m.conf").stdout
+
+
+def test_kafka_clients_take_a_renewal_and_lose_nothing(pki, tmp_path):
+    not_in_static_file("Kafka")
+    live, new, sent = tmp_path / "live.pem", issue(pki.ca, "kafka"), []
+    install(live, pki.good.leaf + pki.ca.chain + pki.good.key)
+    with KafkaServer() as kafka, KafkaFront(kafka.address, {"plant": "secret"}, pki.root.pem) as front:
+        for topic in "out", "orders":
+            kafka.tell(f"topic {topic} 1")
+        server = f"""bootstrap_hosts = "{front.address}", authentication {{ mechanism = plain, username = plant, password = secret }}
+                     ssl {{ enable = true, cacertfile = "{certificates().ca}", certfile = "{live}", keyfile = "{live}" }}
+                     resource_opts.health_check_interval = 1s, connect_timeout = 1m"""
+        with Broker(SECURE + action("kafka_producer", "out", server, 'topic = out, message.value = "${payload}"') + f"""
+                connectors.kafka_consumer.in {{ {server} }}
+                sources.kafka_consumer.in {{ connector = in, parameters.topic = orders }}""") as b, Client(b.port()) as c:
+            def publish_and_list_names():
+                sent.append(f"m{len(sent)}")
+                assert c.publish("out/t", sent[-1], 1).code < 0x80
+                return set(front.presented.copy().values())
+
+            api = Api(b).login("admin", PASSWORD)
+            eventually(lambda: {row["status"] for kind in ("connectors", "actions", "sources") for row in api.get(f"/{kind}").json} == {"connected"})
+            assert c.connect("plc").code == 0 and publish_and_list_names() == {"good"}
+            install(live, new.leaf + pki.ca.chain + new.key)
+            eventually(lambda: publish_and_list_names() == {"kafka"}, pause=0.2)
+            eventually(lambda: len(kafka.read("out")) >= len(sent))
+            assert [m["value"] for m in kafka.read("out")] == sent
+
+
 def test_nodes_still_connect_after_a_faulty_renewal(pki, tmp_path):
     live = tmp_path / "live.pem"
     install(live, pki.ca.chain + pki.good.leaf + pki.good.key)
@@ -178,6 +294,26 @@ def test_nodes_still_connect_after_a_faulty_renewal(pki, tmp_path):
         two.kill9()
         cluster.start(two)
         Backlog(two)
+
+
+def test_a_nodes_renewal_may_be_der_and_waits_for_its_key(pki, tmp_path):
+    not_in_static_file("GET /certs")
+    cert, key, new = tmp_path / "node.crt", tmp_path / "node.key", issue(pki.ca, "binary")
+    install(cert, pki.good.leaf)
+    install(key, pki.good.key)
+    links = f'cluster.link.ssl_options {{ enable = true, cacertfile = "{pki.ca.pem}", certfile = "{cert}", keyfile = "{key}" }}'
+    with Cluster(1, SECURE, make=lambda _, conf: Node(conf + links)) as (node,):
+        api, loads = Api(node).login("admin", PASSWORD), node.log_text().count("cluster_certificates_read")
+
+        def shown():
+            return [row["subject"] for row in api.get("/certs").json if row["name"] == str(cert)]
+
+        cert.write_bytes(ssl.PEM_cert_to_DER_cert(new.leaf))
+        assert shown() == ["CN=good"]
+        node.hurry_until(lambda: "not the certificate's" in alarms(api, "listener_certificate/").get("cluster", ""))
+        install(key, new.key)
+        node.hurry_until(lambda: not alarms(api, "listener_certificate/") and node.log_text().count("cluster_certificates_read") > loads)
+        assert shown() == ["CN=binary"]
 
 
 def test_nodes_compare_a_binary_crl(tmp_path):

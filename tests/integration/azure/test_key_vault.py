@@ -13,7 +13,7 @@ from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
 from support.nodes.broker import Broker, BrokerFailed, is_static
 from support.nodes.data_path import DataPath, action
-from support.servers.authority import Authority
+from support.servers.authority import Authority, openssl
 from support.servers.targets import HttpServer
 from support.waiting import eventually
 
@@ -231,3 +231,32 @@ def test_a_chain_with_its_leaf_last_is_served(cloud, vault, tmp_path):
     conf = 'profile = secure, listeners.ssl.default.ssl_options { certfile = "azurekv://plant/reversed", keyfile = "azurekv://plant/reversed" }\n'
     with Broker(conf + key_vault_conf(vault, cloud.identity("reversed")), listeners=("tcp", "ssl")) as b:
         assert served_name(b, root) == "last"
+
+
+def test_a_faulty_version_replaces_no_working_certificate(cloud, vault, tmp_path):
+    root = Authority(tmp_path, "root")
+    ca = Authority(tmp_path, "issuing", issuer=root)
+    vault.setSecret("tried", certificate_secret(ca, "working", PKCS12), PKCS12)
+    conf = 'profile = secure, listeners.ssl.default.ssl_options { certfile = "azurekv://plant/tried", keyfile = "azurekv://plant/tried" }\n'
+    with Broker(conf + key_vault_conf(vault, cloud.identity("tried")), listeners=("tcp", "ssl")) as b:
+        vault.setSecret("tried", certificate_secret(ca, "bare", PEM).removesuffix(ca.chain), PEM)
+        b.advance_clock(REFRESH_S)
+        eventually(lambda: "listener_certificate_unusable" in b.log_text() or served_name(b, root) != "working")
+        assert served_name(b, root) == "working"
+        eventually(lambda: "lacks the issuing CA" in ctl.ok(b, "alarms", "list"))
+        vault.setSecret("tried", certificate_secret(ca, "whole", PEM), PEM)
+        b.advance_clock(REFRESH_S)
+        eventually(lambda: served_name(b, root) == "whole")
+
+
+def test_entra_takes_a_pfx_file_and_outlasts_a_damaged_renewal(cloud, vault, tmp_path):
+    (cert, key), pfx = cloud.certificate, tmp_path / "app.pfx"
+    openssl("pkcs12", "-export", "-in", cert, "-inkey", key, "-passout", "pass:secret", "-out", pfx, cwd=tmp_path)
+    identity = cloud.identity("archived", "certificate", f'certfile = "{pfx}", keyfile = "", password = secret', lifetime=200)
+    vault.setSecret("archived", "first-Passw0rd")
+    with Broker('profile = secure, log.console.level = info, edge.rest.password = "azurekv://plant/archived"\n' + key_vault_conf(vault, identity, "refresh_interval = 1m")) as b:
+        pfx.write_text("damaged")
+        vault.setSecret("archived", "second-Passw0rd")
+        b.advance_clock(240)    # beyond the token's life, and within the clock skew that Entra allows
+        eventually(lambda: "key_vault_secret_changed" in b.log_text())
+        eventually(lambda: "listener_certificate/azure_key_vault.entra" in ctl.ok(b, "alarms", "list"))

@@ -368,11 +368,14 @@ def test_on_demand_topic_crosses_only_with_a_subscriber(authority, cloud):
         eventually(lambda: not crosses(next(names) + "/x"))
 
 
-def test_certificate_rotates_while_messages_flow(authority, cloud):
+def test_certificate_rotates_while_messages_flow(authority, cloud, tmp_path):
+    foreign = Authority(tmp_path, "foreign")
+    foreign.issue("rotor")
     with Site(authority, "rotor", cloud, UP % "rotor") as site:
         reader, plc = client(cloud, "rotor-reader", "plant/rotor/#", durable=True), client(site.broker, "plc")
         site.connect()
-        authority.issue("rotor", start=-7200, end=-3600)
+        for name in "rotor.key", "rotor.pem":
+            (foreign.folder / name).replace(authority.folder / name)
         await_log(site.broker, "the server may have refused the certificate")
         assert "federation_disconnected" not in site.broker.log_text()
         authority.issue("rotor")

@@ -22,6 +22,7 @@ def check(folder, devices):
 def test_wrong_settings_are_named(tmp_path):
     require_driver()
     certs = certificates()
+    (tmp_path / "reversed.pem").write_text(certs.ca.read_text() + certs.client_cert.read_text())
     cases = {'endpoint = "192.0.2.10:4840"': "expected opc.tcp://HOST:PORT",
              f"{ENDPOINT}, security_mode = none": "only go together",
              f'{ENDPOINT}, security_policy = None, server_certfile = "{certs.client_cert}"': "this file would not be used",
@@ -30,6 +31,7 @@ def test_wrong_settings_are_named(tmp_path):
              f'{ENDPOINT}, certfile = "{certs.client_cert}"': "certfile and keyfile are needed together",
              f'{ENDPOINT}, certfile = "{certs.client_cert}", keyfile = "{certs.server_key}"': "does not belong to the private key",
              f'{ENDPOINT}, certfile = "{certs.client_cert}", keyfile = "{certs.client_key}"': "has no URI",
+             f'{ENDPOINT}, certfile = "{tmp_path}/reversed.pem", keyfile = "{certs.client_key}"': "has no URI",    # its leaf is found
              f'{ENDPOINT}, server_certfile = "{tmp_path}/none.pem"': "none.pem cannot be read",
              f'{ENDPOINT}, cacertfile = "{certs.client_key}"': "has no certificate in PEM or DER",
              f'{ENDPOINT}, tags.a.address = "DB1.DBD0"': "expected an OPC UA node ID",

@@ -1,7 +1,6 @@
 // certificates.js - every certificate with its users and expiry, and the upload of managed bundles.
 import { api, get, severalNodes } from "../api.js";
 import { button, card, choice, field, goTo, h, pill, submit, table } from "../dom.js";
-import { uploadedPem } from "../fields.js";
 
 const DAY_MS = 86400000;
 const SOON_DAYS = 30;
@@ -26,9 +25,10 @@ function uploadForm(place) {
         h("button.main", {}, "Upload"));
 
     submit(place, form, async (typed) => {
-        const parts = { key_password: typed.key_password };
+        const parts = new FormData();
 
-        for (const kind of ["chain", "key", "ca"]) if (typed[kind].size) parts[kind] = await uploadedPem(typed[kind], kind === "key");
+        parts.set("key_password", typed.key_password);
+        for (const kind of ["chain", "key", "ca"]) if (typed[kind].size) parts.set(kind, typed[kind]);
         await api("POST", bundlePath(typed.name), parts);
     });
     return form;
