@@ -296,9 +296,11 @@ def test_nodes_still_connect_after_a_faulty_renewal(pki, tmp_path):
         Backlog(two)
 
 
-def test_a_nodes_renewal_may_be_der_and_waits_for_its_key(pki, tmp_path):
+@pytest.mark.parametrize("cause", ["not the certificate's", "clientAuth"], ids=["without_key", "only_serverAuth"])
+def test_a_node_shows_its_working_certificate_until_a_der_renewal_fits(pki, tmp_path, cause):
     not_in_static_file("GET /certs")
     cert, key, new = tmp_path / "node.crt", tmp_path / "node.key", issue(pki.ca, "binary")
+    unfit = issue(pki.ca, "half", "serverAuth")
     install(cert, pki.good.leaf)
     install(key, pki.good.key)
     links = f'cluster.link.ssl_options {{ enable = true, cacertfile = "{pki.ca.pem}", certfile = "{cert}", keyfile = "{key}" }}'
@@ -308,9 +310,12 @@ def test_a_nodes_renewal_may_be_der_and_waits_for_its_key(pki, tmp_path):
         def shown():
             return [row["subject"] for row in api.get("/certs").json if row["name"] == str(cert)]
 
-        cert.write_bytes(ssl.PEM_cert_to_DER_cert(new.leaf))
+        install(cert, unfit.leaf)
+        if cause == "clientAuth":
+            install(key, unfit.key)
         assert shown() == ["CN=good"]
-        node.hurry_until(lambda: "not the certificate's" in alarms(api, "listener_certificate/").get("cluster", ""))
+        node.hurry_until(lambda: cause in alarms(api, "listener_certificate/").get("cluster", ""))
+        cert.write_bytes(ssl.PEM_cert_to_DER_cert(new.leaf))
         install(key, new.key)
         node.hurry_until(lambda: not alarms(api, "listener_certificate/") and node.log_text().count("cluster_certificates_read") > loads)
         assert shown() == ["CN=binary"]
