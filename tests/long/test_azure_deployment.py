@@ -90,6 +90,19 @@ def test_no_alert_rule_waits_for_less_than_the_minute_that_azure_requires(cloud,
     assert re.search(r"\bfor: alertDelay\(", (AZURE / "modules/grafana.bicep").read_text())
 
 
+def test_no_file_is_archived_unless_the_operator_asks_for_it(template, tmp_path):
+    for name in ("tiers.bicep", "lifecycle.json"):
+        shutil.copy(AZURE / "modules" / name, tmp_path)
+    cases = {"usual": "'Standard_GRS', false", "archived": "'Standard_GRS', true", "zonal": "'Standard_ZRS', true"}
+    (tmp_path / "t.bicep").write_text("".join(f"param {name} array\noutput {name} array = {name}\n" for name in cases))
+    (tmp_path / "t.bicepparam").write_text("using 't.bicep'\nimport { lifecycleActions } from 'tiers.bicep'\n" + "".join(
+        f"param {name} = map(loadJsonContent('lifecycle.json'), rule => lifecycleActions(rule, {arguments}))\n" for name, arguments in cases.items()))
+    rules = json.loads(bicep("build-params", tmp_path / "t.bicepparam")["parametersJson"])["parameters"]
+    assert [set().union(*rules[name]["value"]) - {"tierToCool", "delete"} for name in cases] == [{"tierToCold"}, {"tierToArchive"}, set()]
+    [policy] = resources(template, "Microsoft.Storage/storageAccounts/managementPolicies")
+    assert template["parameters"]["lakeArchive"]["defaultValue"] is False and "lifecycleActions" in str(policy)
+
+
 def test_no_retired_api_of_key_vault_is_used():
     versions = [version for file in (AZURE / "deploy", *AZURE.rglob("*.bicep"))
                 for version in re.findall(r"(?:Microsoft\.KeyVault/\S+@|/secrets/\S+api-version=)([\d-]+)", file.read_text())]

@@ -41,7 +41,10 @@ param iotHubUnits int = 1
 @maxValue(40)
 param eventHubUnits int = 1
 
-@description('The Archive tier is not available with ZRS and GZRS, so their files stay in the Cool tier.')
+@description('Old files go to the Archive tier instead of Cold. That costs less, but any query of a table with an archived file may fail.')
+param lakeArchive bool = false
+
+@description('With ZRS and GZRS, which have no Archive tier, old files stay in the Cool tier.')
 param lakeRedundancy ('Standard_LRS' | 'Standard_GRS' | 'Standard_ZRS' | 'Standard_GZRS') = 'Standard_GRS'
 
 @description('The broker writes the files of the lake this often. Many small files make queries slower.')
@@ -170,6 +173,7 @@ module lake 'modules/lake.bicep' = {
     name: uniqueName
     location: location
     redundancy: lakeRedundancy
+    archives: lakeArchive
     isPrivate: privateEndpoints
     brokerId: broker.properties.principalId
   }

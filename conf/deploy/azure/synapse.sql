@@ -3,7 +3,7 @@
 -- files that a query reads and pays for. A row whose clock is wrong lies under its arrival instead. Text compares with case.
 -- TABLE_stored has every row that was written. TABLE has, of each message, only the rows of its newest repair.
 -- A repair that resumes may repeat a row. repair_row identifies it; in files without that column, its values do.
--- A changed rule can move a row to another day, so TABLE also reads the repairs' files of all days that modules/lifecycle.json has not archived.
+-- A changed rule can move a row to another day, so TABLE also reads the repairs' files of all days younger than archiveAfterDays of modules/lifecycle.json.
 IF DB_ID('plant') IS NULL CREATE DATABASE plant COLLATE Latin1_General_100_BIN2_UTF8;
 GO
 USE plant;
@@ -89,7 +89,7 @@ CROSS APPLY OPENJSON(c.known_gaps) WITH (gap_from DATETIME2 '$.from', gap_to DAT
 GO
 
 -- The messages that gave no row in measurements or events: no rule understands them, or a rule has failed on them.
--- It leaves out the days whose files may be archived.
+-- It leaves out the days whose files may be in the Cold or Archive tier.
 CREATE OR ALTER VIEW unprocessed AS
 SELECT m.* FROM messages AS m
 WHERE m.dt > DATEADD(day, -89, GETUTCDATE())

@@ -1,14 +1,16 @@
-// Data Lake Storage Gen2. New files are Hot, and lifecycle.json says when they move to Cool and Archive.
+// Data Lake Storage Gen2. New files are Hot, and lifecycle.json says when they move to Cool, and to Cold or Archive (tiers.bicep).
 // A prefix there begins with the container's name. Only the daily backups are ever deleted.
+
+import { lifecycleActions } from 'tiers.bicep'
 
 param name string
 param location string
 param redundancy string
+param archives bool
 param isPrivate bool
 param brokerId string
 
 var roles = loadJsonContent('roles.json')
-var hasArchive = !endsWith(redundancy, 'ZRS')
 
 resource account 'Microsoft.Storage/storageAccounts@2023-01-01' = {
   name: name
@@ -65,20 +67,7 @@ resource lifecycle 'Microsoft.Storage/storageAccounts/managementPolicies@2023-01
           enabled: true
           definition: {
             filters: { blobTypes: ['blockBlob'], prefixMatch: [rule.prefix] }
-            actions: {
-              baseBlob: union(
-                rule.coolAfterDays != null ? { tierToCool: { daysAfterModificationGreaterThan: rule.coolAfterDays } } : {},
-                rule.deleteAfterDays != null ? { delete: { daysAfterModificationGreaterThan: rule.deleteAfterDays } } : {},
-                hasArchive && rule.archiveAfterDays != null
-                  ? {
-                      tierToArchive: {
-                        daysAfterModificationGreaterThan: rule.archiveAfterDays
-                        daysAfterLastTierChangeGreaterThan: 30 // a rehydrated file stays readable that long
-                      }
-                    }
-                  : {}
-              )
-            }
+            actions: { baseBlob: lifecycleActions(rule, redundancy, archives) }
           }
         }
       ]
