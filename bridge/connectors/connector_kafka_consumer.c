@@ -59,7 +59,10 @@ enum {
     POLL_STEP_MS = 100,
     FETCH_BYTES_MIN = 1000,
     FETCH_REDUCTION = 8,
+    COUNT_TEXT_SIZE = 32,
 };
+
+#define COUNT_PREFIX "partitions="
 
 struct link_kafka {
     const struct connector_place    *place;
@@ -395,35 +398,93 @@ static rd_kafka_resp_err_t adopt_legacy_offsets(struct link_kafka *l, rd_kafka_t
     return e == RD_KAFKA_RESP_ERR_GROUP_AUTHORIZATION_FAILED ? RD_KAFKA_RESP_ERR_NO_ERROR : e;
 }
 
-/* Whether a partition without an offset is newer than the group. The offsets of other members do not tell, because the members of a
- * new group commit their first ones at the same time. */
-static bool is_added_partition(const struct link_kafka *l, const rd_kafka_topic_partition_list_t *assigned,
-                               const char *topic)
+static bool has_offset_of_topic(const rd_kafka_topic_partition_list_t *partitions, const char *topic)
 {
-    for (int i = 0; i < assigned->cnt; i++) {
-        if (assigned->elems[i].offset >= 0 && strcmp(assigned->elems[i].topic, topic) == 0)
+    for (int i = 0; i < partitions->cnt; i++) {
+        if (partitions->elems[i].offset >= 0 && strcmp(partitions->elems[i].topic, topic) == 0)
             return true;
     }
-    return l->was_assigned;
+    return false;
+}
+
+/* The members of a new group commit their first offsets at the same time, so another member's offset does not prove that a
+ * partition is newer than the group. The offset of partition 0 therefore has the topic's first partition count as its metadata. */
+static rd_kafka_resp_err_t attach_partition_count(struct link_kafka *l, rd_kafka_topic_partition_t *first)
+{
+    rd_kafka_topic_t               *topic = rd_kafka_topic_new(l->consumer, first->topic, NULL);
+    const struct rd_kafka_metadata *m;
+    rd_kafka_resp_err_t             e;
+
+    if (!topic)
+        return rd_kafka_last_error();
+    e = rd_kafka_metadata(l->consumer, 0, topic, &m, OFFSETS_TIMEOUT_MS);
+    rd_kafka_topic_destroy(topic);
+    if (e != RD_KAFKA_RESP_ERR_NO_ERROR)
+        return e;
+    free(first->metadata);
+    first->metadata = mem_alloc(COUNT_TEXT_SIZE);    /* now the list's */
+    first->metadata_size = (size_t)snprintf(first->metadata, COUNT_TEXT_SIZE, COUNT_PREFIX "%d",
+                                            m->topic_cnt == 1 ? m->topics[0].partition_cnt : 0);
+    rd_kafka_metadata_destroy(m);
+    return e;
+}
+
+/* Partitions from *count on are newer than the group. An offset without the metadata is that of an established group. */
+static rd_kafka_resp_err_t read_partition_count(struct link_kafka *l, const char *topic, long *count)
+{
+    rd_kafka_topic_partition_list_t *asked = rd_kafka_topic_partition_list_new(1);
+    const rd_kafka_topic_partition_t *first = rd_kafka_topic_partition_list_add(asked, topic, 0);
+    rd_kafka_resp_err_t              e = rd_kafka_committed(l->consumer, asked, OFFSETS_TIMEOUT_MS);
+    char                             text[COUNT_TEXT_SIZE] = "";
+
+    if (first->metadata)
+        memcpy(text, first->metadata, min_size(first->metadata_size, sizeof(text) - 1));
+    if (first->offset < 0)
+        *count = INT32_MAX;
+    else
+        *count =
+            view_starts_with(view_of(text), VIEW(COUNT_PREFIX)) ? strtol(text + strlen(COUNT_PREFIX), NULL, 10) : 0;
+    e = e == RD_KAFKA_RESP_ERR_NO_ERROR ? first->err : e;
+    rd_kafka_topic_partition_list_destroy(asked);
+    return e;
+}
+
+/* Of the topic's partitions without an offset, those below *count begin at their end, and the others at their beginning. */
+static rd_kafka_resp_err_t count_latest_partitions(struct link_kafka *l, rd_kafka_topic_partition_list_t *assigned,
+                                                   const char *topic, long *count)
+{
+    const struct kafka_source  *source = l->place->parameters;
+    rd_kafka_topic_partition_t *first = rd_kafka_topic_partition_list_find(assigned, topic, 0);
+    bool is_established = is_resuming || l->was_assigned || has_offset_of_topic(assigned, topic);
+
+    if (is_established || strcmp(source->offset_reset_policy, "earliest") == 0) {
+        *count = 0;
+        return RD_KAFKA_RESP_ERR_NO_ERROR;
+    }
+    if (!first)
+        return read_partition_count(l, topic, count);
+    *count = INT32_MAX;
+    return attach_partition_count(l, first);
 }
 
 /* Sets the missing offsets. Unlike rd_kafka_query_watermark_offsets(), this query keeps its timeout during an outage. */
 static rd_kafka_resp_err_t apply_reset_policy(struct link_kafka *l, rd_kafka_topic_partition_list_t *partitions)
 {
-    const struct kafka_source       *source = l->place->parameters;
-    const bool                       is_earliest = is_resuming || strcmp(source->offset_reset_policy, "earliest") == 0;
     rd_kafka_topic_partition_list_t *missing = rd_kafka_topic_partition_list_new(partitions->cnt);
-    rd_kafka_resp_err_t              e;
+    rd_kafka_resp_err_t              e = RD_KAFKA_RESP_ERR_NO_ERROR;
+    long                             latest_count = 0;
 
-    for (int i = 0; i < partitions->cnt; i++) {
+    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
         const rd_kafka_topic_partition_t *p = &partitions->elems[i];
 
+        if (i == 0 || strcmp(p->topic, partitions->elems[i - 1].topic) != 0)
+            e = count_latest_partitions(l, partitions, p->topic, &latest_count);
         if (p->offset < 0)
             rd_kafka_topic_partition_list_add(missing, p->topic, p->partition)->offset =
-                is_earliest || is_added_partition(l, partitions, p->topic) ? RD_KAFKA_OFFSET_BEGINNING
-                                                                           : RD_KAFKA_OFFSET_END;
+                p->partition < latest_count ? RD_KAFKA_OFFSET_END : RD_KAFKA_OFFSET_BEGINNING;
     }
-    e = rd_kafka_offsets_for_times(l->consumer, missing, OFFSETS_TIMEOUT_MS);
+    if (e == RD_KAFKA_RESP_ERR_NO_ERROR)
+        e = rd_kafka_offsets_for_times(l->consumer, missing, OFFSETS_TIMEOUT_MS);
     for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < missing->cnt; i++) {
         const rd_kafka_topic_partition_t *p = &missing->elems[i];
 

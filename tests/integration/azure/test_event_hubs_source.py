@@ -11,14 +11,18 @@ from support.waiting import eventually
 pytestmark = pytest.mark.xdist_group("azure_services")
 
 CONSUMER = "azure_event_hub_consumer"
+OFFSET_FETCH = 9
+
+
+def republishing(name):
+    return rule(name, f'SELECT value, headers FROM "$bridges/{CONSUMER}:{name}"',
+                {"function": "republish", "args": {"topic": "event", "qos": 1, "payload": "${.}"}})
 
 
 def source(hubs, name):
     login = f'authentication.password = "{hubs.connection_string(name)}"'
     return DataPath(f"profile = secure, dashboard.default_password = public\nconnectors.{CONSUMER}.{name} {{ {hubs.connector(login)} }}\n"
-                    f"sources.{CONSUMER}.{name} {{ connector = {name}, parameters.topic = {name} }}\n" +
-                    rule(name, f'SELECT value, headers FROM "$bridges/{CONSUMER}:{name}"',
-                         {"function": "republish", "args": {"topic": "event", "qos": 1, "payload": "${.}"}}))
+                    f"sources.{CONSUMER}.{name} {{ connector = {name}, parameters.topic = {name} }}\n" + republishing(name))
 
 
 def test_amqp_properties_are_decoded_and_the_text_of_kafka_senders_is_not(hubs):
@@ -52,3 +56,36 @@ def test_an_added_partition_is_read_from_its_beginning(hubs, name):
         eventually(lambda: b.api.get(f"/sources/{CONSUMER}:{name}/metrics").json["metrics"]["received"], 180, pause=1)
         with mqtt(b.port(), "reader", version=4, clean=False) as reader:
             assert json.loads(reader.message().payload)["value"] == "early"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name, expected", [("grown", ["early", "last", "last"]), ("fresh", ["last", "last"])])
+def test_a_member_with_one_partition_applies_latest_only_in_a_new_group(hubs, name, expected):
+    """Two sources share a group. In the new group, one of them sees the first offset of the other before it chooses its own."""
+    def add_member():
+        b.write_conf(b.conf_file.read_text() + republishing("second") +
+                     f"\nsources.{CONSUMER}.second {{ connector = {name}, parameters {{ topic = {name}, group_id = {group} }} }}\n"
+                     f"sources.{CONSUMER}.{name}.parameters.group_id = {group}\n")
+
+    group = f"mainspring-{name}" if name == "grown" else "another"
+    hubs.create(name, 2)
+    hubs.front.addHub(name, 1)
+    with source(hubs, name) as b:
+        mqtt(b.port(), "reader", "event", version=4, clean=False).disconnect()
+        b.await_connected(f"{CONSUMER}:{name}", "sources")
+        b.stop()
+        hubs.front.addHub(name, 2)
+        hubs.write(name, "early", partition=1)
+        if name == "fresh":
+            hubs.front.inject({"request": OFFSET_FETCH, "times": 2}, {"request": OFFSET_FETCH, "delay_ms": 2000})
+        add_member()
+        b.start()
+        for member in (name, "second"):
+            b.await_connected(f"{CONSUMER}:{member}", "sources")
+        for partition in (0, 1):
+            hubs.write(name, "last", partition=partition)
+        values = []
+        with mqtt(b.port(), "reader", version=4, clean=False) as reader:
+            while values.count("last") < 2:
+                values.append(json.loads(reader.message().payload)["value"])
+        assert sorted(values) == expected

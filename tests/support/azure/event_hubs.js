@@ -253,8 +253,8 @@ class Connection {
         return fault.cut ? null : answer;
     }
 
-    // A fault is {request (Kafka's API key), times} with one of: expire (the client's tokens), outage (until endOutage()).
-    disturb(key) {
+    // A fault is {request (Kafka's API key), times} with one of: expire (the client's tokens), outage (until endOutage()), delay_ms.
+    async disturb(key) {
         const fault = this.hub.faults.find(f => f.times !== 0 && f.request === key);
 
         if (!fault)
@@ -265,13 +265,15 @@ class Connection {
             tokens.expire(this.clientId);
         if (fault.outage)
             this.hub.isDown = true;
+        if (fault.delay_ms)
+            await sleep(fault.delay_ms);
     }
 
     // Returns the body of the answer; null closes the connection.
     async answer(frame) {
         const key = frame.readInt16BE(0), version = frame.readInt16BE(2), body = frame.subarray(skipString(frame, 8));
 
-        this.disturb(key);
+        await this.disturb(key);
         if (this.hub.isDown)
             return null;
         if (key === API_VERSIONS)
