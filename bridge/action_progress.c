@@ -56,16 +56,26 @@ static struct source_progress progress_of(const struct queue *q, uint64_t source
     return p ? *p : (struct source_progress){ .source = source };
 }
 
-/* The results of a rule with state mix all sites, so its time and its gaps count for each. */
+/* A rule's time for one site is recorded only while it is ahead. One from before the clock was set back is ignored. */
+static uint64_t rule_time_for_site(const struct source_progress *rule, const struct source_progress *for_site)
+{
+    return for_site && for_site->until_ms <= rule->marked_ms ? max_u64(rule->until_ms, for_site->until_ms)
+                                                             : rule->until_ms;
+}
+
+/* The results of a rule with state can mix all sites, so its gaps count for each. */
 static void add_rules_with_state(struct source_progress *site, const struct feed *f, const struct queue *q)
 {
     for (size_t i = 0; i < f->rule_count; i++) {
+        const char *id = f->rules[i].settings->id;
+        const struct source_progress *for_site;
         struct source_progress rule;
 
         if (!feed_rule_has_state(&f->rules[i]))
             continue;
-        rule = progress_of(q, feed_source_of_rule(f->rules[i].settings->id));
-        site->until_ms = min_u64(site->until_ms, rule.until_ms);
+        rule = progress_of(q, feed_source_of_rule(id));
+        for_site = queue_source_progress(q, feed_source_of_rule_for_site(id, site->source));
+        site->until_ms = min_u64(site->until_ms, rule_time_for_site(&rule, for_site));
         for (size_t k = 0; k < KNOWN_GAPS_MAX; k++)
             known_gaps_insert(&site->gaps, rule.gaps.items[k]);
     }

@@ -127,10 +127,10 @@ void feeds_advance_site(struct worker *w, struct site_feed *site)
     }
 }
 
-void feeds_advance_rule(const char *rule_id, uint64_t until_ms)
+void feeds_advance_rule(const char *rule_id, uint64_t source, uint64_t until_ms)
 {
     const struct feeds *all = current_feeds();
-    struct marker       advance = { .kind = MARKER_ADVANCE, .source = feed_source_of_rule(rule_id), .until_ms = until_ms };
+    struct marker       advance = { .kind = MARKER_ADVANCE, .source = source, .until_ms = until_ms };
 
     for (size_t i = 0; all && i < all->count; i++) {
         if (feed_find_rule(&all->items[i], rule_id))

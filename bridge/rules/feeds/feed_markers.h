@@ -20,8 +20,8 @@ void feeds_announce(struct worker *w, const struct feeds *all, struct marker ope
 bool feeds_open_for_site(struct worker *w, struct site_feed *site);
 void feeds_advance_site(struct worker *w, struct site_feed *site);
 
-/* The actions have all results of a rule with state for the time before `until_ms`. */
-void feeds_advance_rule(const char *rule_id, uint64_t until_ms);
+/* The actions have all results of a rule with state for the time before `until_ms`. `source` is one of the rule's (feeds.h). */
+void feeds_advance_rule(const char *rule_id, uint64_t source, uint64_t until_ms);
 
 /* The rule has failed on the current source's message; or only its `republish` has. */
 void feeds_note_failure(struct worker *w, const char *rule_id);

@@ -67,6 +67,11 @@ uint64_t feed_source_of_rule(const char *rule_id)
     return hash_text(hash_text(0, QUEUE_OF_RULE), rule_id) | 1;
 }
 
+uint64_t feed_source_of_rule_for_site(const char *rule_id, uint64_t site)
+{
+    return hash_after(feed_source_of_rule(rule_id), site) | 1;
+}
+
 /* ---- members ---- */
 
 const struct feed *feeds_find(const struct feeds *all, struct view action)

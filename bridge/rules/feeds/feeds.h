@@ -50,6 +50,8 @@ static inline bool feed_rule_has_state(const struct feed_rule *r)
 
 /* The source of the results of a rule with state. */
 uint64_t feed_source_of_rule(const char *rule_id);
+/* The source that has the rule's time for the keys of one site, or of SOURCE_DIRECT. It has no records. */
+uint64_t feed_source_of_rule_for_site(const char *rule_id, uint64_t site);
 
 /* Whether the rule runs and its FROM overlaps the topic filter. */
 bool feed_rule_reads(const struct feed_rule *r, struct view filter);

@@ -3,14 +3,17 @@
  * wait for, and the settings. A rule with nothing due appends none.
  */
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "bridge/rules/feeds/feed_markers.h"
+#include "bridge/rules/feeds/feeds.h"
 #include "bridge/rules/stateful/owner_parts.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/mem.h"
 #include "cluster/link/links.h"
 #include "conf/settings/conf.h"
 
@@ -19,6 +22,8 @@ enum {
     REPORT_DELAY_MS = 2000,    /* of a site's progress, beyond its heartbeat */
     ALARM_MS = 60000,
     PROGRESS_NOTE_MS = 2000,
+    SITE_LEAD_MS = 30000,      /* a site that is further ahead of the slowest gets markers of its own */
+    SITE_MARKER_MS = 20,       /* the least average time between two of those markers */
     RETURN_MS = 30000,         /* after a start or takeover, for devices to connect and send their buffers */
 };
 
@@ -181,29 +186,105 @@ static void check_alarm(struct owner *o, const struct site_survey *v)
         set_alarm(o, v->slowest[0] ? "the messages of site " : NULL, v->slowest);
 }
 
-/* The actions have every result for a time before this one: all sites have sent that far, and no such window is open. */
-static int64_t settled_ms(const struct owner *o)
+/* ---- progress ---- */
+
+/* The actions have every result for a time before these. */
+struct settled_times {
+    struct owner *owner;
+    uint64_t      all_ms;
+    uint64_t      local_ms;       /* for the messages of local clients and of other rules */
+    int64_t       timer_ms;       /* this and the next: see engine_earliest_timer_ms() */
+    int64_t      *site_timers_ms;
+    size_t        sites_seen;
+};
+
+/* The input has arrived up to `sent_ms`, and no window ends before `timer_ms`. */
+static uint64_t settled_ms(const struct engine_status *s, int64_t sent_ms, int64_t timer_ms)
+{
+    int64_t until_ms = sent_ms - s->late_ms < timer_ms ? sent_ms - s->late_ms : timer_ms - 1;
+
+    return until_ms > 0 ? (uint64_t)until_ms : 0;
+}
+
+static uint64_t settled_for_site_ms(const struct settled_times *t, const struct engine_site *site)
+{
+    const struct engine_status *s = engine_status(t->owner->engine);
+
+    return min_u64(settled_ms(s, site->until_ms, t->site_timers_ms[site - s->sites]),
+                   settled_ms(s, (int64_t)clock_unix_ms(), t->timer_ms));
+}
+
+static void advance_if_ahead(const struct settled_times *t, uint64_t site, uint64_t until_ms)
+{
+    const char *id = t->owner->rule->id;
+
+    if (until_ms <= t->all_ms + SITE_LEAD_MS)
+        return;
+    feeds_advance_rule(id, feed_source_of_rule_for_site(id, site), until_ms);
+    t->owner->clock.site_progress_due_ms += SITE_MARKER_MS;
+}
+
+static void note_site_progress(void *times, const struct site_progress *site)
+{
+    struct settled_times     *t = times;
+    const struct engine_site *known;
+    uint64_t                  sent_ms;
+
+    if (!rule_reads_site(t->owner->rule, site, &sent_ms)) {
+        advance_if_ahead(t, site->id, t->local_ms);
+        return;
+    }
+    known = find_site(engine_status(t->owner->engine), site->id, t->sites_seen++);
+    if (known)
+        advance_if_ahead(t, site->id, settled_for_site_ms(t, known));
+}
+
+/* Local clients send no reports through the rule's queue. The engine has their messages up to the newest record that it has read,
+ * and up to now if the queue has stayed empty since the last note. */
+static int64_t local_input_ms(const struct owner *o)
 {
     const struct engine_status *s = engine_status(o->engine);
-    int64_t                     until_ms = (int64_t)clock_unix_ms(), timer_ms = engine_earliest_timer_ms(o->engine);
+    int64_t                     read_ms = s->newest_logged_ms;
 
+    if (o->wait == WAITS_FOR_INPUT && o->position == o->clock.noted_position)
+        return (int64_t)clock_unix_ms();
     for (size_t i = 0; i < s->site_count; i++)
-        until_ms = s->sites[i].until_ms < until_ms ? s->sites[i].until_ms : until_ms;
-    until_ms -= s->late_ms;
-    return timer_ms <= until_ms ? timer_ms - 1 : until_ms;
+        read_ms = s->sites[i].until_ms > read_ms ? s->sites[i].until_ms : read_ms;
+    return read_ms;
+}
+
+static void note_progress_of_sites(struct settled_times *t, uint64_t now_ms)
+{
+    struct owner               *o = t->owner;
+    const struct engine_status *s = engine_status(o->engine);
+
+    if (now_ms < o->clock.site_progress_due_ms || !site_exchange.each_site ||
+        !node_state_all_know(o->worker->broker->state, LINK_FEATURE_0_6))
+        return;
+    o->clock.site_progress_due_ms = now_ms;
+    t->local_ms = settled_ms(s, local_input_ms(o), t->timer_ms);
+    advance_if_ahead(t, SOURCE_DIRECT, t->local_ms);
+    site_exchange.each_site(note_site_progress, t);
 }
 
 static void note_progress(struct owner *o, uint64_t now_ms)
 {
-    int64_t until_ms;
+    const struct engine_status *s = engine_status(o->engine);
+    struct settled_times        t = { .owner = o };
 
     if (o->is_in_memory || !o->step.is_done || buffer_len(&o->step.results) > 0 ||
         !atomic_load(&site_exchange.has_sites) || now_ms < o->clock.progress_noted_ms + PROGRESS_NOTE_MS)
         return;
     o->clock.progress_noted_ms = now_ms;
-    until_ms = settled_ms(o);
-    if (until_ms > 0)
-        feeds_advance_rule(o->rule->id, (uint64_t)until_ms);
+    t.site_timers_ms = mem_alloc((s->site_count + 1) * sizeof(*t.site_timers_ms));
+    t.timer_ms = engine_earliest_timer_ms(o->engine, t.site_timers_ms);
+    t.all_ms = settled_ms(s, (int64_t)clock_unix_ms(), t.timer_ms);
+    for (size_t i = 0; i < s->site_count; i++)
+        t.all_ms = min_u64(t.all_ms, settled_for_site_ms(&t, &s->sites[i]));
+    feeds_advance_rule(o->rule->id, feed_source_of_rule(o->rule->id), t.all_ms);
+    note_progress_of_sites(&t, now_ms);
+    o->clock.noted_position = o->position;
+    free(t.site_timers_ms);
 }
 
 /* ---- ticks ---- */

@@ -59,7 +59,8 @@ struct owner {
 
     struct owner_clock {
         uint64_t return_ms;               /* until then, devices that have lost their connection may return */
-        uint64_t started_ms, ticked_ms, sites_checked_ms, progress_noted_ms;
+        uint64_t started_ms, ticked_ms, sites_checked_ms, progress_noted_ms, site_progress_due_ms;
+        uint64_t noted_position;          /* in the queue, at progress_noted_ms */
         uint64_t advances;                /* of the engine, at the last look */
         int64_t  event_ms;                /* the event time ... */
         uint64_t event_seen_ms;           /* ... at this moment */

@@ -116,8 +116,9 @@ int64_t engine_next_due_ms(const struct engine *g);
 /* The time of a tick that gives work to a key with its own clock; INT64_MAX: none. */
 int64_t engine_next_tick_ms(const struct engine *g);
 /* The earliest event time at which any key has work, such as the end of an open window; INT64_MAX: none. It looks at every key.
- * For a key whose clock is far behind, it is the time by the broker's clock. */
-int64_t engine_earliest_timer_ms(const struct engine *g);
+ * For a key whose clock is far behind, it is the time by the broker's clock. The keys that only known sites have sent count in
+ * `of_sites_ms`, which has an element for each of status.sites. The return value is for all other keys. */
+int64_t engine_earliest_timer_ms(const struct engine *g, int64_t *of_sites_ms);
 
 /* Whether the statement is there to give a result when messages stop: it has a LEFT JOIN, a session or KeyTimeout(). Counters and
  * states need one of the last two anyway, so with them it also takes HAVING. */

@@ -353,6 +353,8 @@ bool               lane_depends_on_site(const struct engine *g, const struct lan
 /* The site that alone has sent its key, or NULL. */
 struct engine_site *lane_sole_site(const struct engine *g, const struct lane *l);
 struct site_bounds lane_site_bounds(const struct engine *g, const struct lane *l);
+/* Lowers the elements of the lane's sites to `time_ms`. False: the lane may also have rows of other senders. */
+bool               lane_limit_site_times(const struct engine *g, const struct lane *l, int64_t time_ms, int64_t *of_sites_ms);
 void               lane_sites_clear(struct engine *g, struct lane *l);
 void               lane_sites_save(const struct lane *l, struct buffer *out);
 void               lane_sites_load(struct engine *g, struct cursor *c);

@@ -102,11 +102,34 @@ struct site_bounds lane_site_bounds(const struct engine *g, const struct lane *l
     return bounds;
 }
 
+bool lane_limit_site_times(const struct engine *g, const struct lane *l, int64_t time_ms, int64_t *of_sites_ms)
+{
+    for (uint32_t i = 0; i < l->site_count; i++) {
+        struct lane_site *site = &l->sites[i];
+
+        if (!find_status(&g->status, site))
+            return false;
+        of_sites_ms[site->position] = earlier(of_sites_ms[site->position], time_ms);
+    }
+    return l->site_count > 0 && l->site_count < LANE_SITES_MAX && !waits_for_all(g, l);
+}
+
 static void add_site(struct engine *g, struct lane *l, uint64_t id)
 {
     l->sites = mem_realloc(l->sites, (l->site_count + 1) * sizeof(*l->sites));
     l->sites[l->site_count++] = (struct lane_site){ id, 0 };
     g->status.clock_bytes += sizeof(*l->sites);
+}
+
+/* Whether the current row is the first to mix rows of sites and of local clients in the lane. A statement with keys gets its
+ * lanes with the first row of a site, so state from before is local too. */
+static bool begins_mixed_input(const struct engine *g, const struct lane *l)
+{
+    bool knows_senders = l->unknown_site_ms == 0 && (l->device_count > 0 || g->plan->lane_key_count > 0);
+
+    if (g->origin.is_from_site)
+        return knows_senders && l->site_count == 0 && l->timers.count > 0;
+    return l->site_count > 0 && !has_site(l, LOCAL_SENDER);
 }
 
 static void note_sender(struct engine *g)
@@ -115,7 +138,7 @@ static void note_sender(struct engine *g)
 
     if (l->unknown_site_ms + LEARNING_MS <= earlier(g->logged_ms, g->status.held_ms))
         l->unknown_site_ms = 0;
-    if (!g->origin.is_from_site && lane_sole_site(g, l) && l->site_count < LANE_SITES_MAX)
+    if (begins_mixed_input(g, l) && l->site_count < LANE_SITES_MAX)
         add_site(g, l, LOCAL_SENDER);
     if (!g->origin.is_from_site || has_site(l, g->origin.site))
         return;

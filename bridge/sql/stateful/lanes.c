@@ -363,13 +363,19 @@ static int64_t first_timer_ms(const struct lane *l)
     return heap_first_ms(&l->timers) + (has_wrong_clock ? l->delay_ms : 0);
 }
 
-int64_t engine_earliest_timer_ms(const struct engine *g)
+int64_t engine_earliest_timer_ms(const struct engine *g, int64_t *of_sites_ms)
 {
     int64_t earliest_ms = heap_first_ms(&g->shared.timers);
 
+    for (size_t i = 0; i < g->status.site_count; i++)
+        of_sites_ms[i] = INT64_MAX;
     for (unsigned state = 0; state < LANE_STATES; state++) {
-        for (uint32_t i = 0; i < g->lane_heaps[state].count; i++)
-            earliest_ms = earlier(earliest_ms, first_timer_ms(lane_of(g->lane_heaps[state].items[i])));
+        for (uint32_t i = 0; i < g->lane_heaps[state].count; i++) {
+            const struct lane *l = lane_of(g->lane_heaps[state].items[i]);
+
+            if (!lane_limit_site_times(g, l, first_timer_ms(l), of_sites_ms))
+                earliest_ms = earlier(earliest_ms, first_timer_ms(l));
+        }
     }
     return earliest_ms;
 }

@@ -45,6 +45,54 @@ def test_a_backlog_counts_in_its_own_windows_while_silence_and_a_written_limit_e
         assert reasons(entry) == [["reading_dropped"]]    # by the two rules that have not waited
 
 
+def test_an_absent_site_delays_only_the_sources_that_share_a_key_with_it(tmp_path):
+    with Cloud(tmp_path, counting("r", f"GROUP BY payload.key, {MINUTES}"), "abc") as cloud:
+        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
+        end_ms = cloud.now_ms() + 60_000
+        for site, key in (("a", "a"), ("a", "shared"), ("b", "b"), ("c", "shared"), ("own", "own")):
+            cloud.publish(site, {"key": key})
+        for site in "abc":
+            cloud.await_arrival(site)
+        cloud.sites["a"].cut()
+        cloud.skip(180)
+        assert reasons(cloud.settle("b")) == reasons(cloud.settle("$direct")) == []
+        assert counts(cloud, "r") == [(1,), (1,)] and cloud.entry("c").get("complete_until_ms", 0) < end_ms
+        cloud.skip(7200)
+        cloud.settle("c")
+        assert counts(cloud, "r")[2:] == [(2, "site_missing")] and cloud.entry("a").get("complete_until_ms", 0) < end_ms
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("senders", (("own", "a"), ("a", "own")))
+def test_direct_publishers_are_not_complete_while_their_reading_waits_for_a_site(tmp_path, senders):
+    with Cloud(tmp_path, counting("r", f"GROUP BY payload.key, {MINUTES}")) as cloud:
+        cloud.settle()
+        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
+        for sender in senders:
+            cloud.publish(sender, {"key": 1})
+            cloud.await_arrival()
+        cloud.sites["a"].cut()
+        end_ms = cloud.now_ms() + 60_000
+        eventually(lambda: cloud.skip(1000) or cloud.entry("$direct").get("complete_until_ms", 0) > end_ms, 60, pause=1)
+        assert counts(cloud, "r") == [(2, "site_missing")]
+
+
+@pytest.mark.slow
+def test_the_first_window_of_a_rule_without_keys_waits_for_its_only_site(tmp_path):
+    conf = counting("r", f"GROUP BY {MINUTES}") + counting("written", f"GROUP BY {MINUTES} WITH SiteWait(hour, 1)")
+    with Cloud(tmp_path, conf) as cloud:
+        cloud.settle()
+        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
+        cloud.publish("a", {})
+        cloud.await_arrival()
+        cloud.sites["a"].cut()
+        cloud.publish("a", {})
+        eventually(lambda: cloud.skip(1000) or counts(cloud, "written"), 60, pause=1)
+        cloud.sites["a"].connect()
+        cloud.settle()
+        assert counts(cloud, "r") == [(2,)]
+
+
 def test_a_clock_that_is_years_behind_loses_nothing_and_one_that_is_ahead_makes_a_gap(tmp_path):
     with Cloud(tmp_path, counting("r", f"{EVENT_TIME} GROUP BY payload.device, TumblingWindow(hour, 1), LateArrival(second, 0)")) as cloud:
         cloud.publish("a", {"device": 1, "ts": "2012-01-01T00:00:00Z"})
