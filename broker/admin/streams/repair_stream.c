@@ -39,6 +39,7 @@ struct history {
 /* Worker 0's. A survey waits for every shard, so it must not hold up a commit that frees the disk. */
 static bool     is_busy, is_surveying;
 static uint64_t survey_due_ms;
+static uint64_t planned_cut_ms; /* the next survey counts the messages that this cut would keep; 0: none is planned */
 static uint64_t ensured_revision = UINT64_MAX; /* every shard has it */
 
 static struct history read_history(const struct broker *b)
@@ -197,7 +198,7 @@ static void create_stream(struct worker *w)
     unsigned       shards = shard_count(w, view_of(w->conf->federation.repair.topic_filter));
 
     take_limits(w, &h, true);
-    put_stream(w, NULL, h, min_u64(h.max_bytes, disk_room(w)) / shards, h.max_age_ms);
+    put_stream(w, NULL, h, min_u64(h.max_bytes, disk_room(w) / shards), h.max_age_ms);
 }
 
 static void delete_stream(struct worker *w, const struct collection *stream)
@@ -242,12 +243,26 @@ static void report_reach(const struct survey *s, const struct history *h, uint64
     alarm_update(SHORT_ALARM, json_pack("{s:I}", "reach_ms", (json_int_t)reach_ms), message);
 }
 
+/* Returns the retention period that makes the planned cut, or UINT64_MAX, and plans the next one. A cut that would take a whole
+ * burst waits until a repair no longer reaches that far. */
+static uint64_t step_retention(const struct survey *s, uint64_t allowed_bytes, uint64_t reach_ms)
+{
+    uint64_t now_ms = clock_unix_ms(), cut_ms = planned_cut_ms;
+
+    planned_cut_ms = repair_limits_next_cut_ms(s, allowed_bytes, now_ms);
+    if (cut_ms == 0 || cut_ms > planned_cut_ms)
+        return UINT64_MAX;
+    return cut_ms + REVISION_DELAY_MS <= reach_ms || repair_limits_cut_is_small(s, allowed_bytes) ? now_ms - cut_ms
+                                                                                                  : UINT64_MAX;
+}
+
 static void resize_stream(struct worker *w, const struct survey *s, struct history h)
 {
     const struct collection_rules *rules = &s->collection->rules;
-    uint64_t allowed_bytes = min_u64(h.max_bytes, disk_room(w)), reach_ms = reach_of_shards(w->conf, s, h.revised_ms);
-    uint64_t shard_bytes = repair_limits_shard_bytes(s, allowed_bytes, rules->max_bytes);
-    uint64_t retention_ms = min_u64(h.max_age_ms, repair_limits_retention_ms(s, allowed_bytes, store_clock_ms()));
+    uint64_t room = disk_room(w), allowed_bytes = min_u64(h.max_bytes, room);
+    uint64_t reach_ms = reach_of_shards(w->conf, s, h.revised_ms);
+    uint64_t shard_bytes = repair_limits_shard_bytes(s, allowed_bytes, room, rules->max_bytes);
+    uint64_t retention_ms = min_u64(h.max_age_ms, step_retention(s, allowed_bytes, reach_ms));
     uint64_t applied_ms = clock_unix_ms() + REVISION_DELAY_MS;
 
     report_reach(s, &h, allowed_bytes, reach_ms);
@@ -282,12 +297,13 @@ static void on_surveyed(UNUSED void *arg, struct worker *w, const struct survey 
 static void survey_if_due(struct worker *w, struct collection *stream, const struct history *h)
 {
     bool ensures = h->since_ms == 0 || ensured_revision != stream->rules.revision;
+    uint64_t from_us = planned_cut_ms ? (planned_cut_ms + REVISION_DELAY_MS) * 1000 : STREAM_EARLIEST;
 
     if (is_surveying || (!ensures && w->now_ms < survey_due_ms))
         return;
     is_surveying = true;
     survey_due_ms = w->now_ms + SURVEY_EVERY_MS;
-    collection_survey(w, stream, (struct survey_wish){ .ensures = ensures }, on_surveyed, NULL);
+    collection_survey(w, stream, (struct survey_wish){ .from_us = from_us, .ensures = ensures }, on_surveyed, NULL);
 }
 
 static void report_outdated(const struct collection *stream, const struct history *h)

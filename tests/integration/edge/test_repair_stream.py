@@ -73,6 +73,15 @@ def test_one_line_can_use_the_whole_limit_and_the_oldest_messages_go_first(hours
         assert time.time() < datetime.fromisoformat(metrics["reaches_back_to"]).timestamp() <= datetime.fromisoformat(metrics["oldest_at"]).timestamp() + 1
 
 
+def test_a_burst_below_the_limit_is_kept_when_it_arrives_and_when_it_is_the_oldest_part():
+    with Broker(COMMON + STREAM + "durable.shards = 4") as b:
+        await_stream(b)
+        publish(b, 248)
+        assert stream(b, "/metrics")["messages"] == 248
+        let_pass(b, HOUR)
+        assert stream(b, "/metrics")["messages"] == 248
+
+
 def test_a_burst_on_all_lines_is_cut_to_the_limit():
     with Broker(COMMON + STREAM + "durable.shards = 4") as b:
         await_stream(b)
