@@ -88,6 +88,7 @@ static bool settings_differ(const struct owner *o, const struct input_tick *tick
 
     return s->shape != sql_shape(o->rule->sql) || (s->is_for_0_3 && !tick->is_for_0_3) || s->late_ms != tick->late_ms ||
            s->max_bytes != tick->max_bytes || s->lacks != tick->lacks ||
+           s->follows_sole_site != tick->follows_sole_site ||
            (s->paused_ms > 0 && tick->running_since_ms >= s->paused_ms);
 }
 

@@ -81,7 +81,7 @@ struct engine_status {
     uint64_t            max_bytes;
     unsigned            lacks;
     bool                is_for_0_3;       /* see struct input_tick */
-    bool                allows_device_clocks, has_device_clocks;
+    bool                allows_device_clocks, has_device_clocks, follows_sole_site;
     int64_t             clock_ms;         /* of the latest tick */
     /* not saved */
     uint32_t            shape;            /* of the statement that the state belongs to */

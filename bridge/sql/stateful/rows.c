@@ -203,7 +203,8 @@ static struct view name_device(struct engine *g, const struct arrival *a)
 /* Marks need a lane too, so that they concern one key, and so does a site that no tick has named yet. False: the failure is reported. */
 static bool find_lane(struct engine *g, struct arrival *a)
 {
-    bool needs_lane = a->flags || (g->origin.site && g->plan->lane_key_count > 0);
+    bool follows_site = g->plan->lane_key_count > 0 || (g->status.follows_sole_site && g->status.site_count <= 1);
+    bool needs_lane = a->flags || (g->origin.site && follows_site);
 
     if (needs_lane && g->status.allows_device_clocks && !g->status.has_device_clocks)
         lanes_start(g, false);

@@ -4,7 +4,7 @@
  *   version1 shape4 [len4 statement, in version 2] id results since watermark newest newest_logged paused late max_bytes lacks2
  *   count1 { from to lacks2 [site, in version 2] }    count4 { site until missing_from wait1 }
  *   version 1:   timers to the end
- *   version 2:   allows_device_clocks1 has_device_clocks1 clock edited forgotten_from forgotten_to
+ *   version 2:   clocks1 (input.h) has_device_clocks1 clock edited forgotten_from forgotten_to
  *                the shared lane's timers, 255, count4 { lane timers 255 }, the kept results
  *   timer:       kind1 due, the kind's own
  *
@@ -109,7 +109,7 @@ void engine_save(const struct engine *g, struct buffer *out)
         save_timers(g, &g->shared, out);
         return;
     }
-    put_le(out, g->status.allows_device_clocks, 1);
+    put_le(out, g->status.follows_sole_site ? 2 : g->status.allows_device_clocks, 1);
     put_le(out, g->status.has_device_clocks, 1);
     put_signed(out, g->status.clock_ms);
     put_signed(out, g->edited_ms);
@@ -201,7 +201,10 @@ static bool load_state(struct engine *g, struct cursor *c)
         return false;
     if (g->status.is_for_0_3)
         return load_timers(g, c);
-    g->status.allows_device_clocks = read_u8(c) != 0;
+    unsigned clocks = read_u8(c);
+
+    g->status.allows_device_clocks = clocks > 0;
+    g->status.follows_sole_site = clocks > 1;
     g->status.has_device_clocks = read_u8(c) != 0;
     g->status.clock_ms = read_signed(c);
     g->edited_ms = read_signed(c);

@@ -274,6 +274,7 @@ void watermark_take_tick(struct engine *g, struct cursor *c, bool is_for_0_3)
         lanes_touch_all(g);
     s->is_for_0_3 &= is_for_0_3;
     s->allows_device_clocks |= tick.has_device_clocks;
+    s->follows_sole_site = tick.follows_sole_site;
     s->late_ms = tick.late_ms;
     s->max_bytes = tick.max_bytes;
     s->lacks = tick.lacks;

@@ -77,22 +77,6 @@ def test_direct_publishers_are_not_complete_while_their_reading_waits_for_a_site
         assert counts(cloud, "r") == [(2, "site_missing")]
 
 
-@pytest.mark.slow
-def test_the_first_window_of_a_rule_without_keys_waits_for_its_only_site(tmp_path):
-    conf = counting("r", f"GROUP BY {MINUTES}") + counting("written", f"GROUP BY {MINUTES} WITH SiteWait(hour, 1)")
-    with Cloud(tmp_path, conf) as cloud:
-        cloud.settle()
-        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
-        cloud.publish("a", {})
-        cloud.await_arrival()
-        cloud.sites["a"].cut()
-        cloud.publish("a", {})
-        eventually(lambda: cloud.skip(1000) or counts(cloud, "written"), 60, pause=1)
-        cloud.sites["a"].connect()
-        cloud.settle()
-        assert counts(cloud, "r") == [(2,)]
-
-
 def test_a_clock_that_is_years_behind_loses_nothing_and_one_that_is_ahead_makes_a_gap(tmp_path):
     with Cloud(tmp_path, counting("r", f"{EVENT_TIME} GROUP BY payload.device, TumblingWindow(hour, 1), LateArrival(second, 0)")) as cloud:
         cloud.publish("a", {"device": 1, "ts": "2012-01-01T00:00:00Z"})

@@ -341,6 +341,52 @@ static void tick_with_sites(struct bench *b, int64_t now_ms, enum site_wait firs
     feed(b, now_ms);
 }
 
+static void test_a_statement_without_keys_waits_for_a_sole_site_that_no_tick_has_named(void **state)
+{
+    struct bench b;
+
+    (void)state;
+    begin(&b, "SELECT count(*) AS n FROM x GROUP BY TumblingWindow(second, 10)", MEMORY);
+    b.tick.follows_sole_site = true;
+    tick(&b, T0);
+    report_site(&b, 1, T0);
+    b.site = 1;
+    add(&b, "a", "", T0);
+    b.tick.reached_ms = T0 + 20000;
+    input_begin_tick(&b.record, sql_shape(b.sql), &b.tick);
+    input_add_site(&b.record, 1, SITE_AWAITED_BY_OWN_KEYS);
+    feed(&b, T0 + 20000);
+    expect_now(&b, "");
+    report_site(&b, 1, T0 + 20000);
+    expect_now(&b, "{n:1}");
+    end(&b);
+}
+
+/* The sender 0 is a local client. */
+static void test_an_open_window_counts_for_all_sources_once_a_local_client_has_sent_its_key(void **state)
+{
+    static const uint64_t senders[][3] = { { 1, 1, 1 }, { 1, 2, 1 }, { 0, 1, 1 }, { 1, 1, 0 }, { 1, 2, 0 } };
+    struct bench          b;
+    int64_t               of_sites_ms[2];
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(senders); i++) {
+        bool has_local_sender = false;
+
+        begin(&b, "SELECT topic FROM x GROUP BY topic, TumblingWindow(second, 10)", MEMORY);
+        for (size_t k = 0; k < ARRAY_LEN(senders[i]); k++) {
+            b.site = senders[i][k];
+            has_local_sender |= b.site == 0;
+            add(&b, "a", "", T0);
+        }
+        tick_with_sites(&b, T0, SITE_AWAITED);
+        assert_int_equal(engine_earliest_timer_ms(b.engine, of_sites_ms), has_local_sender ? T0 + 10000 : INT64_MAX);
+        assert_true(has_local_sender || of_sites_ms[0] == T0 + 10000);
+        assert_int_equal(of_sites_ms[1], senders[i][1] == 2 ? T0 + 10000 : INT64_MAX);
+        end(&b);
+    }
+}
+
 /* Site 1 is offline. The key `both` has come from both sites, before a tick has named them. */
 static void test_a_key_waits_only_for_the_sites_that_send_it(void **state)
 {
@@ -694,6 +740,8 @@ int main(void)
         cmocka_unit_test(test_a_late_reading_can_be_adjusted),
         cmocka_unit_test(test_a_site_does_not_delay_a_local_key),
         cmocka_unit_test(test_a_key_waits_only_for_the_sites_that_send_it),
+        cmocka_unit_test(test_a_statement_without_keys_waits_for_a_sole_site_that_no_tick_has_named),
+        cmocka_unit_test(test_an_open_window_counts_for_all_sources_once_a_local_client_has_sent_its_key),
         cmocka_unit_test(test_only_the_own_keys_of_an_overdue_site_go_on_waiting_until_it_is_retired),
         cmocka_unit_test(test_a_backlog_of_hours_counts_in_its_own_windows),
         cmocka_unit_test(test_a_join_of_equal_topic_levels_does_not_wait_for_other_sites),
