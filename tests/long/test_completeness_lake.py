@@ -5,6 +5,7 @@ COMPLETENESS_SEEDS="2 3" chooses other sequences.
 """
 import os
 import random
+from datetime import datetime, timezone
 
 import pytest
 
@@ -21,7 +22,7 @@ from support.waiting import eventually
 PATIENCE = 180
 SEEDS = [int(seed) for seed in os.environ.get("COMPLETENESS_SEEDS", "1").split()]
 SOURCES = ("a", "b", "$direct")
-VIEWS = ("messages", "measurements", "events")
+VIEWS = ("messages", "measurements", "events", "readings", "vibration", "alarms")
 WINDOWS = ("TumblingWindow(second, 10)", "TumblingWindow(minute, 5)", "HoppingWindow(minute, 3, 1)", "SlidingWindow(minute, 2)")
 CLOCK_ERRORS_S = {"right": 0, "slow": -120, "yesterday": -86400, "unset": -14 * 365 * 86400}
 COLUMNS = {"kind": "string", "site": "string", "device": "string", "start_ms": "long", "n": "long", "total": "double", "is_marked": "boolean"}
@@ -55,15 +56,28 @@ class Run:
                     self.cloud.publish(site, {"state": "online"}, topic=f"{path}/state")
             self.cloud.skip(self.dice.randint(40, 200))
 
+    def produce_own_json(self):
+        """Three measurements and an alarm of each device, which also fill the tables of release 0.3.0."""
+        for device, error_s in CLOCK_ERRORS_S.items():
+            ts = self.cloud.now_ms() + error_s * 1000
+            payloads = {"tags": {"tags": [{"n": "count", "t": ts * 1000, "v": self.dice.randrange(100), "q": 0}] * 2},
+                        "vibration/x": {"ts": ts * 1000, "rms": 1.5, "peak": 2.5, "f1": 50.0},
+                        "alarm": {"ts": datetime.fromtimestamp(ts // 1000, timezone.utc).isoformat(), "id": 7, "severity": 500, "state": "active", "text": "hot"}}
+            for site in ("a", "b", "own"):
+                for name, payload in payloads.items():
+                    self.cloud.publish(site, payload, topic=f"hall/line/plc/{device}/{name}")
+
     def outage(self, restarts=False):
         self.produce()
         self.cloud.await_arrival("a")
         self.cloud.sites["a"].cut()
         self.produce()
         if restarts:
+            self.produce_own_json()
             self.cloud.restart()
             self.produce()
         self.cloud.skip(self.dice.randint(1, 4) * 3600)
+        assert self.settle(("b", "$direct")) == []
         self.produce()
         self.cloud.await_arrival("b")
         self.cloud.sites["a"].connect()
@@ -76,10 +90,11 @@ class Run:
         self.cloud.await_arrival("c")
         assert self.cloud.api.delete("/federation/sites/c").status < 300
 
-    def settle(self):
-        """Waits until the lake has everything, and returns the gaps."""
+    def settle(self, sources=SOURCES):
+        """Waits until the lake has everything of these sources, and returns the gaps."""
         def entries():
-            return [entry for row in self.cloud.rows().values() for entry in row["actions"] if entry["id"].startswith("azure_data_lake:")]
+            return [entry for site, row in self.cloud.rows().items() if site in sources
+                    for entry in row["actions"] if entry["id"].startswith("azure_data_lake:")]
 
         moment_ms = self.cloud.now_ms()
         eventually(lambda: min(entry.get("complete_until_ms", 0) for entry in entries()) > moment_ms, PATIENCE, pause=1)
@@ -92,7 +107,7 @@ def test_outages_change_no_window_and_a_repair_with_the_same_rules_changes_no_vi
         return azure.lake.readers.duckdb(f"SELECT * EXCLUDE (site) FROM read_parquet({files}, hive_partitioning = false) WHERE site = '{site}' ORDER BY ALL")
 
     def views():
-        return {view: azure.query(f"SELECT * FROM {view} ORDER BY ALL") for view in VIEWS}
+        return {view: azure.query(f"SELECT * FROM {view} ORDER BY ALL") for view in (*VIEWS, "unprocessed")}
 
     dice = random.Random(seed)
     with Azure() as services, services.inside():
@@ -113,7 +128,7 @@ def test_outages_change_no_window_and_a_repair_with_the_same_rules_changes_no_vi
             assert sum(row["n"] for row in windows_of("a") if row["kind"] == chosen[0]) == run.readings
 
             before = views()
-            assert sum(row["site"] != "c" for row in before["measurements"]) == 2 * len(SOURCES) * run.readings
+            assert sum(row["site"] != "c" for row in before["measurements"]) == len(SOURCES) * (2 * run.readings + 3 * len(CLOCK_ERRORS_S))
             for source in SOURCES:
                 for view in VIEWS:
                     ok(cloud.broker, "federation", "repair", source, f"azure_data_lake:{view}", "earliest")
@@ -123,3 +138,11 @@ def test_outages_change_no_window_and_a_repair_with_the_same_rules_changes_no_vi
                 repaired = azure.query(f"SELECT count(*) AS n FROM {view}_stored WHERE repair IS NOT NULL")
                 assert repaired == [{"n": sum(row["site"] != "c" for row in before[view])}]
             assert views() == before
+
+            # The nightly query names c if that has reported since midnight.
+            now_s = cloud.now_ms() // 1000
+            cloud.skip(60)
+            eventually(lambda: azure.incomplete_sites(now_s - 86400, now_s) in ([], ["c"]), PATIENCE, pause=5)
+            [entry] = (entry for entry in cloud.rows()["$direct"]["actions"] if entry["id"] == "azure_data_lake:measurements")
+            recorded = azure.query(f"SELECT DISTINCT site, epoch_ms(recorded_from) AS ms FROM completeness WHERE action = '{entry['id']}' AND ms IS NOT NULL")
+            assert recorded == [{"site": "$direct", "ms": entry["recorded_from_ms"]}]
