@@ -2,12 +2,13 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/text_file.h"
 #include "conf/settings/hocon/hocon_lex.h"
 #include "conf/settings/nanomq/reader.h"
 
 enum { LINES_MAX = 20000 };
 
-enum form { WORD, TEXT, SECONDS, KILOBYTES, THOUSANDTHS, LIST, PARAMS, OBJECT, ADDRESS, SQL };
+enum form { WORD, TEXT, SECONDS, KILOBYTES, THOUSANDTHS, LIST, PARAMS, OBJECT, ADDRESS, SQL, YES_OR_NO };
 
 /* The first row that matches counts. Each * stands for one name, and a final ** for the rest. Keys without a row stay. */
 /* clang-format off */
@@ -26,7 +27,7 @@ static const struct rename {
     { "msq_len",                                  "mqtt.max_mqueue_len",                          WORD },
     { "qos_duration",                             "mqtt.retry_interval",                          SECONDS },
     { "keepalive_backoff",                        "mqtt.keepalive_multiplier",                    THOUSANDTHS },
-    { "allow_anonymous",                          "auth.allow_anonymous",                         WORD },
+    { "allow_anonymous",                          "auth.allow_anonymous",                         YES_OR_NO },
     { "auth_enable",                              "switch.password",                              WORD },
     { "auth.http.enable",                         "auth.http_auth.enable",                        WORD },
     { "auth.http.*.params",                       "auth.http_auth.*.params",                      PARAMS },
@@ -144,6 +145,11 @@ static struct conf_value *value_of(struct reader *r, enum form form, struct view
 
     switch (form) {
     case WORD: return v;
+    case YES_OR_NO: /* NanoMQ takes any other value as false, and ignores an empty one */
+        if (text.len == 0)
+            return v;
+        text = text_is_word(text, "true") || text_is_word(text, "yes") ? VIEW("true") : VIEW("false");
+        return nanomq_word(r, text, file, line);
     case SECONDS: v->text = v->type == CONF_V_NUMBER ? reader_printf(r, "%ss", v->text) : v->text; break;
     case KILOBYTES: v->text = v->type == CONF_V_NUMBER ? reader_printf(r, "%sKB", v->text) : v->text; break;
     case THOUSANDTHS: return nanomq_word(r, view_of(reader_printf(r, "%.3f", strtod(v->text, NULL) / 1000)), file, line);
@@ -186,6 +192,28 @@ static bool is_hocon_line(struct view key, struct view value)
     return false;
 }
 
+/* NanoMQ has no comments after a value. But it reads a number only up to its last digit, and `false # off` is not `true`. */
+static struct view without_comment(struct reader *r, const char *key, struct view text, const char *file, uint32_t line)
+{
+    static const char *const free_texts[] = { "password", "login", "username", "clientid", "topic", "payload", "headers" };
+    size_t                   at = 1;
+    struct view              value;
+    bool                     is_ignored;
+
+    while (at + 1 < text.len && !(text.p[at] == '#' && isblank((unsigned char)text.p[at - 1])))
+        at++;
+    if (at + 1 >= text.len)
+        return text;
+    value = trimmed((struct view){ text.p, at });
+    is_ignored = view_eq(value, VIEW("false")) || nanomq_word(r, value, file, line)->type == CONF_V_NUMBER;
+    for (size_t i = 0; i < ARRAY_LEN(free_texts); i++)
+        is_ignored &= !strstr(key, free_texts[i]);
+    if (!is_ignored)
+        conf_report_add(r->report, CONF_WARNING, file, line, key,
+                        "includes the # and the text after it, as in NanoMQ; put a comment on a line of its own");
+    return is_ignored ? value : text;
+}
+
 static bool read_line(struct reader *r, struct view line, const char *file, uint32_t number)
 {
     bool               well_formed = view_find(line, '=') < line.len && !hocon_find_bad_text(line);
@@ -207,6 +235,8 @@ static bool read_line(struct reader *r, struct view line, const char *file, uint
         path = renamed(r, &renames[i], key);
         form = path ? renames[i].form : WORD;
     }
+    if (form != OBJECT)
+        line = without_comment(r, conf_arena_text(r->arena, key), trimmed(line), file, number);
     v = value_of(r, form, trimmed(line), file, number);
     if (v)
         put_value(r, r->in, path ? path : conf_arena_text(r->arena, key), v);

@@ -44,6 +44,12 @@ bool nanomq_read_file(struct reader *r, const char *path, const struct conf_valu
         why = st == ST_LIMIT ? "it is larger than 4 MiB" : strerror(errno);
     if (!why && memchr(buffer_view(&bytes).p, '\0', buffer_len(&bytes)))
         why = "it has NUL bytes; save it as UTF-8, not UTF-16";
+    if (!why && view_find(buffer_view(&bytes), '\n') == buffer_len(&bytes)) { /* its lines may end with CR alone */
+        for (size_t i = bytes.start; i < bytes.end; i++) {
+            if (bytes.data[i] == '\r')
+                bytes.data[i] = '\n';
+        }
+    }
     if (why)
         conf_report_add(r->report, CONF_ERROR, from ? from->file : path, from ? from->line : 0, NULL,
                         "cannot read %s: %s", path, why);

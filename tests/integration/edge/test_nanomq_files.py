@@ -116,6 +116,18 @@ acl.rule.1={"permit": "allow", "username": "plc", "topics": ["line/#"]}
 """
 
 
+def test_the_flat_form_has_nanomq_s_values_with_any_line_end_and_with_comments(tmp_path):
+    clean = FLAT + "msq_len=64\nqos_duration=7\n"
+    expected = check(tmp_path, clean, "convert").stdout
+    assert 'backend = "static"' in expected
+    for saved in (clean.replace("\n", "\r"), clean.replace("\n", "\r\n"), clean.replace("=64", "=64 # messages").replace("=7", "=7\t#s"),
+                  *(clean.replace("=false", "=" + word) for word in ("false # since the audit", "no", "False", "true # NanoMQ reads false"))):
+        assert check(tmp_path, saved, "convert").stdout == expected
+    assert 'backend = "static"' not in check(tmp_path, clean.replace("=false", "=Yes"), "convert").stdout
+    kept = check(tmp_path, clean.replace("p#ss word", "1234 #5"), "convert")
+    assert '"1234 #5"' in kept.stdout and "nanomq.conf:4 auth.1.password: includes the #" in kept.stderr
+
+
 def obeys_the_flat_file(b):
     with Client(b.port()) as stranger:
         assert stranger.connect("x", username="plc", password="other").code == 0x86
