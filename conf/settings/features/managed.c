@@ -200,6 +200,33 @@ struct conf_value *conf_managed_add(struct hocon *h, const struct conf_source *s
     return managed ? conf_value_merge(&h->arena, managed, without_implied(&h->arena, src, local, managed)) : local;
 }
 
+/* A name in a map may contain dots. */
+static bool section_has_guard(const struct conf_schema *section, const char *key, const char **end)
+{
+    size_t                 len = strcspn(key, ".");
+    const struct conf_row *row = conf_schema_find(section, (struct view){ key, len });
+
+    *end = key + len;
+    if (row && strstr(row->text, "Controls access."))
+        return true;
+    if (!row || !row->sub || !key[len])
+        return false;
+    if (row->kind == CONF_KIND_CHILD)
+        return section_has_guard(row->sub(), key + len + 1, end);
+    for (const char *dot = strchr(key + len + 1, '.'); dot; dot = strchr(dot + 1, '.')) {
+        if (section_has_guard(row->sub(), dot + 1, end))
+            return true;
+    }
+    return false;
+}
+
+size_t conf_guard_prefix(const char *key)
+{
+    const char *end;
+
+    return section_has_guard(conf_schema_root(), key, &end) ? (size_t)(end - key) : 0;
+}
+
 static void list_overridden(const struct conf_value *bundle, const struct conf_value *local, struct buffer *key,
                             json_t *list)
 {

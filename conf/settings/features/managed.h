@@ -30,6 +30,8 @@ bool conf_managed_uses_trial(void);
 MUST_USE struct conf_value *conf_managed_add(struct hocon *h, const struct conf_source *src, struct conf_value *local);
 /* The keys of the bundle for which a local setting has another value: [{ key, where }]. */
 json_t *conf_managed_overridden(const struct conf_source *src);
+/* A guard is a setting whose row says "Controls access." Returns the length of the guard's key that `key` begins with, or 0. */
+size_t conf_guard_prefix(const char *key);
 
 /* Whether this file of the folder can be parsed. */
 bool conf_managed_file_is_intact(const char *data_dir, const char *name);
