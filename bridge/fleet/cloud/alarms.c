@@ -139,16 +139,14 @@ static bool runs_without_rollout(const struct fleet_snapshot *s, const struct fl
     return is_in_force;
 }
 
-/* The bundle is not offered, because its rollout may have been deleted for a fault. */
+/* A deletion stops the rollout for the sites that have joined before it. */
 static void add_new_sites_without_bundle(json_t *now, const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     char name[FED_NAME_MAX + 32];
 
     for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
-        uint64_t joined_ms = max_u64(fed_peer_report(site->peer).first_connected_ms,
-                                     fleet_number(json_object_get(site->record, "labelled_ms"), r->release.label));
-
-        if (!site->progress || joined_ms <= fleet_number(r->row, "created_ms") || !fleet_rollout_includes(r, site) ||
+        if (!site->progress || fleet_rollout_joined_ms(r, site) <= fleet_number(r->row, "created_ms") ||
+            !fleet_rollout_includes(r, site) || fleet_rollout_is_inherited(s, r, site) ||
             fleet_layers_find(site->layers, fleet_release_target(&r->release).text))
             continue;
         (void)snprintf(name, sizeof(name), "federation_bundle_missing/%s", site->peer->name);

@@ -57,7 +57,7 @@ static bool are_all_proven(const struct fleet_snapshot *s, const struct fleet_si
     bool                        are_proven = count > 0;
 
     for (size_t i = 0; i < count; i++)
-        are_proven &= fleet_flag(offered[i]->row, "proven");
+        are_proven &= fleet_flag(offered[i]->row, "proven") || fleet_rollout_is_inherited(s, offered[i], site);
     return are_proven;
 }
 

@@ -44,8 +44,11 @@ static bool is_deleted(const json_t *row)
 
 static bool mark_deleted(UNUSED void *arg, json_t *row)
 {
-    return !is_deleted(row) && json_object_update_new(row, json_pack("{s:b, s:b, s:b, s:b, s:s}", "deleted", true, "ended", true,
-                                                                     "planned", false, "reverted", false, "halted_by", "")) == 0;
+    if (json_object_size(row) == 0 || json_object_get(row, "deleted_ms"))
+        return false;
+    fleet_set_number(row, "deleted_ms", fleet_flag(row, "reverted") ? 0 : clock_unix_ms());
+    return json_object_update_new(row, json_pack("{s:b, s:b, s:b, s:b, s:s}", "deleted", true, "ended", true,
+                                                 "planned", false, "reverted", false, "halted_by", "")) == 0;
 }
 
 static enum status delete_rollout(const struct fleet_snapshot *s, const struct fleet_rollout *r)
@@ -77,8 +80,9 @@ void fleet_rollouts_advance(const struct fleet_snapshot *s)
     for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count; r++) {
         struct step step = { s, r, fleet_rollout_advance };
         json_t     *copy = json_deep_copy(r->row);
+        bool        is_deleted_by_0_5 = fleet_flag(r->row, "deleted") && !json_object_get(r->row, "deleted_ms");
 
-        if (fleet_rollout_is_obsolete(s, r))
+        if (fleet_rollout_is_obsolete(s, r) || (is_deleted_by_0_5 && fleet_installed_is_recorded()))
             (void)delete_rollout(s, r);
         else if (take_step(&step, copy))
             (void)!fleet_row_change(ROW_ROLLOUT, row_name_of(id_of(r)).text, take_step, &step);

@@ -265,13 +265,46 @@ static bool is_due_to_new_site(const struct fleet_snapshot *s, const struct flee
     return fed_peer_report(site->peer).first_connected_ms > fleet_number(r->row, "created_ms");
 }
 
+static size_t count_sites_running(const struct fleet_snapshot *s, const struct fleet_rollout *r)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < s->site_count; i++)
+        count += fleet_rollout_is_in_force(r, &s->sites[i]);
+    return count;
+}
+
+uint64_t fleet_rollout_joined_ms(const struct fleet_rollout *r, const struct fleet_site *site)
+{
+    return max_u64(fed_peer_report(site->peer).first_connected_ms,
+                   fleet_number(json_object_get(site->record, "labelled_ms"), r->release.label));
+}
+
+bool fleet_rollout_is_inherited(const struct fleet_snapshot *s, const struct fleet_rollout *r,
+                                const struct fleet_site *site)
+{
+    uint64_t deleted_ms = fleet_number(r->row, "deleted_ms");
+    size_t   count;
+
+    if (deleted_ms == 0 || layer_of(r, site) || fleet_rollout_joined_ms(r, site) < deleted_ms ||
+        is_settled(fleet_rollout_stage(r, site)))
+        return false;
+    count = count_sites_running(s, r);
+    for (const struct fleet_rollout *other = s->rollouts; other < s->rollouts + s->rollout_count; other++) {
+        if (fleet_releases_compete(&r->release, &other->release) && !is_set(other, "reverted") &&
+            count_sites_running(s, other) > count)
+            return false;
+    }
+    return count > 0;
+}
+
 static bool is_offered(const struct fleet_snapshot *s, const struct fleet_rollout *r, const struct fleet_site *site)
 {
     const char *stage;
 
     if (!site->progress || !fleet_rollout_includes(r, site))
         return false;
-    if (is_due_to_spare(r, site))
+    if (is_due_to_spare(r, site) || fleet_rollout_is_inherited(s, r, site))
         return true;
     if (!fleet_rollout_is_running(r))
         return false;
@@ -362,7 +395,6 @@ bool fleet_rollout_is_needed_by_spares(const struct fleet_snapshot *s, const str
 bool fleet_rollout_is_obsolete(const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     size_t successors = 0;
-    bool   is_in_force = false;
 
     if (is_set(r, "deleted"))
         return !fleet_rollout_is_needed_by_spares(s, r);
@@ -370,9 +402,7 @@ bool fleet_rollout_is_obsolete(const struct fleet_snapshot *s, const struct flee
         successors += fleet_releases_compete(&r->release, &newer->release) && is_released(newer);
     if (successors == 0 || r->release.kind == FLEET_UPDATE || *json_text_at(r->row, "halted_by"))
         return successors > 0;
-    for (size_t i = 0; i < s->site_count; i++)
-        is_in_force |= fleet_rollout_is_in_force(r, &s->sites[i]);
-    return !is_in_force && (successors > 1 || !is_set(r, "proven") || !fleet_rollout_is_running(r));
+    return count_sites_running(s, r) == 0 && (successors > 1 || !is_set(r, "proven") || !fleet_rollout_is_running(r));
 }
 
 /* ---- waves ---- */

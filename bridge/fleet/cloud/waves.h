@@ -14,6 +14,7 @@
  *   planned       it is stored for a preview, and has not started
  *   ended         it was for one site, which has failed and has taken something else since
  *   deleted       it has `ended` too, and operators no longer see it; it stays while a spare would need its bundle
+ *   deleted_ms    sites that join from then on can inherit its bundle; 0 if it was reverted
  *   watched       { site: { devices, since_ms } }: the devices that a gateway without findings had before its wave
  *   finished      the sites that ran this update when it was finished; they are to raise the format of their stores
  *   reverted, opens       the sites that have it are to return to what they had before, with this consent
@@ -37,6 +38,11 @@ const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct flee
 /* Whether the bundle is in force at the site with a finding (gateway/findings.h) that it can have caused. Writes the first. */
 bool fleet_rollout_is_unproven(const struct fleet_rollout *r, const struct fleet_site *site, bool with_devices,
                                char reason[static FLEET_REASON_SIZE]);
+/* When the site first connected, or got the rollout's label. */
+uint64_t fleet_rollout_joined_ms(const struct fleet_rollout *r, const struct fleet_site *site);
+/* Whether the site has joined since the rollout was deleted, and lacks its bundle, which is the most used one for its target. */
+bool fleet_rollout_is_inherited(const struct fleet_snapshot *s, const struct fleet_rollout *r,
+                                const struct fleet_site *site);
 /* The releases of this kind that the site is to have and lacks: the newest of each target. Returns their number. */
 size_t fleet_rollouts_offered(const struct fleet_snapshot *s, const struct fleet_site *site, enum fleet_kind kind,
                               const struct fleet_rollout *out[static FLEET_OFFERS_MAX]);

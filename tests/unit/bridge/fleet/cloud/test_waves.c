@@ -214,6 +214,35 @@ static void test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_t
     }
 }
 
+static void test_a_new_site_inherits_a_deleted_bundle_unless_more_sites_run_another(void **state)
+{
+    static const struct {
+        const char *running; /* the version at each other site */
+        uint64_t    deleted_ms;
+        const char *offered;
+    } cases[] = { { "122", 50, "2" }, { "112", 50, "1" }, { "222", 51, "1" }, { "222", 0, "1" }, { "333", 50, "1" } };
+
+    (void)state;
+    basel.report.first_connected_ms = 50;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fleet_site    sites[4] = { { .peer = &basel, .progress = json_of(NEW("{}")) } };
+        struct fleet_rollout rollouts[] = { { json_of(OPEN), { .version = "1", .digest = { "1" } } },
+                                            { json_of("{'ended': true}"), { .version = "2", .digest = { "2" } } } };
+        const struct fleet_rollout *offered[FLEET_OFFERS_MAX];
+
+        fleet_set_number(rollouts[1].row, "deleted_ms", cases[i].deleted_ms);
+        for (size_t k = 1; k < 4; k++)
+            sites[k].layers = json_pack("[{s:s, s:s#}]", "target", "all", "version", &cases[i].running[k - 1], 1);
+        assert_int_equal(fleet_rollouts_offered(&(struct fleet_snapshot){ sites, 4, rollouts, 2 }, sites, FLEET_BUNDLE, offered), 1);
+        assert_string_equal(offered[0]->release.version, cases[i].offered);
+        for (size_t k = 1; k < 4; k++)
+            json_decref(sites[k].layers);
+        json_decref(sites[0].progress);
+        json_decref(rollouts[0].row);
+        json_decref(rollouts[1].row);
+    }
+}
+
 #define AUTHORITY(current, more) "{'current': {'certificate': '" current "'}" more "}"
 
 static void test_the_later_decision_wins_between_a_primary_and_its_standby(void **state)
@@ -254,6 +283,7 @@ int main(void)
         cmocka_unit_test(test_resume_does_not_pass_over_a_site_that_is_trying_the_bundle),
         cmocka_unit_test(test_a_wave_goes_on_only_if_one_of_its_sites_has_no_finding),
         cmocka_unit_test(test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_tried),
+        cmocka_unit_test(test_a_new_site_inherits_a_deleted_bundle_unless_more_sites_run_another),
         cmocka_unit_test(test_the_later_decision_wins_between_a_primary_and_its_standby),
     };
 
