@@ -31,6 +31,7 @@ struct fleet_host {
     void (*run_command)(struct view words, struct buffer *text, int *exit_code);
     void (*audit)(struct broker *b, const struct fleet_audit *entry);
     json_t *(*devices)(void);
+    /* { ID: its metrics, their sums `errors` and `successes`, and the `reason` and `last_at` of its latest failure } */
     json_t *(*rule_metrics)(void);
 };
 

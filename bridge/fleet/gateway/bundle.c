@@ -184,8 +184,8 @@ static bool keeps_guards(const struct step *step, const struct conf *candidate, 
     struct fleet_installer *i = step->installer;
     const json_t           *restores = json_object_get(i->change, "restores");
     json_t *in_force = NULL, *state = fleet_stack_read(fed.broker->data_dir, &in_force);
-    json_t *after = fleet_guards_of(candidate, fleet_bundles_have_sources(step->settings), NULL);
-    json_t *before = fleet_guards_of(fed.broker->conf, fleet_flag(i->state, "has_sources"), NULL);
+    json_t *after = fleet_guards_of(candidate, fleet_bundles_have_sources(step->settings));
+    json_t *before = fleet_guards_of(fed.broker->conf, fleet_flag(i->state, "has_sources"));
     bool    are_kept = restores || fleet_guards_are_kept(before, after, i->opens, may_listen(step), i->reason);
 
     if (restores)
@@ -267,49 +267,27 @@ static bool prepare(struct fleet_installer *i, const struct fleet_situation *s)
 
 /* ---- the trial ---- */
 
-struct candidate {
-    struct conf       *conf;
-    struct acl_policy *rules;
-};
-
-static void load_trial_file(void *arg)
+static void load_candidate(void *arg)
 {
-    struct candidate  *candidate = arg;
-    struct conf_report report;
+    struct fleet_change *change = arg;
+    struct conf_report   report;
 
     conf_report_init(&report);
     conf_managed_use_trial(true);
-    if (conf_load(&fed.broker->source, &candidate->conf, &report) == ST_OK)
-        candidate->rules = auth_dry_rules_new(candidate->conf);
+    if (conf_load(&fed.broker->source, &change->after, &report) == ST_OK)
+        change->rules = auth_dry_rules_new(change->after);
     conf_managed_use_trial(false);
     conf_report_fini(&report);
 }
 
-/* The check may be hours old, if the trial has waited for the maintenance window. */
-static bool load_candidate(struct fleet_installer *i, struct conf **conf, struct acl_policy **rules)
-{
-    struct candidate candidate = { NULL, NULL };
-
-    if (!fleet_host()->on_main(load_trial_file, &candidate) || !candidate.conf)
-        return fleet_fail(i->reason, "the settings cannot be loaded with it");
-    *conf = candidate.conf;
-    *rules = candidate.rules;
-    return true;
-}
-
 static void plan_trial(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    json_t     *rules = json_object_get(json_object_get(i->attempt, "watch_list"), "edited_rules"), *rule;
-    const char *id;
+    json_t *watch_list = json_object_get(i->attempt, "watch_list");
 
-    /* A new site must not go without the fleet's passwords because a rule does not fit its messages. */
-    if (fleet_spare_awaits_bundles(i->state) && fleet_flag(json_object_get(s->desired, "consent"), "proven")) {
-        json_object_foreach(rules, id, rule) {
-            (void)json_object_set_new(rule, "may_fail", json_true());
-        }
-    }
-    (void)json_object_set(json_object_get(i->attempt, "watch_list"), "is_reported",
-                          json_object_get(s->desired, "takes_findings"));
+    if (fleet_spare_awaits_bundles(i->state))
+        (void)json_object_set(watch_list, "is_proven",
+                              json_object_get(json_object_get(s->desired, "consent"), "proven"));
+    (void)json_object_set(watch_list, "is_reported", json_object_get(s->desired, "takes_findings"));
     (void)json_object_set_new(i->attempt, "links", fed_policies_save());
 }
 

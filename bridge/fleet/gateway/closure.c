@@ -15,19 +15,26 @@
 
 static atomic_bool is_closed;
 
-bool fleet_closure_store(const char *data_dir, const char *site, const char *cause, json_t *guards)
+/* The words in `closed` are those that release 0.5.0 reads and writes. */
+bool fleet_closure_store(const char *data_dir, const char *site, const json_t *predecessor)
 {
     json_t *settings = NULL, *state = fleet_stack_read(data_dir, &settings);
+    json_t *layers = json_object_get(predecessor, "layers"), *guards = json_object_get(predecessor, "guards");
     bool    is_stored;
 
     settings = settings ? settings : json_object();
     fleet_set_text(state, "site", site);
-    fleet_set_text(state, "closed", cause);
-    (void)json_object_set(state, "guards", guards);
+    fleet_set_text(state, "closed", predecessor && !layers ? "answer" : "bundles");
+    (void)json_object_set_new(state, "predecessor", json_pack("{s:O*, s:O*}", "layers", layers, "guards", guards));
     is_stored = fleet_stack_write(data_dir, CONF_BUNDLE_FILE, state, settings);
     json_decref(settings);
     json_decref(state);
     return is_stored;
+}
+
+bool fleet_closure_awaits_offers(const json_t *state)
+{
+    return fleet_text_is(state, "closed", "answer");
 }
 
 bool fleet_is_closed(void)
@@ -71,17 +78,19 @@ static void close_gateway(void)
         worker_call(fed.broker->workers[i], disconnect_clients, NULL);
 }
 
-/* This needs no link. If a guard is missing, the installer finds that too, and tells the cloud. */
-static bool open_if_guards_are_kept(const struct conf *conf)
+/* The rule. It needs no link. If a guard is missing, the installer finds that too, and tells the cloud. */
+static bool open_if_equipped(const struct conf *conf, bool has_no_offers)
 {
     const char *dir = fed.broker->data_dir;
     json_t     *bundles = NULL, *state = fleet_stack_read(dir, &bundles);
     json_t     *overridden = conf_managed_overridden(&fed.broker->source);
     char        reason[FLEET_REASON_SIZE];
-    bool        is_open = fleet_spare_keeps_guards(state, conf, bundles, overridden, "", reason);
+    json_t     *predecessor = json_object_get(state, "predecessor"), *recorded = json_object_get(predecessor, "layers");
+    bool        has_bundles = recorded ? !fleet_spare_is_behind(state, recorded) : has_no_offers;
+    bool        is_open = has_bundles && fleet_spare_keeps_guards(predecessor, conf, bundles, overridden, "", reason);
 
     (void)json_object_del(state, "closed");
-    (void)json_object_del(state, "guards");
+    (void)json_object_del(state, "predecessor");
     if (is_open && json_array_size(json_object_get(state, "layers")) == 0)
         fleet_remove_file(dir, CONF_BUNDLE_FILE);
     else if (is_open)
@@ -96,13 +105,18 @@ static bool open_if_guards_are_kept(const struct conf *conf)
 void fleet_closure_follow_file(const struct conf *conf, bool is_managed)
 {
     json_t *state = is_managed ? fleet_read_first_line(fed.broker->data_dir, CONF_BUNDLE_FILE) : NULL;
-    bool    may_open = fleet_text_is(state, "closed", FLEET_CLOSED_FOR_GUARDS) && !conf_managed_uses_trial();
 
-    if (json_object_get(state, "closed") && !(may_open && open_if_guards_are_kept(conf)))
+    if (json_object_get(state, "closed") && (conf_managed_uses_trial() || !open_if_equipped(conf, false)))
         close_gateway();
     else
         fleet_closure_end();
     json_decref(state);
+}
+
+void fleet_closure_without_offers(UNUSED void *unused)
+{
+    if (open_if_equipped(fed.broker->conf, true))
+        fleet_closure_end();
 }
 
 void fleet_closure_end(void)

@@ -1,9 +1,9 @@
 #pragma once
 /*
- * closure.h - a gateway admits no MQTT client while it lacks the bundles or the guards of its predecessor.
+ * closure.h - a gateway that replaces another admits no MQTT client until it runs that one's bundles and keeps its guards.
  *
- * The field `closed` of the state in bundle.conf (stack.h) says so. The commit of the bundles therefore ends it with the same
- * rename, and a restart or a backup keeps it.
+ * The state in bundle.conf (stack.h) has `closed` meanwhile, and what is known of the `predecessor`: { layers?, guards? }.
+ * A restart or a backup keeps both. The trial of the bundles compares the guards, and its commit removes both with the same rename.
  *
  * Threads    as each function says.
  */
@@ -11,16 +11,16 @@
 
 struct conf;
 
-/* The values of `closed`. */
-#define FLEET_CLOSED_FOR_BUNDLES "bundles" /* the site has bundles */
-#define FLEET_CLOSED_FOR_GUARDS  "guards"  /* it has the bundles, and opens once its settings keep the state's `guards` */
-#define FLEET_CLOSED_FOR_ANSWER  "answer"  /* an older cloud has not said whether it has */
-
-/* Sets `closed` in bundle.conf, and keeps the file's settings. `guards` may be NULL. Thread: main, without a running broker in this process. */
-MUST_USE bool fleet_closure_store(const char *data_dir, const char *site, const char *cause, json_t *guards);
+/* Keeps the settings of bundle.conf. `predecessor` is NULL if the gateway has lost its own bundles.
+ * Thread: main, without a running broker in this process. */
+MUST_USE bool fleet_closure_store(const char *data_dir, const char *site, const json_t *predecessor);
+/* Whether the cloud has not said if the site has bundles. Thread: any. */
+bool fleet_closure_awaits_offers(const json_t *state);
+/* Applies the rule once such a cloud has offered none. Thread: main. */
+void fleet_closure_without_offers(void *unused);
 /* Closes or opens the gateway as bundle.conf says. Closing disconnects its clients. Thread: main. */
 void fleet_closure_follow_file(const struct conf *conf, bool is_managed);
-/* The bundles are in force, or the site has none. Thread: any. */
+/* The bundles are committed. Thread: any. */
 void fleet_closure_end(void);
 /* Thread: any. */
 bool fleet_is_closed(void);

@@ -15,9 +15,9 @@ static json_t *changed_devices(const json_t *attempt)
     return json_object_get(json_object_get(attempt, "watch_list"), "changed_devices");
 }
 
-static json_t *edited_rules(const json_t *attempt)
+static json_t *watched_rules(const json_t *attempt)
 {
-    return json_object_get(json_object_get(attempt, "watch_list"), "edited_rules");
+    return json_object_get(json_object_get(attempt, "watch_list"), "rules");
 }
 
 static json_t *kept_subjects(const json_t *attempt, const char *kind)
@@ -64,8 +64,8 @@ bool fleet_findings_are_pending(const struct fleet_installer *i)
         is_pending |= fleet_text_is(device, "state", "connecting");
     }
     json_decref(failing);
-    json_object_foreach(edited_rules(i->attempt), name, rule) {
-        if (fleet_edited_rule_only_fails(rule))
+    json_object_foreach(watched_rules(i->attempt), name, rule) {
+        if (fleet_flag(rule, "only_fails"))
             return elapsed_ms < fleet_number(i->attempt, "period_ms");
     }
     return is_pending && elapsed_ms < fleet_trial_settle_ms(fleet_number(i->attempt, "period_ms"));
@@ -81,32 +81,69 @@ static const char *version_of_rule(const json_t *layers, const char *id)
     return "";
 }
 
+/* Keeps only the first error, because the cloud stores each change of a finding. */
+static void update_rule(json_t *rule, const json_t *metrics)
+{
+    if (fleet_rule_has_result(rule, observed_since_ms))
+        (void)json_object_del(rule, "is_silent");
+    if (!fleet_flag(rule, "is_edited") || fleet_rule_count(rule, metrics, "errors") == 0)
+        return;
+    if (!*json_text_at(rule, "error"))
+        fleet_set_text(rule, "error", json_text_at(metrics, "reason"));
+    fleet_set_number(rule, "quiet_since_ms", clock_unix_ms());
+    fleet_set_number(json_object_get(rule, "base"), "errors", fleet_number(metrics, "errors"));
+    fleet_set_number(json_object_get(rule, "base"), "successes", fleet_number(metrics, "successes"));
+}
+
+/* True: a rule is forgotten, or is no longer silent. */
+static bool update_rules(json_t *rules, uint64_t trial_period_ms)
+{
+    json_t     *all_metrics = json_object_size(rules) > 0 ? fleet_host()->rule_metrics() : NULL, *rule;
+    bool        has_changed = false;
+    const char *id;
+    void       *next;
+
+    json_object_foreach_safe(rules, next, id, rule)
+    {
+        const json_t *metrics = json_object_get(all_metrics, id);
+        bool          was_silent = fleet_flag(rule, "is_silent"), works;
+
+        update_rule(rule, metrics);
+        has_changed |= was_silent != fleet_flag(rule, "is_silent");
+        works = fleet_rule_count(rule, metrics, "successes") > 0 && !fleet_flag(rule, "is_silent");
+        if (!metrics || (works && clock_unix_ms() >= fleet_number(rule, "quiet_since_ms") + trial_period_ms))
+            has_changed |= json_object_del(rules, id) == 0;
+    }
+    json_decref(all_metrics);
+    return has_changed;
+}
+
 void fleet_findings_commit(json_t *attempt, const json_t *layers)
 {
-    json_t     *devices = json_object(), *rules = json_object(), *edited = json_object(), *rule;
+    json_t     *devices = json_object(), *rules = json_object(), *rule;
     const char *id;
 
     (void)json_object_update(devices, kept_subjects(attempt, "devices"));
     (void)json_object_update(devices, changed_devices(attempt));
-    (void)json_object_update(edited, kept_subjects(attempt, "edited_rules"));
-    (void)json_object_update(edited, edited_rules(attempt));
     json_object_foreach(kept_subjects(attempt, "rules"), id, rule) {
-        if (*json_text_at(rule, "version") && fleet_text_is(rule, "version", version_of_rule(layers, id)))
-            (void)json_object_set(rules, id, rule);
+        if (!*json_text_at(rule, "version") || !fleet_text_is(rule, "version", version_of_rule(layers, id)))
+            (void)json_object_del(rule, "is_silent");
+        (void)json_object_set(rules, id, rule);
     }
-    json_object_foreach(json_object_get(json_object_get(attempt, "watch_list"), "rules"), id, rule) {
+    json_object_foreach(watched_rules(attempt), id, rule) {
         fleet_set_text(rule, "version", version_of_rule(layers, id));
-        if (fleet_flag(rule, "is_silent"))
+        fleet_set_number(rule, "quiet_since_ms", clock_unix_ms());
+        if (fleet_flag(rule, "is_edited") || fleet_flag(rule, "is_silent"))
             (void)json_object_set(rules, id, rule);
     }
-    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o, s:o}", "devices", devices, "rules", rules, "edited_rules", edited));
+    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o}", "devices", devices, "rules", rules));
     observed_since_ms = clock_monotonic_ms();
+    (void)update_rules(rules, fleet_number(attempt, "period_ms"));
 }
 
 bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms)
 {
-    json_t     *devices = kept_subjects(attempt, "devices"), *rules = kept_subjects(attempt, "rules");
-    json_t     *failing = failing_devices(devices), *edited = kept_subjects(attempt, "edited_rules"), *subject;
+    json_t     *devices = kept_subjects(attempt, "devices"), *failing = failing_devices(devices), *subject;
     bool        has_changed = false;
     const char *name;
     void       *next;
@@ -118,20 +155,8 @@ bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms)
         if (!json_object_get(failing, name) && clock_monotonic_ms() - observed_since_ms >= trial_period_ms)
             has_changed |= json_object_del(devices, name) == 0;
     }
-    json_object_foreach_safe(rules, next, name, subject)
-    {
-        if (fleet_rule_has_result(subject, observed_since_ms))
-            has_changed |= json_object_del(rules, name) == 0;
-    }
-    fleet_edited_rules_update(edited);
-    json_object_foreach_safe(edited, next, name, subject)
-    {
-        if (fleet_flag(subject, "works") &&
-            clock_unix_ms() >= fleet_number(subject, "quiet_since_ms") + trial_period_ms)
-            has_changed |= json_object_del(edited, name) == 0;
-    }
     json_decref(failing);
-    return has_changed;
+    return update_rules(kept_subjects(attempt, "rules"), trial_period_ms) || has_changed;
 }
 
 /* A layer that has only files may replace those which another layer names. */
@@ -174,14 +199,13 @@ json_t *fleet_findings_list(const struct fleet_installer *i, const json_t *overr
         fleet_finding_add(list, "device", name, describe_failure(subject), target_of_key(layers, "devices", name));
     }
     json_object_foreach(kept_subjects(i->attempt, "rules"), name, subject) {
-        fleet_finding_add(list, "rule", name,
-                          json_sprintf("no longer publishes %s", fleet_item(json_object_get(subject, "results"), 0)),
-                          target_of_key(layers, "rule_engine.rules", name));
-    }
-    json_object_foreach(kept_subjects(i->attempt, "edited_rules"), name, subject) {
-        if (*json_text_at(subject, "error"))
-            fleet_finding_add(list, "rule", name, json_sprintf("has failed: %s", json_text_at(subject, "error")),
-                              target_of_key(layers, "rule_engine.rules", name));
+        const char *target = target_of_key(layers, "rule_engine.rules", name), *error = json_text_at(subject, "error");
+        const char *result = fleet_item(json_object_get(subject, "results"), 0);
+
+        if (fleet_flag(subject, "is_silent"))
+            fleet_finding_add(list, "rule", name, json_sprintf("no longer publishes %s", result), target);
+        if (*error)
+            fleet_finding_add(list, "rule", name, json_sprintf("has failed: %s", error), target);
     }
     json_array_foreach(overridden, k, subject) {
         fleet_finding_add_overridden(list, subject, target_of_key(layers, "", json_text_at(subject, "key")));

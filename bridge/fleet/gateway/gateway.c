@@ -2,6 +2,7 @@
 #include "bridge/fleet/gateway/gateway.h"
 
 #include "bridge/fleet/cloud/site_health.h"
+#include "bridge/fleet/gateway/access_digests.h"
 #include "bridge/fleet/gateway/closure.h"
 #include "bridge/fleet/gateway/cloud_time.h"
 #include "bridge/fleet/gateway/commands.h"
@@ -32,7 +33,7 @@ static struct {
     uint64_t                 connected_ms;
     json_t                  *desired, *health, *progress; /* the latest of this connection */
     json_t                  *authorities;                 /* that are stored */
-    json_t                  *overridden;
+    json_t                  *overridden, *access_digests; /* as of the last reload */
     uint64_t                 health_ms, authorities_due_ms;
     unsigned                 alarms_version;
 } gateway;
@@ -103,7 +104,7 @@ static json_t *describe_progress(const struct conf *conf)
     json_t *progress;
 
     (void)json_object_set(json_object_get(said, "bundle"), "overridden", gateway.overridden);
-    fleet_installers_add_installed(said, conf, gateway.overridden);
+    fleet_installers_add_installed(said, conf, gateway.overridden, gateway.access_digests);
     progress = fleet_progress_clean(said);
     json_decref(said);
     return progress;
@@ -168,8 +169,11 @@ static void find_overridden(void *arg)
 
 static void follow_reload(void)
 {
-    const char *dir = fed.broker->data_dir;
+    const char  *dir = fed.broker->data_dir;
+    struct conf *conf = broker_conf(fed.broker);
 
+    replace_json(&gateway.access_digests, fleet_access_digests(conf));
+    conf_unref(conf);
     fleet_installers_reconsider();
     replace_json(&gateway.overridden, NULL);
     if (fleet_has_file(dir, CONF_BUNDLE_FILE) || fleet_has_file(dir, CONF_TRIAL_FILE))
@@ -275,6 +279,7 @@ static void on_close(void)
     fleet_warnings_save();
     fleet_installers_close();
     replace_json(&gateway.authorities, NULL);
+    replace_json(&gateway.access_digests, NULL);
     replace_json(&gateway.overridden, NULL);
 }
 

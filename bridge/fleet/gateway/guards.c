@@ -3,7 +3,7 @@
 
 #include "bridge/fleet/layers.h"
 #include "bridge/fleet/release.h"
-#include "broker/lib/expr/json_text.h"
+#include "conf/settings/features/managed.h"
 
 /* 0: none. 1: only a static authenticator without a list, which accepts any password. 2: a real one. */
 static int authentication_of(const struct conf *conf, const struct conf_listener *l)
@@ -33,36 +33,13 @@ bool fleet_bundles_have_sources(const json_t *bundles)
     return json_array_size(json_object_get(json_object_get(bundles, "authorization"), "sources")) > 0;
 }
 
-bool fleet_is_guard_key(const char *key)
-{
-    static const char *const roots[] = { "authentication", "authorization.sources", "authorization.roles", "authorization.no_match" };
-    static const char *const of_listeners[] = { ".authentication", ".enable_authn", ".access_rules", ".ssl_options.verify",
-                                                ".ssl_options.fail_if_no_peer_cert", ".ssl_options.cacertfile" };
-    bool is_guard = false;
-
-    for (size_t i = 0; i < ARRAY_LEN(roots); i++)
-        is_guard |= view_starts_with(view_of(key), view_of(roots[i])) && key[strlen(roots[i])] != '_';
-    for (size_t i = 0; i < ARRAY_LEN(of_listeners); i++)
-        is_guard |= view_starts_with(view_of(key), VIEW("listeners.")) && strstr(key, of_listeners[i]);
-    return is_guard;
-}
-
-static bool overrides_guard(const json_t *overridden)
-{
-    for (size_t i = 0; i < json_array_size(overridden); i++) {
-        if (fleet_is_guard_key(json_text_at(json_array_get(overridden, i), "key")))
-            return true;
-    }
-    return false;
-}
-
 bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after, const char *opens,
                               char reason[static FLEET_REASON_SIZE])
 {
     for (size_t i = 0; i < json_array_size(overridden) && !fleet_consent_names(opens, "overridden"); i++) {
         const char *key = json_text_at(json_array_get(overridden, i), "key");
 
-        if (fleet_is_guard_key(key) && !json_equal(fleet_setting_at(before, key), fleet_setting_at(after, key)))
+        if (conf_guard_prefix(key) > 0 && !json_equal(fleet_setting_at(before, key), fleet_setting_at(after, key)))
             return fleet_fail(reason,
                               "its `%.80s` has no effect until that setting is removed from %.160s; if that is meant, "
                               "allow it with --opens overridden",
@@ -71,7 +48,7 @@ bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, co
     return true;
 }
 
-json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources, const json_t *overridden)
+json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources)
 {
     json_t *listeners = json_object();
     int     sources = 0;
@@ -84,9 +61,9 @@ json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources, const 
     }
     for (size_t i = 0; i < conf->authorization.sources_count; i++)
         sources += conf->authorization.sources[i].enable;
-    return json_pack("{s:o, s:i, s:i, s:i, s:b}", "listeners", listeners, "denies_unmatched",
+    return json_pack("{s:o, s:i, s:i, s:i}", "listeners", listeners, "denies_unmatched",
                      conf->authorization.no_match == CONF_NO_MATCH_DENY, "sources", sources, "bundle_sources",
-                     has_bundle_sources, "overridden", overrides_guard(overridden));
+                     has_bundle_sources);
 }
 
 bool fleet_has_consent(const char *opens, const char *word, const char *what, const char *subject,

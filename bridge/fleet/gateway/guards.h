@@ -2,7 +2,7 @@
 /*
  * guards.h - what keeps strangers out of a gateway. A change that opens a listener or removes a guard needs consent.
  *
- *   { listeners: { "tcp:default": { bind, authentication, verify_peer } }, denies_unmatched, sources, bundle_sources, overridden }
+ *   { listeners: { "tcp:default": { bind, authentication, verify_peer } }, denies_unmatched, sources, bundle_sources }
  *
  * Threads    any.
  */
@@ -11,11 +11,9 @@
 
 /* Whether the merged settings of the bundles have a source of access rules. */
 bool fleet_bundles_have_sources(const json_t *bundles);
-/* `overridden` is from conf_managed_overridden(), or NULL. The caller owns the result. */
-json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources, const json_t *overridden);
-/* Whether the setting has passwords, access rules or the verification of clients. */
-bool fleet_is_guard_key(const char *key);
-/* False if the gateway's own file overrides a guard that differs between the merged settings `before` and `after`. */
+/* The caller owns the result. */
+json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources);
+/* False if `overridden`, from conf_managed_overridden(), has a guard that differs between the merged settings `before` and `after`. */
 MUST_USE bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after,
                                        const char *opens, char reason[static FLEET_REASON_SIZE]);
 /* `opens` has the consent: TYPE:NAME, authentication, authorization, verify_peer. `may_listen`: a listener needs none. */

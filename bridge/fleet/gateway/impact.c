@@ -1,8 +1,6 @@
 /* impact.c - see impact.h. */
 #include "bridge/fleet/gateway/impact.h"
 
-#include <semaphore.h>
-
 #include "bridge/fleet/gateway/kept_password.h"
 #include "bridge/fleet/gateway/survey.h"
 #include "bridge/fleet/gateway/watch_list.h"
@@ -12,6 +10,8 @@
 #include "broker/core/broker.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/mqtt/topic.h"
 
@@ -101,11 +101,7 @@ static const struct conf_listener *listener_of(const struct conf *conf, const st
 
 static const struct conf_mqtt *limits_of(const struct conf *conf, const struct fleet_client *client)
 {
-    for (size_t i = 0; i < conf->zones_count; i++) {
-        if (strcmp(conf->zones[i].name, client->info->zone) == 0)
-            return &conf->zones[i].mqtt;
-    }
-    return &conf->mqtt;
+    return &conf_zone_find(conf, client->info->zone)->mqtt;
 }
 
 /* ---- links ---- */
@@ -175,7 +171,7 @@ struct access_request {
     struct client_info *client;
     struct auth_access  access;
     enum auth_review    answer;
-    sem_t               done;
+    struct awaited      done;
 };
 
 static void take_answer(void *arg, enum auth_review answer)
@@ -183,7 +179,7 @@ static void take_answer(void *arg, enum auth_review answer)
     struct access_request *r = arg;
 
     r->answer = answer;
-    (void)sem_post(&r->done);
+    (void)awaited_answer(&r->done);
 }
 
 static void ask_on_worker(struct worker *w, void *arg)
@@ -205,11 +201,9 @@ static enum auth_review ask_rules(struct comparison *c, struct acl_policy *rules
 {
     struct access_request r = { .rules = rules, .client = client, .access = access };
 
-    (void)sem_init(&r.done, 0, 0);
+    awaited_init(&r.done, "access rules");
     worker_call(fed.broker->workers[0], ask_on_worker, &r);
-    while (sem_wait(&r.done) != 0)
-        continue;
-    (void)sem_destroy(&r.done);
+    awaited_wait(&r.done);
     c->asks_rules &= r.answer != REVIEW_SOURCE_FAILED && !atomic_load(fleet_is_stopping());
     return r.answer;
 }
@@ -589,23 +583,21 @@ static json_t *inputs_of(const struct conf_rule *rule)
     return filters;
 }
 
-static bool is_same_rule(const struct conf_rule *a, const struct conf_rule *b)
-{
-    return a && b && strcmp(a->sql, b->sql) == 0 && conf_value_is_same(a->actions, b->actions);
-}
-
-/* A revert and the first bundles of a closed gateway come with "*", so a rule cannot fail them. */
+/* A rule may fail if it did so before. A revert and the first bundles of a closed gateway come with "*". */
 static void watch_edited_rules(const struct fleet_change *change, json_t *watch_list)
 {
-    json_t *metrics = fleet_host()->rule_metrics();
+    json_t  *metrics = fleet_host()->rule_metrics();
+    uint64_t period_ms = change->before->federation.gateway.trial_period;
 
     for (size_t i = 0; i < change->after->rule_engine.rules_count; i++) {
-        const struct conf_rule *rule = &change->after->rule_engine.rules[i];
+        const struct conf_rule *rule = &change->after->rule_engine.rules[i], *old = find_rule(change->before, rule->id);
+        bool is_same = old && strcmp(old->sql, rule->sql) == 0 && conf_value_is_same(old->actions, rule->actions);
+        bool may_fail = fleet_number(json_object_get(metrics, rule->id), "last_at") + period_ms > clock_unix_ms() ||
+                        fleet_consent_names(change->closes, "*");
 
-        if (rule->enable && !is_same_rule(find_rule(change->before, rule->id), rule))
-            fleet_watch_list_add_edited_rule(watch_list, rule->id, json_object_get(metrics, rule->id),
-                                             change->before->federation.gateway.trial_period,
-                                             fleet_consent_names(change->closes, "*"));
+        if (rule->enable && !is_same)
+            (void)json_object_update_new(fleet_watch_list_rule(watch_list, rule->id),
+                                         json_pack("{s:b, s:b}", "is_edited", true, "must_work", !may_fail));
     }
     json_decref(metrics);
 }
@@ -619,9 +611,13 @@ static void watch_rule_if_changed(struct comparison *c, const json_t *topic)
     if (!before || !is_steady(c, topic) ||
         interval_ms > c->change->before->federation.gateway.trial_period / STEADY_PARTS)
         return;
-    if (!is_same_rule(before, after) || has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change))
-        fleet_watch_list_add_result(c->watch_list, before->id, inputs_of(before), json_text_at(topic, "name"),
-                                    interval_ms, !after);
+    if (!after || json_object_get(json_object_get(c->watch_list, "rules"), before->id) ||
+        has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change)) {
+        json_t *rule = fleet_watch_list_rule(c->watch_list, before->id);
+
+        (void)json_object_update_new(rule, json_pack("{s:o, s:b}", "inputs", inputs_of(before), "is_removed", !after));
+        fleet_rule_add_result(rule, json_text_at(topic, "name"), interval_ms);
+    }
 }
 
 /* ---- all of it ---- */
@@ -666,12 +662,12 @@ enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *wat
         is_update(change) || has_changed(&c, "",
                                          "authentication authorization devices exhook listeners message_ "
                                          "mqtt profile rewrite rule_engine schema_ topic_ zones");
+    watch_edited_rules(change, watch_list);
     fleet_survey_init(&c.survey);
     for (size_t i = 0; i < c.survey.client_count && !atomic_load(fleet_is_stopping()); i++)
         compare_client(&c, &c.survey.clients[i]);
     for (size_t i = 0; i < json_array_size(c.survey.topics); i++)
         compare_topic_without_client(&c, json_array_get(c.survey.topics, i));
-    watch_edited_rules(change, watch_list);
     if (c.survey.is_partial)
         log_warn(NULL, "federation_trial_incomplete clients=%zu", c.survey.client_count);
     if (c.impact != FLEET_HARMLESS)

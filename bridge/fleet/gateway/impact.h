@@ -11,7 +11,7 @@
 #include "bridge/fleet/message.h"
 
 struct fleet_change {
-    const struct conf *before, *after; /* the same for an update */
+    struct conf       *before, *after; /* the same for an update */
     struct acl_policy *rules;          /* of `after`; NULL for an update */
     const char        *closes;
 };

@@ -163,17 +163,16 @@ static json_t *look_at_plant(void)
 }
 
 /* Gives the plant its watch list, and leaves it only the devices that the change concerns. Writes i->reason unless it is harmless. */
-static enum fleet_impact assess_change(struct fleet_installer *i, const struct conf *conf, json_t *plant)
+static enum fleet_impact assess_change(struct fleet_installer *i, struct conf *conf, json_t *plant)
 {
     struct fleet_change change = { conf, conf, NULL, i->closes };
-    struct conf        *candidate = NULL;
     json_t             *devices = json_object_get(plant, "devices");
     enum fleet_impact   impact;
 
-    if (i->ops->load_candidate && !i->ops->load_candidate(i, &candidate, &change.rules))
+    if (i->ops->load_candidate && (!fleet_host()->on_main(i->ops->load_candidate, &change) || change.after == conf)) {
+        (void)fleet_fail(i->reason, "the settings cannot be loaded with it");
         return FLEET_REFUSES_USES;
-    if (candidate)
-        change.after = candidate;
+    }
     (void)json_object_set_new(plant, "watch_list", json_object());
     impact = fleet_impact_of(&change, json_object_get(plant, "watch_list"), i->reason);
     fleet_findings_plan(&change, json_object_get(plant, "watch_list"));
@@ -182,7 +181,7 @@ static enum fleet_impact assess_change(struct fleet_installer *i, const struct c
             (void)json_array_remove(devices, k);
     }
     auth_dry_rules_free(change.rules);
-    conf_unref(candidate);
+    conf_unref(change.after == conf ? NULL : change.after);
     return impact;
 }
 
@@ -457,16 +456,10 @@ static void follow_desired(struct fleet_installer *i, const struct fleet_situati
     needs_pruning |= change != NULL || i->ops->kind == FLEET_UPDATE;
 }
 
-static void remove_empty_bundle(UNUSED void *arg)
-{
-    fleet_closure_end();
-    fleet_remove_file(fed.broker->data_dir, CONF_BUNDLE_FILE);
-}
-
 static void open_if_nothing_is_due(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    if (!i->change && fleet_text_is(i->state, "closed", FLEET_CLOSED_FOR_ANSWER) &&
-        fleet_text_is(i->state, "site", s->site) && fleet_host()->on_main(remove_empty_bundle, NULL))
+    if (!i->change && fleet_closure_awaits_offers(i->state) && fleet_text_is(i->state, "site", s->site) &&
+        fleet_host()->on_main(fleet_closure_without_offers, NULL))
         i->ops->read_version(i);
 }
 
@@ -635,20 +628,6 @@ void fleet_installers_reconsider(void)
     }
 }
 
-/* The cloud finds out what a bundle of release 0.3.0 is for. */
-static json_t *describe_layers(const json_t *layers)
-{
-    json_t *list = json_array();
-
-    for (size_t k = 0; k < json_array_size(layers); k++) {
-        const json_t *layer = json_array_get(layers, k);
-
-        if (!fleet_flag(layer, "guessed"))
-            (void)json_array_append_new(list, json_pack("{s:s, s:s}", "target", json_text_at(layer, "target"), "version", json_text_at(layer, "version")));
-    }
-    return list;
-}
-
 json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf)
 {
     const struct fleet_installer *i = &installers[kind];
@@ -677,7 +656,8 @@ json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf)
             step, "offers", shows_attempt ? json_deep_copy(json_object_get(i->attempt, "offers")) : names_of_change(i));
     }
     fleet_set_text(step, "whole", json_text_at(i->state, "whole"));
-    (void)json_object_set_new(step, "layers", describe_layers(json_object_get(i->state, "layers")));
+    if (!fleet_flag(json_array_get(json_object_get(i->state, "layers"), 0), "guessed")) /* the cloud finds its target */
+        (void)json_object_set(step, "layers", json_object_get(i->state, "layers"));
     if (kind == FLEET_UPDATE) {
         fleet_set_text(step, "architecture", fleet_architecture());
         (void)json_object_set_new(step, "installs", json_boolean(fleet_updates_are_installed(conf)));
@@ -685,12 +665,13 @@ json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf)
     return step;
 }
 
-void fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden)
+void fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden,
+                                    json_t *digests)
 {
     const json_t *state = installers[FLEET_BUNDLE].state;
 
     (void)json_object_set_new(progress, "awaits_bundles", json_boolean(fleet_spare_awaits_bundles(state)));
-    (void)json_object_set_new(progress, "installed", fleet_spare_describe(state, conf, overridden));
+    (void)json_object_set_new(progress, "installed", fleet_spare_describe(state, conf, overridden, digests));
     (void)json_object_set_new(progress, "findings", fleet_findings_list(&installers[FLEET_BUNDLE], overridden));
     (void)json_object_set_new(progress, "awaits_finish", json_boolean(fleet_update_awaits_finish()));
 }

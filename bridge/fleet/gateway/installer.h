@@ -11,8 +11,6 @@
 #include "bridge/fleet/gateway/trial.h"
 #include "bridge/fleet/service.h"
 
-struct acl_policy;
-
 enum fleet_phase { FLEET_IDLE, FLEET_FETCHING, FLEET_WAITING, FLEET_ON_TRIAL };
 
 struct fleet_installer {
@@ -56,8 +54,8 @@ struct fleet_installer_ops {
     bool (*is_trial_process)(void);
     /* Checks the download, and sets i->needs_restart. */
     bool (*prepare)(struct fleet_installer *i, const struct fleet_situation *s);
-    /* Loads the new settings and their access rules, which the caller frees. NULL: the settings stay as they are. */
-    bool (*load_candidate)(struct fleet_installer *i, struct conf **conf, struct acl_policy **rules);
+    /* On main: sets `after` and `rules` of a fleet_change anew, because the check may be hours old. NULL: the settings stay. */
+    void (*load_candidate)(void *change);
     /* Adds to the attempt, which is then stored. */
     void (*plan_trial)(struct fleet_installer *i, const struct fleet_situation *s);
     /* Begins a trial that needs no restart. NULL: all do. */
@@ -73,10 +71,11 @@ void fleet_installers_tick(const struct fleet_situation *s);
 void fleet_installers_reconsider(void);
 /* So may new wishes of the cloud. */
 void fleet_installers_retry_refused(void);
-/* A STEP of cloud/site_health.h. */
+/* A STEP of cloud/site_health.h. Its layers have their secrets until fleet_progress_clean(). */
 json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf);
 /* Adds `awaits_bundles`, `installed` (cloud/installed.h), `findings` and `awaits_finish` to a progress. `overridden` is as in guards.h. */
-void    fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden);
+void fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden,
+                                    json_t *digests);
 void    fleet_installers_close(void);
 
 /* ---- for the two kinds ---- */

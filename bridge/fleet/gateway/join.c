@@ -25,8 +25,7 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               replaces;
-    const char        *closed_for; /* closure.h; NULL: it is open */
+    bool               replaces, lacks_bundles;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -161,19 +160,17 @@ static bool may_be_spare(const struct joining *j, const json_t *issued)
 static bool close_if_spare(struct joining *j, const json_t *issued)
 {
     const json_t *recorded = json_object_get(issued, "layers");
-    json_t       *guards = json_object_get(issued, "guards");
     json_t       *state = fleet_stack_read(j->data_dir, NULL), *keys = signing_keys_of(j, issued);
     bool          may_get_first_bundle = !json_object_get(state, "site") && json_array_size(keys) > 0;
+    bool          is_ahead = fleet_version_compare(json_text_at(state, "version"), fleet_layers_version(recorded)) > 0;
+    bool          is_spare;
 
-    if (fleet_spare_is_behind(state, recorded))
-        j->closed_for = FLEET_CLOSED_FOR_BUNDLES;
-    else if (guards && fleet_version_compare(json_text_at(state, "version"), fleet_layers_version(recorded)) <= 0)
-        j->closed_for = FLEET_CLOSED_FOR_GUARDS;
-    else if (!recorded && may_get_first_bundle && may_be_spare(j, issued))
-        j->closed_for = FLEET_CLOSED_FOR_ANSWER;
+    j->lacks_bundles =
+        recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
+    is_spare = j->lacks_bundles || (json_object_get(issued, "guards") && !is_ahead);
     json_decref(state);
     json_decref(keys);
-    return !j->closed_for || fleet_closure_store(j->data_dir, j->token.site, j->closed_for, guards);
+    return !is_spare || fleet_closure_store(j->data_dir, j->token.site, issued);
 }
 
 static bool store(struct joining *j, const json_t *issued, struct view identity)
@@ -190,15 +187,13 @@ static void print_result(const struct joining *j, const json_t *issued)
     json_t *keys = signing_keys_of(j, issued);
 
     (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
-    if (j->closed_for && strcmp(j->closed_for, FLEET_CLOSED_FOR_GUARDS) == 0)
-        (void)printf("This gateway admits MQTT clients only if it has the guards of the previous one.\n"
-                     "It compares whether listeners demand a login or a certificate, the number of sources of access "
-                     "rules, and no_match.\n");
-    else if (j->closed_for)
+    if (j->lacks_bundles)
         (void)printf("This gateway admits no MQTT client until it has the site's bundles.\n");
     if (json_object_get(issued, "guards"))
-        (void)printf("The passwords and access rules in its own files are not compared. Copy those files from the "
-                     "previous gateway.\n");
+        (void)printf("A spare admits MQTT clients only with the guards of the previous gateway. The %s in its own "
+                     "files are not compared, so copy those files.\n",
+                     fleet_setting_at(issued, "guards.digests") ? "passwords and certificates"
+                                                                : "passwords and access rules");
     if (fleet_flag(issued, "has_predecessor") && !json_object_get(issued, "guards"))
         (void)printf(
             "Warning: the cloud does not know the previous gateway's guards. Check that this one's own file has "

@@ -53,7 +53,7 @@ static bool is_intact(const char *data_dir, const char *name, const char *file, 
 static bool await_bundles(const char *data_dir)
 {
     json_t *identity = fleet_read_first_line(data_dir, FLEET_IDENTITY_FILE);
-    bool    is_closed = fleet_closure_store(data_dir, json_text_at(identity, "site"), FLEET_CLOSED_FOR_BUNDLES, NULL);
+    bool    is_closed = fleet_closure_store(data_dir, json_text_at(identity, "site"), NULL);
 
     json_decref(identity);
     return is_closed;

@@ -1,11 +1,13 @@
 /* spare.c - see spare.h. */
 #include "bridge/fleet/gateway/spare.h"
 
+#include "bridge/fleet/gateway/access_digests.h"
 #include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/stack.h"
 #include "bridge/fleet/layers.h"
+#include "conf/settings/features/managed.h"
 
-enum { OVERRIDDEN_KEYS_MAX_BYTES = 4 * KIB }; /* the cloud keeps 8 KiB of the guards */
+enum { GUARDS_MAX_BYTES = 8 * KIB }; /* the cloud keeps no more */
 
 bool fleet_spare_awaits_bundles(const json_t *state)
 {
@@ -174,16 +176,46 @@ static bool overrides_no_new_guard(const json_t *before, const json_t *bundles, 
         const char *key = json_text_at(json_array_get(overridden, i), "key");
         bool        is_writers = view_starts_with(view_of(key), VIEW("devices.")) && strstr(key, ".writers");
 
-        if ((fleet_is_guard_key(key) || is_writers) && !fleet_list_has(known, key))
+        if ((conf_guard_prefix(key) > 0 || is_writers) && !fleet_list_has(known, key))
             return fleet_has_consent(opens, "overridden", "has a local setting that overrides", key, reason);
     }
     return true;
 }
 
+static bool is_from_bundle(const char *key, const json_t *bundles, const json_t *overridden)
+{
+    for (size_t i = 0; i < json_array_size(overridden); i++) {
+        if (view_starts_with(json_view_at(json_array_get(overridden, i), "key"), view_of(key)))
+            return false;
+    }
+    return fleet_setting_at(bundles, key) != NULL;
+}
+
+/* A digest cannot tell which of two is stricter, so any difference in the spare's own files needs consent. */
+static bool has_same_access(const json_t *before, const struct conf *conf, const json_t *bundles,
+                            const json_t *overridden, const char *opens, char reason[static FLEET_REASON_SIZE])
+{
+    json_t     *own = fleet_access_digests(conf), *digest;
+    const char *key;
+    char        section[32];
+    bool        is_same = true;
+
+    json_object_foreach(own, key, digest) {
+        const json_t *recorded = json_object_get(json_object_get(before, "digests"), key);
+
+        (void)snprintf(section, sizeof(section), "%.*s", (int)strcspn(key, "."), key);
+        if (json_integer_value(recorded) != 0 && !json_equal(recorded, digest) &&
+            !is_from_bundle(key, bundles, overridden))
+            is_same &= fleet_has_consent(opens, section, "has other users or access rules in", key, reason);
+    }
+    json_decref(own);
+    return is_same;
+}
+
 bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf, const json_t *bundles,
                               const json_t *overridden, const char *opens, char reason[static FLEET_REASON_SIZE])
 {
-    json_t *own = fleet_guards_of(conf, fleet_bundles_have_sources(bundles), NULL);
+    json_t *own = fleet_guards_of(conf, fleet_bundles_have_sources(bundles));
     json_t *before = json_incref(json_object_get(predecessor, "guards"));
     bool    are_kept;
 
@@ -191,7 +223,8 @@ bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf
         before = assume_guards(own);
     are_kept = !before || (fleet_guards_are_kept(before, own, opens, true, reason) &&
                            guards_new_listeners(before, own, opens, reason) &&
-                           overrides_no_new_guard(before, bundles, overridden, opens, reason));
+                           overrides_no_new_guard(before, bundles, overridden, opens, reason) &&
+                           has_same_access(before, conf, bundles, overridden, opens, reason));
     json_decref(before);
     json_decref(own);
     return are_kept;
@@ -226,26 +259,36 @@ static json_t *as_text(const json_t *value)
     return string;
 }
 
-static json_t *describe_guards(const json_t *state, const struct conf *conf, const json_t *overridden)
+static void add_if_it_fits(json_t *guards, const char *name, json_t *value)
 {
-    json_t *guards = fleet_guards_of(conf, fleet_flag(state, "has_sources"), overridden), *keys = json_array(), *text;
+    (void)json_object_set(guards, name, value);
+    if (json_dumpb(guards, NULL, 0, JSON_COMPACT) > GUARDS_MAX_BYTES)
+        (void)json_object_del(guards, name);
+}
 
-    for (size_t i = 0; i < json_array_size(overridden); i++)
+static json_t *describe_guards(const json_t *state, const struct conf *conf, const json_t *overridden, json_t *digests)
+{
+    json_t *guards = fleet_guards_of(conf, fleet_flag(state, "has_sources")), *keys = json_array(), *text;
+
+    for (size_t i = 0; i < json_array_size(overridden); i++) {
         (void)json_array_append(keys, json_object_get(json_array_get(overridden, i), "key"));
-    if (json_dumpb(keys, NULL, 0, JSON_COMPACT) <= OVERRIDDEN_KEYS_MAX_BYTES)
-        (void)json_object_set(guards, "overridden_keys", keys);
+        if (conf_guard_prefix(fleet_item(keys, i)) > 0)
+            (void)json_object_set_new(guards, "overridden", json_true());
+    }
+    add_if_it_fits(guards, "digests", digests);
+    add_if_it_fits(guards, "overridden_keys", keys);
     text = as_text(guards);
     json_decref(keys);
     json_decref(guards);
     return text;
 }
 
-json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden)
+json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden, json_t *digests)
 {
     const json_t *layers = json_object_get(state, "layers");
 
     if (json_object_get(state, "closed") || fleet_flag(json_array_get(layers, 0), "guessed"))
         return NULL;
     return json_pack("{s:s, s:o, s:o, s:o}", "whole", json_text_at(state, "whole"), "layers", describe_layers(layers), "variables",
-                     as_text(json_object_get(state, "variables")), "guards", describe_guards(state, conf, overridden));
+                     as_text(json_object_get(state, "variables")), "guards", describe_guards(state, conf, overridden, digests));
 }

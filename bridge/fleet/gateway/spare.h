@@ -29,5 +29,6 @@ void fleet_spare_copy_history(json_t *state, const json_t *change);
 MUST_USE bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf, const json_t *bundles,
                                        const json_t *overridden, const char *opens,
                                        char reason[static FLEET_REASON_SIZE]);
-/* The report for the site's record. NULL: the gateway is closed, or does not know what its bundle is for. */
-json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden);
+/* The report for the site's record, with the `digests` of access_digests.h.
+ * NULL: the gateway is closed, or does not know what its bundle is for. */
+json_t *fleet_spare_describe(const json_t *state, const struct conf *conf, const json_t *overridden, json_t *digests);

@@ -6,7 +6,7 @@
  *
  *   { version, site, layers, variables, whole }      `whole` is the highest version of a whole bundle that the site has had
  *
- * It may also have `closed` (closure.h).
+ * It may also have `closed` and `predecessor` (closure.h).
  * So one rename commits all of it, and a backup has all of it. Release 0.3.0 wrote only `version` and `site`.
  *
  * Ownership  the caller owns the JSON that is returned.

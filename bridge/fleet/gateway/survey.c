@@ -1,7 +1,6 @@
 /* survey.c - see survey.h. */
 #include "bridge/fleet/gateway/survey.h"
 
-#include <semaphore.h>
 #include <stdlib.h>
 
 #include "bridge/federation/peer.h"
@@ -15,6 +14,7 @@
 #include "broker/core/session/subscription_review.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/awaited.h"
 #include "broker/lib/base/clock.h"
 
 enum {
@@ -29,8 +29,8 @@ enum {
 
 struct worker_request {
     void (*fn)(struct worker *w, void *arg);
-    void *arg;
-    sem_t done;
+    void          *arg;
+    struct awaited done;
 };
 
 static void run_request(struct worker *w, void *arg)
@@ -39,7 +39,7 @@ static void run_request(struct worker *w, void *arg)
 
     r->fn(w, r->arg);
     arena_reset(&w->arena);
-    (void)sem_post(&r->done);
+    (void)awaited_answer(&r->done);
 }
 
 /* The fleet thread ends before the workers do. */
@@ -47,13 +47,11 @@ void fleet_on_each_worker(void (*fn)(struct worker *w, void *arg), void *arg)
 {
     struct worker_request r = { .fn = fn, .arg = arg };
 
-    (void)sem_init(&r.done, 0, 0);
     for (unsigned i = 0; i < fed.broker->worker_count; i++) {
+        awaited_init(&r.done, "a worker");
         worker_call(fed.broker->workers[i], run_request, &r);
-        while (sem_wait(&r.done) != 0)
-            continue;
+        awaited_wait(&r.done);
     }
-    (void)sem_destroy(&r.done);
 }
 
 /* ---- clients ---- */

@@ -44,11 +44,11 @@ static struct {
     struct table logins, uses;
     struct list  connected, absent, watched, topics[ORIGINS]; /* the least recently used first */
     size_t       absent_count, topic_counts[ORIGINS];
-    uint64_t     forgotten_ms;
     bool         is_started;
 } usage; /* under lock */
 
 static atomic_bool is_recording, is_watching;
+static _Atomic uint64_t forgotten_ms;    /* written under lock */
 static atomic_uint recent[RECENT_SLOTS]; /* spares a busy topic the lock for the rest of a step */
 
 /* The PUBLISH that this worker has just authorized. The later hooks see its topic only after rewriting. */
@@ -139,7 +139,7 @@ static void on_disconnected(struct connection *c, UNUSED struct session *s, UNUS
     }
     if (usage.absent_count > ABSENT_LOGINS_MAX) {
         e = NODE_OWNER(usage.absent.head.next, struct login_entry, link);
-        usage.forgotten_ms = max_u64(usage.forgotten_ms, e->login.last_ms);
+        atomic_store(&forgotten_ms, max_u64(atomic_load(&forgotten_ms), e->login.last_ms));
         forget_login(e);
     }
     (void)pthread_mutex_unlock(&lock);
@@ -198,7 +198,7 @@ static void list_use(struct use_entry *e)
         struct use_entry *oldest = NODE_OWNER(topics->head.next, struct use_entry, link);
 
         assert(oldest != e);
-        usage.forgotten_ms = max_u64(usage.forgotten_ms, oldest->use.last_ms);
+        atomic_store(&forgotten_ms, max_u64(atomic_load(&forgotten_ms), oldest->use.last_ms));
         forget_use(oldest);
     }
 }
@@ -446,12 +446,7 @@ void fleet_usage_each_topic(void (*fn)(void *arg, const struct fleet_use *use), 
 
 uint64_t fleet_usage_forgotten_ms(void)
 {
-    uint64_t forgotten_ms;
-
-    (void)pthread_mutex_lock(&lock);
-    forgotten_ms = usage.forgotten_ms;
-    (void)pthread_mutex_unlock(&lock);
-    return forgotten_ms;
+    return atomic_load(&forgotten_ms);
 }
 
 void fleet_usage_watch(struct fleet_use_key key, const char *routed)

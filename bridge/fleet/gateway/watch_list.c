@@ -98,15 +98,15 @@ void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *clie
                                describe_client(client));
 }
 
-void fleet_watch_list_add_result(json_t *list, const char *rule, json_t *inputs, const char *topic,
-                                 uint64_t interval_ms, bool is_removed)
+json_t *fleet_watch_list_rule(json_t *list, const char *id)
 {
-    json_t *entry = member_of(member_of(list, "rules", json_object), rule, json_object);
+    return member_of(member_of(list, "rules", json_object), id, json_object);
+}
 
-    (void)json_object_set_new(entry, "inputs", inputs);
-    (void)json_object_set_new(entry, "is_removed", json_boolean(is_removed));
-    (void)json_array_append_new(member_of(entry, "results", json_array), json_string(topic));
-    fleet_set_number(entry, "interval_ms", max_u64(interval_ms, fleet_number(entry, "interval_ms")));
+void fleet_rule_add_result(json_t *rule, const char *topic, uint64_t interval_ms)
+{
+    (void)json_array_append_new(member_of(rule, "results", json_array), json_string(topic));
+    fleet_set_number(rule, "interval_ms", max_u64(interval_ms, fleet_number(rule, "interval_ms")));
 }
 
 void fleet_watch_list_start(const json_t *list)
@@ -178,83 +178,13 @@ static void find_missing_clients(const json_t *list, uint64_t since_ms, struct f
 
 /* ---- rules ---- */
 
-static const json_t *latest_failure(const json_t *metrics)
+uint64_t fleet_rule_count(json_t *rule, const json_t *metrics, const char *name)
 {
-    return json_array_get(json_object_get(metrics, "failures"), 0);
-}
+    json_t *base = member_of(rule, "base", json_object);
 
-void fleet_watch_list_add_edited_rule(json_t *list, const char *id, const json_t *metrics, uint64_t period_ms,
-                                      bool may_fail)
-{
-    may_fail |= fleet_number(latest_failure(metrics), "last_at") + period_ms > clock_unix_ms();
-    (void)json_object_set_new(
-        member_of(list, "edited_rules", json_object), id,
-        json_pack("{s:b, s:I}", "may_fail", may_fail, "quiet_since_ms", (json_int_t)clock_unix_ms()));
-}
-
-/* A restart or a reset sets a counter back. */
-static uint64_t take_increase(json_t *rule, const json_t *metrics, const char *name)
-{
-    json_t  *seen = member_of(rule, "metrics", json_object);
-    uint64_t now = fleet_number(metrics, name), before = json_object_get(seen, name) ? fleet_number(seen, name) : now;
-
-    fleet_set_number(seen, name, now);
-    return now >= before ? now - before : now;
-}
-
-static void update_edited_rule(json_t *rule, const json_t *metrics)
-{
-    uint64_t    exceptions = take_increase(rule, metrics, "failed.exception");
-    uint64_t    successes = take_increase(rule, metrics, "passed") + take_increase(rule, metrics, "failed.no_result");
-    bool        has_failed = exceptions + take_increase(rule, metrics, "actions.failed.unknown") > 0;
-    const char *error = json_text_at(latest_failure(metrics), "reason");
-
-    fleet_set_number(rule, "matched", fleet_number(rule, "matched") + take_increase(rule, metrics, "matched"));
-    fleet_set_number(rule, "exceptions", fleet_number(rule, "exceptions") + exceptions);
-    fleet_set_number(rule, "successes", fleet_number(rule, "successes") + successes);
-    if (has_failed || successes > 0)
-        (void)json_object_set_new(rule, "works", json_boolean(!has_failed));
-    if (has_failed)
-        fleet_set_number(rule, "quiet_since_ms", clock_unix_ms());
-    if (has_failed && !*json_text_at(rule, "error")) /* the cloud stores each change of a finding */
-        fleet_set_text(rule, "error", error);
-}
-
-void fleet_edited_rules_update(json_t *rules)
-{
-    json_t     *metrics = json_object_size(rules) > 0 ? fleet_host()->rule_metrics() : NULL, *rule;
-    const char *id;
-    void       *next;
-
-    json_object_foreach_safe(rules, next, id, rule)
-    {
-        if (json_object_get(metrics, id))
-            update_edited_rule(rule, json_object_get(metrics, id));
-        else
-            (void)json_object_del(rules, id);
-    }
-    json_decref(metrics);
-}
-
-bool fleet_edited_rule_only_fails(const json_t *rule)
-{
-    return !fleet_flag(rule, "may_fail") && fleet_number(rule, "exceptions") > 0 &&
-           fleet_number(rule, "successes") == 0;
-}
-
-/* A message that has matched may still be in progress, or in a window. So 99 % count as all. */
-static bool check_edited_rules(const json_t *list, char reason[static FLEET_REASON_SIZE])
-{
-    const char *id;
-    json_t     *rule;
-
-    fleet_edited_rules_update(json_object_get(list, "edited_rules"));
-    json_object_foreach(json_object_get(list, "edited_rules"), id, rule) {
-        if (fleet_edited_rule_only_fails(rule) &&
-            fleet_number(rule, "exceptions") >= max_u64(EXCEPTIONS_MIN, fleet_number(rule, "matched") * 99 / 100))
-            return fleet_fail(reason, "the rule %.64s fails on every message: %s", id, json_text_at(rule, "error"));
-    }
-    return true;
+    if (!json_object_get(base, name) || fleet_number(metrics, name) < fleet_number(base, name)) /* a reset */
+        fleet_set_number(base, name, fleet_number(metrics, name));
+    return fleet_number(metrics, name) - fleet_number(base, name);
 }
 
 struct input_search {
@@ -287,49 +217,52 @@ bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms)
     return false;
 }
 
-static uint64_t count_errors(const json_t *metrics)
-{
-    return fleet_number(metrics, "failed.exception") + fleet_number(metrics, "actions.failed.unknown");
-}
-
-/* Whether the rule is silent while its input flows, and is removed, has had an error or may still give a result. */
-static bool is_rule_awaited(const json_t *list, json_t *rule, const json_t *metrics, uint64_t since_ms)
+/* Whether the rule is silent while its input flows. Where that is only reported, it gets two intervals for a result. */
+static bool is_rule_awaited(json_t *rule, bool must_publish, uint64_t since_ms)
 {
     uint64_t            now_ms = clock_monotonic_ms(), pause_ms = max_u64(2 * fleet_number(rule, "interval_ms"), PAUSE_MIN_MS);
-    uint64_t            errors = count_errors(metrics);
     struct input_search search = { json_object_get(rule, "inputs"), now_ms - min_u64(now_ms, pause_ms), false };
 
-    if (!json_object_get(rule, "errors"))
-        fleet_set_number(rule, "errors", errors);
-    if (!fleet_rule_has_result(rule, since_ms))
+    if (search.filters && !fleet_rule_has_result(rule, since_ms))
         fleet_usage_each_topic(look_for_input, &search);
     (void)json_object_set_new(rule, "is_silent", json_boolean(search.is_found));
-    return search.is_found && (fleet_flag(rule, "is_removed") || errors > fleet_number(rule, "errors") ||
-                               now_ms < since_ms + pause_ms || !fleet_flag(list, "is_reported"));
+    return search.is_found && (must_publish || now_ms < since_ms + pause_ms);
 }
 
-/* False, with the reason, if one is silent because of an error. */
-static bool check_silent_rules(const json_t *list, uint64_t since_ms, struct fleet_losses *losses,
-                               char reason[static FLEET_REASON_SIZE])
+/* A message that has matched may still be in progress, or in a window. So 99 % count as all. */
+static bool fails_on_every_message(json_t *rule, const json_t *metrics, bool must_work)
+{
+    uint64_t exceptions = fleet_rule_count(rule, metrics, "failed.exception");
+    bool     only_fails = fleet_rule_count(rule, metrics, "successes") == 0 && exceptions > 0 && must_work;
+
+    (void)json_object_set_new(rule, "only_fails", json_boolean(only_fails));
+    return exceptions >= max_u64(EXCEPTIONS_MIN, fleet_rule_count(rule, metrics, "matched") * 99 / 100) && only_fails;
+}
+
+/* False, with the reason, if a rule fails. */
+static bool check_rules(const json_t *list, uint64_t since_ms, struct fleet_losses *losses,
+                        char reason[static FLEET_REASON_SIZE])
 {
     const char *id;
-    json_t     *rule, *metrics = fleet_host()->rule_metrics();
+    json_t     *rule, *all_metrics = fleet_host()->rule_metrics();
     char        cause[64];
-    bool        has_no_error = true;
+    bool        all_work = true;
 
     json_object_foreach(json_object_get(list, "rules"), id, rule) {
-        bool   is_awaited = is_rule_awaited(list, rule, json_object_get(metrics, id), since_ms);
-        size_t count = is_awaited ? json_array_size(json_object_get(rule, "results")) : 0;
-        const json_t *failure = latest_failure(json_object_get(metrics, id));
+        const json_t *metrics = json_object_get(all_metrics, id);
+        bool          has_errors = fleet_rule_count(rule, metrics, "errors") > 0;
+        bool          must_work = fleet_flag(rule, "must_work") && !fleet_flag(list, "is_proven");
+        bool          must_publish = has_errors || fleet_flag(rule, "is_removed") || !fleet_flag(list, "is_reported");
+        bool          is_awaited = is_rule_awaited(rule, must_publish, since_ms);
 
-        if (is_awaited && failure && count_errors(json_object_get(metrics, id)) > fleet_number(rule, "errors"))
-            has_no_error = fleet_fail(reason, "the rule %.64s fails: %s", id, json_text_at(failure, "reason"));
+        if (fails_on_every_message(rule, metrics, must_work) || (is_awaited && has_errors))
+            all_work = fleet_fail(reason, "the rule %.64s fails: %s", id, json_text_at(metrics, "reason"));
         (void)snprintf(cause, sizeof(cause), "the rule %.20s no longer publishes it", id);
-        for (size_t i = 0; i < count; i++)
+        for (size_t i = 0; is_awaited && i < json_array_size(json_object_get(rule, "results")); i++)
             fleet_losses_add(losses, key_of_result(rule, i), cause);
     }
-    json_decref(metrics);
-    return has_no_error;
+    json_decref(all_metrics);
+    return all_work;
 }
 
 /* ---- all of it ---- */
@@ -351,7 +284,7 @@ enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins
     is_refused = losses.count > 0;
     if (!is_refused) {
         find_missing_clients(list, logins_ms, &losses);
-        if (!check_edited_rules(list, reason) || !check_silent_rules(list, messages_ms, &losses, reason))
+        if (!check_rules(list, messages_ms, &losses, reason))
             return FLEET_USES_AWAITED;
     }
     if (losses.count == 0)

@@ -4,10 +4,10 @@
  *
  *   uses          [{ kind, client, name, routed }] that must not be refused; silence is no refusal
  *   reconnects    { client ID: { user, listener, host } } that the trial disconnects, and that must come back
- *   rules         { ID: { inputs, results, interval_ms, errors, is_silent, is_removed } } that have changed, and must give a result while their
- *                 input flows; with `is_reported`, a running rule's silence without errors is only a finding (findings.h)
- *   edited_rules  { ID: { may_fail, metrics, matched, exceptions, successes, error, quiet_since_ms, works } } that are added or changed,
- *                 and must not fail on every message; the counts begin with the trial
+ *   rules         { ID: { inputs, results, interval_ms, is_removed, is_edited, must_work, base, is_silent, only_fails } } that must
+ *                 give one of `results` while their input flows; one that `must_work` must not fail on every message
+ *   is_reported   the silence of a running rule without errors is only a finding (findings.h)
+ *   is_proven     `must_work` does not apply, so that a new site gets the fleet's passwords whatever its messages are
  *   has_traffic   messages flow, so the trial gives them time to be refused
  *
  * Threads    the fleet thread.
@@ -17,12 +17,12 @@
 
 void fleet_watch_list_add(json_t *list, struct fleet_use_key key, const char *routed);
 void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *client);
-/* Takes over `inputs`, which are the topic filters of the rule. */
-void fleet_watch_list_add_result(json_t *list, const char *rule, json_t *inputs, const char *topic,
-                                 uint64_t interval_ms, bool is_removed);
-/* A rule that has failed within the last `period_ms` may fail too. */
-void fleet_watch_list_add_edited_rule(json_t *list, const char *id, const json_t *metrics, uint64_t period_ms,
-                                      bool may_fail);
+/* Finds or adds an entry of `rules`, which is borrowed. The fleet_rule functions take such an entry. */
+json_t *fleet_watch_list_rule(json_t *list, const char *id);
+void    fleet_rule_add_result(json_t *rule, const char *topic, uint64_t interval_ms);
+bool    fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
+/* The increase of one of the rule's metrics (fleet.h) since the first call, which stores it in `base`. */
+uint64_t fleet_rule_count(json_t *rule, const json_t *metrics, const char *name);
 
 /* Before the new settings apply; fleet_usage_unwatch() ends it. */
 void fleet_watch_list_start(const json_t *list);
@@ -31,12 +31,6 @@ void fleet_watch_list_disconnect(json_t *list);
 /* Logins count from `logins_ms` on, and messages from `messages_ms` on. Writes the reason unless the result is FLEET_USES_WORK. */
 enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins_ms, uint64_t messages_ms,
                                              char reason[static FLEET_REASON_SIZE]);
-/* `rule` is an entry of `rules`. */
-bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
-/* Updates the entries of `edited_rules`, and removes those of rules that do not run. */
-void fleet_edited_rules_update(json_t *rules);
-/* Whether such a rule must work, and has only failed so far. */
-bool fleet_edited_rule_only_fails(const json_t *rule);
 
 /* The uses that a change ends, for its reason. All zero is none. */
 struct fleet_losses {

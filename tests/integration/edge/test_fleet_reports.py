@@ -4,13 +4,14 @@ import json
 import os
 import random
 import shutil
+import subprocess
 from collections import namedtuple
 from pathlib import Path
 
 import pytest
 
 from support.devices.modbus_quirks import QuirkyDevice
-from support.nodes.broker import binary
+from support.nodes.broker import ROOT, binary
 from support.nodes.ctl import ok, refused
 from support.nodes.devices import Watcher, command
 from support.nodes.edge import Edge, mqtt
@@ -132,17 +133,19 @@ def test_a_new_site_keeps_the_bundle_of_the_fleet_although_its_rule_fails_there(
             assert findings(fleet.await_stage(rollout, "bern", "unproven")) == {("rule", "hot")}
 
 
-def test_a_new_site_that_lacks_the_bundle_of_a_deleted_rollout_raises_an_alarm():
+def test_a_new_site_gets_the_bundle_of_a_deleted_rollout_and_an_earlier_one_raises_an_alarm():
+    settings = passwords(oven="s3cret") + 'mqtt.max_topic_levels = "${site.n}"'
     with Fleet(SECURE) as fleet:
-        fleet.gateway("basel", "", "--label", "ovens")
-        rollout = fleet.send(passwords(oven="s3cret"), "--label", "ovens", "--version", 1)
+        fleet.gateway("basel", "", "--var", "n=20")
+        rollout = fleet.send(settings, "--all", "--version", 1)
         fleet.await_stage(rollout, "basel", "done")
+        fleet.gateway("bern")
         ok(fleet.cloud, "rollouts", "delete", str(rollout))
-        fleet.gateway("chur")
-        fleet.gateway("bern", "", "--label", "ovens")
-        eventually(lambda: "site bern lacks the bundle label:ovens@1" in ok(fleet.cloud, "alarms", "list"))
+        newcomer = fleet.gateway("chur", "", "--var", "n=21")
+        assert fleet.await_layers("chur") == {"all": "1"} and login_code(newcomer, "stranger") == 0x86
+        eventually(lambda: "site bern lacks the bundle all@1" in ok(fleet.cloud, "alarms", "list"))
         assert ok(fleet.cloud, "alarms", "list").count("federation_bundle_missing") == 1
-        fleet.await_stage(fleet.send(passwords(oven="s3cret"), "--label", "ovens", "--version", 2), "bern", "done")
+        fleet.await_stage(fleet.send(passwords(oven="s3cret"), "--all", "--version", 2), "bern", "done")
         eventually(lambda: "federation_bundle_missing" not in ok(fleet.cloud, "alarms", "list"))
 
 
@@ -150,7 +153,7 @@ def test_a_spare_says_what_it_compares_and_why_it_stays_closed():
     with Fleet(SECURE) as fleet:
         fleet.gateway("basel", "mainspring." + passwords(oven="s3cret")).stop()
         spare = Edge(GATEWAY)
-        assert "access rules in its own files are not compared" in join(spare, fleet.invite("basel", "--replace")).stdout
+        assert "passwords and certificates in its own files are not compared" in join(spare, fleet.invite("basel", "--replace")).stdout
         with spare:
             eventually(lambda: "this gateway stays closed: it admits anonymous clients" in ok(spare, "alarms", "list"))
 
@@ -188,6 +191,31 @@ def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
         assert store_format(late) == 4
         ok(fleet.cloud, "rollouts", "finish", str(rollout))
         eventually(lambda: store_format(late) == THIS_FORMAT)
+
+
+@pytest.mark.slow
+def test_the_dashboard_shows_the_findings_of_each_site_and_finishes_an_update():
+    """In a browser. A limit on the feature level stands for the old release."""
+    limit = "mainspring.cluster.link.feature_level = 14\n"
+    with Fleet(SECURE) as fleet, QuirkyDevice() as plc:
+        edge = fleet.gateway("basel", CONF + limit, "--var", f"port={plc.port}")
+        edge.write_conf(GATEWAY + CONF)
+        update = fleet.update("basel", "99.0.0", binary())
+        version = fleet.await_stage(update, "basel", "done")["version"]
+        fleet.gateway("bern", "federation.gateway { updates = report, trial_period = 40s }\nmainspring.mqtt.max_topic_levels = 30\n", "--var", f"port={free_port()}")
+        bundle = fleet.send(device("press", "${site.port}") + "mqtt.max_topic_levels = 20", "--all", "--version", 1)
+        eventually(lambda: stages(fleet, bundle) == {"basel": "done", "bern": "unproven"})
+        assert store_format(edge) == 4
+        seen = json.loads(subprocess.check_output(
+            ["node", ROOT / "tests/support/js/dashboard_findings.js", f"http://127.0.0.1:{fleet.cloud.api_port()}/", str(bundle), str(update)],
+            stdin=subprocess.DEVNULL, timeout=500))
+        basel, bern = seen["sites"]
+        assert seen["errors"] == [] and seen["buttons"] == ["Resume", "Revert"]
+        assert (basel["Stage"], basel["Bundles"], basel["Findings"].strip("–-")) == ("done", "all@1", "")
+        assert basel["Version"] == f"{version}not finished" and (bern["Stage"], bern["Version"]) == ("unproven", version)
+        assert "device press is " in bern["Findings"] and "setting mqtt.max_topic_levels is overridden by" in bern["Findings"]
+        assert fleet.rollout(update)["finished"]
+        eventually(lambda: store_format(edge) == THIS_FORMAT)
 
 
 Bundle = namedtuple("Bundle", "password writer devices")

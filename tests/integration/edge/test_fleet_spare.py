@@ -135,6 +135,36 @@ def test_a_spare_of_a_site_without_bundles_opens_only_with_its_predecessors_guar
         await_guarded(spare)
 
 
+def test_a_spare_stays_closed_while_its_own_users_or_access_rules_differ(tmp_path):
+    def reload(settings):
+        spare.write_conf(GATEWAY + settings)
+        ok(spare, "conf", "reload")
+
+    own = (f'mainspring.authorization.sources = [{{ type = file, path = "{tmp_path}/%s" }}]\n'
+           'mainspring.listeners.tcp.default.access_rules = ["allow 127.0.0.0/8"]\nmainspring.' + PASSWORDS)
+    (tmp_path / "first").write_text('{allow, all, all, ["oven/#"]}.\n{deny, all}.\n')
+    (tmp_path / "copy").write_text('%% saved on Windows\r\n{allow, all, all, ["oven/#"]}.\r\n\r\n  {deny, all}.')
+    (tmp_path / "weak").write_text("{allow, all}.\n")
+    with Fleet(SECURE) as fleet:
+        original = fleet.gateway("basel", own % "first")
+        fleet.await_stage(fleet.send("mqtt.max_topic_levels = 21", "--all", "--version", 1), "basel", "done")
+        original.stop()
+        spare, same = fleet.enter_context(fleet.spare("basel", own % "weak")), own % "copy"
+        for settings, key in ((own % "weak", "authorization.sources.1.path"),
+                              (same.replace(PASSWORDS, passwords(oven="s3cret", vendor="old")), "authentication"),
+                              (same.replace("127.0.0.0/8", "all"), "listeners.tcp.default.access_rules")):
+            reload(settings)
+            eventually(lambda key=key: f"other users or access rules in {key};" in fleet.site("basel")["bundle"]["reason"])
+            assert is_closed(spare)
+        reload(same.replace("s3cret", "other"))    # the cloud has nothing that depends on a password
+        fleet.await_layers("basel")
+        assert login_code(spare, "oven", username="oven", password="other") == 0
+        spare.stop()
+        spare = fleet.enter_context(fleet.spare("basel", own % "weak"))
+        fleet.send("{}", "--site", "basel", "--version", 2, "--opens", "authorization")
+        await_guarded(spare)
+
+
 def test_only_a_newly_overridden_guard_keeps_a_spare_closed():
     own = "mainspring.authorization.no_match = allow\n"
     device = 'devices.press { driver = modbus, topic = press, tcp = "127.0.0.1:%d", writers = [oven], tags.speed { address = 0, writable = true } }\n'

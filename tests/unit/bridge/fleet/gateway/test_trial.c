@@ -7,6 +7,7 @@
 
 #include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/trial.h"
+#include "conf/settings/features/managed.h"
 #include "tests/unit/bridge/fleet/fleet_json.h"
 
 #define PLC(state, bad) "{'devices': [{'name': 'plc', 'state': '" state "', 'bad_tags': " #bad "}]}"
@@ -108,11 +109,46 @@ static void test_a_refusal_fails_a_trial_at_once_and_an_absence_at_its_end(void 
     json_decref(plant);
 }
 
+static void test_the_rows_of_the_settings_say_which_keys_are_guards(void **state)
+{
+    static const char *const guards[] = {
+        "authentication",
+        "authorization.sources",
+        "authorization.roles",
+        "authorization.no_match",
+        "listeners.tcp.a.authentication",
+        "listeners.tcp.a.b.enable_authn",
+        "listeners.ws.a.access_rules",
+        "listeners.ssl.a.ssl_options.verify",
+        "listeners.ssl.a.ssl_options.verify_peer_ext_key_usage",
+        "listeners.wss.a.ssl_options.fail_if_no_peer_cert",
+        "listeners.ssl.a.ssl_options.cacertfile",
+    };
+    static const char *const others[] = {
+        "",
+        "listeners",
+        "authentication_settings.node_cache",
+        "authorization.cache.ttl",
+        "listeners.tcp.a.bind",
+        "listeners.ssl.a.ssl_options.certfile",
+        "devices.authentication",
+        "federation.links.cloud.ssl.verify",
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(guards); i++)
+        assert_int_equal(conf_guard_prefix(guards[i]), strlen(guards[i]));
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
+        assert_int_equal(conf_guard_prefix(others[i]), 0);
+    assert_int_equal(conf_guard_prefix("authorization.roles.a.rules"), strlen("authorization.roles"));
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_change_is_kept_only_when_what_worked_still_works),
         cmocka_unit_test(test_opening_a_listener_or_removing_a_guard_needs_consent),
+        cmocka_unit_test(test_the_rows_of_the_settings_say_which_keys_are_guards),
         cmocka_unit_test(test_a_refusal_fails_a_trial_at_once_and_an_absence_at_its_end),
     };
 
