@@ -7,7 +7,6 @@
 #include "bridge/fleet/pki.h"
 #include "broker/lib/base/text_file.h"
 #include "conf/settings/features/managed.h"
-#include "conf/settings/hocon/value.h"
 #include "conf/settings/secrets/secret.h"
 #include "conf/settings/walk.h"
 
