@@ -140,6 +140,17 @@ static void cut_to_snapshot(struct guard *g, struct raft_message *m)
     }
 }
 
+/* Row 18: libraft skips a snapshot if the local entry at its last index has a higher term. A snapshot holds only committed
+ * entries, so that local entry can never be committed. */
+static bool stale_entry_blocks_snapshot(const struct guard *g, const struct raft_install_snapshot *s)
+{
+    const struct raft       *r = g->raft;
+    const struct raft_entry *own = guard_entry_at(r, s->last_index);
+
+    return own && own->term > s->last_term && s->last_index > r->commit_index && s->term >= r->current_term &&
+           row_holds(18);
+}
+
 static void note_request(struct guard *g, struct raft_message *m)
 {
     if (m->type == RAFT_IO_APPEND_ENTRIES) {
@@ -269,6 +280,14 @@ void guard_deliver_late_commit(struct guard *g)
                                                                         .leader_commit = g->_request.commit } });
 }
 
+/* Drops the message, which the leader sends again. */
+static void truncate_and_restart(struct guard *g, struct raft_message *m, raft_index from, const char *reason)
+{
+    guard_need_disk(g, g->below->truncate(g->below, from), "truncate");
+    guard_want_restart(g, reason);
+    wire_message_free(m);
+}
+
 static void deliver(struct guard *g, struct raft_message *m)
 {
     raft_index conflict;
@@ -276,9 +295,11 @@ static void deliver(struct guard *g, struct raft_message *m)
     if (m->type == RAFT_IO_APPEND_ENTRIES)
         cut_to_snapshot(g, m);
     if (m->type == RAFT_IO_APPEND_ENTRIES && replaces_configuration(g, m, &conflict)) {
-        guard_need_disk(g, g->below->truncate(g->below, conflict), "truncate");
-        guard_want_restart(g, "an uncommitted configuration is replaced");
-        wire_message_free(m);
+        truncate_and_restart(g, m, conflict, "an uncommitted configuration is replaced");
+        return;
+    }
+    if (m->type == RAFT_IO_INSTALL_SNAPSHOT && stale_entry_blocks_snapshot(g, &m->install_snapshot)) {
+        truncate_and_restart(g, m, m->install_snapshot.last_index, "an uncommitted entry conflicts with a snapshot");
         return;
     }
     if (commits_confirmed_entries(g, m) || extends_appends(g, m)) {

@@ -9,6 +9,7 @@
  *   15  a voter that has not heard of it            two nodes are up, and none can ever lead
  *   16  a refused pre-vote hides the higher term    the same
  *   17  a new term keeps the leader of the last one a candidate is taken for the leader
+ *   18  a stale entry blocks a snapshot             a follower confirms a snapshot that it never installs
  *    -  a second vote in one term (#386)            both votes are on disk
  */
 #include "tests/unit/cluster/fixture.h"
@@ -318,6 +319,86 @@ static void test_an_unavailable_server_is_noticed(void **state)
     fixture_free(x);
 }
 
+/* ---- row 18 ---- */
+
+enum { ENTRY_TERM = 5 };
+
+/* Server 1 has an entry of ENTRY_TERM at index 2. */
+static struct fixture *follower_with_entry(bool guarded, raft_index commit_index)
+{
+    struct fixture     *x = fixture_new(3, 3, guarded);
+    struct raft_entry  *entry = raft_malloc(sizeof(*entry));
+    char               *batch = raft_calloc(1, 8);
+    struct raft_message m = { .type = RAFT_IO_APPEND_ENTRIES };
+
+    *entry = (struct raft_entry){ ENTRY_TERM, RAFT_BARRIER, { batch, 8 }, batch };
+    m.append_entries = (struct raft_append_entries){ .term = ENTRY_TERM,
+                                                     .prev_log_index = 1,
+                                                     .prev_log_term = 1,
+                                                     .leader_commit = commit_index,
+                                                     .entries = entry,
+                                                     .n_entries = 1 };
+    inject(x, 1, 2, m);
+    run_for(x, 100);
+    assert_int_equal(server(x, 1)->last_stored, 2);
+    return x;
+}
+
+/* The snapshot ends at index 2, and holds the value 'S'. */
+static void send_snapshot(struct fixture *x, raft_term leader_term, raft_term last_term)
+{
+    struct raft_message m = { .type = RAFT_IO_INSTALL_SNAPSHOT };
+    char               *values = raft_calloc(1, 8);
+
+    values[0] = 'S';
+    m.install_snapshot = (struct raft_install_snapshot){
+        .term = leader_term, .last_index = 2, .last_term = last_term, .conf_index = 1, .data = { values, 8 }
+    };
+    assert_int_equal(raft_fixture_configuration(&x->f, 3, &m.install_snapshot.conf), 0);
+    inject(x, 1, 0, m);
+    run_for(x, 300);
+}
+
+/* Figure 8 of the Raft paper shows how an entry of a lower term comes to be committed at that index. */
+static bool repeated_snapshot_is_installed(bool guarded)
+{
+    struct fixture *x = follower_with_entry(guarded, 1);
+    bool            is_installed;
+
+    send_snapshot(x, ENTRY_TERM + 1, ENTRY_TERM - 1);
+    send_snapshot(x, ENTRY_TERM + 1, ENTRY_TERM - 1);
+    is_installed = applied(x, 1, 'S');
+    fixture_free(x);
+    return is_installed;
+}
+
+static void test_row_18_a_snapshot_replaces_a_stale_entry_of_a_higher_term(void **state)
+{
+    (void)state;
+    prove(repeated_snapshot_is_installed, ROW << 18);
+}
+
+static void test_row_18_other_snapshots_cause_no_restart(void **state)
+{
+    static const struct { raft_index commit_index; raft_term leader_term, last_term; bool is_installed; } cases[] = {
+        { 1, ENTRY_TERM + 1, ENTRY_TERM, false },     /* the log has the snapshot's last entry */
+        { 1, ENTRY_TERM + 1, ENTRY_TERM + 1, true },  /* libraft sees this conflict */
+        { 1, ENTRY_TERM - 1, ENTRY_TERM - 1, false }, /* from a deposed leader */
+        { 2, ENTRY_TERM + 1, ENTRY_TERM - 1, false }, /* a committed entry stays */
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct fixture *x = follower_with_entry(true, cases[i].commit_index);
+
+        send_snapshot(x, cases[i].leader_term, cases[i].last_term);
+        assert_int_equal(x->restarts[1], 0);
+        assert_int_equal(raft_last_index(server(x, 1)), 2);
+        assert_int_equal(applied(x, 1, 'S'), cases[i].is_installed);
+        fixture_free(x);
+    }
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -327,6 +408,8 @@ int main(void)
         cmocka_unit_test(test_row_15_a_node_votes_before_it_knows_that_it_may),
         cmocka_unit_test(test_row_16_a_refused_pre_vote_names_its_term),
         cmocka_unit_test(test_row_17_a_new_term_has_no_leader_yet),
+        cmocka_unit_test(test_row_18_a_snapshot_replaces_a_stale_entry_of_a_higher_term),
+        cmocka_unit_test(test_row_18_other_snapshots_cause_no_restart),
         cmocka_unit_test(test_a_second_vote_in_one_term_is_refused_loudly),
         cmocka_unit_test(test_an_unavailable_server_is_noticed),
     };
