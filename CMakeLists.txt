@@ -364,6 +364,13 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/conf/settings/output/docgen.c)
     target_link_libraries(mainspring-docgen PRIVATE ms_conf)
 endif()
 
+# conf/deploy/sbom reads the linker maps.
+foreach(program mainspring mainspring-bench mainspring-edge mainspring-modbus mainspring-plantsim)
+    if(TARGET ${program} AND CMAKE_BUILD_TYPE STREQUAL Release)
+        target_link_options(${program} PRIVATE LINKER:-Map=${program}.map)
+    endif()
+endforeach()
+
 # ---- installation: cmake --install build/release [--prefix /usr] --------------------------------------------------------
 
 option(MAINSPRING_EMQX_NAMES "Install the program as emqx and emqx_ctl, too" ON)

@@ -46,6 +46,7 @@ declare -A PACKAGES_BY_PATTERN=(
     ['chromium|browser']=chromium
     ['mosquitto($|[^_])']=mosquitto
     [oathtool]=oathtool
+    [gnupg]="gpg gpg-agent"
     ['promtool|prometheus|alertmanager']="prometheus prometheus-alertmanager"
     [clang]=clang
     ['grpc|protobuf']="python3-grpcio python3-protobuf"

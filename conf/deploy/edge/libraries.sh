@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 #
 # libraries.sh ARCH FOLDER - prepares the static libraries that Debian does not ship in a usable form.
+# libraries.sh ARCH FOLDER --offered - prints the current package list of the Debian release that they come from.
 #
 # FOLDER/usr/lib gets
 #   libwebsockets-uv.a   the libuv loop for Debian's libwebsockets.a, which Debian ships as a shared plugin only
@@ -55,7 +56,7 @@ read_package_lists() {
         done | sort -u >"$work/all.list"
     [ -s "$work/all.list" ] || { echo "apt's sources name no Debian mirror" >&2; exit 1; }
     mv "$work/all.list" "$work/sources/main.list"
-    private_apt update
+    private_apt update "$@"
 }
 
 unpack_foreign_packages() {
@@ -202,9 +203,15 @@ esac
 if [ -n "$pinned_release" ]; then
     [ "$arch" != "$(dpkg --print-architecture)" ] || { echo "$arch is cross-compiled: build it on amd64 or arm64" >&2; exit 1; }
     DEV_PACKAGES+=(libc6-dev linux-libc-dev "libgcc-$pinned_gcc-dev" "libstdc++-$pinned_gcc-dev")
+    DEV_PACKAGES+=("gcc-$pinned_gcc-base")    # has the copyright file of the last two
 elif "$here/../raft/fetch.sh" --installed; then
     is_debian_13=""
     DEV_PACKAGES+=(libraft-dev libwebsockets-dev)
+fi
+
+if [ "${3:-}" = --offered ]; then
+    read_package_lists --error-on=any >&2
+    exec apt-cache "${APT_OPTIONS[@]}" dumpavail
 fi
 
 # Everything is prepared again when this recipe or one of the machine's packages has changed.
