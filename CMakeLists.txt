@@ -18,7 +18,7 @@ set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_C_FLAGS_DEBUG "-O1 -g1 -fno-omit-frame-pointer")    # lines for the sanitizers' reports; -g builds a fifth longer
-set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG -fstack-protector-strong -D_FORTIFY_SOURCE=2")
+set(CMAKE_C_FLAGS_RELEASE "-O2 -g1 -DNDEBUG")
 # Left alone, gcc clears and copies structs of 100 to 500 bytes with "rep stos" and "rep movs", which take 20 ns to begin: a loop
 # has done it all in 6. A publish makes several of them.
 if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
@@ -37,6 +37,9 @@ endif()
 
 # ---- compiler ------------------------------------------------------------------------------------------------------
 
+if(CMAKE_BUILD_TYPE STREQUAL Release)
+    include(conf/deploy/hardening.cmake)
+endif()
 add_library(ms_flags INTERFACE)
 target_compile_definitions(ms_flags INTERFACE _GNU_SOURCE)
 target_compile_definitions(ms_flags INTERFACE MAINSPRING_TEST_CONTROLS=$<BOOL:${MAINSPRING_TEST_CONTROLS}>)
@@ -364,10 +367,10 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/conf/settings/output/docgen.c)
     target_link_libraries(mainspring-docgen PRIVATE ms_conf)
 endif()
 
-# conf/deploy/sbom reads the linker maps.
+# The shipped programs get full RELRO, and conf/deploy/sbom reads their linker maps.
 foreach(program mainspring mainspring-bench mainspring-edge mainspring-modbus mainspring-plantsim)
     if(TARGET ${program} AND CMAKE_BUILD_TYPE STREQUAL Release)
-        target_link_options(${program} PRIVATE LINKER:-Map=${program}.map)
+        target_link_options(${program} PRIVATE LINKER:-z,relro,-z,now LINKER:-Map=${program}.map)
     endif()
 endforeach()
 

@@ -21,6 +21,7 @@ arch=$1
 root=$(realpath -m "$2")
 work=$root/work
 here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
+hardening=$here/../hardening.cmake
 
 DEV_PACKAGES=(libevent-dev libssl-dev libuv1-dev libjansson-dev libpcre2-dev librocksdb-dev zlib1g-dev
     libcrypt-dev libargon2-dev libzstd-dev liblz4-dev libsnappy-dev libbz2-dev libcap-dev libexpat1-dev libminizip-dev)
@@ -163,24 +164,24 @@ build_websockets_loop() {
 
 # build_newest NAME CMAKE_OPTION...: installs the newest version of a source package into the folder, unless it is there.
 build_newest() {
-    local name=$1 version
+    local name=$1 version stamp
     shift
 
     version=$(source_versions "$name" | sed -n 1p)
     printf '%s\t%s\n' "$name" "$version" >>"$root/versions"
-    [ "$(cat "$root/$name.version" 2>/dev/null)" != "$version" ] || return 0
+    stamp="$version $(sha256sum <"$hardening")"
+    [ "$(cat "$root/$name.version" 2>/dev/null)" != "$stamp" ] || return 0
     unpack_source "$name" "$version"
     rm -rf "$name-build"
     { cmake -S "$name" -B "$name-build" -G Ninja --toolchain "$root/toolchain.cmake" -DCMAKE_BUILD_TYPE=MinSizeRel \
-        -DCMAKE_INSTALL_PREFIX="$root/usr" -DCMAKE_INSTALL_LIBDIR=lib -Wno-dev "$@" &&
+        -DCMAKE_INSTALL_PREFIX="$root/usr" -DCMAKE_INSTALL_LIBDIR=lib -DCMAKE_PROJECT_INCLUDE="$hardening" -Wno-dev "$@" &&
         cmake --build "$name-build" --target install; } >"$name.log" 2>&1 || { tail -40 "$name.log" >&2; exit 1; }
-    echo "$version" >"$root/$name.version"
+    echo "$stamp" >"$root/$name.version"
 }
 
 build_websockets() {
     build_newest libwebsockets -DLWS_WITH_LIBUV=ON -DLWS_WITH_EVLIB_PLUGINS=OFF -DLWS_WITH_SHARED=OFF -DLWS_IPV6=ON \
-        -DLWS_WITH_EXTERNAL_POLL=ON -DLWS_WITHOUT_TESTAPPS=ON -DLWS_WITH_MINIMAL_EXAMPLES=OFF -DDISABLE_WERROR=ON \
-        "-DCMAKE_C_FLAGS_MINSIZEREL=-Os -DNDEBUG -fstack-protector-strong -D_FORTIFY_SOURCE=2"
+        -DLWS_WITH_EXTERNAL_POLL=ON -DLWS_WITHOUT_TESTAPPS=ON -DLWS_WITH_MINIMAL_EXAMPLES=OFF -DDISABLE_WERROR=ON
 }
 
 # Without a bundle of its own, curl trusts what OpenSSL trusts (broker/edge/static_start.c).
@@ -215,7 +216,7 @@ if [ "${3:-}" = --offered ]; then
 fi
 
 # Everything is prepared again when this recipe or one of the machine's packages has changed.
-state=$({ cat "$here/libraries.sh"; "$triplet-gcc" -dumpfullversion
+state=$({ cat "$here/libraries.sh" "$hardening"; "$triplet-gcc" -dumpfullversion
     dpkg-query -W "${DEV_PACKAGES[@]}" libcurl4-openssl-dev 2>/dev/null || true; } | sha256sum)
 [ "$(cat "$root/done" 2>/dev/null)" != "$state" ] || exit 0
 mkdir -p "$work"

@@ -2,8 +2,7 @@
 
 # Only the code that each message passes is optimised for speed. A crash report needs the unwind tables, which ARMv7
 # leaves out by default.
-set(CMAKE_C_FLAGS_RELEASE
-    "-Os -g1 -DNDEBUG -fstack-protector-strong -D_FORTIFY_SOURCE=2 -fno-pie -fasynchronous-unwind-tables")
+set(CMAKE_C_FLAGS_RELEASE "-Os -g1 -DNDEBUG -fasynchronous-unwind-tables")
 file(GLOB hot_sources broker/lib/base/*.c broker/lib/mqtt/*.c broker/core/worker.c broker/core/protocol/*.c
     broker/core/routing/*.c broker/core/session/*.c broker/core/transport/transport*.c)
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -O2)
@@ -32,7 +31,15 @@ set_property(SOURCE broker/admin/assets/assets.c APPEND PROPERTY OBJECT_DEPENDS 
 
 add_executable(mainspring-edge broker/main.c broker/edge/static_start.c)
 target_link_libraries(mainspring-edge PRIVATE ms_broker_program)
-target_link_options(mainspring-edge PRIVATE -static LINKER:--gc-sections LINKER:--eh-frame-hdr)
+target_link_options(mainspring-edge PRIVATE LINKER:--gc-sections LINKER:--eh-frame-hdr)
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)    # plain relocations would take about 1 MB
+    target_link_options(mainspring-edge PRIVATE -static-pie LINKER:-z,pack-relative-relocs)
+elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL aarch64)
+    target_link_options(mainspring-edge PRIVATE -static-pie)
+else()    # for armhf, Debian 12's gcc links a dynamic program when it is given -static-pie
+    string(APPEND CMAKE_C_FLAGS_RELEASE " -fno-pie")
+    target_link_options(mainspring-edge PRIVATE -static)
+endif()
 # static_start.c defines the replacements.
 foreach(function dlopen lws_plugins_init lws_plugins_destroy)
     target_link_options(mainspring-edge PRIVATE LINKER:--wrap=${function})

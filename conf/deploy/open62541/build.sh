@@ -18,7 +18,7 @@ SOURCES=("1.4.18 fe4db1e13bb32c1030761efbdd5f917e616ae7b8c511787866ae846128c045b
 # The driver uses the client's raw services, so most of the server is left out.
 OPTIONS=(-DUA_ENABLE_ENCRYPTION=OPENSSL -DUA_NAMESPACE_ZERO=MINIMAL -DUA_MULTITHREADING=0 -DUA_FORCE_WERROR=OFF -DUA_LOGLEVEL=500
     -DUA_ENABLE_{PUBSUB,PUBSUB_INFORMATIONMODEL,SUBSCRIPTIONS_EVENTS,HISTORIZING,DA,DIAGNOSTICS,JSON_ENCODING}"=OFF"
-    -DCMAKE_BUILD_TYPE=Release "-DCMAKE_C_FLAGS_RELEASE=-Os -g1 -DNDEBUG -fstack-protector-strong -D_FORTIFY_SOURCE=2"
+    -DCMAKE_BUILD_TYPE=Release "-DCMAKE_C_FLAGS_RELEASE=-Os -g1 -DNDEBUG"
     -DCMAKE_POSITION_INDEPENDENT_CODE=ON -DCMAKE_INTERPROCEDURAL_OPTIMIZATION=OFF -DBUILD_SHARED_LIBS=OFF
     -DCMAKE_INSTALL_LIBDIR=lib -Wno-dev)
 
@@ -71,7 +71,8 @@ fi
 script=$(realpath "${BASH_SOURCE[0]}")
 prefix=$(realpath -m "${script%/*}/../../../build/open62541/${1:-$(uname -m)}")
 work=$prefix/work
-state=$(printf '%s\n' "${SOURCES[@]}" "${OPTIONS[@]}" | sha256sum)
+hardening=${script%/*}/../hardening.cmake
+state=$(printf '%s\n' "${SOURCES[@]}" "${OPTIONS[@]}" "$(cat "$hardening")" | sha256sum)
 
 mkdir -p "$prefix"
 exec 9>"$prefix.lock"
@@ -86,7 +87,7 @@ tar -xzf "$work/source.tar.gz" -C "$work/source" --strip-components=1 --no-same-
 rm -rf "${prefix:?}"/{done,include,lib}
 # Without OPEN62541_VERSION the library would take its version from the tags of this repository.
 {
-    cmake -S "$work/source" -B "$work/objects" -G Ninja ${2:+--toolchain "$(realpath "$2")"} "${OPTIONS[@]}" \
+    cmake -S "$work/source" -B "$work/objects" -G Ninja ${2:+--toolchain "$(realpath "$2")"} "${OPTIONS[@]}" -DCMAKE_PROJECT_INCLUDE="$hardening" \
         -DOPEN62541_VERSION="v$version" -DCMAKE_INSTALL_PREFIX="$prefix" -DCMAKE_C_COMPILER_LAUNCHER="$(command -v ccache || true)" &&
         cmake --build "$work/objects" --target install
 } >"$work/build.log" 2>&1 || { tail -40 "$work/build.log" >&2; exit 1; }

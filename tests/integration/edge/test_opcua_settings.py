@@ -58,6 +58,7 @@ def test_a_source_with_another_checksum_is_not_built(tmp_path):
     for folder in (script.parent, mirror / "dists/test/main/source", mirror / "pool/main/o/open62541", tmp_path / "lists/partial"):
         folder.mkdir(parents=True)
     shutil.copy(ROOT / "conf/deploy/open62541/build.sh", script)
+    shutil.copy(ROOT / "conf/deploy/hardening.cmake", script.parent.parent)
     shutil.copy(ROOT / "conf/deploy/debian-download.sh", script.parents[1])
     index = b"Package: open62541\n"
     (mirror / "dists/test/main/source/Sources").write_bytes(index)
