@@ -26,7 +26,11 @@ bool action_text(const struct text_template *t, const struct action_call *call, 
 extern const struct action_kind action_relay;
 /* Whether the message that rules see now was relayed from the bridge that this action sends to. Thread: a worker. */
 bool action_relay_came_from(const char *action_id);
+/* Whether it is a result that loop_guard.h withholds from this action. Thread: a worker. */
+bool action_relay_loops_through(const char *action_id);
 
 struct message_parts;
 /* Publishes a rule's result. ACTION_FAILED, with the cause in call->eval, if the broker refuses it. `direct`: only to subscribers. */
 enum action_outcome action_publish(const struct action_call *call, const struct message_parts *parts, bool direct);
+/* The same for a new message, which may go back over the bridge that brought its cause. */
+enum action_outcome action_publish_new(const struct action_call *call, const struct message_parts *parts, bool direct);

@@ -2,12 +2,14 @@
  * action_relay.c - { function = relay }: publishes the selected topic, payload, qos, retain and pub_props unchanged.
  *
  * It is the inbound half of a bridge. With args.origin = "mqtt:NAME", the action of that name does not get the message,
- * so a topic tree that is bridged both ways has no echo.
+ * so a topic tree that is bridged both ways has no echo. What a rule republishes is a new message, and does go to that action.
  */
 #include <stdlib.h>
 
 #include "bridge/rules/action_parts.h"
+#include "bridge/rules/loop_guard.h"
 #include "bridge/rules/pub_props.h"
+#include "bridge/rules/rule_event.h"
 #include "bridge/sql/sql_parts.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
@@ -15,9 +17,44 @@
 #include "broker/lib/mqtt/topic.h"
 #include "conf/settings/conf.h"
 
+/* Precedes the action's ID in worker.relayed_from while a result that the loop guard has refused is published. */
+#define LOOP_MARK '!'
+
 bool action_relay_came_from(const char *action_id)
 {
     return this_worker && this_worker->relayed_from && strcmp(this_worker->relayed_from, action_id) == 0;
+}
+
+bool action_relay_loops_through(const char *action_id)
+{
+    const char *mark = this_worker ? this_worker->relayed_from : NULL;
+
+    return mark && mark[0] == LOOP_MARK && strcmp(mark + 1, action_id) == 0;
+}
+
+enum action_outcome action_publish_new(const struct action_call *call, const struct message_parts *parts, bool direct)
+{
+    const char         *outer = call->worker->relayed_from;
+    struct loop_step    step;
+    struct buffer       mark = { 0 };
+    enum action_outcome outcome;
+
+    if (LIKELY(!outer) || !outer[0] || outer[0] == LOOP_MARK)
+        return action_publish(call, parts, direct);
+    step = (struct loop_step){ view_of(call->rule_id), VIEW(""), VIEW(""), parts->topic, parts->payload };
+    if (call->event && call->event->message) {
+        step.input_topic = message_topic(call->event->message);
+        step.input_payload = message_payload(call->event->message);
+    }
+    call->worker->relayed_from = NULL;
+    if (!loop_guard_allows(&step, call->worker->now_ms)) {
+        buffer_printf(&mark, "%c%s%c", LOOP_MARK, outer, '\0');
+        call->worker->relayed_from = buffer_view(&mark).p;
+    }
+    outcome = action_publish(call, parts, direct);
+    call->worker->relayed_from = outer;
+    buffer_fini(&mark);
+    return outcome;
 }
 
 static void *create(const struct conf_value *args, char *error, size_t error_size)

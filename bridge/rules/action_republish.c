@@ -256,7 +256,7 @@ static enum action_outcome publish(const struct republish *r, const struct actio
         return ACTION_FAILED;
     }
     parts.sender = (struct view){ call->rule_id, strnlen(call->rule_id, UINT16_MAX) };    /* as in EMQX */
-    return action_publish(call, &parts, is_true(&direct));
+    return action_publish_new(call, &parts, is_true(&direct));
 }
 
 static enum sink_room room(const void *state)

@@ -68,6 +68,12 @@ static enum action_outcome run(const void *state, const struct action_call *call
 
     if (action_relay_came_from(s->id))
         return ACTION_DONE;
+    if (UNLIKELY(action_relay_loops_through(s->id))) {
+        (void)eval_fail(call->eval, "a republished message is withheld from %s: rules on both brokers may form a loop",
+                        s->id);
+        markers_note_loss(call->worker, s, LOSS_RULE_FAILED);
+        return ACTION_FAILED;
+    }
     switch (put_result(s, call)) {
     case SINK_TAKEN:
         return ACTION_DONE;

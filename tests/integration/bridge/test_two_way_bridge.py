@@ -1,4 +1,6 @@
 """No Local on an MQTT connector with generated client IDs: each message arrives once on each side, on one node and on three."""
+from types import SimpleNamespace
+
 import pytest
 
 from support.nodes.api import Api
@@ -9,6 +11,7 @@ from support.servers.mqtt_peers import Upstream
 from support.waiting import eventually
 
 PARAMETERS = {"topic": "${topic}", "payload": "${payload}", "qos": "${qos}"}
+SECURE = "profile = secure, dashboard.default_password = public\n"
 
 
 def inbound(up, settings):
@@ -103,3 +106,31 @@ def test_the_session_that_a_node_had_by_itself_is_emptied_and_removed():
         for client_id in former:
             with mqtt(up.port, client_id, clean=False) as probe:
                 assert not probe.connack.session_present
+
+
+def republishing(source, target, payload="${payload}"):
+    return SECURE + rule("derive", f'SELECT * FROM "{source}"',
+                                       {"function": "republish", "args": {"topic": target, "payload": payload, "qos": 1}})
+
+
+@pytest.mark.parametrize("settings", ["proto_ver = v5", "bridge_mode = true"])
+def test_what_a_rule_republishes_crosses_the_bridge_that_brought_its_cause(settings):
+    with Upstream() as up, DataPath(inbound(up, settings) + outbound() + republishing("plant/press", "plant/alarm", "hot")) as b:
+        b.await_connected("mqtt:old", "sources")
+        with mqtt(up.port, "panel", "plant/#") as panel, mqtt(up.port, "press") as press:
+            for _ in range(25):
+                press.publish("plant/press", "300", qos=1)
+                assert [panel.message().payload for _ in range(2)] == [b"300", b"hot"]
+
+
+@pytest.mark.slow
+def test_messages_that_circle_between_the_rules_of_two_brokers_are_ended():
+    """Each failure ends one message. On a slow machine, the last few may circle below the limit."""
+    with DataPath(republishing("plant/b", "plant/a")) as other:
+        up = SimpleNamespace(port=other.port())
+        with DataPath(inbound(up, "proto_ver = v5") + outbound() + republishing("plant/a", "plant/b")) as b, mqtt(up.port, "plc", keepalive=0) as plc:
+            b.await_connected("mqtt:old", "sources")
+            for _ in range(50):
+                plc.publish("plant/a", "1", qos=1)
+            eventually(lambda: b.api.get("/rules/to_old/metrics").json["metrics"]["actions.failed"] >= 40)
+            eventually(lambda: "may form a loop" in b.log_text())
