@@ -289,6 +289,27 @@ void api_client_keepalive(struct call *c)
         reply_error(c, 404, "CLIENTID_NOT_FOUND", "The client is not connected");
 }
 
+/* ---- disconnect ---- */
+
+static void close_connection(struct session *s, struct client_question *question)
+{
+    (void)question;
+    if (s->connection)
+        connection_close(s->connection, RC_ADMINISTRATIVE_ACTION, "kicked");
+}
+
+void api_client_disconnect(struct call *c)
+{
+    struct client_question *q = mem_zalloc(sizeof(*q));
+
+    q->act = close_connection;
+    q->read_stored = stays_away;
+    if (!client_ask(c, q, c->path[0]))
+        return;
+    client_question_done(q);
+    reply_nothing(c);
+}
+
 /* ---- how many ---- */
 
 struct count_question {
