@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/admin/migrate/emqx_archive.h"
 #include "conf/settings/hocon/edit.h"
 #include "conf/settings/schema.h"
 
@@ -36,6 +37,7 @@ enum status import_check_selection(struct import_plan *p)
 
     json_object_foreach(p->skipped, name, is_found) {
         if (json_is_true(is_found) || strcmp(name, IMPORT_SETTINGS_FILE) == 0 ||
+            strcmp(name, EMQX_RETAINED_FILE) == 0 ||
             conf_schema_find(conf_schema_root(),
                              view_of(name))) /* no typing error, and a script need not know the file */
             continue;

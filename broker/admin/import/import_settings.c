@@ -202,6 +202,26 @@ static void note_differences(struct trial *t)
     conf_report_fini(&found);
 }
 
+static struct conf_value *unless_scalar(struct conf_arena *a, struct conf_value *v)
+{
+    (void)a;
+    return conf_value_is_scalar(v) ? NULL : v;
+}
+
+/* A stored value that the configuration file hides raises an alarm. That is wanted only for settings of access. */
+static void drop_passed_over(struct trial *t)
+{
+    const char *key;
+    json_t     *why;
+
+    json_object_foreach(t->preview.passed_over, key, why) {
+        if (!strstr(key, "auth") && !strstr(key, "ssl"))
+            t->tree = conf_edit_at(&t->hocon.arena, t->tree, key, unless_scalar);
+    }
+    buffer_clear(&t->plan->settings);
+    conf_value_write(t->tree, &t->plan->settings);
+}
+
 static void adopt_preview(struct trial *t)
 {
     const char *key;
@@ -215,6 +235,8 @@ static void adopt_preview(struct trial *t)
         import_plan_leave_out(t->plan, view_of(key), json_string_value(why));
     (void)json_object_update(t->plan->changed_settings, t->preview.changed);
     note_differences(t);
+    if (t->plan->format->has_emqx_settings)
+        drop_passed_over(t);
     conf_unref(t->plan->conf);
     t->plan->conf = conf_ref(t->preview.conf);
 }

@@ -177,6 +177,15 @@ def test_an_import_closes_no_listener_in_use_and_warns_of_memory_storage(tmp_pat
     assert "a restart erases all retained" in run("migrate", "--from", "emqx", tmp_path).stdout
 
 
+def test_a_setting_of_emqx_that_the_file_overrules_is_not_stored(tmp_path):
+    not_in_static_file("import of EMQX archives")
+    archive = archives.write(tmp_path / "a", "retainer.backend { storage_type = ram, max_retained_messages = 77 }\n")
+    with Broker("profile = secure, retainer.backend.storage_type = disc") as b:
+        assert "retainer.backend.storage_type" in ok(b, "data", "import", archive)
+        assert "hidden_setting" not in ok(b, "alarms", "list")
+        assert "max_retained_messages = 77" in ok(b, "conf", "show", "retainer")
+
+
 COLLECTIONS = "streams.enable = true\nmq.enable = true\nmqtt { exclusive_subscription = true, session_owner = username }\n"
 # What a SUBSCRIBE or CONNECT would meet. None of it may alter a restored session.
 OBSTACLES = """
