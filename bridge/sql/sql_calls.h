@@ -8,3 +8,5 @@
 
 /* Whether any part of the statement calls the scalar function of this name. */
 bool sql_calls(const struct sql *s, const char *function);
+/* Whether any part of it names this column, or a field of it. */
+bool sql_names_column(const struct sql *s, const char *column);

@@ -164,6 +164,15 @@ bool sql_calls(const struct sql *s, const char *function)
     return false;
 }
 
+bool sql_names_column(const struct sql *s, const char *column)
+{
+    for (const struct sql_node *n = s->newest; n; n = n->older) {
+        if (n->type == NODE_PATH && n->path && view_eq_str(n->path->key, column))
+            return true;
+    }
+    return false;
+}
+
 /* ---- what it needs from outside ---- */
 
 static bool names_schema(const struct sql_node *n)

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "broker/admin/migrate/differences.h"
+#include "broker/admin/migrate/rule_differences.h"
 #include "broker/admin/migrate/weak_durability.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/lib/base/arena.h"
@@ -16,14 +17,11 @@
 #include "conf/settings/load.h"
 #include "conf/settings/schema.h"
 
-enum section { ERRORS, WORKS, DIFFERS, MISSING, TO_ADD, SECTIONS };
+enum section { ERRORS, WORKS, DIFFERS, BRIDGED, MISSING, TO_ADD, SECTIONS };
 
 static const char *const headings[SECTIONS] = {
-    [ERRORS] = "Must be corrected before the start",
-    [WORKS] = "Works as it is",
-    [DIFFERS] = "Behaves differently",
-    [MISSING] = "Missing",
-    [TO_ADD] = "Settings to add",
+    [ERRORS] = "Must be corrected before the start", [WORKS] = "Works as it is", [DIFFERS] = "Behaves differently",
+    [BRIDGED] = "While a bridge joins the brokers",  [MISSING] = "Missing",      [TO_ADD] = "Settings to add",
 };
 
 struct survey {
@@ -128,6 +126,21 @@ static void advise(struct survey *s, const struct conf_value *tree)
                   s->version[0] ? "" : "; leave it out for EMQX 6");
 }
 
+/* These end with the move, so they are not issues of a setting. */
+static void list_bridge_differences(struct survey *s, const struct conf_value *tree)
+{
+    struct conf_report found;
+
+    conf_report_init(&found);
+    migrate_find_bridge_differences(tree, &found);
+    for (size_t i = 0; i < found.count; i++) {
+        const char *key = found.items[i].key, *rule = strstr(key, "rules.");
+
+        buffer_printf(&s->lines[BRIDGED], "  %s: %s\n", rule ? rule : key, found.items[i].message);
+    }
+    conf_report_fini(&found);
+}
+
 static void survey_settings(struct survey *s)
 {
     char                    *cluster_file = conf_find_cluster_file(&s->source);
@@ -148,6 +161,7 @@ static void survey_settings(struct survey *s)
         const struct conf_value *upgraded = conf_upgrade(&h.arena, tree);
 
         migrate_find_differences(upgraded, &s->report);
+        list_bridge_differences(s, upgraded);
         migrate_find_weak_durability(upgraded, &s->report);
     }
     for (size_t i = 0; i < s->report.count; i++)
@@ -170,10 +184,10 @@ static void add_general_notes(struct survey *s)
                       "  configs/cluster-override.conf of EMQX 5.0 is not read; include it in the main file\n");
     buffer_printf(&s->lines[DIFFERS],
                   "  Persistent sessions and their messages are stored on disk. Give the node its own data folder.\n");
-    buffer_printf(
-        &s->lines[MISSING],
-        "  Users, access rules, API keys, bans and retained messages are not in these files. Bring them over with\n"
-        "  `emqx ctl data export` and `mainspring ctl data import`. Sessions cannot be brought over.\n");
+    buffer_printf(&s->lines[MISSING],
+                  "  Users, access rules, API keys, bans and retained messages are not in these files. The steps of\n"
+                  "  `mainspring migrate --help` bring them and the sessions over; `mainspring ctl data import` reads "
+                  "an export.\n");
 }
 
 static int print_survey(struct survey *s, FILE *to)

@@ -79,12 +79,12 @@ static bool template_may_have_float(const char *text)
 }
 
 /* Looks at all texts below `v`. The parser bounds the depth. */
-static bool may_write_float(const struct conf_value *v)
+static bool any_template(const struct conf_value *v, bool (*matches)(const char *text))
 {
     if (conf_value_is_scalar(v))
-        return template_may_have_float(v->text);
+        return matches(v->text);
     for (uint32_t i = 0; v && i < v->count; i++) {
-        if (may_write_float(v->items[i]))
+        if (any_template(v->items[i], matches))
             return true;
     }
     return false;
@@ -126,7 +126,7 @@ static void inspect_actions(const struct inspection *in)
     for (uint32_t i = 0; actions && actions->type == CONF_V_ARRAY && i < actions->count; i++) {
         const struct conf_value *templates = templates_of(in->tree, actions->items[i]);
 
-        has_floats |= may_write_float(templates);
+        has_floats |= any_template(templates, template_may_have_float);
         has_properties |= has_variable_property(templates);
     }
     if (has_floats)
@@ -135,15 +135,115 @@ static void inspect_actions(const struct inspection *in)
         add_notice(in, "republish", "leaves out a property without a value, where EMQX sends the text undefined");
 }
 
+static void inspect_results(const struct inspection *in)
+{
+    inspect_statement(in);
+    inspect_actions(in);
+}
+
+static void inspect_source(const struct inspection *in)
+{
+    const struct conf_value *parameters = conf_member(in->rule, "parameters");
+    const char              *topic = conf_member_text(parameters, "topic");
+
+    if (topic && *topic && !view_starts_with(view_of(topic), VIEW("$share/")) &&
+        !view_starts_with(view_of(topic), VIEW("$queue/")))
+        add_notice(in, topic,
+                   "is subscribed by every node, so three nodes get each message three times; use a $share/ filter");
+}
+
+/* Inspects each entry of the object or list at `path`. */
+static void inspect_each(const struct conf_value *tree, const char *path, void (*inspect)(const struct inspection *),
+                         struct conf_report *report)
+{
+    const struct conf_value *entries = conf_value_at(tree, path);
+
+    for (uint32_t i = 0; entries && !conf_value_is_scalar(entries) && i < entries->count; i++) {
+        struct inspection in = { .tree = tree, .rule = entries->items[i], .report = report };
+
+        if (conf_is_object(entries))
+            (void)snprintf(in.key, sizeof(in.key), "%.30s.%.400s", path, entries->keys[i]);
+        else
+            (void)snprintf(in.key, sizeof(in.key), "%.30s.%u", path, i + 1);
+        inspect(&in);
+    }
+}
+
 void migrate_find_rule_differences(const struct conf_value *tree, struct conf_report *report)
 {
-    const struct conf_value *rules = conf_value_at(tree, "rule_engine.rules");
+    inspect_each(tree, "rule_engine.rules", inspect_results, report);
+    inspect_each(tree, "sources.mqtt", inspect_source, report);
+}
 
-    for (uint32_t i = 0; conf_is_object(rules) && i < rules->count; i++) {
-        struct inspection in = { .tree = tree, .rule = rules->items[i], .report = report };
+/* ---- across the bridge ---- */
 
-        (void)snprintf(in.key, sizeof(in.key), "rule_engine.rules.%.400s", rules->keys[i]);
-        inspect_statement(&in);
-        inspect_actions(&in);
+static const char *const publisher_columns[] = { "clientid", "username", "peerhost", "peername", "client_attrs" };
+
+static bool has_placeholder(const char *text)
+{
+    return strstr(text, "${") != NULL;
+}
+
+static bool template_shows_publisher(const char *text)
+{
+    for (const char *p = strstr(text, "${"); p; p = strstr(p + 2, "${")) {
+        struct view name = view_of(p + 2 + (p[2] == '.'));
+
+        for (size_t i = 0; i < ARRAY_LEN(publisher_columns); i++) {
+            if (name.p[0] == '}' || view_starts_with(name, view_of(publisher_columns[i])))
+                return true;
+        }
     }
+    return false;
+}
+
+static bool uses_publisher(const struct inspection *in, const struct sql *sql)
+{
+    const struct conf_value *actions = conf_member(in->rule, "actions");
+    bool                     is_named = false, is_sent = false;
+
+    for (size_t i = 0; i < ARRAY_LEN(publisher_columns); i++)
+        is_named |= sql_names_column(sql, publisher_columns[i]);
+    for (uint32_t i = 0; actions && actions->type == CONF_V_ARRAY && i < actions->count; i++) {
+        const struct conf_value *templates = templates_of(in->tree, actions->items[i]);
+        bool sends_all = conf_value_is_scalar(actions->items[i]) && !any_template(templates, has_placeholder);
+
+        is_sent |= sends_all || any_template(templates, template_shows_publisher);
+    }
+    return is_named || (is_sent && sql_may_select(sql, VIEW("clientid"), NULL));
+}
+
+static void inspect_inputs(const struct inspection *in)
+{
+    const char *text = conf_member_text(in->rule, "sql");
+    struct sql *sql = NULL;
+    bool        has_topics = false, has_events = false;
+    char        error[200];
+
+    if (!text || sql_parse(view_of(text), error, sizeof(error), &sql) != ST_OK)
+        return;
+    for (size_t i = 0; i < sql_from_count(sql); i++) {
+        struct view from = sql_from(sql, i);
+
+        if (!view_starts_with(from, VIEW("$")))
+            has_topics = true;
+        else if (!view_starts_with(from, VIEW("$bridges/")) && !view_starts_with(from, VIEW("$sources/")))
+            has_events = true;
+    }
+    if (has_events)
+        add_notice(in, "during the move,", "the rule sees no events or $ topics of the other broker");
+    if (has_topics && uses_publisher(in, sql))
+        add_notice(in, "during the move,", "the rule sees the bridge as the publisher of the other broker's messages");
+    sql_free(sql);
+}
+
+static void inspect_rewrite(const struct inspection *in)
+{
+    add_notice(in, "during the move,", "both brokers apply the rewrite, so its pattern must not match its own result");
+}
+
+void migrate_find_bridge_differences(const struct conf_value *tree, struct conf_report *report)
+{
+    inspect_each(tree, "rule_engine.rules", inspect_inputs, report);
+    inspect_each(tree, "rewrite", inspect_rewrite, report);
 }
