@@ -6,7 +6,6 @@
 #include "bridge/bridge.h"
 #include "bridge/devices/host/host.h"
 #include "bridge/fleet/fleet.h"
-#include "broker/admin/migrate/installation.h"
 #include "broker/admin/settings/invalid_settings.h"
 #include "broker/ctl/ctl.h"
 #include "broker/edge/edge.h"
@@ -20,14 +19,6 @@
 /* jemalloc reads it before main(): few arenas, memory given back within a second. */
 extern const char *malloc_conf;
 const char        *malloc_conf = "background_thread:true,narenas:4,dirty_decay_ms:1000,muzzy_decay_ms:0,metadata_thp:disabled";
-
-static int migrate(const struct options *o)
-{
-    if (o->word_count == 1 && o->from && strcmp(o->from, "emqx") == 0)
-        return migrate_report(o->words[0], o->data_dir, stdout);
-    (void)fprintf(stderr, "mainspring: migrate needs --from emqx and the folder of the installation\n");
-    return 2;
-}
 
 static int join(const struct options *o)
 {
@@ -70,7 +61,7 @@ static const struct verb {
     { { "pid" }, program_print_pid, NO_WORDS, NODE_OPTIONS, "its process id" },
     { { "stop" }, program_stop, NO_WORDS, NODE_OPTIONS, "stop it, and wait until it has ended" },
     { { "restore" }, program_restore, ONE_WORD, "PATH " NODE_OPTIONS " [--deliver-commands]", "put a backup into the data folder of a node that does not run" },
-    { { "migrate" }, migrate, ONE_WORD, "--from emqx DIR [--data DIR]", "report what becomes of the settings of an EMQX installation" },
+    { { "migrate" }, program_migrate, ALL_WORDS, "--from emqx DIR [--data DIR] | STEP", "report on the settings of an EMQX installation, or move from a running one; `migrate --help` lists the steps" },
     { { "join" }, join, ONE_WORD, "TOKEN " NODE_OPTIONS " [--proxy URL] [--signing-key KEY] [--replace]", "enrol this gateway with a token of `ctl sites invite`" },
     { { "sign" }, sign, ALL_WORDS, "key|bundle|update FILE ...", "sign settings or a program for gateways; `sign --help` lists the options" },
     { { "version", "--version" }, version, NO_WORDS, "", "print the version" },

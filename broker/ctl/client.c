@@ -10,6 +10,7 @@
 
 #include "broker/ctl/command.h"
 #include "broker/ctl/path_words.h"
+#include "broker/ctl/rest_client.h"
 #include "broker/ctl/transfer.h"
 #include "broker/lib/base/text_file.h"
 
@@ -100,32 +101,40 @@ static json_t *text_of_file(const char *path)
     return v;
 }
 
+static bool send_request(int fd, const char *method, const char *path, struct view body)
+{
+    struct buffer out = { 0 };
+    bool          ok;
+
+    buffer_printf(&out,
+                  "%s /api/v5%s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+                  "Content-Length: %zu\r\nConnection: close\r\n\r\n",
+                  method, path, body.len);
+    buffer_append_view(&out, body);
+    ok = send_all(fd, buffer_view(&out));
+    buffer_fini(&out);
+    return ok;
+}
+
 /* ["clients", "list"] */
 static bool send_words(int fd, int count, char *const *words)
 {
     json_t       *list = json_array();
     char         *body = NULL;
-    struct buffer out;
     bool          ok = true;
 
     for (int i = 0; i < count; i++)
         ok &= json_array_append_new(list, ctl_path_use(words, count, i) == CTL_PATH_TEXT ? text_of_file(words[i])
                                                                                          : json_string(words[i])) == 0;
     body = json_dumps(list, JSON_COMPACT);
-    buffer_init(&out);
-    buffer_printf(&out,
-                  "POST /api/v5/ctl HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
-                  "Content-Length: %zu\r\nConnection: close\r\n\r\n%s",
-                  strlen(body), body);
-    ok = ok && send_all(fd, buffer_view(&out));
-    buffer_fini(&out);
+    ok = ok && send_request(fd, "POST", "/ctl", view_of(body));
     free(body);
     json_decref(list);
     return ok;
 }
 
 /* All of it before any is printed: a pager that waits must not hold one of the node's threads. */
-static int read_answer(int fd, struct buffer *answer)
+static int read_answer(int fd, struct buffer *answer, unsigned *status)
 {
     static const char code_field[] = "\r\nX-Exit-Code: ";
     struct buffer     in;
@@ -147,6 +156,8 @@ static int read_answer(int fd, struct buffer *answer)
     } else {
         if (code && code < end)
             exit_code = atoi(code + sizeof(code_field) - 1);
+        if (status)
+            *status = (unsigned)strtoul(strchrnul(buffer_view(&in).p, ' '), NULL, 10);
         end += 4;
         buffer_append(answer, end, (size_t)(buffer_view(&in).p + buffer_len(&in) - 1 - end));
         if (!code)
@@ -161,13 +172,28 @@ int ctl_ask(int fd, int count, char *const *words, struct buffer *answer)
     int code = 1;
 
     if (send_words(fd, count, words))
-        code = read_answer(fd, answer);
+        code = read_answer(fd, answer, NULL);
     else
         buffer_printf(
             answer,
             "Error: the command cannot be sent: a word is not UTF-8, a file cannot be read, or the node has gone.\n");
     (void)close(fd);
     return code;
+}
+
+unsigned ctl_rest_request(const char *data_dir, const char *method, const char *path, struct view body,
+                          struct buffer *answer)
+{
+    int      fd = ctl_socket_connect(data_dir);
+    unsigned status = 0;
+
+    if (fd < 0)
+        return 0;
+    (void)send_request(fd, method, path, body); /* a refusal may come before the body is sent */
+    (void)read_answer(fd, answer, &status);
+    (void)close(fd);
+    errno = status ? 0 : ECONNRESET;
+    return status;
 }
 
 int ctl_client(const char *data_dir, ctl_majority_fn *majority, int count, char *const *words)

@@ -21,3 +21,6 @@ int program_ping(const struct options *o);
 
 /* restore.c */
 int program_restore(const struct options *o);
+
+/* migrate/command.c */
+int program_migrate(const struct options *given);

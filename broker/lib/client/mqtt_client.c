@@ -163,6 +163,14 @@ static bool handle_packet(struct mqtt_client *c, const struct frame *f, struct v
     return buffer_len(&c->out) == 0 || flush(c);
 }
 
+bool mqtt_client_await_suback(struct mqtt_client *c)
+{
+    struct view    body = VIEW("");
+    struct publish unused;
+
+    return exchange(c, PACKET_SUBACK, &body) && handle_packet(c, &(struct frame){ .type = PACKET_SUBACK }, body, &unused);
+}
+
 bool mqtt_client_receive(struct mqtt_client *c, uint64_t until_ms, struct publish *out)
 {
     out->topic = VIEW_NONE;

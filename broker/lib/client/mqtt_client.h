@@ -37,6 +37,8 @@ MUST_USE bool mqtt_client_publish(struct mqtt_client *c, struct publish message,
 /* A refusal is reported by mqtt_client_receive(). */
 MUST_USE bool mqtt_client_subscribe(struct mqtt_client *c, const struct subscription_request *wanted, size_t count,
                                     struct view props);
+/* Waits for the answer to that instead. Messages that arrive meanwhile stay unacknowledged. */
+MUST_USE bool mqtt_client_await_suback(struct mqtt_client *c);
 /* Keeps the connection alive until a message arrives, or until `until_ms`, when out->topic.p is NULL. The message is
  * acknowledged, and valid until the next call. */
 MUST_USE bool mqtt_client_receive(struct mqtt_client *c, uint64_t until_ms, struct publish *out);

@@ -40,12 +40,13 @@ def blocks_of(name):
     return blocks
 
 
-def run_guide(name, folder, env=None, enter=()):
+def run_guide(name, folder, env=None, enter=(), part=slice(None)):
     """Call it inside a network namespace, because the guides use fixed ports.
 
     `env` has the variables that the page asks its reader to set. `enter` is a command that runs the shell on another system.
+    `part` selects blocks, for a guide whose reader acts between them.
     """
-    blocks = blocks_of(name)
+    blocks = blocks_of(name)[part]
     work, tools, transcript = folder / "work", folder / "bin", folder / "transcript"
     work.mkdir()
     tools.mkdir()

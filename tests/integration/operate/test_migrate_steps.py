@@ -1,0 +1,160 @@
+"""Where the steps of `mainspring migrate` stop, and what they report. See support/nodes/move.py."""
+from contextlib import contextmanager
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from support.mqtt.durable_steps import come
+from support.nodes.broker import Broker
+from support.nodes.copies import messages_until_marker
+from support.nodes.ctl import run
+from support.nodes.move import api_of, migrate, new_settings, old_broker
+from support.servers.targets import Peer
+
+
+@contextmanager
+def brokers(home, settings="", **env):
+    with old_broker(home, **env) as old, Broker(new_settings(home) + settings) as new:
+        yield old, new, partial(migrate, old, new)
+
+
+def prepare(step, **env):
+    step("import")
+    step("bridge --lift-limits", **env)
+
+
+def test_a_step_needs_the_one_before_it_and_a_dry_run_changes_nothing(tmp_path):
+    with brokers(tmp_path) as (old, new, step), come(old, "plc/1 %", keepalive=0) as plc:
+        plc.subscribe("cmd", 1)
+        assert "The step `bridge` is not complete" in step("sessions --force", 1)
+        step("import")
+        assert "--lift-limits" in step("bridge", 1)
+        assert "Would start the bridge" in step("bridge --lift-limits --dry-run")
+        assert api_of(old).get("/configs/global_zone").json["mqtt"]["max_mqueue_len"] == 1000
+        assert api_of(new).get("/connectors").json == api_of(old).get("/data/files").json["data"] == []
+        step("bridge --lift-limits")
+        assert "an address that has not moved" in migrate(new, new, "rules", 1)
+        assert "Would copy 1 sessions" in step("sessions --dry-run")
+        assert "Run the step `sessions`" in step("rules", 1)
+        step("sessions")
+        assert "still connected to EMQX: 1" in step("settle", 1)
+        with come(new, "plc/1 %", 4, present=True, keepalive=0) as moved:
+            assert "Run the step `settle`" in step("finish", 1)
+            step("settle")
+            assert moved.sock.recv(1) == b""
+        come(new, "plc/1 %", present=True).close()
+
+
+def test_bad_input_is_named(tmp_path):
+    with Broker(new_settings(tmp_path)) as b:
+        step = partial(migrate, b, b)
+        assert "refuses MIGRATE_API_KEY" in step("import", 1, MIGRATE_API_KEY="move:wrong")
+        assert "Set MIGRATE_USER" in step("import", 2, MIGRATE_USER="")
+        assert "expected HOST:PORT" in step("bridge", 2, MIGRATE_MQTT="127.0.0.1")
+        assert "--clients: " in step("sessions --clients (", 2)
+        assert "unknown option --clients" in step("finish --clients x", 2)
+
+
+def test_access_settings_from_variables_stop_the_bridge(tmp_path):
+    variables = {"EMQX_AUTHORIZATION__SOURCES": "[{ type = built_in_database }]", "EMQX_AUTHORIZATION__NO_MATCH": "deny",
+                 "EMQX_AUTHENTICATION": "[{ mechanism = password_based, backend = built_in_database }]"}
+    with brokers(tmp_path, **variables) as (old, new, step):
+        for path, body in (("/authentication/password_based:built_in_database/users", {"user_id": "bridge", "password": "pw", "is_superuser": True}),
+                           ("/authorization/sources/built_in_database/rules/users",
+                            [{"username": "app", "rules": [{"permission": "deny", "action": "publish", "topic": "cmd"}]}])):
+            assert api_of(old).post(path, body).status < 300
+        step("import")
+        refusal = step("bridge --lift-limits", 1)
+        for name in ("authentication", "authorization.sources", "the login bridge", "the access rules of user app"):
+            assert f"STOP: Access differs in {name}. " in refusal
+        assert api_of(new).get("/connectors").json == []
+        new.env.update(variables)
+        new.restart()
+        prepare(step)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("count", [1, 400])
+def test_a_backlog_that_has_just_arrived_stops_the_move(tmp_path, count):
+    with brokers(tmp_path) as (old, new, step), come(old, "slow", keepalive=0) as slow, come(old, "plc", keepalive=0) as plc:
+        prepare(step)
+        slow.subscribe("t", 1)
+        for payload in [b"reading"] * count + [b"marker"]:
+            plc.publish("t", payload, 1)
+        step("sessions --clients plc")
+        for words in ("status", "sessions", "sessions"):
+            assert "STOP: Messages wait for slow on EMQX" in step(f"{words} --timeout 1", 1)
+        come(new, "slow").close()
+        assert "STOP: Messages wait for slow on EMQX" in step("settle --clients slow", 1)
+        assert len(messages_until_marker(slow)) == count
+        slow.publish("done", b"", 1)
+        step("settle --clients slow")
+
+
+@pytest.mark.slow
+def test_the_way_back_stops_at_a_refused_subscription(tmp_path):
+    with brokers(tmp_path, "mqtt.shared_subscription = true", EMQX_MQTT__SHARED_SUBSCRIPTION="false") as (old, new, step):
+        prepare(step)
+        with come(new, "worker") as worker:
+            assert worker.subscribe("$share/g/plant/#", 1).codes == [1]
+        assert "The session of worker could not be opened" in step("sessions --back", 1)
+        come(old, "worker", present=False).close()
+
+
+@pytest.mark.slow
+def test_a_source_is_named_beforehand_and_handed_over_with_its_rule(tmp_path):
+    with Peer() as erp, brokers(tmp_path) as (old, new, step):
+        for path, body in (("/connectors", {"type": "mqtt", "name": "erp", "server": f"127.0.0.1:{erp.port}"}),
+                           ("/sources", {"type": "mqtt", "name": "erp", "connector": "erp", "parameters": {"topic": "erp/#", "qos": 1}}),
+                           ("/rules", {"id": "orders", "sql": 'SELECT * FROM "$bridges/mqtt:erp"',
+                                       "actions": [{"function": "republish", "args": {"topic": "order", "payload": "${payload}", "qos": 1}}]})):
+            assert api_of(old).post(path, body).status == 201
+        prepare(step)
+        assert "Acts differently: sources.mqtt.erp: erp/# is subscribed by every node" in step("status")
+        for words in ("rules", "rules", "import"):
+            step(words)
+        assert [api_of(b).get("/sources/mqtt:erp").json["enable"] for b in (old, new)] == [False, True]
+        with come(new, "mes") as mes, come(SimpleNamespace(port=lambda: erp.port), "erp") as sender:
+            mes.subscribe("order", 1)
+            for payload in (b"1", b"marker"):
+                sender.publish("erp/order", payload, 1)
+            assert messages_until_marker(mes) == [b"1"]
+
+
+def test_the_report_names_what_acts_differently_across_the_bridge(tmp_path):
+    (tmp_path / "emqx.conf").write_text('''
+        rewrite = [{ action = all, source_topic = "m/#", re = "^m/(.+)$", dest_topic = "m/site1/$1" }]
+        connectors.mqtt.erp.server = "127.0.0.1:1"
+        sources.mqtt { each { connector = erp, parameters.topic = "erp/#" }, shared { connector = erp, parameters.topic = "$share/g/erp/#" } }
+        rule_engine.rules {
+          filters.sql = """SELECT payload FROM "t" WHERE username = 'app' """
+          stores { sql = """SELECT * FROM "t" """, actions = [{ function = republish, args.topic = "by/${clientid}" }] }
+          presence.sql = """SELECT * FROM "$events/client_connected" """
+          plain { sql = """SELECT * FROM "t" WHERE payload.username = 'x' """, actions = [{ function = republish, args.topic = u }] }
+        }''')
+    lines = run("migrate", tmp_path, "--from", "emqx").stdout.splitlines()
+    assert {line.split()[0] for line in lines if "during the move" in line or "by every node" in line} == {
+        "rewrite.1:", "sources.mqtt.each:", *(f"rules.{name}:" for name in ("filters", "stores", "presence"))}
+
+
+@pytest.mark.slow
+def test_a_client_with_the_login_of_the_bridge_is_named(tmp_path):
+    with brokers(tmp_path) as (old, _, step), come(old, "tool", username="bridge", keepalive=0):
+        prepare(step)
+        assert "The client tool logs in as MIGRATE_USER" in step("sessions", 1)
+
+
+def test_the_bridge_carries_each_message_once_to_and_from_mosquitto(tmp_path):
+    own = 'rule_engine.rules.own.sql = """SELECT * FROM "t" WHERE clientid != \'move_in\' """'
+    with Peer() as mosquitto, brokers(tmp_path, own) as (_, new, step):
+        prepare(step, MIGRATE_MQTT=f"127.0.0.1:{mosquitto.port}")
+        api, other = api_of(new), SimpleNamespace(port=lambda: mosquitto.port)
+        with come(new, "reader") as here, come(other, "reader") as there, come(new, "writer") as local, come(other, "writer") as remote:
+            for c in (here, there):
+                c.subscribe("t", 1)
+            for writer, payload in ((local, b"command"), (remote, b"\xffreading"), (local, b"last")):
+                for text in (payload, b"marker"):
+                    writer.publish("t", text, 2)
+                assert messages_until_marker(here) == messages_until_marker(there) == [payload]
+        assert api.get("/rules/own/metrics").json["metrics"]["passed"] == 4
