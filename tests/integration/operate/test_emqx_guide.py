@@ -208,6 +208,11 @@ def test_a_gradual_move_to_three_nodes_and_its_way_back(tmp_path):
         for group in ("^line1-", "^historian"):
             plant.run_guide("deploy/from-emqx.md: Move gradually", "new", group)
         plant.check_nothing_is_missing()
+        with come(nodes[2], "remote", 4, keepalive=0) as remote:
+            plant.migrate("settle --clients ^remote --no-reconnect")
+            assert plant.apis["new"].get("/clients/remote").json["connected"]
+            plant.migrate("settle --clients ^remote")
+            assert remote.sock.recv(1) == b""
         assert re.findall(r"Not moved: (\S+)", plant.migrate("status --timeout 60")) == ["line2-press"]
         plant.run_guide("deploy/from-emqx.md: The way back", "old", "^(line1-|historian)")
         plant.migrate("finish --back")

@@ -10,6 +10,7 @@ from support.nodes.broker import Broker
 from support.nodes.copies import messages_until_marker
 from support.nodes.ctl import run
 from support.nodes.move import api_of, migrate, new_settings, old_broker
+from support.emqx import archives
 from support.servers.targets import Peer
 
 
@@ -158,3 +159,12 @@ def test_the_bridge_carries_each_message_once_to_and_from_mosquitto(tmp_path):
                     writer.publish("t", text, 2)
                 assert messages_until_marker(here) == messages_until_marker(there) == [payload]
         assert api.get("/rules/own/metrics").json["metrics"]["passed"] == 4
+
+
+@pytest.mark.slow
+def test_an_archive_replaces_the_export_by_api_key(tmp_path):
+    archive = archives.write(tmp_path / "a", 'mqtt.max_inflight = 7\nrule_engine.rules.early.sql = "SELECT * FROM t"\n')
+    with brokers(tmp_path) as (_, new, step):
+        step(f"import --archive {archive}")
+        assert api_of(new).get("/configs/mqtt").json["max_inflight"] == 7 and api_of(new).get("/rules/early").status == 404
+        assert "must be newer than the bridge" in step(f"bridge --lift-limits --archive {archive}", 1)
