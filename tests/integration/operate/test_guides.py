@@ -1,13 +1,49 @@
 """The single-node guides work as printed."""
 import json
 import re
+import shlex
 
 import pytest
+import yaml
 
-from support.nodes.broker import ROOT
-from support.nodes.guide import DOCS, guides_of, run_guide
+from support.mqtt.mqtt_raw import Client
+from support.nodes import ctl
+from support.nodes.api import Api
+from support.nodes.broker import ROOT, Broker
+from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, run_guide, script_of
 from support.servers.databases import Postgres
 from support.servers.targets import HttpServer
+
+
+def test_ports_and_tls_guide(own_network, tmp_path):
+    run_guide("start/ports-and-tls.md", tmp_path)
+
+
+def test_load_balancer_guide(own_network, tmp_path):
+    """It runs haproxy."""
+    run_guide("deploy/load-balancer.md", tmp_path)
+
+
+def test_the_compose_file_s_environment_serves_the_dashboard_and_its_volumes_are_the_image_s(own_network):
+    service = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (DOCS / "start/docker.md").read_text(), re.S)[1])["services"]["broker"]
+    volumes = json.loads(re.search(r"^VOLUME (.*)", (ROOT / "conf/deploy/container/Dockerfile").read_text(), re.M)[1])
+    assert [volume.partition(":")[2] for volume in service["volumes"]] == volumes
+    broker = Broker("profile = secure")
+    broker.env = service["environment"]
+    with broker as b:
+        password = (b.data_dir / "initial_admin_password").read_text().strip()
+        assert b.api_port() == 18083 and Api(b).post("/login", {"username": "admin", "password": password}).status == 200
+
+
+def test_the_settings_and_commands_of_the_common_questions_work(own_network):
+    page = (DOCS / "start/questions.md").read_text()
+    settings = "".join(re.findall(r"```hocon\n(.*?)```", page, re.S))
+    with Broker('profile = secure\nlisteners.tcp.default.bind = "0.0.0.0:1883"\n' + settings) as b, Client(b.port()) as client:
+        assert client.connect("plc7").code == 0
+        assert client.publish("any/topic", "x" * 2_000_000, 1).code < 0x80
+        for command in re.findall(r"`ctl ([^`]+)`", page):
+            ctl.ok(b, *shlex.split(command))
+        assert (b.data_dir / "log/emqx.log").exists()
 
 
 def test_device_certificates_guide(own_network, tmp_path):
@@ -47,3 +83,4 @@ def test_every_guide_has_a_test():
     pages = [page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md")]
     guides = {name for page in pages for name, text in guides_of(page).items() if "```sh" in text}
     assert guides - set(re.findall(r'run_guide\("([\w/][^"]*)"', tests)) == {"azure/setup.md"}    # it needs a subscription
+    assert set(FIXTURES.iterdir()) - {fixture_of(name) for name in guides if script_of(name)} == {FIXTURES / "common.sh"}

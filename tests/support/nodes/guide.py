@@ -2,6 +2,12 @@
 
 All `sh` blocks of these sections run in one bash, which stops at the first command that fails. A `text` block lists lines that
 the `sh` block before it must print.
+
+What only the test needs, such as starting a broker or waiting for it, is in the guide's fixture, if it has one: the script
+support/guides/PAGE.sh, or PAGE--HEADING.sh. It names every block of the guide, in order, by its first words:
+
+    #run WORDS           runs a `sh` block
+    #append FILE WORDS   appends a block of another language to FILE
 """
 import os
 import re
@@ -12,6 +18,7 @@ from contextlib import suppress
 from support.nodes.broker import ROOT, _die_with_parent, binary
 
 DOCS = ROOT / "docs"
+FIXTURES = ROOT / "tests/support/guides"
 TIMEOUT_S = 180
 END_OF_BLOCK = "--- end of block ---"
 
@@ -28,16 +35,37 @@ def guides_of(page):
     return guides
 
 
+def fixture_of(name):
+    page, _, heading = name.partition(": ")
+    suffix = "--" + heading.lower().replace(" ", "-") if heading else ""
+    return FIXTURES / f"{(DOCS / page).stem}{suffix}.sh"
+
+
 def blocks_of(name):
     """Pairs of commands and the lines that they must print."""
     blocks = []
     for language, body in re.findall(r"^```(\w*)\n(.*?)^```$", guides_of(name.partition(":")[0])[name], re.MULTILINE | re.DOTALL):
-        assert language in ("sh", "text"), f"{name} has a block that is neither run nor compared: {body}"
-        if language == "sh":
+        assert language in ("sh", "text") or fixture_of(name).exists(), f"{name} has a block that is neither run nor compared: {body}"
+        if language != "text":
             blocks.append((body, []))
         else:
             blocks[-1][1].extend(body.splitlines())
     return blocks
+
+
+def script_of(name):
+    bodies, end = [body for body, _ in blocks_of(name)], f"echo '{END_OF_BLOCK}'\n"
+    if not fixture_of(name).exists():
+        return "".join(body + end for body in bodies)
+
+    def insert_block(marker):
+        file, words, body = marker[1], marker[2], bodies.pop(0)
+        assert body.startswith(words), f"{fixture_of(name)} expects {words!r}, but the next block is: {body}"
+        return (f"cat >> {file} <<'END_OF_FILE'\n{body}END_OF_FILE\n" if file else body) + end
+
+    script = re.sub(r"^ *#(?:run|append (\S+)) (.*)\n", insert_block, fixture_of(name).read_text(), flags=re.MULTILINE)
+    assert not bodies, f"{fixture_of(name)} leaves out: {bodies}"
+    return (FIXTURES / "common.sh").read_text() + script
 
 
 def run_guide(name, folder, env=None, enter=()):
@@ -50,7 +78,7 @@ def run_guide(name, folder, env=None, enter=()):
     work.mkdir()
     tools.mkdir()
     (tools / "mainspring").symlink_to(os.path.abspath(binary()))
-    script = "".join(f"{commands}echo '{END_OF_BLOCK}'\n" for commands, _ in blocks) + "wait\n"
+    script = script_of(name) + "wait\n"
     with transcript.open("w") as output:
         shell = subprocess.Popen([*enter, "bash", "-e", "-c", script], cwd=work, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                  env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}", "HOME": str(work), **(env or {})},
