@@ -3,6 +3,7 @@
 
     build.py pages FOLDER    as Markdown
     build.py site FOLDER     as HTML with search, by MkDocs in strict mode
+    build.py index FOLDER    only the search index
 
 docs/index.md gives the order of the pages. A link to a source file becomes the file's path, because the source is not installed.
 """
@@ -18,6 +19,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
 FROM_ELSEWHERE = {ROOT / "conf/reference.md": "reference/settings.md", ROOT / "CHANGELOG.md": "reference/changelog.md"}
+NOT_SEARCHED = ("index.md", "internals/", "testing.md", "reference/changelog.md")
 CODE_OR_LINK = re.compile(r"^ *```.*?^ *```|(!?)\[((?:[^\[\]]|\[[^\[\]]*\])*)\]\(([^()\s#:]+)(#[^()\s]*)?\)", re.MULTILINE | re.DOTALL)
 
 
@@ -65,6 +67,34 @@ def with_alarm_anchors(page: str) -> str:
     return re.sub(r"^\| (`[^|]*) \|", mark, page, flags=re.MULTILINE)
 
 
+def plain_text(markdown: str) -> str:
+    without_links = re.sub(r"!?\[([^\[\]]*)\]\([^()]*\)", r"\1", markdown)
+    return " ".join(re.sub(r"```\w*|`|\*\*|\\|\|?---\||\|(?=\s|$)", "", without_links).split())
+
+
+def search_entries(name: str, page: str) -> list[dict[str, str]]:
+    """An entry for each section, and in a reference for each table row that begins with a name."""
+    sections = re.findall(r"^#+ ([^\n]*)\n((?:```.*?```|[^\n]*\n)*?)(?=^#+ |\Z)", page, re.MULTILINE | re.DOTALL)
+    row = re.compile(r"^\| (`.*?) \|(.*)", re.MULTILINE)
+    entries: list[dict[str, str]] = []
+    slugs: list[str] = []
+    for heading, body in sections:
+        slug = re.sub(r"[-\s]+", "-", re.sub(r"[^\w\s-]", "", plain_text(heading)).strip().lower())    # as MkDocs does
+        anchor = f"{slug}_{slugs.count(slug)}" if slug in slugs else slug
+        slugs.append(slug)
+        parts = [(heading, row.sub("", body)), *row.findall(body)] if name.startswith("reference/") else [(heading, body)]
+        entries += [{"location": f"{name.removesuffix('.md')}.html#{anchor}", "page": plain_text(sections[0][0]),
+                     "title": plain_text(title), "text": plain_text(text)} for title, text in parts]
+    return entries
+
+
+def write_index(folder: Path) -> None:
+    entries = [entry for source, name in installed_names().items() if source.suffix == ".md" and not name.startswith(NOT_SEARCHED)
+               for entry in search_entries(name, source.read_text(encoding="utf-8") + "\n")]
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "search_index.json").write_text(json.dumps(entries), encoding="utf-8")
+
+
 def write_site(folder: Path) -> None:
     with tempfile.TemporaryDirectory() as work:
         pages, settings = Path(work, "pages"), Path(work, "mkdocs.yml")
@@ -74,14 +104,16 @@ def write_site(folder: Path) -> None:
         settings.write_text(json.dumps({
             "site_name": "Mainspring", "docs_dir": str(pages), "site_dir": str(folder.resolve()), "use_directory_urls": False,
             "nav": navigation((pages / "index.md").read_text(encoding="utf-8")),
-            "theme": {"name": None, "custom_dir": str(Path(__file__).resolve().with_name("theme")), "search_index_only": True},
+            "theme": {"name": None, "custom_dir": str(Path(__file__).resolve().with_name("theme"))}, "plugins": [],
             "markdown_extensions": [{"toc": {"permalink": "#"}}]}))
         done = subprocess.run([sys.executable, "-m", "mkdocs", "build", "--strict", "-f", str(settings)], capture_output=True, text=True)
         if done.returncode != 0:
             sys.exit(done.stdout + done.stderr)
+    write_index(folder)
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 3 or sys.argv[1] not in ("pages", "site"):
+    WRITERS = {"pages": write_pages, "site": write_site, "index": write_index}
+    if len(sys.argv) != 3 or sys.argv[1] not in WRITERS:
         sys.exit(__doc__)
-    (write_pages if sys.argv[1] == "pages" else write_site)(Path(sys.argv[2]))
+    WRITERS[sys.argv[1]](Path(sys.argv[2]))

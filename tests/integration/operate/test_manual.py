@@ -78,6 +78,7 @@ def test_every_link_of_the_dashboard_has_its_place_in_the_manual(tmp_path):
     places |= {f"reference/connectors.html#{kind}" for kind in schemas["connectors"]}
     places |= {f"reference/settings.html#{root}" for root, schema in schemas["settings"]["properties"].items()
                if schema["x-kind"] in ("section", "list", "map", "listeners")}
+    places |= {entry["location"] for entry in json.loads((tmp_path / "search_index.json").read_text())}
     missing = [place for place in sorted(places) for page, _, anchor in [place.partition("#")]
                if not (tmp_path / page).exists() or (anchor and f'id="{anchor}"' not in (tmp_path / page).read_text())]
     assert len(places) > 100 and missing == []
