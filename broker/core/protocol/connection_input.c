@@ -153,6 +153,38 @@ static bool refuse_first_byte(struct connection *c, uint8_t byte)
     return true;
 }
 
+/* How other protocols begin. No valid CONNECT begins like one of them. */
+static const struct {
+    const char *start;
+    const char *name;
+    const char *hint;
+} other_protocols[] = {
+    { "PROXY ", "PROXY", "PROXY header received; set proxy_protocol = true on the listener" },
+    { "\r\n\r\n", "PROXY", "PROXY header received; set proxy_protocol = true on the listener" },
+    { "\x16\x03", "TLS", "TLS handshake received; connect to an ssl listener" },
+    { "GET /", "HTTP", "HTTP request received; connect WebSocket clients to a ws or wss listener" },
+};
+
+/* True: the first bytes of the connection belong to another protocol, and the connection is closed. */
+static bool refuse_other_protocol(struct connection *c, struct view in)
+{
+    for (size_t i = 0; i < ARRAY_LEN(other_protocols); i++) {
+        if (!view_starts_with(in, view_of(other_protocols[i].start)))
+            continue;
+        struct log_context ctx = connection_log(c);
+        bool               looks_like_connect = (uint8_t)in.p[0] >> 4 == PACKET_CONNECT;
+        enum mqtt_reason   reason = looks_like_connect ? RC_MALFORMED_PACKET : RC_PROTOCOL_ERROR;
+
+        log_refusal(REFUSAL_AT(POLICY, looks_like_connect ? METRIC_PACKETS_MALFORMED : METRIC_PACKETS_PROTOCOL_ERROR,
+                               .ctx = &ctx, .reason = reason_name((uint8_t)reason)),
+                    "packet_refused type=%s reason=%s listener=%s hint=\"%s\"", other_protocols[i].name,
+                    reason_name((uint8_t)reason), listener_id(c->listener), other_protocols[i].hint);
+        connection_close(c, reason, reason_name((uint8_t)reason));
+        return true;
+    }
+    return false;
+}
+
 static void run_packet(struct connection *c, const struct frame *f, struct view body)
 {
     enum mqtt_reason reason;
@@ -179,6 +211,8 @@ static size_t parse(struct connection *c, struct view in, size_t *need)
     size_t used = 0;
 
     *need = 0;
+    if (c->state == CONN_AWAIT_CONNECT && refuse_other_protocol(c, in))
+        return in.len;
     while (used < in.len) {
         struct frame      f;
         struct view       rest = view_skip(in, used);
