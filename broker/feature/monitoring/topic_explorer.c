@@ -17,6 +17,7 @@ struct watch {
     char                 *filter;
     uint64_t              renewed_ms;
     size_t                count;
+    size_t                payload_max_bytes;
     bool                  is_partial;
     uint16_t              slots[SLOTS]; /* open addressing by topic hash: 1 + the index in topics, or 0 */
     struct explored_topic topics[TOPIC_EXPLORER_TOPICS];
@@ -51,6 +52,8 @@ static struct watch *watch_find_or_start(struct view filter)
     watch_end(place);
     *place = mem_zalloc(sizeof(**place));
     (*place)->filter = mem_strndup(filter);
+    (*place)->payload_max_bytes =
+        topic_has_wildcard(filter) ? TOPIC_EXPLORER_PAYLOAD_BYTES : TOPIC_EXPLORER_SINGLE_PAYLOAD_BYTES;
     hook_watch_message_routed(true);
     return *place;
 }
@@ -75,16 +78,16 @@ static struct explored_topic *topic_find_or_add(struct watch *watch, const struc
 }
 
 /* A small message is shared. Of a large one, only the start of the payload is copied. */
-static struct message *bounded_reference(struct message *m)
+static struct message *bounded_reference(struct message *m, size_t max_bytes)
 {
-    if ((size_t)m->payload_len + m->props_len + m->sender_len <= TOPIC_EXPLORER_PAYLOAD_BYTES)
+    if ((size_t)m->payload_len + m->props_len + m->sender_len <= max_bytes)
         return message_ref(m);
-    return message_new(&(struct message_parts){
-        .topic = message_topic(m),
-        .payload = { message_payload(m).p, min_size(m->payload_len, TOPIC_EXPLORER_PAYLOAD_BYTES) },
-        .qos = m->qos,
-        .flags = m->flags & MESSAGE_RETAIN,
-        .now_ms = m->received_ms });
+    return message_new(
+        &(struct message_parts){ .topic = message_topic(m),
+                                 .payload = { message_payload(m).p, min_size(m->payload_len, max_bytes) },
+                                 .qos = m->qos,
+                                 .flags = m->flags & MESSAGE_RETAIN,
+                                 .now_ms = m->received_ms });
 }
 
 /* A message from a federation link names the client that published it at the other broker. */
@@ -97,12 +100,12 @@ static struct view publisher_of(const struct publish_request *r, const struct me
     return r && r->client ? r->client->client_id : VIEW_NONE;
 }
 
-static void record_message(struct explored_topic *topic, struct view client_id, struct message *m)
+static void record_message(struct explored_topic *topic, struct view client_id, struct message *m, size_t max_bytes)
 {
     size_t id_len = client_id.len < sizeof(topic->client_id) ? client_id.len : 0;
 
     message_unref(topic->last);
-    topic->last = bounded_reference(m);
+    topic->last = bounded_reference(m, max_bytes);
     topic->payload_bytes = m->payload_len;
     topic->count++;
     if (id_len > 0)
@@ -120,7 +123,7 @@ static void on_routed(struct worker *w, const struct publish_request *r, struct 
             continue;
         topic = topic_find_or_add(watches[i], m);
         if (topic)
-            record_message(topic, publisher_of(r, m), m);
+            record_message(topic, publisher_of(r, m), m, watches[i]->payload_max_bytes);
     }
 }
 

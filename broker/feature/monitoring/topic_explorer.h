@@ -17,10 +17,11 @@ enum {
     TOPIC_EXPLORER_TOPICS = 2000, /* for each watch and worker */
     TOPIC_EXPLORER_TOPIC_BYTES = 512,
     TOPIC_EXPLORER_PAYLOAD_BYTES = 4096,
+    TOPIC_EXPLORER_SINGLE_PAYLOAD_BYTES = 256 * 1024, /* for a filter without wildcards, which keeps one message */
 };
 
 struct explored_topic {
-    struct message *last;          /* one reference; its payload is cut to TOPIC_EXPLORER_PAYLOAD_BYTES */
+    struct message *last;          /* one reference; its payload is cut to the limits above */
     uint64_t        count;         /* messages since the watch began */
     uint32_t        payload_bytes; /* before the cut */
     char            client_id[68]; /* empty if the broker published it, or if the identifier is longer */

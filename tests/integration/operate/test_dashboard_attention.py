@@ -1,4 +1,4 @@
-"""The order and the severities of the overview's "Needs attention", and the time limit of reads, without a browser."""
+"""The order and the severities of the overview's "Needs attention", the time limit of reads, and sorted clients, without a browser."""
 import json
 import shutil
 import subprocess
@@ -53,3 +53,16 @@ def test_a_lost_quorum_comes_first_and_heads_the_stopped_nodes(tmp_path):
     lost, held = run_script(tmp_path, SCRIPT)
     assert lost == [["quorum", "nodes"], ["disk_reserve"]]
     assert held == [["nodes"], ["disk_reserve"]]
+
+
+@pytest.mark.parametrize("count, is_partial", [(10000, False), (10001, True)])
+def test_clients_are_sorted_across_pages_up_to_a_stated_limit(tmp_path, count, is_partial):
+    assert run_script(tmp_path, f"const length = {count};" + """
+        const { clientPage } = await import("./pages/clients.js");
+        const all = Array.from({ length }, (_, n) => ({ clientid: `plc${n}`, mqueue_len: n }));
+        globalThis.fetch = async (path) => {
+            const { page, limit } = Object.fromEntries(new URLSearchParams(path.split("?")[1]));
+            return Response.json({ data: all.slice((page - 1) * limit, page * limit), meta: { hasnext: page * limit < length } });
+        };
+        const { data, isPartial } = await clientPage({ sort: "most queued", page: "2" });
+        console.log(JSON.stringify([data.length, data[0].clientid, isPartial]));""") == [50, "plc9949", is_partial]

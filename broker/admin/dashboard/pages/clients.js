@@ -6,6 +6,44 @@ export const link = (clientid) => h("a", { href: `#/clients/${encodeURIComponent
 
 const state = (c) => c.connected ? pill("connected", "good") : pill("disconnected", "warn");
 
+const ROWS_PER_PAGE = 50;
+const ROWS_PER_REQUEST = 1000;    // a longer page lacks the backlogs of offline sessions
+const MOST_SORTED = 10000;
+
+const since = (c) => c.connected ? c.connected_at : c.disconnected_at;
+const collator = new Intl.Collator(undefined, { numeric: true });
+const byText = (key) => (a, b) => collator.compare(a[key] ?? "", b[key] ?? "");
+const largestFirst = (valueOf) => (a, b) => (valueOf(b) || 0) - (valueOf(a) || 0);
+const ORDERS = new Map([
+    ["client ID", byText("clientid")],
+    ["user", byText("username")],
+    ["address", byText("ip_address")],
+    ["most subscriptions", largestFirst((c) => c.subscriptions_cnt)],
+    ["most queued", largestFirst((c) => c.mqueue_len)],
+    ["most dropped", largestFirst((c) => c.mqueue_dropped)],
+    ["newest", largestFirst((c) => Date.parse(since(c)))],
+    ["oldest", largestFirst((c) => -Date.parse(since(c)))],
+]);
+
+// One page of the list. The API does not sort, so a sorted page is cut from all clients that match.
+export async function clientPage({ sort, ...query }) {
+    if (!ORDERS.has(sort)) return get("/clients", { limit: ROWS_PER_PAGE, ...query });
+    const clients = new Map();
+    const page = Number(query.page) || 1;
+    const end = page * ROWS_PER_PAGE;
+    let isPartial = true;
+
+    for (let n = 1; isPartial && n <= MOST_SORTED / ROWS_PER_REQUEST; n++) {
+        const { data, meta } = await get("/clients", { ...query, limit: ROWS_PER_REQUEST, page: n });
+
+        data.forEach((c) => clients.set(c.clientid, c));
+        isPartial = meta.hasnext;
+    }
+    const data = [...clients.values()].sort(ORDERS.get(sort)).slice(end - ROWS_PER_PAGE, end);
+
+    return { data, isPartial, meta: { page, count: clients.size, hasnext: end < clients.size } };
+}
+
 // The query in the address is the form: a page can be sent to a colleague.
 function filters(query, nodes) {
     const input = (name, more = {}) => h("input", { name, value: query[name], ...more });
@@ -18,6 +56,7 @@ function filters(query, nodes) {
         field("Status", filter("conn_state", "connected", "disconnected")),
         field("MQTT", filter("proto_ver", "3", "4", "5")),
         nodes.length > 0 && field("Node", filter("node", ...nodes)),
+        field("Sort by", filter("sort", ...ORDERS.keys())),
         h("button.main", {}, "Search"));
 
     form.addEventListener("submit", (event) => {
@@ -39,8 +78,9 @@ async function list(place, query) {
     const nodes = await severalNodes();
 
     place.append(filters(query, nodes));
-    const { data, meta } = await get("/clients", { limit: 50, ...query });
+    const { data, meta, isPartial } = await clientPage(query);
 
+    if (isPartial) place.append(h("p", {}, `Only the first ${number(MOST_SORTED)} clients are sorted and listed. Narrow the search.`));
     place.append(h("section.card", {}, table([
         ["Client", (c) => link(c.clientid)],
         ["Status", state],
@@ -51,7 +91,7 @@ async function list(place, query) {
         ["Subscriptions", (c) => number(c.subscriptions_cnt), "number"],
         ["Queued", (c) => number(c.mqueue_len), "number"],
         ["Dropped", (c) => number(c.mqueue_dropped), "number"],
-        ["Since", (c) => when(c.connected ? c.connected_at : c.disconnected_at)],
+        ["Since", (c) => when(since(c))],
     ], data, "No clients found."), pages("clients", query, meta)));
 }
 

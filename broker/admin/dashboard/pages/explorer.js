@@ -152,10 +152,12 @@ function keptPlots() {
 }
 
 // The selected topic. keep(name) is called for a field whose plot is to stay.
-function topicDetail(recorded, keep) {
+function topicDetail(recorded, filter, keep) {
     let plot;
     const about = h("div");
     const payload = h("pre");
+    const cutNote = h("p", { hidden: true }, "Only the start is shown. ", filter !== recorded.topic &&
+        h("a", { href: `#/explorer?${new URLSearchParams({ topic: recorded.topic })}` }, "Watch only this topic to see up to 256 kB of its next message."));
     const select = h("select");
     const chooser = h("div.bar.submit", { hidden: true }, field("Plot field", select),
         h("button", { type: "button", onclick: () => keep(select.value) }, "Keep plot"));
@@ -170,11 +172,12 @@ function topicDetail(recorded, keep) {
     select.addEventListener("change", choose);
     return {
         recorded,
-        element: h("div", {}, card(recorded.topic, about, chooser), plotHolder, card("Payload", payload)),
+        element: h("div", {}, card(recorded.topic, about, chooser), plotHolder, card("Payload", cutNote, payload)),
         show(message) {
             update(about, facts([["Publisher", message.clientid || undefined], ["QoS", message.qos], ["Retained", message.retain ? "yes" : "no"],
                 ["Size", `${number(message.payload_bytes)} bytes`], ["Age", duration(message.age_ms)], ["Messages seen", number(message.count)]]));
             update(payload, indented(payloadText(message.payload, message.payload_bytes)));
+            cutNote.hidden = atob(message.payload).length >= message.payload_bytes;
             recorded.add(message);
             for (const name of recorded.names())
                 if (select.length < 200 && ![...select.options].some((option) => option.value === name)) select.append(h("option", { value: name }, name));
@@ -206,7 +209,7 @@ async function show(place, _, { topic: filter = "#" }) {
     const tree = topicTree((topic) => {
         const recorded = kept.recordings().find((other) => other.topic === topic) ?? recording(topic);
 
-        detail = topicDetail(recorded, (name) => kept.add(recorded, name));
+        detail = topicDetail(recorded, filter, (name) => kept.add(recorded, name));
         side.replaceChildren(detail.element);
         side.scrollIntoView({ block: "nearest" });
     });

@@ -14,7 +14,7 @@ const REASONS = {
     refused: "refused", too_large: "too large", lost: "lost with a disk", new_incarnation: "a disk was replaced or restored",
 };
 
-function size(bytes) {
+export function size(bytes) {
     const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
 
     return `${number(bytes / 1024 ** power)}\u00a0${["B", "KB", "MB", "GB", "TB"][power]}`;

@@ -1,6 +1,7 @@
 // nodes.js - the machines, what they do not have alike, and every counter of theirs.
 import { get, has } from "../api.js";
 import { card, crumbs, duration, facts, field, h, number, pill, table } from "../dom.js";
+import { size } from "./federation.js";
 
 const KINDS = { in_sync: "good", behind: "warn", refused: "bad" };
 
@@ -20,8 +21,10 @@ function unfinishedUpgrade({ level, newest, waiting, obstacle }) {
 }
 
 async function list(place) {
-    const [nodes, settings, level] = await Promise.all([get("/nodes"), has("GET /cluster/settings") && get("/cluster/settings"),
-        has("GET /cluster/feature_level") && get("/cluster/feature_level")]);
+    const [nodes, settings, level, stats] = await Promise.all([get("/nodes"), has("GET /cluster/settings") && get("/cluster/settings"),
+        has("GET /cluster/feature_level") && get("/cluster/feature_level"),
+        get("/stats").catch(() => [])]);    // the user may lack the scope `monitoring`
+    const freeDisk = (n) => stats.find((s) => s.node === n.node)?.["durable.disk_free_bytes"];
     const told = (n) => settings && settings.nodes.find((s) => s.node === n.node);
     const state = (n) => n && pill(n.status.replace("_", " "), KINDS[n.status]);
 
@@ -34,6 +37,7 @@ async function list(place) {
         ["Uptime", (n) => n.uptime === undefined ? undefined : duration(n.uptime)],
         ["Connected", (n) => number(n.live_connections), "number"],
         ["Memory", (n) => n.memory_used && `${n.memory_used} of ${n.memory_total}`, "number"],
+        ["Free disk", (n) => freeDisk(n) ? size(freeDisk(n)) : undefined, "number"],
         ["Load", (n) => number(n.load1), "number"],
     ], nodes, "No node answers.")));
     if (level && level.waiting.length > 0) place.append(unfinishedUpgrade(level));
