@@ -53,8 +53,8 @@ def blocks_of(name):
     return blocks
 
 
-def script_of(name):
-    bodies, end = [body for body, _ in blocks_of(name)], f"echo '{END_OF_BLOCK}'\n"
+def script_of(name, part=slice(None)):
+    bodies, end = [body for body, _ in blocks_of(name)[part]], f"echo '{END_OF_BLOCK}'\n"
     if not fixture_of(name).exists():
         return "".join(body + end for body in bodies)
 
@@ -68,17 +68,18 @@ def script_of(name):
     return (FIXTURES / "common.sh").read_text() + script
 
 
-def run_guide(name, folder, env=None, enter=()):
+def run_guide(name, folder, env=None, enter=(), part=slice(None)):
     """Call it inside a network namespace, because the guides use fixed ports.
 
     `env` has the variables that the page asks its reader to set. `enter` is a command that runs the shell on another system.
+    `part` selects blocks, for a guide whose reader acts between them.
     """
-    blocks = blocks_of(name)
+    blocks = blocks_of(name)[part]
     work, tools, transcript = folder / "work", folder / "bin", folder / "transcript"
     work.mkdir()
     tools.mkdir()
     (tools / "mainspring").symlink_to(os.path.abspath(binary()))
-    script = script_of(name) + "wait\n"
+    script = script_of(name, part) + "wait\n"
     with transcript.open("w") as output:
         shell = subprocess.Popen([*enter, "bash", "-e", "-c", script], cwd=work, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
                                  env={**os.environ, "PATH": f"{tools}:{os.environ['PATH']}", "HOME": str(work), **(env or {})},
