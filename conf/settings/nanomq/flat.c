@@ -137,6 +137,15 @@ bool nanomq_looks_flat(struct view text)
     return found;
 }
 
+/* Earlier releases admit anonymous clients for each of these, also before a comment. */
+static bool means_yes(struct view text)
+{
+    struct view word = text_trim((struct view){ text.p, view_find(text, '#') });
+
+    return text_is_word(word, "true") || text_is_word(word, "yes") || text_is_word(word, "on") ||
+           text_is_word(word, "1");
+}
+
 static struct conf_value *value_of(struct reader *r, enum form form, struct view text, const char *file, uint32_t line)
 {
     struct conf_value *v = nanomq_word(r, text, file, line);
@@ -145,10 +154,10 @@ static struct conf_value *value_of(struct reader *r, enum form form, struct view
 
     switch (form) {
     case WORD: return v;
-    case YES_OR_NO: /* NanoMQ takes any other value as false, and ignores an empty one */
+    case YES_OR_NO: /* NanoMQ takes an unknown word as false, and ignores an empty value */
         if (text.len == 0)
             return v;
-        text = text_is_word(text, "true") || text_is_word(text, "yes") ? VIEW("true") : VIEW("false");
+        text = means_yes(text) ? VIEW("true") : VIEW("false");
         return nanomq_word(r, text, file, line);
     case SECONDS: v->text = v->type == CONF_V_NUMBER ? reader_printf(r, "%ss", v->text) : v->text; break;
     case KILOBYTES: v->text = v->type == CONF_V_NUMBER ? reader_printf(r, "%sKB", v->text) : v->text; break;

@@ -121,9 +121,10 @@ def test_the_flat_form_has_nanomq_s_values_with_any_line_end_and_with_comments(t
     expected = check(tmp_path, clean, "convert").stdout
     assert 'backend = "static"' in expected
     for saved in (clean.replace("\n", "\r"), clean.replace("\n", "\r\n"), clean.replace("=64", "=64 # messages").replace("=7", "=7\t#s"),
-                  *(clean.replace("=false", "=" + word) for word in ("false # since the audit", "no", "False", "true # NanoMQ reads false"))):
+                  *(clean.replace("=false", "=" + word) for word in ("false # since the audit", "no", "False"))):
         assert check(tmp_path, saved, "convert").stdout == expected
-    assert 'backend = "static"' not in check(tmp_path, clean.replace("=false", "=Yes"), "convert").stdout
+    for word in ("Yes", "true # for the old panels", "on"):
+        assert 'backend = "static"' not in check(tmp_path, clean.replace("=false", "=" + word), "convert").stdout
     kept = check(tmp_path, clean.replace("p#ss word", "1234 #5"), "convert")
     assert '"1234 #5"' in kept.stdout and "nanomq.conf:4 auth.1.password: includes the #" in kept.stderr
 
