@@ -133,6 +133,7 @@ def test_users_stay_while_another_node_has_their_authenticator():
     with Cluster(3, SECURE + "durable.deletion_grace_period = 0s") as nodes:
         add_user_and_rule(nodes[0])
         nodes[2].change("profile = secure", own)
+        ok(nodes[2], "conf", "reload")
         replace(nodes[0], JWT, False)
         await_deletion(nodes, "authorization")
         nodes[0].barrier()

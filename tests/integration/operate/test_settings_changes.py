@@ -95,6 +95,7 @@ def test_every_load_warns_of_a_node_that_overrides_it():
     with Cluster(3, SECURE) as cluster:
         first, _, last = cluster
         last.change("profile = secure", "profile = secure, mqtt.max_inflight = 5")
+        ok(last, "conf", "reload")
         for value in (32, 20, 20):
             assert "keeps mqtt.max_inflight = 5" in load(first, f"mqtt.max_inflight = {value}")
         assert load(first, "delayed.max_delayed_messages = 3") == "load delayed on cluster ok\n"
