@@ -66,7 +66,7 @@ def test_one_line_can_use_the_whole_limit_and_the_oldest_messages_go_first(hours
         let_pass(b, hours * HOUR)
         assert stream(b, "/metrics")["messages"] == 224 and alarms(b) == set()
         publish(b, 20)
-        b.hurry_until(lambda: stream(b, "/metrics")["messages"] < 244)
+        b.hurry_until(lambda: stream(b, "/metrics")["messages"] <= 228 and (alarms(b) or not is_short))
         let_pass(b, 1)
         metrics = stream(b, "/metrics")
         assert metrics["messages"] == 228 and alarms(b) == ({"repair_stream_short"} if is_short else set())
@@ -89,6 +89,7 @@ def test_a_burst_on_all_lines_is_cut_to_the_limit():
         await_room(b, 7 * MIB)
         for line in "abcdef":
             publish(b, 64, line)
+        b.hurry_until(lambda: stream(b, "/metrics")["bytes"] <= 8 * MIB)
         let_pass(b, 1)
         assert 6 * MIB < stream(b, "/metrics")["bytes"] <= 8 * MIB
 
@@ -108,7 +109,7 @@ def test_the_stream_outlives_its_setting_for_the_grace_period(mistake):
                 b.hurry_until(lambda: not alarms(b))
         b.restart()
         let_pass(b, HOUR)
-        assert stream(b).get("topic_filter") == ("plnat/#" if "plnat" in mistake else None) and not alarms(b)
+        eventually(lambda: stream(b).get("topic_filter") == ("plnat/#" if "plnat" in mistake else None) and not alarms(b), pause=0.2)
 
 
 @pytest.mark.slow
