@@ -4,7 +4,7 @@ import time
 import pytest
 
 from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, Closed, publish, subscribe
-from support.nodes.broker import Broker
+from support.nodes.broker import TIMER_SECONDS, Broker
 from support.nodes.login import metrics
 from support.nodes.plant_access import CONF, login, prepared, send, subscribed, take
 from support.servers.http_auth import HttpAuth
@@ -56,9 +56,12 @@ def test_a_subscribe_during_an_outage_closes_the_connection(version):
 
 def test_no_message_is_acknowledged_and_dropped_when_a_login_expires():
     def grant(_):
-        return 200, {"result": "allow", "expire_at": int(time.time()) + 4, "acl": [{"permission": "allow", "action": "all", "topic": "#"}]}
+        expiries.append(int(time.time()) + 30)
+        return 200, {"result": "allow", "expire_at": expiries[0], "acl": [{"permission": "allow", "action": "all", "topic": "#"}]}
 
+    expiries = []
     with HttpAuth({"/": grant}) as server, authenticated_by(server) as b, login(b, "c", kind="clean", version=4) as c:
+        b.advance_clock(max(0, expiries[0] - time.time() - (3 if b.has_test_controls else 3 + TIMER_SECONDS)))
         acknowledged = 0
         with pytest.raises(Closed):
             for _ in range(3000):

@@ -45,6 +45,8 @@ def test_a_slow_read_fails_only_if_the_node_answers_nothing(tmp_path, is_alive, 
         await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
         globalThis.fetch = (path, options) => realFetch(`http://127.0.0.1:${server.address().port}${path}`, options);
         globalThis.setInterval = (run, ms) => realInterval(run, ms / 50);
+        const realTimeout = AbortSignal.timeout;    // a stall must not end a probe that the server answers
+        AbortSignal.timeout = (ms) => realTimeout(isAlive ? ms * 50 : ms / 50);
         console.log(JSON.stringify(await get("/slow").catch((error) => error.code)));
         process.exit(0);""") == result
 
