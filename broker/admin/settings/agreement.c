@@ -51,6 +51,7 @@ static void put_zone_limits(json_t *limits, const struct conf_zone *zone)
     put_limit(limits, "durable_sessions.max_queue_len", zone->name, zero_as_unlimited(queue_limit_own(zone)));
     put_limit(limits, "mqtt.session_expiry_interval", zone->name, zone->mqtt.session_expiry_interval);
     put_limit(limits, "mqtt.max_session_expiry_interval", zone->name, zone->mqtt.max_session_expiry_interval);
+    put_limit(limits, "mqtt.message_expiry_interval", zone->name, zone->mqtt.message_expiry_interval);
 }
 
 static void put_federation_limits(json_t *limits, const char *link, const struct conf_federation_queues *queues)
@@ -73,6 +74,7 @@ json_t *agreement_own_limits(const struct conf *conf)
         put_federation_limits(limits, conf->federation.links[i].name, &conf->federation.links[i].queues);
     put_federation_limits(limits, "", &conf->federation.accept.queues);
     put_limit(limits, "durable_sessions.message_retention_period", "", retention_ms);
+    put_limit(limits, "mqtt.message_expiry_interval", "", conf->mqtt.message_expiry_interval);
     put_limit(limits, "durable_sessions.overflow", "", conf->durable_sessions.overflow != CONF_SESSIONS_ISOLATE);
     put_limit(limits, "streams.regular_stream_retention_period", "", conf->streams.regular_stream_retention_period);
     put_limit(limits, "mq.regular_queue_retention_period", "", conf->mq.regular_queue_retention_period);

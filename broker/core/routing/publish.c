@@ -15,6 +15,7 @@
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/feed/pending_qos0.h"
 #include "broker/core/durable/session/durable_will.h"
+#include "broker/core/node/deletion_guard.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/peers/nodes.h"
 #include "broker/core/peers/retained_fence.h"
@@ -44,12 +45,32 @@ struct view publish_mounted(struct worker *w, struct view mountpoint, struct vie
     return arena_printf(&w->arena, "%.*s%.*s", VIEW_ARG(mountpoint), VIEW_ARG(topic));
 }
 
+/* The longest default of all connected nodes. The lookup takes a lock, so a worker reuses its last result for a second. */
+static uint64_t agreed_expiry_ms(const struct worker *w, const char *zone, uint64_t own_ms)
+{
+    static _Thread_local struct {
+        uintptr_t zone;
+        uint64_t  own_ms, agreed_ms, until_ms;
+    } last;
+
+    if (last.zone != (uintptr_t)zone || last.own_ms != own_ms || w->now_ms >= last.until_ms) {
+        last.zone = (uintptr_t)zone;
+        last.own_ms = own_ms;
+        last.agreed_ms = deletion_limit("mqtt.message_expiry_interval", zone, own_ms);
+        last.until_ms = w->now_ms + 1000;
+    }
+    return last.agreed_ms;
+}
+
 static void default_expiry(struct worker *w, struct publish_request *r)
 {
     const struct conf *conf = r->session ? r->session->conf : w->conf;
     uint64_t           ms = r->session ? r->session->zone->mqtt.message_expiry_interval : conf->mqtt.message_expiry_interval;
 
     if ((r->parts.flags & (MESSAGE_EXPIRES | MESSAGE_SYS)) || ms == CONF_INFINITY)
+        return;
+    ms = agreed_expiry_ms(w, r->session ? r->session->zone->name : NULL, ms);
+    if (ms == CONF_INFINITY)
         return;
     r->parts.flags |= MESSAGE_EXPIRES;
     r->parts.expiry_s = (uint32_t)min_u64((ms + 999) / 1000, UINT32_MAX);
