@@ -81,25 +81,6 @@ static uint64_t count_open(const struct group_state *state, uint64_t head)
     return count;
 }
 
-void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why)
-{
-    enum session_drop  drop = durable_drop_of_trim(why);
-    struct group_state state;
-    struct filter_name name;
-    uint64_t           count;
-    uint8_t            wants;
-
-    if (!shard_group_state(s, fid, &state) || !shard_find_filter(s, fid, &wants, &name))
-        return;
-    count = count_open(&state, to);
-    if (count > 0)
-        log_drop(wants & WANTS_QOS12 && !harmless_trims_cover(shard_group(s), fid, from, to),
-                 REFUSAL_AT(DELIVERY, session_drop_counter(drop), .count = count, .reason = session_drop_name(drop),
-                            .topic = name.text),
-                 "messages_dropped reason=%s count=%llu topic=\"%.*s\"", session_drop_name(drop),
-                 (unsigned long long)count, VIEW_ARG(name.text));
-}
-
 static void print_group_key(char key[KEY_BYTES], const struct topic_filter *f)
 {
     (void)snprintf(key, KEY_BYTES, "%llx/%llx", (unsigned long long)stable_hash(f->group),
@@ -201,6 +182,50 @@ static bool reports_loss(const struct durable *d, struct shard *s, uint64_t fid,
     if (d->broker->state->partial)
         return serves_as_leader(d, s) && backlog_read_oldest_ms(s, fid) + ABANDONED_MS <= store_clock_ms();
     return topic_filter_parse(text, &f) && take_eviction(&f, shard_group(s), fid);
+}
+
+/* In a cluster, a group outlasts its last member. The node that will report its end also reports what a limit drops until then. */
+static bool reports_trim_without_members(const struct durable *d, struct shard *s, struct view text)
+{
+    struct topic_filter f;
+    char                key[KEY_BYTES];
+    bool                has_evicted;
+
+    if (d->broker->state->partial)
+        return serves_as_leader(d, s);
+    if (!topic_filter_parse(text, &f))
+        return false;
+    print_group_key(key, &f);
+    (void)pthread_mutex_lock(&lock);
+    has_evicted = is_recent(json_object_get(evictions, key));
+    (void)pthread_mutex_unlock(&lock);
+    return has_evicted;
+}
+
+void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_t fid, uint64_t from, uint64_t to,
+                               enum trim_reason why)
+{
+    enum session_drop  drop = durable_drop_of_trim(why);
+    struct group_state state;
+    struct filter_name name;
+    uint64_t           count;
+    uint8_t            wants;
+    bool               is_leader = cluster_leads(d->cluster, shard_group(s)), owns_loss;
+
+    if (!shard_find_filter(s, fid, &wants, &name))
+        return;
+    owns_loss = wants & WANTS_QOS12 ? is_leader : reports_trim_without_members(d, s, name.text);
+    if ((!is_leader && !owns_loss) || !shard_group_state(s, fid, &state))
+        return;
+    count = count_open(&state, to);
+    if (count > 0 && owns_loss && !harmless_trims_cover(shard_group(s), fid, from, to))
+        message_loss_count(
+            REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = session_drop_name(drop), .topic = name.text));
+    if (count > 0 && is_leader)
+        log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter(drop), .count = count, .reason = session_drop_name(drop),
+                               .topic = name.text),
+                    "messages_dropped reason=%s count=%llu topic=\"%.*s\"", session_drop_name(drop),
+                    (unsigned long long)count, VIEW_ARG(name.text));
 }
 
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)

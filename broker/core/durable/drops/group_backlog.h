@@ -18,8 +18,9 @@ struct topic_filter;
 /* The broker is about to end a subscription unasked. If its group ends with it, the backlog is a loss. Thread: any. */
 void group_backlog_note_eviction(const struct topic_filter *f);
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid);
-/* On the leader: a limit is about to drop these ordinals of a group's index. */
-void group_backlog_report_trim(struct shard *s, uint64_t fid, uint64_t from, uint64_t to, enum trim_reason why);
+/* On each replica: a limit is about to drop these ordinals of a group's index. */
+void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_t fid, uint64_t from, uint64_t to,
+                               enum trim_reason why);
 
 /* For loss_notes.h. The export also forgets old evictions. The caller owns the value in both cases. Thread: any. */
 json_t *group_backlog_export_evictions(void);

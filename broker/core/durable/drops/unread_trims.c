@@ -46,14 +46,16 @@ void unread_trims_note(const struct durable *d, struct shard *s, uint64_t fid, u
     uint64_t           floor, head;
     uint8_t            wants;
 
-    if (!atomic_load_explicit(&d->running, memory_order_acquire) || !cluster_leads(d->cluster, shard_group(s)) ||
-        !shard_find_filter(s, fid, &wants, &name) || !shard_bounds(s, fid, &floor, &head))
+    if (!atomic_load_explicit(&d->running, memory_order_acquire) || !shard_find_filter(s, fid, &wants, &name) ||
+        !shard_bounds(s, fid, &floor, &head))
         return;
     to = min_u64(to, head);
     if (name.kind == KIND_SHARED)
-        group_backlog_report_trim(s, fid, from, to, why);
-    else if (wants & WANTS_QOS12 && !harmless_trims_cover(shard_group(s), fid, from, to))
-        watch_trim((struct trim){ .fid = fid, .after = floor, .to = to, .later_to = to, .why = why, .shard = shard_group(s) });
+        group_backlog_report_trim(d, s, fid, from, to, why);
+    else if (cluster_leads(d->cluster, shard_group(s)) && wants & WANTS_QOS12 &&
+             !harmless_trims_cover(shard_group(s), fid, from, to))
+        watch_trim(
+            (struct trim){ .fid = fid, .after = floor, .to = to, .later_to = to, .why = why, .shard = shard_group(s) });
 }
 
 /* In a cluster, the cursor of a reader that has left stays in the topic shard for a minute or more. */
