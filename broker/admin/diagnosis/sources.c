@@ -5,6 +5,7 @@
 #include "broker/admin/diagnosis/diagnosis.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/mqtt/topic.h"
 
 /* ---- devices ---- */
 
@@ -60,6 +61,28 @@ void diagnose_devices(struct diagnosis *d)
 
 /* ---- refusals ---- */
 
+/* A suspension stays in the table of refusals after access has returned, so the client's subscriptions decide. Without a
+ * named client, the stage of the subscribers shows the current suspensions. */
+static bool is_superseded_suspension(struct diagnosis *d, const json_t *row)
+{
+    json_t *subs, *sub;
+    size_t  i;
+
+    if (!diagnosis_has(row, "event", "subscription_suspended"))
+        return false;
+    if (!d->client || !diagnosis_has(row, "clientid", d->client_id))
+        return !*d->name;
+    subs = diagnosis_get(d, "/clients/%s/subscriptions", DIAGNOSIS_ESCAPED(d, d->client_id));
+    json_array_foreach(subs, i, sub) {
+        struct topic_filter f;
+
+        if (topic_filter_parse(view_of(json_text_at(sub, "topic")), &f) &&
+            view_eq(f.filter, view_of(json_text_at(row, "topic"))))
+            return !json_is_true(json_object_get(sub, "suspended"));
+    }
+    return false;
+}
+
 /* The messages do not stop at a refusal while others of the topic arrive. A node of release 0.4.0 names no stage. */
 static bool say_refusals(struct diagnosis *d, const char *stage, enum finding worst, const char *page, const char *what)
 {
@@ -70,7 +93,8 @@ static bool say_refusals(struct diagnosis *d, const char *stage, enum finding wo
         const char *client = *d->name ? "" : json_text_at(row, "clientid");
         bool        others_arrive = *client && d->message.seen_ms && strcmp(client, d->message.publisher) != 0;
 
-        if (strcmp(json_object_get(row, "stage") ? json_text_at(row, "stage") : "policy", stage) == 0)
+        if (strcmp(json_object_get(row, "stage") ? json_text_at(row, "stage") : "policy", stage) == 0 &&
+            !is_superseded_suspension(d, row))
             diagnosis_say_refusal(d, worst == STOPS && others_arrive ? DOUBTFUL : worst, page,
                                   *client ? DIAGNOSIS_TEXT(d, "%s (clientid=%s)", what, client) : what, row);
     }

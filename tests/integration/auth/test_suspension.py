@@ -418,3 +418,18 @@ def test_a_denied_delayed_message_is_a_loss_unless_its_sender_is_banned(b):
     b.hurry_until(lambda: metrics(b).get("messages.dropped.access_withdrawn") == 3)
     assert "1 for plant/scada (access_withdrawn)" in b.hurry_until(lambda: alarms(b).get("messages_lost"))
     assert metrics(b)["delivery.lost"] == 1
+
+
+@pytest.mark.parametrize("topic_filter", ["plant/a", "$share/g/plant/a"])
+def test_the_diagnosis_blames_the_access_rules_only_while_the_subscription_is_suspended(b, topic_filter):
+    def diagnosis(*subject):
+        return ctl(b, "diagnose", *subject, "--wait", "0").stdout
+
+    with subscribed(login(b, "c"), topic_filter) as c:
+        set_rules(DENY, b)
+        eventually(lambda: "The messages stop at: Access rule" in diagnosis("--client", "c"))
+        assert "has a suspended subscription" in diagnosis("--topic", "plant/a")
+        set_rules(ALLOW, b)
+        send(b, "plant/a", [1])
+        assert take(c, 1) == [1]
+        assert "suspended" not in diagnosis("--client", "c") + diagnosis("--topic", "plant/a")
