@@ -326,3 +326,42 @@ def test_the_end_of_a_group_is_announced_after_a_restart_that_follows_the_evicti
         for node in nodes:
             node.restart()
         advance_until(nodes[0], lambda: losses(nodes[0]).get(("$share/g/t", "no_member")) == 3)
+
+
+@pytest.mark.slow
+def test_retention_is_announced_between_the_eviction_of_the_last_member_and_the_end_of_its_group():
+    conf = SECURE + "mqtt.max_session_expiry_interval = 1h\ndurable_sessions.message_retention_period = 1h"
+    with Cluster(3, conf) as nodes:
+        def total(name):
+            return sum(metrics(node)[name] for node in nodes)
+
+        leave_subscribed(nodes[0], "capped", "$share/g/t")
+        for text in numbered(20):
+            send(nodes[0], "t", [text])
+            nodes[0].advance_clock(10)
+        nodes[0].advance_clock(HOUR - 200)
+        advance_until(nodes[0], lambda: total("delivery.dropped.retention") + total("delivery.dropped.no_member") == 20)
+        eventually(lambda: total("delivery.lost") == 20)
+
+
+def test_the_default_message_expiry_is_the_longest_of_all_connected_nodes():
+    with Cluster(3, SECURE) as nodes:
+        def expiry_s():
+            send(nodes[0], "probe", [b"x"])
+            return probe.message().get("message_expiry_interval")
+
+        reload_with(nodes[0], "mqtt.message_expiry_interval = 10m\ndurable_sessions.max_queue_len = 2")
+        with come(nodes[0], "witness", keepalive=0):    # its limit shows when the node knows those of the others
+            eventually(lambda: get(nodes[0], "/clients/witness")["mqueue_max"] != 2)
+        leave_subscribed(nodes[1], "historian", "t")
+        send(nodes[0], "t", [b"client"])
+        nodes[0]._ask_locally(b"POST /api/v5/publish", b'{"topic": "t", "payload": "api", "qos": 1}')
+        nodes[0].advance_clock(HOUR)
+        send(nodes[1], "t", [b"marker"])
+        assert fetch(nodes[1], "historian", 3) == [b"client", b"api", b"marker"]
+
+        for node in nodes[1:]:
+            reload_with(node, "mqtt.message_expiry_interval = 1h")
+        with come(nodes[0], "probe", clean=True, properties=(), keepalive=0) as probe:
+            probe.subscribe("probe", 1)
+            assert 600 < nodes[0].hurry_until(expiry_s) <= HOUR
