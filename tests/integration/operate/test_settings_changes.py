@@ -124,7 +124,8 @@ def test_forms_keep_the_changes_of_others_and_ask_before_data_is_discarded():
         assert list(section["roles"]) == ["new"] and section["deny_action"] == "disconnect" and section["loopback_exception"]
         assert (key["role"], key["enable"], key["desc"], key["expired_at"][:3]) == ("viewer", False, "kept", "209")
         assert (rule["sql"], rule["description"]) == ("SELECT * FROM other", "described")
-        lowered, disabled, buffer = seen["questions"]
+        lowered, disabled, buffer, expiry = seen["questions"]
+        assert "from infinity to 1m. Data beyond" in expiry
         assert "to 5. Data beyond" in buffer and "to 1h. Data beyond" in buffer
         assert "3600 means 3600 ms" in lowered and "from 2d to 3600" in lowered and "discarded" in lowered and "discarded" in disabled
         assert api.get("/configs/durable_sessions").json["message_retention_period"] == "2d"

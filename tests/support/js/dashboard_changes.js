@@ -59,6 +59,11 @@ run(async () => {
     await setting(name).fill(value)
   }
   await decline('Save')
+
+  await page.goto(`${url}#/settings/mqtt`)
+  await setting('message_expiry_interval').evaluate((input) => input.form.querySelectorAll('details').forEach((d) => { d.open = true }))
+  await setting('message_expiry_interval').fill('1m')
+  await decline('Save')
   console.log(JSON.stringify({ errors, questions }))
   await browser.close()
 })
