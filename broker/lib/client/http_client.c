@@ -598,6 +598,16 @@ static int on_progress(void *request, curl_off_t to_get, curl_off_t got, curl_of
     return is_given_up(request);
 }
 
+/* HTTP/2 has no Connection header (RFC 9113, 8.2.2). */
+static bool needs_http1(const struct http_request *r)
+{
+    for (size_t i = 0; i < r->header_count; i++) {
+        if (curl_strequal(r->headers[i], "Connection: close"))
+            return true;
+    }
+    return false;
+}
+
 void http_request_perform(struct http_request *r)
 {
     char error[sizeof(r->error)] = "";
@@ -616,6 +626,8 @@ void http_request_perform(struct http_request *r)
         (void)curl_easy_setopt(r->_easy, CURLOPT_XFERINFOFUNCTION, on_progress);
         (void)curl_easy_setopt(r->_easy, CURLOPT_XFERINFODATA, r);
         (void)curl_easy_setopt(r->_easy, CURLOPT_NOPROGRESS, 0L);
+        if (needs_http1(r))
+            (void)curl_easy_setopt(r->_easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
         end_transfer(r, read_result(r, curl_easy_perform(r->_easy), error, sizeof(error)), error);
     }
 }

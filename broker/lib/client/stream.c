@@ -72,13 +72,14 @@ static bool set_up_tls(struct stream *s, const char *host, const struct http_tls
         return false;
     if (tls->verify) {
         SSL_CTX_set_verify(s->context, SSL_VERIFY_PEER, NULL);
-        if (!tls_trust_apply(s->context, pem.ca_file))
+        if (!tls_trust_apply(s->context, pem.ca_file ? pem.ca_file : ""))
             return false;
     }
     /* Also an empty one: without it, OpenSSL prompts on the terminal. */
     SSL_CTX_set_default_passwd_cb_userdata(s->context, (void *)(uintptr_t)(tls->key_password ? tls->key_password : ""));
-    if (pem.cert_file[0] && (SSL_CTX_use_certificate_chain_file(s->context, pem.cert_file) != 1 ||
-                             SSL_CTX_use_PrivateKey_file(s->context, pem.key_file, SSL_FILETYPE_PEM) != 1))
+    if (pem.cert_file && pem.cert_file[0] &&
+        (SSL_CTX_use_certificate_chain_file(s->context, pem.cert_file) != 1 ||
+         SSL_CTX_use_PrivateKey_file(s->context, pem.key_file, SSL_FILETYPE_PEM) != 1))
         return false;
     if (tls_name_is_set(tls) && !tls_name_apply(s->context, tls))
         return false;
