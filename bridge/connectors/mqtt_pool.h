@@ -83,6 +83,8 @@ void mqtt_pool_retire_former_session(struct pool *p);
 void mqtt_pool_remove_old_subscriptions(struct pool *p);
 /* Records that the source's persistent sessions exist, if that is due. */
 void mqtt_pool_record_sessions(struct pool *p);
+/* The source has subscribed. That ends the period of its alarm source_session_lost, if it has one. */
+void mqtt_pool_end_lost_period(const struct pool *p);
 /* Before any pool closes: records when a failed connection last worked, or forgets the sessions of a deleted source. */
 void mqtt_pool_record_end(const struct pool *p, bool is_stopping);
 /* Whether the server has ever granted this session. Does not wait. */

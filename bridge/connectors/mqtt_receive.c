@@ -63,6 +63,8 @@ enum status mqtt_pool_subscribed(const struct pool *p, struct lane *x, struct vi
         log_limited(LOG_WARN, NULL, "mqtt_subscription_refused source=%s filter=\"%.*s\" code=0x%02x", p->place->id,
                     VIEW_ARG(filter), (uint8_t)answer.codes.p[i]);
     }
+    if (refused < answer.codes.len)
+        mqtt_pool_end_lost_period(p);
     if (configured)
         x->subscribe_id = 0;
     return configured && refused == p->filters.count && !p->filters.transparent ? ST_DENIED : ST_OK;

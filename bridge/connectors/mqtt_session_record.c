@@ -22,6 +22,7 @@
 
 #define SESSION_ROW "mqtt-session"
 #define FILTERS_ROW "mqtt-filters"
+#define LOST_ALARM  "source_session_lost/"
 
 enum { RETRY_MS = 60000 };
 
@@ -57,19 +58,55 @@ static struct view row_key_of_lane(const char *kind, const struct pool *p, size_
 
 /* ---- lost sessions ---- */
 
-static void raise_lost_session(const char *source, const struct mqtt_login *login, uint64_t seen_ms)
-{
-    uint64_t now_ms = clock_unix_ms();
-    char     name[320], message[640];
+struct lost_session {
+    char    alarm_name[320];
+    json_t *details;
+};
 
-    (void)snprintf(name, sizeof(name), "source_session_lost/%s", source);
+/* Raises or updates the alarm, with a period that ends now. Takes the details. */
+static void report_period(const struct lost_session *lost, bool is_subscribed)
+{
+    uint64_t from_ms = (uint64_t)json_integer_value(json_object_get(lost->details, "from_ms")),
+             now_ms = clock_unix_ms();
+    char     message[640];
+
     (void)snprintf(
         message, sizeof(message),
-        "The other broker has lost the session of source %s. Its backlog, and messages from %s to %s, may be missing",
-        source, rfc3339_format(seen_ms * 1000, 3, "Z").text, rfc3339_format(now_ms * 1000, 3, "Z").text);
+        "The other broker has lost the session of source %s. Its backlog, and messages from %s to %s%s, may be missing",
+        lost->alarm_name + strlen(LOST_ALARM), rfc3339_format(from_ms * 1000, 3, "Z").text,
+        rfc3339_format(now_ms * 1000, 3, "Z").text, is_subscribed ? "" : " and until it has subscribed again");
+    (void)json_object_set_new(lost->details, "to_ms", json_integer((json_int_t)now_ms));
+    (void)json_object_set_new(lost->details, "subscribed", json_boolean(is_subscribed));
+    alarm_update(lost->alarm_name, lost->details, message);
+}
+
+static void raise_lost_session(const char *source, const struct mqtt_login *login, uint64_t seen_ms)
+{
+    struct lost_session lost;
+
+    (void)snprintf(lost.alarm_name, sizeof(lost.alarm_name), LOST_ALARM "%s", source);
+    lost.details = json_pack("{s:s, s:s, s:I}", "source", source, "clientid", login->client_id, "from_ms", (json_int_t)seen_ms);
     message_loss_announce(view_of(source), "source_session_lost", 0);
-    (void)alarm_deactivate(name); /* an earlier period stays in the history */
-    (void)alarm_activate(name, json_pack("{s:s, s:s, s:I, s:I}", "source", source, "clientid", login->client_id, "from_ms", (json_int_t)seen_ms, "to_ms", (json_int_t)now_ms), "%s", message);
+    (void)alarm_deactivate(lost.alarm_name); /* an earlier period stays in the history */
+    report_period(&lost, false);
+}
+
+static void copy_open_period(const struct alarm *a, void *arg)
+{
+    struct lost_session *lost = arg;
+
+    if (strcmp(a->name, lost->alarm_name) == 0 && json_is_false(json_object_get(a->details, "subscribed")))
+        lost->details = json_deep_copy(a->details);
+}
+
+void mqtt_pool_end_lost_period(const struct pool *p)
+{
+    struct lost_session lost = { 0 };
+
+    (void)snprintf(lost.alarm_name, sizeof(lost.alarm_name), LOST_ALARM "%s", p->names.self.name);
+    alarms_each(true, copy_open_period, &lost);
+    if (lost.details)
+        report_period(&lost, true);
 }
 
 /* MQTT 3.1 does not say whether the server has the session. */

@@ -1,9 +1,11 @@
 """The session of an MQTT bridge on the other broker."""
 import time
+from types import SimpleNamespace
 
 import pytest
 
 from support.nodes.api import Api
+from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, rule
@@ -184,3 +186,21 @@ def test_only_a_source_that_receives_messages_renews_the_record_of_its_session()
             assert records() == before
             relay_after_a_pause()
             eventually(lambda: records() > before)
+
+
+@pytest.mark.slow
+def test_the_period_of_a_lost_session_lasts_until_the_subscription_is_accepted():
+    def allow_wildcards(value):
+        write_back(Api(up).login(), "/configs/mqtt", wildcard_subscription=value)
+
+    with Broker("profile = secure, dashboard.default_password = public") as up, \
+            DataPath(inbound(SimpleNamespace(port=up.port()), "clean_start = false, pool_size = 1")) as b:
+        b.await_connected("mqtt:old", "sources")
+        allow_wildcards(False)
+        ok(up, "clients", "kick", Api(up).login().get("/subscriptions").json["data"][0]["clientid"])
+        eventually(lambda: "mqtt_subscription_refused" in b.log_text())
+        refused_ms = int(time.time() * 1000)
+        assert "until it has subscribed again" in b.alarms()["source_session_lost/old"]
+        allow_wildcards(True)
+        eventually(lambda: [lost["subscribed"] for lost in lost_sessions(b)] == [True], 60)
+        assert lost_sessions(b)[0]["to_ms"] >= refused_ms
