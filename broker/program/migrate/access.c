@@ -31,6 +31,7 @@ static const char *const compared_fields[] = {
     "peer_cert_as_username",
     "peer_cert_as_clientid",
     "use_username_as_clientid",
+    "clientid_override",
 };
 
 struct access {
@@ -84,6 +85,27 @@ static void read_authenticator(struct access *a, json_t *entry)
                      json_is_true(json_at(user, "is_superuser")) ? "superuser" : "user");
 }
 
+/* Empty for all levels. The APIs return a condition as it was written: in any order, or as one number or text. */
+static const char *qos_condition(struct move *m, json_t *rule)
+{
+    const char *given = text_of(m, json_at(rule, "qos")), *levels = "";
+
+    for (const char *level = "012"; *level; level++) {
+        if (!*given || strchr(given, *level))
+            levels = move_text(m, "%s %c", levels, *level);
+    }
+    return strcmp(levels, " 0 1 2") == 0 ? "" : move_text(m, " (QoS%s)", levels);
+}
+
+static const char *retain_condition(struct move *m, json_t *rule)
+{
+    const char *given = text_of(m, json_at(rule, "retain"));
+
+    if (!*given || strcmp(given, "all") == 0 || strcmp(json_text_at(rule, "action"), "subscribe") == 0)
+        return "";
+    return strcmp(given, "true") == 0 || strcmp(given, "1") == 0 ? " (retained)" : " (not retained)";
+}
+
 static void read_rules(struct access *a, const char *whose, json_t *row)
 {
     const char *name = move_text(a->move, "the access rules of %s%s%s", whose, json_text_at(row, "username"),
@@ -93,8 +115,9 @@ static void read_rules(struct access *a, const char *whose, json_t *row)
 
     json_array_foreach(json_at(row, "rules"), i, rule)
         append_entry(a, name,
-                     move_text(a->move, "%s %s %s", json_text_at(rule, "permission"), json_text_at(rule, "action"),
-                               json_text_at(rule, "topic")));
+                     move_text(a->move, "%s %s %s%s%s", json_text_at(rule, "permission"), json_text_at(rule, "action"),
+                               json_text_at(rule, "topic"), qos_condition(a->move, rule),
+                               retain_condition(a->move, rule)));
 }
 
 /* Without comments and white space. */
@@ -148,6 +171,26 @@ static void read_ban(struct access *a, json_t *ban)
                  "banned");
 }
 
+/* A zone can change a client's identity. EMQX's API hides the settings of zones, so only the name is compared. */
+static void read_zone(struct access *a, const char *name, json_t *listener)
+{
+    const char *zone = json_text_at(listener, "zone");
+
+    if (!*zone || strcmp(zone, "default") == 0)
+        return;
+    append_entry(a, name, move_text(a->move, "zone %s", zone));
+    if (a->side == EMQX)
+        move_print(a->move, "Not compared: zones.%s of %s, because EMQX does not show it. Compare it in the files.",
+                   zone, name);
+}
+
+/* Access rules and mountpoints may use these attributes. */
+static void read_client_attribute(struct access *a, json_t *entry)
+{
+    append_entry(a, move_text(a->move, "the client attribute %s", json_text_at(entry, "set_as_attr")),
+                 json_text_at(entry, "expression"));
+}
+
 static void read_listener(struct access *a, const char *name, json_t *listener)
 {
     size_t own_count = json_array_size(json_at(listener, "authentication"));
@@ -155,6 +198,7 @@ static void read_listener(struct access *a, const char *name, json_t *listener)
     if (json_is_false(json_at(listener, "enable")))
         return;
     read_fields(a, name, listener);
+    read_zone(a, name, listener);
     if (strcmp(text_of(a->move, json_at(listener, "enable_authn")), "false") == 0)
         append_entry(a, name, "open without a login");
     if (own_count > 0)
@@ -172,6 +216,7 @@ static struct access read_access(struct move *m, enum side side)
     read_enabled(&a, move_list(m, side, "/banned", "as who"), read_ban);
     read_fields(&a, "authorization", json_at(settings, "authorization"));
     read_fields(&a, "mqtt", json_at(settings, "mqtt"));
+    read_enabled(&a, json_at(settings, "mqtt.client_attrs_init"), read_client_attribute);
     json_object_foreach(json_at(settings, "listeners"), type, of_type) {
         json_object_foreach(of_type, name, listener)
             read_listener(&a, move_text(m, "listeners.%s.%s", type, name), listener);

@@ -65,6 +65,7 @@ void move_import(struct move *m)
                   "--leave-out",
                   move_text(m, "rule_engine,sources,mnesia/emqx_retainer_message%s%s", m->leave_out ? "," : "",
                             m->leave_out ? m->leave_out : ""));
+    move_print(m, "The step `bridge` brings the retained messages, and the step `rules` the rules and sources.");
     move_print_rule_differences(m);
 }
 
@@ -83,11 +84,37 @@ static json_t *lifted_limits(struct move *m)
     return zone;
 }
 
+static json_t *bridge_sessions(struct move *m)
+{
+    return json_at(move_get(m, EMQX, "/clients?limit=1000&like_clientid=" BRIDGE_CLIENT_PREFIX "%3A"), "data");
+}
+
+/* EMQX shows no zones, but a session shows the limit that it got from its zone. */
+static void check_session_limit(struct move *m)
+{
+    json_t *sessions = bridge_sessions(m), *row;
+    size_t  i;
+
+    json_array_foreach(sessions, i, row) {
+        json_int_t length = json_integer_value(json_at(row, "mqueue_max"));
+
+        if (json_integer_value(json_at(row, "expiry_interval")) > 0 && length > 0 && length < QUEUE_LENGTH) {
+            move_obstacle(m,
+                          "EMQX queues only %lld messages for the bridge. Raise mqtt.max_mqueue_len to %d in the zone "
+                          "of its listener %s. Then run `finish --back`, and `bridge` again.",
+                          (long long)length, QUEUE_LENGTH, json_text_at(row, "listener"));
+            return;
+        }
+    }
+}
+
 void move_check_limits(struct move *m)
 {
     if (lifted_limits(m))
         move_obstacle(m, "EMQX would drop the bridge's backlog at mqtt.max_mqueue_len or force_shutdown. Run "
                          "`mainspring migrate bridge --lift-limits`.");
+    else
+        check_session_limit(m);
 }
 
 bool move_has_bridge(struct move *m)
@@ -123,11 +150,6 @@ static void await_outbound(struct move *m)
             return;
     } while (move_wait(m, since_ms));
     move_obstacle(m, "%lld messages wait on Mainspring for the bridge.", (long long)waiting);
-}
-
-static json_t *bridge_sessions(struct move *m)
-{
-    return json_at(move_get(m, EMQX, "/clients?limit=1000&like_clientid=" BRIDGE_CLIENT_PREFIX "%3A"), "data");
 }
 
 static void await_inbound(struct move *m)
@@ -179,6 +201,7 @@ static void create_bridge(struct move *m)
     (void)json_object_set_new(settings, "connectors", json_pack("{s:{s:o}}", "mqtt", "move", connector));
     (void)move_request(m, MAINSPRING, "PUT", "/configs?mode=merge", settings);
     move_await_bridge(m);
+    check_session_limit(m);
 }
 
 /* The retained messages come last, so that the bridge carries each later change. */

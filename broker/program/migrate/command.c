@@ -1,7 +1,9 @@
 /* command.c - `mainspring migrate`: its options, the order of its steps, and the status. */
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/admin/migrate/installation.h"
 #include "broker/lib/expr/regex.h"
@@ -41,7 +43,9 @@ static void print_status(struct move *m)
         next = "rules";
     else if (census.left_behind > 0 || m->selection)
         next = "settle";
-    move_print(m, "%sNext step: %s", move_may_go_on(m) ? "You can go on. " : "", next);
+    move_print(m, "%sNext step: %s%s%s", move_may_go_on(m) ? "You can go on. " : "", next,
+               has_bridge && m->to == EMQX ? " --back" : "",
+               has_bridge && m->selection ? ", with the same --clients" : "");
 }
 
 static void finish_move(struct move *m)
@@ -102,6 +106,30 @@ static const char *read_variable(struct move *m, const char *name, const char *e
     return value ? value : "";
 }
 
+/* The path is made absolute, because the nodes read the file too. NULL: the system's authorities. */
+static const char *read_ca_path(struct move *m)
+{
+    const char *path = getenv("MIGRATE_CACERT");
+    char       *folder;
+
+    if (!path || !*path)
+        return NULL;
+    if (access(path, R_OK) != 0)
+        move_fail(m, "MIGRATE_CACERT: cannot read %s: %s", path, strerror(errno));
+    folder = *path == '/' ? NULL : getcwd(NULL, 0);
+    if (folder)
+        path = move_text(m, "%s/%s", folder, path);
+    free(folder);
+    return path;
+}
+
+static const char *without_suffix(struct move *m, const char *text, const char *suffix)
+{
+    size_t len = strlen(text) - min_size(strlen(text), strlen(suffix));
+
+    return strcmp(text + len, suffix) == 0 ? move_text(m, "%.*s", (int)len, text) : text;
+}
+
 /* Secrets are not options, because every user of the machine can read a command line. */
 static void read_variables(struct move *m, const char *url)
 {
@@ -109,13 +137,12 @@ static void read_variables(struct move *m, const char *url)
 
     m->url =
         url ? url : read_variable(m, "MIGRATE_FROM", "the address of EMQX's REST API, such as http://emqx-1:18083");
-    if (*m->url && m->url[strlen(m->url) - 1] == '/')
-        m->url = move_text(m, "%.*s", (int)strlen(m->url) - 1, m->url);
+    m->url = without_suffix(m, without_suffix(m, m->url, "/"), "/api/v5");
     m->api_key = read_variable(m, "MIGRATE_API_KEY", "KEY:SECRET of an administrator's API key of EMQX");
     address = read_variable(m, "MIGRATE_MQTT", "HOST:PORT of a listener of EMQX");
     m->user = read_variable(m, "MIGRATE_USER", "a superuser of EMQX that no client uses");
     m->password = read_variable(m, "MIGRATE_PASSWORD", "the password of MIGRATE_USER");
-    m->tls = (struct http_tls){ .verify = true, .ca_file = getenv("MIGRATE_CACERT") };
+    m->tls = (struct http_tls){ .verify = true, .ca_file = read_ca_path(m) };
     m->mqtt_has_tls = view_starts_with(view_of(address), VIEW("mqtts://"));
     m->mqtt_address = m->mqtt_has_tls ? address + strlen("mqtts://") : address;
     colon = strrchr(m->mqtt_address, ':');

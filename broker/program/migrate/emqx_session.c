@@ -1,4 +1,5 @@
 /* emqx_session.c - creates and takes over sessions on EMQX by MQTT, because its REST API can do neither. */
+#include <signal.h>
 #include <stdlib.h>
 
 #include "broker/lib/client/mqtt_client.h"
@@ -14,6 +15,18 @@ static bool add_subscription(struct mqtt_client *c, json_t *row)
                                            .retain_handling = 2 }; /* the client has had the retained messages */
 
     return mqtt_client_subscribe(c, &wanted, 1, VIEW("")) && mqtt_client_await_suback(c);
+}
+
+/* An interrupted copy would lack subscriptions, and a repeated step would keep it. */
+static void defer_interrupts(sigset_t *before)
+{
+    sigset_t signals;
+
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, SIGINT);
+    (void)sigaddset(&signals, SIGTERM);
+    (void)sigaddset(&signals, SIGHUP);
+    (void)pthread_sigmask(SIG_BLOCK, &signals, before);
 }
 
 void move_open_emqx_session(struct move *m, const char *client_id, uint32_t expiry_s, const json_t *subscriptions)
@@ -33,12 +46,14 @@ void move_open_emqx_session(struct move *m, const char *client_id, uint32_t expi
                      .has_password = true,
                      .password = view_of(m->password) },
     };
+    sigset_t mask;
     bool ok;
 
     if (m->has_failed)
         return;
     props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
     o.props = buffer_view(&props);
+    defer_interrupts(&mask);
     ok = mqtt_client_connect(&c, &o);
     for (size_t i = 0; ok && i < json_array_size(subscriptions); i++)
         ok = add_subscription(&c, json_array_get(subscriptions, i));
@@ -48,4 +63,5 @@ void move_open_emqx_session(struct move *m, const char *client_id, uint32_t expi
         (void)move_try(m, EMQX, "DELETE", move_text(m, "/clients/%s", move_escape(m, client_id)));
     if (!ok)
         move_fail(m, "The session of %s could not be opened on EMQX: %s", client_id, c.error);
+    (void)pthread_sigmask(SIG_SETMASK, &mask, NULL);
 }

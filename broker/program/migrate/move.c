@@ -154,10 +154,11 @@ static void check_clock(struct move *m, struct view date, uint64_t sent_ms)
                   VIEW_ARG(date));
 }
 
+/* The Connection header selects HTTP/1.1. Over HTTP/2, EMQX refuses an empty body and sends a malformed 401. */
 static void send_to_emqx(struct move *m, const char *method, const char *path, struct view body)
 {
     const char *headers[] = { move_text(m, "Authorization: Basic %s", encode_text(m, base64_write, m->api_key)),
-                                      "Content-Type: application/json" };
+                                      "Content-Type: application/json", "Connection: close" };
     struct http_request r = { .method = method,
                               .url = move_text(m, "%s/api/v5%s", m->url, path),
                               .headers = headers,
@@ -172,7 +173,8 @@ static void send_to_emqx(struct move *m, const char *method, const char *path, s
 
     http_request_perform(&r);
     if (r.st != ST_OK)
-        move_fail(m, "EMQX did not answer %s %s: %s", method, path, r.error);
+        move_fail(m, "EMQX did not answer %s %s: %s. Check MIGRATE_FROM%s.", method, path, r.error,
+                  view_starts_with(view_of(m->url), VIEW("https:")) ? " and MIGRATE_CACERT" : "");
     else if (r.code == 401)
         move_fail(m, "EMQX refuses MIGRATE_API_KEY. Expected KEY:SECRET of an administrator's API key.");
     else

@@ -263,6 +263,8 @@ void move_copy_sessions(struct move *m)
         if (expiry_of(row) > 0 && (!on_target(m, id) || is_outdated(m, row, on_target(m, id))))
             (void)json_array_append(missing, row);
     }
+    if (m->selection && json_object_size(clients_of(m, m->from)) == 0)
+        move_print(m, "No client on %s matches --clients.", side_name(m->from));
     delete_sessions(m, m->to, is_outdated);
     if (!move_announce(m, "copy %zu sessions to %s", json_array_size(missing), side_name(m->to)))
         return;

@@ -1,4 +1,8 @@
 """Where the steps of `mainspring migrate` stop, and what they report. See support/nodes/move.py."""
+import os
+import signal
+import ssl
+import subprocess
 from contextlib import contextmanager
 from functools import partial
 from types import SimpleNamespace
@@ -6,12 +10,14 @@ from types import SimpleNamespace
 import pytest
 
 from support.mqtt.durable_steps import come
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, binary, certificates
 from support.nodes.copies import messages_until_marker
 from support.nodes.ctl import run
-from support.nodes.move import api_of, migrate, new_settings, old_broker
+from support.nodes.move import api_of, migrate, new_settings, old_broker, variables
 from support.emqx import archives
-from support.servers.targets import Peer
+from support.servers.mqtt_peers import ScriptedServer
+from support.servers.targets import HttpServer, Peer
+from support.servers.tls_front import TlsFront
 
 
 @contextmanager
@@ -53,14 +59,15 @@ def test_bad_input_is_named(tmp_path):
         assert "refuses MIGRATE_API_KEY" in step("import", 1, MIGRATE_API_KEY="move:wrong")
         assert "Set MIGRATE_USER" in step("import", 2, MIGRATE_USER="")
         assert "expected HOST:PORT" in step("bridge", 2, MIGRATE_MQTT="127.0.0.1")
+        assert "MIGRATE_CACERT: cannot read" in step("bridge", 2, MIGRATE_CACERT=str(tmp_path / "missing"))
         assert "--clients: " in step("sessions --clients (", 2)
         assert "unknown option --clients" in step("finish --clients x", 2)
 
 
 def test_access_settings_from_variables_stop_the_bridge(tmp_path):
-    variables = {"EMQX_AUTHORIZATION__SOURCES": "[{ type = built_in_database }]", "EMQX_AUTHORIZATION__NO_MATCH": "deny",
+    access = {"EMQX_AUTHORIZATION__SOURCES": "[{ type = built_in_database }]", "EMQX_AUTHORIZATION__NO_MATCH": "deny",
                  "EMQX_AUTHENTICATION": "[{ mechanism = password_based, backend = built_in_database }]"}
-    with brokers(tmp_path, **variables) as (old, new, step):
+    with brokers(tmp_path, **access) as (old, new, step):
         for path, body in (("/authentication/password_based:built_in_database/users", {"user_id": "bridge", "password": "pw", "is_superuser": True}),
                            ("/authorization/sources/built_in_database/rules/users",
                             [{"username": "app", "rules": [{"permission": "deny", "action": "publish", "topic": "cmd"}]}])):
@@ -70,7 +77,7 @@ def test_access_settings_from_variables_stop_the_bridge(tmp_path):
         for name in ("authentication", "authorization.sources", "the login bridge", "the access rules of user app"):
             assert f"STOP: Access differs in {name}. " in refusal
         assert api_of(new).get("/connectors").json == []
-        new.env.update(variables)
+        new.env.update(access)
         new.restart()
         prepare(step)
 
@@ -135,6 +142,7 @@ def test_the_report_names_what_acts_differently_across_the_bridge(tmp_path):
           plain { sql = """SELECT * FROM "t" WHERE payload.username = 'x' """, actions = [{ function = republish, args.topic = u }] }
         }''')
     lines = run("migrate", tmp_path, "--from", "emqx").stdout.splitlines()
+    assert any("the sessions over" in line for line in lines)
     assert {line.split()[0] for line in lines if "during the move" in line or "by every node" in line} == {
         "rewrite.1:", "sources.mqtt.each:", *(f"rules.{name}:" for name in ("filters", "stores", "presence"))}
 
@@ -168,3 +176,98 @@ def test_an_archive_replaces_the_export_by_api_key(tmp_path):
         step(f"import --archive {archive}")
         assert api_of(new).get("/configs/mqtt").json["max_inflight"] == 7 and api_of(new).get("/rules/early").status == 404
         assert "must be newer than the bridge" in step(f"bridge --lift-limits --archive {archive}", 1)
+
+
+def test_a_move_and_its_way_back_use_tls(tmp_path, monkeypatch):
+    """Like EMQX, the API offers HTTP/2 and does not serve it properly."""
+    with brokers(tmp_path) as (old, new, plain), TlsFront(old.port(), ssl.CERT_NONE) as listener, \
+            TlsFront(old.api_port(), ssl.CERT_NONE, ["h2", "http/1.1"]) as api:
+        address = f"mqtts://127.0.0.1:{listener.port}"
+        step = partial(plain, MIGRATE_FROM=f"https://127.0.0.1:{api.port}/api/v5/", MIGRATE_MQTT=address, MIGRATE_CACERT="ca.pem")
+        monkeypatch.chdir(certificates().ca.parent)
+        assert "MIGRATE_CACERT" in step("import", 1, MIGRATE_CACERT="")
+        prepare(step)
+        with come(new, "plc", 4) as plc:
+            plc.subscribe("cmd", 1)
+        assert "certificate" in plain("sessions --back", 1, MIGRATE_MQTT=address)
+        assert "Next step: sessions --back" in step("status --back --timeout 60")
+        assert "No client on Mainspring matches" in step("sessions --back --clients plx")
+        step("sessions --back")
+        with come(new, "scada") as scada:
+            for payload in (b"start", b"marker"):
+                scada.publish("cmd", payload, 1)
+        with come(old, "plc", 4, present=True) as plc:
+            assert messages_until_marker(plc) == [b"start"]
+
+
+@pytest.mark.slow
+def test_an_interrupt_leaves_no_copy_without_its_subscriptions(tmp_path):
+    with brokers(tmp_path) as (old, new, step), ScriptedServer() as listener:
+        prepare(step)
+        with come(new, "plc") as plc:
+            plc.subscribe("cmd", 1)
+        env = {**os.environ, **variables(old, new), "MIGRATE_MQTT": f"127.0.0.1:{listener.port}"}
+        with subprocess.Popen([binary(), "migrate", "sessions", "--back", "--data", new.data_dir], env=env) as process:
+            copy = listener.accept()
+            process.terminate()
+            copy.sock.sendall(bytes([0x20, 3, 0, 0, 0]))
+            assert b"cmd" in copy.read()[1]
+            copy.close()
+            assert process.wait(60) == -signal.SIGTERM
+
+
+def test_the_conditions_of_access_rules_are_compared(tmp_path):
+    sources = "[{ type = built_in_database }]"
+    cases = {"qos": ({"qos": [0]}, {}), "retain": ({"retain": False}, {"retain": True}),
+             "order": ({"qos": [1, 0]}, {"qos": [0, 1]}), "defaults": ({"qos": [0, 1, 2], "retain": "all"}, {})}
+    with brokers(tmp_path, f"authorization.sources = {sources}", EMQX_AUTHORIZATION__SOURCES=sources) as (old, new, step):
+        for side, broker in enumerate((old, new)):
+            rows = [{"username": name, "rules": [{"permission": "allow", "action": "publish", "topic": "t", **pair[side]}]}
+                    for name, pair in cases.items()]
+            assert api_of(broker).post("/authorization/sources/built_in_database/rules/users", rows).status < 300
+        status = step("status", 1)
+        assert [name for name in cases if f"rules of user {name}." in status] == ["qos", "retain"]
+        assert "EMQX: allow publish t (QoS 0). Mainspring: allow publish t." in status
+
+
+@pytest.mark.slow
+def test_zones_and_client_attributes_are_compared_and_the_limit_of_a_zone_is_found(tmp_path):
+    settings = {"EMQX_ZONES__PLANT__MQTT__MAX_MQUEUE_LEN": "99999", "EMQX_LISTENERS__TCP__DEFAULT__ZONE": "plant",
+                "EMQX_MQTT__CLIENT_ATTRS_INIT": "[{ expression = username, set_as_attr = line }]"}
+    with brokers(tmp_path, **settings) as (_, new, step):
+        refusal = step("bridge --lift-limits", 1)
+        assert "STOP: Access differs in listeners.tcp.default. EMQX: zone plant." in refusal
+        assert "STOP: Access differs in the client attribute line." in refusal
+        new.env.update(settings)
+        new.restart()
+        refusal = step("bridge --lift-limits", 1)
+        assert "Access differs" not in refusal and "Not compared: zones.plant" in refusal
+        assert "STOP: EMQX queues only 99999 messages" in refusal
+        step("finish --back")
+
+
+@pytest.mark.slow
+def test_rules_stay_on_emqx_while_their_action_does_not_work_on_mainspring(tmp_path):
+    with HttpServer() as mes, brokers(tmp_path) as (old, _, step):
+        prepare(step)
+        for path, body in (("/connectors", {"type": "http", "name": "mes", "url": mes.url}),
+                           ("/actions", {"type": "http", "name": "mes", "connector": "mes", "parameters": {"method": "post"}}),
+                           ("/rules", {"id": "mes", "sql": 'SELECT * FROM "t"', "actions": ["http:mes"]})):
+            assert api_of(old).post(path, body).status == 201
+        assert "The action http:mes of rules/mes is missing on Mainspring" in step("rules", 1)
+        assert api_of(old).get("/rules/mes").json["enable"]
+
+
+@pytest.mark.slow
+def test_a_backlog_of_20000_messages_outlasts_an_interruption_of_the_bridge(tmp_path):
+    sent = [b"%d" % n for n in range(20000)]
+    with brokers(tmp_path) as (old, new, step), come(old, "plc", keepalive=0) as plc:
+        prepare(step)
+        with come(new, "historian") as historian:
+            historian.subscribe("t", 1)
+        new.stop()
+        for payload in [*sent, b"marker"]:
+            plc.publish("t", payload, 1)
+        new.start()
+        with come(new, "historian", present=True, keepalive=0) as historian:
+            assert messages_until_marker(historian) == sent

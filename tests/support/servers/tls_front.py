@@ -1,4 +1,4 @@
-"""TLS in front of a server that has none. It demands a client certificate of the test CA."""
+"""TLS in front of a server that has none. By default, it demands a client certificate of the test CA."""
 import select
 import socket
 import ssl
@@ -8,13 +8,15 @@ from support.nodes.broker import certificates
 
 
 class TlsFront:
-    def __init__(self, target):
+    def __init__(self, target, verify_mode=ssl.CERT_REQUIRED, protocols=()):
         certs = certificates()
         self.target = target
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._tls.load_cert_chain(certs.server_cert, certs.server_key)
         self._tls.load_verify_locations(certs.ca)
-        self._tls.verify_mode = ssl.CERT_REQUIRED
+        self._tls.verify_mode = verify_mode
+        if protocols:
+            self._tls.set_alpn_protocols(protocols)
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=64)
         self.port = self._listener.getsockname()[1]
         threading.Thread(target=self._accept, daemon=True).start()
