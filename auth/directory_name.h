@@ -1,9 +1,9 @@
 #pragma once
 /*
- * directory_name.h - the directory's spelling of a user name, if the client has logged in with another one.
+ * directory_name.h - the directory's spelling of the name of an LDAP user.
  *
  * LDAP ignores case and extra spaces. The client keeps the name that it sent, on which its topics and its session may depend,
- * but bans and deny rules hold for both spellings. As a client attribute, the spelling is stored with the session.
+ * but bans and deny rules hold for every spelling. As a client attribute, the directory's spelling is stored with the session.
  *
  * Threads    that of the client_info.
  */
@@ -11,8 +11,8 @@
 
 #define DIRECTORY_NAME_ATTR "ldap_username"
 
-/* Empty: there is none. */
-static inline struct view directory_name_of(const struct client_info *ci)
+/* Empty: the client is not an LDAP user. */
+static inline struct view directory_user_of(const struct client_info *ci)
 {
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next) {
         if (view_eq(a->name, VIEW(DIRECTORY_NAME_ATTR)))
@@ -20,3 +20,16 @@ static inline struct view directory_name_of(const struct client_info *ci)
     }
     return VIEW_NONE;
 }
+
+/* The same, but also empty if the client has sent that very spelling. */
+static inline struct view directory_name_of(const struct client_info *ci)
+{
+    struct view name = directory_user_of(ci);
+
+    return name.len > 0 && !view_eq(name, ci->username) ? name : VIEW_NONE;
+}
+
+/* Whether two names differ only in the case of ASCII letters, and in outer or repeated spaces. */
+bool directory_names_match(struct view a, struct view b);
+/* Names that match have the same hash. */
+uint64_t directory_name_hash(struct view name);

@@ -103,9 +103,7 @@ struct spelling {
 /* The lowest rank stands for the rest of the directory's matching rule, such as Unicode normalization. */
 static void rank_spelling(struct spelling *s, struct view candidate)
 {
-    struct view sent = text_trim(s->sent);
-    bool        is_alike = candidate.len == sent.len && strncasecmp(candidate.p, sent.p, sent.len) == 0;
-    unsigned    rank = 1u + is_alike + view_eq(candidate, s->sent);
+    unsigned rank = 1u + directory_names_match(candidate, s->sent) + view_eq(candidate, s->sent);
 
     if (rank > s->rank) {
         s->best = candidate;
@@ -139,7 +137,7 @@ static void note_directory_name(const struct conf_authenticator *conf, struct cl
     for (char *rest = search.data, *term; (term = strsep(&rest, "(), ")) != NULL;)
         rank_values_of_term(&s, term, row);
     buffer_fini(&search);
-    if (view_eq(s.best, s.sent))
+    if (s.rank == 0)
         return;
     client_info_set_attr(ci, VIEW(DIRECTORY_NAME_ATTR), s.best);
     if (!client_info_override(ci)) /* an override, even an empty one, has the bans checked again */

@@ -57,6 +57,14 @@ static bool read_key(struct view key, enum acl_for *whom, struct view *who)
     return *whom != ACL_FOR_ALL || view_eq_str(key, "all");
 }
 
+/* All spellings of a user name share a bucket. */
+static uint64_t hash_key(struct view key)
+{
+    struct view prefix = VIEW("username\0");
+
+    return view_starts_with(key, prefix) ? directory_name_hash(view_skip(key, prefix.len)) : hash_view(key);
+}
+
 static bool has_key(const struct table_item *item, const void *key)
 {
     const struct entry *e = CONTAINER_OF(item, struct entry, item);
@@ -67,7 +75,7 @@ static bool has_key(const struct table_item *item, const void *key)
 /* Under the lock. */
 static struct entry *find(struct view key)
 {
-    struct table_item *item = table_find(&db.table, hash_view(key), has_key, &key);
+    struct table_item *item = table_find(&db.table, hash_key(key), has_key, &key);
 
     return item ? CONTAINER_OF(item, struct entry, item) : NULL;
 }
@@ -150,7 +158,7 @@ static void on_row(void *arg, struct view key, const struct view *value)
     if (old)
         table_remove(&db.table, &old->item);
     if (e)
-        table_add(&db.table, &e->item, hash_view(key));
+        table_add(&db.table, &e->item, hash_key(key));
     (void)pthread_rwlock_unlock(&db.lock);
     atomic_fetch_add(&db.version, 1);
     count_faults(old, e);
@@ -316,6 +324,30 @@ static enum acl_answer ask_entry(enum acl_for whom, struct view who, struct acl_
     return rule->allow ? ACL_ALLOW : ACL_DENY;
 }
 
+/* `question` points to a pointer, because matching writes to the question. */
+static bool denies_directory_user(const struct table_item *item, const void *question)
+{
+    const struct entry  *e = CONTAINER_OF(item, struct entry, item);
+    struct acl_question *q = *(struct acl_question *const *)question;
+    enum acl_for         whom;
+    struct view          who;
+
+    return read_key((struct view){ e->key, e->key_len }, &whom, &who) && whom == ACL_FOR_USERNAME &&
+           directory_names_match(who, directory_user_of(q->client)) && ask_entry(whom, who, q, NULL) == ACL_DENY;
+}
+
+/* Of the entries for other spellings of an LDAP user's name, only a denial counts. */
+static enum acl_answer ask_other_spellings(struct acl_question *q, struct buffer *why)
+{
+    uint64_t            hash = directory_name_hash(directory_user_of(q->client));
+    struct table_item  *item = table_find(&db.table, hash, denies_directory_user, (const void *)&q);
+    const struct entry *e = item ? CONTAINER_OF(item, struct entry, item) : NULL;
+    enum acl_for        whom;
+    struct view         who;
+
+    return e && read_key((struct view){ e->key, e->key_len }, &whom, &who) ? ask_entry(whom, who, q, why) : ACL_IGNORE;
+}
+
 static enum acl_answer ask(void *state, struct acl_question *q, struct auth_question *inquiry, struct buffer *why)
 {
     enum acl_answer answer = ACL_IGNORE;
@@ -327,9 +359,8 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
         answer = ask_entry(ACL_FOR_CLIENTID, q->client->client_id, q, why);
         if (answer == ACL_IGNORE && q->client->has_username)
             answer = ask_entry(ACL_FOR_USERNAME, q->client->username, q, why);
-        if (answer == ACL_IGNORE && directory_name_of(q->client).len > 0 && !q->grants &&
-            ask_entry(ACL_FOR_USERNAME, directory_name_of(q->client), q, NULL) == ACL_DENY)
-            answer = ask_entry(ACL_FOR_USERNAME, directory_name_of(q->client), q, why);
+        if (answer == ACL_IGNORE && directory_user_of(q->client).len > 0 && !q->grants)
+            answer = ask_other_spellings(q, why);
         if (answer == ACL_IGNORE)
             answer = ask_entry(ACL_FOR_ALL, VIEW_NONE, q, why);
     }

@@ -176,9 +176,11 @@ static bool field_matches(const struct acl_who *who, const struct client_info *c
 
 static bool directory_name_matches(const struct acl_who *who, const struct client_info *client)
 {
-    struct view name = directory_name_of(client);
+    struct view name = directory_user_of(client);
 
-    return name.len > 0 && view_eq_str(who->field, "username") && any_item(name, who, true);
+    if (name.len == 0 || !view_eq_str(who->field, "username"))
+        return false;
+    return who->kind == ACL_WHO_TEXT ? directory_names_match(name, who->text) : any_item(name, who, true);
 }
 
 /* when_too_hard: what an expression is that this client's name keeps busy for too long. A rule that denies then
@@ -257,6 +259,7 @@ static bool rule_matches(const struct acl_rule *rule, const struct acl_question 
 const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_question *q)
 {
     bool gated = r->count >= GATED_FROM && directory_name_of(q->client).len == 0;
+    bool gates_denials = directory_user_of(q->client).len == 0;
 
     if (UNLIKELY(q->grants != NULL)) {
         for (size_t i = 0; i < r->count; i++)
@@ -268,7 +271,8 @@ const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_que
     for (size_t i = 0; i < r->count; i++) {
         const struct gate *g = &r->gates[i];
 
-        if (gated && ((q->who[g->who_kind] ^ g->who) | ((q->topic[g->levels] ^ g->topic) & q->topic_mask)))
+        if (gated && ((q->who[g->who_kind] ^ g->who) | ((q->topic[g->levels] ^ g->topic) & q->topic_mask)) &&
+            (gates_denials || r->rules[i].allow))
             continue;
         if ((g->actions & 1u << q->access->action) && rule_matches(&r->rules[i], q))
             return &r->rules[i];

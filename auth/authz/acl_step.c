@@ -71,9 +71,10 @@ enum standing acl_standing_in(const struct acl_step *s, const struct client_info
     if (acl_who_matches(s->who, client, false) && precondition_holds(s, client, proved_variable))
         return STANDING_FULL;
 
+    bool is_directory_user = directory_user_of(client).len > 0;
     bool has_other_name = directory_name_of(client).len > 0;
 
-    if (!(has_other_name || client_info_name_is_unproved(client)) || !acl_who_matches(s->who, client, true))
+    if (!(is_directory_user || client_info_name_is_unproved(client)) || !acl_who_matches(s->who, client, true))
         return STANDING_NONE;
     if (has_other_name && precondition_holds(s, client, directory_variable))
         return STANDING_CLAIMED;

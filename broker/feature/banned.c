@@ -137,6 +137,8 @@ struct key {
 
 static uint64_t hash_key(const struct key *k)
 {
+    if (k->as == BAN_USERNAME) /* all spellings share a bucket */
+        return directory_name_hash(k->who);
     return hash_bytes_seeded(k->who.p, k->who.len, hash_seed + k->as);
 }
 
@@ -374,6 +376,28 @@ static bool in_force(const struct entry *e, uint64_t now_s)
     return e && now_s < e->ban.until_s;
 }
 
+struct spelling_search {
+    struct view name;
+    uint64_t    now_s;
+};
+
+static bool bans_spelling(const struct table_item *item, const void *key)
+{
+    const struct entry           *e = CONTAINER_OF(item, struct entry, item);
+    const struct spelling_search *search = key;
+
+    return e->ban.as == BAN_USERNAME && in_force(e, search->now_s) && directory_names_match(e->ban.who, search->name);
+}
+
+/* The ban in force for an LDAP user, or NULL. Under the lock. */
+static struct entry *find_any_spelling(struct view name, uint64_t now_s)
+{
+    const struct spelling_search search = { name, now_s };
+    struct table_item           *item = table_find(&bans.exact, directory_name_hash(name), bans_spelling, &search);
+
+    return item ? CONTAINER_OF(item, struct entry, item) : NULL;
+}
+
 static bool username_matches(const struct entry *e, const struct client_info *ci)
 {
     struct view other = directory_name_of(ci);
@@ -414,8 +438,8 @@ static const struct entry *ban_of(const struct client_info *ci, uint64_t now_s, 
     e = ci->has_username ? find(&name) : NULL;
     if (in_force(e, now_s))
         return e;
-    e = directory_name_of(ci).len > 0 ? find(&(struct key){ BAN_USERNAME, directory_name_of(ci) }) : NULL;
-    if (in_force(e, now_s))
+    e = directory_user_of(ci).len > 0 ? find_any_spelling(directory_user_of(ci), now_s) : NULL;
+    if (e)
         return e;
     peer_host_to_text(&peer, text, sizeof(text));
     e = find(&(struct key){ BAN_PEERHOST, view_of(text) });

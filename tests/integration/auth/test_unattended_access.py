@@ -74,22 +74,23 @@ def test_the_alarm_of_a_back_end_outlasts_a_change_of_its_settings():
         eventually(lambda: not alarms("true"))
 
 
-def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule():
-    rules = '{deny, {username, "nobody"}, all, ["#"]}. ' * 8 + """{deny, {username, "anna"}, all, ["file"]}.
+@pytest.mark.parametrize("written", ["anna", "aNNa "])
+def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule(written):
+    rules = '{deny, {username, "an na"}, all, ["#"]}. ' * 8 + f'{{deny, {{username, "{written}"}}, all, ["file"]}}.' + """
         {deny, all, all, ["own/${username}"]}. {allow, all, all, ["home/${username}"]}. {deny, all, all, ["home/#"]}. {allow, all}."""
     with Ldap(PEOPLE) as db, Broker(SECURE + authentication("ldap", db, base_dn=db.base, filter="(uid=${username})", method={"type": "bind"}) + f"""
             authorization.sources = [{{ type = built_in_database }}, {{ type = file, rules = {json.dumps(rules)} }}]
-            authorization.roles.limited {{ match.username = anna, rules = [{{ permission = deny, action = all, topic = role }}] }}""") as b:
+            authorization.roles.limited {{ match.username = "{written}", rules = [{{ permission = deny, action = all, topic = role }}] }}""") as b:
         api, topics = Api(b).login("admin", PASSWORD), ["file", "stored", "role", "own/anna"]
         assert api.post("/authorization/sources/built_in_database/rules/users",
-                        [{"username": "anna", "rules": [{"permission": "deny", "action": "all", "topic": "stored"}]}]).status == 204
+                        [{"username": written, "rules": [{"permission": "deny", "action": "all", "topic": "stored"}]}]).status == 204
         spellings = "anna", "Anna", " anna ", "\N{FULLWIDTH LATIN SMALL LETTER A}nna"
         for name in spellings:
             assert [topic for topic in [*topics, f"home/{name}"] if may_publish(b, topic, name, "pw")] == [f"home/{name}"]
         assert all(may_publish(b, topic, "Ben", "pw") for topic in topics)
         with Client(b.port()) as c:
             assert c.connect("connected", username="ANNA", password="pw").code == 0
-            assert api.post("/banned", {"as": "username", "who": "anna"}).status == 200
+            assert api.post("/banned", {"as": "username", "who": written}).status == 200
             c.expect(DISCONNECT)
         assert [code(b, name, "pw") for name in (*spellings, "Ben")] == [BANNED] * 4 + [0]
 
@@ -158,3 +159,9 @@ def test_deleting_an_administrator_names_the_api_keys_that_remain():
         assert "API key script" in said and "monitor" not in said
         assert {key["name"]: key["created_by"] for key in admin.get("/api_key").json} == {"script": "leaver", "monitor": "admin"}
         eventually(lambda: "api_key_outlives_its_creator name=script" in b.log_text())
+
+
+def test_a_ban_of_a_name_outside_ldap_is_exact():
+    with Broker(SECURE) as b:
+        ok(b, "banned", "add", "username", "anna")
+        assert [code(b, name, "pw") for name in ("anna", "Anna")] == [BANNED, 0]
