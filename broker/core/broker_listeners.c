@@ -78,9 +78,10 @@ static enum status listener_open(struct broker *b, struct conf *snapshot, const 
     if (has_tls)
         tls_watch_record(id, snapshot, &conf->ssl_options);
     st = has_tls && awaits_certificate(snapshot, conf, id) ? ST_INVALID : listener_start(b, conf, snapshot, &l);
-    if (has_tls)
-        tls_watch_report_load(id, st == ST_INVALID && conf_listener_names_certificate(snapshot, conf) ? TLS_WATCH_CLOSED
-                                                                                                      : NULL);
+    if (has_tls && st == ST_INVALID && !conf_listener_names_certificate(snapshot, conf))
+        tls_watch_set_alarm(id, NULL);
+    else if (has_tls)
+        tls_watch_report_load(id, st == ST_INVALID ? TLS_WATCH_CLOSED : NULL);
     if (st != ST_OK)
         return st == ST_INVALID ? ST_OK : st;
     listener_add(b, l);

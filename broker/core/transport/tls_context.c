@@ -17,6 +17,7 @@
 #include "broker/core/transport/tls_sites.h"
 #include "broker/core/transport/tls_staple.h"
 #include "broker/core/transport/tls_verify.h"
+#include "broker/core/transport/tls_watch.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -34,6 +35,7 @@ struct tls_context {
 static enum status refuse_because(const char *name, const char *option, const char *value, const char *reason)
 {
     log_warn(NULL, "tls_option_invalid name=%s option=%s value=\"%.200s\" reason=\"%s\"", name, option, value, reason);
+    tls_watch_note_cause(option, reason);
     ERR_clear_error();
     return ST_INVALID;
 }
@@ -380,6 +382,10 @@ enum status tls_context_new(const struct conf *conf, const struct conf_ssl_optio
         tls_context_unref(t);
         return st;
     }
+    if (o->verify == CONF_VERIFY_PEER && tls_verify_lacks_root(t->ctx))
+        tls_watch_note_cause("clients with certificates are refused", TLS_VERIFY_NO_ROOT);
+    else
+        tls_watch_forget_cause();
     *out = t;
     return ST_OK;
 }

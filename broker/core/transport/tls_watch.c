@@ -21,6 +21,17 @@ struct watched {
 };
 
 static struct watched *all_watched;
+static _Thread_local char cause[256];
+
+void tls_watch_note_cause(const char *subject, const char *reason)
+{
+    (void)snprintf(cause, sizeof(cause), "%s: %s", subject, reason);
+}
+
+void tls_watch_forget_cause(void)
+{
+    cause[0] = '\0';
+}
 
 static uint64_t add_to_stamp(uint64_t stamp, const struct conf *conf, const char *setting)
 {
@@ -71,6 +82,7 @@ void tls_watch_record(const char *id, const struct conf *conf, const struct conf
         *w = (struct watched){ .next = all_watched, .id = mem_strdup(id) };
         all_watched = w;
     }
+    tls_watch_forget_cause();
     free(w->certfile);
     w->certfile = conf_listener_tls_path(conf, o, BUNDLE_CHAIN);
     w->loaded = w->polled = stamp_of(conf, o);
@@ -88,12 +100,13 @@ bool tls_watch_poll(const char *id, const struct conf *conf, const struct conf_s
     if (w->polled == w->loaded || w->polled != before)
         return false;
     w->loaded = w->polled;
+    tls_watch_forget_cause();
     return true;
 }
 
 void tls_watch_set_alarm(const char *id, const char *problem)
 {
-    char name[400], message[900];
+    char name[400], message[1400];
 
     (void)snprintf(name, sizeof(name), "listener_certificate/%s", id);
     if (!problem) {
@@ -109,8 +122,12 @@ void tls_watch_report_load(const char *id, const char *failure)
 {
     const struct watched  *w = find_watched(id);
     struct key_ring_status status = key_ring_status(w && w->certfile ? w->certfile : "", KEY_FOR_SERVER);
+    const char *effect = failure ? failure : status.problem;
+    char problem[sizeof(cause) + sizeof(status.problem) + 2];
 
-    tls_watch_set_alarm(id, !failure && *status.problem ? status.problem : failure);
+    (void)snprintf(problem, sizeof(problem), "%s%s%s", cause, *cause && *effect ? "; " : "", effect);
+    tls_watch_set_alarm(id, *problem ? problem : NULL);
+    tls_watch_forget_cause();
     pem_free_certificates(status.chain);
 }
 

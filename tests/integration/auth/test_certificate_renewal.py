@@ -356,3 +356,19 @@ def test_a_client_with_an_expired_certificate_is_an_alarm_until_it_is_renewed(tm
         assert "has expired: 1; the first is CN=plc" in b.hurry_until(lambda: alarms(api, "certificate_expiry/clients"))[""]
         assert is_admitted(b, ca.client("plc"))
         b.hurry_until(lambda: not alarms(api, "certificate_expiry/clients"))
+
+
+def test_the_alarm_names_what_is_wrong_with_a_new_ca_file(pki, tmp_path):
+    live = tmp_path / "ca.pem"
+    install(live, pki.root.pem.read_text())
+    with Broker(SECURE + verifying(live) + listener("partial", f'{pki.forms["pfx"]}, cacertfile = "{pki.ca.pem}", verify = verify_peer, partial_chain = true')) as b:
+        def alarms_with(text):
+            install(live, text)
+            ctl(b, "conf", "reload")
+            return alarms(Api(b).login("admin", PASSWORD), "listener_certificate/")
+
+        assert "cacertfile: " in alarms_with("<html>")["ssl:plant"]
+        assert "without its root" in alarms_with(pki.ca.pem.read_text())["ssl:plant"]
+        b.restart()
+        assert "without its root" in ok(b, "alarms", "list")
+        assert alarms_with(pki.root.pem.read_text()) == {}
