@@ -6,7 +6,7 @@
  *                             /deactivate   the same, with deactivate_at
  *
  * <data>/alarms.json has active and past ones. Those that were active when the process ended are history to the next,
- * except messages_lost.
+ * except those that record a loss.
  *
  * Threads    on_alarm: any; published by worker 0. The file: the steward's, and main at start and end.
  */
@@ -42,8 +42,14 @@ static struct {
     unsigned        age_s;            /* of the file */
     bool            was_up;
     bool            has_unsaved_losses;
-    atomic_bool     must_save;        /* messages_lost has begun or ended */
+    atomic_bool     must_save;        /* an alarm that records a loss has begun or ended */
 } alarms = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+/* Nothing would raise such an alarm again, so only an operator clears it. */
+static bool records_loss(const char *name)
+{
+    return strcmp(name, MESSAGE_LOSS_ALARM) == 0 || view_starts_with(view_of(name), VIEW("source_session_lost/"));
+}
 
 /* ---- under $SYS ---- */
 
@@ -120,7 +126,7 @@ static void on_alarm(const struct alarm *a)
     if (log)
         log_limited(LOG_WARN, NULL, "%s name=\"%s\" message=\"%s\"",
                     a->deactivated_us ? "alarm_is_deactivated" : "alarm_is_activated", a->name, a->message);
-    if (strcmp(a->name, MESSAGE_LOSS_ALARM) == 0)
+    if (records_loss(a->name))
         atomic_store(&alarms.must_save, true);
     post_news(a, publish);
 }
@@ -165,7 +171,7 @@ static void load(void)
             continue;
         a.activated_us = (uint64_t)json_integer_value(json_object_get(o, "activate_at"));
         a.deactivated_us = (uint64_t)json_integer_value(json_object_get(o, "deactivate_at"));
-        if (a.deactivated_us == 0 && strcmp(name, MESSAGE_LOSS_ALARM) != 0)
+        if (a.deactivated_us == 0 && !records_loss(name))
             a.deactivated_us = clock_unix_us();
         alarms_remember(&a);
     }
@@ -247,7 +253,8 @@ void alarms_stop(struct broker *b)
 {
     (void)b;
     alarms.has_unsaved_losses |= message_loss_update_alarm();
-    if (alarms.has_unsaved_losses || (alarms.was_up && alarms_version() != alarms.saved_version))
+    if (alarms.has_unsaved_losses || atomic_load(&alarms.must_save) ||
+        (alarms.was_up && alarms_version() != alarms.saved_version))
         save();
     alarms_fini();
     free(alarms.path);
