@@ -164,6 +164,11 @@ def test_the_session_of_a_running_source_is_missed_and_that_of_a_deleted_one_is_
         eventually(lambda: lost_sessions(b))
         b.restart()
         assert "source_session_lost" in b.alarms()["messages_lost"]
+        assert len(lost_sessions(b)) == 1
+        b.await_connected("mqtt:old", "sources")
+        ok(b, "alarms", "deactivate", "source_session_lost/old")
+        b.restart()
+        assert lost_sessions(b) == []
 
 
 def test_only_a_source_that_receives_messages_renews_the_record_of_its_session():
