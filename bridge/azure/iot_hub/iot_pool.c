@@ -21,6 +21,7 @@ enum {
     WAIT_STEP_MS = 100,
     READY_MAX = 256,
     RECENT_FAILURE_MS = 60000,
+    UNRESOLVED_MS = 25 * 3600 * 1000, /* a device that reports daily keeps its alarm */
 };
 
 static struct {
@@ -140,11 +141,18 @@ struct iot_identity *iot_use_identity(struct iot_pool *pool, const char *name, u
 struct census {
     size_t                     connected;
     const struct iot_identity *last_refused, *last_troubled;
+    const struct iot_identity *unresolved;
 };
 
 static bool is_recent(const struct iot_identity *i, uint64_t failed_ms, uint64_t now_ms)
 {
     return failed_ms && now_ms <= max_u64(failed_ms, i->not_before_ms) + RECENT_FAILURE_MS;
+}
+
+/* The identity has failed, and has not worked since. */
+static bool is_unresolved(const struct iot_identity *i, uint64_t now_ms)
+{
+    return i->troubled_ms && now_ms <= i->troubled_ms + UNRESOLVED_MS;
 }
 
 static struct census take_census(struct iot_pool *pool, uint64_t now_ms)
@@ -157,6 +165,8 @@ static struct census take_census(struct iot_pool *pool, uint64_t now_ms)
             const struct iot_identity *i = identity_of(n);
 
             c.connected += iot_is_connected(i);
+            if (is_unresolved(i, now_ms))
+                c.unresolved = i;
             if (is_recent(i, i->refused_ms, now_ms) && (!c.last_refused || i->refused_ms > c.last_refused->refused_ms))
                 c.last_refused = i;
             if (is_recent(i, i->troubled_ms, now_ms) &&
@@ -167,20 +177,40 @@ static struct census take_census(struct iot_pool *pool, uint64_t now_ms)
     return c;
 }
 
-/* While other identities work, the status of actions and sources is `connected`, and only this alarm tells of the rest. */
-static void set_alarm(struct iot_pool *pool, const struct iot_identity *refused)
-{
+struct identity_alarm {
     char name[300];
+    bool is_active;
+};
 
-    if (!refused && !pool->has_alarm)
+static void note_active(const struct alarm *a, void *arg)
+{
+    struct identity_alarm *own = arg;
+
+    own->is_active |= strcmp(a->name, own->name) == 0;
+}
+
+/* While other identities work, the status of actions and sources is `connected`, and only this alarm tells of the rest.
+ * An older failure keeps the alarm but does not raise it, so that an operator can clear it for a removed device. */
+static void set_alarm(struct iot_pool *pool, struct census c)
+{
+    const struct iot_identity *failed = c.last_troubled;
+    struct identity_alarm      own = { .is_active = false };
+    char                       message[sizeof(failed->failure.why) + 32];
+
+    if (!failed && !pool->has_alarm)
         return;
-    (void)snprintf(name, sizeof(name), "iot_hub_identity_failed/%.256s", pool->origin.connector);
-    pool->has_alarm = refused != NULL;
-    if (refused)
-        (void)alarm_activate(name, json_pack("{s:s}", "identity", refused->name), "an identity cannot %s: %s",
-                             refused->refused_ms ? "log in" : "send", refused->failure.why);
-    else
-        (void)alarm_deactivate(name);
+    (void)snprintf(own.name, sizeof(own.name), "iot_hub_identity_failed/%.256s", pool->origin.connector);
+    alarms_each(true, note_active, &own);
+    if (!failed && own.is_active)
+        failed = c.unresolved;
+    pool->has_alarm = failed != NULL;
+    if (!failed) {
+        (void)alarm_deactivate(own.name);
+        return;
+    }
+    (void)snprintf(message, sizeof(message), "an identity cannot %s: %s", failed->refused_ms ? "log in" : "send",
+                   failed->failure.why);
+    alarm_update(own.name, json_pack("{s:s}", "identity", failed->name), message);
 }
 
 bool iot_pool_check(struct iot_pool *pool, bool counts_logins, char *error, size_t error_size)
@@ -223,13 +253,15 @@ static void sweep(struct iot_pool *pool, uint64_t now_ms)
         mark_readable(identity_of(n));
     LIST_FOREACH(n, &pool->recent) {
         struct iot_identity *i = identity_of(n);
+        bool is_idle = now_ms > i->used_ms && now_ms - i->used_ms > pool->settings.server->idle_timeout;
+        bool keeps_alarm = !iot_is_connected(i) && is_unresolved(i, now_ms);
 
-        if (now_ms > i->used_ms && now_ms - i->used_ms > pool->settings.server->idle_timeout && !is_busy(i))
+        if (is_idle && !keeps_alarm && !is_busy(i))
             retire(i);
         else
             mark_readable(i);
     }
-    set_alarm(pool, take_census(pool, now_ms).last_troubled);
+    set_alarm(pool, take_census(pool, now_ms));
     iot_budget_watch(&pool->budget);
 }
 
@@ -297,7 +329,7 @@ static void pool_free(struct iot_pool *pool)
         (void)pthread_join(pool->thread, NULL);
     }
     thread_pool_free(pool->logins);
-    set_alarm(pool, NULL);
+    set_alarm(pool, (struct census){ 0 });
     iot_budget_fini(&pool->budget);
     table_drain(&pool->by_name, forget_item);
     free_identities(&pool->listed);

@@ -353,3 +353,19 @@ def test_an_expired_token_and_kill_9_lose_nothing_and_dps_is_asked_once(hub):
 def test_wrong_settings_are_refused_with_their_cause(plant, settings, message):
     answer = plant.api.post("/connectors", {"type": "azure_iot_hub", "name": "wrong", "endpoint": "localhost:1", **settings})
     assert answer.status == 400 and message in answer.text and "secret-text" not in answer.text, answer.text
+
+
+def test_the_alarm_of_a_refused_device_lasts_until_it_logs_in(cloud, hub):
+    alarm = "iot_hub_identity_failed/rare"
+    hub.setIdentity("rare-known", {})
+    hub.setIdentity("rare-refused", {"disabled": True})
+    with cloud.inside(), DataPath(hub_action("rare", iot.by_policy(hub) + ", idle_timeout = 100s", BY_TOPIC)) as b:
+        b.publish("plc", ("rare/rare-refused", "0"), ("rare/rare-known", "0"))
+        assert len(drained(b, "rare")) == 1
+        eventually(lambda: alarm in b.alarms())
+        b.advance_clock(200)
+        eventually(lambda: all(login.get("ending") for login in hub.logins("rare-known")))    # idle identities have been swept
+        assert "rare-refused" in b.alarms()[alarm]
+        hub.setIdentity("rare-refused", {"disabled": False})
+        b.publish("plc", ("rare/rare-refused", "1"))
+        eventually(lambda: alarm not in b.alarms())
