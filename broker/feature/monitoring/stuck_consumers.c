@@ -11,8 +11,10 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/cursor_stragglers.h"
+#include "broker/core/durable/stream/queue_group.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/session_restore.h"
 #include "broker/core/session/session_scan.h"
@@ -42,11 +44,27 @@ static bool has_blocked_cursor(const struct session *s)
     return s->durable && cursors_await_straggler(s);
 }
 
+/* How long the session may stay as it is; UINT64_MAX: it has room. A queue has its own window, and its own time for a job. */
+static uint64_t allowed_wait_ms(const struct session *s)
+{
+    uint64_t queue_room = 0, wait_ms = STUCK_MS;
+
+    if (!session_window_is_open(s) || has_blocked_cursor(s))
+        return STUCK_MS;
+    for (const struct shared_member *m = s->shared; m; m = m->next) {
+        if (!m->group->is_queue)
+            continue;
+        queue_room = queue_room ? min_u64(queue_room, m->room) : m->room;
+        wait_ms = max_u64(wait_ms, queue_group_ack_timeout_ms(s->worker, m->group));
+    }
+    return queue_room > 0 && s->inflight.count >= queue_room ? wait_ms : UINT64_MAX;
+}
+
 /* Unsent messages wait for the log, not for the client. */
 static bool is_blocked(const struct session *s)
 {
     return s->connection && s->inflight.count > 0 && s->send_quota > 0 && !s->inflight.has_unsent &&
-           (!session_window_is_open(s) || has_blocked_cursor(s));
+           allowed_wait_ms(s) != UINT64_MAX;
 }
 
 /* While one cursor is blocked, the others may still use the window. */
@@ -107,7 +125,7 @@ static void on_tick(struct worker *w)
 
         if (!is_still_blocked(one))
             end_watching(all, one);
-        else if (!one->alarm && w->now_ms - one->since_ms >= STUCK_MS)
+        else if (!one->alarm && w->now_ms - one->since_ms >= allowed_wait_ms(one->session))
             raise_alarm(one);
     }
     for (unsigned i = 0; i < SESSIONS_PER_TICK && all->count < WATCHED_MAX; i++) {

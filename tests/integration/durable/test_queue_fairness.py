@@ -151,3 +151,16 @@ def test_requests_that_emqx_refuses(b):
     for fields in ({"name": "/t/1"}, {"is_lastvalue": False, "key_expression": "message.topic"}, {"ack_timeout": "1ms"}):
         assert b.api.post("/queues", {"name": "q", "topic_filter": "t/1", **fields}).status == 400
     assert b.api.get("/queues", cursor="\x10\x13").status == 400
+
+
+def test_a_worker_that_holds_all_its_jobs_beyond_the_timeout_is_named(b):
+    fill(b, b.api, ["a/x"] * 2, local_max_inflight=2, ack_timeout="10m")
+    with client(b, "hung", "$queue/jobs", keepalive=0) as hung:
+        held = [hung.message(acknowledge=False) for _ in range(2)]
+        for _ in range(2):
+            b.advance_clock(70)
+        assert "consumer_stuck/hung" not in b.alarms()
+        b.advance_clock(600)
+        b.hurry_until(lambda: "consumer_stuck/hung" in b.alarms())
+        finish(hung, held[0], 0)
+        b.hurry_until(lambda: "consumer_stuck/hung" not in b.alarms())

@@ -263,6 +263,18 @@ static void take_jobs(struct shared_group *g, struct shared_member *from)
     }
 }
 
+uint64_t queue_group_ack_timeout_ms(struct worker *w, struct shared_group *g)
+{
+    const struct collection *c;
+    uint64_t                 timeout_ms;
+
+    (void)pthread_mutex_lock(&g->lock);
+    c = shared_log(g) ? queue_of(w, g) : NULL;
+    timeout_ms = c ? c->ack_timeout_ms : UINT64_MAX;
+    (void)pthread_mutex_unlock(&g->lock);
+    return timeout_ms;
+}
+
 /* Without another consumer that works, the jobs stay where they are. */
 void queue_group_take_from_stalled(struct worker *w, struct shared_group *g)
 {

@@ -33,6 +33,8 @@ struct shared_member *queue_group_pick(struct worker *w, struct shared_group *g,
 bool queue_group_set_room(struct worker *w, struct shared_group *g, uint64_t member_id);
 /* How many unacknowledged jobs a consumer may have. */
 uint64_t queue_group_max_inflight(struct worker *w, struct shared_group *g);
+/* UINT64_MAX: a job may take any time. */
+uint64_t queue_group_ack_timeout_ms(struct worker *w, struct shared_group *g);
 /* `job` is a copy of its entry. */
 void queue_group_job_done(struct worker *w, struct shared_group *g, const struct group_entry *job);
 /* One of several jobs of a consumer whose connection has ended. */
