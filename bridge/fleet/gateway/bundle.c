@@ -344,6 +344,7 @@ static void roll_back(struct fleet_installer *i, const struct conf *conf, bool m
         broker_restart();
     else if (fleet_host()->on_main(reload_without_trial, NULL))
         fleet_watch_list_disconnect(watch_list);
+    fleet_findings_note_rollback();
     fleet_usage_unwatch();
     json_decref(watch_list);
 }

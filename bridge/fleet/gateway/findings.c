@@ -7,8 +7,10 @@
 #include "broker/lib/base/clock.h"
 
 enum { FIRST_READINGS_MS = 3000 }; /* the list of devices is renewed every second */
+enum { IN_PROGRESS_MS = 1000 };    /* for the messages that a rule is processing when it is replaced */
 
 static uint64_t observed_since_ms; /* the latest commit, or the start */
+static uint64_t restored_unix_ms;  /* when the latest rollback had taken effect */
 
 static json_t *changed_devices(const json_t *attempt)
 {
@@ -81,12 +83,23 @@ static const char *version_of_rule(const json_t *layers, const char *id)
     return "";
 }
 
+void fleet_findings_note_rollback(void)
+{
+    restored_unix_ms = clock_unix_ms() + IN_PROGRESS_MS;
+}
+
+bool fleet_rule_has_failed_since(const json_t *metrics, uint64_t unix_ms)
+{
+    return fleet_number(metrics, "last_at") >= max_u64(unix_ms, restored_unix_ms);
+}
+
 /* Keeps only the first error, because the cloud stores each change of a finding. */
 static void update_rule(json_t *rule, const json_t *metrics)
 {
     if (fleet_rule_has_result(rule, observed_since_ms))
         (void)json_object_del(rule, "is_silent");
-    if (!fleet_flag(rule, "is_edited") || fleet_rule_count(rule, metrics, "errors") == 0)
+    if (!fleet_flag(rule, "is_edited") || fleet_rule_count(rule, metrics, "errors") == 0 ||
+        !fleet_rule_has_failed_since(metrics, 0))
         return;
     if (!*json_text_at(rule, "error"))
         fleet_set_text(rule, "error", json_text_at(metrics, "reason"));

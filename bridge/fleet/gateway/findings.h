@@ -24,6 +24,10 @@ void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list);
 bool fleet_findings_are_pending(const struct fleet_installer *i);
 /* Keeps the subjects of a trial that has passed. The caller stores the attempt. */
 void fleet_findings_commit(json_t *attempt, const json_t *layers);
+/* Call it when the previous settings are back. A rule keeps its metrics, which include the failures of the trial. */
+void fleet_findings_note_rollback(void);
+/* Whether the rule with these metrics (fleet.h) has failed since that time, and since the latest rollback. */
+bool fleet_rule_has_failed_since(const json_t *metrics, uint64_t unix_ms);
 /* Forgets the devices and rules that work. True: the attempt is to be stored. */
 bool fleet_findings_forget_resolved(json_t *attempt, uint64_t trial_period_ms);
 /* `overridden` is from conf_managed_overridden(), or NULL. The caller owns the list. */

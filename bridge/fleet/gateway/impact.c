@@ -1,6 +1,7 @@
 /* impact.c - see impact.h. */
 #include "bridge/fleet/gateway/impact.h"
 
+#include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/kept_password.h"
 #include "bridge/fleet/gateway/survey.h"
 #include "bridge/fleet/gateway/watch_list.h"
@@ -587,12 +588,12 @@ static json_t *inputs_of(const struct conf_rule *rule)
 static void watch_edited_rules(const struct fleet_change *change, json_t *watch_list)
 {
     json_t  *metrics = fleet_host()->rule_metrics();
-    uint64_t period_ms = change->before->federation.gateway.trial_period;
+    uint64_t since_ms = clock_unix_ms() - change->before->federation.gateway.trial_period;
 
     for (size_t i = 0; i < change->after->rule_engine.rules_count; i++) {
         const struct conf_rule *rule = &change->after->rule_engine.rules[i], *old = find_rule(change->before, rule->id);
         bool is_same = old && strcmp(old->sql, rule->sql) == 0 && conf_value_is_same(old->actions, rule->actions);
-        bool may_fail = fleet_number(json_object_get(metrics, rule->id), "last_at") + period_ms > clock_unix_ms() ||
+        bool may_fail = fleet_rule_has_failed_since(json_object_get(metrics, rule->id), since_ms) ||
                         fleet_consent_names(change->closes, "*");
 
         if (rule->enable && !is_same)
