@@ -229,14 +229,18 @@ static bool is_rule_awaited(json_t *rule, bool must_publish, uint64_t since_ms)
     return search.is_found && (must_publish || now_ms < since_ms + pause_ms);
 }
 
-/* A message that has matched may still be in progress, or in a window. So 99 % count as all. */
+/* A message that has matched may still be in progress, or in a window. So 99 % count as all.
+ * A rule with state gives results even if it could read no message, so its successes prove nothing then. */
 static bool fails_on_every_message(json_t *rule, const json_t *metrics, bool must_work)
 {
     uint64_t exceptions = fleet_rule_count(rule, metrics, "failed.exception");
-    bool     only_fails = fleet_rule_count(rule, metrics, "successes") == 0 && exceptions > 0 && must_work;
+    bool     all_fail = exceptions >= fleet_rule_count(rule, metrics, "matched") * 99 / 100;
+    bool     has_state = fleet_number(metrics, "state.max_bytes") > 0;
+    bool     has_worked = fleet_rule_count(rule, metrics, "successes") > 0 && !(has_state && all_fail);
+    bool     only_fails = !has_worked && exceptions > 0 && must_work;
 
     (void)json_object_set_new(rule, "only_fails", json_boolean(only_fails));
-    return exceptions >= max_u64(EXCEPTIONS_MIN, fleet_rule_count(rule, metrics, "matched") * 99 / 100) && only_fails;
+    return only_fails && all_fail && exceptions >= EXCEPTIONS_MIN;
 }
 
 /* False, with the reason, if a rule fails. */
