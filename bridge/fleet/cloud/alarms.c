@@ -139,7 +139,7 @@ static bool runs_without_rollout(const struct fleet_snapshot *s, const struct fl
     return is_in_force;
 }
 
-/* A deletion stops the rollout for the sites that have joined before it. */
+/* A deletion stops the rollout for the sites that have joined before it. A spare still gets its predecessor's bundle. */
 static void add_new_sites_without_bundle(json_t *now, const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     char name[FED_NAME_MAX + 32];
@@ -147,6 +147,7 @@ static void add_new_sites_without_bundle(json_t *now, const struct fleet_snapsho
     for (const struct fleet_site *site = s->sites; site < s->sites + s->site_count; site++) {
         if (!site->progress || fleet_rollout_joined_ms(r, site) <= fleet_number(r->row, "created_ms") ||
             !fleet_rollout_includes(r, site) || fleet_rollout_is_inherited(s, r, site) ||
+            fleet_layers_include(fleet_installed_layers(site->record), r, false) ||
             fleet_layers_find(site->layers, fleet_release_target(&r->release).text))
             continue;
         (void)snprintf(name, sizeof(name), "federation_bundle_missing/%s", site->peer->name);
