@@ -103,7 +103,9 @@ def test_a_rule_that_fails_or_is_missing_is_rolled_back_and_one_that_stops_firin
     ("payload FROM raw", "topic * 2 AS t FROM raw", "rolled_back"),
     ("topic * 3 AS t FROM raw", "topic * 2 AS t FROM raw", "unproven"),
     (None, "CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END AS t FROM raw", "unproven"),
-], ids=["added", "changed", "failed_before", "some_messages"])
+    (None, "sum(topic * 2) AS t FROM raw GROUP BY TumblingWindow(second, 1)", "rolled_back"),
+    (None, "sum(CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END) AS t FROM raw GROUP BY TumblingWindow(second, 1)", "unproven"),
+], ids=["added", "changed", "failed_before", "some_messages", "window", "some_messages_of_a_window"])
 def test_a_rule_with_an_mqtt_action_is_rolled_back_only_if_it_newly_fails_on_every_message(before, after, stage):
     with Fleet(SECURE) as fleet:
         settings = (f'connectors.mqtt.mes.server = "127.0.0.1:{fleet.cloud.port()}"\n'
@@ -119,6 +121,21 @@ def test_a_rule_with_an_mqtt_action_is_rolled_back_only_if_it_newly_fails_on_eve
             assert "rule hot" in shown and "no number" in shown and "--closes" not in shown
             corrected = fleet.send(settings % "topic FROM raw", "--all", "--version", 3)
             assert not findings(fleet.await_stage(corrected, "basel", "done"))
+
+
+@pytest.mark.slow
+def test_the_failures_of_a_rolled_back_rule_do_not_count_for_the_restored_one():
+    rule = 'rule_engine.rules.hot.sql = "SELECT %s AS t FROM raw"'
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", "federation.gateway.trial_period = 15s\n")
+        good = fleet.send(rule % "topic", "--all", "--version", 1)
+        fleet.await_stage(good, "basel", "done")
+        with Readings(edge, "raw") as readings:
+            for version in (2, 3):
+                readings.await_more(10)
+                fleet.await_stage(fleet.send(rule % f"topic * {version}", "--all", "--version", version), "basel", "rolled_back")
+            row, = fleet.rollout(good)["sites"]
+            assert (row["stage"], row["findings"]) == ("done", [])
 
 
 @pytest.mark.slow
@@ -147,6 +164,23 @@ def test_a_new_site_gets_the_bundle_of_a_deleted_rollout_and_an_earlier_one_rais
         assert ok(fleet.cloud, "alarms", "list").count("federation_bundle_missing") == 1
         fleet.await_stage(fleet.send(passwords(oven="s3cret"), "--all", "--version", 2), "bern", "done")
         eventually(lambda: "federation_bundle_missing" not in ok(fleet.cloud, "alarms", "list"))
+
+
+def test_a_deleted_rollout_is_not_blamed_when_a_spare_refuses_its_bundle():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "", "--var", "n=20")
+        rollout = fleet.send(passwords(oven="s3cret") + 'mqtt.max_topic_levels = "${site.n}"', "--all", "--version", 1)
+        fleet.await_stage(rollout, "basel", "done")
+        replaced = fleet.gateway("chur", "", "--var", "n=21")
+        fleet.await_stage(rollout, "chur", "done")
+        fleet.gateway("bern")
+        fleet.await_stage(rollout, "bern", "refused")    # the review that made this offer has recorded what chur runs
+        replaced.stop()
+        with fleet.spare("chur", "mainspring.authentication = []\n"):
+            eventually(lambda: fleet.site("chur").get("bundle", {}).get("state") == "refused")
+            ok(fleet.cloud, "rollouts", "delete", str(rollout))
+            eventually(lambda: "federation_bundle_missing/bern" in ok(fleet.cloud, "alarms", "list"))
+            assert "federation_bundle_missing/chur" not in ok(fleet.cloud, "alarms", "list")
 
 
 def test_a_spare_says_what_it_compares_and_why_it_stays_closed():
