@@ -214,6 +214,7 @@ static void serve_session(struct opcua_session *s, bool is_catching_up)
             if (opcua_probe(s)) {
                 opcua_publish_check_silence(s);
                 opcua_check_units(s);
+                opcua_check_member_names(s);
             }
             probe_ms = clock_monotonic_ms() + PROBE_MS;
         } else if ((r = opcua_next_request(&s->connection))) {

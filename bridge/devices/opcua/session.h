@@ -70,6 +70,10 @@ struct opcua_tag {
     struct opcua_item  *items;
     const char         *problem; /* UNRESOLVED: the reason of its bad readings */
     char               *after;   /* MEMBERS: the JSON after the last value */
+
+    struct opcua_node_id *member_nodes; /* MEMBERS: all nodes below the tag, nested objects included */
+    uint64_t             *name_hashes;  /* of their BrowseNames; 0: unknown */
+    uint32_t              member_count;
 };
 
 struct opcua_session {
@@ -90,6 +94,7 @@ struct opcua_session {
     bool                       has_new_tags;
     uint32_t                   item_count;
     uint32_t                   unit_check; /* the index at which opcua_check_units() goes on */
+    uint32_t                   name_check_tag, name_check_member; /* the same for opcua_check_member_names() */
     struct opcua_subscription *subscriptions;
 
     struct buffer inbox; /* Publish responses that wait to be delivered */
@@ -164,6 +169,8 @@ void opcua_resolve_tags(struct opcua_session *s, const struct tag *tags, struct 
 void opcua_refresh_item(struct opcua_session *s, struct opcua_item *item);
 /* Not every server announces a changed unit, so each call reads some of them again. An item with a new one becomes stale. */
 void opcua_check_units(struct opcua_session *s);
+/* Each call reads the names of some members again. A changed name ends the session. */
+void opcua_check_member_names(struct opcua_session *s);
 void opcua_tag_fini(struct opcua_tag *t);
 /* True: values of the member were lost before this one. */
 bool opcua_member_set(struct opcua_session *s, struct opcua_item *item, const struct opcua_data_value *value);

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "bridge/devices/opcua/session.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 
 enum { MAX_MEMBERS = 1000, MAX_MEMBER_DEPTH = 12 };
@@ -61,6 +62,8 @@ static void add_member(struct expansion *e, struct opcua_node_id node, const UA_
     bool               is_variable = class_of(results) == UA_NODECLASS_VARIABLE;
     struct opcua_item *item;
 
+    e->tag->member_nodes = mem_realloc(e->tag->member_nodes, (e->tag->member_count + 1) * sizeof(node));
+    e->tag->member_nodes[e->tag->member_count++] = opcua_node_id_copy(node);
     if ((!is_variable || type_of(e->session, results)->layout == OPCUA_UNDEFINED) && expand_node(e, node, depth + 1))
         return;
     if (!is_variable) {
@@ -129,9 +132,50 @@ void opcua_tag_fini(struct opcua_tag *t)
             free(member);
         }
     }
+    for (uint32_t i = 0; i < t->member_count; i++)
+        opcua_node_id_free(&t->member_nodes[i]);
+    free(t->member_nodes);
+    free(t->name_hashes);
     free(t->items);
     free(t->after);
     *t = (struct opcua_tag){ .problem = t->problem };
+}
+
+/* A node can keep its ID and get another name, and its value would then be published under the old one. */
+static void read_member_names(struct opcua_session *s, struct opcua_tag *t, uint32_t first, uint32_t count)
+{
+    const uint32_t attribute = UA_ATTRIBUTEID_BROWSENAME;
+    UA_DataValue  *results = opcua_read(s, t->member_nodes + first, count, &attribute, 1);
+
+    for (uint32_t i = 0; i < count; i++) {
+        const UA_QualifiedName *name = opcua_scalar(&results[i], UA_TYPE(QUALIFIEDNAME));
+        uint64_t               *known = &t->name_hashes[first + i];
+        uint64_t                hash = name ? hash_view(view_of_ua(name->name)) : *known;
+
+        if (*known != 0 && hash != *known)
+            opcua_give_up(s, "the server has renamed a member of an object", NULL);
+        *known = hash;
+    }
+    opcua_results_free(results, count);
+}
+
+void opcua_check_member_names(struct opcua_session *s)
+{
+    uint32_t tag_count = s->connection.settings->tag_count;
+
+    for (uint32_t i = 0; tag_count > 0 && i <= tag_count; i++) {
+        struct opcua_tag *t = &s->tags[s->name_check_tag % tag_count];
+
+        if (t->kind == OPCUA_MEMBERS && s->name_check_member < t->member_count) {
+            uint32_t count = min_u32(t->member_count - s->name_check_member, s->items_per_call);
+
+            read_member_names(s, t, s->name_check_member, count);
+            s->name_check_member += count;
+            return;
+        }
+        s->name_check_tag = (s->name_check_tag + 1) % tag_count;
+        s->name_check_member = 0;
+    }
 }
 
 static void resolve_members(struct opcua_session *s, struct opcua_tag *t, struct opcua_node_id node)
@@ -141,6 +185,8 @@ static void resolve_members(struct opcua_session *s, struct opcua_tag *t, struct
     if (expand_node(&e, node, 0) && t->item_count > 0) {
         t->kind = OPCUA_MEMBERS;
         t->after = mem_strndup(buffer_view(&e.json));
+        t->name_hashes = mem_zalloc(t->member_count * sizeof(*t->name_hashes));
+        read_member_names(s, t, 0, t->member_count);
     }
     buffer_fini(&e.json);
 }

@@ -613,3 +613,14 @@ def test_a_variable_that_a_download_has_created_again_is_read_with_its_new_type_
     plc.setUnit("Download.Level", "mm", False)
     device.until("level", quality="bad")
     device.until("level", value=2.5, quality="good", unit="mm")
+
+
+def test_the_name_of_a_member_is_followed_to_another_node(plc, read):
+    block = f"Tank{time.monotonic_ns()}"
+    plc.add(f"{block}.Inlet", "Int32", 1)
+    plc.add(f"{block}.Spare", "Int32", 2)
+    device = read({"tank": block})
+    device.until("tank", value={"Inlet": 1, "Spare": 2})
+    plc.rename(f"{block}.Inlet", "Outlet")
+    plc.rename(f"{block}.Spare", "Inlet")
+    device.until("tank", value={"Outlet": 1, "Inlet": 2}, quality="good", gap=True)

@@ -137,6 +137,11 @@ class Plc {
             this.add(`${name}.${field}`, fieldType, value[field]);
     }
 
+    // The node keeps its ID.
+    rename(name, browseName) {
+        this.nodes.get(name).browseName.name = browseName;
+    }
+
     // 4 is STOP, and 8 is RUN.
     setMode(value) {
         this.mode.setValueFromSource({ dataType: DataType.Int32, value });
