@@ -196,3 +196,24 @@ def test_joining_an_earlier_cloud_leaves_a_plant_running(release, level):
         fleet.await_stage(rollout, "basel", "done")
         eventually(lambda: fleet.rollout(rollout)["state"] == "released")
         replace(fleet, replace(fleet, edge, program_of(release)))
+
+
+def test_a_new_site_does_not_inherit_a_bundle_that_0_5_reverted_and_deleted():
+    fleet = Fleet(SECURE)
+    fleet.cloud.program = program_of("0.5.0")
+    with fleet:
+        edge = fleet.gateway("basel")
+        for version in 1, 2:
+            rollout = fleet.send(f"mqtt.max_topic_levels = 2{version}", "--all", "--version", version)
+            fleet.await_stage(rollout, "basel", "done")
+        edge.stop()
+        for verb in "revert", "delete":
+            ok(fleet.cloud, "rollouts", verb, str(rollout))
+        fleet.cloud.stop()
+        fleet.cloud.program = None
+        fleet.cloud.start()
+        fleet.cloud_started()
+        edge.start()
+        fleet.await_stage(fleet.send("mqtt.max_inflight = 11", "--site", "basel", "--version", 3), "basel", "done")
+        fleet.gateway("bern")
+        assert fleet.await_layers("bern") == {"all": "1"}

@@ -42,9 +42,10 @@ static bool is_deleted(const json_t *row)
     return json_object_size(row) == 0 || fleet_flag(row, "deleted");
 }
 
+/* A row that release 0.5.0 deleted may have been reverted. It stays without deleted_ms, which reads as 0. */
 static bool mark_deleted(UNUSED void *arg, json_t *row)
 {
-    if (json_object_size(row) == 0 || json_object_get(row, "deleted_ms"))
+    if (is_deleted(row))
         return false;
     fleet_set_number(row, "deleted_ms", fleet_flag(row, "reverted") ? 0 : clock_unix_ms());
     return json_object_update_new(row, json_pack("{s:b, s:b, s:b, s:b, s:s}", "deleted", true, "ended", true,
@@ -80,9 +81,8 @@ void fleet_rollouts_advance(const struct fleet_snapshot *s)
     for (const struct fleet_rollout *r = s->rollouts; r < s->rollouts + s->rollout_count; r++) {
         struct step step = { s, r, fleet_rollout_advance };
         json_t     *copy = json_deep_copy(r->row);
-        bool        is_deleted_by_0_5 = fleet_flag(r->row, "deleted") && !json_object_get(r->row, "deleted_ms");
 
-        if (fleet_rollout_is_obsolete(s, r) || (is_deleted_by_0_5 && fleet_installed_is_recorded()))
+        if (fleet_rollout_is_obsolete(s, r))
             (void)delete_rollout(s, r);
         else if (take_step(&step, copy))
             (void)!fleet_row_change(ROW_ROLLOUT, row_name_of(id_of(r)).text, take_step, &step);

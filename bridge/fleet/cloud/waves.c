@@ -291,8 +291,8 @@ bool fleet_rollout_is_inherited(const struct fleet_snapshot *s, const struct fle
         return false;
     count = count_sites_running(s, r);
     for (const struct fleet_rollout *other = s->rollouts; other < s->rollouts + s->rollout_count; other++) {
-        if (fleet_releases_compete(&r->release, &other->release) && !is_set(other, "reverted") &&
-            count_sites_running(s, other) > count)
+        if (other != r && fleet_releases_compete(&r->release, &other->release) && !is_set(other, "reverted") &&
+            count_sites_running(s, other) >= count)
             return false;
     }
     return count > 0;

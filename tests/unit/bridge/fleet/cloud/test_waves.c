@@ -214,13 +214,13 @@ static void test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_t
     }
 }
 
-static void test_a_new_site_inherits_a_deleted_bundle_unless_more_sites_run_another(void **state)
+static void test_a_new_site_inherits_a_deleted_bundle_unless_as_many_sites_run_another(void **state)
 {
     static const struct {
         const char *running; /* the version at each other site */
         uint64_t    deleted_ms;
         const char *offered;
-    } cases[] = { { "122", 50, "2" }, { "112", 50, "1" }, { "222", 51, "1" }, { "222", 0, "1" }, { "333", 50, "1" } };
+    } cases[] = { { "122", 50, "2" }, { "112", 50, "1" }, { "222", 51, "1" }, { "222", 0, "1" }, { "333", 50, "1" }, { "123", 50, "1" } };
 
     (void)state;
     basel.report.first_connected_ms = 50;
@@ -283,7 +283,7 @@ int main(void)
         cmocka_unit_test(test_resume_does_not_pass_over_a_site_that_is_trying_the_bundle),
         cmocka_unit_test(test_a_wave_goes_on_only_if_one_of_its_sites_has_no_finding),
         cmocka_unit_test(test_a_new_site_gets_a_halted_bundle_unless_an_older_one_is_better_tried),
-        cmocka_unit_test(test_a_new_site_inherits_a_deleted_bundle_unless_more_sites_run_another),
+        cmocka_unit_test(test_a_new_site_inherits_a_deleted_bundle_unless_as_many_sites_run_another),
         cmocka_unit_test(test_the_later_decision_wins_between_a_primary_and_its_standby),
     };
 
