@@ -156,7 +156,17 @@ static bool may_be_spare(const struct joining *j, const json_t *issued)
     return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(store);
 }
 
-/* A gateway with a newer bundle than the cloud has recorded may have given up a guard with consent. */
+static bool is_enrolled_as_site(const struct joining *j)
+{
+    json_t *identity = fleet_read_first_line(j->data_dir, FLEET_IDENTITY_FILE);
+    bool    is_enrolled = fleet_text_is(identity, "site", j->token.site);
+
+    json_decref(identity);
+    return is_enrolled;
+}
+
+/* The recorded guards may be out of date: a gateway with a newer bundle may have given one up with consent, and the site's own
+ * gateway may have edited its files. */
 static bool close_if_spare(struct joining *j, const json_t *issued)
 {
     const json_t *recorded = json_object_get(issued, "layers");
@@ -167,7 +177,7 @@ static bool close_if_spare(struct joining *j, const json_t *issued)
 
     j->lacks_bundles =
         recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
-    is_spare = j->lacks_bundles || (json_object_get(issued, "guards") && !is_ahead);
+    is_spare = j->lacks_bundles || (json_object_get(issued, "guards") && !is_ahead && !is_enrolled_as_site(j));
     json_decref(state);
     json_decref(keys);
     return !is_spare || fleet_closure_store(j->data_dir, j->token.site, issued);

@@ -135,6 +135,18 @@ def test_a_spare_of_a_site_without_bundles_opens_only_with_its_predecessors_guar
         await_guarded(spare)
 
 
+def test_a_gateway_that_enrolls_again_with_edited_access_rules_stays_open(tmp_path):
+    rules = tmp_path / "acl.conf"
+    rules.write_text('{allow, all, all, ["oven/#"]}.\n{deny, all}.\n')
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", f'mainspring.authorization.sources = [{{ type = file, path = "{rules}" }}]\nmainspring.' + PASSWORDS)
+        edge.stop()
+        rules.write_text('{allow, all, all, ["oven/#", "press/#"]}.\n{deny, all}.\n')
+        assert join(edge, fleet.invite("basel", "--replace")).returncode == 0
+        edge.start()
+        assert login_code(edge, "oven", username="oven", password="s3cret") == 0
+
+
 def test_a_spare_stays_closed_while_its_own_users_or_access_rules_differ(tmp_path):
     def reload(settings):
         spare.write_conf(GATEWAY + settings)
