@@ -205,12 +205,13 @@ static void on_provider_answer(void *question, enum provider_answer given)
     acl_inquiry_free(x);
 }
 
-/* A server is first asked about the directory's spelling of the user name. Of that answer, only a denial counts. */
+/* A database is first asked about the directory's spelling of the user name. Of that answer, only a denial counts.
+ * An HTTP server is not, because it may deny every name that it does not know. */
 static enum acl_answer ask_about_both_names(const struct acl_step *s, struct acl_question *q, struct auth_question *x)
 {
     enum acl_answer answer = ACL_IGNORE;
 
-    if (x && directory_name_of(q->client).len > 0 && acl_step_asks_server(s, q->client)) {
+    if (x && s->ops != &acl_http_source && directory_name_of(q->client).len > 0 && acl_step_asks_server(s, q->client)) {
         struct acl_question first = *q;
 
         first.sends_directory_name = true;

@@ -7,6 +7,7 @@
 
 #include "broker/lib/base/mem.h"
 #include "conf/settings/apply.h"
+#include "conf/settings/checks/access.h"
 #include "conf/settings/checks/check.h"
 #include "conf/settings/checks/ignored.h"
 #include "conf/settings/checks/report.h"
@@ -251,6 +252,7 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     conf_check(c, h->report);
     conf_check_references(c, h->report);
     conf_check_unused_guards(c, h->report);
+    conf_check_ldap_names(c, h->report);
     conf_check_ignored(c, &h->arena, h->report);
     conf_find_feature_guards(c, &h->arena, h->report);
     conf_follow_hardened_profile(c, src->environment, &h->arena, h->report);

@@ -50,6 +50,24 @@ bool conf_authenticator_checks(const struct conf_authenticator *a, enum conf_use
 
 /* ---- authentication ---- */
 
+static bool chain_has_backend(const struct conf_authenticator *chain, size_t count, enum conf_authn_backend backend)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (chain[i].enable && chain[i].backend == backend)
+            return true;
+    }
+    return false;
+}
+
+bool conf_authenticates_with(const struct conf *c, enum conf_authn_backend backend)
+{
+    for (size_t i = 0; i < c->listeners_count; i++) {
+        if (chain_has_backend(c->listeners[i].authentication, c->listeners[i].authentication_count, backend))
+            return true;
+    }
+    return chain_has_backend(c->authentication, c->authentication_count, backend);
+}
+
 static bool has_placeholder(const struct conf_value *v)
 {
     for (uint32_t i = 0; v && i < v->count; i++) {
@@ -182,6 +200,28 @@ static void check_sources(const struct conf *c, struct conf_report *r)
             !conf_words_include("file built_in_database client_info", view_of(a->sources[i].type)))
             conf_report_at(r, c, CONF_NOTICE, key,
                            "denies while its server fails; see authorization.ignore_backend_failures");
+    }
+}
+
+static bool http_source_sends(const struct conf_authz_source *s, const char *name)
+{
+    return text_names(s->url, name) || tree_names(s->body, name) || tree_names(s->headers, name);
+}
+
+void conf_check_ldap_names(const struct conf *c, struct conf_report *r)
+{
+    if (!conf_authenticates_with(c, CONF_BACKEND_LDAP))
+        return;
+    for (size_t i = 0; i < c->authorization.sources_count; i++) {
+        const struct conf_authz_source *s = &c->authorization.sources[i];
+        char                            key[KEY_MAX];
+
+        (void)snprintf(key, sizeof(key), "authorization.sources.%zu", i + 1);
+        if (s->enable && strcmp(s->type, "http") == 0 && http_source_sends(s, "username") &&
+            !http_source_sends(s, "client_attrs.ldap_username"))
+            conf_report_at(r, c, CONF_WARNING, key,
+                           "LDAP accepts other spellings of a user name, which can bypass this server's deny rules; "
+                           "also send ${client_attrs.ldap_username}, and apply those rules to both names");
     }
 }
 
