@@ -97,7 +97,7 @@ def test_another_spelling_of_an_ldap_name_passes_no_ban_or_deny_rule():
 def test_another_spelling_passes_no_deny_rule_of_a_server():
     def decide(request):
         asked = json.loads(request[3])
-        is_denied = (asked["name"], asked["topic"]) in (("anna", "http"), ("Ben", "as_sent"))
+        is_denied = any((asked[name], asked["topic"]) in (("anna", "http"), ("Ben", "as_sent")) for name in ("name", "ldap"))
         return 200, {"result": "deny" if is_denied else "allow"}
 
     rows = """('anna', 'deny', 'sql'), ('ben', 'allow', 'home/guest'), ('', 'deny', 'own/${username}'), ('', 'allow', 'home/${username}'),
@@ -109,7 +109,9 @@ def test_another_spelling_passes_no_deny_rule_of_a_server():
                 source_in(sql, "postgresql", username=sql.user,
                           query="SELECT permission, 'all' AS action, topic FROM acl WHERE name IN (${username}, '') ORDER BY id"),
                 source_in(redis, "redis", redis_type="single", cmd="HGETALL acl:${username}"),
-                {"type": "http", "method": "post", "url": http.url + "/", "request_timeout": "1m", "body": {"name": "${username}", "topic": "${topic}"}}) as b:
+                {"type": "http", "method": "post", "url": http.url + "/", "request_timeout": "1m",
+                 "body": {"name": "${username}", "ldap": "${client_attrs.ldap_username}", "topic": "${topic}"}}) as b:
+        assert "other spellings" not in b.log_text()
         topics = ["conditional", "sql", "own/anna", "redis", "http"]
         for name in "anna", "Anna":
             assert [t for t in (*topics, f"home/{name}", "open") if may_publish(b, t, name, "pw")] == [f"home/{name}", "open"], name
@@ -117,6 +119,18 @@ def test_another_spelling_passes_no_deny_rule_of_a_server():
         with Client(b.port(), 4) as c:
             assert c.connect("old", username="ANNA", password="pw").code == 0
             assert [c.subscribe(topic, 1).codes[0] for topic in ("sql", "http", "open")] == [0x80, 0x80, 1]
+        assert {json.loads(request[3])["ldap"] for request in http.asked} == {"", "anna", "ben"}
+
+
+def test_an_http_allow_list_needs_only_the_name_as_sent_and_gets_a_warning():
+    def decide(request):
+        return 200, {"result": "allow" if json.loads(request[3])["name"] == "Anna" else "deny"}
+
+    with Ldap(PEOPLE) as directory, HttpAuth({"/": decide}) as http, with_sources(
+            directory, {"type": "http", "method": "post", "url": http.url + "/", "request_timeout": "1m", "body": {"name": "${username}"}}) as b:
+        assert may_publish(b, "t", "Anna", "pw") and not may_publish(b, "t", "Ben", "pw")
+        assert "other spellings" in run("check", "-c", b.conf_file, "--data", b.data_dir).stdout
+        eventually(lambda: "other spellings" in b.log_text())
 
 
 @pytest.mark.slow
