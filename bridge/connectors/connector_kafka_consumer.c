@@ -410,10 +410,29 @@ static bool has_offset_of_topic(const rd_kafka_topic_partition_list_t *partition
 }
 
 /* The members of a new group commit their first offsets at the same time, so another member's offset does not prove that a
- * partition is newer than the group. The offset of partition 0 therefore has the topic's first partition count as its metadata. */
-static rd_kafka_resp_err_t attach_partition_count(struct link_kafka *l, rd_kafka_topic_partition_t *first)
+ * partition is newer than the group. Each offset therefore has the topic's first partition count as its metadata. */
+static void attach_partition_count(rd_kafka_topic_partition_t *p, long count)
 {
-    rd_kafka_topic_t               *topic = rd_kafka_topic_new(l->consumer, first->topic, NULL);
+    free(p->metadata);
+    p->metadata = mem_alloc(COUNT_TEXT_SIZE);    /* now the list's */
+    p->metadata_size = (size_t)snprintf(p->metadata, COUNT_TEXT_SIZE, COUNT_PREFIX "%ld", count);
+}
+
+/* An offset without the metadata is that of an established group, and gives 0. */
+static long read_partition_count(const rd_kafka_topic_partition_t *p)
+{
+    char text[COUNT_TEXT_SIZE] = "";
+
+    if (p->metadata)
+        memcpy(text, p->metadata, min_size(p->metadata_size, sizeof(text) - 1));
+    return view_starts_with(view_of(text), VIEW(COUNT_PREFIX)) ? strtol(text + strlen(COUNT_PREFIX), NULL, 10) : 0;
+}
+
+/* Adds every partition of the topic to `all`, with the group's offset. */
+static rd_kafka_resp_err_t fetch_group_offsets(struct link_kafka *l, const char *name,
+                                               rd_kafka_topic_partition_list_t *all)
+{
+    rd_kafka_topic_t               *topic = rd_kafka_topic_new(l->consumer, name, NULL);
     const struct rd_kafka_metadata *m;
     rd_kafka_resp_err_t             e;
 
@@ -423,50 +442,40 @@ static rd_kafka_resp_err_t attach_partition_count(struct link_kafka *l, rd_kafka
     rd_kafka_topic_destroy(topic);
     if (e != RD_KAFKA_RESP_ERR_NO_ERROR)
         return e;
-    free(first->metadata);
-    first->metadata = mem_alloc(COUNT_TEXT_SIZE);    /* now the list's */
-    first->metadata_size = (size_t)snprintf(first->metadata, COUNT_TEXT_SIZE, COUNT_PREFIX "%d",
-                                            m->topic_cnt == 1 ? m->topics[0].partition_cnt : 0);
+    for (int i = 0; m->topic_cnt == 1 && i < m->topics[0].partition_cnt; i++)
+        (void)rd_kafka_topic_partition_list_add(all, name, i);
     rd_kafka_metadata_destroy(m);
-    return e;
-}
-
-/* Partitions from *count on are newer than the group. An offset without the metadata is that of an established group. */
-static rd_kafka_resp_err_t read_partition_count(struct link_kafka *l, const char *topic, long *count)
-{
-    rd_kafka_topic_partition_list_t *asked = rd_kafka_topic_partition_list_new(1);
-    const rd_kafka_topic_partition_t *first = rd_kafka_topic_partition_list_add(asked, topic, 0);
-    rd_kafka_resp_err_t              e = rd_kafka_committed(l->consumer, asked, OFFSETS_TIMEOUT_MS);
-    char                             text[COUNT_TEXT_SIZE] = "";
-
-    if (first->metadata)
-        memcpy(text, first->metadata, min_size(first->metadata_size, sizeof(text) - 1));
-    if (first->offset < 0)
-        *count = INT32_MAX;
-    else
-        *count =
-            view_starts_with(view_of(text), VIEW(COUNT_PREFIX)) ? strtol(text + strlen(COUNT_PREFIX), NULL, 10) : 0;
-    e = e == RD_KAFKA_RESP_ERR_NO_ERROR ? first->err : e;
-    rd_kafka_topic_partition_list_destroy(asked);
+    e = all->cnt > 0 ? rd_kafka_committed(l->consumer, all, OFFSETS_TIMEOUT_MS) : RD_KAFKA_RESP_ERR__UNKNOWN_PARTITION;
+    for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < all->cnt; i++)
+        e = all->elems[i].err;
     return e;
 }
 
 /* Of the topic's partitions without an offset, those below *count begin at their end, and the others at their beginning. */
-static rd_kafka_resp_err_t count_latest_partitions(struct link_kafka *l, rd_kafka_topic_partition_list_t *assigned,
-                                                   const char *topic, long *count)
+static rd_kafka_resp_err_t count_latest_partitions(struct link_kafka                     *l,
+                                                   const rd_kafka_topic_partition_list_t *assigned, const char *topic,
+                                                   long *count)
 {
-    const struct kafka_source  *source = l->place->parameters;
-    rd_kafka_topic_partition_t *first = rd_kafka_topic_partition_list_find(assigned, topic, 0);
-    bool is_established = is_resuming || l->was_assigned || has_offset_of_topic(assigned, topic);
+    const struct kafka_source       *source = l->place->parameters;
+    bool                             is_established = l->was_assigned || has_offset_of_topic(assigned, topic);
+    rd_kafka_topic_partition_list_t *all;
+    rd_kafka_resp_err_t              e;
 
-    if (is_established || strcmp(source->offset_reset_policy, "earliest") == 0) {
-        *count = 0;
+    *count = 0;
+    if (is_resuming || strcmp(source->offset_reset_policy, "earliest") == 0)
         return RD_KAFKA_RESP_ERR_NO_ERROR;
+    all = rd_kafka_topic_partition_list_new(assigned->cnt);
+    e = fetch_group_offsets(l, topic, all);
+    if (has_offset_of_topic(all, topic) || !is_established)
+        *count = all->cnt;
+    for (int i = 0; i < all->cnt; i++) {
+        long recorded = read_partition_count(&all->elems[i]);
+
+        if (all->elems[i].offset >= 0 && recorded < *count)
+            *count = recorded;
     }
-    if (!first)
-        return read_partition_count(l, topic, count);
-    *count = INT32_MAX;
-    return attach_partition_count(l, first);
+    rd_kafka_topic_partition_list_destroy(all);
+    return e;
 }
 
 /* Sets the missing offsets. Unlike rd_kafka_query_watermark_offsets(), this query keeps its timeout during an outage. */
@@ -477,10 +486,12 @@ static rd_kafka_resp_err_t apply_reset_policy(struct link_kafka *l, rd_kafka_top
     long                             latest_count = 0;
 
     for (int i = 0; e == RD_KAFKA_RESP_ERR_NO_ERROR && i < partitions->cnt; i++) {
-        const rd_kafka_topic_partition_t *p = &partitions->elems[i];
+        rd_kafka_topic_partition_t *p = &partitions->elems[i];
 
         if (i == 0 || strcmp(p->topic, partitions->elems[i - 1].topic) != 0)
             e = count_latest_partitions(l, partitions, p->topic, &latest_count);
+        if (p->offset < 0 && latest_count > 0)
+            attach_partition_count(p, latest_count);
         if (p->offset < 0)
             rd_kafka_topic_partition_list_add(missing, p->topic, p->partition)->offset =
                 p->partition < latest_count ? RD_KAFKA_OFFSET_END : RD_KAFKA_OFFSET_BEGINNING;

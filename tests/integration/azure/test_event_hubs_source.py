@@ -1,9 +1,12 @@
 """The Event Hubs source: properties of AMQP senders, and partitions that are added later."""
 import json
+import socket
+import struct
 import subprocess
 
 import pytest
 
+from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, rule
 from support.nodes.edge import mqtt
 from support.waiting import eventually
@@ -11,7 +14,7 @@ from support.waiting import eventually
 pytestmark = pytest.mark.xdist_group("azure_services")
 
 CONSUMER = "azure_event_hub_consumer"
-OFFSET_FETCH = 9
+OFFSET_COMMIT, OFFSET_FETCH = 8, 9
 
 
 def republishing(name):
@@ -19,10 +22,10 @@ def republishing(name):
                 {"function": "republish", "args": {"topic": "event", "qos": 1, "payload": "${.}"}})
 
 
-def source(hubs, name):
+def source(hubs, name, enable="true"):
     login = f'authentication.password = "{hubs.connection_string(name)}"'
     return DataPath(f"profile = secure, dashboard.default_password = public\nconnectors.{CONSUMER}.{name} {{ {hubs.connector(login)} }}\n"
-                    f"sources.{CONSUMER}.{name} {{ connector = {name}, parameters.topic = {name} }}\n" + republishing(name))
+                    f"sources.{CONSUMER}.{name} {{ enable = {enable}, connector = {name}, parameters.topic = {name} }}\n" + republishing(name))
 
 
 def test_amqp_properties_are_decoded_and_the_text_of_kafka_senders_is_not(hubs):
@@ -89,3 +92,36 @@ def test_a_member_with_one_partition_applies_latest_only_in_a_new_group(hubs, na
             while values.count("last") < 2:
                 values.append(json.loads(reader.message().payload)["value"])
         assert sorted(values) == expected
+
+
+def commit_offset(hubs, topic, partition, offset, metadata):
+    """OffsetCommit, version 2, for the default group of the source that is named like the topic."""
+    def string(text):
+        return struct.pack(">h", len(text)) + text.encode()
+
+    request = (struct.pack(">hhi", OFFSET_COMMIT, 2, 1) + string("test") + string(f"mainspring-{topic}") + struct.pack(">i", -1) + string("") +
+               struct.pack(">qi", -1, 1) + string(topic) + struct.pack(">iiq", 1, partition, offset) + string(metadata))
+    with socket.create_connection(tuple(hubs.cluster.address.split(":")), 60) as server, server.makefile("rb") as answer:
+        server.sendall(struct.pack(">i", len(request)) + request)
+        assert answer.read(int.from_bytes(answer.read(4), "big")).endswith(b"\0\0")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("committed, metadata, expected", [(0, "partitions=2", ["2"]), (1, "partitions=2", ["2"]), (0, "", ["1", "2"])])
+def test_a_group_with_some_first_offsets_reads_the_history_only_of_added_partitions(hubs, committed, metadata, expected):
+    """A rebalance has come after the first commit of only one member."""
+    name = f"partly-{committed}-{len(metadata)}"
+    hubs.create(name, 3)
+    for partition in range(3):
+        hubs.write(name, str(partition), partition=partition)
+    commit_offset(hubs, name, committed, 1, metadata)
+    with source(hubs, name, enable="false") as b, mqtt(b.port(), "reader", "event") as reader:
+        b.conf_file.write_text(b.conf_file.read_text().replace("enable = false, connector", "connector"))
+        ok(b, "conf", "reload")
+        b.await_connected(f"{CONSUMER}:{name}", "sources")
+        for partition in range(3):
+            hubs.write(name, "last", partition=partition)
+        values = []
+        while values.count("last") < 3:
+            values.append(json.loads(reader.message().payload)["value"])
+        assert sorted(values) == expected + ["last"] * 3
