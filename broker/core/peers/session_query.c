@@ -15,6 +15,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
+#include "conf/settings/checks/access.h"
 
 struct session_query {
     struct table_item item; /* its hash is the query's number */
@@ -116,13 +117,23 @@ static bool checks_access(const struct claim *claim)
     return claim->identity.checked && claim->worker->conf->authorization.recheck_sessions;
 }
 
+/* A disabled listener counts, because its sessions remain. An HTTP authenticator can name any zone in `zone_override`. */
+static bool may_have_clients(const struct conf *conf, const struct conf_zone *zone)
+{
+    for (size_t i = 0; i < conf->listeners_count; i++) {
+        if (conf_zone_find(conf, conf->listeners[i].zone) == zone)
+            return true;
+    }
+    return conf_authenticates_with(conf, CONF_BACKEND_HTTP);
+}
+
 /* A client ID is the same in all zones, so a client of a durable zone would also end a session that has no row. */
 static bool may_meet_session_without_row(const struct claim *claim)
 {
     const struct conf *conf = claim->worker->conf;
 
     for (size_t i = 0; checks_access(claim) && i < conf->zones_count; i++) {
-        if (!conf->zones[i].durable_sessions.enable)
+        if (!conf->zones[i].durable_sessions.enable && may_have_clients(conf, &conf->zones[i]))
             return true;
     }
     return !claim->connection->zone->durable_sessions.enable;

@@ -1,4 +1,5 @@
 """Another user takes a persistent session only if it may read all of its subscriptions."""
+import json
 import threading
 
 import pytest
@@ -89,3 +90,30 @@ def test_a_session_in_the_memory_of_another_node():
                 assert c.expect_close()[-1].code == 0x8E
         with subscribed(login(home, "brief", kind="clean"), "plant/#"):
             login(other, "brief", "vendor", "memory").close()
+
+
+@pytest.mark.slow
+def test_an_unused_zone_makes_no_login_wait_for_another_node():
+    """The failure detector is slower than the client's timeout, and the replicant has no vote."""
+    def make(number, text):
+        return prepared(Node(text + ("node.role = replicant" if number else "")))
+
+    with Cluster(2, CONF.replace(", zone = memory", "") + "cluster.bootstrap_expect = auto\n", make=make, timeout_scale=30) as (core, replicant):
+        login(core, "first", kind="clean").close()
+        replicant.stand_still()
+        try:
+            login(core, "c", kind="clean").close()
+        finally:
+            replicant.go_on()
+
+
+@pytest.mark.slow
+def test_a_session_in_a_zone_that_only_an_http_authenticator_assigns():
+    def admit(request):
+        return 200, {"result": "allow"} | ({"zone_override": "memory"} if json.loads(request[3])["name"] == "scada" else {})
+
+    with HttpAuth({"/": admit}) as http:
+        conf = CONF.replace(", zone = memory", "") + f"""authentication = [{{ mechanism = password_based, backend = http, method = post,
+            url = "{http.url}/", request_timeout = 1m, body.name = "${{username}}" }}]"""
+        with Cluster(3, conf, make=lambda _, text: prepared(Node(text))) as (home, other, _), subscribed(login(home, "c"), "plant/#"):
+            login(other, "c", "vendor", code=NOT_AUTHORIZED).close()
