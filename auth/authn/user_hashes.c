@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <stdlib.h>
 
-enum { SHORTEST_DIGEST_DIGITS = 32, KEY_BYTES_MAX = 1024 };
+enum { SHORTEST_DIGEST_DIGITS = 32, KEY_BYTES_MAX = 1024, BCRYPT_LENGTH = 60 };
 
 /* "plain:prefix", or "pbkdf2:4096:32:sha256" with iterations and key length. */
 bool user_hash_record_id(const struct conf_password_hash *how, char id[static USER_HASH_ID_BYTES])
@@ -57,10 +57,17 @@ static bool is_hex(struct view text)
     return digits == text.len;
 }
 
+/* The variant and the cost, as in "$2b$10$", and then 53 characters of salt and digest. */
+static bool is_bcrypt(struct view hash)
+{
+    return hash.len == BCRYPT_LENGTH && view_starts_with(hash, VIEW("$2")) && hash.p[3] == '$' &&
+           isdigit((unsigned char)hash.p[4]) && isdigit((unsigned char)hash.p[5]) && hash.p[6] == '$';
+}
+
 /* CONF_HASH_PLAIN: the form reveals none. */
 static enum conf_password_hash_name algorithm_by_form(struct view hash)
 {
-    if (view_starts_with(hash, VIEW("$2")))
+    if (is_bcrypt(hash))
         return CONF_HASH_BCRYPT;
     if (view_starts_with(hash, VIEW("$argon2id$")))
         return CONF_HASH_ARGON2ID;
