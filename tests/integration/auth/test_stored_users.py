@@ -61,6 +61,16 @@ def test_a_salted_hash_is_no_plain_password():
             assert code(b, "u", digest) != 0 and code(b, "v", bcrypt[29:]) != 0
 
 
+def test_a_plain_password_may_begin_like_a_bcrypt_hash():
+    with Broker(SECURE) as b:
+        api = admin(b)
+        assert api.post("/authentication", DATABASE | {"password_hash_algorithm": {"name": "plain", "salt_position": "suffix"}}).status == 200
+        for n, password in enumerate(("$2secret", "$2b$10$short", "$2".ljust(59, "x"))):
+            row = {"user_id": f"u{n}", "salt": "s", "password_hash": password + "s"}
+            assert api.post(PATH + "/import_users", [row], type="hash").json["success"] == 1
+            assert code(b, f"u{n}", password) == 0 and code(b, f"u{n}", "$2wrong") != 0
+
+
 def test_an_unsalted_hash_that_the_broker_made_is_no_plain_password():
     digest = hashlib.sha256(b"pw").hexdigest()
     with Broker(SECURE) as b:
