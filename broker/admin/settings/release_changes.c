@@ -95,6 +95,39 @@ static void review_automatic_creation(struct review *r)
         note_changed_default(r, "streams.auto_create", "a subscription can create a stream in the secure profile too");
 }
 
+/* Whether the rule runs an action with this function, in which the key `required` is set. */
+static bool runs_action(const struct conf_rule *rule, const char *function, const char *required)
+{
+    for (uint32_t i = 0; rule->enable && rule->actions && i < rule->actions->count; i++) {
+        const struct conf_value *action = rule->actions->items[i], *name = conf_value_at(action, "function");
+
+        if (conf_value_is_scalar(name) && strcmp(name->text, function) == 0 && conf_value_at(action, required))
+            return true;
+    }
+    return false;
+}
+
+static void review_republishing(struct review *r)
+{
+    const struct conf_rule *rules = r->conf->rule_engine.rules;
+    size_t                  count = r->conf->rule_engine.rules_count;
+    bool                    has_two_way_bridge = false;
+    char                    key[KEY_MAX];
+
+    for (size_t i = 0; i < count; i++)
+        has_two_way_bridge |= runs_action(&rules[i], "relay", "args.origin");
+    for (size_t i = 0; has_two_way_bridge && i < count; i++) {
+        const char *quote = strchr(rules[i].id, '.') ? "\"" : "";
+
+        (void)snprintf(key, sizeof(key), "rule_engine.rules.%s%.400s%s", quote, rules[i].id, quote);
+        if (runs_action(&rules[i], "republish", "args"))
+            conf_report_at(
+                r->report, r->conf, CONF_NOTICE, key,
+                "since release 0.6.0, what this rule republishes from a two-way bridge can go back over it; "
+                "check that it forms no loop with the other broker's rules, because a slow loop is not stopped");
+    }
+}
+
 static void review_defaults(struct review *r)
 {
     if (r->conf->memory_guard.limit == 0 && container_read("").memory_limit_bytes == 0)
@@ -124,5 +157,6 @@ void release_changes_report(const struct conf *conf, struct conf_report *report)
     if (conf->profile == CONF_PROFILE_SECURE)
         review_automatic_creation(&r);
     review_federation(&r);
+    review_republishing(&r);
     bridge_each_change(conf, note_change, &r);
 }

@@ -11,6 +11,9 @@ BRIDGE = """connectors.mqtt.far { server = "127.0.0.1:1", proto_ver = v5 }
 actions.mqtt.out { connector = far, parameters.topic = t }
 sources.mqtt.in { connector = far, parameters { topic = t, no_local = true } }
 """
+RULES = """rule_engine.rules.in { sql = "SELECT * FROM \\"$bridges/mqtt:in\\"", actions = [{ function = relay, args.origin = "mqtt:out" }] }
+rule_engine.rules.answer { sql = "SELECT * FROM t", actions = ["mqtt:out", { function = republish, args.topic = u }] }
+"""
 CRL = 'crl_cache.files = ["plant.crl"]\n'
 GATEWAY = "durable.small_footprint = true\n"
 SIGNING_KEY = "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
@@ -21,6 +24,7 @@ CHANGES = {
     "durable.sync_budget": (GATEWAY, "durable.sync_budget = 5"),
     "connectors.http.erp": (HTTP + "connectors.http.erp.enable = false", "connectors.http.erp.enable = true"),
     "connectors.mqtt.far": (BRIDGE, "sources.mqtt.in.parameters.no_local = false"),
+    "rule_engine.rules.answer": (BRIDGE + RULES, "rule_engine.rules.in.actions = [{ function = relay }]"),
     "actions.pagerduty.duty": ("actions.pagerduty.duty.connector = duty", "actions.pagerduty.duty.parameters.severity = error"),
     "listeners.ssl.default.ssl_options.check_crl_files": (CRL + "listeners.ssl.default.ssl_options.verify = verify_peer",
                                                           "listeners.ssl.default.ssl_options.enable_crl_check = true"),
