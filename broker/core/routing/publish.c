@@ -69,6 +69,8 @@ static void default_expiry(struct worker *w, struct publish_request *r)
 
     if ((r->parts.flags & (MESSAGE_EXPIRES | MESSAGE_SYS)) || ms == CONF_INFINITY)
         return;
+    if (r->session && conf != w->conf) /* a correction also reaches a publisher that stays connected */
+        ms = max_u64(ms, conf_zone_find(w->conf, r->session->zone->name)->mqtt.message_expiry_interval);
     ms = agreed_expiry_ms(w, r->session ? r->session->zone->name : NULL, ms);
     if (ms == CONF_INFINITY)
         return;

@@ -15,11 +15,13 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/traffic.h"
+#include "broker/core/routing/default_expiry.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 
@@ -314,6 +316,16 @@ static uint64_t packet_size(const struct session *s, const struct delivery *d)
     return 1u + varint_size(remaining) + (uint64_t)remaining;
 }
 
+static void report_expired(struct session *s, const struct delivery *d)
+{
+    struct message *m = d->message;
+    bool            was_stored = (m->has_store_time || m->flags & MESSAGE_STORED) && !(m->flags & MESSAGE_FROM_STORE);
+
+    if (d->qos > 0 && was_stored && default_expiry_may_have_ended(m))
+        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .reason = "expired", .client_id = session_client_id(s)));
+    session_report_drop(s, m, METRIC_DELIVERY_DROPPED_EXPIRED);
+}
+
 /* False: it was dropped. Counts and gives back the reference then. */
 static bool may_send(struct session *s, const struct delivery *d)
 {
@@ -321,7 +333,7 @@ static bool may_send(struct session *s, const struct delivery *d)
     uint32_t        left_s;
 
     if ((m->flags & MESSAGE_EXPIRES) && !message_remaining(m, s->worker->now_ms, &left_s)) {    /* [MQTT-3.3.2-5] */
-        session_report_drop(s, m, METRIC_DELIVERY_DROPPED_EXPIRED);
+        report_expired(s, d);
         return false;
     }
     /* [MQTT-3.1.2-24], [MQTT-3.1.2-25]: too large for this client is as if it had been delivered. */

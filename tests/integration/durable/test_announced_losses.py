@@ -365,3 +365,36 @@ def test_the_default_message_expiry_is_the_longest_of_all_connected_nodes():
         with come(nodes[0], "probe", clean=True, properties=(), keepalive=0) as probe:
             probe.subscribe("probe", 1)
             assert 600 < nodes[0].hurry_until(expiry_s) <= HOUR
+
+
+@pytest.mark.parametrize("topic_filter", ["t", "$share/g/t"])
+def test_the_default_message_expiry_is_a_loss_and_a_publishers_is_none(topic_filter):
+    def lost_after(seconds, **properties):
+        with come(b, "plc", clean=True, properties=()) as plc:
+            assert plc.publish("t", b"late", 1, properties=properties).code == 0
+        b.advance_clock(seconds)
+        send(b, "t", [b"marker"])
+        with come(b, "historian", properties=FOR_EVER, present=True) as c:
+            assert payloads(all_messages(c, 1)) == [b"marker"]
+            c.disconnect()
+        let_limits_act(b, 3)
+        return losses(b)
+
+    with Broker(SECURE + "mqtt.message_expiry_interval = 1h") as b:
+        leave_subscribed(b, "historian", topic_filter)
+        assert lost_after(HOUR - 600, message_expiry_interval=60) == {}
+        assert lost_after(HOUR + 5) == {("historian", "expired"): 1}
+        reload_with(b, "mqtt.message_expiry_interval = infinity")
+        b.advance_clock(5)
+        assert lost_after(2 * HOUR, message_expiry_interval=60) == {("historian", "expired"): 1}
+
+
+def test_a_removed_default_message_expiry_no_longer_applies_to_a_connected_publisher():
+    with Broker(SECURE + "mqtt.message_expiry_interval = 1h") as b, come(b, "plc") as plc, come(b, "reader") as reader:
+        reader.subscribe("t", 1)
+        plc.publish("t", b"before", 1)
+        assert reader.message().get("message_expiry_interval")
+        reload_with(b, "mqtt.message_expiry_interval = infinity")
+        b.barrier()
+        plc.publish("t", b"after", 1)
+        assert reader.message().get("message_expiry_interval") is None

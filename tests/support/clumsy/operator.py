@@ -16,10 +16,12 @@ MISTAKE_SECONDS = (3, 70)    # to take effect, and for the sweeps that run once 
 # The purpose of these keys is to discard. They may, if all nodes have the value and an alarm says so.
 DISCARDING_KEYS = {
     "durable.storage_quota", "durable_sessions.max_queue_len", "durable_sessions.message_retention_period", "mqtt.max_mqueue_len",
-    "mqtt.session_expiry_interval", "mq.regular_queue_retention_period",
+    "mqtt.message_expiry_interval", "mqtt.session_expiry_interval", "mq.regular_queue_retention_period",
 }
 # These set the ordinary trimming of streams, which is no loss.
 TRIMMING_KEYS = {"streams.regular_stream_retention_period": "/stream/", "federation.repair.max_age": "/stream/federation-repair/"}
+# `acl explain` denies by these too, but they limit only a new SUBSCRIBE and withdraw no access.
+SUBSCRIBE_LIMITS = {"mqtt.wildcard_subscription", "mqtt.max_topic_levels"}
 LOSS_ALARMS = ("messages_lost", "session_expired")
 
 
@@ -75,7 +77,7 @@ def mistaken(plant, settings, mistake, way):
         assert edit_files(nodes, settings, mistake.needs_restart)
 
 
-def run_with_mistake(plant):
+def run_with_mistake(plant, mistake):
     """Returns the messages that were acknowledged meanwhile."""
     plant.nodes[0].advance_clock(MISTAKE_SECONDS[0])
     visitors = [reader for reader in plant.readers if reader.stays or plant.rng.random() < 0.3]
@@ -88,7 +90,7 @@ def run_with_mistake(plant):
     plant.nodes[0].advance_clock(MISTAKE_SECONDS[1])
     for reader, count in zip(visitors, counts):
         reader.read()
-        assert len(reader.received) == count or not reader.is_denied(), f"{reader.name} got messages while it was denied"
+        assert len(reader.received) == count or mistake.key in SUBSCRIBE_LIMITS or not reader.is_denied(), f"{reader.name} got messages while it was denied"
     return numbers
 
 
@@ -97,7 +99,7 @@ def make_and_undo(plant, settings, mistake, way):
     before, items = plant.build_backlogs(), plant.stored_items()
     with mistaken(plant, settings, mistake, way) as is_accepted:
         print(f"{way}: {mistake.key} = {mistake.value!r}{'' if is_accepted else ' (refused)'}", flush=True)
-        meanwhile = run_with_mistake(plant) if is_accepted else []
+        meanwhile = run_with_mistake(plant, mistake) if is_accepted else []
     plant.nodes[0].advance_clock(MISTAKE_SECONDS[0])
     for reader in plant.readers:
         reader.renew_shortened_session()
