@@ -120,7 +120,7 @@ def test_another_spelling_passes_no_deny_rule_of_a_server():
         with Client(b.port(), 4) as c:
             assert c.connect("old", username="ANNA", password="pw").code == 0
             assert [c.subscribe(topic, 1).codes[0] for topic in ("sql", "http", "open")] == [0x80, 0x80, 1]
-        assert {json.loads(request[3])["ldap"] for request in http.asked} == {"", "anna", "ben"}
+        assert {json.loads(request[3])["ldap"] for request in http.asked} == {"anna", "ben"}
 
 
 def test_an_http_allow_list_needs_only_the_name_as_sent_and_gets_a_warning():

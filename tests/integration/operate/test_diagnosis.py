@@ -235,7 +235,9 @@ def test_a_rule_is_judged_by_the_latest_message_of_the_topic(plant, display):
         headline, stages = diagnose(plant, "--topic", "plant/oven/t")
         assert headline == "Nothing on this broker stops the messages"
         assert sorted(step["state"] for step in stages["rules"]["steps"]) == ["not_involved", "passes"]
-        saw.publish("plant/oven/t", b'{"t": 90, "note": "%s"}' % (b"x" * 5000), 1, retain=True)    # more than the broker records
+        saw.publish("plant/oven/t", b'{"t": 90, "note": "%s"}' % (b"x" * 250_000), 1, retain=True)
+        assert diagnose(plant, "--topic", "plant/oven/t")[1]["rules"]["state"] == "passes"
+        saw.publish("plant/oven/t", b'{"t": 90, "note": "%s"}' % (b"x" * 270_000), 1, retain=True)    # more than the broker records
         assert diagnose(plant, "--topic", "plant/oven/t")[1]["rules"]["state"] != "passes"
 
 
