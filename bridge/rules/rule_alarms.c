@@ -89,7 +89,7 @@ static json_int_t activity_of(const struct rule *r)
 {
     uint64_t handled = rule_counters_total(r->counters, RULE_MATCHED) + atomic_load(&r->counters->advances);
 
-    return (json_int_t)(handled + (uint32_t)hash_view(view_of(r->text)));
+    return (json_int_t)handled + (uint32_t)hash_view(view_of(r->text));
 }
 
 /* Silence does not show that a rule works again, so its alarm also waits for activity without a loss. */

@@ -215,7 +215,7 @@ enum filter_wants {
     WANTS_RETAINED = 1 << 3,     /* ... and is still owed retained messages */
     WANTS_CONDITIONS = 1 << 5,   /* ... and takes only messages whose User Properties pass */
     WANTS_STREAM = 1 << 6, /* of a subscription: it reads a stream, whose floor its cursors do not hold back */
-    WANTS_SUSPENDED = 1 << 7, /* of a subscription: the access rules deny it. Earlier releases keep and ignore the bit */
+    WANTS_SUSPENDED = 1 << 7, /* of a subscription: the access rules deny it. Earlier releases ignore the bit */
     WANTS_LEFT = 1 << 4,         /* of a group's own row: nobody hands its messages out, it goes with its last member */
 };
 

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 only_tcp_on 127.0.0.1 > mainspring.conf
 start_broker
 mosquitto_sub -i historian -c -q 1 -t 'plant/#' -E       # a persistent session

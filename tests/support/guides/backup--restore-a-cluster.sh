@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 start_cluster
 mosquitto_sub -h 127.0.0.1 -i historian -c -q 1 -t 'plant/#' -E
 mosquitto_pub -h 127.0.0.3 -q 1 -t plant/oven/temp -m 21.5

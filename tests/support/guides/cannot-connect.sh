@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 self_signed broker.pem broker.key
 cat > mainspring.conf <<'EOF'
 authentication = [{ mechanism = password_based, backend = built_in_database }]

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Precedes every fixture of a guide; see support/nodes/guide.py. The working directory stands for /etc/mainspring.
 
 # Commands without --data must reach the guide's broker, also on a machine that has the package.

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 start_broker
 test -s data/initial_admin_password
 #run mainspring ctl admins add

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # One node runs, so the balancer has to leave the other two out.
 add_host_addresses
 self_signed ca.pem broker.key IP:192.0.2.10

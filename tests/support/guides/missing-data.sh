@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Nothing listens on the web hook's port.
 only_tcp_on 127.0.0.1 > mainspring.conf
 cat >> mainspring.conf <<'EOF'

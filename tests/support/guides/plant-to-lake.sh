@@ -1,4 +1,5 @@
-MAINSPRING_NODE__DATA_DIR=$PWD/cloud
+# shellcheck shell=bash
+export MAINSPRING_NODE__DATA_DIR=$PWD/cloud
 #run (umask 077
 retry mainspring ping
 #run cat > nanomq.conf

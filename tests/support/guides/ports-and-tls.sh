@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 self_signed broker.pem broker.key
 cp broker.pem ca.pem
 start_broker

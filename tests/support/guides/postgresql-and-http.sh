@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 export PGHOST=127.0.0.1 PGDATABASE=plant PGUSER=mainspring PGPASSWORD=change-me
 (umask 077; printf %s "$PGPASSWORD" > db-password)
 #run psql

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 cat > mainspring.conf <<EOF
 listeners { tcp.default.enable = false, ws.default.enable = false, wss.default.enable = false }
 federation.accept.up = ["plant/\${site}/#"]
@@ -27,4 +28,5 @@ kill "$first"; wait "$first"
 start_gateway spare --replace
 grep "This gateway admits no MQTT client until it has the site's bundles." spare.log
 retry prints '\bonline\b' mainspring ctl --site basel devices list
-kill $(jobs -p)
+mapfile -t running < <(jobs -p)
+kill "${running[@]}"

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 only_tcp_on 127.0.0.1 > mainspring.conf
 #append mainspring.conf devices.press
 sed -i "s/192.0.2.10:4840/$PLC/" mainspring.conf

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 add_host_addresses
 #run openssl req
 self_signed broker.pem broker.key IP:192.0.2.1,IP:192.0.2.2,IP:192.0.2.3

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 #append mainspring.conf topic_policy
 only_tcp_on 127.0.0.1 >> mainspring.conf
 cat >> mainspring.conf <<'EOF'

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 replace() {    # replace NUMBER PROGRAM
     mainspring stop --data "data$1"
     start_node "$1" "$2"
@@ -11,7 +12,7 @@ on_node 1
 cp node1.conf mainspring.conf
 #run mainspring ctl data backup
 replace 1 mainspring
-NEXT_NODE=node2@127.0.0.2
+export NEXT_NODE=node2@127.0.0.2
 #run mainspring ctl cluster can-stop
 replace 2 mainspring
 for program in mainspring "$OLD" mainspring; do

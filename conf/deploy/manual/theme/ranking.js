@@ -92,3 +92,5 @@ function searchIn(entries) {
             .filter(({ location }) => listed.set(location, (listed.get(location) ?? 0) + 1).get(location) <= MOST_PER_SECTION);
     };
 }
+
+Object.assign(globalThis, { searchIn, termsOf });    // for search.js

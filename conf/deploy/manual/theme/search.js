@@ -1,4 +1,5 @@
 // search.js - the manual's search field. build.py writes the index, and ranking.js orders it.
+/* global searchIn, termsOf */
 const MOST_RESULTS = 15;
 const EXCERPT_LENGTH = 200;
 const root = new URL(".", document.currentScript.src);
