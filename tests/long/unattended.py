@@ -93,7 +93,7 @@ class Plant(ExitStack):
         joined = join(self.gateway, re.search(r"ms1_\S+", ok(self.nodes[0], "sites", "invite", "basel"))[0])
         assert joined.returncode == 0, joined.stdout + joined.stderr
         self.enter_context(self.gateway)
-        eventually(lambda: self.get("/federation/sites/basel").get("state") == "connected")
+        eventually(lambda: self.get("/federation/sites/basel").get("state") == "connected" and self.site_certificate())
         for consumer in self.consumers:
             consumer.connect()
 
@@ -109,7 +109,8 @@ class Plant(ExitStack):
         (self.folder / "new").replace(self.folder / what)
 
     def site_certificate(self):
-        return (self.gateway.data_dir / "fleet/identity.pem").read_bytes()
+        """Its key, which the cloud records once a link runs with it. The next renewal is timed from that record."""
+        return self.get("/federation/sites/basel")["key"]
 
     def get(self, path, broker=None):
         return json.loads((broker or self.nodes[0])._ask_locally(b"GET /api/v5" + path.encode())[1])
@@ -130,9 +131,15 @@ class Plant(ExitStack):
             if b.running:
                 b.control(control, ms)
 
+    def _await_links(self):
+        """A step of the clocks times the nodes' links out. They need real time to reconnect, which the ticks must not outrun."""
+        if all(node.running for node in self.nodes):
+            eventually(lambda: all(self.get("/cluster/quorum", node)["groups_with_too_few_voters"] == 0 for node in self.nodes))
+
     def tick(self, count=1):
         """Runs the timers of so many seconds."""
         for _ in range(count):
+            self._await_links()
             self._move_clocks(1, "advance-clock")
             if not self.gateway.has_test_controls:
                 let_run([b for b in self.brokers if b.running], 1)
@@ -165,7 +172,8 @@ class Plant(ExitStack):
         with Client(self.nodes[0].port("ssl:plant"), tls=tls, timeout=60) as office, mqtt(self.gateway.port(), "sensor") as sensor:
             assert office.connect("office").code == 0 and office.subscribe("plant/#", 1).codes == [1]
             assert sensor.publish("plant/basel/oven", payload, 1).code < 0x80
-            assert office.message().payload == payload
+            # A session that is not durable can get the last reading before a crash again.
+            assert list(iter(lambda: office.message().payload, payload)) in ([], [b"%d" % (self.sent - 1)])
             assert office.publish("cmd/basel/oven", payload, 1).code < 0x80
         for consumer in self.consumers:
             consumer.owed.append(payload)
