@@ -75,7 +75,8 @@ class Factory(ExitStack):
         if o.nodes - o.replicants <= number < o.nodes:
             conf += "node.role = replicant\n"
         if self.lake:
-            self.egresses.append(self.enter_context(Egress(host, self.lake.port)))
+            if host or not self.egresses:    # all nodes name one port, because their settings must be equal
+                self.egresses.append(self.enter_context(Egress(host, self.lake.port, self.egresses and self.egresses[0].port)))
             conf += self.lake.conf(self.egresses[-1].port) + self.hubs.conf()
             for port in self.hubs.ports if host else ():    # Event Hubs names its own port to its clients
                 self.enter_context(Egress(host, port, port))
