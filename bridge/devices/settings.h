@@ -65,7 +65,7 @@ struct device_settings {
 
     /* opcua. The two words are never NULL, and are spelled as in the manual. */
     const char *security_policy, *security_mode;
-    const char *certfile, *keyfile, *server_certfile, *cacertfile, *username, *password;
+    const char *certfile, *keyfile, *key_password, *server_certfile, *cacertfile, *username, *password;
     int32_t     queue_size;
     bool        alarms;
 

@@ -89,6 +89,7 @@ static const struct key device_rows[] = {
     { KEY(device_settings, security_mode, WORD), .drivers = "opcua", .words = "sign_and_encrypt sign none" },
     { KEY(device_settings, certfile, PATH), .drivers = "opcua" },
     { KEY(device_settings, keyfile, PATH), .drivers = "opcua" },
+    { KEY(device_settings, key_password, SECRET), .drivers = "opcua" },
     { KEY(device_settings, server_certfile, PATH), .drivers = "opcua" },
     { KEY(device_settings, cacertfile, PATH), .drivers = "opcua" },
     { KEY(device_settings, username, TEXT), .drivers = "opcua" },

@@ -13,6 +13,7 @@
 
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/file.h"
+#include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/pem.h"
 #include "broker/lib/base/random.h"
@@ -63,9 +64,6 @@ static bool replace_file(const char *folder, const char *name, const char *suffi
     return is_written;
 }
 
-/* An empty password, so that OpenSSL never asks the terminal for one. */
-static char no_password[] = "";
-
 /* At least one certificate, or NULL. */
 static STACK_OF(X509) *read_certificates(const char *path, struct buffer *why)
 {
@@ -79,10 +77,7 @@ static STACK_OF(X509) *read_certificates(const char *path, struct buffer *why)
     ERR_clear_error();
     if (all)
         return all;
-    buffer_printf(why,
-                  "%s has no certificate in PEM or DER, or one that cannot be read; convert a PFX file with "
-                  "`openssl pkcs12 -noenc`",
-                  path);
+    buffer_printf(why, "%s has no certificate in PEM or DER, or one that cannot be read", path);
     return NULL;
 }
 
@@ -91,21 +86,40 @@ static void free_certificates(STACK_OF(X509) *all)
     sk_X509_pop_free(all, X509_free);
 }
 
-static EVP_PKEY *read_key(const char *path, struct buffer *why)
+static EVP_PKEY *read_key(const char *path, const char *password, struct buffer *why)
 {
     BIO      *file = open_file(path, why);
     EVP_PKEY *key;
 
     if (!file)
         return NULL;
-    key = PEM_read_bio_PrivateKey(file, NULL, NULL, no_password);
-    if (!key && BIO_reset(file) == 0)
-        key = d2i_PrivateKey_bio(file, NULL);
     BIO_free(file);
+    key = pem_load_key(path, password);
     ERR_clear_error();
     if (!key)
-        buffer_printf(why, "%s has no private key in PEM or DER without a password", path);
+        buffer_printf(why, "%s has no private key in PEM or DER, or key_password is missing or wrong", path);
     return key;
+}
+
+/* A PFX file has its key, so `keyfile` may be NULL. */
+static bool read_pair(const char *certfile, const char *keyfile, const char *password, struct key_pair *out,
+                      struct buffer *why)
+{
+    enum status st = pem_load_pkcs12(certfile, password, &out->chain, &out->key);
+
+    ERR_clear_error();
+    if (st == ST_OK)
+        return true;
+    if (st != ST_NOT_FOUND) {
+        buffer_printf(why, "%s: %s%s", certfile, key_pair_pkcs12_reason(st), st == ST_DENIED ? "; set key_password" : "");
+        return false;
+    }
+    out->chain = read_certificates(certfile, why);
+    if (out->chain && keyfile)
+        out->key = read_key(keyfile, password, why);
+    else if (out->chain)
+        buffer_printf(why, "certfile and keyfile are needed together, unless certfile is a PFX file");
+    return out->key != NULL;
 }
 
 bool opcua_certificate_file_check(const char *path, struct buffer *why)
@@ -233,9 +247,8 @@ static bool take_identity(struct opcua_identity *id, X509 *certificate, EVP_PKEY
 bool opcua_identity_load(struct opcua_identity *id, const struct device_settings *s, const char *folder,
                          struct buffer *why)
 {
-    char           *key_path = s->certfile ? mem_strdup(s->keyfile) : path_in(folder, "client-key", ".pem");
-    STACK_OF(X509) *certificates = NULL;
-    EVP_PKEY       *key = NULL;
+    char           *generated_key = s->certfile ? NULL : path_in(folder, "client-key", ".pem");
+    struct key_pair pair = { 0 };
     bool            is_loaded = true;
 
     *id = (struct opcua_identity){ .path = s->certfile ? mem_strdup(s->certfile) : path_in(folder, "client", ".der") };
@@ -245,12 +258,11 @@ bool opcua_identity_load(struct opcua_identity *id, const struct device_settings
             is_loaded = generate_identity(folder, why);
         (void)pthread_mutex_unlock(&generating);
     }
-    is_loaded = is_loaded && (certificates = read_certificates(id->path, why)) && (key = read_key(key_path, why));
-    (void)pem_sort_chain(certificates, key);
-    is_loaded = is_loaded && take_identity(id, sk_X509_value(certificates, 0), key, why);
-    EVP_PKEY_free(key);
-    free_certificates(certificates);
-    free(key_path);
+    is_loaded = is_loaded && read_pair(id->path, s->certfile ? s->keyfile : generated_key, s->key_password, &pair, why);
+    (void)pem_sort_chain(pair.chain, pair.key);
+    is_loaded = is_loaded && take_identity(id, sk_X509_value(pair.chain, 0), pair.key, why);
+    key_pair_fini(&pair);
+    free(generated_key);
     return is_loaded;
 }
 

@@ -49,8 +49,8 @@ static bool check_device(const struct device_settings *s, const char **key, stru
     if (is_unsecured != (strcmp(s->security_mode, "none") == 0))
         return refuse_key(key, "security_mode", why,
                           "security_mode = none and security_policy = None only go together");
-    if (!s->certfile != !s->keyfile)
-        return refuse_key(key, s->certfile ? "certfile" : "keyfile", why,
+    if (s->keyfile && !s->certfile)
+        return refuse_key(key, "keyfile", why,
                           "certfile and keyfile are needed together; without both, a certificate is generated");
     if (s->password && !s->username)
         return refuse_key(key, "password", why, "a password needs a username");

@@ -153,6 +153,17 @@ def test_an_authority_a_der_file_and_an_own_certificate_are_taken(station, plc, 
             assert [session["client"] for session in sessions_of(plc, device)] == ["urn:plant:edge"]
 
 
+def test_the_own_certificate_may_be_a_pfx_file_with_a_password(station, plc, tmp_path):
+    cert, key = make_certificate(tmp_path, "edge", "urn:plant:pfx")
+    subprocess.run(["openssl", "pkcs12", "-export", "-in", cert, "-inkey", key, "-passout", "pass:Tr0ub4dor", "-out", tmp_path / "edge.pfx"],
+                   check=True, timeout=60)
+    with bare(station, plc, f'cacertfile = "{plc.cacertfile}", certfile = "{tmp_path}/edge.pfx", key_password = Tr0ub4dor') as device:
+        assert device.until("v")["quality"] == "good"
+        assert [session["client"] for session in sessions_of(plc, device)] == ["urn:plant:pfx"]
+        shown = ctl.ok(station, "conf", "show")
+        assert "key_password" in shown and "Tr0ub4dor" not in shown
+
+
 def test_the_overview_counts_device_certificates_near_expiry(plc, tmp_path):
     def device(name, days):
         own = 'certfile = "{}", keyfile = "{}"'.format(*make_certificate(tmp_path, name, f"urn:plant:{name}", days=days))
