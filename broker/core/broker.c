@@ -32,7 +32,6 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/protocol/login_guard.h"
-#include "broker/core/routing/default_expiry.h"
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/screening.h"
 #include "broker/core/routing/topic_index.h"
@@ -95,7 +94,6 @@ static bool open_state(struct broker *b)
     b->state = node_state_open(b->data_dir, b->conf);
     deletion_guard_start(b);
     queue_limit_start(b);
-    default_expiry_start(b->conf);
     loss_notes_start(b);
     if (!b->state || (conf_keeps_sessions(b->conf) && !(b->durable = durable_open(b))))
         return false;

@@ -81,6 +81,7 @@ static void publish_due(struct worker *w, const struct message *m)
                                                     .qos = m->qos,
                                                     .flags = m->flags,
                                                     .expiry_s = m->expiry_s,
+                                                    .has_default_expiry = m->has_default_expiry,
                                                     .publisher = m->publisher,
                                                     .sender = message_sender_bytes(m),
                                                     .stamp = message_stamp_of(m),

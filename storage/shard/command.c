@@ -16,6 +16,7 @@ static bool read_ok(const struct cursor *c)
 /* ---- messages ---- */
 
 static const uint32_t has_sender = (uint32_t)1 << 31;    /* beside the length of the properties */
+static const uint64_t default_expiry_bit = (uint64_t)1 << 47;
 
 void stored_message_put(struct buffer *b, const struct stored_message *m)
 {
@@ -23,7 +24,7 @@ void stored_message_put(struct buffer *b, const struct stored_message *m)
 
     assert(m->topic.len > 0 && m->topic.len <= UINT16_MAX);
     p = le_put(p, m->flags, 1);
-    p = le_put(p, m->deadline_ms, 6);
+    p = le_put(p, m->deadline_ms | (m->has_default_expiry ? default_expiry_bit : 0), 6);
     p = le_put(p, m->time_ms, 6);
     p = le_put(p, m->publisher, 8);
     p = le_put(p, m->topic.len, 2);
@@ -45,6 +46,8 @@ bool stored_message_get(struct cursor *c, struct stored_message *m)
 
     m->flags = read_u8(c);
     m->deadline_ms = read_le(c, 6);
+    m->has_default_expiry = m->deadline_ms & default_expiry_bit;
+    m->deadline_ms &= ~default_expiry_bit;
     m->time_ms = read_le(c, 6);
     m->publisher = read_le(c, 8);
     topic_len = (size_t)read_le(c, 2);

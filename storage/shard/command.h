@@ -86,6 +86,7 @@ enum stored_flags {
  */
 struct stored_message {
     uint8_t     flags;           /* enum stored_flags */
+    bool        has_default_expiry; /* mqtt/message.h; the highest bit of the deadline, from cluster level 15 on */
     uint64_t    deadline_ms;     /* UTC; 0: never expires */
     uint64_t    time_ms;         /* UTC, of its arrival */
     uint64_t    publisher;       /* stable_hash() of the publisher's client id; 0: the broker */

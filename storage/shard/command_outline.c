@@ -27,6 +27,7 @@ static void make_placeholder(struct stored_message *m, uint64_t time_ms)
 
     m->flags = (uint8_t)((m->flags & ~STORED_RETAIN) | STORED_UNRETAINED);
     m->deadline_ms = min_u64(m->deadline_ms ? m->deadline_ms : UINT64_MAX, time_ms + LIFE_MS);
+    m->has_default_expiry = false;
     m->props.len = m->payload.len = 0;
 }
 

@@ -274,7 +274,8 @@ static enum pub_result index_for(struct shard *s, const struct apply_context *at
     size_t                count, indexed = 0;
     struct stored        *one;
 
-    if (has_expired(m, at->time_ms))    /* [MQTT-3.3.2-5] */
+    /* [MQTT-3.3.2-5]. A message that the default expiry has ended goes on to its readers, which count the loss. */
+    if (has_expired(m, at->time_ms) && !m->has_default_expiry)
         return PUB_NOBODY;
     count = match_topic(&s->filters.match, m->topic, &found);
     if (count == 0 && !is_retained)

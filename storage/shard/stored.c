@@ -35,6 +35,7 @@ struct message *stored_message_new(const struct stored_message *m)
         .qos = m->flags & STORED_QOS,
         .flags = message_flags_of(m),
         .expiry_s = m->deadline_ms ? seconds_left(m->deadline_ms) : 0,
+        .has_default_expiry = m->has_default_expiry,
         .publisher = m->publisher,
         .stored_ms = m->time_ms,
         .now_ms = clock_monotonic_ms(),
@@ -93,6 +94,7 @@ struct stored_message stored_form(const struct stored *s)
     return (struct stored_message){
         .flags = s->flags,
         .deadline_ms = s->deadline_ms,
+        .has_default_expiry = s->message->has_default_expiry,
         .time_ms = s->time_ms,
         .publisher = s->message->publisher,
         .topic = message_topic(s->message),

@@ -22,6 +22,7 @@
 #include "bridge/federation/status/sent_events.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/peers/forward_throttle.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/worker.h"
@@ -32,6 +33,7 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/base/version.h"
+#include "cluster/link/links.h"
 
 enum {
     LOOK_MS = 250,          /* the longest pause between two looks at a session */
@@ -185,6 +187,8 @@ static uint64_t offered_capabilities(const struct fed_session *s)
     uint64_t offered = FED_CAN_NEGOTIATE | (fleet_channel_is_offered(s) ? FED_CAN_CONTROL : 0);
 
     offered |= FED_CAN_PARTS | FED_CAN_FILES | (s->link.timeline ? FED_CAN_TIMELINES : 0);
+    if (fed.broker->state && node_state_all_know(fed.broker->state, LINK_FEATURE_0_6))
+        offered |= FED_CAN_DEFAULT_EXPIRY;
     if (s->link.timeline && !s->policy->shares_fleet && (s->peer->role == FED_LINK || has_partner()))
         offered |= FED_CAN_FAIL_OVER;
     return s->is_old_server ? 0 : offered;

@@ -345,6 +345,7 @@ static struct lane_record record_of(const struct worker *w, const struct message
     uint64_t           age_ms = w->now_ms - min_u64(m->received_ms, w->now_ms);
     struct lane_record record = { .qos = m->qos,
                                   .retain = m->flags & MESSAGE_RETAIN,
+                                  .has_default_expiry = m->has_default_expiry,
                                   .time_ms = max_u64(message_stored_ms(m), 1),
                                   .topic = message_topic(m),
                                   .sender = message_sender_bytes(m),

@@ -24,6 +24,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/lib/mqtt/utf8.h"
@@ -184,6 +185,7 @@ static struct message_parts parts_of(const struct fed_session *s, const struct l
 
     if (left_ms != FED_NEVER) {    /* whole seconds, counted from a moment ago, so that the deadline stays exact */
         parts.flags |= MESSAGE_EXPIRES;
+        parts.has_default_expiry = r->has_default_expiry && fed_link_can(&s->link, FED_CAN_DEFAULT_EXPIRY);
         parts.expiry_s = (uint32_t)min_u64((left_ms + 999) / 1000, UINT32_MAX);
         parts.now_ms -= min_u64((1000 - left_ms % 1000) % 1000, parts.now_ms);
     }
@@ -225,6 +227,8 @@ void fed_report_dropped(struct fed_session *s, const struct lane_record *r, enum
                                  "publish_refused reason=packet_too_large via=federation topic=\"%.*s\"",
                                  VIEW_ARG(request.parts.topic));
     }
+    if (reason == GAP_EXPIRED && r->has_default_expiry && r->qos > 0)
+        message_loss_announce(view_of(s->peer->name), gap_reason_name(reason), 1);
     report_refused(s->worker, &request, reason == GAP_EXPIRED ? DROPPED_LINK_EXPIRED : DROPPED_TOO_LARGE);
 }
 

@@ -337,11 +337,27 @@ size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error)
 
 static const uint64_t check_is_time = (uint64_t)1 << 63;
 
+/* It leaves out has_default_expiry, which an older peer does not get. */
+static uint64_t hash_of_message(const struct lane_record *r)
+{
+    struct lane_record plain = *r;
+    struct buffer      encoded = { 0 };
+    uint64_t           hash;
+
+    if (LIKELY(!r->has_default_expiry))
+        return stable_hash(r->encoded);
+    plain.has_default_expiry = false;
+    lane_record_put(&encoded, &plain);
+    hash = stable_hash(buffer_view(&encoded));
+    buffer_fini(&encoded);
+    return hash;
+}
+
 uint64_t fed_mark_check(const struct lane_record *r)
 {
     if (r->gap.count)
         return r->gap.to_ms ? r->gap.to_ms | check_is_time : 0;
-    return r->parts_bytes ? r->time_ms | check_is_time : stable_hash(r->encoded) & ~check_is_time;
+    return r->parts_bytes ? r->time_ms | check_is_time : hash_of_message(r) & ~check_is_time;
 }
 
 bool fed_mark_contradicts(uint64_t check, const struct lane_record *r)

@@ -46,6 +46,7 @@ enum fed_capability {
     FED_CAN_PARTS = 1 << 3,
     FED_CAN_FILES = 1 << 4,
     FED_CAN_FAIL_OVER = 1 << 5, /* a site always offers it, a cloud if it has a standby or is one */
+    FED_CAN_DEFAULT_EXPIRY = 1 << 6, /* records keep has_default_expiry */
 };
 
 enum fed_frame_type {

@@ -48,6 +48,13 @@ void fed_sender_trim(struct fed_link *l, enum lane lane, uint64_t seq, uint64_t 
     fed_link_commit_in(l, TRIM_MS);
 }
 
+static void encode_again(struct lane_record *r, struct buffer *room)
+{
+    buffer_clear(room);
+    lane_record_put(room, r);
+    r->encoded = buffer_view(room);
+}
+
 bool fed_record_restate(struct lane_record *r, uint64_t (*to_unix_ms)(uint64_t stored_ms), struct buffer *room)
 {
     uint64_t time_ms = r->time_ms;
@@ -60,9 +67,7 @@ bool fed_record_restate(struct lane_record *r, uint64_t (*to_unix_ms)(uint64_t s
     r->time_ms = to_unix_ms(time_ms);
     if (LIKELY(r->time_ms == time_ms))
         return false;
-    buffer_clear(room);
-    lane_record_put(room, r);
-    r->encoded = buffer_view(room);
+    encode_again(r, room);
     return true;
 }
 
@@ -298,9 +303,7 @@ static void leave_out_payload(struct lane_record *r, struct buffer *room)
 {
     r->parts_bytes += (uint32_t)r->payload.len;
     r->blob = 0;
-    buffer_clear(room);
-    lane_record_put(room, r);
-    r->encoded = buffer_view(room);
+    encode_again(r, room);
 }
 
 /* Leaves out what was sent before, and completes `flight`. */
@@ -327,6 +330,10 @@ static void select_records(struct fed_link *l, enum lane lane, const struct lane
         if (UNLIKELY(r.parts_bytes || seq == out->parts.seq) && !r.gap.count) {
             leave_out_payload(&r, &room);
             flight->parts_bytes += r.parts_bytes;
+        }
+        if (UNLIKELY(r.has_default_expiry) && !r.gap.count && !fed_link_can(l, FED_CAN_DEFAULT_EXPIRY)) {
+            r.has_default_expiry = false;
+            encode_again(&r, &room);
         }
         lane_writer_add(w, &r);
     }

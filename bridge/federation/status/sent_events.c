@@ -86,8 +86,9 @@ static json_t *take_expired(struct fed_session *s)
 static void report_dropped(struct fed_session *s, const struct lane_record *r)
 {
     bool has_expired = r->gap.reason == GAP_EXPIRED;
+    bool is_loss = !has_expired || (r->has_default_expiry && r->qos > 0);
 
-    log_drop(!has_expired,
+    log_drop(is_loss,
              REFUSAL_AT(DELIVERY, has_expired ? METRIC_DELIVERY_DROPPED_EXPIRED : METRIC_DELIVERY_DROPPED_TOO_LARGE,
                         .reason = gap_reason_name(r->gap.reason), .client_id = view_of(s->peer->name),
                         .topic = r->topic),

@@ -48,6 +48,7 @@ struct stored_message stored_of(const struct worker *w, const struct message *m)
 
     return (struct stored_message){ .flags = flags_of(w, m),
                                     .deadline_ms = deadline_of(w, m, now_unix_ms),
+                                    .has_default_expiry = m->has_default_expiry,
                                     .time_ms = now_unix_ms,
                                     .publisher = m->publisher,
                                     .topic = message_topic(m),
@@ -86,6 +87,7 @@ struct message *message_of_stored(uint64_t now_unix_ms, uint64_t now_ms, const s
         .publisher = stored->publisher,
         .now_ms = now_ms,
         .stored_ms = stored->time_ms,
+        .has_default_expiry = stored->has_default_expiry,
     };
 
     if (stored->deadline_ms) {
@@ -119,6 +121,7 @@ void logged_message_put(struct buffer *b, const struct message *m, uint64_t time
                                                  (m->flags & MESSAGE_WILL ? STORED_WILL : 0) |
                                                  (m->flags & MESSAGE_IN_PARTS ? STORED_BLOB : 0)),
                               .deadline_ms = deadline_left(m),
+                              .has_default_expiry = m->has_default_expiry,
                               .time_ms = time_ms,
                               .publisher = m->publisher,
                               .topic = message_topic(m),

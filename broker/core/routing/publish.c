@@ -75,6 +75,7 @@ static void default_expiry(struct worker *w, struct publish_request *r)
     if (ms == CONF_INFINITY)
         return;
     r->parts.flags |= MESSAGE_EXPIRES;
+    r->parts.has_default_expiry = w->broker->state && node_state_all_know(w->broker->state, LINK_FEATURE_0_6);
     r->parts.expiry_s = (uint32_t)min_u64((ms + 999) / 1000, UINT32_MAX);
 }
 

@@ -15,7 +15,6 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/connection_extra.h"
 #include "broker/core/protocol/traffic.h"
-#include "broker/core/routing/default_expiry.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
@@ -321,7 +320,7 @@ static void report_expired(struct session *s, const struct delivery *d)
     struct message *m = d->message;
     bool            was_stored = (m->has_store_time || m->flags & MESSAGE_STORED) && !(m->flags & MESSAGE_FROM_STORE);
 
-    if (d->qos > 0 && was_stored && default_expiry_may_have_ended(m))
+    if (d->qos > 0 && was_stored && m->has_default_expiry)
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .reason = "expired", .client_id = session_client_id(s)));
     session_report_drop(s, m, METRIC_DELIVERY_DROPPED_EXPIRED);
 }

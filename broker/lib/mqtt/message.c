@@ -53,6 +53,7 @@ struct message *message_new(const struct message_parts *parts)
     m->sender_is_local = false;
     m->is_for_absent = m->absent_are_counted = m->is_forwarded = false;
     m->expiry_s = parts->expiry_s;
+    m->has_default_expiry = parts->has_default_expiry;
     m->received_ms = parts->now_ms;
     m->topic_hash = hash_view(parts->topic);
     m->publisher = parts->publisher;

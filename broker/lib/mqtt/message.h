@@ -50,6 +50,7 @@ struct message {
     bool        is_for_absent : 1;   /* MESSAGE_STORED only because a session that gets it at QoS 0 is offline or catching up */
     bool        absent_are_counted : 1; /* it is not stored for such sessions, and its publisher has counted their drops */
     bool        is_forwarded : 1;    /* another node has sent it */
+    bool        has_default_expiry : 1; /* from mqtt.message_expiry_interval, so expiring is a loss. Set from level 15 on */
     uint64_t    received_ms;    /* monotonic; expiry counts from here */
     uint64_t    topic_hash;     /* hash_view(topic), computed once */
     uint64_t    publisher;      /* who published it: session_publisher(); 0: the broker */
@@ -71,6 +72,7 @@ struct message_parts {
     struct view sender;   /* "clientid\0username", or empty; a delayed message adds more (session/leftover.h) */
     uint8_t     qos;
     uint8_t     flags;
+    bool        has_default_expiry;
     uint32_t    expiry_s;
     uint64_t    publisher;
     uint64_t    now_ms;

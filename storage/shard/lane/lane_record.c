@@ -13,6 +13,8 @@ enum record_flags {
     RECORD_GAP = 1 << 7,
 };
 
+static const uint64_t default_expiry_bit = (uint64_t)1 << 47;
+
 const char *lane_name(enum lane lane)
 {
     static const char *const names[LANES] = { "high", "normal", "low" };
@@ -66,7 +68,7 @@ void lane_record_put(struct buffer *b, const struct lane_record *r)
            1);
     put_le(b, r->time_ms, 6);
     if (r->deadline_ms)
-        put_le(b, r->deadline_ms, 6);
+        put_le(b, r->deadline_ms | (r->has_default_expiry ? default_expiry_bit : 0), 6);
     if (is_routed) {
         put_le(b, r->id, 8);
         put_field(b, r->visited);
@@ -99,6 +101,8 @@ static bool read_message(struct cursor *c, unsigned flags, struct lane_record *r
     r->is_sync = flags & RECORD_SYNC;
     r->time_ms = read_le(c, 6);
     r->deadline_ms = flags & RECORD_EXPIRES ? read_le(c, 6) : 0;
+    r->has_default_expiry = r->deadline_ms & default_expiry_bit;
+    r->deadline_ms &= ~default_expiry_bit;
     if (flags & RECORD_ROUTED) {
         r->id = read_le(c, 8);
         r->visited = read_field(c, (size_t)LANE_HOPS_MAX * 8);

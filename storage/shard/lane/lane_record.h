@@ -51,6 +51,7 @@ struct lane_record {
     uint8_t         qos;
     bool            retain;
     bool            is_sync;        /* repeats retained state; not a new publication */
+    bool            has_default_expiry; /* mqtt/message.h; the highest bit of the deadline, from feature level 15 on */
     uint64_t        time_ms;        /* first receipt; UTC on the link and if `visited` is set, else the store time */
     uint64_t        deadline_ms;    /* Message Expiry in the sender's store time; 0: none */
     uint64_t        id;             /* set where a message is sent to several brokers; else 0 */

@@ -8,9 +8,10 @@ from support.mqtt.durable_steps import all_messages, come, crash, numbered, payl
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, run
-from support.nodes.federation_peers import retained, send_all
+from support.nodes.federation_peers import Site, accepting, retained, send_all
 from support.nodes.login import metrics
 from support.nodes.ports import free_port
+from support.servers.authority import Authority
 from support.waiting import eventually
 
 SECURE = "profile = secure\n"
@@ -382,11 +383,59 @@ def test_the_default_message_expiry_is_a_loss_and_a_publishers_is_none(topic_fil
 
     with Broker(SECURE + "mqtt.message_expiry_interval = 1h") as b:
         leave_subscribed(b, "historian", topic_filter)
-        assert lost_after(HOUR - 600, message_expiry_interval=60) == {}
+        assert lost_after(2 * HOUR, message_expiry_interval=60) == {}
         assert lost_after(HOUR + 5) == {("historian", "expired"): 1}
         reload_with(b, "mqtt.message_expiry_interval = infinity")
         b.advance_clock(5)
         assert lost_after(2 * HOUR, message_expiry_interval=60) == {("historian", "expired"): 1}
+
+
+@pytest.mark.parametrize("size", [10, 900_000])
+def test_a_default_expiry_stays_a_loss_after_its_removal_and_a_restart(size):
+    with Broker(SECURE + "mqtt.message_expiry_interval = 1h") as b:
+        leave_subscribed(b, "historian", "t")
+        send(b, "t", [b"x" * size])
+        send(b, "t", [b"brief"], properties=[("message_expiry_interval", HOUR)])
+        reload_with(b, "mqtt.message_expiry_interval = infinity")
+        crash(b)
+        b.advance_clock(2 * HOUR)
+        send(b, "t", [b"marker"])
+        with come(b, "historian", properties=FOR_EVER, present=True) as c:
+            assert payloads(all_messages(c, 1)) == [b"marker"]
+        assert eventually(lambda: losses(b)) == {("historian", "expired"): 1}
+
+
+@pytest.mark.parametrize("cloud_level", [14, 15])
+def test_a_gateways_default_expiry_is_a_loss_on_its_link_and_behind_it(tmp_path, cloud_level):
+    authority, topic = Authority(tmp_path, "sites"), "plant/mill/t"
+    with Broker(SECURE + accepting(authority) + f"cluster.link.feature_level = {cloud_level}") as cloud, Site(
+            authority, "mill", cloud, 'up = [{ topic = "plant/mill/#" }]', SECURE + "mqtt.message_expiry_interval = 1h") as site:
+        leave_subscribed(cloud, "historian", topic)
+        send(site.broker, topic, [b"lost on the link"])
+        send(site.broker, topic, [b"brief"], properties=[("message_expiry_interval", HOUR)])
+        site.broker.advance_clock(2 * HOUR)
+        with come(cloud, "watcher", clean=True, properties=()) as watcher:
+            watcher.subscribe(topic, 1)
+            for payload in b"first", b"second":    # the second connection compares the cloud's mark with the stored record
+                send(site.broker, topic, [payload])
+                site.connect()
+                m = watcher.message()
+                assert m.payload == payload and m.get("message_expiry_interval") <= HOUR
+                site.cut()
+        assert eventually(lambda: losses(site.broker)) == {("cloud", "expired"): 1}
+        cloud.advance_clock(2 * HOUR)
+        send(cloud, topic, [b"marker"])
+        with come(cloud, "historian", properties=FOR_EVER, present=True) as c:
+            assert payloads(all_messages(c, 1)) == [b"marker"]
+        let_limits_act(cloud, 3)
+        assert losses(cloud) == ({("historian", "expired"): 2} if cloud_level == 15 else {})
+
+
+def test_a_default_expiry_of_zero_is_an_announced_loss():
+    with Broker(SECURE + "mqtt.message_expiry_interval = 0s") as b, come(b, "historian") as c:
+        c.subscribe("t", 1)
+        send(b, "t", [b"x"])
+        assert eventually(lambda: losses(b)) == {("historian", "expired"): 1}
 
 
 def test_a_removed_default_message_expiry_no_longer_applies_to_a_connected_publisher():

@@ -4,7 +4,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "broker/core/routing/default_expiry.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/disk_failure.h"
@@ -55,14 +54,14 @@ bool harmless_to_drop(const struct message *m)
 {
     uint32_t left_s;
 
-    return m->qos == 0 || (!message_remaining(m, clock_monotonic_ms(), &left_s) && !default_expiry_may_have_ended(m));
+    return m->qos == 0 || (!message_remaining(m, clock_monotonic_ms(), &left_s) && !m->has_default_expiry);
 }
 
 static bool pass_harmless(void *to, uint64_t n, struct message *m, uint64_t deadline_ms)
 {
     bool has_expired = deadline_ms != 0 && deadline_ms <= store_clock_ms();
 
-    return n <= *(const uint64_t *)to && (m->qos == 0 || (has_expired && !default_expiry_may_have_ended(m)));
+    return n <= *(const uint64_t *)to && (m->qos == 0 || (has_expired && !m->has_default_expiry));
 }
 
 bool harmless_range(struct shard *s, uint64_t fid, uint64_t from, uint64_t to)

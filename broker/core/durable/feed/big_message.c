@@ -110,6 +110,7 @@ static struct big_message *begin(struct big_messages *all, uint16_t shard, const
                                                       .qos = stub->qos,
                                                       .flags = (uint8_t)(stub->flags & ~MESSAGE_IN_PARTS),
                                                       .expiry_s = stub->expiry_s,
+                                                      .has_default_expiry = stub->has_default_expiry,
                                                       .publisher = stub->publisher,
                                                       .stored_ms = message_stored_ms(stub),
                                                       .now_ms = stub->received_ms });

@@ -6,7 +6,6 @@
 #include "broker/core/durable/group/group_roll.h"
 #include "broker/core/durable/group/group_word.h"
 #include "broker/core/durable/group/log_group_parts.h"
-#include "broker/core/routing/default_expiry.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -43,7 +42,7 @@ void group_far_give(struct worker *w, struct shared_group *g, const struct far_g
         group_tell(w, gift->site, &word, m);
     } else {
         delivery_report_drop(w, m, METRIC_DELIVERY_DROPPED_EXPIRED, 1);
-        if (m->qos > 0 && default_expiry_may_have_ended(m))
+        if (m->qos > 0 && m->has_default_expiry)
             message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .reason = "expired", .topic = message_topic(m)));
         (void)log_group_done(w, g, m);
     }

@@ -401,6 +401,7 @@ void collection_append_only(struct worker *w, struct view text, const struct mes
                                  .qos = m->qos,
                                  .flags = (uint8_t)((m->flags & (MESSAGE_RETAIN | MESSAGE_EXPIRES)) | MESSAGE_STORED),
                                  .expiry_s = m->expiry_s,
+                                 .has_default_expiry = m->has_default_expiry,
                                  .now_ms = m->received_ms });
     struct buffer   name = { 0 };
 

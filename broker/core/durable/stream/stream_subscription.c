@@ -152,6 +152,7 @@ static struct message *with_properties(const struct message *m, struct view key,
                                    .qos = m->qos,
                                    .flags = m->flags,
                                    .expiry_s = m->expiry_s,
+                                   .has_default_expiry = m->has_default_expiry,
                                    .publisher = m->publisher,
                                    .now_ms = m->received_ms };
     struct view          rest = message_props(m);
