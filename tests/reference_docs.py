@@ -373,7 +373,7 @@ def metrics_page(root, sources):
 ALARMS_HEAD = """# Alarms
 
 This page is generated from the source by `./dev docs`; do not edit it. `mainspring ctl alarms list`, `GET /alarms` and the dashboard show the active
-alarms. [Monitoring](../operate/monitoring.md) says how they reach Prometheus and PagerDuty.
+alarms. They can reach [Prometheus](../operate/monitoring.md) and [PagerDuty](../azure/event-hubs.md#pagerduty).
 
 | alarm | severity | what to do |
 |---|---|---|
