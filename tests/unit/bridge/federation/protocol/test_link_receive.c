@@ -104,10 +104,29 @@ static void test_a_commit_has_only_the_newest_receipts(void **state)
     fed_codec_fini(&codec);
 }
 
+static void test_a_mark_is_the_same_for_a_peer_that_gets_no_default_expiry(UNUSED void **state)
+{
+    struct lane_record r = { .qos = 1, .time_ms = 1000, .deadline_ms = 2000, .topic = VIEW("t") }, plain, flagged;
+    struct buffer      both = { 0 };
+    struct cursor      c;
+
+    lane_record_put(&both, &r);
+    r.has_default_expiry = true;
+    lane_record_put(&both, &r);
+    c = cursor_of(buffer_view(&both));
+    assert_true(lane_record_next(&c, &plain));
+    assert_true(lane_record_next(&c, &flagged));
+    assert_true(flagged.has_default_expiry && !plain.has_default_expiry);
+    assert_int_equal(flagged.deadline_ms, 2000);
+    assert_false(fed_mark_contradicts(fed_mark_check(&plain), &flagged));
+    buffer_fini(&both);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_commit_has_only_the_newest_receipts),
+        cmocka_unit_test(test_a_mark_is_the_same_for_a_peer_that_gets_no_default_expiry),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
