@@ -23,6 +23,7 @@ struct client_shard {
     const struct client_events *events;    /* never NULL */
     void         *owner;
     struct state_key swept[SWEEPS];    /* by sid: U rows of a session being removed are gone up to here; only saves time */
+    uint64_t      first_due_ms;   /* no Z row is due earlier; a search from here passes no old tombstones */
     uint64_t      previous_ms;    /* time of the entry before this one */
 };
 

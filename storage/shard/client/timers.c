@@ -37,6 +37,7 @@ static void put(struct client_shard *cs, struct view client_id, const struct ses
     buffer_append_view(&b, client_id);
     row_put(cs, &key, &b);
     buffer_fini(&b);
+    cs->first_due_ms = min_u64(cs->first_due_ms, due_ms);
     if (cs->events->waits)
         cs->events->waits(cs->owner, cs->shard, due_ms);
 }
@@ -77,18 +78,22 @@ uint64_t client_take_due(struct client_shard *cs, uint64_t now_ms, unsigned max,
                          void *arg)
 {
     struct state_key  prefix = key_table(TABLE_Z, cs->shard);
+    struct state_key  from = key_z(cs->shard, cs->first_due_ms, 0, 0);
     struct rows_iter *it = rows_iter_open(cs->rows, state_key_view(&prefix));
     uint64_t          next_ms = UINT64_MAX;
     struct buffer     room;
     struct view       key, value;
 
     buffer_init(&room);
+    rows_iter_seek(it, state_key_view(&from));
+    cs->first_due_ms = UINT64_MAX;
     while (rows_iter_next(it, &key, &value)) {
         struct cursor      c = row_open(value);
         struct session_row row;
         struct view        client_id;
 
         next_ms = key_due_ms(key);
+        cs->first_due_ms = min_u64(cs->first_due_ms, next_ms);
         if (next_ms > now_ms || max-- == 0)
             break;
         (void)read_le(&c, 4);
