@@ -97,6 +97,7 @@ enum status db_get(struct db *db, unsigned family, struct view key, struct buffe
     size_t                   len = 0;
     enum status              st;
 
+    rocksdb_set_perf_level(PERF_DISABLED);
     do {
         err = NULL;
         slice = rocksdb_get_pinned_cf(db->rocks, db->read_options, db_family(db, family), key.p, key.len, &err);
@@ -146,6 +147,7 @@ struct db_iterator db_iterator_open(struct db *db, unsigned family, struct view 
     rocksdb_readoptions_t *options = rocksdb_readoptions_create();
     struct db_iterator     it = { ._db = db, ._read_options = options };
 
+    rocksdb_set_perf_level(PERF_DISABLED);
     rocksdb_readoptions_set_fill_cache(options, 0);    /* whole tables at a start, and backlogs: read once */
 
     it._bounds = mem_alloc(lower.len + upper.len + 1);

@@ -486,17 +486,40 @@ static bool take_some(void *arg, struct subscription_row *row)
     return --some->left > 0;
 }
 
+/* Reads the V rows of a session in order: the first few by lookups, and the rest with an iterator, which costs more to open. */
+struct cursor_rows {
+    unsigned          lookups;
+    struct buffer     room;
+    struct rows_iter *it;
+};
+
+static bool next_cursor_row(struct client_shard *cs, struct cursor_rows *c, struct view key, struct view *value)
+{
+    enum { LOOKUPS_MAX = 4 };
+    struct view found;
+
+    if (c->it && rows_iter_next(c->it, &found, value) && view_eq(found, key))
+        return true;
+    if (++c->lookups == LOOKUPS_MAX) {
+        struct state_key prefix = key_session(TABLE_V, cs->shard, key_id_of(key));
+
+        c->it = rows_iter_open(cs->rows, state_key_view(&prefix));
+        rows_iter_seek(c->it, key);
+        return rows_iter_next(c->it, &found, value) && view_eq(found, key);
+    }
+    return rows_get(cs->rows, key, &c->room, value);
+}
+
 static bool subscriptions_from(struct client_shard *cs, uint64_t sid, struct subscription_mark *at, bool wants,
                                client_subscription_fn *fn, void *arg)
 {
     struct state_key  prefix = key_session(TABLE_U, cs->shard, sid);
     struct state_key  from = key_subscription(TABLE_U, cs->shard, sid, at->hash, (uint8_t)at->collision);
     struct rows_iter *it = rows_iter_open(cs->rows, state_key_view(&prefix));
-    struct buffer     room;
+    struct cursor_rows v_rows = { 0 };
     struct view       key, value, cursors;
     bool              more;
 
-    buffer_init(&room);
     rows_iter_seek(it, state_key_view(&from));
     while ((more = rows_iter_next(it, &key, &value)) && wants) {
         struct subscription_value u = subscription_value_read(value);
@@ -513,14 +536,15 @@ static bool subscriptions_from(struct client_shard *cs, uint64_t sid, struct sub
                                           .places = u.places };
         struct state_key          v_key = key_subscription(TABLE_V, cs->shard, sid, row.hash, row.collision);
 
-        if (!rows_get(cs->rows, state_key_view(&v_key), &room, &cursors))
+        if (!next_cursor_row(cs, &v_rows, state_key_view(&v_key), &cursors))
             state_db_fatal("find the cursors of a subscription", ST_CORRUPT);
         row.cursors = row_open(cursors);
         wants = fn(arg, &row);
     }
     if (more)
         *at = (struct subscription_mark){ key_subscription_hash(key), key_subscription_collision(key) };
-    buffer_fini(&room);
+    buffer_fini(&v_rows.room);
+    rows_iter_close(v_rows.it);
     rows_iter_close(it);
     return more;
 }
