@@ -46,6 +46,7 @@ struct filter {
         struct want  one;
         struct want *many;
     };
+    uint32_t     run_generation;  /* of the oldest I run, so that reading it needs no lookup */
     uint32_t     oldest_s;        /* nothing above the floor came before, UTC; this replica's own guess */
     uint16_t     want_count;      /* up to one it is `one` */
     uint16_t     text_len;
@@ -59,7 +60,7 @@ struct filter {
     bool is_collection : 1; /* the index of a stream or queue: collection/collections.h */
     char         text[];
 };
-_Static_assert(offsetof(struct filter, text) <= 84, "with a filter of 12 bytes one size class of 96, with 28 of 112");
+_Static_assert(offsetof(struct filter, text) <= 88, "with a filter of 8 bytes one size class of 96, with 24 of 112");
 
 struct filters {
     struct filter_table by_fid;

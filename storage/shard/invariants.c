@@ -44,7 +44,7 @@ static bool cover_runs(struct shard *s, const struct filter *f, struct coverage 
     bool               good = true;
 
     while (good && runs_cursor_next(&cursor, &run, &generation))
-        good = add_run(c, &run);
+        good = add_run(c, &run) && (c->rows > 1 || generation == f->run_generation);
     runs_cursor_close(&cursor);
     return good;
 }

@@ -10,8 +10,7 @@
 #include "storage/state/state_store.h"
 
 enum {
-    WORTH_BYTES = MIB,           /* a mostly dead generation below it is not in anybody's way ... */
-    GENERATIONS_MAX = 64,        /* ... unless there are so many of them */
+    GENERATIONS_MAX = 64,        /* up to so many, small generations are left alone */
     MOVED_BYTES_MAX = 16 * MIB,  /* by one checkpoint, but for the first generation it takes */
     MOVED_RUNS_MAX = 50000,
     TRIES = 3,                   /* of a read that fails, before its messages are given up */
@@ -21,9 +20,13 @@ enum {
 
 bool merge_wants(const struct runs *r, const struct generation *g)
 {
+    bool is_mostly_dead = g->live_bytes < g->total_bytes / 2;
+
     if (g->runs == 0)
         return false;    /* it goes by itself */
-    return g->total_bytes >= WORTH_BYTES ? g->live_bytes < g->total_bytes / 2 : r->count > GENERATIONS_MAX;
+    if (g->total_bytes >= SMALL_GENERATION_BYTES)
+        return is_mostly_dead;
+    return (is_mostly_dead ? r->count : r->small_count) > GENERATIONS_MAX;
 }
 
 bool merge_is_due(const struct shard *s)
@@ -64,35 +67,99 @@ static void add_moved(struct merge *m, struct moved_run run)
     m->runs[m->count++] = run;
 }
 
-static bool note_run(struct shard *s, struct view key, struct view value)
+static bool is_chosen(const struct shard *s, uint32_t generation)
 {
-    const struct filter *f = filters_find(&s->filters, key_id_of(key));
-    struct run           run;
-    uint32_t             generation;
+    const struct generation *g = runs_find_generation(&s->index.runs, generation);
+
+    return g && g->merges;
+}
+
+static void move_if_chosen(struct shard *s, uint64_t fid, struct run *run, uint32_t generation)
+{
+    struct filter *f = is_chosen(s, generation) ? filters_find(&s->filters, fid) : NULL;
+
+    if (!f)
+        return;
+    runs_move(s, f, run, generation, s->merge.into);
+    add_moved(&s->merge, (struct moved_run){ fid, run->n_first, run->n_last, generation, run->shares });
+}
+
+static bool move_row_if_chosen(struct shard *s, struct view key, struct view value)
+{
+    struct run run;
+    uint32_t   generation;
 
     if (!runs_parse(key, value, &run, &generation))
         state_db_fatal("read a run", ST_CORRUPT);
-    if (f && runs_find_generation(&s->index.runs, generation)->merges)
-        add_moved(&s->merge, (struct moved_run){ f->fid, run.n_first, run.n_last, generation, run.shares });
+    move_if_chosen(s, key_id_of(key), &run, generation);
     return true;
+}
+
+static void move_range(struct shard *s, const struct run_range *range)
+{
+    const struct filter *f = filters_find(&s->filters, range->fid);
+    struct runs_cursor   c;
+    struct run           run = { 0 };
+    uint32_t             generation;
+
+    if (!f || range->n_last <= f->floor)
+        return;
+    c = runs_cursor_from(s, f, range->n_first);
+    while (run.n_last < range->n_last && runs_cursor_next(&c, &run, &generation))
+        move_if_chosen(s, f->fid, &run, generation);
+    runs_cursor_close(&c);
+}
+
+static int compare_ranges(const void *a, const void *b)
+{
+    const struct run_range *x = a, *y = b;
+
+    if (x->fid != y->fid)
+        return x->fid > y->fid ? 1 : -1;
+    return (x->n_first > y->n_first) - (x->n_first < y->n_first);
+}
+
+static void move_recent_runs(struct shard *s)
+{
+    const struct recent_runs *recent = &s->index.runs.recent;
+    struct run_range         *chosen = mem_alloc(recent->capacity * sizeof(*chosen));
+    size_t                    count = 0;
+
+    for (size_t i = 0; i < recent->capacity; i++)
+        if (is_chosen(s, recent->ranges[i].generation))
+            chosen[count++] = recent->ranges[i];
+    qsort(chosen, count, sizeof(*chosen), compare_ranges);
+    for (size_t i = 0; i < count; i++)
+        move_range(s, &chosen[i]);
+    free(chosen);
+}
+
+/* By ascending filter and ordinal. */
+static void move_chosen_runs(struct shard *s)
+{
+    const struct runs *r = &s->index.runs;
+    size_t             oldest = 0;
+
+    while (oldest < r->count && !r->generations[oldest].merges)
+        oldest++;
+    if (oldest == r->count)
+        return;
+    if (recent_runs_cover(&r->recent, r->generations[oldest].number))
+        move_recent_runs(s);
+    else
+        (void)!shard_each(s, TABLE_I, move_row_if_chosen);
+    assert(r->generations[oldest].runs == 0);
 }
 
 void merge_plan(struct shard *s, uint32_t into)
 {
     struct merge *m = &s->merge;
-
-    uint64_t      moved = 0;
+    uint64_t      moved = choose(&s->index.runs);
 
     assert(m->into == 0);
-    if (merge_is_due(s)) {
-        moved = choose(&s->index.runs);
-        if (!shard_each(s, TABLE_I, note_run))
-            return;
-    }
     runs_begin_generation(&s->index.runs, into, s->index.stored_bytes + moved);
     m->into = into;
-    for (size_t i = 0; i < m->count; i++)
-        runs_move(s, filters_find(&s->filters, m->runs[i].fid), &m->runs[i].n_first, into);
+    move_chosen_runs(s);
     if (m->count)
         log_debug(NULL, "generations_merged shard=%u into=%u runs=%zu bytes=%llu", s->t, into, m->count,
                   (unsigned long long)moved);
@@ -154,6 +221,15 @@ static void read_failed(struct shard *s, struct moved_run *run)
     m->at++;
 }
 
+/* Whether the reader has reached the next run, which then needs no seek. */
+static bool is_in_next_run(const struct merge *m, uint64_t n)
+{
+    const struct moved_run *run = &m->runs[m->at], *next = run + 1;
+
+    return m->at + 1 < m->count && next->fid == run->fid && next->from == run->from && n >= next->n_first &&
+           n <= next->n_last && (next->shares || !m->only_shares);
+}
+
 bool merge_next_body(struct shard *s, uint64_t max_fid, struct body_place *place, struct view *body)
 {
     struct merge *m = &s->merge;
@@ -170,6 +246,8 @@ bool merge_next_body(struct shard *s, uint64_t max_fid, struct body_place *place
         if (!m->reader)
             m->reader = body_reader_open(state_store_db(s->store), s->t, run->fid, run->from, m->next_n);
         st = body_reader_next(m->reader, &place->n, body);
+        if (st == ST_OK && is_in_next_run(m, place->n))
+            run = &m->runs[++m->at];
         if (st == ST_OK && place->n <= run->n_last) {
             place->fid = run->fid;
             m->next_n = place->n + 1;

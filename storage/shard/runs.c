@@ -10,6 +10,7 @@
 #include "storage/state/state_store.h"
 
 enum { RUN_SHARES = 1 << 0 };    /* I.flags */
+enum { STEPS_BEFORE_SEEK = 32, SEEK_FACTOR = 16 };
 
 /* ---- generations ---- */
 
@@ -28,19 +29,25 @@ struct generation *runs_find_generation(const struct runs *r, uint32_t number)
     return r->count ? bsearch(&key, r->generations, r->count, sizeof(key), by_number) : NULL;
 }
 
-static struct generation *add_generation(struct runs *r, uint32_t number)
+static struct generation *add_generation(struct runs *r, uint32_t number, uint64_t total_bytes)
 {
     if (r->count == r->room) {
         r->room = r->room ? r->room * 2 : 16;
         r->generations = mem_realloc(r->generations, r->room * sizeof(*r->generations));
     }
-    r->generations[r->count] = (struct generation){ .number = number };
+    r->generations[r->count] = (struct generation){ .number = number, .total_bytes = total_bytes };
+    r->small_count += total_bytes < SMALL_GENERATION_BYTES;
     return &r->generations[r->count++];
 }
 
 void runs_begin_generation(struct runs *r, uint32_t number, uint64_t total_bytes)
 {
-    add_generation(r, number)->total_bytes = total_bytes;
+    uint64_t rows = 0;
+
+    for (size_t i = 0; i < r->count; i++)
+        rows += r->generations[i].runs;
+    recent_runs_resize(&r->recent, number, rows);
+    (void)add_generation(r, number, total_bytes);
 }
 
 uint32_t *runs_take_dead(struct runs *r, size_t *count)
@@ -50,10 +57,12 @@ uint32_t *runs_take_dead(struct runs *r, size_t *count)
 
     *count = 0;
     for (size_t i = 0; i < r->count; i++) {
-        if (r->generations[i].runs == 0)
-            dead[(*count)++] = r->generations[i].number;
-        else
+        if (r->generations[i].runs > 0) {
             r->generations[kept++] = r->generations[i];
+            continue;
+        }
+        dead[(*count)++] = r->generations[i].number;
+        r->small_count -= r->generations[i].total_bytes < SMALL_GENERATION_BYTES;
     }
     r->count = kept;
     return dead;
@@ -62,6 +71,7 @@ uint32_t *runs_take_dead(struct runs *r, size_t *count)
 void runs_fini(struct runs *r)
 {
     free(r->generations);
+    recent_runs_fini(&r->recent);
     *r = (struct runs){ 0 };
 }
 
@@ -112,6 +122,14 @@ static void delete_run(struct shard *s, const struct filter *f, uint32_t generat
     g->live_bytes -= min_u64(run->bytes, g->live_bytes);
 }
 
+static void note_if_oldest(struct filter *f, uint32_t generation, const struct run *run)
+{
+    if (f->run_last && f->run_last != run->n_last)
+        return;
+    f->run_last = run->n_last;
+    f->run_generation = generation;
+}
+
 void runs_add(struct shard *s, struct filter *f, uint32_t generation, const struct run *run)
 {
     struct generation *g = runs_find_generation(&s->index.runs, generation);
@@ -120,30 +138,18 @@ void runs_add(struct shard *s, struct filter *f, uint32_t generation, const stru
     row.total_bytes = g->total_bytes;
     put_run(s, f, generation, &row);
     count_run(g, run);
-    if (!f->run_last)
-        f->run_last = run->n_last;
+    note_if_oldest(f, generation, run);
+    recent_runs_add(&s->index.runs.recent, (struct run_range){ f->fid, run->n_first, run->n_last, generation });
 }
 
-void runs_move(struct shard *s, struct filter *f, uint64_t *n_first, uint32_t generation)
+void runs_move(struct shard *s, struct filter *f, struct run *run, uint32_t from, uint32_t into)
 {
-    struct state_key   key = key_i(s->t, f->fid, *n_first);
-    struct generation *g = runs_find_generation(&s->index.runs, generation);
-    struct run         run;
-    uint32_t           before;
-    struct view        value;
-
-    if (!rows_get(s->rows, state_key_view(&key), &s->room, &value) ||
-        !runs_parse(state_key_view(&key), value, &run, &before))
-        state_db_fatal("move a run", ST_CORRUPT);
-    delete_run(s, f, before, &run);
-    if (f->floor >= run.n_first) {    /* what the floor has passed stays behind */
-        run.bytes = run.bytes * (run.n_last - f->floor) / (run.n_last + 1 - run.n_first);
-        run.n_first = f->floor + 1;
+    delete_run(s, f, from, run);
+    if (f->floor >= run->n_first) { /* what the floor has passed stays behind */
+        run->bytes = run->bytes * (run->n_last - f->floor) / (run->n_last + 1 - run->n_first);
+        run->n_first = f->floor + 1;
     }
-    run.total_bytes = g->total_bytes;
-    put_run(s, f, generation, &run);
-    count_run(g, &run);
-    *n_first = run.n_first;
+    runs_add(s, f, into, run);
 }
 
 struct runs_cursor runs_cursor_open(struct shard *s, const struct filter *f)
@@ -179,7 +185,7 @@ void runs_reclaim(struct shard *s, struct filter *f)
     f->run_last = 0;
     while (runs_cursor_next(&c, &run, &generation)) {
         if (run.n_last > f->floor) {
-            f->run_last = run.n_last;
+            note_if_oldest(f, generation, &run);
             break;
         }
         delete_run(s, f, generation, &run);
@@ -197,15 +203,13 @@ static bool load_run(struct shard *s, struct view key, struct view value)
 
     if (!f || !runs_parse(key, value, &run, &number) || run.n_last > f->head)
         return shard_damaged(s, "I", key_id_of(key));
-    if (!f->run_last)
-        f->run_last = run.n_last;
+    note_if_oldest(f, number, &run);
     g = runs_find_generation(r, number);
     if (g) {
         count_run(g, &run);
         return true;
     }
-    g = add_generation(r, number);
-    g->total_bytes = run.total_bytes;
+    g = add_generation(r, number, run.total_bytes);
     count_run(g, &run);
     qsort(r->generations, r->count, sizeof(*g), by_number);    /* rows come by filter; generations are few */
     return true;
@@ -241,7 +245,7 @@ static void note_generation(void *arg, uint32_t number, uint16_t t)
 
     if (t == s->t && number <= state_store_newest_generation(s->store) &&
         !runs_find_generation(&s->index.runs, number)) {
-        (void)add_generation(&s->index.runs, number);
+        (void)add_generation(&s->index.runs, number, 0);
         qsort(s->index.runs.generations, s->index.runs.count, sizeof(struct generation), by_number);
     }
 }
@@ -254,29 +258,53 @@ bool runs_load(struct shard *s)
 
 /* ---- reading ---- */
 
-static struct runs_cursor cursor_from(struct shard *s, const struct filter *f, uint64_t n_first)
+static void cursor_seek(struct shard *s, const struct filter *f, struct runs_cursor *c, uint64_t n_first)
+{
+    struct state_key key = key_i(s->t, f->fid, n_first);
+
+    rows_iter_seek(c->rows, state_key_view(&key));
+}
+
+struct runs_cursor runs_cursor_from(struct shard *s, const struct filter *f, uint64_t n_first)
 {
     struct runs_cursor c = runs_cursor_open(s, f);
-    struct state_key   key = key_i(s->t, f->fid, n_first);
 
-    rows_iter_seek(c.rows, state_key_view(&key));
+    cursor_seek(s, f, &c, n_first);
     return c;
 }
 
-/* At the run that has n, or shortly before it. A stream has runs of many days, and rows can only be walked forwards. */
-static struct runs_cursor cursor_near(struct shard *s, const struct filter *f, uint64_t n)
+/* At or before the run that has n, and if possible behind the tombstones of deleted runs. */
+static struct runs_cursor cursor_before(struct shard *s, const struct filter *f, uint64_t n)
 {
-    for (uint64_t back = 16; f->is_collection && n > f->run_last && back < n - f->run_last; back *= 16) {
-        struct runs_cursor c = cursor_from(s, f, n - back);
-        struct run         run;
-        uint32_t           generation;
-        bool               is_before = runs_cursor_next(&c, &run, &generation) && run.n_first <= n;
+    return runs_cursor_from(s, f, n > f->run_last ? f->run_last + 1 : 0);
+}
 
-        runs_cursor_close(&c);
-        if (is_before)
-            return cursor_from(s, f, run.n_first);
+/* Replaces *run with a later one that begins shortly before n, if it finds one. Rows can only be walked forwards. */
+static void skip_towards(struct shard *s, const struct filter *f, struct runs_cursor *c, uint64_t n, struct run *run,
+                         uint32_t *generation)
+{
+    const struct run passed = *run;
+
+    for (uint64_t back = 2 * (passed.n_last + 1 - passed.n_first); back < n - passed.n_last; back *= SEEK_FACTOR) {
+        cursor_seek(s, f, c, n - back);
+        if (runs_cursor_next(c, run, generation) && run->n_first <= n)
+            return;
     }
-    return runs_cursor_open(s, f);
+    *run = passed;
+    cursor_seek(s, f, c, passed.n_last + 1);
+}
+
+/* The next run that ends at n or later. A stream, or a filter with an offline reader, has the runs of many days before it. */
+static bool next_run_from(struct shard *s, const struct filter *f, struct runs_cursor *c, uint64_t n, struct run *run,
+                          uint32_t *generation)
+{
+    for (unsigned steps = 1; runs_cursor_next(c, run, generation); steps++) {
+        if (run->n_last < n && steps % STEPS_BEFORE_SEEK == 0)
+            skip_towards(s, f, c, n, run, generation);
+        if (run->n_last >= n)
+            return true;
+    }
+    return false;
 }
 
 bool runs_find_time(struct shard *s, const struct filter *f, uint64_t from, uint64_t to, uint64_t time_ms,
@@ -287,14 +315,11 @@ bool runs_find_time(struct shard *s, const struct filter *f, uint64_t from, uint
 
     while (low <= high) {
         uint64_t           middle = low + (high - low) / 2;
-        struct runs_cursor c = cursor_near(s, f, middle);
+        struct runs_cursor c = cursor_before(s, f, middle);
         struct run         run;
         uint32_t           generation;
-        bool               has_run;
+        bool               has_run = next_run_from(s, f, &c, middle, &run, &generation);
 
-        do
-            has_run = runs_cursor_next(&c, &run, &generation);
-        while (has_run && run.n_last < middle);
         runs_cursor_close(&c);
         if (!has_run || run.n_first > middle)
             break;
@@ -309,15 +334,14 @@ bool runs_find_time(struct shard *s, const struct filter *f, uint64_t from, uint
     return found;
 }
 
-/* What a run has of from..to; false: nothing yet. */
+/* What the next run has of from..to; false: no run is left. */
 static bool next_span(struct shard *s, const struct filter *f, struct runs_cursor *c, uint64_t from, uint64_t to,
-                      struct body_span *out, bool *end)
+                      struct body_span *out)
 {
     struct run run;
     uint32_t   generation;
 
-    *end = !runs_cursor_next(c, &run, &generation) || run.n_first > to;
-    if (*end || run.n_last < from)
+    if (!next_run_from(s, f, c, from, &run, &generation) || run.n_first > to)
         return false;
     *out = (struct body_span){ max_u64(from, run.n_first), min_u64(to, run.n_last),
                                merge_source(s, f, run.n_first, generation) };
@@ -327,12 +351,19 @@ static bool next_span(struct shard *s, const struct filter *f, struct runs_curso
 size_t runs_find(struct shard *s, const struct filter *f, uint64_t from, uint64_t to, struct body_span *out,
                  size_t room)
 {
-    struct runs_cursor c = cursor_near(s, f, from);
+    struct runs_cursor c;
     size_t             count = 0;
-    bool               end = false;
 
-    while (count < room && !end)
-        count += next_span(s, f, &c, from, to, &out[count], &end);
+    assert(from > f->floor && from <= to && room > 0);
+    if (from <= f->run_last && f->run_generation != s->merge.into) {
+        out[count++] = (struct body_span){ from, min_u64(to, f->run_last), f->run_generation };
+        if (to <= f->run_last)
+            return count;
+        from = f->run_last + 1;
+    }
+    c = cursor_before(s, f, from);
+    while (count < room && next_span(s, f, &c, from, to, &out[count]))
+        count++;
     runs_cursor_close(&c);
     return count;
 }
@@ -340,15 +371,12 @@ size_t runs_find(struct shard *s, const struct filter *f, uint64_t from, uint64_
 bool runs_read(struct shard *s, const struct filter *f, uint64_t from, uint64_t to,
                bool (*fn)(void *arg, uint64_t n, struct stored *m), void *arg)
 {
-    struct runs_cursor c = cursor_near(s, f, from);
+    struct runs_cursor c = cursor_before(s, f, from);
     struct body_span   span;
     bool               more = true;
-    bool               end = false;
 
-    while (more && !end) {
-        if (next_span(s, f, &c, from, to, &span, &end))
-            more = bodies_read(state_store_db(s->store), s->t, f->fid, &span, true, fn, arg);
-    }
+    while (more && next_span(s, f, &c, from, to, &span))
+        more = bodies_read(state_store_db(s->store), s->t, f->fid, &span, true, fn, arg);
     runs_cursor_close(&c);
     return more;
 }

@@ -14,6 +14,7 @@
  * Threads: the state thread, where nothing else is said.
  */
 #include "broker/lib/base/view.h"
+#include "storage/shard/recent_runs.h"
 
 struct body_span;
 struct filter;
@@ -30,6 +31,8 @@ struct run {
     bool     shares;    /* there may be references in it (bodies.h) */
 };
 
+enum { SMALL_GENERATION_BYTES = MIB };
+
 struct generation {
     uint32_t number;
     uint32_t runs;          /* I rows that name it */
@@ -42,6 +45,8 @@ struct runs {
     struct generation *generations;    /* ascending */
     size_t             count;
     size_t             room;
+    size_t             small_count;    /* those below SMALL_GENERATION_BYTES */
+    struct recent_runs recent;
 };
 
 /* The runs of a filter, oldest first. Rows may be changed meanwhile; runs_cursor_close() at the end. */
@@ -49,6 +54,8 @@ struct runs_cursor {
     struct rows_iter *rows;
 };
 struct runs_cursor runs_cursor_open(struct shard *s, const struct filter *f);
+/* Only those that begin at n_first or later. */
+struct runs_cursor runs_cursor_from(struct shard *s, const struct filter *f, uint64_t n_first);
 MUST_USE bool      runs_cursor_next(struct runs_cursor *c, struct run *run, uint32_t *generation);
 void               runs_cursor_close(struct runs_cursor *c);
 
@@ -63,9 +70,8 @@ void          runs_fini(struct runs *r);
 /* A generation is above all before; total_bytes: of all its runs. */
 void          runs_begin_generation(struct runs *r, uint32_t number, uint64_t total_bytes);
 void          runs_add(struct shard *s, struct filter *f, uint32_t generation, const struct run *run);
-/* The run that begins with *n_first, as far as it is above the floor, lies in another generation from now on. *n_first
- * becomes its new beginning. */
-void          runs_move(struct shard *s, struct filter *f, uint64_t *n_first, uint32_t generation);
+/* Moves the part of the run above the floor to another generation, and updates *run. */
+void runs_move(struct shard *s, struct filter *f, struct run *run, uint32_t from, uint32_t into);
 /* Deletes the rows that lie wholly below the filter's floor. */
 void runs_reclaim(struct shard *s, struct filter *f);
 /* Takes out the generations that are dead; *count of them, to be freed. */
