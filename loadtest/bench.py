@@ -27,7 +27,7 @@ Those with "devices" measure devices and commands (bench_devices.py); their targ
 Those with "streams" measure writing into streams and reading them (streams.py), in five.
 Those with "overload" measure slow clients and large stores on a small machine (overload.py), in about five.
 Those with "road" send readings from gateways through three nodes to the lake (road.py), in five.
-The rows of DIAGNOSTIC, "million" (million.py), "scale" (scale.py), "flash" (flash.py) and "factory" (plantsim/bench_factory.py) run only when --only names them.
+The rows of DIAGNOSTIC, "cliffs" (cliffs.py), "million" (million.py), "scale" (scale.py), "flash" (flash.py) and "factory" (plantsim/bench_factory.py) run only when --only names them.
 
 The figures replace those of the same rows in the results page; see --results.
 
@@ -54,6 +54,7 @@ from rows import bench_azure
 from rows import bench_devices
 from rows import bench_quantumx
 from rows import bridge
+from rows import cliffs
 from rows import cloud
 from rows import cluster
 from rows import durable
@@ -389,6 +390,7 @@ TABLES["road"] = ("from the gateways to the lake", road.RUNS)
 # Tables that run only when --only names them.
 ON_REQUEST = {"million": ("a million connections", million.RUNS), "scale": ("3, 6 and 9 nodes", scale.RUNS),
               "factory": ("the factory's profile on three nodes", bench_factory.RUNS), "flash": ("a gateway's flash memory", flash.RUNS)}
+ON_REQUEST["cliffs"] = ("jobs beside large stores", cliffs.RUNS)
 TABLES |= ON_REQUEST
 # So do the rows that begin like this. No page of the manual uses them; they help to explain or to tune the others.
 DIAGNOSTIC = ("fanout-qos0", "fanin-", "filters-spread", "tail-", "idle", "durable-windows", "durable-lone", "durable-fanout",

@@ -38,7 +38,7 @@ SECTIONS = {
     "Scale": ("million", "scale-", "factory-"),
     "Rules and connectors": ("rules-", "bridge-"),
     "Streams": ("streams-",),
-    "Overload": ("overload-",),
+    "Overload": ("overload-", "cliffs-"),
     "File transfer": ("azure-files",),
     "Devices": ("devices-",),
     "Azure's simulators": ("azure-",),

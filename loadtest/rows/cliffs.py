@@ -1,0 +1,136 @@
+"""Jobs that must not cost more beside data that they do not touch: the rows "cliffs-..." of bench.py.
+
+Each row grows one store through three sizes, and repeats its jobs at each. docs/internals/thresholds.md lists the sizes at which
+the broker changes its method.
+"""
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import cast
+
+from brokers import Broker, DurableMainspring, RunFailed, load
+from rows.durable import KEPT, Disk
+from rows.subscribing import ms_until_retained
+from table import Line, Options
+
+CHART_LIMIT = "memory_guard.limit = 384MB\n"    # what a pod of 512 MiB gets
+AREA = "acme/site1/area1"
+
+
+def limited_broker(o: Options, settings: str = "") -> Broker:
+    return DurableMainspring(None, "tcp", CHART_LIMIT + settings, cast(Disk, o.disk).folder)
+
+
+def cpu_us(broker: Broker) -> float:
+    assert broker.process
+    return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{broker.process.pid}/task").glob("*/schedstat")) / 1e3
+
+
+def wait_until_idle(broker: Broker) -> None:
+    """The checkpoints and compactions of earlier work must not count."""
+    for _ in range(300):
+        before = cpu_us(broker)
+        time.sleep(1)
+        if cpu_us(broker) - before < 20_000:
+            return
+    raise RunFailed("the broker stayed busy for five minutes without a load")
+
+
+class Job:
+    """The broker's CPU time for one job at each size."""
+
+    def __init__(self, name: str, count: int) -> None:
+        self.name, self.count = name, count
+        self.costs_us: list[float] = []
+
+    @contextmanager
+    def measured(self, broker: Broker) -> Iterator[None]:
+        wait_until_idle(broker)
+        before = cpu_us(broker)
+        yield
+        self.costs_us.append((cpu_us(broker) - before) / self.count)
+
+    def line(self, sizes: Sequence[int], unit: str, growth_max: float = 3) -> Line:
+        return Line(f"{self.name}, with {' / '.join(f'{size:,}' for size in sizes)} {unit}: CPU",
+                    " / ".join(f"{cost:,.0f}" for cost in self.costs_us) + " µs",
+                    f"third ≤ {growth_max} × second", self.costs_us[2] <= growth_max * self.costs_us[1])
+
+
+def increments(sizes: Sequence[int]) -> list[int]:
+    return [size - before for before, size in zip([0, *sizes], sizes)]
+
+
+def publish(broker: Broker, topic: str, count: int, size: int, *more: str) -> None:
+    result = load(broker, ["pub", "-c", "10", "-t", topic, "-q", "1", "-s", str(size), "--window", "200", "-R", "5000", "-L", str(count),
+                           "--duration", "1000", "--drain", "150", *more], 1200)
+    if result["counters"]["acked"] < count:
+        raise RunFailed(f"{result['counters']['acked']} of {count} messages were acknowledged in time")
+
+
+def durable_clients(broker: Broker, name: str, count: int, topic_filter: str, messages: int = 0) -> None:
+    """The clients subscribe, receive so many messages in all, and leave their sessions."""
+    until = ["-L", str(messages), "--duration", "100", "--drain", "100"] if messages else ["--duration", "0.1"]
+    result = load(broker, ["sub", "-c", str(count), "-t", topic_filter, "-q", "1", "--prefix", name, "-R", "5000", *until, *KEPT], 240)
+    if result["counters"]["received"] < messages:
+        raise RunFailed(f"{result['counters']['received']} of {messages} messages came")
+
+
+def retained(o: Options) -> list[Line]:
+    """The cache ends between the first two sizes."""
+    sizes = (130_000, 200_000, o.of(1_600_000, 300_000))
+    job = Job("a client subscribes with + to one retained message", 50)
+    with limited_broker(o) as broker:
+        publish(broker, f"{AREA}/line%i/m%i/cmd/speed", 10, 16, "-r", "--window", "1")
+        for step, count in enumerate(increments(sizes)):
+            publish(broker, f"{AREA}/line%i/m%m/data/tag{step}", count, 1000, "-r")
+            with job.measured(broker):
+                ms_until_retained(broker, [f"{AREA}/+/m{1 + i % 10}/cmd/#" for i in range(job.count)], 1)
+    return [job.line(sizes, "retained messages of 1 kB")]
+
+
+def backlog(o: Options) -> list[Line]:
+    """A gateway's small checkpoints reach the threshold of 64 message files, between the first two sizes, with less data."""
+    sizes = (100_000, 150_000, o.of(1_300_000, 400_000))
+    machines, untracked = 1000, ("-m", "x" * 1000)
+    stored = Job("a message is stored for another session and delivered", 20_000)
+    resumed = Job("a session with the filter of an offline one gets one message", 200)
+    machine_filter, other_filter = f"{AREA}/+/m%i/data/#", "acme/site1/area2/+/m1/data/#"
+    with limited_broker(o, "durable.small_footprint = true") as broker:
+        durable_clients(broker, "offline", machines, machine_filter)
+        durable_clients(broker, "other", 1, other_filter)
+        for step, count in enumerate(increments(sizes)):
+            publish(broker, f"{AREA}/line%i/m%rand_{machines}/data/tag", count, 1000)
+            durable_clients(broker, f"resumed{step}", resumed.count, machine_filter)
+            publish(broker, f"{AREA}/line1/m%i/data/tag", resumed.count, 1000, "-c", str(resumed.count), "--window", "1", *untracked)
+            with stored.measured(broker):
+                for _ in range(10):    # each message file keeps a little for the offline sessions
+                    publish(broker, f"{AREA}/line%i/m{machines}/data/tag", 10, 1000)
+                    publish(broker, "acme/site1/area2/line%i/m1/data/tag", stored.count // 10, 1000, *untracked)
+                    durable_clients(broker, "other", 1, other_filter, stored.count // 10)
+            with resumed.measured(broker):
+                durable_clients(broker, f"resumed{step}", resumed.count, machine_filter, resumed.count)
+    return [job.line(sizes, "messages of 1 kB for offline sessions", 1.5) for job in (stored, resumed)]
+
+
+def expire_sessions(broker: Broker, count: int) -> None:
+    for first in range(0, count, 5000):
+        load(broker, ["conn", "-c", str(min(5000, count - first)), "-x", "1", "-R", "10000", "--duration", "0.1"], 120)
+
+
+def expiry(o: Options) -> list[Line]:
+    """One shard stands for sixteen that have each had so many sessions."""
+    sizes = (200, 2000, 20_000)
+    job = Job("a second in which one session begins and one expires", 8)
+    with limited_broker(o, "durable.shards = 1") as broker:
+        for count in increments(sizes):
+            expire_sessions(broker, count)
+            time.sleep(10)    # the store writes its rows after a pause
+            with job.measured(broker):
+                for _ in range(job.count):
+                    expire_sessions(broker, 1)
+                    time.sleep(0.9)
+    return [job.line(sizes, "sessions that have expired before")]
+
+
+RUNS = {"cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry}
