@@ -17,6 +17,11 @@
 #define SLOW_READ_BYTES 4096u
 #define SLOW_CATCH_UP_NS 20000000u    /* a slow consumer gets its turn every 10 ms, and reads what was due meanwhile */
 
+/* --failover: the defaults of Eclipse Paho C. The back-off doubles with each failed attempt. */
+#define CONNECT_TIMEOUT_NS (30 * 1000000000ull)
+#define BACKOFF_MIN_NS     1000000000ull
+#define BACKOFF_MAX_NS     (60 * 1000000000ull)
+
 /* ---- life ------------------------------------------------------------------------------------------------------- */
 
 void client_init(struct client *c, struct worker *w, enum role role, uint32_t index)
@@ -41,20 +46,53 @@ static void close_transport(struct client *c)
     c->state = CLIENT_GONE;
 }
 
+/* The index for plan_port() and plan_target(). After a failover, the client tries the remaining nodes in turn. */
+static uint32_t target_index(const struct client *c)
+{
+    uint32_t nodes = plan_node_count(c->worker->plan);
+
+    return c->attempts == 0 ? c->index : c->index + 1 + (c->index / nodes + c->attempts) % (nodes - 1);
+}
+
+static void begin_failover(struct client *c)
+{
+    struct worker *w = c->worker;
+
+    (void)atomic_compare_exchange_strong(&w->shared->failure_ns, &(uint64_t){ 0 }, w->now_ns);
+    w->storm_ns = atomic_load(&w->shared->failure_ns);
+    COUNT(c, dropped);
+    c->is_in_storm = true;
+    c->attempts = 1;
+    close_transport(c);
+}
+
+static void schedule_retry(struct client *c)
+{
+    COUNT(c, retried);
+    c->began_ns = clock_monotonic_ns() + min_u64(BACKOFF_MIN_NS << min_u32(c->attempts - 1u, 16), BACKOFF_MAX_NS);
+    c->attempts++;
+}
+
 /* The connection could not be made, was refused, or is lost. */
 static void fail(struct client *c, const char *reason)
 {
     const struct plan *p = c->worker->plan;
 
+    if (c->state == CLIENT_UP && c->attempts == 0 && plan_fails_over(p, c->role, c->index)) {
+        begin_failover(c);
+        return;
+    }
     failures_note(&c->worker->stats->failures, 1, "%s %s port %u: %s",
                   c->state != CLIENT_UP  ? "cannot connect to"
                   : c->role == ROLE_SLOW ? "a slow consumer lost"
                                          : "lost",
-                  plan_target(p, c->role, c->index)->host, plan_port(p, c->role, c->index), reason);
+                  plan_target(p, c->role, target_index(c))->host, plan_port(p, c->role, target_index(c)), reason);
     if (c->state == CLIENT_UP && c->role == ROLE_SLOW)
         COUNT(c, slow_disconnected);
     else if (c->state == CLIENT_UP)
         COUNT(c, disconnected);
+    else if (c->attempts > 0)
+        schedule_retry(c);
     else
         COUNT(c, connect_failed);
     if (c->state != CLIENT_UP)
@@ -91,8 +129,8 @@ void client_open(struct client *c)
     c->began_ns = clock_monotonic_ns();
     c->state = CLIENT_OPENING;
     w->opening++;
-    if (!transport_open(&c->transport, w->plan, plan_target(w->plan, c->role, c->index), w->tls,
-                        plan_port(w->plan, c->role, c->index), ordinal(c)) ||
+    if (!transport_open(&c->transport, w->plan, plan_target(w->plan, c->role, target_index(c)), w->tls,
+                        plan_port(w->plan, c->role, target_index(c)), ordinal(c)) ||
         !load_own_certificate(c))
         fail(c, transport_failure());
     else if (epoll_ctl(w->epoll, EPOLL_CTL_ADD, c->transport.fd, &ev) < 0)
@@ -113,6 +151,16 @@ void client_drop(struct client *c)
 }
 
 void client_give_up(struct client *c) { fail(c, "no answer within a minute"); }
+
+void client_continue_failover(struct client *c)
+{
+    if (!c->is_in_storm || c->worker->now_ns < c->began_ns)
+        return;
+    if (c->state == CLIENT_GONE)
+        client_open(c);
+    else if (c->worker->now_ns > c->began_ns + CONNECT_TIMEOUT_NS)
+        fail(c, "no CONNACK within 30 s");
+}
 
 void client_end(struct client *c)
 {
@@ -196,10 +244,15 @@ static bool on_connack(struct client *c, struct view body)
         c->ping_ns = w->now_ns + w->keepalive_s * 1000000000ull;
         list_push_back(&w->pings, &c->ping);
     }
-    if (c->role == ROLE_PUB)
+    if (c->attempts > 0 && !w->plan->o->clean && !ack.session_present)
+        COUNT(c, sessions_lost);
+    if (c->role == ROLE_PUB && c->pub)
+        client_resume_publisher(c);
+    else if (c->role == ROLE_PUB)
         client_make_publisher(c, w->plan->version == MQTT_5_0 ? ack.props.receive_maximum : 65535);
     else if (c->role != ROLE_IDLE)
         make_subscriber(c, ack.session_present);    /* what waited for it may follow in the same read */
+    c->is_in_storm = false;
     return true;
 }
 
@@ -337,8 +390,12 @@ static void account(struct client *c, struct view payload)
         break;
     }
     note_delivery(c, publisher);
-    if (time_ns >= w->measure_ns && w->now_ns > time_ns)
-        histogram_record(&w->stats->latency, w->now_ns - time_ns);
+    if (time_ns < w->measure_ns || w->now_ns <= time_ns)
+        return;
+    histogram_record(&w->stats->latency, w->now_ns - time_ns);
+    if (w->plan->o->failover && atomic_load(&w->shared->failure_ns) && c->attempts == 0 &&
+        !plan_fails_over(w->plan, ROLE_PUB, publisher))
+        histogram_record(&w->stats->stayed, w->now_ns - time_ns);
 }
 
 /* Topic and properties are stepped over: only what follows them is ours. */

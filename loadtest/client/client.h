@@ -53,10 +53,11 @@ struct client {
     enum client_state state;
     enum role         role;
     bool              is_in_storm;    /* it is reconnecting */
+    uint16_t          attempts;       /* --failover: to reconnect, including the one that is due or pending */
     uint32_t          index;      /* within the role, over all processes */
     uint32_t          rest_len;
     char             *rest;       /* the beginning of a packet whose end has not come */
-    uint64_t          began_ns;
+    uint64_t          began_ns;   /* of connecting; during a back-off, when the next attempt is due */
     uint64_t          ping_ns;
     union {
         struct publisher  *pub;
@@ -77,6 +78,10 @@ void client_open(struct client *c);
 void client_drop(struct client *c);
 /* Counts and closes a connection that the broker does not answer. */
 void client_give_up(struct client *c);
+/* --failover: starts an attempt to reconnect that is due, or ends one that has timed out. */
+void client_continue_failover(struct client *c);
+/* --failover: a publisher sends one message outside its schedule, which is counted but not timed. */
+void client_publish_probe(struct client *c);
 /* The socket is ready, for reading or writing. */
 void client_ready(struct client *c);
 /* Sends the next SUBSCRIBE; those after it follow its SUBACK. */

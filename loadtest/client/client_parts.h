@@ -23,5 +23,7 @@ static inline void want_refill(struct client *c)
 
 /* It is connected. receive_maximum: the broker's. */
 void client_make_publisher(struct client *c, uint32_t receive_maximum);
+/* A QoS 1 publisher has reconnected, and sends its unacknowledged messages again [MQTT-4.4.0-1]. */
+void client_resume_publisher(struct client *c);
 /* PUBACK, PUBREC, PUBREL, PUBCOMP. False: not what the broker may say now. */
 bool client_on_ack(struct client *c, uint8_t type, struct view body);

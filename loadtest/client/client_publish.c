@@ -6,6 +6,8 @@
 #include "broker/lib/mqtt/reason_code.h"
 #include "loadtest/client/client_parts.h"
 
+#define DUP_FLAG 0x08
+
 static void put_u32(char *p, uint32_t v)
 {
     v = __builtin_bswap32(v);
@@ -100,6 +102,7 @@ static void encode_frame(struct client *c, uint16_t packet_id, uint64_t time_ns)
     struct buffer      topic = { 0 }, payload = { 0 };
     struct publish     publish = { .qos = p->qos, .retain = retains(p), .packet_id = packet_id };
 
+    publish.dup = pub->frame[0] & DUP_FLAG;
     plan_message_topic(p, c->index, pub->sequence, &topic);
     payload_put_headers(&p->payload, pub->sequence, &payload);
     if (p->payload.has_placeholders) {
@@ -115,7 +118,7 @@ static void encode_frame(struct client *c, uint16_t packet_id, uint64_t time_ns)
     buffer_fini(&payload);
 }
 
-static void send_one(struct client *c, uint64_t time_ns)
+static void append_next_message(struct client *c, uint64_t time_ns)
 {
     const struct worker *w = c->worker;
     struct publisher    *pub = c->pub;
@@ -130,9 +133,40 @@ static void send_one(struct client *c, uint64_t time_ns)
     if (pub->sent_ns)
         pub->sent_ns[pub->sequence % pub->inflight_max] = time_ns;
     pub->sequence++;
+}
+
+static void send_one(struct client *c, uint64_t time_ns)
+{
+    append_next_message(c, time_ns);
     COUNT(c, sent);
-    if (w->plan->qos == 0)
+    if (c->worker->plan->qos == 0)
         COUNT(c, acked);
+}
+
+void client_resume_publisher(struct client *c)
+{
+    struct publisher *pub = c->pub;
+    uint64_t          end = pub->sequence;
+
+    assert(c->worker->plan->qos == 1);
+    pub->sequence -= pub->inflight;
+    pub->inflight = 0;
+    pub->frame[0] |= DUP_FLAG;
+    while (pub->sequence < end)
+        append_next_message(c, worker_due_ns(c->worker, c, pub->sequence));
+    pub->frame[0] &= ~DUP_FLAG;
+    mark_dirty(c);
+    want_refill(c);
+}
+
+/* A publisher with a full window needs no probe: the run waits for those messages. */
+void client_publish_probe(struct client *c)
+{
+    if (c->state == CLIENT_UP && c->pub->inflight < c->pub->inflight_max) {
+        send_one(c, 0);
+        mark_dirty(c);
+    }
+    COUNT(c, probes);
 }
 
 /* Closed loop: how many messages every subscriber has had. */

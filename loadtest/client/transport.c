@@ -194,12 +194,28 @@ bool transport_open(struct transport *t, const struct plan *p, const struct targ
     return true;
 }
 
+/* Clients often share a key, and OpenSSL takes as long to read one as for a handshake. The last key is kept. */
+static bool use_private_key(SSL *ssl, const char *path)
+{
+    static char     *last_path;
+    static EVP_PKEY *last_key;
+
+    if (last_path && strcmp(path, last_path) == 0)
+        return SSL_use_PrivateKey(ssl, last_key) == 1;
+    if (SSL_use_PrivateKey_file(ssl, path, SSL_FILETYPE_PEM) != 1 || EVP_PKEY_up_ref(SSL_get_privatekey(ssl)) != 1)
+        return false;
+    free(last_path);
+    EVP_PKEY_free(last_key);
+    last_path = mem_strdup(path);
+    last_key = SSL_get_privatekey(ssl);
+    return true;
+}
+
 bool transport_use_certificate(struct transport *t, const char *certfile, const char *keyfile)
 {
     const char *path = certfile;
 
-    if (SSL_use_certificate_chain_file(t->ssl, path) == 1 &&
-        SSL_use_PrivateKey_file(t->ssl, path = keyfile, SSL_FILETYPE_PEM) == 1)
+    if (SSL_use_certificate_chain_file(t->ssl, path) == 1 && use_private_key(t->ssl, path = keyfile))
         return true;
     (void)snprintf(failure, sizeof(failure), "%s: %s", path, tls_reason());
     return false;

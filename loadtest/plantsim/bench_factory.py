@@ -2,6 +2,7 @@
 
 "factory-live" has the real profile. Each client has its own certificate, from which a role derives its topics, and a durable session.
 Half of the clients are devices that publish; the other half subscribe to one device each, on another node. The links use mutual TLS too.
+"factory-live-failover" kills one of those nodes, whose clients return to the other two.
 "factory-stored" measures what offline sessions and their filters take on a core, and on a node without their shards.
 """
 import bisect
@@ -16,7 +17,9 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from contextlib import ExitStack
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -39,6 +42,8 @@ HALLS, LINES = 3, 12
 NODES = 3
 MESSAGES_PER_S = 2500        # twice as many saturate two cores, and the latency is then that of the queue
 CONNECTS_PER_S = 300         # handshakes take about 4 ms at both ends together
+FAILOVER_MESSAGES_PER_S = 60     # light, so that the CPU time is that of the returning clients
+FAILOVER_PROCESSES = 4 * NODES   # of the generator; a multiple of NODES gives each process the clients of one node
 SESSIONS_PER_CLIENT = 5      # factory-stored, as the next two
 FILTERS_PER_CLIENT = 50
 SESSIONS_AT_ONCE = 2500
@@ -96,14 +101,14 @@ def access_settings(certs: Path) -> list[str]:
              for kind, action in (("device", "publish"), ("panel", "subscribe"))}
     return ["listeners.tcp.default.enable = false", "mqtt.peer_cert_as_clientid = cn", f"mqtt.client_attrs_init = {json.dumps(attributes)}",
             "authorization { no_match = deny, sources = [] }", f"authorization.roles = {json.dumps(roles)}",
-            'listeners.ssl.default { enable = true, bind = "127.0.0.1:0", enable_authn = false, backlog = 4096 }',
+            'listeners.ssl.default { enable = true, bind = "127.0.0.1:0", enable_authn = false }',
             f'listeners.ssl.default.ssl_options {{ cacertfile = "{certs}/ca.pem", certfile = "{certs}/server.pem"',
             f'keyfile = "{certs}/server.key", verify = verify_peer, fail_if_no_peer_cert = true }}']
 
 
-def worker_settings(clients: int) -> list[str]:
+def worker_settings(clients_per_node: float) -> list[str]:
     """More workers than cores only where the descriptor limit demands them."""
-    tables = math.ceil(clients / NODES / (0.85 * resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
+    tables = math.ceil(clients_per_node / (0.85 * resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     return ["node.private_fd_tables = true", f"node.workers = {tables}"] if tables > 1 else []
 
 
@@ -180,28 +185,88 @@ def live_lines(result: dict[str, Any], sampler: Sampler, clients: int) -> list[L
     ]
 
 
-def live(o: Options) -> list[Line]:
+@contextmanager
+def live_plant(o: Options, pairs: int, serving: int = NODES) -> Iterator[tuple[list[Any], SimpleNamespace, list[str]]]:
+    """The nodes, and the target and first words for load(). The first `serving` nodes are measured, and have room for all clients."""
     os.environ["MAINSPRING_BIN"] = Mainspring.binary
-    pairs, disk = size_of(o) // 2, getattr(o.disk, "folder")
-    keepalive_s = o.of("30", "10")    # the rest lasts as long, and so has one ping of each client
+    disk = getattr(o.disk, "folder")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         command = ["scenario", "p2p", "--pubs", str(pairs), "--subs", str(pairs), "--credentials", str(issue_certificates(o.certs, folder, pairs)),
-                   "-t", f"{PLANT}/%u/temperature", "--sub-topic", f"{PLANT}/%u/#", "-q", "1", "-s", str(PAYLOAD), *KEPT,
-                   "-I", str(1000 * pairs / MESSAGES_PER_S), "-R", str(CONNECTS_PER_S), "-k", keepalive_s, "--rest", keepalive_s,
-                   "--warmup", "2", "--duration", o.of("10", "4"), "--drain", "60"]
-        conf = [*SETTINGS, *access_settings(o.certs), *worker_settings(2 * pairs), link_certificate(folder, ["127.0.0.1"]), *Mainspring.more_settings]
+                   "-t", f"{PLANT}/%u/temperature", "--sub-topic", f"{PLANT}/%u/#", "-q", "1", "-s", str(PAYLOAD), *KEPT, "--drain", "60"]
+        conf = [*SETTINGS, *access_settings(o.certs), *worker_settings(2 * pairs / serving), link_certificate(folder, ["127.0.0.1"]),
+                "mqtt.idle_timeout = 15s",    # the default, which Cluster raises
+                *Mainspring.more_settings]
         with Cluster(NODES, "\n".join(conf), make=lambda _, text: Node(text, disk=disk), timeout_scale=1) as nodes:
             target = SimpleNamespace(folder=folder, kind="tls", certs=o.certs, port=",".join(str(node.port("ssl:default")) for node in nodes),
-                                     process=SimpleNamespace(pid=",".join(str(node.pid) for node in nodes)))
-            sampler = Sampler(nodes)
-            sampler.start()
-            try:
-                result = load(target, command, 300 + 10 * pairs / CONNECTS_PER_S)
-            finally:
-                sampler.ended.set()
-                sampler.join()
+                                     process=SimpleNamespace(pid=",".join(str(node.pid) for node in nodes[:serving])))
+            yield nodes, target, command
+
+
+def live(o: Options) -> list[Line]:
+    pairs = size_of(o) // 2
+    keepalive_s = o.of("30", "10")    # the rest lasts as long, and so has one ping of each client
+    with live_plant(o, pairs) as (nodes, target, command):
+        command += ["-I", str(1000 * pairs / MESSAGES_PER_S), "-R", str(CONNECTS_PER_S), "-k", keepalive_s, "--rest", keepalive_s,
+                    "--warmup", "2", "--duration", o.of("10", "4")]
+        sampler = Sampler(nodes)
+        sampler.start()
+        try:
+            result = load(target, command, 300 + 10 * pairs / CONNECTS_PER_S)
+        finally:
+            sampler.ended.set()
+            sampler.join()
     return live_lines(result, sampler, 2 * pairs)
+
+
+# ---- factory-live-failover -------------------------------------------------------------------------------------------
+
+def run_failover(o: Options, clients: int) -> dict[str, Any]:
+    """Kills the last node after three seconds of traffic. A lost message or session, or another lost connection, raises RunFailed."""
+    pairs = clients // 2
+    with ThreadPoolExecutor(1) as pool, live_plant(o, pairs, NODES - 1) as (nodes, target, command):
+        command += ["--failover", "--processes", str(FAILOVER_PROCESSES), "-I", str(1000 * pairs / FAILOVER_MESSAGES_PER_S),
+                    "-R", "100000", "-k", "30", "--warmup", "1", "--duration", "300"]
+        api, metrics = Api(nodes[-1]).login(), f"/nodes/{node_name(nodes[-1])}/metrics"
+        running: Future[dict[str, Any]] = pool.submit(load, target, command, 400 + 10 * pairs / CONNECTS_PER_S)
+        while not running.done() and api.get(metrics).json["packets.publish.received"] < 3 * FAILOVER_MESSAGES_PER_S / NODES:
+            time.sleep(0.25)
+        nodes[-1].kill9()
+        return running.result()
+
+
+def bare_handshake_us(o: Options) -> float:
+    """The load of the row "handshake"."""
+    count = o.of(1000, 300)
+    with Mainspring(o.certs, "mtls") as broker:
+        return float(load(broker, ["conn", "-c", str(count), "-R", "100000", "-V", "4", "--duration", "0.2"])["broker_cpu_connect_s"] * 1e6 / count)
+
+
+def failover_lines(result: dict[str, Any]) -> tuple[float, list[Line]]:
+    """The CPU time for each client that returned, in microseconds, and the lines of one size."""
+    counters, stayed = result["counters"], result["stayed_us"]
+    seconds, cpu_s = (result["points"]["failed_over"][key] - result["points"]["measure_end"][key] for key in ("time_s", "broker_cpu_s"))
+    steady_cpu_s = seconds * result["broker_cpu_s"] / result["measured_s"]
+    cpu_us, steady_us = (total * 1e6 / counters["reconnected"] for total in (cpu_s, steady_cpu_s))
+    return cpu_us, [
+        Line(f"{counters['reconnected']:,} of {counters['connected']:,} clients lose their node: until all have their session; failed attempts; slowest message",
+             f"{seconds:.1f} s; {counters['retried']:,}; {result['latency_us']['max'] / 1e6:.1f} s"),
+        Line("the same: CPU of both nodes for each; of that, the steady traffic at its earlier cost", f"{cpu_us:,.0f}; {steady_us:,.0f} us", cost=cpu_us),
+        Line("the same: delivery between clients that stayed, p50, p99; disconnected; messages lost",
+             f"{stayed['p50'] / 1e3:,.0f}, {stayed['p99'] / 1e3:,.0f} ms of {stayed['count']:,}; {counters['disconnected']}; "
+             f"{result['lost']} of {result['expected']:,}", "none disconnected or lost", counters["disconnected"] == result["lost"] == 0),
+    ]
+
+
+def failover(o: Options) -> list[Line]:
+    clients = o.clients or int(o.of(30000, 600))
+    small_us, small_lines = failover_lines(run_failover(o, max(clients // 10, 2 * NODES)))
+    large_us, large_lines = failover_lines(run_failover(o, clients))
+    bare_us = bare_handshake_us(o)
+    references = (("a tenth of the clients", small_us), ("a bare handshake", bare_us))
+    return small_lines + large_lines + [
+        Line(f"CPU for each client that returns, against {name}", f"{large_us / us:.2f} × {us:,.0f} us", "≤ 1.3 ×", large_us <= 1.3 * us)
+        for name, us in references]
 
 
 # ---- factory-stored --------------------------------------------------------------------------------------------------
@@ -275,4 +340,4 @@ def stored(o: Options) -> list[Line]:
             Line(f"{filters:,} filters, on a node without their shards: process memory each", f"{per_filter:.1f} B", "≤ 16 B", per_filter <= 16)]
 
 
-RUNS = {"factory-live": beside_the_disk(live), "factory-stored": beside_the_disk(stored)}
+RUNS = {"factory-live": beside_the_disk(live), "factory-live-failover": beside_the_disk(failover), "factory-stored": beside_the_disk(stored)}

@@ -9,8 +9,9 @@
 
 #include "loadtest/report/report_html.h"
 
-static const char *const point_names[POINTS] = { "before",        "connected",   "subscribed", "rested",
-                                                 "measure_start", "measure_end", "drained",    "recovered" };
+static const char *const point_names[POINTS] = { "before",      "connected",     "subscribed",
+                                                 "rested",      "measure_start", "measure_end",
+                                                 "failed_over", "drained",       "recovered" };
 
 /* ---- figures: differences between two points -------------------------------------------------------------------- */
 
@@ -135,7 +136,7 @@ void report_table(FILE *out, const struct plan *p, const struct result *r)
                       r->lost, t->duplicates, t->reordered,
                       p->pattern == PATTERN_SHARED ? " (members race: not an error)" : "", t->misrouted, t->refused);
     }
-    if (p->o->storm_s > 0 || p->o->final_storm)
+    if (p->o->storm_s > 0 || p->o->final_storm || p->o->failover)
         (void)fprintf(out, "storms   %" PRIu64 " connections dropped, %" PRIu64 " reconnected\n", t->dropped,
                       t->reconnected);
     if (p->clients[ROLE_SLOW] > 0)
@@ -147,6 +148,7 @@ void report_table(FILE *out, const struct plan *p, const struct result *r)
     latency_row(out, p->window ? "sent to ack" : "scheduled to ack", &r->ack);
     latency_row(out, "connect to CONNACK", &r->connect);
     latency_row(out, "storm to CONNACK", &r->reconnect);
+    latency_row(out, "clients that stayed", &r->stayed);
     latency_row(out, "generator behind", &r->late);
     if (p->o->broker_pids.count > 0)
         broker_rows(out, r, &f);
@@ -257,6 +259,7 @@ static void write_json(FILE *out, const struct plan *p, const struct result *r)
     json_histogram(out, "connect", &r->connect);
     json_histogram(out, "late", &r->late);
     json_histogram(out, "reconnect", &r->reconnect);
+    json_histogram(out, "stayed", &r->stayed);
     json_member(out, "label", json_string(p->o->label ? p->o->label : p->name));
     json_member(out, "failures", failures_json(&r->failures));
     json_member(out, "timeline", timeline_json(&r->timeline));

@@ -58,6 +58,9 @@ static bool fork_workers(struct coordinator *c)
         if (pid == 0) {
             (void)signal(SIGINT, SIG_IGN);    /* the parent decides */
             (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+            /* Linux's autogroups divide the CPU by session. As one session, the clients could not outpace local nodes. */
+            if (c->plan->o->failover)
+                (void)setsid();
             if (getppid() != parent)
                 _exit(1);
             _exit(worker_run(c->plan, c->shared, i));
@@ -201,6 +204,8 @@ static uint64_t unique(const struct counters *c)
 /* Everything sent has been acknowledged, and received by whom it should. */
 static bool all_arrived(const struct plan *p, const struct counters *now)
 {
+    if (p->o->failover && now->probes < p->clients[ROLE_PUB])
+        return false;
     return now->acked >= now->sent && unique(now) >= now->sent * p->fanout;
 }
 
@@ -225,6 +230,13 @@ static bool has_recovered(const struct plan *p, const struct counters *now)
     return now->stormed == p->processes && storm_is_over(p, now) &&
            now->subscribers_ready + now->connect_failed + now->disconnected >=
                p->clients[ROLE_SUB] + p->clients[ROLE_SLOW] + now->resubscribing;
+}
+
+static bool node_has_failed(const struct plan *p UNUSED, const struct counters *now) { return now->dropped > 0; }
+
+static bool has_failed_over(const struct plan *p, const struct counters *now)
+{
+    return now->reconnected >= p->failover_clients;
 }
 
 static bool limit_reached(const struct plan *p, const struct counters *now)
@@ -280,7 +292,7 @@ static void settle(struct coordinator *c)
 
 /* ---- the run ---------------------------------------------------------------------------------------------------- */
 
-/* Nobody is connected: the remaining points repeat the last one. */
+/* Too few are connected: the remaining points repeat the last one. */
 static void skip_rest(struct coordinator *c)
 {
     for (int i = POINT_SUBSCRIBED; i < POINTS; i++)
@@ -301,7 +313,7 @@ static void run_phases(struct coordinator *c)
     wait_for(c, connected, UINT64_MAX, PATIENCE_NS);
     settle(c);
     take(c, POINT_CONNECTED);
-    if (c->result->points[POINT_CONNECTED].counters.connected == 0) {
+    if (c->result->points[POINT_CONNECTED].counters.connected < (p->o->failover ? plan_total(p) : 1)) {
         skip_rest(c);
         return;
     }
@@ -323,8 +335,11 @@ static void run_phases(struct coordinator *c)
     set_phase(c, PHASE_RUN);
     wait_for(c, never, measure_ns, UINT64_MAX);
     take(c, POINT_MEASURE_START);
-    wait_for(c, limit_reached, stop_ns, p->o->limit && !p->o->keep_connected ? SILENCE_NS : UINT64_MAX);
+    wait_for(c, p->o->failover ? node_has_failed : limit_reached, stop_ns,
+             p->o->limit && !p->o->keep_connected ? SILENCE_NS : UINT64_MAX);
     take(c, POINT_MEASURE_END);
+    wait_for(c, has_failed_over, stop_ns, UINT64_MAX);
+    take(c, POINT_FAILED_OVER);
 
     set_phase(c, PHASE_DRAIN);
     if (p->clients[ROLE_PUB] > 0)
@@ -359,6 +374,7 @@ static void collect(struct coordinator *c)
         histogram_add(&r->connect, &w->connect);
         histogram_add(&r->late, &w->late);
         histogram_add(&r->reconnect, &w->reconnect);
+        histogram_add(&r->stayed, &w->stayed);
         for (unsigned n = 0; n < w->failures.count; n++)
             failures_note(&r->failures, w->failures.reasons[n].count, "%s", w->failures.reasons[n].text);
         if (w->first_ns) {
@@ -419,6 +435,8 @@ bool result_ok(const struct plan *p, const struct result *r, const char **why)
            : t->connected < plan_total(p) ? "not all clients connected"
            : t->reconnected < t->dropped  ? "not all clients reconnected"
            : t->disconnected > 0          ? "connections were lost"
+           : !has_failed_over(p, t)       ? "the last node did not stop during the run"
+           : t->sessions_lost > 0         ? "sessions were lost"
            : t->resubscribing > 0 && !has_recovered(p, t) ? "not all clients subscribed again"
            : t->subscribe_failed > 0      ? "subscriptions were refused"
            : t->protocol_errors > 0       ? "the broker sent something unexpected"

@@ -5,6 +5,7 @@
  *      BEFORE  connect  CONNECTED  subscribe  SUBSCRIBED  run: warm-up | MEASURE_START ... MEASURE_END  drain  DRAINED
  *
  * --rest waits between SUBSCRIBED and RESTED, and --final-storm strikes between DRAINED and RECOVERED.
+ * With --failover, MEASURE_END is the failure of the node, and the traffic continues until FAILED_OVER.
  * At each of the points in capitals it notes all counters and the broker's
  * use of CPU and memory; figures are differences between two points.
  */
@@ -20,6 +21,7 @@ enum point {
     POINT_RESTED,
     POINT_MEASURE_START,
     POINT_MEASURE_END,
+    POINT_FAILED_OVER,
     POINT_DRAINED,
     POINT_RECOVERED,
     POINTS,
@@ -40,6 +42,7 @@ struct result {
     struct histogram connect;
     struct histogram late;
     struct histogram reconnect;
+    struct histogram stayed;
     struct failures failures;
     struct timeline timeline;       /* only for --json and --report */
     uint64_t        expected;       /* deliveries that should have come; 0 when unknown */

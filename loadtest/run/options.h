@@ -94,6 +94,7 @@ struct options {
     /* disturbances */
     double   storm_s;      /* between reconnect storms; 0: none */
     bool     final_storm;
+    bool     failover;
     double   rest_s;       /* without traffic, before the run */
     uint32_t slow;         /* slow consumers */
     double   slow_rate;    /* messages a second of each */

@@ -258,6 +258,25 @@ static bool read_identities(struct plan *p, FILE *err)
 
 /* ---- the plan --------------------------------------------------------------------------------------------------- */
 
+static bool prepare_failover(struct plan *p, FILE *err)
+{
+    const struct options *o = p->o;
+
+    if (plan_node_count(p) < 2 || p->qos != 1) {
+        (void)fprintf(err, "mainspring-bench: --failover needs -q 1, and several nodes in -h or -p\n");
+        return false;
+    }
+    if (p->window || o->limit || o->slow || o->storm_s > 0 || o->final_storm) {
+        (void)fprintf(err, "mainspring-bench: --failover excludes --window, -L, --slow, --storm and --final-storm\n");
+        return false;
+    }
+    for (enum role role = 0; role < ROLES; role++) {
+        for (uint32_t i = 0; i < p->clients[role]; i++)
+            p->failover_clients += plan_fails_over(p, role, i);
+    }
+    return true;
+}
+
 bool plan_make(struct plan *p, const struct options *o, FILE *err)
 {
     *p = (struct plan){
@@ -321,7 +340,7 @@ bool plan_make(struct plan *p, const struct options *o, FILE *err)
         return false;
     }
     p->processes = o->processes ? o->processes : (plan_total(p) + PER_PROCESS - 1) / PER_PROCESS;
-    return resolve(p, err) && read_identities(p, err);
+    return resolve(p, err) && read_identities(p, err) && (!o->failover || prepare_failover(p, err));
 }
 
 uint32_t plan_total(const struct plan *p)
@@ -333,7 +352,16 @@ uint32_t plan_process(const struct plan *p, enum role role, uint32_t index)
 {
     if (role == ROLE_SUB && p->pattern == PATTERN_SHARED)
         return 0;
+    if (role == ROLE_SUB && p->o->failover)    /* by node, so that handshakes do not delay the clients that stay */
+        return (index + 1) % p->processes;
     return index % p->processes;
+}
+
+uint32_t plan_node_count(const struct plan *p) { return max_u32(p->o->ports.count, (uint32_t)p->target_count); }
+
+bool plan_fails_over(const struct plan *p, enum role role, uint32_t index)
+{
+    return p->o->failover && (index + (role == ROLE_SUB) + 1) % plan_node_count(p) == 0;
 }
 
 uint16_t plan_port(const struct plan *p, enum role role, uint32_t index)

@@ -53,6 +53,7 @@ struct plan {
     uint32_t              burst;             /* messages of a publisher sent at once */
     double                duration_s;
     double                warmup_s;
+    uint32_t              failover_clients;    /* those of plan_fails_over() */
     uint32_t              processes;
     bool                  spread;          /* many source addresses */
     struct in_addr        sources[256];    /* --ifaddr */
@@ -74,6 +75,10 @@ uint32_t plan_process(const struct plan *p, enum role role, uint32_t index);
 /* Of the node a client connects to. The two ends of a pair are on different nodes when there are several. */
 uint16_t plan_port(const struct plan *p, enum role role, uint32_t index);
 const struct target *plan_target(const struct plan *p, enum role role, uint32_t index);
+/* The number of nodes that -h and -p name. */
+uint32_t plan_node_count(const struct plan *p);
+/* Whether the client starts on the node that --failover expects to stop. */
+bool plan_fails_over(const struct plan *p, enum role role, uint32_t index);
 /* A client's own value from --credentials, or NULL. */
 const char *plan_credential(const struct plan *p, enum role role, uint32_t index, enum credential which);
 /* False if the client has none. */

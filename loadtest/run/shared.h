@@ -40,6 +40,9 @@ enum phase {
     COUNTER(gaps)               /* numbers missing below the highest seen; written at the end */                       \
     COUNTER(dropped)            /* connections that a storm ended */                                                   \
     COUNTER(reconnected)                                                                                               \
+    COUNTER(retried)            /* --failover: attempts to reconnect that failed */                                    \
+    COUNTER(sessions_lost)      /* --failover: persistent clients that found no session */                             \
+    COUNTER(probes)             /* --failover: the last message of each publisher */                                   \
     COUNTER(stormed)            /* workers whose connections the final storm has ended */                              \
     COUNTER(resubscribing)      /* subscribers among those connections */                                              \
     COUNTER(closed)             /* clients that have been shut down in PHASE_END */                                    \
@@ -73,6 +76,7 @@ struct worker_stats {
     struct histogram connect;      /* connect() until CONNACK */
     struct histogram late;         /* how far the generator itself was behind its schedule */
     struct histogram reconnect;    /* start of a storm until CONNACK */
+    struct histogram stayed;       /* --failover: latency after the failure, between clients of the other nodes */
     struct failures  failures;
 };
 
@@ -85,6 +89,7 @@ struct shared {
     _Atomic uint64_t        start_ns;      /* of PHASE_RUN; monotonic */
     _Atomic uint64_t        measure_ns;    /* what is scheduled before is warm-up */
     _Atomic uint64_t        stop_ns;
+    _Atomic uint64_t        failure_ns;    /* --failover: when the first connection was lost; 0: none was */
     struct worker_stats    *workers;
     struct publisher_stats *publishers;
 };

@@ -14,8 +14,10 @@
 #define INPUT_BYTES      (256 * KIB)
 #define OPENING_MAX      500u           /* connections being made at a time */
 #define OPENING_MAX_TLS  64u
+#define OPENING_MIN      8u
 #define STORM_BATCH      16u
 #define BURST            4096u          /* messages of one turn, so that reading is not forgotten */
+#define FAILOVER_CHECK_NS (10 * 1000000ull)
 #define CONNECTING_LIMIT_NS (60 * 1000000000ull)
 
 /* ---- schedule ------------------------------------------------------------------------------------------------------
@@ -125,6 +127,8 @@ static void connect_some(struct worker *w)
 
     if (w->opened == w->count)
         return;
+    if (w->plan->o->failover)    /* its many processes must not cause a storm before the failure */
+        opening_max = max_u32(opening_max / w->plan->processes, OPENING_MIN);
     if (w->connect_start_ns == 0)
         w->connect_start_ns = w->now_ns;
     due = 1 + (double)(w->now_ns - w->connect_start_ns) * 1e-9 * w->plan->conn_rate / w->plan->processes;
@@ -187,6 +191,19 @@ static void reconnect_some(struct worker *w)
         }
     }
     give_up_on_silent(w);
+}
+
+/* Any number of connections may be pending. Only a few start in each iteration, so that the process answers the pending
+ * handshakes promptly, as separate devices would. */
+static void continue_failover(struct worker *w)
+{
+    uint32_t opening_max = w->opening + STORM_BATCH;
+
+    if (w->now_ns < w->failover_check_ns)
+        return;
+    w->failover_check_ns = w->now_ns + FAILOVER_CHECK_NS;
+    for (uint32_t i = 0; i < w->count && w->opening < opening_max; i++)
+        client_continue_failover(&w->clients[i]);
 }
 
 static void subscribe_some(struct worker *w)
@@ -279,6 +296,10 @@ static void enter_phase(struct worker *w)
         w->measure_ns = atomic_load(&w->shared->measure_ns);
         w->stop_ns = atomic_load(&w->shared->stop_ns);
     }
+    if (phase == PHASE_DRAIN && w->plan->o->failover) {
+        for (uint32_t i = 0; i < w->publisher_count; i++)
+            client_publish_probe(w->publishers[i]);
+    }
     if (phase == PHASE_STORM) {
         begin_storm(w, true);
         counter_add(&w->stats->counters.stormed, 1);
@@ -310,7 +331,9 @@ static void work(struct worker *w)
     case PHASE_END:
         break;
     }
-    if (w->storm_ns)
+    if (w->storm_ns && w->plan->o->failover)
+        continue_failover(w);
+    else if (w->storm_ns)
         reconnect_some(w);
     refill(w);
     send_pings(w);

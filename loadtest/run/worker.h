@@ -25,6 +25,7 @@ struct worker {
     uint32_t             subscribe_next;
     uint64_t             connect_start_ns;
     uint64_t             silent_check_ns;
+    uint64_t             failover_check_ns;
     uint64_t             storm_ns;        /* when the last storm began; 0: none has */
     uint32_t             storm_next;      /* clients[storm_next..count) may still have to reconnect */
     uint32_t             keepalive_s;     /* the plan's, or what the broker asked for */

@@ -77,6 +77,8 @@ def test_failures_say_their_reasons(secured, tmp_path):
     ("scenario = p2p\ntopic = a/b", "a topic for each publisher"),
     ("scenario = filters\ntopic = a/%i", "take no -t"),
     ("scenario = p2p\nstorm = 1", "add --idle"),
+    ("scenario = p2p\nqos = 1\nfailover = true", "several nodes"),
+    ("scenario = p2p\nqos = 1\nfailover = true\nhost = 127.0.0.1,127.0.0.2\nwindow = 4", "--failover excludes"),
     ("command = conn\nhost = 127.0.0.1,127.0.0.2\nport = 1,2,3", "one port, or one for each"),
     ("command = conn\ncount = 2\ncredentials = IDS", "has 1 rows for the role conn; the run needs 2"),
     ("scenario = p2p\npubs = 1\nsubs = 1\ncredentials = IDS", "two clients would be plc"),
