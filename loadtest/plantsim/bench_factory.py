@@ -20,6 +20,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -65,12 +66,15 @@ def size_of(o: Options) -> int:
 
 # ---- factory-live ----------------------------------------------------------------------------------------------------
 
-def issue_certificates(certs: Path, folder: Path, pairs: int) -> Path:
+@cache
+def issue_certificates(certs: Path, pairs: int) -> Path:
     """Returns the file for --credentials. The certificates share one key, which changes nothing for the broker."""
     from cryptography import x509    # only this row needs the package
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.x509.oid import ExtendedKeyUsageOID
 
+    folder = certs / f"plant-{pairs}"
+    folder.mkdir()
     issuer = x509.load_pem_x509_certificate((certs / "ca.pem").read_bytes())
     issuer_key: Any = serialization.load_pem_private_key((certs / "ca.key").read_bytes(), None)
     key: Any = serialization.load_pem_private_key((certs / "client.key").read_bytes(), None).public_key()
@@ -192,7 +196,7 @@ def live_plant(o: Options, pairs: int, serving: int = NODES) -> Iterator[tuple[l
     disk = getattr(o.disk, "folder")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        command = ["scenario", "p2p", "--pubs", str(pairs), "--subs", str(pairs), "--credentials", str(issue_certificates(o.certs, folder, pairs)),
+        command = ["scenario", "p2p", "--pubs", str(pairs), "--subs", str(pairs), "--credentials", str(issue_certificates(o.certs, pairs)),
                    "-t", f"{PLANT}/%u/temperature", "--sub-topic", f"{PLANT}/%u/#", "-q", "1", "-s", str(PAYLOAD), *KEPT, "--drain", "60"]
         conf = [*SETTINGS, *access_settings(o.certs), *worker_settings(2 * pairs / serving), link_certificate(folder, ["127.0.0.1"]),
                 "mqtt.idle_timeout = 15s",    # the default, which Cluster raises

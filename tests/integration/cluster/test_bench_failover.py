@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from support.nodes.api import Api
 from support.nodes.bench_tool import run
 from support.nodes.broker import SECURE, Broker
-from support.nodes.cluster import Cluster
+from support.nodes.cluster import Cluster, Node
 from support.waiting import eventually
 
 CONF = SECURE + "listeners.tcp.default.enable_authn = false\nauthorization { no_match = allow, sources = [] }\n"
@@ -26,10 +26,14 @@ def run_and_kill_last(tmp_path, nodes, *more, status=0):
 
 
 def test_the_clients_of_a_killed_node_resume_their_sessions_and_lose_nothing(tmp_path):
-    with Cluster(3, CONF, timeout_scale=1) as nodes:
+    """The first node has no room for more clients, so two of the four need a second attempt."""
+    def make(number, conf):
+        return Node(conf + ("listeners.tcp.default.max_connections = 4" if number == 0 else ""))
+
+    with Cluster(3, CONF, make=make, timeout_scale=1) as nodes:
         result = run_and_kill_last(tmp_path, nodes, "--drain", 150)
     counters = result["counters"]
-    assert counters["dropped"] == counters["reconnected"] == 4
+    assert counters["dropped"] == counters["reconnected"] == 4 and counters["retried"] >= 2
     assert counters["subscribed"] == counters["probes"] == 6
     assert counters["acked"] == counters["sent"] == counters["received"] - counters["duplicates"]
 
