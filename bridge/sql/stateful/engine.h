@@ -57,6 +57,7 @@ struct engine_output {
     uint64_t          stored;     /* results up to this number are not computed again */
     uint64_t          unwanted, late, full;    /* counted up: results or rows that a condition refused; dropped rows */
     uint64_t          misplaced;               /* likewise: rows that are kept, but too late for a result of their time */
+    uint64_t          computed, failed;        /* likewise: results, wanted or not; those whose expressions failed */
     struct engine_loss loss;                   /* set by a step that counts an arriving row as late, full or misplaced */
 };
 

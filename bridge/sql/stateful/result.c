@@ -90,15 +90,18 @@ static void select_result(struct engine *g, const struct row *row, const struct 
     struct eval         *e = &g->result_eval;
     struct value         yes = value_bool(true);
     struct run           run;
-    bool                 wanted = true;
+    bool                 wanted = true, has_failed;
 
     eval_again(e);
     result_begin_run(g, e, &run, row);
     if (g->plan->group)
         run.in = &columns;
-    if (!select_fields(e, g->plan->fields) || (condition && !node_test(e, condition, &wanted)) ||
-        !add_reasons(g, e, basis->lacks, &run.selected) ||
-        (is_resent && !map_with(e, &run.selected, VIEW("resent"), &yes, &run.selected)))
+    has_failed = !select_fields(e, g->plan->fields) || (condition && !node_test(e, condition, &wanted)) ||
+                 !add_reasons(g, e, basis->lacks, &run.selected) ||
+                 (is_resent && !map_with(e, &run.selected, VIEW("resent"), &yes, &run.selected));
+    g->out->computed += !has_failed;
+    g->out->failed += has_failed;
+    if (has_failed)
         engine_report_failure(g);
     else if (wanted)
         g->out->result(g->out->arg, e, &(struct engine_result){ g->status.results, basis->depth, basis->lacks, &run.selected, basis->identity, is_resent });
