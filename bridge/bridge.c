@@ -232,6 +232,31 @@ json_t *bridge_rule_metrics(void)
     return all;
 }
 
+/* A message that WHERE rejects says nothing about the results of a rule with state. */
+static void add_outcomes(void *all, const char *id, struct rule_counters *c)
+{
+    json_t  *metrics = rule_counters_json(c), *failures = rule_failures_json(&c->failures);
+    uint64_t errors = rule_counters_total(c, RULE_FAILED_EXCEPTION) + rule_counters_total(c, RULE_ACTIONS_FAILED) +
+                      rule_counters_total(c, RULE_ACTIONS_NO_ROOM);
+    uint64_t evaluated = rule_counters_total(c, RULE_PASSED) + rule_counters_total(c, RULE_FAILED_NO_RESULT);
+    uint64_t successes = atomic_load(&c->state_max_bytes) > 0 ? atomic_load(&c->computed_results) : evaluated;
+
+    (void)json_object_set_new(metrics, "errors", json_integer((json_int_t)errors));
+    (void)json_object_set_new(metrics, "successes", json_integer((json_int_t)successes));
+    (void)json_object_set_new(metrics, "failed_results", json_integer((json_int_t)atomic_load(&c->failed_results)));
+    (void)json_object_update(metrics, json_array_get(failures, 0));
+    (void)json_object_set_new(all, id, metrics);
+    json_decref(failures);
+}
+
+json_t *bridge_rule_outcomes(void)
+{
+    json_t *all = json_object();
+
+    rules_each(add_outcomes, all);
+    return all;
+}
+
 struct asked_failures {
     const char *id;
     json_t     *found;

@@ -101,6 +101,9 @@ MUST_USE json_t *bridge_action_metrics(struct view id);
 /* { id: { matched, passed, ... } } of the rules in force, by EMQX's names. */
 MUST_USE json_t *bridge_rule_metrics(void);
 
+/* The same with `errors`, `successes`, `failed_results`, and the fields of the latest failure. */
+MUST_USE json_t *bridge_rule_outcomes(void);
+
 /* Why one of them failed: [{ reason, count, last_at, example }], the latest first; empty where no such rule is in force. */
 MUST_USE json_t *bridge_rule_failures(const char *id);
 

@@ -49,6 +49,7 @@ struct rule_counters {
     struct rule_failures drops;    /* of a rule with state: one reason for each topic */
     atomic_ullong        state_bytes, state_max_bytes, clock_bytes;    /* 0 but on the rule's owner */
     atomic_ullong        advances; /* likewise: rows that have moved its time forward */
+    atomic_ullong        computed_results, failed_results; /* of a rule with state, as in struct engine_output */
     struct rule_alarm_watch alarms[RULE_ALARMS];
     struct rule_alarm_watch columns;    /* `matched` at the last look at its lookup tables, and the time of the next */
 };

@@ -247,28 +247,6 @@ static void audit_for_fleet(struct broker *b, const struct fleet_audit *e)
     conf_unref(conf);
 }
 
-static json_t *sum_of(const json_t *metrics, const char *a, const char *b)
-{
-    return json_integer(json_integer_value(json_object_get(metrics, a)) +
-                        json_integer_value(json_object_get(metrics, b)));
-}
-
-static json_t *rule_metrics_with_failures(void)
-{
-    json_t     *all = bridge_rule_metrics(), *metrics;
-    const char *id;
-
-    json_object_foreach(all, id, metrics) {
-        json_t *failures = bridge_rule_failures(id);
-
-        (void)json_object_set_new(metrics, "errors", sum_of(metrics, "failed.exception", "actions.failed.unknown"));
-        (void)json_object_set_new(metrics, "successes", sum_of(metrics, "passed", "failed.no_result"));
-        (void)json_object_update(metrics, json_array_get(failures, 0));
-        json_decref(failures);
-    }
-    return all;
-}
-
 const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .reload = controls_reload,
                                                .serve_main = serve_main,
@@ -276,7 +254,7 @@ const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .run_command = run_cloud_command,
                                                .audit = audit_for_fleet,
                                                .devices = devices_summary,
-                                               .rule_metrics = rule_metrics_with_failures };
+                                               .rule_metrics = bridge_rule_outcomes };
 
 static void serve_main_for_ctl(UNUSED void *arg)
 {

@@ -67,7 +67,7 @@ bool fleet_findings_are_pending(const struct fleet_installer *i)
     }
     json_decref(failing);
     json_object_foreach(watched_rules(i->attempt), name, rule) {
-        if (fleet_flag(rule, "only_fails"))
+        if (fleet_flag(rule, "is_undecided"))
             return elapsed_ms < fleet_number(i->attempt, "period_ms");
     }
     return is_pending && elapsed_ms < fleet_trial_settle_ms(fleet_number(i->attempt, "period_ms"));

@@ -9,7 +9,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/mqtt/topic.h"
 
-enum { PAUSE_MIN_MS = 3000, EXCEPTIONS_MIN = 3 };
+enum { PAUSE_MIN_MS = 3000, MESSAGES_MIN = 3 };
 
 /* ---- reasons ---- */
 
@@ -230,17 +230,21 @@ static bool is_rule_awaited(json_t *rule, bool must_publish, uint64_t since_ms)
 }
 
 /* A message that has matched may still be in progress, or in a window. So 99 % count as all.
- * A rule with state gives results even if it could read no message, so its successes prove nothing then. */
-static bool fails_on_every_message(json_t *rule, const json_t *metrics, bool must_work)
+ * A rule with state gives results even if it could read no message, so its successes prove nothing then.
+ * Its results before `since_ms` may be windows of the previous statement. */
+static bool always_fails(json_t *rule, const json_t *metrics, uint64_t since_ms)
 {
+    uint64_t matched = fleet_rule_count(rule, metrics, "matched");
     uint64_t exceptions = fleet_rule_count(rule, metrics, "failed.exception");
-    bool     all_fail = exceptions >= fleet_rule_count(rule, metrics, "matched") * 99 / 100;
+    bool     all_fail = exceptions > 0 && exceptions >= matched * 99 / 100;
     bool     has_state = fleet_number(metrics, "state.max_bytes") > 0;
-    bool     has_worked = fleet_rule_count(rule, metrics, "successes") > 0 && !(has_state && all_fail);
-    bool     only_fails = !has_worked && exceptions > 0 && must_work;
+    bool     is_early = has_state && clock_monotonic_ms() < since_ms;
+    bool     has_worked = !is_early && fleet_rule_count(rule, metrics, "successes") > 0 && !(has_state && all_fail);
+    bool     results_fail = !is_early && fleet_rule_count(rule, metrics, "failed_results") > 0;
 
-    (void)json_object_set_new(rule, "only_fails", json_boolean(only_fails));
-    return only_fails && all_fail && exceptions >= EXCEPTIONS_MIN;
+    (void)json_object_set_new(rule, "is_undecided",
+                              json_boolean(!has_worked && (has_state ? matched : exceptions) > 0));
+    return !has_worked && ((all_fail && exceptions >= MESSAGES_MIN) || (results_fail && matched >= MESSAGES_MIN));
 }
 
 /* False, with the reason, if a rule fails. */
@@ -259,7 +263,7 @@ static bool check_rules(const json_t *list, uint64_t since_ms, struct fleet_loss
         bool          must_publish = has_errors || fleet_flag(rule, "is_removed") || !fleet_flag(list, "is_reported");
         bool          is_awaited = is_rule_awaited(rule, must_publish, since_ms);
 
-        if (fails_on_every_message(rule, metrics, must_work) || (is_awaited && has_errors))
+        if ((must_work && always_fails(rule, metrics, since_ms)) || (is_awaited && has_errors))
             all_work = fleet_fail(reason, "the rule %.64s fails: %s", id, json_text_at(metrics, "reason"));
         (void)snprintf(cause, sizeof(cause), "the rule %.20s no longer publishes it", id);
         for (size_t i = 0; is_awaited && i < json_array_size(json_object_get(rule, "results")); i++)

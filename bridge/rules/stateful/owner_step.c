@@ -174,6 +174,8 @@ static void evaluate(struct job *j)
     schemas_hold();
     eval_begin(&e, unused, sizeof(unused));
     run_steps(o, &e, &out);
+    (void)atomic_fetch_add_explicit(&o->rule->counters->computed_results, out.computed, memory_order_relaxed);
+    (void)atomic_fetch_add_explicit(&o->rule->counters->failed_results, out.failed, memory_order_relaxed);
     eval_end(&e);
     schemas_release();
     qsbr_unregister();

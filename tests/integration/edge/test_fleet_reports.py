@@ -123,6 +123,30 @@ def test_a_rule_with_an_mqtt_action_is_rolled_back_only_if_it_newly_fails_on_eve
             assert not findings(fleet.await_stage(corrected, "basel", "done"))
 
 
+WINDOW = "%s AS t FROM raw WHERE int(payload) mod 3 > 0 GROUP BY %s"
+BAD_AT_CLOSE = "max(topic) * 2"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("before, after, stage", [
+    (None, WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 6)"), "rolled_back"),
+    (WINDOW % ("count(*)", "TumblingWindow(hour, 1)"), WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 1)"), "rolled_back"),
+    (None, WINDOW % (f"CASE WHEN max(int(payload)) mod 2 = 0 THEN {BAD_AT_CLOSE} ELSE 1 END", "int(payload) mod 2, TumblingWindow(second, 1)"), "unproven"),
+    (None, WINDOW % ("sum(CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END)", "TumblingWindow(hour, 1)"), "unproven"),
+    (None, WINDOW % ("count(*)", "TumblingWindow(second, 1) HAVING count(*) < 0"), "done"),
+], ids=["added", "changed", "some_keys", "some_messages_of_a_long_window", "never_fires"])
+def test_a_window_rule_is_rolled_back_only_if_it_fails_whenever_a_window_closes(before, after, stage):
+    rule = 'rule_engine.rules.hot.sql = "SELECT %s"'
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", "federation.gateway.trial_period = 15s\n")
+        fleet.await_stage(fleet.send(rule % before if before else "{}", "--all", "--version", 1), "basel", "done")
+        with Readings(edge, "raw") as readings:
+            readings.await_more(30)
+            row = fleet.await_stage(fleet.send(rule % after, "--all", "--version", 2), "basel", stage)
+            assert row["bundles"] == ["all@1" if stage == "rolled_back" else "all@2"]
+            assert ("no number" in str(row)) == (stage != "done")
+
+
 @pytest.mark.slow
 def test_the_failures_of_a_rolled_back_rule_do_not_count_for_the_restored_one():
     rule = 'rule_engine.rules.hot.sql = "SELECT %s AS t FROM raw"'
