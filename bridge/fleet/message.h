@@ -17,7 +17,7 @@
  *                      output { id, exit_code } | text
  *   on a connection    request | a certificate request in DER
  *   of its own         issued { generation, proof, authorities, signing_keys, up, down, layers?,
- *                               has_predecessor?, guards? } | the certificate in PEM
+ *                               has_predecessor?, guards?, gets_guards? } | the certificate in PEM
  *                      refused { reason }
  *
  * Unknown types and fields are ignored.

@@ -7,6 +7,7 @@
 #include "bridge/fleet/cloud/authority.h"
 #include "bridge/fleet/cloud/est.h"
 #include "bridge/fleet/cloud/installed.h"
+#include "bridge/fleet/cloud/preview.h"
 #include "bridge/fleet/cloud/record.h"
 #include "bridge/fleet/cloud/rows.h"
 #include "bridge/fleet/cloud/site_view.h"
@@ -91,6 +92,8 @@ static void answer_issued(const struct fleet_enrolment *e, const struct issuing 
     json_t                    *signing_keys = json_array();
     struct buffer              pem = { 0 };
     bool                       has_predecessor = had_managed_gateway(e->admitted.peer);
+    bool                       is_new = e->admitted.purpose == FLEET_FOR_JOIN && !fleet_installed_layers(record);
+    bool gets_guards = is_new && fleet_site_gets_guards(e->admitted.site, json_object_get(record, "labels"));
 
     for (size_t k = 0; k < keys->count; k++)
         (void)json_array_append_new(signing_keys, json_string(keys->items[k]));
@@ -98,11 +101,11 @@ static void answer_issued(const struct fleet_enrolment *e, const struct issuing 
     log_info(NULL, "federation_certificate_issued site=%s address=%s key=%.16s", e->admitted.site, e->address,
              i->issued.key.text);
     answer(e,
-           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*, s:b, s:o*}", "type", "issued", "generation", (json_int_t)i->issued.generation,
+           json_pack("{s:s, s:I, s:s, s:o, s:o, s:o, s:o, s:o*, s:b, s:b, s:o*}", "type", "issued", "generation", (json_int_t)i->issued.generation,
                      "proof", fleet_proof_of(record, &i->issued).text, "authorities", fleet_authority_facts().hashes,
                      "signing_keys", signing_keys, "up", fleet_filters_of(&policy->may_send), "down",
                      fleet_filters_of(&policy->may_receive), "layers", layers_of_predecessor(record, has_predecessor),
-                     "has_predecessor", has_predecessor, "guards",
+                     "has_predecessor", has_predecessor, "gets_guards", gets_guards, "guards",
                      fleet_parse(view_of(json_text_at(json_object_get(record, "installed"), "guards")))),
            buffer_view(&pem));
     buffer_fini(&pem);

@@ -8,6 +8,7 @@
 #include "bridge/fleet/layers.h"
 #include "bridge/fleet/secrets.h"
 #include "broker/lib/expr/json_text.h"
+#include "conf/settings/features/managed.h"
 #include "conf/settings/secrets/secret.h"
 
 enum { CHANGES_MAX = 500, VALUE_MAX = 200 };
@@ -146,6 +147,37 @@ static json_t *read_layer(const struct fleet_rollout *r, json_t *cache)
         (void)json_object_set_new(cache, r->release.digest.text, fleet_layer_new(&r->release, buffer_view(&content)));
     buffer_fini(&content);
     return json_copy(json_object_get(cache, r->release.digest.text));
+}
+
+static bool has_guard(const struct fleet_rollout *r)
+{
+    json_t     *cache = json_object(), *layer = read_layer(r, cache);
+    json_t     *values = single_values(json_object_get(layer, "settings")), *value;
+    const char *key;
+    bool        has_one = false;
+
+    json_object_foreach(values, key, value) {
+        has_one |= conf_guard_prefix(key) > 0;
+    }
+    json_decref(values);
+    json_decref(layer);
+    json_decref(cache);
+    return has_one;
+}
+
+bool fleet_site_gets_guards(const char *site, const json_t *labels)
+{
+    struct fleet_snapshot s = fleet_snapshot_take();
+    bool                  gets_one = false;
+
+    for (const struct fleet_rollout *r = s.rollouts; r < s.rollouts + s.rollout_count && !gets_one; r++) {
+        bool may_be_offered = fleet_rollout_is_running(r) || fleet_number(r->row, "deleted_ms") > 0;
+
+        gets_one = may_be_offered && r->release.kind == FLEET_BUNDLE &&
+                   fleet_release_is_for(&r->release, site, labels) && has_guard(r);
+    }
+    fleet_snapshot_fini(&s);
+    return gets_one;
 }
 
 /* Writes `problem` if it is incomplete. */

@@ -265,6 +265,14 @@ static bool is_due_to_new_site(const struct fleet_snapshot *s, const struct flee
     return fed_peer_report(site->peer).first_connected_ms > fleet_number(r->row, "created_ms");
 }
 
+/* Its gateway would open if it were offered nothing, or committed the other layers (gateway/closure.h). */
+static bool is_new_and_closed(const struct fleet_site *site)
+{
+    return has_function(site, "findings") && fleet_flag(site->progress, "awaits_bundles") &&
+           !*json_text_at(json_object_get(site->progress, "installed"), "guards") &&
+           !fleet_installed_layers(site->record);
+}
+
 static size_t count_sites_running(const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     size_t count = 0;
@@ -286,8 +294,8 @@ bool fleet_rollout_is_inherited(const struct fleet_snapshot *s, const struct fle
     uint64_t deleted_ms = fleet_number(r->row, "deleted_ms");
     size_t   count;
 
-    if (deleted_ms == 0 || layer_of(r, site) || fleet_rollout_joined_ms(r, site) < deleted_ms ||
-        is_settled(fleet_rollout_stage(r, site)))
+    if (deleted_ms == 0 || layer_of(r, site) || is_settled(fleet_rollout_stage(r, site)) ||
+        (fleet_rollout_joined_ms(r, site) < deleted_ms && !is_new_and_closed(site)))
         return false;
     count = count_sites_running(s, r);
     for (const struct fleet_rollout *other = s->rollouts; other < s->rollouts + s->rollout_count; other++) {
@@ -370,7 +378,7 @@ size_t fleet_rollouts_offered(const struct fleet_snapshot *s, const struct fleet
          r++) {
         if (r->release.kind != kind || !is_offered(s, r, site) || is_outbid(s, r, site))
             continue;
-        if (was_alone && has_failed(fleet_rollout_stage(r, site)))
+        if (was_alone && has_failed(fleet_rollout_stage(r, site)) && !is_new_and_closed(site))
             failed = r;
         else
             out[count++] = r;

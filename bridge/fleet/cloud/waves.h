@@ -40,7 +40,8 @@ bool fleet_rollout_is_unproven(const struct fleet_rollout *r, const struct fleet
                                char reason[static FLEET_REASON_SIZE]);
 /* When the site first connected, or got the rollout's label. */
 uint64_t fleet_rollout_joined_ms(const struct fleet_rollout *r, const struct fleet_site *site);
-/* Whether the site has joined since the rollout was deleted, and lacks its bundle, which is the most used one for its target. */
+/* Whether the site has joined since the rollout was deleted, or is still closed, and lacks its bundle, which is the
+ * most used one for its target. */
 bool fleet_rollout_is_inherited(const struct fleet_snapshot *s, const struct fleet_rollout *r,
                                 const struct fleet_site *site);
 /* The releases of this kind that the site is to have and lacks: the newest of each target. Returns their number. */

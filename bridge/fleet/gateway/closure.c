@@ -3,6 +3,7 @@
 
 #include "auth/client_info.h"
 #include "bridge/federation/peer.h"
+#include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/stack.h"
 #include "broker/core/broker.h"
@@ -25,10 +26,21 @@ bool fleet_closure_store(const char *data_dir, const char *site, const json_t *p
     settings = settings ? settings : json_object();
     fleet_set_text(state, "site", site);
     fleet_set_text(state, "closed", predecessor && !layers ? "answer" : "bundles");
-    (void)json_object_set_new(state, "predecessor", json_pack("{s:O*, s:O*}", "layers", layers, "guards", guards));
+    (void)json_object_set_new(state, "predecessor",
+                              json_pack("{s:O*, s:O*, s:O*}", "layers", layers, "guards", guards, "is_absent",
+                                        json_object_get(predecessor, "is_absent")));
     is_stored = fleet_stack_write(data_dir, CONF_BUNDLE_FILE, state, settings);
     json_decref(settings);
     json_decref(state);
+    return is_stored;
+}
+
+bool fleet_closure_store_for_new_site(const char *data_dir, const char *site)
+{
+    json_t *predecessor = json_pack("{s:b}", "is_absent", true);
+    bool    is_stored = fleet_closure_store(data_dir, site, predecessor);
+
+    json_decref(predecessor);
     return is_stored;
 }
 
@@ -73,9 +85,23 @@ static void close_gateway(void)
         return;
     (void)alarm_activate("federation_bundles_awaited", NULL,
                          "this gateway admits no MQTT client until it has its site's bundles from the cloud, and the "
-                         "guards of the previous gateway");
+                         "guards of any previous gateway");
     for (unsigned i = 0; fed.broker->workers && i < fed.broker->worker_count; i++)
         worker_call(fed.broker->workers[i], disconnect_clients, NULL);
+}
+
+/* Whether each listener checks a password or demands a certificate. */
+static bool requires_login(const struct conf *conf)
+{
+    json_t     *guards = fleet_guards_of(conf, false), *listener;
+    const char *id;
+    bool        is_required = true;
+
+    json_object_foreach(json_object_get(guards, "listeners"), id, listener) {
+        is_required &= fleet_number(listener, "authentication") == 2 || fleet_number(listener, "verify_peer") == 2;
+    }
+    json_decref(guards);
+    return is_required;
 }
 
 /* The rule. It needs no link. If a guard is missing, the installer finds that too, and tells the cloud. */
@@ -89,6 +115,7 @@ static bool open_if_equipped(const struct conf *conf, bool has_no_offers)
     bool        has_bundles = recorded ? !fleet_spare_is_behind(state, recorded) : has_no_offers;
     bool        is_open = has_bundles && fleet_spare_keeps_guards(predecessor, conf, bundles, overridden, "", reason);
 
+    is_open |= fleet_flag(predecessor, "is_absent") && requires_login(conf);
     (void)json_object_del(state, "closed");
     (void)json_object_del(state, "predecessor");
     if (is_open && json_array_size(json_object_get(state, "layers")) == 0)

@@ -25,7 +25,7 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               replaces, lacks_bundles;
+    bool               replaces, lacks_bundles, awaits_guards;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -147,13 +147,16 @@ static void drop_foreign_bundle(const struct joining *j)
     json_decref(bundle);
 }
 
-/* A cloud before release 0.6.0 may not say it. A broker that has run before may be serving a plant, which must go on. */
+/* A broker that has run before may be serving a plant, which must go on. */
+static bool has_run(const struct joining *j)
+{
+    return file_exists(file_join(j->data_dir, "store").text) || file_exists(file_join(j->data_dir, "lock").text);
+}
+
+/* A cloud before release 0.6.0 may not say it. */
 static bool may_be_spare(const struct joining *j, const json_t *issued)
 {
-    char store[FILE_PATH_MAX];
-
-    (void)snprintf(store, sizeof(store), "%s/store", j->data_dir);
-    return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(store);
+    return fleet_flag(issued, "has_predecessor") || j->replaces || !has_run(j);
 }
 
 static bool is_enrolled_as_site(const struct joining *j)
@@ -167,7 +170,7 @@ static bool is_enrolled_as_site(const struct joining *j)
 
 /* The recorded guards may be out of date: a gateway with a newer bundle may have given one up with consent, and the site's own
  * gateway may have edited its files. */
-static bool close_if_spare(struct joining *j, const json_t *issued)
+static bool close_if_unequipped(struct joining *j, const json_t *issued)
 {
     const json_t *recorded = json_object_get(issued, "layers");
     json_t       *state = fleet_stack_read(j->data_dir, NULL), *keys = signing_keys_of(j, issued);
@@ -178,8 +181,11 @@ static bool close_if_spare(struct joining *j, const json_t *issued)
     j->lacks_bundles =
         recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
     is_spare = j->lacks_bundles || (json_object_get(issued, "guards") && !is_ahead && !is_enrolled_as_site(j));
+    j->awaits_guards = !is_spare && fleet_flag(issued, "gets_guards") && may_get_first_bundle && !has_run(j);
     json_decref(state);
     json_decref(keys);
+    if (j->awaits_guards)
+        return fleet_closure_store_for_new_site(j->data_dir, j->token.site);
     return !is_spare || fleet_closure_store(j->data_dir, j->token.site, issued);
 }
 
@@ -187,7 +193,8 @@ static bool store(struct joining *j, const json_t *issued, struct view identity)
 {
     fleet_remove_file(j->data_dir, FLEET_NEXT_FILE);
     drop_foreign_bundle(j);
-    return (close_if_spare(j, issued) && fleet_store_authorities(j->data_dir, json_object_get(issued, "authorities")) &&
+    return (close_if_unequipped(j, issued) &&
+            fleet_store_authorities(j->data_dir, json_object_get(issued, "authorities")) &&
             fleet_write_file(j->data_dir, FLEET_IDENTITY_FILE, identity) && write_link_settings(j, issued)) ||
            fail_to_write(j);
 }
@@ -199,6 +206,12 @@ static void print_result(const struct joining *j, const json_t *issued)
     (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
     if (j->lacks_bundles)
         (void)printf("This gateway admits no MQTT client until it has the site's bundles.\n");
+    else if (j->awaits_guards)
+        (void)printf(
+            "This gateway admits no MQTT client until it has the site's bundles, or its own file requires a login.\n");
+    else if (fleet_flag(issued, "gets_guards") && has_run(j))
+        (void)printf("Warning: this gateway has run before, so it stays open. Only its own file controls access until "
+                     "it has the site's bundles.\n");
     if (json_object_get(issued, "guards"))
         (void)printf("A spare admits MQTT clients only with the guards of the previous gateway. The %s in its own "
                      "files are not compared, so copy those files.\n",

@@ -180,7 +180,7 @@ def test_a_new_site_gets_the_bundle_of_a_deleted_rollout_and_an_earlier_one_rais
         fleet.gateway("basel", "", "--var", "n=20")
         rollout = fleet.send(settings, "--all", "--version", 1)
         fleet.await_stage(rollout, "basel", "done")
-        fleet.gateway("bern")
+        fleet.running_plant("bern")
         ok(fleet.cloud, "rollouts", "delete", str(rollout))
         newcomer = fleet.gateway("chur", "", "--var", "n=21")
         assert fleet.await_layers("chur") == {"all": "1"} and login_code(newcomer, "stranger") == 0x86
@@ -197,7 +197,7 @@ def test_a_deleted_rollout_is_not_blamed_when_a_spare_refuses_its_bundle():
         fleet.await_stage(rollout, "basel", "done")
         replaced = fleet.gateway("chur", "", "--var", "n=21")
         fleet.await_stage(rollout, "chur", "done")
-        fleet.gateway("bern")
+        fleet.running_plant("bern")
         fleet.await_stage(rollout, "bern", "refused")    # the review that made this offer has recorded what chur runs
         replaced.stop()
         with fleet.spare("chur", "mainspring.authentication = []\n"):

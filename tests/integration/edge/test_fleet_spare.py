@@ -208,6 +208,38 @@ def test_a_new_site_gets_the_bundle_that_another_one_has_refused():
         await_guarded(newcomer)
 
 
+def test_a_new_gateway_that_lacks_a_variable_stays_closed_until_it_has_the_passwords():
+    with Fleet(SECURE) as fleet:
+        fleet.gateway("basel", "", "--var", "n=20")
+        rollout = fleet.send(PASSWORDS + 'mqtt.max_topic_levels = "${site.n}"', "--all", "--version", 1)
+        fleet.await_stage(rollout, "basel", "done")
+        newcomer = fleet.gateway("bern")
+        fleet.await_stage(rollout, "bern", "refused")
+        assert is_closed(newcomer) and "federation_bundles_awaited" in ok(newcomer, "alarms", "list")
+        ok(fleet.cloud, "rollouts", "delete", str(rollout))
+        fleet.await_stage(fleet.send("mqtt.max_inflight = 20", "--site", "bern", "--version", 2), "bern", "refused")
+        newcomer.restart()
+        assert is_closed(newcomer)
+        ok(fleet.cloud, "sites", "set", "bern", "--var", "n=21")
+        await_guarded(newcomer)
+        assert fleet.await_layers("bern") == {"all": "1", "site:bern": "2"}
+
+
+def test_a_new_gateway_is_open_if_it_has_run_requires_a_login_or_gets_no_guard():
+    with Fleet(SECURE) as fleet:
+        needs_variable = 'mqtt.max_topic_levels = "${site.n}"'
+        fleet.send(needs_variable, "--site", "basel")
+        fleet.send(PASSWORDS + needs_variable, "--label", "ovens")
+        assert login_code(fleet.gateway("basel"), "plc") == 0
+        guarded = fleet.gateway("bern", "mainspring." + passwords(oven="own"), "--label", "ovens")
+        assert login_code(guarded, "plc", username="oven", password="own") == 0
+        with Edge(GATEWAY) as running, mqtt(running.port(), "plc", "echo") as plc:
+            assert "stays open" in join(running, fleet.invite("chur", "--label", "ovens")).stdout
+            fleet.await_connected("chur")
+            plc.publish("echo", b"still here")
+            assert plc.message().payload == b"still here" and login_code(running, "panel") == 0
+
+
 def test_the_cloud_warns_of_a_site_whose_bundle_it_no_longer_has():
     with Fleet(SECURE + "cluster.link.feature_level = 13") as fleet:    # at which a deletion removes the bundle too
         fleet.gateway("basel")

@@ -75,6 +75,13 @@ class Fleet(ExitStack):
         self.await_connected(name)
         return edge
 
+    def running_plant(self, name):
+        """Like gateway(), but it has started before it joins."""
+        edge = self.enter_context(Edge(GATEWAY))
+        join(edge, self.invite(name)).check_returncode()
+        self.await_connected(name)
+        return edge
+
     def spare(self, name, conf="", program=None):
         """A gateway that has joined in the place of the site's present one, and has not been started."""
         edge = Edge(GATEWAY + conf)
