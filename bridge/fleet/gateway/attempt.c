@@ -31,8 +31,7 @@ void fleet_attempt_clear(json_t *attempt)
     json_t *active = json_incref(json_object_get(attempt, "active"));
 
     (void)json_object_clear(attempt);
-    if (active)
-        (void)json_object_set_new(attempt, "active", active);
+    (void)json_object_set_new(attempt, "active", active);
 }
 
 void fleet_attempt_fail(json_t *attempt, const char *reason, bool may_be_chance)

@@ -6,16 +6,15 @@
  */
 #include <stdio.h>
 
-#include "auth/dry_run.h"
 #include "bridge/federation/connection/dialer.h"
 #include "bridge/federation/routing/policy.h"
 #include "bridge/fleet/gateway/closure.h"
 #include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/gateway.h"
 #include "bridge/fleet/gateway/guards.h"
+#include "bridge/fleet/gateway/impact.h"
 #include "bridge/fleet/gateway/installer.h"
 #include "bridge/fleet/gateway/launch.h"
-#include "bridge/fleet/gateway/listeners.h"
 #include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/stack.h"
 #include "bridge/fleet/gateway/watch_list.h"
@@ -23,7 +22,6 @@
 #include "bridge/fleet/secrets.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
 #include "conf/settings/features/managed.h"
 
@@ -34,8 +32,7 @@ static void read_version(struct fleet_installer *i)
     json_decref(i->state);
     i->state = fleet_stack_read(fed.broker->data_dir, &settings);
     fleet_stack_check_settings(i->state, settings);
-    (void)json_object_set_new(i->state, "has_sources", json_boolean(fleet_bundles_have_sources(settings)));
-    json_decref(settings);
+    (void)json_object_set_new(i->state, "settings", settings);
     (void)snprintf(i->version, sizeof(i->version), "%s", json_text_at(i->state, "version"));
 }
 
@@ -47,13 +44,12 @@ static json_t *select_change(const struct fleet_installer *i, const struct fleet
     return restoration ? restoration : fleet_stack_change(i->state, s->desired, keys);
 }
 
-static bool accept_change(struct fleet_installer *i, const struct fleet_situation *s)
+static bool accept_change(struct fleet_installer *i)
 {
     json_t *next = fleet_stack_begin(i->state, i->change, i->reason);
     bool    is_accepted = next != NULL;
     const char *missing = json_text_at(json_object_get(i->change, "restores"), "missing");
 
-    (void)s;
     if (*missing)
         is_accepted = fleet_fail(i->reason,
                                  "the previous gateway ran the bundle %.104s, which this cloud does not have; "
@@ -128,20 +124,17 @@ static bool on_main(void (*fn)(void *step), struct step step)
     return fleet_host()->on_main(fn, &step) && step.is_done;
 }
 
-/* The `sign` of release 0.3.0 had no --opens, so its bundles may open listeners. */
-static bool is_of_old_signer(const struct fleet_installer *i)
-{
-    return i->offer_count == 1 && i->release.format == FLEET_WHOLE && !json_object_get(i->change, "variables");
-}
-
-/* The consent to a listener came with the bundle that first opened it, which a new gateway has never had. */
+/* The consent to a listener came with the bundle that first opened it, which a new gateway has never had.
+ * The `sign` of release 0.3.0 had no --opens, so its bundles may open listeners. */
 static bool may_listen(const struct step *step)
 {
     const struct fleet_installer *i = step->installer;
     bool                          is_proven =
         fleet_flag(json_object_get(step->desired, "consent"), "proven") && !json_object_get(i->change, "consent");
+    bool has_old_signer =
+        i->offer_count == 1 && i->release.format == FLEET_WHOLE && !json_object_get(i->change, "variables");
 
-    return is_of_old_signer(i) || json_object_get(i->change, "restores") || json_object_get(i->state, "closed") ||
+    return has_old_signer || json_object_get(i->change, "restores") || json_object_get(i->state, "closed") ||
            (fleet_spare_awaits_bundles(i->state) && is_proven);
 }
 
@@ -168,13 +161,14 @@ static bool knows_all_keys(const struct conf_report *report, char reason[static 
 }
 
 /* A listener that the settings remove would disconnect the plant's clients, so that is not tried. */
-static bool keeps_listeners(struct fleet_installer *i, const struct conf *candidate)
+static bool keeps_listeners(struct fleet_installer *i, const json_t *guards)
 {
-    json_t *before = fleet_listeners_now(), *after = fleet_listeners_of(candidate);
-    bool    are_kept = fleet_listeners_are_kept(before, after, i->closes, i->reason);
+    json_t *before = json_object();
+    bool    are_kept;
 
+    fleet_list_listeners(before);
+    are_kept = fleet_listeners_are_kept(before, json_object_get(guards, "listeners"), i->closes, i->reason);
     json_decref(before);
-    json_decref(after);
     return are_kept;
 }
 
@@ -183,19 +177,18 @@ static bool keeps_guards(const struct step *step, const struct conf *candidate, 
 {
     struct fleet_installer *i = step->installer;
     const json_t           *restores = json_object_get(i->change, "restores");
-    json_t *in_force = NULL, *state = fleet_stack_read(fed.broker->data_dir, &in_force);
-    json_t *after = fleet_guards_of(candidate, fleet_bundles_have_sources(step->settings));
-    json_t *before = fleet_guards_of(fed.broker->conf, fleet_flag(i->state, "has_sources"));
-    bool    are_kept = restores || fleet_guards_are_kept(before, after, i->opens, may_listen(step), i->reason);
+    const json_t           *in_force = json_object_get(i->state, "settings");
+    json_t *after = fleet_guards_of(candidate, step->settings);
+    json_t *before = fleet_guards_of(fed.broker->conf, in_force);
+    bool    are_kept = keeps_listeners(i, after) &&
+                    (restores || fleet_guards_are_kept(before, after, i->opens, may_listen(step), i->reason));
 
-    if (restores)
+    if (are_kept && restores)
         are_kept = fleet_spare_keeps_guards(restores, candidate, step->settings, overridden, i->opens, i->reason);
     else if (are_kept && !fleet_flag(step->desired, "takes_findings"))
         are_kept = fleet_guards_take_effect(overridden, in_force, step->settings, i->opens, i->reason);
     else if (are_kept && !fleet_guards_are_kept(before, after, "", false, i->reason))
         are_kept = fleet_guards_take_effect(overridden, NULL, step->settings, i->opens, i->reason);
-    json_decref(in_force);
-    json_decref(state);
     json_decref(before);
     json_decref(after);
     return are_kept;
@@ -244,8 +237,7 @@ static void examine_settings(void *arg)
                     fleet_fail(i->reason, "the settings cannot be loaded with it");
     overridden = conf_managed_overridden(&fed.broker->source);
     conf_managed_use_trial(false);
-    step->is_done = step->is_done && knows_all_keys(&report, i->reason) && keeps_listeners(i, candidate) &&
-                    keeps_guards(step, candidate, overridden) &&
+    step->is_done = step->is_done && knows_all_keys(&report, i->reason) && keeps_guards(step, candidate, overridden) &&
                     keeps_link(i, candidate, json_object_get(step->desired, "grants"));
     i->needs_restart = false;
     if (step->is_done)
@@ -307,9 +299,8 @@ static void stop_keeping_links(void)
     fed_peers_configure(fed.broker->conf);
 }
 
-static void reload_without_trial(void *arg)
+static void reload_without_trial(UNUSED void *arg)
 {
-    (void)arg;
     conf_managed_use_trial(false);
     (void)fleet_host()->reload(fed.broker);
     stop_keeping_links();

@@ -93,7 +93,7 @@ static void close_gateway(void)
 /* Whether each listener checks a password or demands a certificate. */
 static bool requires_login(const struct conf *conf)
 {
-    json_t     *guards = fleet_guards_of(conf, false), *listener;
+    json_t     *guards = fleet_guards_of(conf, NULL), *listener;
     const char *id;
     bool        is_required = true;
 

@@ -12,14 +12,9 @@ enum { IN_PROGRESS_MS = 1000 };    /* for the messages that a rule is processing
 static uint64_t observed_since_ms; /* the latest commit, or the start */
 static uint64_t restored_unix_ms;  /* when the latest rollback had taken effect */
 
-static json_t *changed_devices(const json_t *attempt)
+static json_t *watched_subjects(const json_t *attempt, const char *kind)
 {
-    return json_object_get(json_object_get(attempt, "watch_list"), "changed_devices");
-}
-
-static json_t *watched_rules(const json_t *attempt)
-{
-    return json_object_get(json_object_get(attempt, "watch_list"), "rules");
+    return json_object_get(json_object_get(attempt, "watch_list"), kind);
 }
 
 static json_t *kept_subjects(const json_t *attempt, const char *kind)
@@ -43,30 +38,19 @@ static json_t *failing_devices(const json_t *names)
     return failing;
 }
 
-void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list)
-{
-    const struct conf_value *devices = change->after->devices;
-    json_t                  *names = json_object();
-
-    for (uint32_t k = 0; devices && devices->type == CONF_V_OBJECT && k < devices->count; k++) {
-        if (!conf_value_is_same(conf_value_get(change->before->devices, view_of(devices->keys[k])), devices->items[k]))
-            (void)json_object_set_new(names, devices->keys[k], json_true());
-    }
-    (void)json_object_set_new(watch_list, "changed_devices", names);
-}
-
 bool fleet_findings_are_pending(const struct fleet_installer *i)
 {
     uint64_t    elapsed_ms = clock_monotonic_ms() - i->trial_start_ms;
-    json_t     *failing = failing_devices(changed_devices(i->attempt)), *device, *rule;
-    bool        is_pending = json_object_size(changed_devices(i->attempt)) > 0 && elapsed_ms < FIRST_READINGS_MS;
+    json_t     *changed = watched_subjects(i->attempt, "changed_devices");
+    json_t     *failing = failing_devices(changed), *device, *rule;
+    bool        is_pending = json_object_size(changed) > 0 && elapsed_ms < FIRST_READINGS_MS;
     const char *name;
 
     json_object_foreach(failing, name, device) {
         is_pending |= fleet_text_is(device, "state", "connecting");
     }
     json_decref(failing);
-    json_object_foreach(watched_rules(i->attempt), name, rule) {
+    json_object_foreach(watched_subjects(i->attempt, "rules"), name, rule) {
         if (fleet_flag(rule, "is_undecided"))
             return elapsed_ms < fleet_number(i->attempt, "period_ms");
     }
@@ -133,23 +117,22 @@ static bool update_rules(json_t *rules, uint64_t trial_period_ms)
 
 void fleet_findings_commit(json_t *attempt, const json_t *layers)
 {
-    json_t     *devices = json_object(), *rules = json_object(), *rule;
+    json_t     *active = fleet_member(attempt, "active", json_object);
+    json_t     *devices = fleet_member(active, "devices", json_object);
+    json_t     *rules = fleet_member(active, "rules", json_object), *rule;
     const char *id;
 
-    (void)json_object_update(devices, kept_subjects(attempt, "devices"));
-    (void)json_object_update(devices, changed_devices(attempt));
-    json_object_foreach(kept_subjects(attempt, "rules"), id, rule) {
+    (void)json_object_update(devices, watched_subjects(attempt, "changed_devices"));
+    json_object_foreach(rules, id, rule) {
         if (!*json_text_at(rule, "version") || !fleet_text_is(rule, "version", version_of_rule(layers, id)))
             (void)json_object_del(rule, "is_silent");
-        (void)json_object_set(rules, id, rule);
     }
-    json_object_foreach(watched_rules(attempt), id, rule) {
+    json_object_foreach(watched_subjects(attempt, "rules"), id, rule) {
         fleet_set_text(rule, "version", version_of_rule(layers, id));
         fleet_set_number(rule, "quiet_since_ms", clock_unix_ms());
         if (fleet_flag(rule, "is_edited") || fleet_flag(rule, "is_silent"))
             (void)json_object_set(rules, id, rule);
     }
-    (void)json_object_set_new(attempt, "active", json_pack("{s:o, s:o}", "devices", devices, "rules", rules));
     observed_since_ms = clock_monotonic_ms();
     (void)update_rules(rules, fleet_number(attempt, "period_ms"));
 }

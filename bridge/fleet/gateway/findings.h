@@ -14,11 +14,8 @@
  *
  * Threads    the fleet thread.
  */
-#include "bridge/fleet/gateway/impact.h"
 #include "bridge/fleet/gateway/installer.h"
 
-/* Adds `changed_devices` to the watch list of a trial. */
-void fleet_findings_plan(const struct fleet_change *change, json_t *watch_list);
 /* Whether a changed device has yet to show if it works. That ends with the settling time of the trial.
  * A rule that has only failed so far, or whose first window is open, gets the whole trial period. */
 bool fleet_findings_are_pending(const struct fleet_installer *i);

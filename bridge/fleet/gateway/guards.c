@@ -28,11 +28,6 @@ static json_t *guards_of_listener(const struct conf *conf, const struct conf_lis
                      verifies + (verifies && l->ssl_options.fail_if_no_peer_cert));
 }
 
-bool fleet_bundles_have_sources(const json_t *bundles)
-{
-    return json_array_size(json_object_get(json_object_get(bundles, "authorization"), "sources")) > 0;
-}
-
 bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after, const char *opens,
                               char reason[static FLEET_REASON_SIZE])
 {
@@ -48,7 +43,7 @@ bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, co
     return true;
 }
 
-json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources)
+json_t *fleet_guards_of(const struct conf *conf, const json_t *bundles)
 {
     json_t *listeners = json_object();
     int     sources = 0;
@@ -63,7 +58,7 @@ json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources)
         sources += conf->authorization.sources[i].enable;
     return json_pack("{s:o, s:i, s:i, s:i}", "listeners", listeners, "denies_unmatched",
                      conf->authorization.no_match == CONF_NO_MATCH_DENY, "sources", sources, "bundle_sources",
-                     has_bundle_sources);
+                     json_array_size(fleet_setting_at(bundles, "authorization.sources")) > 0);
 }
 
 bool fleet_has_consent(const char *opens, const char *word, const char *what, const char *subject,

@@ -9,10 +9,8 @@
 #include "bridge/fleet/message.h"
 #include "conf/settings/conf.h"
 
-/* Whether the merged settings of the bundles have a source of access rules. */
-bool fleet_bundles_have_sources(const json_t *bundles);
-/* The caller owns the result. */
-json_t *fleet_guards_of(const struct conf *conf, bool has_bundle_sources);
+/* `bundles` are the merged settings of the bundles in `conf`, or NULL. The caller owns the result. */
+json_t *fleet_guards_of(const struct conf *conf, const json_t *bundles);
 /* False if `overridden`, from conf_managed_overridden(), has a guard that differs between the merged settings `before` and `after`. */
 MUST_USE bool fleet_guards_take_effect(const json_t *overridden, const json_t *before, const json_t *after,
                                        const char *opens, char reason[static FLEET_REASON_SIZE]);

@@ -245,15 +245,9 @@ static const char *new_refusal(struct comparison *c, const struct fleet_client *
 
 static const char *text_of(const struct conf_value *device, const char *path)
 {
-    const struct conf_value *value = device ? conf_value_at(device, path) : NULL;
+    const struct conf_value *value = conf_value_at(device, path);
 
     return value && conf_value_is_scalar(value) ? value->text : "";
-}
-
-static bool is_device_changed(const struct fleet_change *change, const char *name)
-{
-    return !conf_value_is_same(conf_value_get(change->before->devices, view_of(name)),
-                               conf_value_get(change->after->devices, view_of(name)));
 }
 
 static bool have_same_address(const struct conf_value *a, const struct conf_value *b)
@@ -272,16 +266,26 @@ static uint32_t count_devices(const struct conf *conf)
     return conf->devices && conf->devices->type == CONF_V_OBJECT ? conf->devices->count : 0;
 }
 
-bool fleet_change_concerns_device(const struct fleet_change *change, const char *name)
+/* A change can be why a device fails if it changes the program, the device, or another one at the same address. */
+static void watch_changed_devices(const struct comparison *c, json_t *running)
 {
-    const struct conf_value *devices = change->after->devices;
+    const struct conf_value *before = c->change->before->devices, *after = c->change->after->devices;
+    json_t                  *changed = fleet_member(c->watch_list, "changed_devices", json_object);
 
-    for (uint32_t i = 0; i < count_devices(change->after); i++) {
-        if (have_same_address(devices->items[i], conf_value_get(devices, view_of(name))) &&
-            is_device_changed(change, devices->keys[i]))
-            return true;
+    for (uint32_t i = 0; i < count_devices(c->change->after); i++) {
+        if (!conf_value_is_same(conf_value_get(before, view_of(after->keys[i])), after->items[i]))
+            (void)json_object_set_new(changed, after->keys[i], json_true());
     }
-    return is_update(change) || is_device_changed(change, name);
+    for (size_t k = json_array_size(running); !is_update(c->change) && k-- > 0;) {
+        struct view              name = json_view_at(json_array_get(running, k), "name");
+        const struct conf_value *device = conf_value_get(after, name);
+        bool                     is_concerned = !conf_value_is_same(conf_value_get(before, name), device);
+
+        for (uint32_t i = 0; i < count_devices(c->change->after); i++)
+            is_concerned |= json_object_get(changed, after->keys[i]) && have_same_address(after->items[i], device);
+        if (!is_concerned)
+            (void)json_array_remove(running, k);
+    }
 }
 
 /* The device with the longest topic above this one; NULL if there is none. */
@@ -362,7 +366,8 @@ static enum auth_review login_under(const struct conf *conf, const struct fleet_
 
     if (!l || client->info->client_id.len > limits_of(conf, client)->max_clientid_len)
         return REVIEW_DENIED;
-    is_known = client->is_password_known && kept_password_decrypt(buffer_view(&client->password), room, &password);
+    is_known =
+        buffer_len(&client->password) > 0 && kept_password_decrypt(buffer_view(&client->password), room, &password);
     review = auth_dry_login(conf, l, client->info, is_known ? &password : NULL);
     explicit_bzero(room, sizeof(room));
     return review;
@@ -484,7 +489,7 @@ static bool compare_login(struct comparison *c, const struct fleet_client *clien
         return false;
     if (answer == REVIEW_DENIED)
         cause = "it would be refused at its next connection";
-    else if (is_untestable && !client->is_password_known && change_of_user(c, client) == USER_ENTRY_CHANGED)
+    else if (is_untestable && buffer_len(&client->password) == 0 && change_of_user(c, client) == USER_ENTRY_CHANGED)
         cause = "it is away, and its password may have changed";
     if (cause) {
         add_loss(c, FLEET_REFUSES_USES, key, cause);
@@ -538,20 +543,19 @@ static void compare_access(struct comparison *c, const struct fleet_client *clie
 
 static void compare_client(struct comparison *c, const struct fleet_client *client)
 {
+    const json_t *topic, *subscription;
+    size_t        i;
+
     if (may_close_client(c, client) || !compare_login(c, client))
         return;
-    for (size_t i = 0; i < json_array_size(client->topics); i++) {
-        const json_t *topic = json_array_get(client->topics, i);
-
+    json_array_foreach(client->topics, i, topic) {
         if (may_close_topic(c, topic))
             continue;
         compare_link_topic(c, client, topic);
         compare_command(c, client, topic);
         compare_access(c, client, FLEET_USE_PUBLISH, topic);
     }
-    for (size_t i = 0; i < json_array_size(client->subscriptions); i++) {
-        const json_t *subscription = json_array_get(client->subscriptions, i);
-
+    json_array_foreach(client->subscriptions, i, subscription) {
         compare_link_subscription(c, subscription);
         if (json_object_get(subscription, "name") &&
             !fleet_consent_covers(c->change->closes, json_text_at(subscription, "name")))
@@ -585,7 +589,7 @@ static json_t *inputs_of(const struct conf_rule *rule)
 }
 
 /* A rule may fail if it did so before. A revert and the first bundles of a closed gateway come with "*". */
-static void watch_edited_rules(const struct fleet_change *change, json_t *watch_list)
+static void watch_edited_rules(const struct fleet_change *change, json_t *rules)
 {
     json_t  *metrics = fleet_host()->rule_metrics();
     uint64_t since_ms = clock_unix_ms() - change->before->federation.gateway.trial_period;
@@ -597,8 +601,7 @@ static void watch_edited_rules(const struct fleet_change *change, json_t *watch_
                         fleet_consent_names(change->closes, "*");
 
         if (rule->enable && !is_same)
-            (void)json_object_update_new(fleet_watch_list_rule(watch_list, rule->id),
-                                         json_pack("{s:b, s:b}", "is_edited", true, "must_work", !may_fail));
+            (void)json_object_set_new(rules, rule->id, json_pack("{s:b, s:b}", "is_edited", true, "must_work", !may_fail));
     }
     json_decref(metrics);
 }
@@ -614,10 +617,11 @@ static void watch_rule_if_changed(struct comparison *c, const json_t *topic)
         return;
     if (!after || json_object_get(json_object_get(c->watch_list, "rules"), before->id) ||
         has_changed(c, "rule_engine.", "lookup_tables") || is_update(c->change)) {
-        json_t *rule = fleet_watch_list_rule(c->watch_list, before->id);
+        json_t *rule = fleet_member(json_object_get(c->watch_list, "rules"), before->id, json_object);
 
         (void)json_object_update_new(rule, json_pack("{s:o, s:b}", "inputs", inputs_of(before), "is_removed", !after));
-        fleet_rule_add_result(rule, json_text_at(topic, "name"), interval_ms);
+        (void)json_array_append(fleet_member(rule, "results", json_array), json_object_get(topic, "name"));
+        fleet_set_number(rule, "interval_ms", max_u64(interval_ms, fleet_number(rule, "interval_ms")));
     }
 }
 
@@ -651,9 +655,10 @@ static void compare_topic_without_client(struct comparison *c, const json_t *top
         watch_rule_if_changed(c, topic);
 }
 
-enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *watch_list,
+enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *plant,
                                   char reason[static FLEET_REASON_SIZE])
 {
+    json_t           *watch_list = fleet_member(plant, "watch_list", json_object);
     struct comparison c = { .change = change, .changed_keys = json_array(), .watch_list = watch_list };
 
     assert((change->rules == NULL) == (change->before == change->after));
@@ -663,7 +668,8 @@ enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *wat
         is_update(change) || has_changed(&c, "",
                                          "authentication authorization devices exhook listeners message_ "
                                          "mqtt profile rewrite rule_engine schema_ topic_ zones");
-    watch_edited_rules(change, watch_list);
+    watch_edited_rules(change, fleet_member(watch_list, "rules", json_object));
+    watch_changed_devices(&c, json_object_get(plant, "devices"));
     fleet_survey_init(&c.survey);
     for (size_t i = 0; i < c.survey.client_count && !atomic_load(fleet_is_stopping()); i++)
         compare_client(&c, &c.survey.clients[i]);
@@ -671,8 +677,7 @@ enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *wat
         compare_topic_without_client(&c, json_array_get(c.survey.topics, i));
     if (c.survey.is_partial)
         log_warn(NULL, "federation_trial_incomplete clients=%zu", c.survey.client_count);
-    if (c.impact != FLEET_HARMLESS)
-        fleet_losses_explain(&c.losses, reason);
+    (void)fleet_losses_are_none(&c.losses, reason);
     fleet_survey_fini(&c.survey);
     json_decref(c.changed_keys);
     return c.impact;

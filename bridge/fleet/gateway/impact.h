@@ -22,8 +22,7 @@ enum fleet_impact {
     FLEET_REFUSES_USES,
 };
 
-/* Adds to `watch_list`, which is an empty object. Writes the reason unless the result is FLEET_HARMLESS. */
-enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *watch_list,
+/* Gives the plant (trial.h) its watch list, and leaves it only the devices that the change concerns.
+ * Writes the reason unless the result is FLEET_HARMLESS. */
+enum fleet_impact fleet_impact_of(const struct fleet_change *change, json_t *plant,
                                   char reason[static FLEET_REASON_SIZE]);
-/* Whether the change can be why this device fails: it changes the program, the device, or another one at the same address. */
-bool fleet_change_concerns_device(const struct fleet_change *change, const char *name);

@@ -6,21 +6,19 @@
 #include "bridge/fleet/gateway/closure.h"
 #include "bridge/fleet/gateway/download.h"
 #include "bridge/fleet/gateway/findings.h"
-#include "bridge/fleet/gateway/gateway.h"
+#include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/impact.h"
-#include "bridge/fleet/gateway/listeners.h"
 #include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/watch_list.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
-#include "broker/lib/expr/json_text.h"
 #include "conf/settings/features/fleet_settings.h"
 #include "conf/settings/features/managed.h"
 
 static struct fleet_installer installers[FLEET_KINDS] = { [FLEET_BUNDLE].ops = &fleet_bundle_ops, [FLEET_UPDATE].ops = &fleet_update_ops };
-static bool                   is_restarting, needs_pruning;
+static bool                   needs_pruning;
 static bool                   has_news; /* the cloud's wishes, or what is in force, have changed */
 
 static const char *kind_of(const struct fleet_installer *i)
@@ -36,6 +34,11 @@ static bool store_attempt(const struct fleet_installer *i)
 static bool attempt_is_of_offer(const struct fleet_installer *i)
 {
     return i->change && fleet_text_is(i->attempt, "offer", i->release.digest.text);
+}
+
+static bool has_offer_failed(const struct fleet_installer *i)
+{
+    return attempt_is_of_offer(i) && fleet_attempt_has_failed(i->attempt);
 }
 
 /* By these the cloud tells which rollouts a state is about, and whether one was tried alone. */
@@ -90,7 +93,7 @@ static void explain_consent(struct fleet_installer *i)
                                                     : ", or give that option to `ctl sites set`");
 }
 
-static void refuse(struct fleet_installer *i, const struct conf *conf)
+static void refuse(struct fleet_installer *i, const struct conf *conf, bool may_retry)
 {
     bool is_news;
 
@@ -100,7 +103,7 @@ static void refuse(struct fleet_installer *i, const struct conf *conf)
     begin_attempt(i);
     fleet_set_text(i->attempt, "state", "refused");
     fleet_set_text(i->attempt, "reason", i->reason);
-    (void)json_object_set_new(i->attempt, "may_retry", json_true());
+    (void)json_object_set_new(i->attempt, "may_retry", json_boolean(may_retry));
     if (!is_news)
         return;
     (void)!store_attempt(i);
@@ -147,39 +150,37 @@ void fleet_trial_passed(struct fleet_installer *i)
 
 /* ---- the plant ---- */
 
-static void list_listeners(void *list)
+void fleet_list_listeners(void *list)
 {
-    *(json_t **)list = fleet_listeners_now();
+    json_t     *guards = fleet_guards_of(fed.broker->conf, NULL), *listener;
+    const char *id;
+
+    json_object_foreach(json_object_get(guards, "listeners"), id, listener) {
+        (void)json_object_set_new(list, id, json_false());
+    }
+    for (size_t k = 0; k < fed.broker->listener_count; k++)
+        (void)json_object_set_new(list, listener_id(fed.broker->listeners[k]), json_true());
+    json_decref(guards);
 }
 
-/* NULL: the node stops. */
-static json_t *look_at_plant(void)
+/* False: the node stops. */
+static bool look_at_plant(json_t *plant)
 {
-    json_t *listeners = NULL;
-
-    if (!fleet_host()->on_main(list_listeners, &listeners))
-        return NULL;
-    return json_pack("{s:o, s:o}", "listeners", listeners, "devices", fleet_host()->devices());
+    (void)json_object_update_new(plant, json_pack("{s:{}, s:o}", "listeners", "devices", fleet_host()->devices()));
+    return fleet_host()->on_main(fleet_list_listeners, json_object_get(plant, "listeners"));
 }
 
-/* Gives the plant its watch list, and leaves it only the devices that the change concerns. Writes i->reason unless it is harmless. */
+/* Writes i->reason unless the change is harmless. */
 static enum fleet_impact assess_change(struct fleet_installer *i, struct conf *conf, json_t *plant)
 {
     struct fleet_change change = { conf, conf, NULL, i->closes };
-    json_t             *devices = json_object_get(plant, "devices");
     enum fleet_impact   impact;
 
     if (i->ops->load_candidate && (!fleet_host()->on_main(i->ops->load_candidate, &change) || change.after == conf)) {
         (void)fleet_fail(i->reason, "the settings cannot be loaded with it");
         return FLEET_REFUSES_USES;
     }
-    (void)json_object_set_new(plant, "watch_list", json_object());
-    impact = fleet_impact_of(&change, json_object_get(plant, "watch_list"), i->reason);
-    fleet_findings_plan(&change, json_object_get(plant, "watch_list"));
-    for (size_t k = json_array_size(devices); k-- > 0;) {
-        if (!fleet_change_concerns_device(&change, json_text_at(json_array_get(devices, k), "name")))
-            (void)json_array_remove(devices, k);
-    }
+    impact = fleet_impact_of(&change, plant, i->reason);
     auth_dry_rules_free(change.rules);
     conf_unref(change.after == conf ? NULL : change.after);
     return impact;
@@ -196,7 +197,7 @@ enum fleet_verdict fleet_trial_watch(struct fleet_installer *i, const struct con
         fleet_watch_list_check(json_object_get(i->attempt, "watch_list"), i->needs_restart ? 0 : i->trial_start_ms,
                                i->trial_start_ms + fleet_trial_settle_ms(period_ms) / 2, uses_problem);
     struct fleet_trial trial = { .before = i->attempt,
-                                 .now = look_at_plant(),
+                                 .now = json_object(),
                                  .uses = uses,
                                  .uses_problem = uses_problem,
                                  .closes = json_text_at(i->attempt, "closes"),
@@ -206,7 +207,7 @@ enum fleet_verdict fleet_trial_watch(struct fleet_installer *i, const struct con
                                  .link_problem = fed_report_reason(&report),
                                  .elapsed_ms = clock_monotonic_ms() - i->trial_start_ms,
                                  .period_ms = period_ms };
-    enum fleet_verdict verdict = trial.now ? fleet_trial_judge(&trial, i->reason) : FLEET_UNDECIDED;
+    enum fleet_verdict verdict = look_at_plant(trial.now) ? fleet_trial_judge(&trial, i->reason) : FLEET_UNDECIDED;
 
     json_decref(trial.now);
     return verdict;
@@ -245,7 +246,7 @@ static bool is_acceptable(struct fleet_installer *i, const struct fleet_situatio
         if (!fleet_release_is_for(&r, s->site, json_object_get(s->desired, "labels")))
             return fleet_fail(i->reason, "it is meant for another site");
     }
-    return i->ops->accept(i, s);
+    return i->ops->accept(i);
 }
 
 /* A spare goes from its predecessor's bundles to the amended ones at once, and back after a pause. */
@@ -262,14 +263,14 @@ static bool switch_restoration(struct fleet_installer *i)
 
 static void consider_offer(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    bool has_failed = attempt_is_of_offer(i) && fleet_attempt_has_failed(i->attempt);
+    bool has_failed = has_offer_failed(i);
 
     if (has_failed && switch_restoration(i))
         return;
     if (i->is_due || (has_failed && (!fleet_flag(i->attempt, "may_retry") || clock_monotonic_ms() < i->retry_ms)))
         return;
     if (!is_acceptable(i, s)) {
-        refuse(i, s->conf);
+        refuse(i, s->conf, true);
     } else if (i->ops->kind == FLEET_UPDATE && !fleet_updates_are_installed(s->conf)) {
         i->is_due = true;
         end_refusal(i);
@@ -289,7 +290,7 @@ static void fetch(struct fleet_installer *i, const struct fleet_situation *s)
     }
     if (state == FLEET_DOWNLOAD_FAILED || (state == FLEET_DOWNLOADED && !i->ops->prepare(i, s))) {
         if (!atomic_load(fleet_is_stopping()))
-            refuse(i, s->conf);
+            refuse(i, s->conf, true);
         return;
     }
     if (state == FLEET_DOWNLOADED)
@@ -308,9 +309,7 @@ static void log_trial(const struct fleet_installer *i)
 static void fail_unapplied(struct fleet_installer *i, const struct conf *conf, enum fleet_impact impact)
 {
     if (impact == FLEET_CUTS_LINK_TOPICS) {
-        refuse(i, conf);
-        (void)json_object_set_new(i->attempt, "may_retry", json_false());
-        (void)!store_attempt(i);
+        refuse(i, conf, false);
         return;
     }
     i->needs_restart = false;
@@ -328,9 +327,10 @@ static bool may_begin_trial(const struct fleet_installer *i, const struct conf *
 /* The attempt is on disk before anything changes, so that a start can tell that a trial was cut off. */
 static void begin_trial(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    json_t           *plant = may_begin_trial(i, s->conf) ? look_at_plant() : NULL;
-    enum fleet_impact impact = plant ? assess_change(i, s->conf, plant) : FLEET_HARMLESS;
-    bool              is_possible = plant && !atomic_load(fleet_is_stopping());
+    json_t           *plant = json_object();
+    bool              is_seen = may_begin_trial(i, s->conf) && look_at_plant(plant);
+    enum fleet_impact impact = is_seen ? assess_change(i, s->conf, plant) : FLEET_HARMLESS;
+    bool              is_possible = is_seen && !atomic_load(fleet_is_stopping());
 
     if (is_possible && impact != FLEET_HARMLESS)
         fail_unapplied(i, s->conf, impact);
@@ -348,24 +348,15 @@ static void begin_trial(struct fleet_installer *i, const struct fleet_situation 
     i->ops->plan_trial(i, s);
     if (!store_attempt(i)) {
         (void)fleet_fail(i->reason, "the data folder cannot be written");
-        refuse(i, s->conf);
+        refuse(i, s->conf, true);
         return;
     }
     log_trial(i);
     start_watching(i);
-    is_restarting = i->needs_restart;
-    if (is_restarting)
+    if (i->needs_restart)
         broker_restart();
     else
         i->ops->begin_trial(i, s);
-}
-
-static void add_consent(char *list, size_t size, const char *words)
-{
-    size_t len = strlen(list);
-
-    if (*words)
-        (void)snprintf(list + len, size - len, "%s%s", len ? "," : "", words);
 }
 
 /* Labels and variables have no signature, and a signature does not know of them. So it takes both the operator and a bundle of the
@@ -376,16 +367,16 @@ static void narrow_to_operator(struct fleet_installer *i, const char *opens)
     char          signed_opens[sizeof(i->opens)], word[sizeof(i->opens)];
 
     for (size_t k = 0; k < json_array_size(layers); k++)
-        add_consent(i->opens, sizeof(i->opens), json_text_at(json_array_get(layers, k), "opens"));
+        fleet_consent_add(i->opens, sizeof(i->opens), json_text_at(json_array_get(layers, k), "opens"));
     if (fleet_consent_names(opens, "*"))
         return;
     memcpy(signed_opens, i->opens, sizeof(signed_opens));
     i->opens[0] = '\0';
-    for (struct view rest = view_of(opens); rest.len > 0;
-         rest = view_skip(rest, min_size(view_find(rest, ',') + 1, rest.len))) {
-        (void)snprintf(word, sizeof(word), "%.*s", (int)view_find(rest, ','), rest.p);
+    for (size_t len; *opens; opens += len + (opens[len] == ',')) {
+        len = strcspn(opens, ",");
+        (void)snprintf(word, sizeof(word), "%.*s", (int)len, opens);
         if (fleet_consent_names(signed_opens, word))
-            add_consent(i->opens, sizeof(i->opens), word);
+            fleet_consent_add(i->opens, sizeof(i->opens), word);
     }
 }
 
@@ -399,9 +390,10 @@ static void read_unsigned_consent(struct fleet_installer *i)
 
     if (of_terms)
         narrow_to_operator(i, json_text_at(of_terms, "opens"));
-    add_consent(i->closes, sizeof(i->closes), json_object_size(reverts) > 0 ? "*" : json_text_at(of_terms, "closes"));
+    fleet_consent_add(i->closes, sizeof(i->closes),
+                      json_object_size(reverts) > 0 ? "*" : json_text_at(of_terms, "closes"));
     json_object_foreach(of_terms ? NULL : reverts, name, consent) {
-        add_consent(i->opens, sizeof(i->opens), json_text_at(consent, "opens"));
+        fleet_consent_add(i->opens, sizeof(i->opens), json_text_at(consent, "opens"));
     }
 }
 
@@ -425,8 +417,8 @@ static void set_change(struct fleet_installer *i, json_t *change)
             i->release = *r;
         if (r < i->offers + i->restored_count)
             continue;
-        add_consent(i->closes, sizeof(i->closes), r->closes);
-        add_consent(i->opens, sizeof(i->opens), r->opens);
+        fleet_consent_add(i->closes, sizeof(i->closes), r->closes);
+        fleet_consent_add(i->opens, sizeof(i->opens), r->opens);
     }
     read_unsigned_consent(i);
     if (json_object_get(i->state, "closed")) /* it serves nobody yet */
@@ -558,19 +550,12 @@ static void set_alarm(const char *name, const struct fleet_installer *i, bool is
 
 static void set_alarms(void)
 {
-    static unsigned               raised;
     const struct fleet_installer *bundle = &installers[FLEET_BUNDLE], *update = &installers[FLEET_UPDATE];
-    bool                          has_bundle_failed = attempt_is_of_offer(bundle) && fleet_attempt_has_failed(bundle->attempt);
-    bool                          has_update_failed = attempt_is_of_offer(update) && fleet_attempt_has_failed(update->attempt);
-    unsigned                      now = has_bundle_failed * 1u + has_update_failed * 2u + update->is_due * 4u;
 
-    if (now == 0 && raised == 0)
-        return;
-    raised = now;
-    set_alarm("federation_bundle_failed", bundle, has_bundle_failed,
+    set_alarm("federation_bundle_failed", bundle, has_offer_failed(bundle),
               bundle->offer_count > 0 ? "is not in force: "
                                       : "stays in force, without the revert or the change of the site's record: ");
-    set_alarm("federation_update_failed", update, has_update_failed,
+    set_alarm("federation_update_failed", update, has_offer_failed(update),
               update->offer_count > 0 ? "is not installed: " : "keeps running, because its revert has failed: ");
     set_alarm("federation_update_due", update, update->is_due,
               "is due; install it with the package manager, or as a new image");
@@ -591,7 +576,7 @@ void fleet_installers_tick(const struct fleet_situation *s)
         if (!installers[kind].attempt)
             load(&installers[kind], s->conf);
     }
-    if (is_restarting || broker_is_to_restart())
+    if (broker_is_to_restart())
         return;
     if (find_trial())
         find_trial()->ops->watch_trial(find_trial(), s);

@@ -26,7 +26,7 @@ struct fleet_installer {
     struct fleet_release              release; /* the change as a whole: its digest, and its highest version */
     char                              closes[1024], opens[1024]; /* the consent that comes with it */
     char                              version[FLEET_VERSION_SIZE]; /* in force */
-    json_t                           *state;   /* of the bundles in force (stack.h) */
+    json_t                           *state;   /* of the bundles in force (stack.h), with their merged `settings` */
     bool                              needs_restart, is_due;
     uint64_t                          retry_ms, trial_start_ms, trial_dial;
     uint64_t                          earliest_trial_ms;
@@ -49,7 +49,7 @@ struct fleet_installer_ops {
     /* What s->desired asks for; NULL: nothing. */
     json_t *(*select_change)(const struct fleet_installer *i, const struct fleet_situation *s);
     /* Whether the change may be made, once its offers are known to be signed and for this site. */
-    bool (*accept)(struct fleet_installer *i, const struct fleet_situation *s);
+    bool (*accept)(struct fleet_installer *i);
     /* Whether this process has been started for a trial. */
     bool (*is_trial_process)(void);
     /* Checks the download, and sets i->needs_restart. */
@@ -80,6 +80,8 @@ void    fleet_installers_close(void);
 
 /* ---- for the two kinds ---- */
 
+/* Adds the enabled listeners to a JSON object, as in trial.h. Thread: main. */
+void fleet_list_listeners(void *list);
 void fleet_trial_passed(struct fleet_installer *i);
 /* With i->reason. */
 void fleet_trial_failed(struct fleet_installer *i, const struct conf *conf, bool may_be_chance);

@@ -215,7 +215,7 @@ static bool has_same_access(const json_t *before, const struct conf *conf, const
 bool fleet_spare_keeps_guards(const json_t *predecessor, const struct conf *conf, const json_t *bundles,
                               const json_t *overridden, const char *opens, char reason[static FLEET_REASON_SIZE])
 {
-    json_t *own = fleet_guards_of(conf, fleet_bundles_have_sources(bundles));
+    json_t *own = fleet_guards_of(conf, bundles);
     json_t *before = json_incref(json_object_get(predecessor, "guards"));
     bool    are_kept;
 
@@ -268,7 +268,7 @@ static void add_if_it_fits(json_t *guards, const char *name, json_t *value)
 
 static json_t *describe_guards(const json_t *state, const struct conf *conf, const json_t *overridden, json_t *digests)
 {
-    json_t *guards = fleet_guards_of(conf, fleet_flag(state, "has_sources")), *keys = json_array(), *text;
+    json_t *guards = fleet_guards_of(conf, json_object_get(state, "settings")), *keys = json_array(), *text;
 
     for (size_t i = 0; i < json_array_size(overridden); i++) {
         (void)json_array_append(keys, json_object_get(json_array_get(overridden, i), "key"));

@@ -89,13 +89,9 @@ static void add_login(void *survey, const struct fleet_login_use *login)
 {
     bool is_regular = login->count >= REGULAR_LOGINS || login->client->proved.username != PROOF_NONE ||
                       find_client(survey, login->client->client_id);
-    struct fleet_client *client;
 
-    if (!login->is_connected && (!is_regular || age_of(login->last_ms) > IN_USE_MS))
-        return;
-    client = add_client(survey, login->client);
-    client->is_password_known = login->is_password_known;
-    buffer_append_view(&client->password, login->password);
+    if (login->is_connected || (is_regular && age_of(login->last_ms) <= IN_USE_MS))
+        buffer_append_view(&add_client(survey, login->client)->password, login->password);
 }
 
 /* ---- sessions; thread: a worker, while the fleet thread waits ---- */
@@ -143,24 +139,19 @@ static void add_sessions(struct worker *w, void *survey)
     }
 }
 
-struct stored_sessions {
-    struct fleet_survey *survey;
-    struct session_list *list;
-};
-
 static void add_stored_sessions(struct worker *w, void *arg)
 {
-    const struct stored_sessions *stored = arg;
+    struct fleet_survey *s = arg;
 
-    for (const struct listed_session *l = stored->list->first; l && w->index == 0; l = l->next) {
+    for (const struct listed_session *l = s->_stored->first; l && w->index == 0; l = l->next) {
         struct client_info *info = last_connection_client((struct view){ l->text, l->client_id_len }, l->attributes);
         struct topic_filter f;
 
         if (info)
-            (void)add_client(stored->survey, info);
+            (void)add_client(s, info);
         for (const struct listed_subscription *sub = l->subs; info && sub; sub = sub->next) {
             if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &f))
-                add_subscription(w, add_client(stored->survey, info), f.filter, sub_options_unpack(sub->options).qos);
+                add_subscription(w, add_client(s, info), f.filter, sub_options_unpack(sub->options).qos);
         }
         client_info_free(info);
     }
@@ -187,12 +178,12 @@ static void add_topic(void *arg, const struct fleet_use *use)
 static void add_from_store(struct fleet_survey *s, bool with_subscriptions)
 {
     const struct session_wish wish = { .subscriptions = with_subscriptions, .max = STORED_MAX };
-    struct session_list      *stored = durable_list(fed.broker->durable, &wish, STORE_TIMEOUT_S);
 
-    s->is_partial |= !stored || stored->more;
-    if (stored) {
-        fleet_on_each_worker(add_stored_sessions, &(struct stored_sessions){ s, stored });
-        session_list_free(stored);
+    s->_stored = durable_list(fed.broker->durable, &wish, STORE_TIMEOUT_S);
+    s->is_partial |= !s->_stored || s->_stored->more;
+    if (s->_stored) {
+        fleet_on_each_worker(add_stored_sessions, s);
+        session_list_free(s->_stored);
     }
 }
 

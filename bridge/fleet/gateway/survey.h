@@ -15,8 +15,8 @@ struct worker;
 
 struct fleet_client {
     struct client_info *info;
-    struct buffer       password; /* encrypted: kept_password.h */
-    bool                is_password_known, is_connected;
+    struct buffer       password; /* encrypted: kept_password.h; empty if unknown */
+    bool                is_connected;
     json_t             *subscriptions;   /* [{ name, routed, qos }]; `name` is absent if no access rule decides about it */
     json_t             *topics;
 };
@@ -29,6 +29,7 @@ struct fleet_survey {
     json_t              *topics;     /* of links, rules, devices and REST */
     bool                 is_partial; /* something in use has been forgotten, or the store has not answered */
     json_t              *_positions; /* { client ID: index } */
+    struct session_list *_stored;    /* only while it is added */
 };
 
 void fleet_survey_init(struct fleet_survey *s);

@@ -1,9 +1,7 @@
 /* trial.c - see trial.h. */
 #include "bridge/fleet/gateway/trial.h"
 
-#include "bridge/fleet/gateway/listeners.h"
 #include "bridge/fleet/release.h"
-#include "broker/lib/expr/json_text.h"
 
 enum {
     SETTLE_MIN_MS = 3000, /* the list of devices is renewed every second */
@@ -17,6 +15,24 @@ enum device_result { DEVICE_WORKS, DEVICE_IS_STARTING, DEVICE_HAS_FAILED };
 uint64_t fleet_trial_settle_ms(uint64_t period_ms)
 {
     return min_u64(min_u64(max_u64(period_ms / SETTLE_PARTS, SETTLE_MIN_MS), SETTLE_MAX_MS), period_ms / 2);
+}
+
+bool fleet_listeners_are_kept(json_t *before, json_t *after, const char *closes, char reason[static FLEET_REASON_SIZE])
+{
+    const char *id;
+    json_t     *is_open;
+
+    json_object_foreach(after, id, is_open) {
+        if (json_is_false(is_open) && !json_is_false(json_object_get(before, id)))
+            return fleet_fail(
+                reason, "the listener %.100s cannot be opened; `ctl sites log` has its address and the cause", id);
+    }
+    json_object_foreach(before, id, is_open) {
+        if (json_is_true(is_open) && !json_object_get(after, id) && !fleet_consent_names(closes, id))
+            return fleet_fail(reason, "it closes the listener %.100s; if that is meant, sign it with --closes %.100s",
+                              id, id);
+    }
+    return true;
 }
 
 static const json_t *find_device(const json_t *devices, const char *name)
@@ -55,27 +71,14 @@ static enum device_result judge_device(const struct fleet_trial *t, const json_t
     return fleet_text_is(now, "state", "connecting") ? DEVICE_IS_STARTING : DEVICE_HAS_FAILED;
 }
 
-/* The worst of them. */
-static enum device_result judge_devices(const struct fleet_trial *t, char reason[static FLEET_REASON_SIZE])
-{
-    const json_t      *before = json_object_get(t->before, "devices");
-    enum device_result worst = DEVICE_WORKS;
-
-    for (size_t i = 0; i < json_array_size(before) && worst != DEVICE_HAS_FAILED; i++) {
-        enum device_result result = judge_device(t, json_array_get(before, i), reason);
-
-        worst = result > worst ? result : worst;
-    }
-    return worst;
-}
-
 enum fleet_verdict fleet_trial_judge(const struct fleet_trial *t, char reason[static FLEET_REASON_SIZE])
 {
     const json_t      *watch_list = json_object_get(t->before, "watch_list");
+    const json_t      *concerned = json_object_get(t->before, "devices");
     bool               has_plant = fleet_flag(watch_list, "has_traffic") || json_object_get(watch_list, "reconnects") ||
-                     json_array_size(json_object_get(t->before, "devices")) > 0;
+                     json_array_size(concerned) > 0;
     bool               is_over = t->elapsed_ms >= t->period_ms;
-    enum device_result devices;
+    enum device_result devices = DEVICE_WORKS; /* the worst of them */
 
     if (!fleet_listeners_are_kept(json_object_get(t->before, "listeners"), json_object_get(t->now, "listeners"),
                                   t->closes, reason))
@@ -90,7 +93,8 @@ enum fleet_verdict fleet_trial_judge(const struct fleet_trial *t, char reason[st
     }
     if (has_plant && t->elapsed_ms < fleet_trial_settle_ms(t->period_ms))
         return FLEET_UNDECIDED;
-    devices = judge_devices(t, reason);
+    for (size_t i = 0; i < json_array_size(concerned) && devices != DEVICE_HAS_FAILED; i++)
+        devices = (enum device_result)max_u32(devices, judge_device(t, json_array_get(concerned, i), reason));
     if (devices != DEVICE_WORKS)
         return is_over || (devices == DEVICE_HAS_FAILED && t->elapsed_ms >= t->period_ms / DEVICE_PARTS)
                    ? FLEET_FAILED

@@ -2,8 +2,8 @@
 /*
  * trial.h - whether a bundle or an update is kept: only when what worked before it still works. Nothing here has a side effect.
  *
- * A plant is { listeners: listeners.h, devices: [{ name, state, reason, bad_tags }] }. Before the trial, it has only the devices that
- * the change concerns, and also its `watch_list` (watch_list.h).
+ * A plant is { listeners: { "tcp:default": is open }, devices: [{ name, state, reason, bad_tags }] }. Before the trial, it has only
+ * the devices that the change concerns, and also its `watch_list` (watch_list.h).
  *
  * Threads    any.
  */
@@ -40,5 +40,8 @@ enum fleet_verdict {
 
 /* Writes the reason of a failure. */
 enum fleet_verdict fleet_trial_judge(const struct fleet_trial *t, char reason[static FLEET_REASON_SIZE]);
+/* Each that was open is open, unless `closes` names it, and each new one is. In `after`, any value but false means open. */
+MUST_USE bool fleet_listeners_are_kept(json_t *before, json_t *after, const char *closes,
+                                       char reason[static FLEET_REASON_SIZE]);
 /* How long a trial with devices or readings lasts at least. */
 uint64_t fleet_trial_settle_ms(uint64_t period_ms);

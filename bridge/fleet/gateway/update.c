@@ -47,12 +47,11 @@ static json_t *select_change(const struct fleet_installer *i, const struct fleet
 }
 
 /* A revert is the trial of the previous slot. */
-static bool accept_change(struct fleet_installer *i, const struct fleet_situation *s)
+static bool accept_change(struct fleet_installer *i)
 {
     const json_t         *active = json_object_get(i->attempt, "active"), *previous = json_object_get(active, "previous");
     struct fleet_release *r = &i->release;
 
-    (void)s;
     if (i->offer_count > 0)
         return fleet_is_not_older(i, r->version, i->version) &&
                (strcmp(r->architecture, fleet_architecture()) == 0 ||

@@ -20,7 +20,7 @@ enum {
     TEXT_MAX = 256, /* a longer topic or client ID is not kept */
     STEP_MS = 250,
     RECENT_SLOTS = 512,
-    ORIGINS = ORIGIN_DEVICE + 1,
+    WATCHED = ORIGIN_DEVICE + 1, /* the list of topics after those of the origins */
 };
 
 struct login_entry {
@@ -33,7 +33,7 @@ struct login_entry {
 
 struct use_entry {
     struct table_item item;
-    struct node       link; /* on usage.watched, or on usage.topics of its origin */
+    struct node       link; /* on one of usage.topics */
     bool              is_watched;
     struct fleet_use  use;
     char              text[];
@@ -42,8 +42,8 @@ struct use_entry {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct {
     struct table logins, uses;
-    struct list  connected, absent, watched, topics[ORIGINS]; /* the least recently used first */
-    size_t       absent_count, topic_counts[ORIGINS];
+    struct list  connected, absent, topics[WATCHED + 1]; /* the least recently used first */
+    size_t       absent_count, topic_counts[WATCHED];
     bool         is_started;
 } usage; /* under lock */
 
@@ -97,9 +97,9 @@ static struct login_entry *login_entry_new(const struct connection *c, const str
     struct view         kept = { e->password, KEPT_PASSWORD_OVERHEAD + password.len };
     uint64_t            now_ms = clock_monotonic_ms();
 
-    is_known = is_known && kept_password_encrypt(password, e->password);
+    kept.len = is_known && kept_password_encrypt(password, e->password) ? kept.len : 0;
     e->connection = c;
-    e->login = (struct fleet_login_use){ client_info_copy(c->client), kept, is_known, true, 1, now_ms, now_ms, now_ms };
+    e->login = (struct fleet_login_use){ client_info_copy(c->client), kept, true, 1, now_ms, now_ms, now_ms };
     return e;
 }
 
@@ -192,7 +192,7 @@ static void list_use(struct use_entry *e)
 {
     struct list *topics = &usage.topics[e->use.origin];
 
-    list_push_back(e->is_watched ? &usage.watched : topics, &e->link);
+    list_push_back(e->is_watched ? &usage.topics[WATCHED] : topics, &e->link);
     usage.topic_counts[e->use.origin] += !e->is_watched;
     if (usage.topic_counts[e->use.origin] > TOPICS_MAX) {
         struct use_entry *oldest = NODE_OWNER(topics->head.next, struct use_entry, link);
@@ -362,7 +362,7 @@ static void on_routed(struct worker *w, const struct publish_request *r, struct 
     if (m->topic_len > TEXT_MAX || key.client_id.len > TEXT_MAX ||
         (!is_on_trial && is_noted_in_this_step(hash_of_key(&key), w->now_ms)))
         return;
-    assert(r->origin < ORIGINS);
+    assert(r->origin < WATCHED);
     (void)pthread_mutex_lock(&lock);
     e = take_use(&key);
     note_message(e, r, m, w->now_ms);
@@ -380,8 +380,7 @@ static void start_once(void)
     usage.is_started = true;
     list_init(&usage.connected);
     list_init(&usage.absent);
-    list_init(&usage.watched);
-    for (size_t i = 0; i < ORIGINS; i++)
+    for (size_t i = 0; i <= WATCHED; i++)
         list_init(&usage.topics[i]);
     (void)pthread_mutex_unlock(&lock);
     hook_add_client_disconnected(on_disconnected);
@@ -431,10 +430,8 @@ void fleet_usage_each_login(void (*fn)(void *arg, const struct fleet_login_use *
 void fleet_usage_each_topic(void (*fn)(void *arg, const struct fleet_use *use), void *arg)
 {
     (void)pthread_mutex_lock(&lock);
-    for (size_t i = 0; usage.is_started && i <= ORIGINS; i++) {
-        struct list *list = i < ORIGINS ? &usage.topics[i] : &usage.watched;
-
-        LIST_FOREACH(n, list) {
+    for (size_t i = 0; usage.is_started && i <= WATCHED; i++) {
+        LIST_FOREACH(n, &usage.topics[i]) {
             const struct fleet_use *use = &NODE_OWNER(n, struct use_entry, link)->use;
 
             if (use->count > 0)
@@ -469,7 +466,7 @@ void fleet_usage_unwatch(void)
     if (!atomic_exchange(&is_watching, false))
         return;
     (void)pthread_mutex_lock(&lock);
-    LIST_FOREACH(n, &usage.watched) {
+    LIST_FOREACH(n, &usage.topics[WATCHED]) {
         struct use_entry *e = NODE_OWNER(n, struct use_entry, link);
 
         if (e->use.count == 0) {

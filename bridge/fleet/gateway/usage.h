@@ -12,8 +12,7 @@
 
 struct fleet_login_use {
     struct client_info *client;
-    struct view         password;          /* encrypted: kept_password.h */
-    bool                is_password_known; /* false after enhanced authentication */
+    struct view         password; /* encrypted: kept_password.h; empty if unknown, as after enhanced authentication */
     bool                is_connected;
     uint32_t            count;
     uint64_t            first_ms, login_ms, last_ms;

@@ -31,12 +31,19 @@ static void describe_loss(struct fleet_losses *losses, struct fleet_use_key key,
                        CLIPPED(key.client_id, 32), cause);
 }
 
+void fleet_consent_add(char *list, size_t size, const char *words)
+{
+    size_t len = strlen(list);
+
+    if (*words)
+        (void)snprintf(list + len, size - len, "%s%s", len ? "," : "", words);
+}
+
 void fleet_losses_add(struct fleet_losses *losses, struct fleet_use_key key, const char *cause)
 {
     bool        is_anonymous = key.kind == FLEET_USE_LOGIN && key.name.len == 0;
     const char *kind = key.kind == FLEET_USE_LOGIN ? "user" : "topic";
     struct view name = is_anonymous ? key.client_id : key.name;
-    size_t      len = strlen(losses->consent);
     char        word[sizeof(losses->consent)];
 
     if (losses->count++ == 0)
@@ -44,19 +51,17 @@ void fleet_losses_add(struct fleet_losses *losses, struct fleet_use_key key, con
     (void)snprintf(word, sizeof(word), "%s:%.*s", is_anonymous ? "client" : kind, CLIPPED(name, 90));
     if (fleet_consent_names(losses->consent, word))
         return;
-    if (len + strlen(word) + 2 > sizeof(losses->consent)) {
+    if (strlen(losses->consent) + strlen(word) + 2 > sizeof(losses->consent))
         losses->is_consent_cut = true;
-        return;
-    }
-    if (len > 0)
-        losses->consent[len++] = ',';
-    memcpy(losses->consent + len, word, strlen(word) + 1);
+    else
+        fleet_consent_add(losses->consent, sizeof(losses->consent), word);
 }
 
-void fleet_losses_explain(const struct fleet_losses *losses, char reason[static FLEET_REASON_SIZE])
+bool fleet_losses_are_none(const struct fleet_losses *losses, char reason[static FLEET_REASON_SIZE])
 {
-    assert(losses->count > 0);
-    (void)fleet_fail(
+    if (losses->count == 0)
+        return true;
+    return fleet_fail(
         reason,
         "it stops %zu of the logins and topics in use, such as %s; if that is meant, sign it with --closes %s%s",
         losses->count, losses->first, losses->consent, losses->is_consent_cut ? ",..." : "");
@@ -64,7 +69,7 @@ void fleet_losses_explain(const struct fleet_losses *losses, char reason[static 
 
 /* ---- the list ---- */
 
-static json_t *member_of(json_t *object, const char *key, json_t *(*make_empty)(void))
+json_t *fleet_member(json_t *object, const char *key, json_t *(*make_empty)(void))
 {
     if (!json_object_get(object, key))
         (void)json_object_set_new(object, key, make_empty());
@@ -73,7 +78,7 @@ static json_t *member_of(json_t *object, const char *key, json_t *(*make_empty)(
 
 void fleet_watch_list_add(json_t *list, struct fleet_use_key key, const char *routed)
 {
-    (void)json_array_append_new(member_of(list, "uses", json_array),
+    (void)json_array_append_new(fleet_member(list, "uses", json_array),
                                 json_pack("{s:i, s:o, s:o, s:s}", "kind", (int)key.kind, "client", fleet_string(key.client_id, SIZE_MAX),
                                           "name", fleet_string(key.name, SIZE_MAX), "routed", routed));
 }
@@ -94,19 +99,8 @@ static json_t *describe_client(const struct client_info *client)
 
 void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *client)
 {
-    (void)json_object_setn_new(member_of(list, "reconnects", json_object), client->client_id.p, client->client_id.len,
-                               describe_client(client));
-}
-
-json_t *fleet_watch_list_rule(json_t *list, const char *id)
-{
-    return member_of(member_of(list, "rules", json_object), id, json_object);
-}
-
-void fleet_rule_add_result(json_t *rule, const char *topic, uint64_t interval_ms)
-{
-    (void)json_array_append_new(member_of(rule, "results", json_array), json_string(topic));
-    fleet_set_number(rule, "interval_ms", max_u64(interval_ms, fleet_number(rule, "interval_ms")));
+    (void)json_object_setn_new(fleet_member(list, "reconnects", json_object), client->client_id.p,
+                               client->client_id.len, describe_client(client));
 }
 
 void fleet_watch_list_start(const json_t *list)
@@ -180,7 +174,7 @@ static void find_missing_clients(const json_t *list, uint64_t since_ms, struct f
 
 uint64_t fleet_rule_count(json_t *rule, const json_t *metrics, const char *name)
 {
-    json_t *base = member_of(rule, "base", json_object);
+    json_t *base = fleet_member(rule, "base", json_object);
 
     if (!json_object_get(base, name) || fleet_number(metrics, name) < fleet_number(base, name)) /* a reset */
         fleet_set_number(base, name, fleet_number(metrics, name));
@@ -280,7 +274,6 @@ enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins
 {
     const json_t       *uses = json_object_get(list, "uses");
     struct fleet_losses losses = { .count = 0 };
-    bool                is_refused;
 
     for (size_t i = 0; i < json_array_size(uses); i++) {
         struct fleet_use_key key = key_of_use(json_array_get(uses, i));
@@ -289,14 +282,10 @@ enum fleet_uses_state fleet_watch_list_check(const json_t *list, uint64_t logins
         if (refusal)
             fleet_losses_add(&losses, key, refusal);
     }
-    is_refused = losses.count > 0;
-    if (!is_refused) {
-        find_missing_clients(list, logins_ms, &losses);
-        if (!check_rules(list, messages_ms, &losses, reason))
-            return FLEET_USES_AWAITED;
-    }
-    if (losses.count == 0)
-        return FLEET_USES_WORK;
-    fleet_losses_explain(&losses, reason);
-    return is_refused ? FLEET_USES_REFUSED : FLEET_USES_AWAITED;
+    if (!fleet_losses_are_none(&losses, reason))
+        return FLEET_USES_REFUSED;
+    find_missing_clients(list, logins_ms, &losses);
+    if (!check_rules(list, messages_ms, &losses, reason) || !fleet_losses_are_none(&losses, reason))
+        return FLEET_USES_AWAITED;
+    return FLEET_USES_WORK;
 }

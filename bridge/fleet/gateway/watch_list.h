@@ -6,6 +6,7 @@
  *   reconnects    { client ID: { user, listener, host } } that the trial disconnects, and that must come back
  *   rules         { ID: { inputs, results, interval_ms, is_removed, is_edited, must_work, base, is_silent, is_undecided } } that must
  *                 give one of `results` while their input flows; one that `must_work` must not fail on every message or window
+ *   changed_devices  { name: true } that the change adds or edits
  *   is_reported   the silence of a running rule without errors is only a finding (findings.h)
  *   is_proven     `must_work` does not apply, so that a new site gets the fleet's passwords whatever its messages are
  *   has_traffic   messages flow, so the trial gives them time to be refused
@@ -17,10 +18,10 @@
 
 void fleet_watch_list_add(json_t *list, struct fleet_use_key key, const char *routed);
 void fleet_watch_list_add_reconnect(json_t *list, const struct client_info *client);
-/* Finds or adds an entry of `rules`, which is borrowed. The fleet_rule functions take such an entry. */
-json_t *fleet_watch_list_rule(json_t *list, const char *id);
-void    fleet_rule_add_result(json_t *rule, const char *topic, uint64_t interval_ms);
-bool    fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
+/* Finds or adds a member, which is borrowed. */
+json_t *fleet_member(json_t *object, const char *key, json_t *(*make_empty)(void));
+/* `rule` is an entry of `rules`. */
+bool fleet_rule_has_result(const json_t *rule, uint64_t since_ms);
 /* The increase of one of the rule's metrics (fleet.h) since the first call, which stores it in `base`. */
 uint64_t fleet_rule_count(json_t *rule, const json_t *metrics, const char *name);
 
@@ -38,5 +39,7 @@ struct fleet_losses {
     char   first[180], consent[100];
     bool   is_consent_cut;
 };
+void fleet_consent_add(char *list, size_t size, const char *words);
 void fleet_losses_add(struct fleet_losses *losses, struct fleet_use_key key, const char *cause);
-void fleet_losses_explain(const struct fleet_losses *losses, char reason[static FLEET_REASON_SIZE]);
+/* Writes the reason if there are some. */
+bool fleet_losses_are_none(const struct fleet_losses *losses, char reason[static FLEET_REASON_SIZE]);
