@@ -169,6 +169,23 @@ static void test_an_unusable_signal_fails_alone_and_a_broken_block_ends_the_stre
     close_fixture(&f);
 }
 
+static void test_a_signal_is_followed_to_another_number(void **state UNUSED)
+{
+    struct fixture f;
+
+    open_fixture(&f);
+    subscribe(&f);
+    feed_meta(&f, 5, "{'method':'subscribe','params':['b']}");
+    assert_int_equal(feed_block(&f, 1, 5, VIEW(""), VIEW("\0\0\0\1")), ST_OK);
+    assert_int_equal(f.last.count, 0);
+    feed_meta(&f, 6, "{'method':'subscribe','params':['a']}");
+    feed_meta(&f, 6, "{'method':'data','params':{'pattern':'V','endian':'big','valueType':'s32'}}");
+    feed_meta(&f, 6, RATE_4);
+    assert_int_equal(feed_block(&f, 1, 6, VIEW(""), VIEW("\0\0\0\7")), ST_OK);
+    assert_true(f.last.count == 1 && f.first_value == 7);
+    close_fixture(&f);
+}
+
 static void test_the_device_chooses_port_and_path_but_no_header(void **state UNUSED)
 {
     static const struct {
@@ -209,6 +226,7 @@ int main(void)
         cmocka_unit_test(test_the_index_jumps_where_the_time_does),
         cmocka_unit_test(test_a_rate_is_whole_if_its_binary_fraction_allows_that),
         cmocka_unit_test(test_an_unusable_signal_fails_alone_and_a_broken_block_ends_the_stream),
+        cmocka_unit_test(test_a_signal_is_followed_to_another_number),
         cmocka_unit_test(test_the_device_chooses_port_and_path_but_no_header),
         cmocka_unit_test(test_a_response_names_the_refused_signals),
     };
