@@ -123,6 +123,30 @@ def test_a_rule_with_an_mqtt_action_is_rolled_back_only_if_it_newly_fails_on_eve
             assert not findings(fleet.await_stage(corrected, "basel", "done"))
 
 
+WINDOW = "%s AS t FROM raw WHERE int(payload) mod 3 > 0 GROUP BY %s"
+BAD_AT_CLOSE = "max(topic) * 2"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("before, after, stage", [
+    (None, WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 6)"), "rolled_back"),
+    (WINDOW % ("count(*)", "TumblingWindow(hour, 1)"), WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 1)"), "rolled_back"),
+    (None, WINDOW % (f"CASE WHEN max(int(payload)) mod 2 = 0 THEN {BAD_AT_CLOSE} ELSE 1 END", "int(payload) mod 2, TumblingWindow(second, 1)"), "unproven"),
+    (None, WINDOW % ("sum(CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END)", "TumblingWindow(hour, 1)"), "unproven"),
+    (None, WINDOW % ("count(*)", "TumblingWindow(second, 1) HAVING count(*) < 0"), "done"),
+], ids=["added", "changed", "some_keys", "some_messages_of_a_long_window", "never_fires"])
+def test_a_window_rule_is_rolled_back_only_if_it_fails_whenever_a_window_closes(before, after, stage):
+    rule = 'rule_engine.rules.hot.sql = "SELECT %s"'
+    with Fleet(SECURE) as fleet:
+        edge = fleet.gateway("basel", "federation.gateway.trial_period = 15s\n")
+        fleet.await_stage(fleet.send(rule % before if before else "{}", "--all", "--version", 1), "basel", "done")
+        with Readings(edge, "raw") as readings:
+            readings.await_more(30)
+            row = fleet.await_stage(fleet.send(rule % after, "--all", "--version", 2), "basel", stage)
+            assert row["bundles"] == ["all@1" if stage == "rolled_back" else "all@2"]
+            assert ("no number" in str(row)) == (stage != "done")
+
+
 @pytest.mark.slow
 def test_the_failures_of_a_rolled_back_rule_do_not_count_for_the_restored_one():
     rule = 'rule_engine.rules.hot.sql = "SELECT %s AS t FROM raw"'
@@ -156,7 +180,7 @@ def test_a_new_site_gets_the_bundle_of_a_deleted_rollout_and_an_earlier_one_rais
         fleet.gateway("basel", "", "--var", "n=20")
         rollout = fleet.send(settings, "--all", "--version", 1)
         fleet.await_stage(rollout, "basel", "done")
-        fleet.gateway("bern")
+        fleet.running_plant("bern")
         ok(fleet.cloud, "rollouts", "delete", str(rollout))
         newcomer = fleet.gateway("chur", "", "--var", "n=21")
         assert fleet.await_layers("chur") == {"all": "1"} and login_code(newcomer, "stranger") == 0x86
@@ -173,7 +197,7 @@ def test_a_deleted_rollout_is_not_blamed_when_a_spare_refuses_its_bundle():
         fleet.await_stage(rollout, "basel", "done")
         replaced = fleet.gateway("chur", "", "--var", "n=21")
         fleet.await_stage(rollout, "chur", "done")
-        fleet.gateway("bern")
+        fleet.running_plant("bern")
         fleet.await_stage(rollout, "bern", "refused")    # the review that made this offer has recorded what chur runs
         replaced.stop()
         with fleet.spare("chur", "mainspring.authentication = []\n"):
