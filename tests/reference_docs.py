@@ -10,6 +10,7 @@ are generated, and the other columns are written by hand; a new event or functio
 import json
 import re
 import sys
+from functools import cache
 from pathlib import Path
 
 from alert_rules import RULES_FILE, rules_file
@@ -30,6 +31,12 @@ def read_sources(root):
     return {p.relative_to(root).as_posix():
             COMMENT_OR_LITERAL.sub(lambda m: " " if m[0].startswith("/*") else m[0], p.read_text()).replace("\\\n", " ")
             for p in files}
+
+
+@cache
+def find_all(pattern, code, flags=0):
+    """re.findall() for the searches through every file, which the self-test repeats for each of its changes."""
+    return tuple(re.findall(pattern, code, flags))
 
 
 def string_value(code):
@@ -64,9 +71,9 @@ def log_events(sources, problems):
     for path, code in sources.items():
         if path.startswith("broker/lib/base/log."):
             continue
-        for name in REFUSAL_CALL.findall(code):
+        for name in find_all(REFUSAL_CALL, code):
             events.setdefault(name, set()).add("warning")
-        for function, arguments in LOG_CALL.findall(code):
+        for function, arguments in find_all(LOG_CALL, code):
             before_format, _, rest = arguments.partition('"')
             levels = levels_of_call(function, before_format)
             word = re.match(r'[^ "]*', rest)[0]
@@ -94,7 +101,7 @@ def sql_functions(sources):
     """Maps each function table to its functions, and each function to its number of arguments."""
     return {table: {name: argument_count(least, most) for name, least, most in re.findall(r'\{ *"(\w+)",\s*(\d+),\s*(\w+),', rows)}
             for code in sources.values()
-            for table, rows in re.findall(r"^const struct function (\w+)\[\] = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)}
+            for table, rows in find_all(r"^const struct function (\w+)\[\] = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)}
 
 
 def with_current_rows(page, text, tables, problems):
@@ -184,12 +191,12 @@ described in the [settings reference](../../conf/reference.md), under the `ssl` 
 def parameter_sections(sources, problems):
     """Maps each settings section of bridge/ to its rows (kind, key, default, maximum or IS(...), description)."""
     bridge = {path: code for path, code in sources.items() if path.startswith(("bridge/", "broker/lib/client/"))}
-    macros = {path: dict(re.findall(r"^#define (\w+)\(F\)(.*)$", code, re.MULTILINE)) for path, code in bridge.items()}
+    macros = {path: dict(find_all(r"^#define (\w+)\(F\)(.*)$", code, re.MULTILINE)) for path, code in bridge.items()}
     shared = {name: rows for path in macros if path.endswith(".h") for name, rows in macros[path].items()}
     sections = {}
     for path, code in bridge.items():
         visible = {**shared, **macros[path]}
-        for tag, macro in re.findall(r"^CONF_SECTION(?:_SCHEMA)?\((\w+), (\w+)\)", code, re.MULTILINE):
+        for tag, macro in find_all(r"^CONF_SECTION(?:_SCHEMA)?\((\w+), (\w+)\)", code, re.MULTILINE):
             rows = re.sub(r"\b(\w+)\(F\)", lambda m: visible[m[1]], visible[macro])
             sections[tag] = PARAMETER.findall(rows)
             if len(sections[tag]) != len(re.findall(r"\bF\(", re.sub(STRING, "", rows))):
@@ -221,11 +228,11 @@ def parameter_table(heading, rows):
 def connector_types(sources):
     """The fields of each struct connector_type, sorted by name."""
     bodies = [body for code in sources.values()
-              for body in re.findall(r"^const struct connector_type \w+ = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)]
+              for body in find_all(r"^const struct connector_type \w+ = \{(.*?)^\};", code, re.MULTILINE | re.DOTALL)]
     macros = dict(pair for code in sources.values()
-                  for pair in re.findall(r"^#define (\w+_CONNECTOR)\(name_, title_\)(.*)$", code, re.MULTILINE))
+                  for pair in find_all(r"^#define (\w+_CONNECTOR)\(name_, title_\)(.*)$", code, re.MULTILINE))
     bodies += [macros[macro].replace("= #name_", f'= "{name}"').replace("title_", title) for code in sources.values()
-               for macro, name, title in re.findall(rf"^(\w+_CONNECTOR)\((\w+), ({STRING})\);", code, re.MULTILINE)]
+               for macro, name, title in find_all(rf"^(\w+_CONNECTOR)\((\w+), ({STRING})\);", code, re.MULTILINE)]
     types = [{key: string_value(value) or value for key, value in re.findall(rf"\.(\w+)\s*=\s*({STRING}|\w+)", body)} for body in bodies]
     return sorted(types, key=lambda fields: fields["name"])
 
