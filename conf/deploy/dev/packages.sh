@@ -37,10 +37,11 @@ PACKAGES_CLANG=(clang libclang-rt-dev)
 PACKAGES_LINT=(clang clang-format clang-tidy python3 python3-pyflakes mypy shellcheck)
 PACKAGES_COVERAGE=(gcovr)
 
-# What every Python test gets. ccache makes the minimal build cheap. tests/tsan.supp names a function of the C library that only its
-# symbols show.
-PACKAGES_PYTEST=(libcmocka-dev python3 python3-pytest python3-pytest-xdist python3-paho-mqtt python3-yaml mosquitto-clients jq
-    procps iproute2 curl ccache libc6-dbg git)
+# For ./dev test quick. ccache must not be here: it changes the compiler's command line, so the broker would be compiled again.
+PACKAGES_QUICK=(python3 python3-pytest python3-pytest-xdist python3-paho-mqtt mosquitto-clients)
+# What every other Python test gets. ccache makes the minimal build cheap. tests/tsan.supp names a function of the C library that only
+# its symbols show.
+PACKAGES_PYTEST=("${PACKAGES_QUICK[@]}" libcmocka-dev python3-yaml jq procps iproute2 curl ccache libc6-dbg git)
 # Servers, clients and decoders. A test gets them if the pattern occurs, in any case, in its file or in a file that it imports.
 declare -A PACKAGES_BY_PATTERN=(
     ['chromium|browser']=chromium

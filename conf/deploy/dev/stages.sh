@@ -95,6 +95,40 @@ test_area() {
     esac
 }
 
+# These tests may use only the broker, PACKAGES_BUILD and PACKAGES_QUICK. The long ones come first, so that short ones fill the end.
+QUICK_TESTS=(
+    tests/integration/durable/test_durable.py::test_{fifteen_kills_at_random_instants,eight_power_cuts}_lose_nothing
+    tests/integration/cluster/test_cluster.py::test_acknowledged_messages_survive_the_death_of_each_node_in_turn
+    tests/integration/cluster/test_cluster.py::test_sessions_that_are_not_durable_hear_all_nodes
+    tests/integration/cluster/test_replicated_queues.py::test_another_node_takes_over_in_the_middle_of_a_backlog
+    tests/integration/edge/test_federation_link.py::test_nanomq_conf_sends_and_receives_through_an_outage_and_a_crash
+    tests/integration/edge/test_federation_link.py::test_{qos2_publish_sent_again_after_a_crash_crosses_once,site_stays_within_its_grant}
+    tests/integration/bridge/test_{rules,emqx_rules}.py
+    tests/conformance
+    tests/integration/durable/test_durable_sessions.py::test_{q2in_crash_each_step_once_b,q2out_crash_after_publish_same_pid_b}
+    tests/integration/durable/test_durable_sessions.py::test_retained_messages_survive_a_crash_and_removed_ones_do_not
+    tests/integration/durable/test_durable_sessions.py::test_mosquittos_programs_find_what_they_were_promised
+    tests/integration/auth/test_authentication.py::test_{users_of_the_built_in_database,a_reload_changes_who_is_let_in}
+    tests/integration/auth/test_authentication.py::test_an_authenticator_that_cannot_be_set_up_lets_nobody_in
+    tests/integration/auth/test_{acl,access_removed}.py
+)
+
+# Does not return. It leaves STRICT empty, because other compiler options would rebuild the broker of ./dev run.
+test_quick() {
+    need "${PACKAGES_BUILD[@]}" "${PACKAGES_QUICK[@]}"
+    need_disk 2000
+    begin_results
+    stage build 30 build_preset release mainspring power_cut
+    stage quick 240 run_pytest quick build/release/mainspring -m "not bulk and not controls" "${QUICK_TESTS[@]}"
+    end_results
+}
+
+# ./dev test quick runs QUICK_TESTS on the same build.
+test_features() {
+    run_pytest features build/release/mainspring tests/integration -m "feature and not bulk and not controls" \
+        "${QUICK_TESTS[@]/#/--deselect=}"
+}
+
 test_release_conformance() {
     run_pytest release-conformance build/release/mainspring tests/conformance
 }

@@ -3,6 +3,7 @@ import hashlib
 import os
 import signal
 import subprocess
+import sys
 
 import pytest
 
@@ -117,6 +118,15 @@ def test_a_path_installs_only_the_servers_that_it_uses():
     assert "postgresql" in installed_for("tests/integration/operate/test_guides.py::test_postgresql_and_http_guide")
     assert "tests/support/opcua" in installed_for("tests/integration/edge/test_opcua.py")
     assert {"chromium", "tests/support/js"} <= installed_for("tests/integration/operate/test_dashboard_forms.py")
+
+
+def test_the_quick_tests_import_no_library_that_only_the_whole_suite_installs():
+    absent = "bson cryptography google grpc jsonschema markdown mkdocs openpyxl pika pymodbus pymongo serial yaml".split()
+    tests = subprocess.check_output(["bash", "-ec", 'source conf/deploy/dev/stages.sh; echo "${QUICK_TESTS[@]}"'], cwd=ROOT, text=True, timeout=60)
+    script = f"import sys, pytest; sys.modules.update(dict.fromkeys({absent})); sys.exit(pytest.main())"
+    done = subprocess.run([sys.executable, "-c", script, "-qq", "--collect-only", "--assert=plain", "-p", "no:cacheprovider", *tests.split()],
+                          cwd=ROOT, env={**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize("variable, value", [("MAINSPRING_DEBIAN_MIRROR", "copy:{}"), ("MAINSPRING_DOWNLOADS", "{}/pool/main"),
