@@ -165,7 +165,7 @@ build_for_stages() {
         case $name in
             checks | lint | bulk) build_preset dev ;;
             slow | minimal)
-                build_for_tests
+                if [ "$name" = slow ]; then build_for_tests; else build_preset dev mainspring; fi
                 build_preset minimal mainspring ;;
             tsan) build_preset tsan ;;
             long)
