@@ -25,6 +25,8 @@ enum {
     SITE_LEAD_MS = 30000,      /* a site that is further ahead of the slowest gets markers of its own */
     SITE_MARKER_MS = 20,       /* the least average time between two of those markers */
     RETURN_MS = 30000,         /* after a start or takeover, for devices to connect and send their buffers */
+    SITE_RETURN_MS = 90000,    /* the same for sites, whose default reconnect_max is 60 s */
+    WAIT_RECORD_MS = 10000,    /* a takeover loses up to so much of the time that a site has been waited for */
 };
 
 /* ---- time ---- */
@@ -97,6 +99,7 @@ static bool settings_differ(const struct owner *o, const struct input_tick *tick
 struct site_survey {
     struct owner  *owner;
     struct buffer *tick;
+    struct buffer *waited;    /* a WAITED record; NULL: none can be appended */
     uint64_t       now_ms;
     size_t         count;
     bool           has_news;
@@ -128,6 +131,23 @@ static enum site_wait wait_for_overdue_site(const struct owner *o, const struct 
     return engine_detects_silence(o->engine) && silence_ms(site) > limit_ms ? SITE_SILENT : SITE_AWAITED_BY_OWN_KEYS;
 }
 
+/* With the time of earlier owners. The site may have come back while the rule had no owner, so it first gets time to connect. */
+static uint64_t total_wait_ms(const struct engine_site *site, uint64_t own_ms)
+{
+    if (!site || own_ms < SITE_RETURN_MS || site->waited.recorded_ms < site->waited.appended_ms)
+        return own_ms;
+    return own_ms + site->waited.recorded_ms - site->waited.appended_ms;
+}
+
+static void record_wait(struct site_survey *v, struct engine_site *site, uint64_t own_ms)
+{
+    assert(own_ms >= site->waited.appended_ms);
+    if (!v->waited || own_ms - site->waited.appended_ms < WAIT_RECORD_MS)
+        return;
+    input_add_waited(v->waited, site->id, own_ms - site->waited.appended_ms);
+    site->waited.appended_ms = own_ms;
+}
+
 static void survey_site(void *survey, const struct site_progress *site)
 {
     struct site_survey *v = survey;
@@ -142,11 +162,13 @@ static void survey_site(void *survey, const struct site_progress *site)
     if (!rule_reads_site(o->rule, site, &until_ms))
         return;
     known = find_site(engine_status(o->engine), site->id, v->count++);
-    if (known && known->awaited_since_ms == 0)
-        known->awaited_since_ms = v->now_ms;
-    waited_ms = known ? v->now_ms - known->awaited_since_ms : silence_ms(site);
-    if (waited_ms > limit_ms + usual_ms)
+    if (known && known->waited.since_ms == 0)
+        known->waited.since_ms = v->now_ms;
+    waited_ms = known ? v->now_ms - known->waited.since_ms : silence_ms(site);
+    if (total_wait_ms(known, waited_ms) > limit_ms + usual_ms)
         wait = wait_for_overdue_site(o, site, limit_ms + usual_ms);
+    if (known && waited_ms > usual_ms && known->waited.recorded_ms <= limit_ms + usual_ms)
+        record_wait(v, known, waited_ms);
     is_news = !known || site_wait_is_shorter(wait, known->wait);
     input_add_site(v->tick, site->id, is_news ? wait : SITE_AWAITED);
     v->has_news |= is_news;
@@ -323,7 +345,7 @@ static void note_event_time(struct owner *o, const struct engine_status *s, uint
 void owner_clock_run(struct owner *o)
 {
     const struct engine_status *s = engine_status(o->engine);
-    struct buffer               record = { 0 };
+    struct buffer               record = { 0 }, waited = { 0 };
     struct site_survey          survey = { .owner = o, .tick = &record, .now_ms = clock_monotonic_ms() };
     struct input_tick           tick = settings_of(o);
     bool                        is_needed;
@@ -338,7 +360,11 @@ void owner_clock_run(struct owner *o)
         return;
     o->clock.sites_checked_ms = o->clock.ticked_ms = survey.now_ms;
     input_begin_tick(&record, sql_shape(o->rule->sql), &tick);
+    if (o->blocked_ms == 0 && node_state_all_know(o->worker->broker->state, LINK_FEATURE_0_6))
+        survey.waited = &waited;
     survey_sites(&survey);
+    if (buffer_len(&waited) > 0)
+        rule_input_put(o->worker, o->sink, buffer_view(&waited));
     check_alarm(o, &survey);
     if ((is_needed || survey.has_news) && o->blocked_ms == 0) {
         if (o->is_in_memory)
@@ -346,6 +372,7 @@ void owner_clock_run(struct owner *o)
         else
             rule_input_put(o->worker, o->sink, buffer_view(&record));
     }
+    buffer_fini(&waited);
     buffer_fini(&record);
 }
 

@@ -253,6 +253,7 @@ void engine_feed(struct engine *g, struct view record, int64_t logged_ms)
     case INPUT_TICK: watermark_take_tick(g, &c, true); break;
     case INPUT_DEVICE_TICK: watermark_take_tick(g, &c, false); break;
     case INPUT_SITE: watermark_take_site(g, &c); break;
+    case INPUT_WAITED: watermark_take_waited(g, &c); break;
     case INPUT_GAP: take_gap(g, &c); break;
     case INPUT_PAUSE: watermark_take_pause(g, &c); break;
     default: c.failed = true; break;

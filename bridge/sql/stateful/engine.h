@@ -65,7 +65,12 @@ struct engine_site {
     int64_t  until_ms;
     int64_t  missing_from_ms;
     enum site_wait wait;
-    uint64_t awaited_since_ms;    /* the owner's; set to 0 whenever the site is current, or ends its silence */
+    /* Cleared whenever the site is current, or ends its silence. Time without an owner does not count. */
+    struct site_wait_time {
+        uint64_t recorded_ms; /* the sum of the WAITED records of all owners; only this field is saved */
+        uint64_t since_ms;    /* set by the owner: the monotonic time at which it began to wait */
+        uint64_t appended_ms; /* set by the owner: how much of its own wait it has put into WAITED records */
+    } waited;
 };
 
 /* The owner may read it between steps. */

@@ -398,6 +398,7 @@ void watermark_follow_rows(struct engine *g);
 /* These read the rest of a record. */
 void watermark_take_tick(struct engine *g, struct cursor *c, bool is_for_0_3);
 void watermark_take_site(struct engine *g, struct cursor *c);
+void watermark_take_waited(struct engine *g, struct cursor *c);
 void watermark_take_pause(struct engine *g, struct cursor *c);
 /* The clock was set back: time begins again. The state is empty. */
 void watermark_rewind(struct engine *g);

@@ -94,6 +94,14 @@ void input_put_site(struct buffer *out, uint64_t site, int64_t until_ms, bool is
     put_le(out, is_current, 1);
 }
 
+void input_add_waited(struct buffer *out, uint64_t site, uint64_t duration_ms)
+{
+    if (buffer_len(out) == 0)
+        put_le(out, INPUT_WAITED, 1);
+    put_le(out, site, 8);
+    put_le(out, duration_ms, 6);
+}
+
 void input_put_gap(struct buffer *out, int64_t from_ms, int64_t to_ms, unsigned lacks)
 {
     put_le(out, INPUT_GAP, 1);

@@ -11,6 +11,7 @@
  *   SITE    kind1 site8 until6 is_current1
  *   GAP     kind1 from6 to6 lacks2 [site8]
  *   PAUSE   kind1 from6
+ *   WAITED  kind1 { site8 duration6 }     needs LINK_FEATURE_0_6
  *
  * READINGS and DEVICE_TICK need LINK_FEATURE_0_4. The first DEVICE_TICK also changes the form in which the state is saved.
  *
@@ -19,7 +20,16 @@
  */
 #include "broker/lib/expr/expression.h"
 
-enum input_kind { INPUT_ROWS = 1, INPUT_TICK, INPUT_SITE, INPUT_GAP, INPUT_PAUSE, INPUT_READINGS, INPUT_DEVICE_TICK };
+enum input_kind {
+    INPUT_ROWS = 1,
+    INPUT_TICK,
+    INPUT_SITE,
+    INPUT_GAP,
+    INPUT_PAUSE,
+    INPUT_READINGS,
+    INPUT_DEVICE_TICK,
+    INPUT_WAITED,
+};
 
 /* Such a row only marks the results of its key, unless the statement adjusts its time. */
 enum row_flag { ROW_WITHOUT_TIME = 1 << 6, ROW_FAILED = 1 << 7 };
@@ -104,6 +114,8 @@ void input_add_site(struct buffer *out, uint64_t site, enum site_wait wait);
 
 /* All that the site received before `until_ms` lies before this record. `is_current`: it has no backlog. */
 void input_put_site(struct buffer *out, uint64_t site, int64_t until_ms, bool is_current);
+/* The owner has waited this much longer for the site. `out` is empty, or has such a record for other sites. */
+void input_add_waited(struct buffer *out, uint64_t site, uint64_t duration_ms);
 /* Input of these times is lost. */
 void input_put_gap(struct buffer *out, int64_t from_ms, int64_t to_ms, unsigned lacks);
 /* The same for the input of one site. */

@@ -157,7 +157,7 @@ void lane_note_site(struct engine *g)
     if (!returned)
         return;
     returned->wait = SITE_AWAITED_BY_OWN_KEYS;
-    returned->awaited_since_ms = 0;
+    returned->waited = (struct site_wait_time){ 0 };
     watermark_weigh_sites(g);
 }
 

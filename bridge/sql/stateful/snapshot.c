@@ -2,21 +2,22 @@
  * snapshot.c - the saved form of an engine. Numbers have 8 bytes unless another width is given.
  *
  *   version1 shape4 [len4 statement, in version 2] id results since watermark newest newest_logged paused late max_bytes lacks2
- *   count1 { from to lacks2 [site, in version 2] }    count4 { site until missing_from wait1 }
+ *   count1 { from to lacks2 [site, in version 2] }    count4 { site until missing_from [255 waited] wait1 }
  *   version 1:   timers to the end
  *   version 2:   clocks1 (input.h) has_device_clocks1 clock edited forgotten_from forgotten_to
  *                the shared lane's timers, 255, count4 { lane timers 255 }, the kept results
  *   timer:       kind1 due, the kind's own
  *
  * Version 1 is that of release 0.3.0, and is written until a tick says that all nodes can read version 2. Lanes and timers are
- * saved in the order of their creation, and get that order again.
+ * saved in the order of their creation, and get that order again. A site has `waited` only after a WAITED record,
+ * so releases before 0.6.0 never read it.
  */
 #include <stdlib.h>
 
 #include "bridge/sql/stateful/engine_parts.h"
 #include "broker/lib/base/mem.h"
 
-enum { VERSION_0_3 = 1, VERSION_LANES = 2, SITE_BYTES = 25, END_OF_TIMERS = 255 };
+enum { VERSION_0_3 = 1, VERSION_LANES = 2, SITE_BYTES = 25, END_OF_TIMERS = 255, WAITED_FOLLOWS = 255 };
 
 /* ---- saving ---- */
 
@@ -51,6 +52,10 @@ static void save_gaps_and_sites(const struct engine *g, struct buffer *out)
         put_le(out, site->id, 8);
         put_signed(out, site->until_ms);
         put_signed(out, site->missing_from_ms);
+        if (site->waited.recorded_ms > 0) {
+            put_le(out, WAITED_FOLLOWS, 1);
+            put_le(out, site->waited.recorded_ms, 8);
+        }
         put_le(out, site->wait, 1);
     }
 }
@@ -162,6 +167,10 @@ static bool load_sites(struct engine *g, struct cursor *c)
         site->id = read_le(c, 8);
         site->until_ms = read_signed(c);
         site->missing_from_ms = read_signed(c);
+        if (cursor_left(c) > 0 && *c->p == WAITED_FOLLOWS) {
+            (void)read_u8(c);
+            site->waited.recorded_ms = read_le(c, 8);
+        }
         site->wait = read_site_wait(c);
     }
     watermark_weigh_sites(g);

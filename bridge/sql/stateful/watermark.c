@@ -178,11 +178,24 @@ void watermark_take_site(struct engine *g, struct cursor *c)
     s->sites[i].until_ms = later(s->sites[i].until_ms, until_ms);
     if (is_current) {
         end_absence(g, &s->sites[i]);
-        s->sites[i].awaited_since_ms = 0;
+        s->sites[i].waited = (struct site_wait_time){ 0 };
     }
     lanes_touch_site(g, &s->sites[i]);
     watermark_weigh_sites(g);
     advance_watermark(s);
+}
+
+void watermark_take_waited(struct engine *g, struct cursor *c)
+{
+    struct engine_status *s = &g->status;
+
+    while (cursor_left(c) > 0 && !cursor_failed(c)) {
+        size_t   i = watermark_find_site(s, read_le(c, 8), 0);
+        uint64_t duration_ms = read_le(c, 6);
+
+        if (i < s->site_count)
+            s->sites[i].waited.recorded_ms += duration_ms;
+    }
 }
 
 /* The sites take the order of the tick, so that the next one finds each at once. */

@@ -45,6 +45,50 @@ def test_a_backlog_counts_in_its_own_windows_while_silence_and_a_written_limit_e
         assert reasons(entry) == [["reading_dropped"]]    # by the two rules that have not waited
 
 
+def let_the_owner_wait(cloud):
+    """For two minutes or a few more. The owner appends that time to the rule's input before it raises the alarm."""
+    def is_stalled():
+        return any(alarm["name"] == "rule_stalled/r" for alarm in cloud.api.get("/alarms?activated=true").json["data"])
+
+    eventually(lambda: is_stalled() or cloud.skip(120), pause=2)
+    cloud.broker.barrier()
+
+
+def test_silence_is_detected_on_time_although_the_owner_restarts(tmp_path):
+    with Cloud(tmp_path, counting("r", f"{EVENT_TIME} GROUP BY topic(2), {MINUTES} HAVING n = 0 WITH KeyTimeout(minute, 1)")) as cloud:
+        cloud.publish("a", {"ts": cloud.now_ms()})
+        cloud.await_arrival()
+        cloud.sites["a"].cut()
+        let_the_owner_wait(cloud)
+        for _ in range(2):
+            cloud.restart()
+            let_the_owner_wait(cloud)
+        cloud.skip(905 - 3 * 120)
+        assert eventually(lambda: counts(cloud, "r")) == [(0, "site_missing")]
+
+
+@pytest.mark.parametrize("is_used_up", (False, pytest.param(True, marks=pytest.mark.slow)))
+def test_a_backlog_keeps_its_windows_after_the_cloud_was_stopped_for_hours(tmp_path, is_used_up):
+    """The downtime does not count as waiting, and a site whose wait is used up still gets time to reconnect."""
+    conf = "rule_engine.max_site_wait = 15m\n" + counting("r", f"{EVENT_TIME} GROUP BY topic(2), {MINUTES} HAVING n > 0 WITH KeyTimeout(minute, 10)")
+    with Cloud(tmp_path, conf) as cloud:
+        cloud.skip(61 - cloud.now_ms() // 1000 % 60)
+        cloud.publish("a", {"ts": cloud.now_ms()})
+        cloud.await_arrival()
+        cloud.sites["a"].cut()
+        let_the_owner_wait(cloud)
+        cloud.publish("a", *[{"ts": cloud.now_ms()}] * 5)
+        cloud.publish("own", {"ts": cloud.now_ms()})
+        cloud.restart("wait = 15m", "wait = 100s" if is_used_up else "wait = 15m", stopped_s=7200)
+        if is_used_up:
+            cloud.skip(31)
+        else:
+            let_the_owner_wait(cloud)
+        assert eventually(lambda: counts(cloud, "r"), 60) == [(1,)]    # the cloud's own reading shows that the rule's time runs
+        cloud.sites["a"].connect()
+        assert reasons(cloud.settle()) == [] and counts(cloud, "r") == [(1,), (1,), (5,)]
+
+
 def test_an_absent_site_delays_only_the_sources_that_share_a_key_with_it(tmp_path):
     with Cloud(tmp_path, counting("r", f"GROUP BY payload.key, {MINUTES}"), "abc") as cloud:
         cloud.skip(61 - cloud.now_ms() // 1000 % 60)

@@ -476,6 +476,28 @@ static void test_a_backlog_of_hours_counts_in_its_own_windows(void **state)
     }
 }
 
+static void test_the_wait_for_a_site_adds_up_until_the_site_is_current(void **state)
+{
+    struct bench b;
+
+    (void)state;
+    begin(&b, COUNT("", "payload,"), MEMORY);
+    tick_with_sites(&b, T0, SITE_AWAITED);
+    for (int round = 0; round < 2; round++) {
+        for (uint64_t site = 3; site > 0; site--) /* the third is unknown */
+            input_add_waited(&b.record, site, site * 10000);
+        feed(&b, T0);
+    }
+    input_put_site(&b.record, 1, T0, false);
+    feed(&b, T0);
+    assert_int_equal(engine_status(b.engine)->sites[1].waited.recorded_ms, 40000);
+    report_site(&b, 2, T0);
+    assert_int_equal(engine_status(b.engine)->sites[0].waited.recorded_ms, 20000);
+    assert_int_equal(engine_status(b.engine)->sites[1].waited.recorded_ms, 0);
+    expect_now(&b, "");
+    end(&b);
+}
+
 static void test_a_join_of_equal_topic_levels_does_not_wait_for_other_sites(void **state)
 {
     struct bench b;
@@ -744,6 +766,7 @@ int main(void)
         cmocka_unit_test(test_an_open_window_counts_for_all_sources_once_a_local_client_has_sent_its_key),
         cmocka_unit_test(test_only_the_own_keys_of_an_overdue_site_go_on_waiting_until_it_is_retired),
         cmocka_unit_test(test_a_backlog_of_hours_counts_in_its_own_windows),
+        cmocka_unit_test(test_the_wait_for_a_site_adds_up_until_the_site_is_current),
         cmocka_unit_test(test_a_join_of_equal_topic_levels_does_not_wait_for_other_sites),
         cmocka_unit_test(test_the_loss_of_a_site_marks_only_its_keys),
         cmocka_unit_test(test_a_late_reading_marks_the_results_that_it_belongs_to),
