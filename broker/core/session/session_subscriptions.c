@@ -100,7 +100,7 @@ static uint32_t set_grown_capacity(uint32_t capacity)
     enum { DOUBLES_BELOW = 64 };
 
     if (capacity < DOUBLES_BELOW)
-        return capacity ? capacity * 2 : 2;
+        return capacity ? capacity * 2 : 1;
     return capacity + (UINT32_C(1) << (31 - __builtin_clz(capacity))) / 4;
 }
 
