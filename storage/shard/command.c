@@ -17,9 +17,23 @@ static bool read_ok(const struct cursor *c)
 
 static const uint32_t has_sender = (uint32_t)1 << 31;    /* beside the length of the properties */
 
+static inline uint8_t *copy_view(uint8_t *to, struct view v)
+{
+    if (v.len)
+        memcpy(to, v.p, v.len);
+    return to + v.len;
+}
+
+/* A copy of six bytes would go through the stack, and the load of eight would then wait for it. */
+static inline uint64_t le_get48(const uint8_t *p)
+{
+    return le_get(p, 4) | le_get(p + 4, 2) << 32;
+}
+
 void stored_message_put(struct buffer *b, const struct stored_message *m)
 {
-    uint8_t *p = (uint8_t *)buffer_reserve(b, stored_size(m));
+    size_t   size = stored_size(m);
+    uint8_t *p = (uint8_t *)buffer_reserve(b, size);
 
     assert(m->topic.len > 0 && m->topic.len <= UINT16_MAX);
     p = le_put(p, m->flags, 1);
@@ -28,28 +42,34 @@ void stored_message_put(struct buffer *b, const struct stored_message *m)
     p = le_put(p, m->publisher, 8);
     p = le_put(p, m->topic.len, 2);
     p = le_put(p, m->props.len | (m->sender.len ? has_sender : 0), 4);
-    (void)le_put(p, m->payload.len, 4);
-    buffer_commit(b, STORED_MESSAGE_HEAD);
-    buffer_append_view(b, m->topic);
-    buffer_append_view(b, m->props);
-    buffer_append_view(b, m->payload);
+    p = le_put(p, m->payload.len, 4);
+    p = copy_view(p, m->topic);
+    p = copy_view(p, m->props);
+    p = copy_view(p, m->payload);
     if (m->sender.len)
-        put_le_view(b, m->sender, 2);
+        (void)copy_view(le_put(p, m->sender.len, 2), m->sender);
+    buffer_commit(b, size);
 }
 
 bool stored_message_get(struct cursor *c, struct stored_message *m)
 {
-    size_t   topic_len;
-    uint32_t props_len;
-    size_t   payload_len;
+    const uint8_t *head = c->p;
+    size_t         topic_len;
+    uint32_t       props_len;
+    size_t         payload_len;
 
-    m->flags = read_u8(c);
-    m->deadline_ms = read_le(c, 6);
-    m->time_ms = read_le(c, 6);
-    m->publisher = read_le(c, 8);
-    topic_len = (size_t)read_le(c, 2);
-    props_len = (uint32_t)read_le(c, 4);
-    payload_len = (size_t)read_le(c, 4);
+    if (!cursor_need(c, STORED_MESSAGE_HEAD)) {
+        *m = (struct stored_message){ .topic = VIEW(""), .props = VIEW(""), .payload = VIEW("") };
+        return false;
+    }
+    c->p += STORED_MESSAGE_HEAD;
+    m->flags = head[0];
+    m->deadline_ms = le_get48(head + 1);
+    m->time_ms = le_get48(head + 7);
+    m->publisher = le_get(head + 13, 8);
+    topic_len = (size_t)le_get(head + 21, 2);
+    props_len = (uint32_t)le_get(head + 23, 4);
+    payload_len = (size_t)le_get(head + 27, 4);
     m->topic = read_bytes(c, topic_len);
     m->props = read_bytes(c, props_len & ~has_sender);
     m->payload = read_bytes(c, payload_len);

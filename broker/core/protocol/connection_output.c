@@ -69,7 +69,7 @@ static void check_overrun(struct connection *c)
     connection_try_again(c);
 }
 
-static struct output *output_of(struct connection *c)
+static inline struct output *output_of(struct connection *c)
 {
     if (!c->out)
         c->out = output_new();

@@ -126,7 +126,7 @@ static void hold_back(struct connection *c, struct client_limits *l)
 }
 
 /* The client's own rates and its zone's: all are asked before any is charged. */
-static bool within_quota(struct connection *c, size_t bytes)
+static inline bool within_quota(struct connection *c, size_t bytes)
 {
     struct client_limits *l = c->extra ? c->extra->limits : NULL;
     bool                  holds_back = c->conf->compat == CONF_COMPAT_5_8;
@@ -455,7 +455,7 @@ static inline enum mqtt_reason publish_by_qos(struct connection *c, const struct
 }
 
 /* It may be published. */
-static enum mqtt_reason take(struct connection *c, struct incoming *in)
+static inline enum mqtt_reason take(struct connection *c, struct incoming *in)
 {
     enum mqtt_reason reason = check_capabilities(c, &in->p);
 
@@ -526,7 +526,7 @@ static void on_screened(void *arg)
     end_held(c, h, publish_by_qos(c, &in));
 }
 
-static enum mqtt_reason take_if_authorized(struct connection *c, struct incoming *in)
+static inline enum mqtt_reason take_if_authorized(struct connection *c, struct incoming *in)
 {
     const struct publish *p = &in->p;
     struct view           topic = topic_to_authorize(c->conf, p->topic);

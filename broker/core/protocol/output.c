@@ -70,18 +70,32 @@ static size_t entry_bytes(const struct output_entry *e)
     return 0;
 }
 
-void output_push(struct output *o, struct output_entry e)
+static inline void append_entry(struct output *o, struct output_entry e)
 {
     size_t bytes = entry_bytes(&e);
 
-    if (o->count == o->capacity)
-        grow(o);
+    assert(o->count < o->capacity);
     o->ring[(o->head + o->count) & (o->capacity - 1)] = e;
     o->count++;
     o->publishes += e.kind == OUTPUT_PUBLISH;
     o->bytes += bytes;
     if (e.kind == OUTPUT_RAW)
         o->raw_bytes += bytes;
+}
+
+/* Not inlined, so that output_push() saves no registers. */
+__attribute__((noinline)) static void grow_and_append(struct output *o, struct output_entry e)
+{
+    grow(o);
+    append_entry(o, e);
+}
+
+void output_push(struct output *o, struct output_entry e)
+{
+    if (UNLIKELY(o->count == o->capacity))
+        grow_and_append(o, e);
+    else
+        append_entry(o, e);
 }
 
 static char *put_u16(char *p, uint16_t v)
@@ -99,7 +113,11 @@ static char *put_u32(char *p, uint32_t v)
 
 static char *put_varint(char *p, uint32_t v)
 {
-    return p + write_varint((uint8_t *)p, v);
+    assert(v <= PACKET_REMAINING_MAX);
+    for (; v > 0x7f; v >>= 7)
+        *p++ = (char)(v | 0x80);
+    *p = (char)v;
+    return p + 1;
 }
 
 static char *put_view(char *p, struct view v)
@@ -287,7 +305,7 @@ static char *encode_entry(struct connection *c, struct output *o, const struct o
     return p;
 }
 
-size_t output_encode(struct connection *c, struct output *o, char *to, size_t size)
+__attribute__((flatten)) size_t output_encode(struct connection *c, struct output *o, char *to, size_t size)
 {
     char *p = to;
 

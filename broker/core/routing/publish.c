@@ -155,7 +155,7 @@ static void report_not_stored(struct worker *w, struct message *m, uint32_t away
 
 /* Do durable sessions get it from the log? What is QoS 0 for all of them goes there for those that are away, if there
  * is room: nothing was promised. */
-static bool goes_by_log(struct worker *w, struct message *m)
+static inline bool goes_by_log(struct worker *w, struct message *m)
 {
     struct log_wish wish;
 

@@ -323,7 +323,8 @@ static char *cached_topic(struct cached *e)
  * before it is deferred, so who still reads the old epoch has passed no
  * quiescent state since and holds up the free.
  */
-static bool slot_holds(const struct topic_index *ix, const struct cache_slot *s, uint32_t half, struct view topic)
+static inline bool slot_holds(const struct topic_index *ix, const struct cache_slot *s, uint32_t half,
+                              struct view topic)
 {
     struct cached *e = s->cached;
 

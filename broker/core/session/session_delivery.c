@@ -327,7 +327,7 @@ static void report_expired(struct session *s, const struct delivery *d)
 }
 
 /* False: it was dropped. Counts and gives back the reference then. */
-static bool may_send(struct session *s, const struct delivery *d)
+static inline bool may_send(struct session *s, const struct delivery *d)
 {
     struct message *m = d->message;
     uint32_t        left_s;
@@ -346,7 +346,7 @@ static bool may_send(struct session *s, const struct delivery *d)
 }
 
 /* A packet identifier for it, with a reference of its own. NULL: all are spanned. */
-static struct inflight_slot *occupy(struct session *s, const struct delivery *d, uint16_t *packet_id)
+static inline struct inflight_slot *occupy(struct session *s, const struct delivery *d, uint16_t *packet_id)
 {
     struct inflight_slot *slot = inflight_push(&s->inflight, packet_id);
 
@@ -367,7 +367,8 @@ static struct inflight_slot *occupy(struct session *s, const struct delivery *d,
 }
 
 /* It is about to be queued for the socket. */
-static void count_delivery(struct session *s, struct message *m, uint8_t qos, bool retain, uint32_t subscription_id)
+static inline void count_delivery(struct session *s, struct message *m, uint8_t qos, bool retain,
+                                  uint32_t subscription_id)
 {
     s->delivered++;
     traffic_of(s)->last_sent_ms = s->worker->now_ms;
@@ -451,7 +452,7 @@ static bool would_overrun_bridge(const struct session *s)
            s->connection->flags & (CONN_BRIDGE | CONN_LIKE_BRIDGE);
 }
 
-static bool can_send(const struct session *s, uint8_t qos, const struct message *m)
+static inline bool can_send(const struct session *s, uint8_t qos, const struct message *m)
 {
     if (!s->connection || s->connection->state != CONN_CONNECTED || UNLIKELY(s->send_quota == 0))
         return false;
@@ -674,7 +675,7 @@ void session_pump(struct session *s)
 /* ---- acknowledgements ---- */
 
 /* The delivery is complete: frees its identifier, makes room for the next. */
-static void complete(struct session *s, uint16_t packet_id)
+static inline void complete(struct session *s, uint16_t packet_id)
 {
     durable_completed(s, packet_id);
     inflight_remove(&s->inflight, packet_id);
@@ -702,7 +703,7 @@ void session_unsend(struct session *s, uint16_t packet_id)
         write_queued_in_order(s);
 }
 
-static void give_up_message(struct session *s, struct inflight_slot *slot)
+static inline void give_up_message(struct session *s, struct inflight_slot *slot)
 {
     if (slot->group && shared_log(slot->group) && log_group_done(s->worker, slot->group, slot->message))
         member_turns_wait(s, slot->group, false);

@@ -41,15 +41,27 @@ void arena_fini(struct arena *a)
     a->used = 0;
 }
 
-void arena_reset(struct arena *a)
+static bool has_extra_blocks(const struct arena *a)
 {
-    a->used = 0;
-    while (a->block && (a->block->older || a->block->size > ARENA_BLOCK)) {
+    return a->block && (a->block->older || a->block->size > ARENA_BLOCK);
+}
+
+/* Not inlined, so that the reset after each packet needs no stack frame. */
+__attribute__((noinline)) static void free_extra_blocks(struct arena *a)
+{
+    while (has_extra_blocks(a)) {
         struct arena_block *b = a->block;
 
         a->block = b->older;
         free(b);
     }
+}
+
+void arena_reset(struct arena *a)
+{
+    a->used = 0;
+    if (UNLIKELY(has_extra_blocks(a)))
+        free_extra_blocks(a);
 }
 
 void *arena_alloc(struct arena *a, size_t size)

@@ -18,12 +18,11 @@ void buffer_fini(struct buffer *b)
     buffer_init(b);
 }
 
-char *buffer_reserve(struct buffer *b, size_t n)
+/* Not inlined, so that buffer_reserve() needs no stack frame. */
+__attribute__((noinline)) static char *make_room(struct buffer *b, size_t n)
 {
     size_t unread = buffer_len(b);
 
-    if (b->capacity - b->end >= n && b->data)
-        return b->data + b->end;
     if (b->start > 0 && b->capacity - unread >= n && b->start >= unread) {
         memmove(b->data, b->data + b->start, unread);
     } else {
@@ -43,6 +42,11 @@ char *buffer_reserve(struct buffer *b, size_t n)
     b->start = 0;
     b->end = unread;
     return b->data + b->end;
+}
+
+char *buffer_reserve(struct buffer *b, size_t n)
+{
+    return LIKELY(b->capacity - b->end >= n && b->data) ? b->data + b->end : make_room(b, n);
 }
 
 void buffer_append(struct buffer *b, const void *p, size_t n)

@@ -27,6 +27,7 @@ struct message_stamp message_stamp_new(uint64_t unix_ms)
 
 static char *put_digits(char *to, uint64_t number, unsigned count)
 {
+#pragma GCC unroll 9
     for (unsigned i = 0; i < count; i++, number >>= 7)
         *to++ = (char)(DIGIT_ZERO + (number & 0x7f));
     return to;
@@ -46,8 +47,8 @@ size_t message_stamp_encode(struct message_stamp stamp, struct view sender, char
     unsigned separators = 0;
     char    *end = out;
 
-    for (size_t i = 0; i < sender.len; i++)
-        separators += sender.p[i] == '\0';
+    for (size_t at = view_find(sender, '\0'); at < sender.len; at += 1 + view_find(view_skip(sender, at + 1), '\0'))
+        separators++;
     if (separators > 1 || sender.len + MESSAGE_STAMP_ROOM > UINT16_MAX)
         return 0;
     for (; separators < 2; separators++)
