@@ -267,6 +267,11 @@ def subscribed(rate):
     return command
 
 
+def finish_start(*_):
+    """A broker listens before its periodic jobs have first run. What they allocate is no cost of a connection."""
+    time.sleep(3)
+
+
 def connection_bytes(r):
     """At the end, after seconds of silence: by then a broker has given back what only traffic needs."""
     points = r["points"]
@@ -346,13 +351,14 @@ ROWS = [
         at_most=0.95),
     Row("ws-qos1", "100→100 QoS 1 over WebSocket", US, pairs(1), cpu_per_delivery, kind="ws", at_most=0.25, flashmq=0.9),
     Row("tls-qos1", "100→100 QoS 1 over TLS 1.3", US, pairs(1), cpu_per_delivery, kind="tls", at_most=0.06),
-    Row("memory-tcp", "connection with one subscription, TCP (of {memory:,})", "B", subscribed(5000), connection_bytes, limit=1024),
+    Row("memory-tcp", "connection with one subscription, TCP (of {memory:,})", "B", subscribed(5000), connection_bytes, limit=1024,
+        prepare=finish_start),
     Row("memory-tls", "connection with one subscription, TLS 1.3", "B", subscribed(1000), connection_bytes, kind="tls",
-        limit=16384),
+        limit=16384, prepare=finish_start),
     Row("memory-mtls", "the same with client certificate", "B", subscribed(1000), connection_bytes, kind="mtls",
-        limit=20480),
+        limit=20480, prepare=finish_start),
     Row("memory-ws", "connection with one subscription, WebSocket", "B", subscribed(2000), connection_bytes, kind="ws",
-        limit=4096),
+        limit=4096, prepare=finish_start),
     Row("idle", "{idle:,} idle connections, keep-alive 60 s", "% of a core", idle, idle_percent, paired=True, timeout=240,
         extra="node.private_fd_tables = true\nnode.workers = 6", only_ours=True, quick=False,
         check=check_pings),
