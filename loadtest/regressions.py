@@ -1,17 +1,19 @@
 #!/usr/bin/python3
 """Pairs this build with an earlier release on what users feel, and marks what got worse. It takes about five minutes.
 
-The groups are local (response on a gateway), cluster, cpu, memory and flash. The last needs root, and is left out without it.
+The groups are local (response on a gateway), cluster, tail, cpu, counts, memory and flash. The last needs root, and is left
+out without it.
 The exit status is 1 if a row is worse or a run has failed. METHODS.md says how a row is judged.
 """
 import argparse
 import json
+import math
 import os
 import signal
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,11 +23,14 @@ from statistics import median
 from threading import Event
 from typing import Any
 
+import counted
 from brokers import ROOT, RunFailed, load
 from rows import flash
+from rows.cloud import milliseconds, paced
 from rows.cluster import together
 from rows.durable import KEPT
 from rows.flash import running
+from sync_timer import SyncTimer
 
 sys.path.append(str(ROOT / "tests"))
 
@@ -39,7 +44,8 @@ from support.servers.modbus import tcp_server  # noqa: E402
 
 IN_MEMORY = "/dev/shm"    # so that the times show the broker's waits, and not the disk's
 GATEWAY = flash.GATEWAY + "node.workers = 1\ndurable.shards = 1\n"
-CYCLES, CYCLE_S = 9, 0.25
+CYCLES, CYCLE_S = 7, 0.25
+TAIL_RATE, TAIL_SECONDS = 1000, 2
 CONNECTIONS = 3000
 FLASH_SECONDS = 10
 FLASH_CASES = ("qos0", "absent", "devices", "panel-devices", "qos1", "panel-qos1", "bridge-qos0", "bridge-qos1")
@@ -54,11 +60,14 @@ class Unit:
 
 
 MS, CPU, MEMORY, WRITTEN = Unit("ms", 1.5, 1), Unit("us/msg", 1.1), Unit("B", 1.05, 64), Unit("B/msg", 1.2)
+TAIL_MS, UNJUDGED_MS = Unit("ms", 2, 5), Unit("ms", 1, math.inf)
+INSTRUCTIONS, SYSTEM_CALLS = Unit("/msg", 1.05), Unit("/msg", 1.1, 0.05)
 Figures = Iterator[tuple[str, Unit, float]]
 
 
 @dataclass(frozen=True)
 class Build:
+    name: str
     broker: str
     gateway: str
 
@@ -137,6 +146,28 @@ def three_nodes(build: Build) -> Figures:
             median_ms(lambda: (panel.subscribe(next(to_subscribe), 1), panel.message()), len(topics), 0.02)
 
 
+def tail_of(title: str, nodes: list[Any], syncs: SyncTimer) -> Figures:
+    syncs.reset()
+    result = load(together(nodes), paced(TAIL_RATE, 1, "tail", TAIL_SECONDS))
+    yield f"{title}: PUBACK p99", TAIL_MS, milliseconds(result, "ack_us")[1]
+    yield f"{title}: delivery p99", TAIL_MS, milliseconds(result, "latency_us")[1]
+    yield f"{title}: the longest sync meanwhile", UNJUDGED_MS, syncs.longest_ms()
+
+
+def tails(folder: Path, build: Build) -> Figures:
+    syncs = SyncTimer()
+    with syncs.attach(running(build.broker, Broker(disk=folder))) as broker:
+        yield from tail_of("one node on disk", [broker], syncs)
+    with Cluster(3, "durable.shards = 16", make=lambda _, text: syncs.attach(running(build.broker, Node(text, disk=folder)))) as nodes:
+        yield from tail_of("three nodes on disk", nodes, syncs)
+
+
+def counts_per_message(build: Build) -> Figures:
+    for title, instructions, system_calls in counted.measure(build.broker, IN_MEMORY, ROOT / "build/profiles" / build.name):
+        yield f"instructions: {title}", INSTRUCTIONS, instructions
+        yield f"system calls: {title}", SYSTEM_CALLS, system_calls
+
+
 def cpu_per_message(build: Build) -> Figures:
     for what, options in ("QoS 0", ["-q", "0"]), ("QoS 1", ["-q", "1"]), ("QoS 1, persistent sessions", ["-q", "1", *KEPT]):
         with running(build.broker, Broker(disk=IN_MEMORY)) as broker:
@@ -181,12 +212,17 @@ def cell(values: list[float]) -> str:
     return f"{median(values):.{digits}f}{spread}"
 
 
-def compare(group: Callable[[Build], Figures], builds: tuple[Build, Build], rounds: int) -> bool:
+def compare(group: Callable[[Build], Figures], builds: tuple[Build, Build], rounds: int, is_concurrent: bool) -> bool:
     """Prints the group's rows. The builds take turns in going first. True: none is worse."""
     rows: dict[tuple[str, Unit], tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
     for number in range(rounds):
-        for side in number % 2, 1 - number % 2:
-            for title, unit, value in group(builds[side]):
+        sides = number % 2, 1 - number % 2
+        runs: list[Iterable[tuple[str, Unit, float]]] = [group(builds[side]) for side in sides]
+        if is_concurrent:
+            with ThreadPoolExecutor(2) as threads:
+                runs = list(threads.map(list, runs))
+        for side, figures in zip(sides, runs):
+            for title, unit, value in figures:
                 rows[title, unit][side].append(value)
     for (title, unit), (this, previous) in rows.items():
         print_row(title, unit.name, cell(this), cell(previous), verdict(this, previous, unit))
@@ -209,9 +245,10 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--previous", type=program, required=True, help="the release build of an earlier release")
     parser.add_argument("--this-edge", type=program, help="this static file [the release builds act as gateways]")
     parser.add_argument("--previous-edge", type=program, help="the earlier static file")
-    parser.add_argument("--group", action="append", choices=["local", "cluster", "cpu", "memory", "flash"], help="only this group; repeatable")
-    parser.add_argument("--rounds", type=int, choices=range(1, 100), default=3, metavar="N", help="of all groups but flash [3]")
-    parser.add_argument("--disk", type=Path, default=ROOT / "build", metavar="DIR", help="where the flash rows keep their images [build]")
+    parser.add_argument("--group", action="append", choices=["local", "cluster", "tail", "cpu", "counts", "memory", "flash"],
+                        help="only this group; repeatable")
+    parser.add_argument("--rounds", type=int, choices=range(1, 100), default=3, metavar="N", help="of all groups but counts and flash [3]")
+    parser.add_argument("--disk", type=Path, default=ROOT / "build", metavar="DIR", help="where the tail and flash rows keep their data [build]")
     args = parser.parse_args()
     if bool(args.this_edge) != bool(args.previous_edge):
         parser.error("give both --this-edge and --previous-edge, or neither")
@@ -222,10 +259,10 @@ def main() -> int:
     args = parse_arguments()
     os.environ["MAINSPRING_BIN"] = args.this
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))    # so that brokers are stopped
-    builds = Build(args.this, args.this_edge or args.this), Build(args.previous, args.previous_edge or args.previous)
+    builds = Build("this", args.this, args.this_edge or args.this), Build("previous", args.previous, args.previous_edge or args.previous)
     groups: dict[str, Callable[[Build], Figures]] = {
-        "local": local_response, "cluster": three_nodes, "cpu": cpu_per_message, "memory": memory_per_connection,
-        "flash": partial(flash_writes, args.disk.resolve())}
+        "local": local_response, "cluster": three_nodes, "tail": partial(tails, args.disk.resolve()), "cpu": cpu_per_message,
+        "counts": counts_per_message, "memory": memory_per_connection, "flash": partial(flash_writes, args.disk.resolve())}
     began, is_fine = time.monotonic(), True
     print_row("", "", "this build", "previous", "")
     print_row(*[""] * 5, fill="-")
@@ -234,7 +271,7 @@ def main() -> int:
             print("not run: flash needs root")
             continue
         try:
-            is_fine &= compare(groups[name], builds, 1 if name == "flash" else args.rounds)
+            is_fine &= compare(groups[name], builds, 1 if name in ("counts", "flash") else args.rounds, name == "counts")
         except (RunFailed, AssertionError, Closed, Silence, OSError) as e:
             print(f"invalid: {name}: {e!r}")
             is_fine = False

@@ -17,6 +17,7 @@ import wakeups
 from brokers import Mainspring, load
 from rows.cluster import SETTINGS, beside_the_disk, together
 from rows.durable import KEPT, PAYLOAD, Disk, cpu_us, leave_sessions
+from sync_timer import SyncTimer
 from table import Line, Options
 
 from support.faults.wan import Wan
@@ -43,7 +44,7 @@ SMALL = Site("5 ms syncs, 500 operations and 25 MB a second", sync_ms=5, limits=
 
 
 @contextmanager
-def cluster_at(o: Options, site: Site) -> Iterator[Cluster]:
+def cluster_at(o: Options, site: Site, syncs: SyncTimer | None = None) -> Iterator[Cluster]:
     def make_node(number: int, conf: str) -> Node:
         if site.rtt_s:
             conf += f'\ncluster.link.bind = "127.0.0.1:{bound[number]}"\ncluster.link.advertise = "{addresses[number]}"'
@@ -53,6 +54,8 @@ def cluster_at(o: Options, site: Site) -> Iterator[Cluster]:
             node.env |= {"LD_PRELOAD": str(shim("slow_sync")), "SLOW_SYNC_FILE": str(node.folder / "sync-delay")}
         if site.limits:
             node.env["SLOW_SYNC_LIMITS"] = site.limits
+        if syncs:
+            syncs.attach(node)
         return node
 
     os.environ["MAINSPRING_BIN"] = Mainspring.binary
@@ -87,9 +90,13 @@ def milliseconds(result: dict[str, Any], kind: str) -> tuple[float, float]:
 def acknowledgement(site: Site, rate: int, limits_ms: tuple[float, float] | None, o: Options, is_spread: bool = False) -> list[Line]:
     """The default topics share their first two levels, and so one shard."""
     topics = ["-t", "spread/%i"] if is_spread else []
-    with cluster_at(o, site) as c:
+    syncs = SyncTimer()
+    with cluster_at(o, site, syncs) as c:
+        syncs.reset()
         p50, p99 = milliseconds(load(together(c.nodes), paced(rate, 1, "paced", o.duration_s(20, 5)) + topics), "ack_us")
-    line = Line(f"{site.name}, QoS 1, {rate:,}/s {'over all shards' if is_spread else 'in one shard'}: PUBACK p50 / p99", f"{p50:.1f} / {p99:.1f} ms")
+        sync_ms = syncs.longest_ms()
+    line = Line(f"{site.name}, QoS 1, {rate:,}/s {'over all shards' if is_spread else 'in one shard'}: PUBACK p50 / p99; longest real sync",
+                f"{p50:.1f} / {p99:.1f} ms; {sync_ms:.1f} ms")
     if limits_ms:
         line.target, line.met = f"≤ {limits_ms[0]} / {limits_ms[1]} ms", p50 <= limits_ms[0] and p99 <= limits_ms[1]
     return [line]
