@@ -123,10 +123,11 @@ test_quick() {
     end_results
 }
 
-# ./dev test quick runs QUICK_TESTS on the same build.
+# ./dev test quick runs QUICK_TESTS on the same build. The extra worker is for the group federation-restore, which waits for
+# timers during most of the stage.
 test_features() {
     run_pytest features build/release/mainspring tests/integration -m "feature and not bulk and not controls" \
-        "${QUICK_TESTS[@]/#/--deselect=}"
+        -n $(($(nproc) * 3 + 1)) "${QUICK_TESTS[@]/#/--deselect=}"
 }
 
 test_release_conformance() {
