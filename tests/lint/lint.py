@@ -24,6 +24,8 @@ ROOT = Path(__file__).resolve().parents[2]
 EXEMPT = "tests/lint/exempt.txt"
 TOP = ("auth", "bridge", "broker", "cluster", "conf", "docs", "loadtest", "storage", "tests", ".ci")
 KINDS = {".c": "c", ".h": "header", ".py": "python", ".js": "javascript", ".mjs": "javascript", ".sh": "shell"}
+# These analyzer packages model C++ and the APIs of other systems. They cost time at every call, although C for Linux cannot trigger them.
+FOREIGN_CHECKERS = ("cplusplus", "optin.cplusplus", "webkit", "osx", "optin.osx", "fuchsia", "optin.mpi")
 
 
 def kind_of(path):
@@ -88,6 +90,7 @@ def commands(files, build, headers):
 
     header_filter = "|".join(re.escape(str(header)) + "$" for header in headers) or "^$"
     tidy = ["clang-tidy", "--quiet", "-p", str(build), f"--config-file={ROOT / '.clang-tidy'}", f"--header-filter={header_filter}",
+            "--checks=" + ",".join(f"-clang-analyzer-{package}.*" for package in FOREIGN_CHECKERS),
             *(f"--extra-arg={word}" for word in ("-Wno-unknown-warning-option", "-Xclang", "-analyzer-config", "-Xclang", "mode=shallow"))]
     typed = [name for name in of("python") if not name.startswith("tests/")]
     batches = [
@@ -116,6 +119,8 @@ SELF_TEST = (
     # file, text, a part of the finding (None: clean)
     ("clean.c", "int twice(int n);\n\nint twice(int n)\n{\n    return 2 * n;\n}\n", None),
     ("tidy.c", "int same(int n);\n\nint same(int n)\n{\n    return n > 0 && n > 0;\n}\n", "misc-redundant-expression"),
+    ("null.c", "int get(const int *p);\n\nint get(const int *p)\n{\n    return p ? 0 : *p;\n}\n", "core.NullDereference"),
+    ("twice.c", "#include <stdlib.h>\n\nvoid end(void *p);\n\nvoid end(void *p)\n{\n    free(p);\n    free(p);\n}\n", "unix.Malloc"),
     ("clean.py", "def twice(n: int) -> int:\n    return 2 * n\n", None),
     ("unused.py", "import os\n", "imported but unused"),
     ("untyped.py", "def twice(n):\n    return 2 * n\n", "no-untyped-def"),
