@@ -18,6 +18,8 @@ enum { GATE_ANY, GATE_CLIENT_ID, GATE_USERNAME };
 struct gate {
     uint32_t who;        /* hash of the value wanted; 0 for GATE_ANY */
     uint32_t topic;      /* hash of the first `levels` levels; 0 for none */
+    uint32_t later;      /* hash of the literal levels after those, such as behind a + */
+    uint8_t  later_set;  /* a bit for each of them */
     uint8_t  who_kind;
     uint8_t  levels;
     uint8_t  actions;
@@ -88,6 +90,59 @@ static void gate_topics(struct gate *g, const struct acl_rule *rule)
     g->topic = common[levels];
 }
 
+/* Returns the set of literal levels. A placeholder ends a filter's set, because its value may have several levels. */
+static unsigned hash_each_level(struct view topic, bool is_filter, uint32_t hashes[static ACL_LEVELS])
+{
+    struct view level;
+    unsigned    set = 0;
+
+    memset(hashes, 0, ACL_LEVELS * sizeof(*hashes));
+    for (unsigned i = 0; i < ACL_LEVELS && topic_next_level(&topic, &level); i++) {
+        if (is_filter && (view_find(level, '#') < level.len || view_find(level, '$') < level.len))
+            break;
+        hashes[i] = hash_text(level, i);
+        set |= (unsigned)!view_eq_str(level, "+") << i;
+    }
+    return set;
+}
+
+static uint32_t hash_level_set(const uint32_t hashes[static ACL_LEVELS], unsigned set)
+{
+    uint32_t sum = 0;
+
+    for (; set; set &= set - 1)
+        sum += hashes[__builtin_ctz(set)];
+    return sum;
+}
+
+/* The literal levels that all topics of a rule share after their common beginning. */
+static void gate_later_levels(struct gate *g, const struct acl_rule *rule)
+{
+    uint32_t first[ACL_LEVELS], other[ACL_LEVELS];
+    unsigned set;
+
+    if (rule->any_topic || !rule->topics)
+        return;
+    set = hash_each_level(rule->topics->text, true, first) >> g->levels << g->levels;
+    for (const struct acl_topic *t = rule->topics->next; t; t = t->next) {
+        set &= hash_each_level(t->text, true, other);
+        for (unsigned i = 0; i < ACL_LEVELS; i++)
+            set &= ~((unsigned)(first[i] != other[i]) << i);
+    }
+    g->later_set = (uint8_t)set;
+    g->later = hash_level_set(first, set);
+}
+
+static bool later_levels_differ(const struct gate *g, struct acl_question *q)
+{
+    if (!g->later_set || q->access->action != AUTH_PUBLISH || q->name.p)
+        return false;
+    if (!q->has_levels)
+        (void)hash_each_level(q->access->topic, false, q->level);
+    q->has_levels = true;
+    return hash_level_set(q->level, g->later_set) != g->later;
+}
+
 static void gate_who(struct gate *g, const struct acl_who *who)
 {
     bool client_id, username;
@@ -133,6 +188,7 @@ static void make_hashes(struct acl_question *q)
     levels = hash_levels(q->access->topic, true, q->topic);
     for (unsigned i = levels + 1; i <= ACL_LEVELS; i++)
         q->topic[i] = 0;
+    q->has_levels = false;
     q->hashed = true;
 }
 
@@ -274,6 +330,8 @@ const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_que
         if (gated && ((q->who[g->who_kind] ^ g->who) | ((q->topic[g->levels] ^ g->topic) & q->topic_mask)) &&
             (gates_denials || r->rules[i].allow))
             continue;
+        if (gated && later_levels_differ(g, q))
+            continue;
         if ((g->actions & 1u << q->access->action) && rule_matches(&r->rules[i], q))
             return &r->rules[i];
     }
@@ -375,6 +433,7 @@ void acl_builder_add(struct acl_builder *b, const struct acl_rule *rule)
     close_wrong_topics(b, &r->rules[r->count]);
     gate_who(&g, rule->who);
     gate_topics(&g, &r->rules[r->count]);
+    gate_later_levels(&g, &r->rules[r->count]);
     r->gates[r->count++] = g;
 }
 

@@ -2,12 +2,12 @@
 /*
  * acl_rules.h - a list of access rules, compiled once; the first that matches decides.
  *
- *      gates   [who|topic] [who|topic] [who|topic] ...     12 bytes a rule, walked from end to end
+ *      gates   [who|topic] [who|topic] [who|topic] ...     16 bytes a rule, walked from end to end
  *                              │ may match
  *      rules   [........] [........] [........] ...        looked at only behind an open gate
  *
  * A gate holds hashes of what a rule wants literally: one client id or user
- * name, and the first levels of its topics. A thousand rules are a microsecond
+ * name, and the literal levels of its topics. A thousand rules are a microsecond
  * when few of them are about this client and this topic.
  *
  * What reads rules fills a builder: acl_file.c (Erlang terms), acl_raw.c
@@ -116,6 +116,8 @@ struct acl_question {
     uint32_t                   who[3];                  /* hashes: any, client id, user name */
     uint32_t                   topic[ACL_LEVELS + 1];    /* of its first n levels */
     uint32_t                   topic_mask;              /* 0: gates do not look at the topic */
+    bool                       has_levels;              /* `level` is filled when the first gate needs it */
+    uint32_t                   level[ACL_LEVELS];       /* the hash of each level alone */
 };
 
 void acl_question_init(struct acl_question *q, const struct client_info *client, const struct auth_access *access,
