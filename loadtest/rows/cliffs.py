@@ -1,8 +1,9 @@
 """Jobs that must not cost more beside data that they do not touch: the rows "cliffs-..." of bench.py.
 
-Each row grows one store through three sizes, and repeats its jobs at each. docs/internals/thresholds.md lists the sizes at which
+Each row grows its data through three sizes, and repeats its jobs at each. docs/internals/thresholds.md lists the sizes at which
 the broker changes its method.
 """
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -78,12 +79,14 @@ def durable_clients(broker: Broker, name: str, count: int, topic_filter: str, me
 
 def retained(o: Options) -> list[Line]:
     """The cache ends between the first two sizes."""
-    sizes = (130_000, 200_000, o.of(1_600_000, 300_000))
+    sizes, portion = (130_000, 200_000, o.of(1_600_000, 300_000)), 200_000
     job = Job("a client subscribes with + to one retained message", 50)
     with limited_broker(o) as broker:
         publish(broker, f"{AREA}/line%i/m%i/cmd/speed", 10, 16, "-r", "--window", "1")
         for step, count in enumerate(increments(sizes)):
-            publish(broker, f"{AREA}/line%i/m%m/data/tag{step}", count, 1000, "-r")
+            for first in range(0, count, portion):
+                wait_until_idle(broker)    # on a busy machine, compactions fall behind and stop all writes
+                publish(broker, f"{AREA}/line%i/m%m/data/tag{step}-{first}", min(portion, count - first), 1000, "-r")
             with job.measured(broker):
                 ms_until_retained(broker, [f"{AREA}/+/m{1 + i % 10}/cmd/#" for i in range(job.count)], 1)
     return [job.line(sizes, "retained messages of 1 kB")]
@@ -133,4 +136,18 @@ def expiry(o: Options) -> list[Line]:
     return [job.line(sizes, "sessions that have expired before")]
 
 
-RUNS = {"cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry}
+def access_rules(o: Options) -> list[Line]:
+    """Each publisher has more topics than its cache of decisions holds."""
+    sizes = (15, 17, 170)
+    job = Job("a publish is authorized", 50_000)
+    for count in sizes:
+        with tempfile.NamedTemporaryFile("w") as rules:
+            rules.writelines(f'{{deny, all, publish, ["{AREA}/+/locked{i}/data/#"]}}.\n' for i in range(count - 1))
+            rules.write("{allow, all}.\n")
+            rules.flush()
+            with limited_broker(o, f'authorization.sources = [{{ type = file, path = "{rules.name}" }}]') as broker, job.measured(broker):
+                publish(broker, f"{AREA}/line%i/m%rand_320/data/tag", job.count, 100)
+    return [job.line(sizes, "access rules with + in the middle")]
+
+
+RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry}
