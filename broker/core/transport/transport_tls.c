@@ -28,6 +28,7 @@
 #include "broker/lib/base/metrics.h"
 
 #define TLS_RECORD_MAX 16384u
+#define STALE_HELLO_MS 1000u
 
 enum tls_flags {
     TLS_BROKEN = 1 << 0,    /* OpenSSL reported a fatal error: no close_notify */
@@ -289,13 +290,27 @@ void transport_tls_give_time(struct connection *c, uint64_t ms)
     timer_start(&c->worker->wheel, &c->timer, c->worker->now_s + 1 + (uint32_t)min_u64((ms + 999) / 1000, 86400));
 }
 
+/* In a storm, clients time out in the accept queue. A key exchange and a signature for each of them would make those
+ * behind them time out too. A probe that half-closes right after its ClientHello still gets an answer. */
+static bool is_hello_abandoned(int fd)
+{
+    struct tcp_info info;
+    socklen_t       len = sizeof(info);
+    unsigned char   record_type;
+
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 || info.tcpi_last_data_recv < STALE_HELLO_MS)
+        return false;
+    return (info.tcpi_state == TCP_CLOSE_WAIT || info.tcpi_state == TCP_CLOSE) &&
+           recv(fd, &record_type, 1, MSG_PEEK) == 1 && record_type == SSL3_RT_HANDSHAKE;
+}
+
 static void handshake_step(struct connection *c)
 {
     int result;
     int error;
 
     ERR_clear_error();
-    if (!c->transport.handle && !make_ssl(c)) {
+    if (!c->transport.handle && (is_hello_abandoned(c->transport.fd) || !make_ssl(c))) {
         handshake_failed(c, SSL_ERROR_SSL);
         return;
     }
