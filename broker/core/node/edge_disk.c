@@ -35,11 +35,21 @@ static struct {
     unsigned unwritten_percent; /* as the alarm says it */
 } edge;
 
+/* Each stored message asks, so the answer is cached. */
+static bool is_static_program(void)
+{
+    static _Thread_local bool is_known, is_static;
+
+    if (UNLIKELY(!is_known)) {
+        is_static = getauxval(AT_BASE) == 0;
+        is_known = true;
+    }
+    return is_static;
+}
+
 bool edge_disk_has_gateway_settings(const struct conf *conf)
 {
-    bool is_static = getauxval(AT_BASE) == 0;
-
-    return is_static || conf->durable.small_footprint || conf->federation.links_count > 0;
+    return is_static_program() || conf->durable.small_footprint || conf->federation.links_count > 0;
 }
 
 bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf)
