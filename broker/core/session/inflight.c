@@ -2,6 +2,7 @@
 #include "broker/core/session/inflight.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "broker/core/routing/shared_sub.h"
 #include "broker/lib/base/mem.h"
@@ -9,6 +10,8 @@
 
 #define INFLIGHT_MIN 8u
 #define SPARSE_SPAN  64u       /* a shorter ring is not packed */
+#define SEARCHED_MAX 1024u     /* more open messages are packed only when the identifiers run out */
+#define RING_MAX     65536u
 #define IDS          65535u    /* 1..65535 */
 
 void inflight_init(struct inflight *f)
@@ -39,17 +42,35 @@ static uint32_t id_distance(uint16_t first, uint16_t id)
     return id >= first ? (uint32_t)(id - first) : (uint32_t)(id + IDS - first);
 }
 
+/* A ring of RING_MAX slots is followed by the ring position of each packed identifier. Other entries are stale. */
+static uint16_t *packed_index(const struct inflight *f)
+{
+    return (uint16_t *)(f->ring + RING_MAX);
+}
+
+static void index_packed_slots(struct inflight *f)
+{
+    for (uint32_t i = 0; f->capacity == RING_MAX && i < f->packed; i++) {
+        uint16_t at = (uint16_t)(f->head + i);
+
+        packed_index(f)[f->ring[at].packet_id] = at;
+    }
+}
+
 static void grow(struct inflight *f)
 {
     uint32_t              capacity = f->capacity ? f->capacity * 2 : INFLIGHT_MIN;
-    struct inflight_slot *ring = mem_alloc(capacity * sizeof(*ring));
+    size_t                index_bytes = capacity == RING_MAX ? RING_MAX * sizeof(uint16_t) : 0;
+    struct inflight_slot *ring = mem_alloc(capacity * sizeof(*ring) + index_bytes);
 
     for (uint32_t i = 0; i < f->span; i++)
         ring[i] = f->ring[(f->head + i) & (f->capacity - 1)];
+    memset(ring + capacity, 0, index_bytes);
     free(f->ring);
     f->ring = ring;
     f->capacity = capacity;
     f->head = 0;
+    index_packed_slots(f);
 }
 
 static struct inflight_slot *slot_at(const struct inflight *f, uint32_t i)
@@ -67,12 +88,19 @@ static void pack_slots(struct inflight *f)
     }
     assert(kept == f->count);
     f->span = f->packed = kept;
+    index_packed_slots(f);
 }
 
 /* span: no packed slot has it. */
 static uint32_t packed_position(const struct inflight *f, uint16_t packet_id)
 {
-    for (uint32_t i = 0; i < f->packed; i++) {
+    uint32_t i = 0, end = f->packed;
+
+    if (UNLIKELY(f->capacity == RING_MAX)) {
+        i = (uint16_t)(packed_index(f)[packet_id] - f->head);
+        end = min_u32(end, i + 1);
+    }
+    for (; i < end; i++) {
         if (slot_at(f, i)->packet_id == packet_id && slot_at(f, i)->state != INFLIGHT_FREE)
             return i;
     }
@@ -97,11 +125,14 @@ struct inflight_slot *inflight_push(struct inflight *f, uint16_t *packet_id)
     if (UNLIKELY(f->span >= SPARSE_SPAN)) {
         if (inflight_full(f))
             return NULL;
-        if (f->count <= min_u32(f->span / 4u, INFLIGHT_PACKED_MAX))
+        if (f->count <= min_u32(f->span / 4u, SEARCHED_MAX) || f->span == IDS)
             pack_slots(f);
     }
-    while (UNLIKELY(f->packed > 0) && packed_position(f, f->next) < f->span)
+    while (UNLIKELY(f->packed > 0) && packed_position(f, f->next) < f->span) {
         (void)append_hole(f);
+        if (f->span == IDS)
+            pack_slots(f);
+    }
     *packet_id = f->next;
     f->count++;
     return append_hole(f);
@@ -112,7 +143,7 @@ struct inflight_slot *inflight_push_at(struct inflight *f, uint16_t packet_id)
     uint32_t holes = id_distance(f->next, packet_id);
 
     assert(packet_id != 0);
-    if ((holes > 0 && f->count <= INFLIGHT_PACKED_MAX) || f->span + holes >= IDS) {
+    if ((holes > 0 && f->count <= SEARCHED_MAX) || f->span + holes >= IDS) {
         pack_slots(f);
         f->next = packet_id;
     }

@@ -12,7 +12,8 @@
  *      [7: sent][8: -][9: sent][10: released][11: sent]      12
  *
  * When most slots are holes, the open ones are packed together at the front, where they are
- * searched one by one. New identifiers skip theirs. So a message that stays open costs one slot.
+ * searched one by one; the largest ring has an index of them. New identifiers skip theirs.
+ * So a message that stays open costs one slot.
  *
  * Ownership  one reference of each message. Threads: the session's worker.
  */
@@ -69,7 +70,7 @@ void inflight_init(struct inflight *f);
 /* Releases what it holds: messages and groups. */
 void inflight_fini(struct inflight *f);
 
-enum { INFLIGHT_PACKED_MAX = 1024 };
+enum { INFLIGHT_PACKED_MAX = 63 * 1024 }; /* with more, packing would free too few identifiers for its cost */
 
 /* All 65,535 identifiers may be spanned, and too many messages are open to be packed. */
 static inline bool inflight_full(const struct inflight *f)

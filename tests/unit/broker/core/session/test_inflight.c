@@ -157,6 +157,33 @@ static void test_messages_that_stay_open_cost_one_slot_each(UNUSED void **state)
     free(m);
 }
 
+static void test_many_open_messages_outlast_all_identifiers(UNUSED void **state)
+{
+    static const uint32_t counts[] = { 1024, 1025, 40000, INFLIGHT_PACKED_MAX };
+
+    for (size_t k = 0; k < ARRAY_LEN(counts); k++) {
+        struct inflight f;
+
+        inflight_init(&f);
+        for (uint32_t i = 0; i < counts[k]; i++)
+            (void)push(&f);
+        for (uint32_t i = 0, free_ids = IDS - counts[k]; i < free_ids + 2000; i++) {
+            uint16_t id = push(&f);
+
+            assert_int_equal(id, counts[k] + 1 + i % free_ids);
+            inflight_remove(&f, id);
+        }
+        for (uint16_t id = 1; id <= counts[k]; id++) {
+            assert_int_equal(inflight_oldest_id(&f), id);
+            assert_int_equal(inflight_find(&f, id)->subscription_id, id);
+            inflight_remove(&f, id);
+            assert_null(inflight_find(&f, id));
+        }
+        assert_int_equal(f.span, 0);
+        inflight_fini(&f);
+    }
+}
+
 static void test_too_many_open_messages_to_pack_end_at_the_last_identifier(UNUSED void **state)
 {
     struct inflight f;
@@ -238,6 +265,7 @@ int main(void)
         cmocka_unit_test(test_random_traffic_agrees_with_the_model),
         cmocka_unit_test(test_identifiers_go_from_65535_to_1),
         cmocka_unit_test(test_messages_that_stay_open_cost_one_slot_each),
+        cmocka_unit_test(test_many_open_messages_outlast_all_identifiers),
         cmocka_unit_test(test_too_many_open_messages_to_pack_end_at_the_last_identifier),
         cmocka_unit_test(test_65535_may_be_in_flight),
         cmocka_unit_test(test_the_end_releases_messages),
