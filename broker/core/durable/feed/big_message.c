@@ -5,6 +5,7 @@
 
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/core/limits/memory_budget.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
@@ -13,6 +14,7 @@
 #include "storage/shard/shard.h"
 
 enum { TURN_BYTES = 4 * MIB };    /* read before others have their turn */
+enum { LINGERING_S = 3, LINGERING_MEMORY_PARTS = 8 };
 
 struct big_message {
     struct message *message;      /* ours is one of its references */
@@ -20,6 +22,7 @@ struct big_message {
     uint32_t        part;         /* to be read next */
     uint32_t        size;
     size_t          filled;
+    unsigned        age_s;        /* counted by big_messages_tidy() */
     uint16_t        shard;
     bool            wanted;       /* since the last tidying */
     bool            asking;       /* another node for its next part */
@@ -77,6 +80,7 @@ static bool is_over(const struct big_message *b)
 void big_messages_tidy(struct big_messages *all)
 {
     for (size_t i = all->count; i-- > 0;) {
+        all->all[i].age_s++;
         if (is_over(&all->all[i]))
             drop(all, &all->all[i]);
         else
@@ -167,12 +171,22 @@ static void drop_unused(struct big_messages *all)
             drop(all, &all->all[i]);
 }
 
+/* What slow or stuck clients hold has an allowance of its own, so that other clients still get their messages. */
+static size_t lingering_allowance(const struct big_messages *all)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < all->count; i++)
+        bytes += all->all[i].age_s >= LINGERING_S ? all->all[i].size : 0;
+    return memory_pressure() == MEMORY_PLENTIFUL ? memory_share(LINGERING_MEMORY_PARTS, bytes) : 0;
+}
+
 static bool has_room(struct big_messages *all, size_t bytes)
 {
     if (all->count == 0 || all->bytes + bytes <= all->max_bytes)
         return true;
     drop_unused(all);
-    return all->count == 0 || all->bytes + bytes <= all->max_bytes;
+    return all->count == 0 || all->bytes - lingering_allowance(all) + bytes <= all->max_bytes;
 }
 
 static enum status get(struct big_messages *all, const struct shard *s, const struct message *stub, size_t max_bytes,

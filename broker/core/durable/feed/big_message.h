@@ -17,7 +17,8 @@ struct letter;
 struct message;
 struct shard;
 
-/* What clients have not taken yet is at most max_bytes together, or one message. */
+/* What clients have not taken yet is at most max_bytes together, or one message. Messages that stay open for some seconds may
+ * take another eighth of the memory limit. */
 struct big_messages *big_messages_new(struct durable *d, size_t max_bytes);
 void                 big_messages_free(struct big_messages *all);
 

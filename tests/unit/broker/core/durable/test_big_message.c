@@ -8,6 +8,7 @@
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/shard_far.h"
+#include "broker/core/limits/memory_budget.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/mqtt/message.h"
@@ -238,6 +239,29 @@ static void test_clients_that_take_nothing_bound_what_is_asked_for(void **state)
     message_unref(other);
 }
 
+static void test_what_stays_open_leaves_room_for_others_up_to_a_share_of_memory(UNUSED void **state)
+{
+    struct message *m = stub(1, 8), *other = stub(2, 10), *open = NULL, *later = NULL;
+    struct letter   a = { .open = wake };
+
+    assert_int_equal(big_message_get(all, 0, m, &open, &a), ST_AGAIN);
+    answer(BIG_PART, VIEW("12345678"));
+    assert_int_equal(big_message_get(all, 0, m, &open, &a), ST_OK);
+    for (unsigned seconds = 0; seconds < 3; seconds++) {
+        assert_int_equal(big_message_get(all, 0, other, &later, &a), ST_BUSY);
+        big_messages_tidy(all);
+    }
+    memory_set_limit(63);
+    assert_int_equal(big_message_get(all, 0, other, &later, &a), ST_BUSY);
+    memory_set_limit(64);
+    assert_int_equal(big_message_get(all, 0, other, &later, &a), ST_AGAIN);
+    answer(BIG_PART, VIEW("abcdefghij"));
+    memory_set_limit(0);
+    message_unref(open);
+    message_unref(m);
+    message_unref(other);
+}
+
 int main(void)
 {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -248,6 +272,7 @@ int main(void)
         CASE(test_what_could_not_be_read_is_asked_for_again),
         CASE(test_what_a_subscribe_waits_for_comes_whatever_clients_have),
         CASE(test_clients_that_take_nothing_bound_what_is_asked_for),
+        CASE(test_what_stays_open_leaves_room_for_others_up_to_a_share_of_memory),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
