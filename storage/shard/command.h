@@ -327,7 +327,6 @@ void pad_put(struct buffer *b, uint64_t fid, uint64_t n);
 
 enum {
     GROUP_AHEAD = 64 * 1024,       /* a group's members may complete so many beyond the oldest that is open */
-    GROUP_STRAGGLERS_MAX = 1024,   /* open messages of one index that do not count as its oldest (groups.h) */
     GDONE_ASSIGNED_MAX = 400,      /* in one command (I16) */
 };
 

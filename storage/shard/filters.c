@@ -237,6 +237,8 @@ uint64_t filter_raise_floor(struct shard *s, struct filter *f, uint64_t floor)
     dropped = qos0_floor_rose(&s->filters, f, old);
     filters_touch(&s->filters, f);
     index_reclaim(s, f);
+    if (f->kind == KIND_SHARED)
+        group_floor_rose(s, f);
     return floor - old - dropped;
 }
 

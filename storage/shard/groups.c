@@ -9,31 +9,16 @@
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
 
-/* base8 blen2 bits | straggler8 ... The base is a multiple of 8, so that it moves over whole bytes. */
+/* base8 blen2 bits [count8 oldest8 newest8]. The base is a multiple of 8, so that it moves over whole bytes. */
 struct group_row {
     uint64_t base;
     uint16_t len;                       /* bytes in use; the last is not zero */
     uint8_t  bits[GROUP_AHEAD / 8];     /* zero behind len */
-    unsigned straggler_count;
-    uint64_t stragglers[GROUP_STRAGGLERS_MAX]; /* ascending */
+    struct {
+        uint64_t count, oldest;
+        uint64_t newest; /* none is above it */
+    } stragglers;
 };
-
-/* How many of the ascending ordinals are below n. */
-static unsigned count_below(const uint64_t *ordinals, unsigned count, uint64_t n)
-{
-    unsigned i = 0;
-
-    while (i < count && ordinals[i] < n)
-        i++;
-    return i;
-}
-
-static bool is_listed(const uint64_t *ordinals, unsigned count, uint64_t n)
-{
-    unsigned i = count_below(ordinals, count, n);
-
-    return i < count && ordinals[i] == n;
-}
 
 /* ---- a row in memory ---- */
 
@@ -43,13 +28,16 @@ static void load(struct shard *s, uint64_t fid, struct group_row *g)
     struct cursor    c;
     struct view      bits;
 
-    memset(g, 0, offsetof(struct group_row, stragglers));
+    memset(g, 0, sizeof(*g));
     if (!shard_get(s, state_key_view(&key), &c))
         return;
     g->base = read_le(&c, 8);
     bits = read_le_view(&c, 2);
-    while (cursor_left(&c) >= 8 && g->straggler_count < GROUP_STRAGGLERS_MAX)
-        g->stragglers[g->straggler_count++] = read_le(&c, 8);
+    if (cursor_left(&c) > 0) {
+        g->stragglers.count = read_le(&c, 8);
+        g->stragglers.oldest = read_le(&c, 8);
+        g->stragglers.newest = read_le(&c, 8);
+    }
     if (cursor_failed(&c) || bits.len > sizeof(g->bits) || g->base % 8)
         state_db_fatal("read a damaged row", ST_CORRUPT);
     g->len = (uint16_t)bits.len;
@@ -64,8 +52,11 @@ static void store(struct shard *s, uint64_t fid, const struct group_row *g)
 
     put_le(v, g->base, 8);
     put_le_view(v, (struct view){ (const char *)g->bits, g->len }, 2);
-    for (unsigned i = 0; i < g->straggler_count; i++)
-        put_le(v, g->stragglers[i], 8);
+    if (g->stragglers.count > 0) {
+        put_le(v, g->stragglers.count, 8);
+        put_le(v, g->stragglers.oldest, 8);
+        put_le(v, g->stragglers.newest, 8);
+    }
     shard_put(s, state_key_view(&key));
 }
 
@@ -79,13 +70,6 @@ static bool is_marked(const struct group_row *g, uint64_t n)
 /* What lies beyond the bits is not marked: nobody may be given it before the base has moved. */
 static void mark(struct group_row *g, uint64_t first, uint64_t last)
 {
-    unsigned kept = 0;
-
-    for (unsigned i = 0; i < g->straggler_count; i++) {
-        if (g->stragglers[i] < first || g->stragglers[i] > last)
-            g->stragglers[kept++] = g->stragglers[i];
-    }
-    g->straggler_count = kept;
     first = max_u64(first, g->base + 1);
     last = min_u64(last, g->base + GROUP_AHEAD);
     for (uint64_t n = first; n <= last; n++) {
@@ -94,22 +78,6 @@ static void mark(struct group_row *g, uint64_t first, uint64_t last)
         g->bits[i / 8] |= (uint8_t)(1u << i % 8);
         g->len = (uint16_t)max_u64(g->len, i / 8 + 1);
     }
-}
-
-/* False: the row cannot take it now. */
-static bool add_straggler(struct group_row *g, uint64_t n)
-{
-    unsigned at = count_below(g->stragglers, g->straggler_count, n);
-
-    if (is_marked(g, n))
-        return true;
-    if (n > g->base + GROUP_AHEAD || g->straggler_count == GROUP_STRAGGLERS_MAX)
-        return false;
-    mark(g, n, n);
-    memmove(g->stragglers + at + 1, g->stragglers + at, (g->straggler_count - at) * sizeof(n));
-    g->stragglers[at] = n;
-    g->straggler_count++;
-    return true;
 }
 
 static void settle(struct group_row *g)
@@ -130,7 +98,7 @@ static void settle(struct group_row *g)
 static void skip_to(struct group_row *g, uint64_t n)
 {
     if (n > g->base + GROUP_AHEAD)
-        *g = (struct group_row){ .base = n / 8 * 8 };
+        *g = (struct group_row){ .base = n / 8 * 8, .stragglers = g->stragglers };
     mark(g, 0, n);
     settle(g);
 }
@@ -142,7 +110,7 @@ static uint64_t done_until(const struct group_row *g)
 
     while (is_marked(g, n + 1))
         n++;
-    return g->straggler_count > 0 ? min_u64(n, g->stragglers[0] - 1) : n;
+    return g->stragglers.count > 0 ? min_u64(n, g->stragglers.oldest - 1) : n;
 }
 
 static void keep(struct shard *s, struct filter *f, struct group_row *g)
@@ -150,6 +118,86 @@ static void keep(struct shard *s, struct filter *f, struct group_row *g)
     settle(g);
     store(s, f->fid, g);
     filters_raise_want(s, &(struct floor_item){ f->fid, CLIENT_SHARD_GROUP, done_until(g) });
+}
+
+/* ---- stragglers ---- */
+
+enum { STRAGGLERS_AT_ONCE = 256 };
+
+size_t shard_group_stragglers(struct shard *s, uint64_t fid, uint64_t first, uint64_t last, uint64_t *out, size_t most)
+{
+    struct state_key  prefix = key_filter(TABLE_G, s->t, fid), from = key_ordinal(TABLE_G, s->t, fid, first);
+    struct rows_iter *it;
+    struct view       key, value;
+    size_t            count = 0;
+
+    if (first > last)
+        return 0;
+    it = rows_iter_open(s->rows, state_key_view(&prefix));
+    rows_iter_seek(it, state_key_view(&from));
+    for (; count < most && rows_iter_next(it, &key, &value) && key_ordinal_of(key) <= last; count++) {
+        if (out)
+            out[count] = key_ordinal_of(key);
+    }
+    rows_iter_close(it);
+    return count;
+}
+
+/* At most STRAGGLERS_AT_ONCE. It reads no row for a range that cannot have any. */
+static size_t find_stragglers(struct shard *s, uint64_t fid, const struct group_row *g, uint64_t first, uint64_t last,
+                              uint64_t *out)
+{
+    if (g->stragglers.count == 0)
+        return 0;
+    return shard_group_stragglers(s, fid, max_u64(first, g->stragglers.oldest), min_u64(last, g->stragglers.newest),
+                                  out, STRAGGLERS_AT_ONCE);
+}
+
+/* False: n lies beyond the bits. */
+static bool add_straggler(struct shard *s, uint64_t fid, struct group_row *g, uint64_t n)
+{
+    struct state_key key = key_ordinal(TABLE_G, s->t, fid, n);
+
+    if (is_marked(g, n))
+        return true;
+    if (n > g->base + GROUP_AHEAD)
+        return false;
+    mark(g, n, n);
+    (void)shard_value(s);
+    shard_put(s, state_key_view(&key));
+    g->stragglers.oldest = g->stragglers.count > 0 ? min_u64(g->stragglers.oldest, n) : n;
+    g->stragglers.newest = max_u64(g->stragglers.newest, n);
+    g->stragglers.count++;
+    return true;
+}
+
+static void remove_stragglers(struct shard *s, uint64_t fid, struct group_row *g, uint64_t first, uint64_t last)
+{
+    uint64_t found[STRAGGLERS_AT_ONCE];
+    bool     has_oldest = first <= g->stragglers.oldest && g->stragglers.oldest <= last;
+
+    for (size_t count; (count = find_stragglers(s, fid, g, first, last, found)) > 0; first = found[count - 1] + 1) {
+        for (size_t i = 0; i < count; i++) {
+            struct state_key key = key_ordinal(TABLE_G, s->t, fid, found[i]);
+
+            rows_delete(s->rows, state_key_view(&key));
+        }
+        g->stragglers.count -= min_u64(count, g->stragglers.count);
+    }
+    if (has_oldest && g->stragglers.count > 0 &&
+        shard_group_stragglers(s, fid, last + 1, UINT64_MAX, &g->stragglers.oldest, 1) == 0)
+        g->stragglers.count = 0; /* their rows were lost in a damaged block */
+}
+
+void group_floor_rose(struct shard *s, const struct filter *f)
+{
+    struct group_row g;
+
+    load(s, f->fid, &g);
+    if (g.stragglers.count == 0 || g.stragglers.oldest > f->floor)
+        return;
+    remove_stragglers(s, f->fid, &g, 1, f->floor);
+    store(s, f->fid, &g);
 }
 
 /* ---- one message ---- */
@@ -169,7 +217,7 @@ bool group_is_done(struct shard *s, const struct filter *f, uint64_t n)
     struct group_row g;
 
     load(s, f->fid, &g);
-    return n <= f->floor || (is_marked(&g, n) && !is_listed(g.stragglers, g.straggler_count, n));
+    return n <= f->floor || (is_marked(&g, n) && find_stragglers(s, f->fid, &g, n, n, NULL) == 0);
 }
 
 void group_mark_done(struct shard *s, struct filter *f, uint64_t n)
@@ -178,6 +226,7 @@ void group_mark_done(struct shard *s, struct filter *f, uint64_t n)
 
     load(s, f->fid, &g);
     mark(&g, n, n);
+    remove_stragglers(s, f->fid, &g, n, n);
     keep(s, f, &g);
 }
 
@@ -190,7 +239,7 @@ uint64_t group_done_above_floor(struct shard *s, const struct filter *f)
     skip_to(&g, f->floor);
     for (uint16_t i = 0; i < g.len; i++)
         marked += (unsigned)__builtin_popcount(g.bits[i]);
-    return g.base + marked - g.straggler_count - f->floor;
+    return g.base + marked - g.stragglers.count - f->floor;
 }
 
 /* ---- GDONE ---- */
@@ -240,12 +289,13 @@ void groups_gdone(struct shard *s, const struct apply_context *at, struct cursor
             skip_to(&g, f->floor);
         }
         if (item.is_straggler) {
-            if (item.first <= f->head && !add_straggler(&g, item.first))
+            if (item.first <= f->head && !add_straggler(s, f->fid, &g, item.first))
                 out->status = ST_AGAIN;
             continue;
         }
         item.last = min_u64(item.last, f->head);
         mark(&g, item.first, item.last);
+        remove_stragglers(s, f->fid, &g, item.first, item.last);
         if (item.last > g.base + GROUP_AHEAD)
             out->status = ST_AGAIN;
         if (item.assigned)
@@ -257,6 +307,20 @@ void groups_gdone(struct shard *s, const struct apply_context *at, struct cursor
 
 /* ---- for a dispatcher that begins ---- */
 
+/* A straggler above the base is shown as an ordinary open message. */
+static void unmark_stragglers(struct shard *s, uint64_t fid, struct group_row *g)
+{
+    uint64_t found[STRAGGLERS_AT_ONCE], first = g->base + 1, last = g->base + GROUP_AHEAD;
+
+    for (size_t count; (count = find_stragglers(s, fid, g, first, last, found)) > 0; first = found[count - 1] + 1) {
+        for (size_t i = 0; i < count; i++) {
+            uint64_t bit = found[i] - g->base - 1;
+
+            g->bits[bit / 8] &= (uint8_t) ~(1u << bit % 8);
+        }
+    }
+}
+
 bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out)
 {
     struct filter     *f = group_of(s, fid);
@@ -267,33 +331,19 @@ bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out)
         return false;
     load(s, fid, &g);
     skip_to(&g, f->floor);
+    unmark_stragglers(s, fid, &g);
     out->token = own->token;
     out->is_empty = f->want_count == 1 && !f->is_collection;
     out->base = g.base;
     memcpy(out->bits, g.bits, sizeof(out->bits));
-    out->straggler_count = g.straggler_count;
-    memcpy(out->stragglers, g.stragglers, g.straggler_count * sizeof(g.stragglers[0]));
     return true;
 }
 
-bool group_state_is_straggler(const struct group_state *g, uint64_t n)
-{
-    return is_listed(g->stragglers, g->straggler_count, n);
-}
-
-bool group_state_is_done(const struct group_state *g, uint64_t n)
+bool group_state_has_passed(const struct group_state *g, uint64_t n)
 {
     uint64_t i = n - g->base - 1;
 
-    return (n <= g->base || (i < GROUP_AHEAD && (g->bits[i / 8] >> i % 8 & 1))) && !group_state_is_straggler(g, n);
-}
-
-uint64_t group_state_skip_done(const struct group_state *g, uint64_t n)
-{
-    unsigned at = count_below(g->stragglers, g->straggler_count, n);
-    uint64_t above_base = max_u64(n, g->base + 1);
-
-    return at < g->straggler_count ? min_u64(g->stragglers[at], above_base) : above_base;
+    return n <= g->base || (i < GROUP_AHEAD && (g->bits[i / 8] >> i % 8 & 1));
 }
 
 void shard_each_group(struct shard *s, void (*fn)(void *arg, uint64_t fid, struct view text), void *arg)

@@ -6,7 +6,7 @@
  *   ───────┤ 1 1 0 1 0 0 1     done: everything up to base, and base + 1 + i for each set bit i
  *
  * A straggler is a message that a member leaves open while the group goes on. It is marked like one that is done, so that
- * the base can pass it, and is listed in the row until it is done.
+ * the base can pass it, and has a row of its own until it is done or a limit drops it.
  *
  * The filter's floor follows what is done without a gap, through the group's own
  * N row (c = FFFF). Members of a client shard have N rows, too, so that the
@@ -26,5 +26,7 @@ void groups_gdone(struct shard *s, const struct apply_context *at, struct cursor
 void group_begin(struct shard *s, struct filter *f);
 bool group_is_done(struct shard *s, const struct filter *f, uint64_t n);
 void group_mark_done(struct shard *s, struct filter *f, uint64_t n);
+/* Forgets the stragglers up to the floor, which has risen. */
+void group_floor_rose(struct shard *s, const struct filter *f);
 /* How many ordinals above the floor are done. */
 uint64_t group_done_above_floor(struct shard *s, const struct filter *f);

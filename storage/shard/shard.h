@@ -201,16 +201,13 @@ uint64_t      shard_reading_go(const struct shard_reading *r, size_t max_bytes, 
 struct group_state {
     uint64_t token;                    /* its IDEL with client shard FFFF must carry it */
     bool     is_empty;                 /* no client shard has a member of it */
-    uint64_t base;                     /* all up to here are done, and base + 1 + i for each set bit i */
+    uint64_t base;                     /* all up to here are done or stragglers; base + 1 + i is done for each set bit i */
     uint8_t  bits[GROUP_AHEAD / 8];
-    unsigned straggler_count;
-    uint64_t stragglers[GROUP_STRAGGLERS_MAX]; /* ascending; open, whatever base and bits say */
 };
-/* These three on any thread. */
-bool group_state_is_done(const struct group_state *g, uint64_t n);
-bool group_state_is_straggler(const struct group_state *g, uint64_t n);
-/* The first ordinal from `n` on that is a straggler or above the base. */
-uint64_t group_state_skip_done(const struct group_state *g, uint64_t n);
+/* On any thread. Also true for a straggler up to the base: shard_group_stragglers() lists those. */
+bool group_state_has_passed(const struct group_state *g, uint64_t n);
+/* Counts the stragglers from `first` to `last`, up to `most`, and writes them to `out` in ascending order unless that is NULL. */
+size_t shard_group_stragglers(struct shard *s, uint64_t fid, uint64_t first, uint64_t last, uint64_t *out, size_t most);
 /* False: no such group. */
 MUST_USE bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out);
 /* Is message n of the group this session's for good? Also when the group has gone, and nobody else can get it. */

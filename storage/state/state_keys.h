@@ -13,7 +13,8 @@
  *                                                        [dropped8 len4 bits]         storage/shard/qos0.h
  *   N wants   small     02 t2 fid8 c2                        token8 floor8 maxlen4 wants1            c FFFF: the group or queue itself
  *   I run     small     03 t2 fid8 n8                        gen4 n_last8 bytes4 flags1 newest6 total4           n: its first ordinal; total: KiB of the generation
- *   G group   small     04 t2 fid8                           base8 blen2 bitmap
+ *   G group   small     04 t2 fid8                           base8 blen2 bitmap [stragglers8 oldest8 newest8]
+ *                       04 t2 fid8 n8                        nothing: n is a straggler
  *   A given   small     05 t2 fid8 n8                        sid8
  *   P sender  small     06 t2 site8 inc4 lane4               last8 time6
  *   R receipt small     07 t2 sid8                           epoch4 used6 count2 pid2... { pid2 time6 nonce8 }...
@@ -35,7 +36,8 @@
  *   S session small     20 c2 client_id                      as drawn in storage/shard/
  *   U filter  small     21 c2 sid8 h8 k1                     opts1 subid4 version4 since6 cnt2 flen2 filter, cnt x { t2 fid8 } [owed6 at8]
  *   V cursor  small     22 c2 sid8 h8 k1                     cnt x { base varint  blen1 bitmap }
- *   W inflight small    23 c2 sid8 pid2                      kind1 flags1 t2 fid8 n8 [message]
+ *   W inflight small    23 c2 sid8 pid2                      kind1 flags1 t2 fid8 n8 [message] [parts2]
+ *                       23 c2 sid8 pid2 part2                a part of a straggler's payload
  *   X sum     small     24 c2 t2 fid8                        nsubs4 token8 reported8 maxlen4 wants1 mode1 ...
  *   Z timer   small     25 c2 due_ms6 sid8 w1                epoch4 client_id
  *   K lost    small     26 c2 site8                          lives4 lost6

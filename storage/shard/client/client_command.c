@@ -149,6 +149,21 @@ bool window_row_get(struct cursor *c, struct window_row *w)
     return !cursor_failed(c);
 }
 
+void window_part_put(struct buffer *b, const struct window_part *part)
+{
+    put_le(b, part->packet_id, 2);
+    put_le(b, part->number, 2);
+    put_le_view(b, part->bytes, 4);
+}
+
+bool window_part_get(struct cursor *c, struct window_part *part)
+{
+    part->packet_id = (uint16_t)read_le(c, 2);
+    part->number = (uint16_t)read_le(c, 2);
+    part->bytes = read_le_view(c, 4);
+    return !cursor_failed(c);
+}
+
 void progress_add(struct buffer *b, const struct progress_item *item)
 {
     put_le(b, item->kind, 1);
@@ -162,6 +177,8 @@ void progress_add(struct buffer *b, const struct progress_item *item)
         put_le(b, item->at, 8);
     } else if (item->kind == PROGRESS_COUNTERS) {
         put_le_view(b, item->counters, 1);
+    } else if (item->kind == PROGRESS_WINDOW_PART) {
+        window_part_put(b, &item->part);
     } else {
         window_row_put(b, &item->window);
     }
@@ -187,6 +204,8 @@ bool progress_next(struct cursor *c, struct progress_item *item)
     case PROGRESS_COUNTERS:
         item->counters = read_le_view(c, 1);
         return !cursor_failed(c);
+    case PROGRESS_WINDOW_PART:
+        return window_part_get(c, &item->part);
     case PROGRESS_WINDOW_PUT:
         return window_row_get(c, &item->window) && (item->window.kind != 0 || command_refuse(c));
     case PROGRESS_WINDOW_DELETE:

@@ -74,10 +74,18 @@ struct window_row {
     uint8_t            kind;           /* enum window_kind */
     uint8_t            qos;
     bool               is_inline;      /* the message stands here, not in an index */
+    uint16_t           part_count;     /* of a row that was read from table W; commands do not carry it */
     uint64_t           n;              /* inline: a number this session never used before */
     struct cursor_name cursor;         /* all zero when inline */
     uint32_t           subscription_id;    /* inline */
     struct view        message;            /* inline: a struct stored_message */
+};
+
+/* A piece of a payload that is too large for one command. It is kept until the identifier's row is released or deleted. */
+struct window_part {
+    uint16_t    packet_id;
+    uint16_t    number; /* from 0, without gaps */
+    struct view bytes;
 };
 
 /* RETAINED: the subscription has had all retained messages it was owed. RETAINED_AT: those up to `at`.
@@ -90,6 +98,7 @@ enum progress_kind {
     PROGRESS_RETAINED_AT,
     PROGRESS_COUNTERS,
     PROGRESS_SUSPENDED, /* `name`, and WANTS_SUSPENDED as 0 or 1 in `at`; from level 15 on */
+    PROGRESS_WINDOW_PART, /* from level 15 on; the identifier must have a row */
 };
 struct progress_item {
     uint8_t             kind;      /* enum progress_kind */
@@ -97,6 +106,7 @@ struct progress_item {
     uint64_t            at;        /* RETAINED_AT: of the broker's order of topics; only grows */
     struct cursor_state cursor;    /* CURSOR */
     struct window_row   window;    /* WINDOW_*; delete reads packet_id, cursor.t, cursor.fid, n */
+    struct window_part  part;      /* WINDOW_PART */
     struct view         counters;  /* COUNTERS: the broker's own, < 256 bytes */
 };
 void progress_add(struct buffer *b, const struct progress_item *item);
@@ -106,6 +116,8 @@ void cursor_state_put(struct buffer *b, const struct cursor_state *s);
 MUST_USE bool cursor_state_get(struct cursor *c, struct cursor_state *s);
 void window_row_put(struct buffer *b, const struct window_row *w);
 MUST_USE bool window_row_get(struct cursor *c, struct window_row *w);
+void window_part_put(struct buffer *b, const struct window_part *part);
+MUST_USE bool window_part_get(struct cursor *c, struct window_part *part);
 
 /* Then items until the end. */
 void prog_begin(struct buffer *b, const struct session_ref *s);

@@ -139,6 +139,8 @@ void client_each_window(struct client_shard *cs, uint64_t sid, void (*fn)(void *
 /* From that packet identifier on, in their order, until fn answers false. */
 typedef bool client_window_fn(void *arg, const struct window_row *row);
 void client_windows_from(struct client_shard *cs, uint64_t sid, uint16_t packet_id, client_window_fn *fn, void *arg);
+/* Sets part->bytes, which are valid until `room` or the rows change. False: there is no such part. */
+MUST_USE bool client_window_part(struct client_shard *cs, uint64_t sid, struct window_part *part, struct buffer *room);
 void place_get(struct cursor *c, uint16_t *t, uint64_t *fid);
 /* Sessions whose removal is not finished: SWEEP them. */
 void client_each_sweep(struct client_shard *cs, void (*fn)(void *arg, uint64_t sid), void *arg);

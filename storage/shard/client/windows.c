@@ -2,12 +2,30 @@
 #include "storage/shard/client/client_tables.h"
 
 /*
- * W  23 c2 sid8 pid2    layout1 | struct window_row as in client_command.h
+ * W  23 c2 sid8 pid2          layout1 | struct window_row as in client_command.h [parts2]
+ *    23 c2 sid8 pid2 part2    layout1 | bytes
  *
  *   WPUT ──► QOS2_SENT ── WREL ──► QOS2_RELEASED ── PROG ──► (gone)      I7: 2 -> 3 -> gone, done in V iff 3 or gone
  *   PROG ──► QOS1 ──────────────── PROG ──────────────────► (gone)
  */
-static void window_store(struct client_shard *cs, uint64_t sid, const struct window_row *w)
+static struct state_key part_key(const struct client_shard *cs, uint64_t sid, uint16_t packet_id, uint16_t number)
+{
+    struct state_key key = key_w(cs->shard, sid, packet_id);
+
+    state_key_add(&key, number, 2);
+    return key;
+}
+
+static void delete_parts(struct client_shard *cs, uint64_t sid, const struct window_row *w)
+{
+    for (uint16_t i = 0; i < w->part_count; i++) {
+        struct state_key key = part_key(cs, sid, w->packet_id, i);
+
+        rows_delete(cs->rows, state_key_view(&key));
+    }
+}
+
+static void window_store(struct client_shard *cs, uint64_t sid, const struct window_row *w, uint16_t part_count)
 {
     struct state_key key = key_w(cs->shard, sid, w->packet_id);
     struct buffer    b;
@@ -15,6 +33,8 @@ static void window_store(struct client_shard *cs, uint64_t sid, const struct win
     buffer_init(&b);
     row_begin(&b);
     window_row_put(&b, w);
+    if (part_count > 0)
+        put_le(&b, part_count, 2);
     row_put(cs, &key, &b);
     buffer_fini(&b);
 }
@@ -26,6 +46,8 @@ static struct window_row window_read(struct view value)
 
     if (!window_row_get(&c, &w))
         state_db_fatal("read a damaged row", ST_CORRUPT);
+    if (cursor_left(&c) > 0)
+        w.part_count = (uint16_t)read_le(&c, 2);
     return w;
 }
 
@@ -69,8 +91,34 @@ static void window_put(struct client_shard *cs, uint64_t sid, const struct windo
     buffer_init(&room);
     (void)window_find(cs, sid, w->packet_id, &room, &old);
     if (may_follow(&old, w) && (w->kind == WINDOW_QOS2_SENT || window_release(cs, sid, &old)))
-        window_store(cs, sid, w);
+        window_store(cs, sid, w, old.part_count);
     buffer_fini(&room);
+}
+
+static void store_part(struct client_shard *cs, uint64_t sid, const struct window_part *part)
+{
+    struct state_key  key = part_key(cs, sid, part->packet_id, part->number);
+    struct window_row w;
+    struct buffer     room = { 0 };
+
+    if (window_find(cs, sid, part->packet_id, &room, &w) && part->number <= w.part_count) {
+        window_store(cs, sid, &w, (uint16_t)max_u32(w.part_count, part->number + 1u));
+        buffer_clear(&room);
+        row_begin(&room);
+        buffer_append_view(&room, part->bytes);
+        row_put(cs, &key, &room);
+    }
+    buffer_fini(&room);
+}
+
+bool client_window_part(struct client_shard *cs, uint64_t sid, struct window_part *part, struct buffer *room)
+{
+    struct state_key key = part_key(cs, sid, part->packet_id, part->number);
+
+    if (!rows_get(cs->rows, state_key_view(&key), room, &part->bytes))
+        return false;
+    part->bytes = view_skip(part->bytes, 1);
+    return true;
 }
 
 /* The same message: an ordinal of an index, and a fid is unique in its topic shard only. */
@@ -87,8 +135,10 @@ static void window_delete(struct client_shard *cs, uint64_t sid, const struct wi
     struct buffer     room;
 
     buffer_init(&room);
-    if (window_find(cs, sid, meant->packet_id, &room, &w) && is_same_entry(&w, meant) && window_release(cs, sid, &w))
+    if (window_find(cs, sid, meant->packet_id, &room, &w) && is_same_entry(&w, meant) && window_release(cs, sid, &w)) {
         rows_delete(cs->rows, state_key_view(&key));
+        delete_parts(cs, sid, &w);
+    }
     buffer_fini(&room);
 }
 
@@ -108,6 +158,7 @@ void progress_apply(struct client_shard *cs, uint64_t sid, struct cursor *items)
         switch ((enum progress_kind)item.kind) {
         case PROGRESS_CURSOR:        cursor_advance(cs, sid, &item.name, &item.cursor); break;
         case PROGRESS_WINDOW_PUT:    window_put(cs, sid, &item.window); break;
+        case PROGRESS_WINDOW_PART:   store_part(cs, sid, &item.part); break;
         case PROGRESS_WINDOW_DELETE: window_delete(cs, sid, &item.window); break;
         case PROGRESS_RETAINED:      subscription_retained_done(cs, sid, &item.name); break;
         case PROGRESS_RETAINED_AT:   subscription_retained_at(cs, sid, &item.name, item.at); break;
@@ -158,7 +209,7 @@ void apply_wput(struct client_shard *cs, struct cursor *body, struct answer *out
     if (window_find(cs, s.sid, w.packet_id, &room, &old) && old.kind == WINDOW_QOS2_SENT) {
         out->status = ST_EXISTS;
     } else {
-        window_store(cs, s.sid, &w);
+        window_store(cs, s.sid, &w, old.part_count);
         progress_apply(cs, s.sid, body);
     }
     buffer_fini(&room);
@@ -176,7 +227,8 @@ static enum status release(struct client_shard *cs, uint64_t sid, struct window_
     w->is_inline = false;    /* the message is the client's now */
     w->subscription_id = 0;
     w->message = VIEW_NONE;
-    window_store(cs, sid, w);
+    delete_parts(cs, sid, w);
+    window_store(cs, sid, w, 0);
     return ST_OK;
 }
 
@@ -229,9 +281,16 @@ void client_windows_from(struct client_shard *cs, uint64_t sid, uint16_t packet_
 
     rows_iter_seek(it, state_key_view(&from));
     while (more && rows_iter_next(it, &key, &value)) {
-        struct window_row w = window_read(value);
+        struct window_row w;
 
+        if (key.len > prefix.len + sizeof(packet_id)) /* a part whose row was lost in a damaged block */
+            continue;
+        w = window_read(value);
         more = fn(arg, &w);
+        if (w.part_count > 0) {
+            from = part_key(cs, sid, w.packet_id, w.part_count);
+            rows_iter_seek(it, state_key_view(&from));
+        }
     }
     rows_iter_close(it);
 }

@@ -1,4 +1,6 @@
 """A message that a client leaves unacknowledged costs one slot of its window, and is kept."""
+import random
+
 import pytest
 
 from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, ack
@@ -16,6 +18,10 @@ PASSWORD = "Open-messages-1"
 SECURE = f"profile = secure\nstreams.enable = true\nmq.enable = true\ndashboard.default_password = {PASSWORD}\n"
 TOPIC = "plant/basel"
 PAST_A_CURSOR, PAST_ALL_IDENTIFIERS = 1500, 67_000
+PAST_A_GROUP = 34_000
+MIB = 1 << 20
+LARGE = SECURE + "mqtt.max_packet_size = 32MB\n"
+MQTT3 = {"version": 4, "clean": False}
 
 
 def send(b, payload, qos=1):
@@ -104,6 +110,204 @@ def test_large_open_messages_hold_up_neither_large_nor_small_ones(nodes):
                 again = reader.message()
                 assert (again.payload == m.payload, again.packet_id, again.qos, again.dup) == (True, m.packet_id, m.qos, True)
             assert_nothing_else(b, reader)
+
+
+def slow_case(*values):
+    return pytest.param(*values, marks=pytest.mark.slow)
+
+
+def expect_again(reader, m, acknowledge):
+    again = reader.message(acknowledge)
+    assert (again.payload == m.payload, again.packet_id, again.qos, again.dup) == (True, m.packet_id, m.qos, True)
+    assert again.properties == m.properties
+
+
+@pytest.mark.parametrize("size, qos, session, topic_filter, nodes", [
+    (MIB, 1, MQTT3, TOPIC, 1), slow_case(17 * MIB, 2, DURABLE, TOPIC, 1), slow_case(2 * MIB, 1, DURABLE, "$stream/jobs", 1), slow_case(4 * MIB, 2, DURABLE, TOPIC, 3)],
+    ids=["mqtt3", "above-the-budget", "stream", "cluster"])
+def test_an_open_message_that_exceeds_a_log_entry_is_passed_and_kept(size, qos, session, topic_filter, nodes, tmp_path):
+    payload = random.Random(1).randbytes(size)
+    with Cluster(nodes, LARGE) if nodes > 1 else Broker(LARGE) as target:
+        b, other = (target[0], target[1]) if nodes > 1 else (target, target)
+        if topic_filter != TOPIC:
+            create(b, "streams")
+        with client(b, "reader", **session) as reader, client(b) as writer:
+            reader.subscribe(topic_filter, 2)
+            writer.publish(TOPIC, payload, qos, properties=[("content_type", "image/png")])
+            m = reader.message(acknowledge=False)
+            assert m.payload == payload
+            pass_messages(b, reader, PAST_A_CURSOR)
+            assert_nothing_else(b, reader)
+            crash(b)
+        with client(other, "reader", **session) as reader:
+            expect_again(reader, m, acknowledge=False)
+            assert_nothing_else(other, reader)
+            reader.disconnect()
+        b.stop()
+        b.start()
+        ok(other, "data", "export", str(tmp_path / "archive"))
+        with client(b, "reader", **session) as reader:
+            expect_again(reader, m, acknowledge=True)
+            assert_nothing_else(b, reader)
+            crash(b)
+        with client(b, "reader", **session) as reader:
+            assert_nothing_else(b, reader)
+    with Broker(LARGE) as b:
+        ok(b, "data", "import", str(tmp_path / "archive"))
+        with client(b, "reader", **session) as reader:
+            while reader.message().payload != payload:
+                assert topic_filter != TOPIC    # an archive has no position in a stream, so the stream is read again
+
+
+def reach_the_end_of_the_cursor(b, reader):
+    pass_messages(b, reader, 1000)
+    for _ in range(23):
+        send(b, b"last")
+        reader.message()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["disconnect", "crash", "acknowledge"])
+def test_the_copy_of_a_large_open_message_may_end_at_any_point(event):
+    with Broker(LARGE) as b:
+        with client(b, "reader", **DURABLE) as reader:
+            reader.subscribe(TOPIC, 2)
+            m = leave_open(b, reader, random.Random(2).randbytes(15 * MIB), 2)
+            reach_the_end_of_the_cursor(b, reader)
+            if event == "acknowledge":
+                reader.inbox.append(m)
+                reader.message()
+            if event == "crash":
+                crash(b)
+            else:
+                reader.disconnect()
+        with client(b, "reader", **DURABLE) as reader:
+            if event != "acknowledge":
+                expect_again(reader, m, acknowledge=False)
+            send(b, b"next")
+            while (got := reader.message()).payload != b"next":
+                assert event == "crash" and got.qos == 1
+            assert_nothing_else(b, reader)
+            crash(b)
+        with client(b, "reader", **DURABLE) as reader:
+            if event != "acknowledge":
+                expect_again(reader, m, acknowledge=True)
+            assert_nothing_else(b, reader)
+
+
+@pytest.mark.slow
+def test_below_level_15_a_cursor_waits_instead_of_storing_parts():
+    with Broker(LARGE + "cluster.link.feature_level = 14") as b, client(b, "reader", **DURABLE) as reader:
+        reader.subscribe(TOPIC, 1)
+        m = leave_open(b, reader, bytes(MIB))
+        reach_the_end_of_the_cursor(b, reader)
+        send(b, b"next")
+        for _ in range(3):
+            b.advance_clock(6)
+            b.barrier()
+        assert reader.drain() == []
+        reader.send_bytes(ack(PUBACK, m.packet_id))
+        assert reader.message().payload == b"next"
+
+
+@pytest.mark.slow
+def test_a_consumer_that_acknowledges_nothing_holds_its_budget_and_one_more_message():
+    with Broker(LARGE + "memory_guard.limit = 4GB") as b, client(b, "reader", keepalive=0, **DURABLE) as reader:
+        reader.subscribe(TOPIC, 1)
+        for n in range(4):
+            send(b, bytes([n]) * 9 * MIB)
+        held = [reader.message(acknowledge=False) for _ in range(3)]    # two are counted, against 16 MiB
+        for _ in range(3):
+            b.advance_clock(6)
+            b.barrier()
+        assert len(reader.drain()) == 0
+        reader.send_bytes(ack(PUBACK, held[0].packet_id))
+        assert reader.message().payload[0] == 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("topic_filter, session", [(TOPIC, {}), (f"$share/g/{TOPIC}", MQTT3), ("$queue/jobs", DURABLE), ("$queue/jobs", {})],
+                         ids=["clean", "group", "queue", "queue-clean"])
+def test_an_open_message_above_the_budget_stops_no_other_kind_of_consumer(topic_filter, session):
+    with Broker(LARGE) as b, client(b, "reader", **session) as reader:
+        create(b, "queues", local_max_inflight=32)
+        reader.subscribe(topic_filter, 1)
+        leave_open(b, reader, bytes(17 * MIB))
+        leave_open(b, reader, bytes(2 * MIB))
+        pass_messages(b, reader, PAST_A_CURSOR)
+
+
+@pytest.mark.slow
+def test_a_group_records_its_progress_past_a_large_open_message_of_qos_2():
+    with Broker(SECURE) as b:
+        with client(b, "reader", **DURABLE) as reader:
+            reader.subscribe(f"$share/g/{TOPIC}", 2)
+            m = leave_open(b, reader, bytes(600_000), 2)
+            pass_messages(b, reader, PAST_ALL_IDENTIFIERS)
+            assert_nothing_else(b, reader)
+            crash(b)
+        with client(b, "reader", **DURABLE) as reader:
+            expect_again(reader, m, acknowledge=True)
+            assert_nothing_else(b, reader)
+
+
+def leave_many_open(b, reader, count):
+    payloads = [b"open %d" % n for n in range(count)]
+    with client(b) as writer:
+        publish_all(writer, ((TOPIC, payload) for payload in payloads))
+    assert [reader.message(acknowledge=False).payload for _ in payloads] == payloads
+    return payloads
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("topic_filter, session, count", [(f"$share/g/{TOPIC}", MQTT3, 1025), ("$queue/jobs", DURABLE, 2048)], ids=["group", "queue"])
+def test_a_group_passes_any_number_of_open_messages(topic_filter, session, count, tmp_path):
+    def expect_the_open_ones(b):
+        with client(b, "reader", **session) as reader:
+            assert [reader.message().payload for _ in payloads] == payloads
+            assert_nothing_else(b, reader)
+
+    with Broker(SECURE + "mqtt.max_inflight = 3000") as b:
+        if topic_filter == "$queue/jobs":
+            create(b, "queues", local_max_inflight=3000)
+        with client(b, "reader", **session) as reader:
+            reader.subscribe(topic_filter, 1)
+            payloads = leave_many_open(b, reader, count)
+            pass_messages(b, reader, PAST_A_GROUP)
+            assert_nothing_else(b, reader)
+            ok(b, "data", "export", str(tmp_path / "archive"))
+            crash(b)
+        expect_the_open_ones(b)
+    if topic_filter.startswith("$share"):
+        with Broker(SECURE) as b:
+            ok(b, "data", "import", str(tmp_path / "archive"))
+            expect_the_open_ones(b)
+
+
+@pytest.mark.slow
+def test_a_healthy_member_does_not_wait_for_the_messages_of_a_stuck_one():
+    def receive_until_empty(reader, wanted):
+        while wanted:
+            payload = reader.message().payload
+            (held if payload.startswith(b"open") else wanted).discard(payload)
+
+    cluster = Cluster(3, SECURE + "mqtt.max_inflight = 2000")
+    with cluster as nodes:
+        with client(nodes[0], "stuck", keepalive=0, **DURABLE) as stuck, client(nodes[1], "healthy", keepalive=0, **DURABLE) as healthy, \
+                client(nodes[2], keepalive=0) as writer:
+            stuck.subscribe(f"$share/g/{TOPIC}", 1)
+            held = set(leave_many_open(nodes[0], stuck, 2000))
+            healthy.subscribe(f"$share/g/{TOPIC}", 1)
+            later = {b"%d" % n for n in range(PAST_A_GROUP)}
+            publish_all(writer, ((TOPIC, payload) for payload in later))
+            receive_until_empty(healthy, later)
+            assert len(held) > 1024
+            held.remove(healthy.message().payload)    # they follow one by one
+            for node in nodes:
+                node.kill9()
+        cluster.start(*nodes)
+        with client(nodes[2], "healthy", **DURABLE) as healthy:
+            receive_until_empty(healthy, held)
 
 
 @pytest.mark.slow
@@ -214,15 +418,13 @@ def test_an_alarm_names_only_the_consumers_that_are_stuck():
         return client(b, name, keepalive=0, properties=[("receive_maximum", size)])
 
     not_in_static_file("preloaded libraries")    # its clock cannot be moved
-    with Broker(SECURE + "mqtt.max_packet_size = 2MB") as b, with_window("stuck", 2) as stuck, with_window("slow", 1) as slow, with_window("roomy", 20) as roomy, \
+    with Broker(LARGE) as b, with_window("stuck", 2) as stuck, with_window("slow", 1) as slow, with_window("roomy", 20) as roomy, \
             client(b, "large", keepalive=0, **DURABLE) as large:
         api = Api(b).login(password=PASSWORD)
         large.subscribe(TOPIC, 1)
-        leave_open(b, large, bytes(1_100_000))    # too large to be moved out of its cursor's way
-        pass_messages(b, large, 1000)
-        for _ in range(23):
-            send(b, b"last")
-            large.message()
+        leave_open(b, large, bytes(16 * MIB))
+        b.advance_clock(6)
+        leave_open(b, large, bytes(16 * MIB))    # its window is full by bytes
         for reader in stuck, slow, roomy:
             reader.subscribe(TOPIC, 1)
         for _ in range(10):

@@ -46,14 +46,16 @@ static bool add_message(void *arg, uint64_t n, struct message *m, uint64_t deadl
     struct backlog *b = arg;
 
     (void)deadline_ms;
-    if (!group_state_is_done(&b->state, n))
+    if (!group_state_has_passed(&b->state, n))
         b->messages[b->count++] = message_for_event(m);
     return b->count < EVENTS_MAX;
 }
 
-static bool add_one_message(void *arg, uint64_t n, struct message *m, uint64_t deadline_ms)
+static bool add_straggler(void *arg, UNUSED uint64_t n, struct message *m, UNUSED uint64_t deadline_ms)
 {
-    (void)add_message(arg, n, m, deadline_ms);
+    struct backlog *b = arg;
+
+    b->messages[b->count++] = message_for_event(m);
     return false;
 }
 
@@ -69,16 +71,15 @@ static void raise_events(struct worker *w, void *arg)
     free(b);
 }
 
-/* From the floor of the index up to `head`. */
-static uint64_t count_open(const struct group_state *state, uint64_t head)
+/* From `first`, which follows the floor of the index, up to `head`. */
+static uint64_t count_open(struct shard *s, uint64_t fid, const struct group_state *state, uint64_t first,
+                           uint64_t head)
 {
     uint64_t from = state->base + 1, count = head >= from ? head - from + 1 : 0;
 
     for (uint64_t n = from; n <= head && n <= state->base + GROUP_AHEAD; n++)
-        count -= group_state_is_done(state, n);
-    for (unsigned i = 0; i < state->straggler_count; i++)
-        count += state->stragglers[i] < from && state->stragglers[i] <= head;
-    return count;
+        count -= group_state_has_passed(state, n);
+    return count + shard_group_stragglers(s, fid, first, min_u64(head, state->base), NULL, SIZE_MAX);
 }
 
 static void print_group_key(char key[KEY_BYTES], const struct topic_filter *f)
@@ -217,7 +218,7 @@ void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_
     owns_loss = wants & WANTS_QOS12 ? is_leader : reports_trim_without_members(d, s, name.text);
     if ((!is_leader && !owns_loss) || !shard_group_state(s, fid, &state))
         return;
-    count = count_open(&state, to);
+    count = count_open(s, fid, &state, from, to);
     if (count > 0 && owns_loss && !harmless_trims_cover(shard_group(s), fid, from, to))
         message_loss_count(
             REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = session_drop_name(drop), .topic = name.text));
@@ -233,13 +234,13 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
     struct group_state state;
     struct filter_name name;
     struct backlog    *b;
-    uint64_t           floor, head, count;
+    uint64_t           floor, head, count, stragglers[EVENTS_MAX / 2];
     uint8_t            wants;
 
     if (!shard_group_state(s, fid, &state) || !shard_bounds(s, fid, &floor, &head) ||
         !shard_find_filter(s, fid, &wants, &name))
         return;
-    count = count_open(&state, head);
+    count = count_open(s, fid, &state, floor + 1, head);
     if (count > 0 && reports_loss(d, s, fid, name.text) && !harmless_range(s, fid, floor + 1, head))
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = "no_member", .topic = name.text));
     if (count == 0 || !serves_as_leader(d, s))
@@ -252,8 +253,9 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
         return;
     b = mem_zalloc(sizeof(*b));
     b->state = state;
-    for (unsigned i = 0; i < state.straggler_count && state.stragglers[i] <= state.base && i < EVENTS_MAX / 2; i++)
-        (void)shard_read(s, fid, state.stragglers[i], EVENT_BYTES_MAX, add_one_message, b);
+    count = shard_group_stragglers(s, fid, floor + 1, state.base, stragglers, ARRAY_LEN(stragglers));
+    for (unsigned i = 0; i < count; i++)
+        (void)shard_read(s, fid, stragglers[i], EVENT_BYTES_MAX, add_straggler, b);
     (void)shard_read(s, fid, state.base + 1, EVENT_BYTES_MAX, add_message, b);
     worker_call(d->broker->workers[0], raise_events, b);
 }

@@ -452,7 +452,7 @@ static bool has_all_its_jobs(struct session *s, struct shared_group *g)
 {
     uint64_t most = g->is_queue ? queue_group_max_inflight(s->worker, g) : UINT64_MAX;
 
-    return s->inflight.span >= most && count_jobs(s, g, most) == most;
+    return s->inflight.count >= most && count_jobs(s, g, most) == most;
 }
 
 /* The dispatcher has taken the message from this member, whose client still has not acknowledged it. */

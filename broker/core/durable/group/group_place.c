@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/group/log_group_parts.h"
+#include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/shard_far.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -13,11 +14,13 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 
+enum { STRAGGLER_PAGE = 1024 };
+
 struct state_question {
     struct far_question    question;
     struct durable_request catch_up;    /* of a desk */
     struct group_place    *place;       /* with a reference of its group */
-    struct group_state    *state;
+    struct group_snapshot *snapshot;
 };
 
 void group_place_remove(struct worker *w, const struct group_place *p)
@@ -40,19 +43,32 @@ static void straggler_stored(struct durable_request *request, struct worker *w)
     struct straggler_request *r = CONTAINER_OF(request, struct straggler_request, request);
     struct shared_group      *g = r->place->group;
     struct group_entry       *e;
+    bool                      is_last;
 
     (void)pthread_mutex_lock(&g->lock);
-    r->place->storing_stragglers--;
+    is_last = --r->place->storing_stragglers == 0;
     e = durable_applied(request) ? log_group_entry(g, r->message) : NULL;
     if (e)
         e->is_straggler = r->place->has_stragglers = true;
     (void)pthread_mutex_unlock(&g->lock);
-    if (e && w->durable)
+    if (is_last && w->durable)
         log_group_pump(w, g);
     durable_request_fini(request);
     message_unref(r->message);
     shared_group_unref(g);
     free(r);
+}
+
+static void propose_straggler(struct worker *w, struct durable_request *r, const struct group_entry *e)
+{
+    gdone_begin(durable_command(r));
+    gdone_add(&r->commands, &(struct gdone_item){ .is_straggler = true, .fid = e->fid, .first = e->n, .last = e->n });
+    durable_propose(w, r);
+}
+
+void group_store_straggler(struct worker *w, const struct group_entry *e)
+{
+    propose_straggler(w, durable_request_new(e->shard, NULL), e);
 }
 
 void group_place_store_straggler(struct worker *w, struct group_place *p, const struct group_entry *e)
@@ -64,24 +80,26 @@ void group_place_store_straggler(struct worker *w, struct group_place *p, const 
     (void)shared_group_ref(p->group);
     p->storing_stragglers++;
     durable_request_init(&r->request, p->shard, straggler_stored);
-    gdone_begin(durable_command(&r->request));
-    gdone_add(&r->request.commands, &(struct gdone_item){ .is_straggler = true, .fid = p->fid, .first = e->n, .last = e->n });
-    durable_propose(w, &r->request);
+    propose_straggler(w, &r->request, e);
 }
 
 /* On the state thread of a node that has the shard. */
 void group_place_serve(struct far_asked *a)
 {
     struct cursor      c = cursor_of(a->question);
+    struct shard      *s = a->durable->shards[a->shard];
+    uint64_t           fid = read_le(&c, 8), after = cursor_left(&c) > 0 ? read_le(&c, 8) : 0, page[STRAGGLER_PAGE];
     struct group_state state;
 
-    if (shard_group_state(a->durable->shards[a->shard], read_le(&c, 8), &state)) {
+    if (shard_group_state(s, fid, &state)) {
+        size_t count = shard_group_stragglers(s, fid, after + 1, state.base, page, STRAGGLER_PAGE);
+
         put_le(&a->answer, state.token, 8);
         put_le(&a->answer, state.is_empty, 1);
         put_le(&a->answer, state.base, 8);
         buffer_append(&a->answer, state.bits, sizeof(state.bits));
-        for (unsigned i = 0; i < state.straggler_count; i++)
-            put_le(&a->answer, state.stragglers[i], 8);
+        for (unsigned i = 0; i < count; i++)
+            put_le(&a->answer, page[i], 8);
     }
     far_answer(a);
 }
@@ -93,22 +111,70 @@ bool group_place_read_head(struct cursor *answer, uint64_t *token, bool *is_empt
     return !cursor_failed(answer);
 }
 
-bool group_place_read_state(struct view answer, struct group_state *out)
+static bool read_state(struct cursor *c, struct group_state *out)
 {
-    struct cursor c = cursor_of(answer);
-    struct view   bits;
+    struct view bits;
 
-    if (!group_place_read_head(&c, &out->token, &out->is_empty))
+    if (!group_place_read_head(c, &out->token, &out->is_empty))
         return false;
-    out->base = read_le(&c, 8);
-    bits = read_bytes(&c, sizeof(out->bits));
-    if (cursor_failed(&c))
+    out->base = read_le(c, 8);
+    bits = read_bytes(c, sizeof(out->bits));
+    if (cursor_failed(c))
         return false;
     memcpy(out->bits, bits.p, sizeof(out->bits));
-    out->straggler_count = 0;
-    while (cursor_left(&c) >= 8 && out->straggler_count < GROUP_STRAGGLERS_MAX)
-        out->stragglers[out->straggler_count++] = read_le(&c, 8);
     return true;
+}
+
+void group_snapshot_ask(struct buffer *question, uint64_t fid, const struct group_snapshot *so_far)
+{
+    buffer_clear(question);
+    put_le(question, fid, 8);
+    if (so_far)
+        put_le(question, so_far->stragglers[so_far->straggler_count - 1], 8);
+}
+
+/* Whatever is open up to an answer's base is listed. So the state of the last page fits all pages, unless that page is from a
+ * replica whose base is still below the stragglers so far. */
+bool group_snapshot_add(struct group_snapshot **so_far, struct view answer)
+{
+    struct cursor          c = cursor_of(answer);
+    struct group_snapshot *g = *so_far;
+    struct group_state     state;
+    size_t                 had = g ? g->straggler_count : 0, count;
+    bool                   is_found = read_state(&c, &state);
+
+    if (!is_found || (had > 0 && state.base < g->stragglers[had - 1])) {
+        free(g);
+        *so_far = NULL;
+        return is_found;
+    }
+    count = cursor_left(&c) / 8;
+    g = *so_far = mem_realloc(g, sizeof(*g) + (had + count) * sizeof(g->stragglers[0]));
+    g->state = state;
+    g->straggler_count = had + count;
+    for (size_t i = 0; i < count; i++)
+        g->stragglers[had + i] = read_le(&c, 8);
+    return count == STRAGGLER_PAGE;
+}
+
+uint64_t group_snapshot_skip_done(const struct group_snapshot *g, uint64_t n)
+{
+    size_t low = 0, high = g->straggler_count;
+
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (g->stragglers[middle] < n)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low < g->straggler_count ? g->stragglers[low] : max_u64(n, g->state.base + 1);
+}
+
+bool group_snapshot_is_straggler(const struct group_snapshot *g, uint64_t n)
+{
+    return n <= g->state.base && group_snapshot_skip_done(g, n) == n;
 }
 
 static void state_told(struct far_question *question, struct worker *w)
@@ -118,21 +184,24 @@ static void state_told(struct far_question *question, struct worker *w)
     struct shared_group   *g = p->group;
     struct log_group      *lg = shared_log(g);
     bool                   stops = question->status != ST_OK;
-    bool                   found = !stops && group_place_read_state(buffer_view(&question->bytes), q->state);
-    bool                   closed, had_token;
+    bool                   found, closed, had_token;
 
+    if (group_snapshot_add(&q->snapshot, far_answered(question))) {
+        group_snapshot_ask(&question->bytes, p->fid, q->snapshot);
+        far_ask(w, question);
+        return;
+    }
+    found = q->snapshot != NULL;
     buffer_fini(&question->bytes);
     (void)pthread_mutex_lock(&g->lock);
     p->asking = false;
     closed = lg->closed;
     had_token = p->token != 0;
     if (found) {
-        p->token = had_token ? p->token : q->state->token; /* a newer one may be that of the group's successor */
-        p->oldest = p->next = group_state_skip_done(q->state, 1);
-        p->before = mem_realloc(q->state, offsetof(struct group_state, stragglers) +
-                                              q->state->straggler_count * sizeof(uint64_t));
-    } else {
-        free(q->state);
+        p->token =
+            had_token ? p->token : q->snapshot->state.token; /* a newer one may be that of the group's successor */
+        p->oldest = p->next = group_snapshot_skip_done(q->snapshot, 1);
+        p->before = q->snapshot;
     }
     (void)pthread_mutex_unlock(&g->lock);
     if (!found && !stops)
@@ -151,9 +220,8 @@ static struct state_question *new_question(struct group_place *p)
 
     q->question = (struct far_question){ .shard = p->shard, .kind = FAR_GROUP_STATE, .done = state_told };
     buffer_init(&q->question.bytes);
-    put_le(&q->question.bytes, p->fid, 8);
+    group_snapshot_ask(&q->question.bytes, p->fid, NULL);
     q->place = p;
-    q->state = mem_alloc(sizeof(*q->state));
     (void)shared_group_ref(p->group);
     return q;
 }
@@ -170,7 +238,6 @@ static void caught_up(struct durable_request *request, struct worker *w)
     }
     buffer_fini(&q->question.bytes);
     shared_group_unref(q->place->group);
-    free(q->state);
     free(q);
 }
 

@@ -5,9 +5,11 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/feed/read_ahead.h"
 #include "broker/core/durable/group/group_far.h"
 #include "broker/core/durable/group/group_member.h"
+#include "broker/core/durable/group/group_place.h"
 #include "broker/core/durable/group/group_served.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/stream/collection.h"
@@ -36,13 +38,13 @@ enum {
 
 static bool was_done(const struct group_place *p, uint64_t n)
 {
-    return p->before && group_state_is_done(p->before, n);
+    return p->before && group_state_has_passed(&p->before->state, n) && !group_snapshot_is_straggler(p->before, n);
 }
 
 static void restore_straggler(struct group_place *p, struct group_entry *e)
 {
-    if (p->before && group_state_is_straggler(p->before, e->n))
-        e->is_straggler = p->has_stragglers = true;
+    if (p->before && group_snapshot_is_straggler(p->before, e->n))
+        e->is_straggler = e->was_taken_back = p->has_stragglers = true;
 }
 
 static uint64_t next_order(struct log_group *lg, struct group_place *p, const struct message *m)
@@ -161,8 +163,8 @@ static void read_done(struct feed_read *read, struct worker *w)
     }
     p->next = max_u64(p->next, read->next);    /* what lies between has gone */
     if (p->before)
-        p->next = group_state_skip_done(p->before, p->next);
-    if (p->before && p->next > p->before->base + GROUP_AHEAD) {
+        p->next = group_snapshot_skip_done(p->before, p->next);
+    if (p->before && p->next > p->before->state.base + GROUP_AHEAD) {
         free(p->before);
         p->before = NULL;
     }
@@ -444,15 +446,21 @@ bool log_group_back(struct worker *w, struct shared_group *g, const struct messa
     return e != NULL;
 }
 
+/* A large QoS 2 message stays open in the index until its owner completes it. No entry watches it, so it becomes a straggler now. */
 void log_group_settled(struct worker *w, struct shared_group *g, const struct message *m)
 {
-    struct group_entry *e;
+    struct group_entry *e, was = { 0 };
+    bool                stays_open = !g->is_queue && log_channel_splits(m);
 
     (void)pthread_mutex_lock(&g->lock);
     e = log_group_entry(g, m);
-    if (e)
+    if (e) {
+        was = *e;
         let_go(w, g, e, false);
+    }
     (void)pthread_mutex_unlock(&g->lock);
+    if (was.n > 0 && stays_open && w->durable && node_state_all_know(w->broker->state, LINK_FEATURE_0_6))
+        group_store_straggler(w, &was);
 }
 
 /* ---- being fed; on `home` ---- */
@@ -498,30 +506,30 @@ static void take_back(struct shared_group *g, struct group_entry *e)
     e->was_taken_back = true;
 }
 
-/* An old message stays with its member if no other can have it, or if another attempt has not helped. */
-static bool should_become_straggler(const struct worker *w, const struct group_place *p, const struct group_entry *e)
-{
-    return !e->is_straggler && e->n + REACH / 2 < p->next &&
-           (p->group->count == 1 || e->assigning || e->was_taken_back) &&
-           node_state_all_know(w->broker->state, LINK_FEATURE_0_6);
-}
-
-static void review_given(struct worker *w, struct group_place *p, struct group_entry *e, bool is_held_up)
+/* Returns true if the member is connected, and another attempt with the message may help. */
+static bool review_given(struct worker *w, struct group_place *p, struct group_entry *e, bool is_held_up)
 {
     const struct shared_member *member = shared_member_find(p->group, e->member);
-    bool                        is_away = !member || !shared_is_here(member);
+    bool                        is_old = is_held_up && e->n + REACH / 2 < p->next;
 
-    if (is_held_up && !is_away && should_become_straggler(w, p, e))
+    if (!member || !shared_is_here(member)) {
+        if (!e->assigning)
+            take_back(p->group, e);
+        return false;
+    }
+    if (!node_state_all_know(w->broker->state, LINK_FEATURE_0_6))
+        return !e->assigning && e->n == p->oldest;
+    if (is_old && !e->is_straggler)
         group_place_store_straggler(w, p, e);
-    else if (!e->assigning && (is_away || (is_held_up && e->n == p->oldest && !e->is_straggler)))
-        take_back(p->group, e);
+    return (is_old || e->is_straggler) && !e->assigning && !e->was_taken_back && p->group->count > 1;
 }
 
-/* When the group can go no further, others get what members have that are away, and the oldest if its member neither
- * acknowledges nor goes. A straggler never waits for a member that is away. */
+/* When the group can go no further, others get what members have that are away, and old messages become stragglers. Each straggler
+ * is dispatched once more, but only one in a tick, since its member may just be slow. None waits for a member that is away. */
 static void review_open_messages(struct worker *w, struct log_group *lg, struct group_place *p)
 {
     bool is_held_up = p->next && p->next <= p->head && !in_reach(lg, p) && p->storing_stragglers == 0;
+    struct group_entry *oldest = NULL;
 
     if (!is_held_up && !p->has_stragglers)
         return;
@@ -533,10 +541,14 @@ static void review_open_messages(struct worker *w, struct log_group *lg, struct 
             if (e->fid != p->fid || e->shard != p->shard)
                 continue;
             p->has_stragglers |= e->is_straggler;
-            if (e->member && (is_held_up || e->is_straggler))
-                review_given(w, p, e, is_held_up);
+            if (!e->member || !(is_held_up || e->is_straggler))
+                continue;
+            if (review_given(w, p, e, is_held_up) && (!oldest || e->n < oldest->n))
+                oldest = e;
         }
     }
+    if (oldest)
+        take_back(p->group, oldest);
 }
 
 void log_groups_tick(struct worker *w)

@@ -20,8 +20,7 @@ enum log_group_kind {
 struct group_place {
     struct table_item    item;          /* durable_worker.groups of `home` */
     struct shared_group *group;
-    struct group_state      *
-        before; /* what was done before this process began; NULL: all read beyond it. Allocated only up to its last straggler. */
+    struct group_snapshot *before;      /* what was done before this process began; NULL: all read beyond it */
     uint64_t             fid;
     uint64_t             token;
     uint64_t             next;          /* to be taken next; 0: not known yet how far the group is */
@@ -91,6 +90,8 @@ void group_entries_drop(struct log_group *lg);
 void group_place_ask(struct worker *w, struct group_place *p);
 /* Records the entry as a straggler (groups.h). When the log has that, the group may go on past it. */
 void group_place_store_straggler(struct worker *w, struct group_place *p, const struct group_entry *e);
+/* The same for a message that its dispatcher has forgotten. Not under the lock. */
+void group_store_straggler(struct worker *w, const struct group_entry *e);
 /* The group's own row goes from the log (IDEL). Not under the lock. */
 void group_place_remove(struct worker *w, const struct group_place *p);
 

@@ -144,9 +144,46 @@ void durable_window_recount(struct session *s)
     }
 }
 
+static size_t slot_bytes(const struct inflight_slot *slot)
+{
+    return slot && slot->message && !slot->withheld ? message_size(slot->message) : 0;
+}
+
+static size_t uncounted_bytes(const struct durable_session *ds)
+{
+    return slot_bytes(inflight_find(&ds->session->inflight, ds->schedule.uncounted_id));
+}
+
 bool durable_window_has_room(const struct session *s)
 {
-    return s->inflight.count == 0 || s->durable->schedule.window_bytes < memory_client_budget() / 2;
+    size_t bytes = s->durable->schedule.window_bytes, limit = memory_client_budget() / 2;
+
+    if (LIKELY(s->inflight.count == 0 || bytes < limit) || bytes < limit + uncounted_bytes(s->durable))
+        return true;
+    if (s->connection)
+        pump_at_next_tick(s->durable); /* a message may have become a straggler by then */
+    return false;
+}
+
+static void uncount_largest_straggler(struct durable_session *ds)
+{
+    struct session *s = ds->session;
+    size_t          largest;
+
+    if (!s || !s->connection || durable_window_has_room(s))
+        return;
+    largest = max_size(uncounted_bytes(ds), memory_client_budget() / 4); /* a smaller one leaves half of the window */
+    for (uint32_t i = 0; i < s->inflight.span; i++) {
+        uint16_t                    packet_id;
+        const struct inflight_slot *slot = inflight_at(&s->inflight, i, &packet_id);
+
+        if (slot_bytes(slot) > largest && slot_is_straggler(ds, slot)) {
+            largest = slot_bytes(slot);
+            ds->schedule.uncounted_id = packet_id;
+        }
+    }
+    if (durable_window_has_room(s))
+        session_pump(s);
 }
 
 size_t durable_held_bytes(const struct session *s)
@@ -307,6 +344,7 @@ void cursors_retry_reads(struct durable_session *ds)
 {
     struct durable_cursor *c;
 
+    uncount_largest_straggler(ds);
     retry_behind_open_messages(ds);
     while ((c = first_waiting(ds, CURSOR_FOR_TICK)) != NULL) {
         c->big = FEED_BIG_NONE;

@@ -12,6 +12,7 @@
  *
  * Half of memory_client_budget() is for the inflight window. Cursors read ahead while they and the queue hold less than a quarter,
  * and a read that arrives when they hold half is discarded. Whatever a cursor does not hold is still in the log.
+ * The window's half does not count its largest straggler (cursor_stragglers.h), so one open message of any size leaves it open.
  *
  * Ownership  embedded in struct durable_session.
  * Threads    the session's worker.
@@ -44,6 +45,7 @@ struct cursor_schedule {
     uint32_t               read_active_s; /* when a read last began or ended, as worker.now_s */
     uint16_t               reads;         /* under way, of this generation */
     uint16_t               read_generation;
+    uint16_t               uncounted_id;  /* packet identifier of the straggler that the window's budget leaves out; or 0 */
 };
 
 void cursor_schedule_init(struct cursor_schedule *schedule);

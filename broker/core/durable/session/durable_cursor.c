@@ -411,8 +411,8 @@ void durable_identifier_stored(struct session_request *r, struct worker *w)
         session_send_prepared(r->ds->session, r->packet_id, false);
 }
 
-static struct window_row window_of(const struct durable_cursor *c, uint16_t packet_id, uint8_t kind, uint8_t qos,
-                                   uint64_t n)
+struct window_row cursor_window_row(const struct durable_cursor *c, uint16_t packet_id, uint8_t kind, uint8_t qos,
+                                    uint64_t n)
 {
     struct window_row row = { .packet_id = packet_id, .kind = kind, .qos = qos, .n = n, .cursor = c->sub->name };
 
@@ -433,8 +433,9 @@ static void put_earlier_qos1(struct buffer *command, struct durable_cursor *c)
 
         if (o->packet_id == 0 || o->noted || o->cursor != c)
             continue;
-        progress_add(command, &(struct progress_item){ .kind = PROGRESS_WINDOW_PUT,
-                                                       .window = window_of(c, o->packet_id, WINDOW_QOS1, 1, o->n) });
+        progress_add(command,
+                     &(struct progress_item){ .kind = PROGRESS_WINDOW_PUT,
+                                              .window = cursor_window_row(c, o->packet_id, WINDOW_QOS1, 1, o->n) });
         o->noted = true;
     }
     durable_put_cursor(command, c);
@@ -447,7 +448,7 @@ static void commit_identifier(struct durable_cursor *c, struct origin *o)
     struct durable_session *ds = c->sub->owner;
     struct session_request *r = session_request_new(ds, durable_identifier_stored);
     struct session_ref      ref = durable_ref(ds);
-    struct window_row       row = window_of(c, o->packet_id, WINDOW_QOS2_SENT, 2, o->n);
+    struct window_row       row = cursor_window_row(c, o->packet_id, WINDOW_QOS2_SENT, 2, o->n);
 
     o->noted = true;
     r->packet_id = o->packet_id;

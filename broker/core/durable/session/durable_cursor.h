@@ -142,6 +142,9 @@ bool cursor_is_in_window(const struct durable_cursor *c, uint64_t n);
 /* Ordinals before n that are not here were dropped by a limit: counts them. */
 void cursor_skip_to(struct durable_cursor *c, uint64_t n);
 uint8_t cursor_qos(const struct session *s, const struct message *m, uint8_t granted);
+/* The W row that names ordinal n. */
+struct window_row cursor_window_row(const struct durable_cursor *c, uint16_t packet_id, uint8_t kind, uint8_t qos,
+                                    uint64_t n);
 /* False: no room now. */
 MUST_USE bool cursor_send(struct durable_cursor *c, const struct feed_message *fm);
 /* These three leave cursor_reschedule() to the caller. `at` counts from the first held message. */

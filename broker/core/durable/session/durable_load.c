@@ -48,6 +48,7 @@ struct load {
     uint32_t               expiry_s;
     uint8_t                version;
     struct buffer          attributes;
+    struct straggler_parts parts;         /* of the next window */
     struct window_messages windows;
     void                 (*then)(struct claim *claim);
 };
@@ -317,6 +318,7 @@ static void finish(struct load *load)
 
     window_messages_fini(&load->windows);
     buffer_fini(&load->attributes);
+    buffer_fini(&load->parts.bytes);
     free(load);
     then(claim);
 }
@@ -361,6 +363,7 @@ static void rows_told(struct far_question *q, struct worker *w)
     if (!claim->session)
         claim->session = make_session(load);
     while (!over && session_rows_next(&c, &item)) {
+        straggler_reassemble(&load->parts, &item);
         if (item.kind == SESSION_HAS_SUBSCRIPTION)
             make_subscription(claim->session, load, &item.subscription);
         else if (item.kind == SESSION_HAS_WINDOW)

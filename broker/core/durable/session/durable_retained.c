@@ -93,7 +93,7 @@ static uint64_t next_row_number(struct durable_session *ds)
     return (uint64_t)ds->epoch << 32 | ++ds->inline_rows;
 }
 
-enum row_payload { PAYLOAD_IF_SMALL, PAYLOAD_BY_NAME, PAYLOAD_WHOLE };
+enum row_payload { PAYLOAD_IF_SMALL, PAYLOAD_BY_NAME, PAYLOAD_WHOLE, PAYLOAD_IN_PARTS };
 
 static bool make_row(struct durable_session *ds, const struct origin *at, enum row_payload payload,
                      struct window_row *row, struct buffer *room)
@@ -101,7 +101,7 @@ static bool make_row(struct durable_session *ds, const struct origin *at, enum r
     const struct inflight_slot *slot = inflight_find(&ds->session->inflight, at->packet_id);
     const struct message       *m = slot ? slot->message : NULL;
     uint8_t                     qos = slot && slot->state == INFLIGHT_QOS1_SENT ? 1 : 2;
-    bool is_too_large = m && payload != PAYLOAD_WHOLE && log_channel_splits(m);
+    bool is_too_large = m && payload != PAYLOAD_WHOLE && payload != PAYLOAD_IN_PARTS && log_channel_splits(m);
 
     if (!slot || (is_too_large && !is_retained(at)))
         return false;
@@ -111,10 +111,12 @@ static bool make_row(struct durable_session *ds, const struct origin *at, enum r
         char                  name[BLOB_REF_MAX];
 
         stored.flags = (uint8_t)((stored.flags & ~STORED_RETAIN) | (slot->retain ? STORED_RETAIN : 0));
-        if (payload == PAYLOAD_BY_NAME || is_too_large) {
+        if (payload == PAYLOAD_BY_NAME || payload == PAYLOAD_IN_PARTS || is_too_large) {
+            struct blob_ref parts = { .size = m->payload_len + m->props_len, .props_len = m->props_len };
+
             stored.flags |= STORED_BLOB;
             stored.props = VIEW_NONE;
-            stored.payload = blob_ref_put(name_of(m), name);
+            stored.payload = blob_ref_put(payload == PAYLOAD_IN_PARTS ? parts : name_of(m), name);
         }
         stored_message_put(room, &stored);
         row->kind = qos == 1 ? WINDOW_QOS1 : WINDOW_QOS2_SENT;
@@ -134,7 +136,7 @@ bool durable_inline_row(struct durable_session *ds, struct origin *at, struct wi
 bool durable_straggler_row(struct durable_session *ds, struct origin *at, struct window_row *row, struct buffer *room)
 {
     at->n = next_row_number(ds);
-    return make_row(ds, at, PAYLOAD_WHOLE, row, room);
+    return make_row(ds, at, at->parts_sent > 0 ? PAYLOAD_IN_PARTS : PAYLOAD_WHOLE, row, room);
 }
 
 /* A name is enough only if the retained message itself survives a crash. */

@@ -13,6 +13,7 @@ struct origin {
     uint16_t               packet_id;    /* 0: free */
     bool                   noted;        /* a W row names it */
     bool                   assigned;     /* of a shared group: an A row says that it is this session's */
+    uint16_t               parts_sent;   /* not 0: its payload is being copied (cursor_stragglers.h) */
     uint16_t               shard;        /* of a shared group: the index it came from, */
     uint64_t               fid;          /* else 0 */
     struct durable_cursor *cursor;       /* NULL: its subscription has gone, it is a group's, or it never was in the log */

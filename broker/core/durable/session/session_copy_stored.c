@@ -5,6 +5,7 @@
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/durable/group/group_place.h"
+#include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_will.h"
 #include "broker/core/durable/session/row_query.h"
@@ -306,30 +307,29 @@ uint64_t session_unreleased_in(struct durable *d, uint16_t shard)
 /* False: no answer. A group that has gone has no backlog. */
 static bool open_group_index(struct session_copy *c, struct durable *d, uint16_t t, uint64_t fid)
 {
-    struct far_question   a;
-    struct cursor         answer;
-    struct group_state    state;
-    bool                  answered;
+    struct far_question    a = { .shard = t, .kind = FAR_GROUP_STATE };
+    struct group_snapshot *g = NULL;
+    bool                   answered;
 
-    ask_begin(&a, t, ASK_ROWS);
-    a.kind = FAR_GROUP_STATE;
-    buffer_clear(&a.bytes);
-    put_le(&a.bytes, fid, 8);
-    answer = ask_and_wait(&a, d);
+    do {
+        group_snapshot_ask(&a.bytes, fid, g);
+        (void)ask_and_wait(&a, d);
+    } while (group_snapshot_add(&g, far_answered(&a)));
     answered = a.status == ST_OK;
-    if (group_place_read_state(read_bytes(&answer, cursor_left(&answer)), &state)) {
+    if (g) {
         struct sub_options options = { .qos = 2, .retain_as_published = true };
-        struct view        bits = { (const char *)state.bits, sizeof(state.bits) };
+        struct view        bits = { (const char *)g->state.bits, sizeof(g->state.bits) };
 
         add_cursor(c, (struct copied_cursor){ .fid = fid,
-                                              .base = state.base,
+                                              .base = g->state.base,
                                               .shard = t,
                                               .done = bitmap_of(bits, bits.len),
                                               .done_bits = GROUP_AHEAD,
                                               .options = options });
-        for (unsigned i = state.straggler_count; i-- > 0;) /* the last cursor is read first */
-            add_cursor(c, (struct copied_cursor){ .fid = fid, .base = state.stragglers[i] - 1, .is_single = true, .shard = t, .options = options });
+        for (size_t i = g->straggler_count; i-- > 0;) /* the last cursor is read first */
+            add_cursor(c, (struct copied_cursor){ .fid = fid, .base = g->stragglers[i] - 1, .is_single = true, .shard = t, .options = options });
     }
+    free(g);
     ask_end(&a);
     return answered;
 }
@@ -352,14 +352,16 @@ struct session_copy *session_copy_of_group(const struct copied_subscription *mem
 }
 
 /* A portion of its rows. False: it is damaged, or the node stops. */
-static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *rows, struct session_rows_item *item)
+static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *rows, struct session_rows_item *item,
+                      struct straggler_parts *parts)
 {
     while (session_rows_next(rows, item)) {
+        straggler_reassemble(parts, item);
         if (item->kind == SESSION_HAS_SUBSCRIPTION)
             open_subscription(c, &item->subscription);
         else if (item->kind == SESSION_HAS_WINDOW)
             open_window(c, d, &item->window);
-        else
+        else if (item->kind != SESSION_HAS_PART)
             return true;
     }
     return false;
@@ -368,6 +370,7 @@ static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *
 bool session_copy_open(struct session_copy *c, struct durable *d)
 {
     struct session_rows_item item = { 0 };
+    struct straggler_parts   parts = { 0 };
     bool                     good;
 
     do {
@@ -377,9 +380,10 @@ bool session_copy_open(struct session_copy *c, struct durable *d)
         ask_begin(&a, c->_shard, ASK_ROWS);
         session_rows_ask(&a.bytes, c->_sid, &item.next);
         rows = ask_and_wait(&a, d);
-        good = open_rows(c, d, &rows, &item);
+        good = open_rows(c, d, &rows, &item, &parts);
         ask_end(&a);
     } while (good && item.kind == SESSION_GOES_ON);
+    buffer_fini(&parts.bytes);
     return good && !c->_lacks_some && open_row(c, d);
 }
 

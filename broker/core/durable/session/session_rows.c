@@ -17,6 +17,8 @@ static void place_put(struct buffer *b, const struct session_place *p)
     put_le(b, p->packet_id, 2);
     put_le(b, p->subscription.hash, 8);
     put_le(b, p->subscription.collision, 2);
+    if (p->part > 0) /* only from level 15 on; nothing follows a place */
+        put_le(b, p->part, 2);
 }
 
 static struct session_place read_place(struct cursor *c)
@@ -26,6 +28,8 @@ static struct session_place read_place(struct cursor *c)
     p.packet_id = (uint16_t)read_le(c, 2);
     p.subscription.hash = read_le(c, 8);
     p.subscription.collision = (unsigned)read_le(c, 2);
+    if (cursor_left(c) > 0)
+        p.part = (uint16_t)read_le(c, 2);
     return p;
 }
 
@@ -50,9 +54,12 @@ static struct view rest_of(const struct cursor *c)
 }
 
 struct portion {
-    struct buffer *out;
-    unsigned       subscriptions;
-    uint16_t       next_window;    /* 0: there is none */
+    struct client_shard  *shard;
+    uint64_t              sid;
+    struct session_place *place;
+    struct buffer        *out;
+    unsigned              subscriptions;
+    bool                  has_more_windows;
 };
 
 static bool put_subscription(void *arg, struct subscription_row *row)
@@ -76,14 +83,34 @@ static bool put_subscription(void *arg, struct subscription_row *row)
     return ++p->subscriptions < SUBS_MAX && buffer_len(b) < PORTION_BYTES;
 }
 
+/* As many as the portion has room for. */
+static void put_parts(struct portion *p, const struct window_row *row)
+{
+    struct buffer room = { 0 };
+
+    for (; p->place->part < row->part_count && buffer_len(p->out) < PORTION_BYTES; p->place->part++) {
+        struct window_part part = { .packet_id = row->packet_id, .number = p->place->part };
+
+        if (!client_window_part(p->shard, p->sid, &part, &room))
+            continue;
+        put_le(p->out, SESSION_HAS_PART, 1);
+        window_part_put(p->out, &part);
+    }
+    buffer_fini(&room);
+}
+
 static bool put_window(void *arg, const struct window_row *row)
 {
     struct portion *p = arg;
 
-    if (buffer_len(p->out) >= PORTION_BYTES) {
-        p->next_window = row->packet_id;
+    if (p->place->packet_id != row->packet_id)
+        p->place->part = 0;
+    p->place->packet_id = row->packet_id;
+    if (row->is_inline)
+        put_parts(p, row);
+    p->has_more_windows = buffer_len(p->out) >= PORTION_BYTES;
+    if (p->has_more_windows)
         return false;
-    }
     put_le(p->out, SESSION_HAS_WINDOW, 1);
     window_row_put(p->out, row);
     return true;
@@ -91,17 +118,16 @@ static bool put_window(void *arg, const struct window_row *row)
 
 void session_rows_read(struct client_shard *cs, uint64_t sid, struct session_place from, struct buffer *out)
 {
-    struct portion p = { .out = out };
+    struct portion p = { .shard = cs, .sid = sid, .place = &from, .out = out };
 
     if (!from.windows)
         from.windows = !client_subscriptions_from(cs, sid, &from.subscription, put_subscription, &p);
     if (from.windows) {
         client_windows_from(cs, sid, from.packet_id, put_window, &p);
-        if (p.next_window == 0) {
+        if (!p.has_more_windows) {
             put_le(out, SESSION_ENDS, 1);
             return;
         }
-        from.packet_id = p.next_window;
     }
     put_le(out, SESSION_GOES_ON, 1);
     place_put(out, &from);
@@ -131,6 +157,7 @@ bool session_rows_next(struct cursor *c, struct session_rows_item *item)
     switch (item->kind) {
     case SESSION_HAS_SUBSCRIPTION: read_subscription(c, &item->subscription); break;
     case SESSION_HAS_WINDOW:       return window_row_get(c, &item->window);
+    case SESSION_HAS_PART:         return window_part_get(c, &item->part);
     case SESSION_GOES_ON:          item->next = read_place(c); break;
     case SESSION_ENDS:             break;
     default:                       return false;

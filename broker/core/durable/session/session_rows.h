@@ -20,6 +20,7 @@
 struct session_place {
     bool                     windows;         /* subscriptions are through, */
     uint16_t                 packet_id;       /* ... and these are next */
+    uint16_t                 part;            /* of that identifier */
     struct subscription_mark subscription;
 };
 
@@ -29,12 +30,13 @@ MUST_USE bool session_rows_asked(struct cursor *c, uint64_t *sid, struct session
 /* Appends what lies there. */
 void session_rows_read(struct client_shard *cs, uint64_t sid, struct session_place from, struct buffer *out);
 
-/* The last two end a portion: without one it is not whole. */
-enum session_row_kind { SESSION_HAS_SUBSCRIPTION = 1, SESSION_HAS_WINDOW, SESSION_GOES_ON, SESSION_ENDS };
+/* GOES_ON or ENDS ends a portion: without one it is not whole. The parts of a window come before it (cursor_stragglers.h). */
+enum session_row_kind { SESSION_HAS_SUBSCRIPTION = 1, SESSION_HAS_WINDOW, SESSION_GOES_ON, SESSION_ENDS, SESSION_HAS_PART };
 struct session_rows_item {
     uint8_t                 kind;            /* enum session_row_kind: which of these is meant */
     struct subscription_row subscription;
     struct window_row       window;
+    struct window_part      part;
     struct session_place    next;
 };
 /* False: there is no other, or it is damaged. */

@@ -377,7 +377,8 @@ static enum status make_straggler(struct bench *b, uint64_t fid, uint64_t n)
 
 static void test_stragglers_stay_open_while_the_base_passes_them(UNUSED void **state)
 {
-    enum { COUNT = 2 * GROUP_STRAGGLERS_MAX, LAST = 4 + GROUP_STRAGGLERS_MAX };
+    enum { COUNT = 4096, LAST = 3000 };
+    uint64_t                  open[3];
     static struct group_state g;
     struct bench             *b = bench_new(NULL, NULL);
     uint64_t                  fid = new_group(b);
@@ -390,18 +391,25 @@ static void test_stragglers_stay_open_while_the_base_passes_them(UNUSED void **s
     for (uint64_t n = LAST; n > 0; n--) /* those that are done stay so */
         assert_int_equal(make_straggler(b, fid, n), ST_OK);
     assert_int_equal(make_straggler(b, fid, LAST), ST_OK);
-    assert_int_equal(make_straggler(b, fid, LAST + 1), ST_AGAIN);
-    done(b, fid, 6, LAST - 1, false);
+    assert_int_equal(shard_group_stragglers(b->shard, fid, 1, COUNT, NULL, SIZE_MAX), LAST - 4);
+    assert_int_equal(make_straggler(b, fid, LAST + 2), ST_OK);
+    assert_false(state_has(b, fid, LAST + 2)); /* above the base */
+    bench_checkpoint(b);
+    trim_begin(&b->command);
+    trim_add(&b->command, &(struct trim_item){ fid, 600, TRIM_QUOTA });
+    bench_apply(b);
+    assert_int_equal(shard_group_stragglers(b->shard, fid, 1, LAST, NULL, SIZE_MAX), LAST - 600);
+    done(b, fid, 602, LAST - 1, false);
     done(b, fid, LAST + 1, COUNT, false);
     bench_checkpoint(b);
     bench_crash(b);
     assert_true(shard_group_state(b->shard, fid, &g));
     assert_int_equal(g.base, COUNT);
-    for (uint64_t n = 1; n <= COUNT; n++)
-        assert_int_equal(group_state_is_done(&g, n), n != 5 && n != LAST);
-    assert_int_equal(group_state_skip_done(&g, 6), LAST);
-    assert_int_equal(floor_of(b, fid), 4);
-    done(b, fid, 5, 5, false);
+    assert_int_equal(shard_group_stragglers(b->shard, fid, 1, COUNT, open, ARRAY_LEN(open)), 2);
+    assert_true(open[0] == 601 && open[1] == LAST);
+    assert_int_equal(floor_of(b, fid), 600);
+    assert_false(assign(b, fid, 602, 7, 0));
+    assert_true(assign(b, fid, 601, 7, 0));
     assert_int_equal(floor_of(b, fid), LAST - 1);
     done(b, fid, LAST, LAST, false);
     assert_int_equal(floor_of(b, fid), COUNT);

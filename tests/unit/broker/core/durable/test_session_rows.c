@@ -12,10 +12,13 @@
 enum { MANY = 2300, BIG = 400 * 1024 };
 
 /* What came of it, in the order of its rows. */
+enum { PARTS = 7 };
+
 struct made {
     struct buffer text;          /* "filter@t:fid:base ...", then "packet id:kind=n ..." */
     unsigned      subscriptions;
     unsigned      windows;
+    unsigned      parts;
     unsigned      portions;
     size_t        largest;
 };
@@ -67,6 +70,8 @@ static bool take_portion(struct bench *b, uint64_t sid, struct session_place *at
             note_subscription(made, &item.subscription);
         else if (item.kind == SESSION_HAS_WINDOW)
             note_window(made, &item.window);
+        else if (item.kind == SESSION_HAS_PART)
+            assert_int_equal(item.part.number, made->parts++ % PARTS);
         else
             over = true;
         if (item.kind == SESSION_GOES_ON)
@@ -138,6 +143,37 @@ static void test_a_large_session_comes_in_portions_each_row_once(void **state)
     bench_free(b);
 }
 
+static void test_parts_come_once_and_end_with_their_row(UNUSED void **state)
+{
+    struct bench      *b = bench_new(NULL, NULL);
+    struct session_ref s = claim_session(b, "c");
+    struct window_row  w = { .kind = WINDOW_QOS2_SENT, .qos = 2, .is_inline = true, .n = 1, .message = VIEW("m") };
+    char              *bytes = mem_zalloc(BLOB_PART_MAX);
+    struct made        made;
+
+    for (w.packet_id = 1; w.packet_id <= 3; w.packet_id++) {
+        if (w.packet_id != 3) /* parts without a row are ignored */
+            wput(b, &s, &w);
+        for (unsigned i = 0; i < PARTS + 2; i++) { /* a second attempt repeats some */
+            struct window_part part = { w.packet_id, (uint16_t)(i % PARTS), { bytes, BLOB_PART_MAX } };
+
+            prog(b, &s, &(struct progress_item){ .kind = PROGRESS_WINDOW_PART, .part = part }, 1);
+        }
+    }
+    bench_checkpoint(b);
+    bench_crash(b);
+    made = take_all(b, s.sid);
+    assert_true(made.windows == 2 && made.parts == 2 * PARTS);
+    wrel(b, &s, 1);
+    assert_int_equal(count_rows(b, TABLE_W, s.sid), 2 + PARTS);
+    w.packet_id = 2;
+    prog(b, &s, &(struct progress_item){ .kind = PROGRESS_WINDOW_DELETE, .window = w }, 1);
+    assert_int_equal(count_rows(b, TABLE_W, s.sid), 1);
+    buffer_fini(&made.text);
+    free(bytes);
+    bench_free(b);
+}
+
 static void test_rows_that_were_cut_short_are_an_end(void **state)
 {
     struct bench            *b = bench_new(NULL, NULL);
@@ -168,6 +204,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_session_comes_with_cursors_and_what_is_in_flight),
         cmocka_unit_test(test_a_large_session_comes_in_portions_each_row_once),
+        cmocka_unit_test(test_parts_come_once_and_end_with_their_row),
         cmocka_unit_test(test_rows_that_were_cut_short_are_an_end),
     };
 
