@@ -30,6 +30,7 @@ struct import_batch {
     struct view        name;        /* owned */
     unsigned           count;
     size_t             bytes;       /* bounded, because the disk reserve is checked between batches */
+    bool               is_closed;   /* its last message is stored in parts, and later ones would overtake it */
     struct import_item items[BATCH_MAX];
     atomic_bool        done;
 };
@@ -149,8 +150,8 @@ struct import_batch *import_batch_new(enum import_target target, struct view nam
 
 bool import_batch_takes(const struct import_batch *batch, enum import_target target, struct view name)
 {
-    return batch && batch->count < BATCH_MAX && batch->bytes < BATCH_BYTES && batch->target == target &&
-           view_eq(batch->name, name);
+    return batch && !batch->is_closed && batch->count < BATCH_MAX && batch->bytes < BATCH_BYTES &&
+           batch->target == target && view_eq(batch->name, name);
 }
 
 void import_batch_add(struct import_batch *batch, struct import_item item)
@@ -158,6 +159,7 @@ void import_batch_add(struct import_batch *batch, struct import_item item)
     assert(batch->count < BATCH_MAX);
     batch->items[batch->count++] = item;
     batch->bytes += item.queued.message ? message_size(item.queued.message) : 0;
+    batch->is_closed = item.queued.message && log_channel_splits(item.queued.message);
 }
 
 enum status import_wait_until_stored(const struct broker *b)

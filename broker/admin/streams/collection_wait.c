@@ -8,6 +8,7 @@
 #include "bridge/bridge.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/stream/collection_append.h"
 #include "broker/core/durable/stream/collection_slots.h"
 #include "broker/core/durable/stream/stream_reader.h"
@@ -319,20 +320,32 @@ static void append_all(struct worker *w, void *request)
     hold_then(hold_close(w), on_stored, r);
 }
 
-enum status collection_append_wait(struct broker *b, struct view text, struct message *const *messages, size_t count,
-                                   bool keeps_times)
+static enum status append_batch(struct broker *b, struct view text, struct message *const *messages, size_t count,
+                                bool keeps_times)
 {
-    struct collection_scan *r;
+    struct collection_scan *r = request_new(b, NULL);
 
-    if (count == 0)
-        return ST_OK;
-    r = request_new(b, NULL);
     r->messages = mem_alloc(count * sizeof(struct message *));
     for (; r->count < count; r->count++)
         r->messages[r->count] = message_ref(messages[r->count]);
     r->keeps_times = keeps_times;
     buffer_append_view(&r->text, text);
     return run_once(r, append_all);
+}
+
+/* A message that is stored in parts ends a batch, because later ones would overtake it. */
+enum status collection_append_wait(struct broker *b, struct view text, struct message *const *messages, size_t count,
+                                   bool keeps_times)
+{
+    enum status st = ST_OK;
+
+    for (size_t first = 0, end = 1; end <= count && st == ST_OK; end++) {
+        if (end < count && !log_channel_splits(messages[end - 1]))
+            continue;
+        st = append_batch(b, text, messages + first, end - first, keeps_times);
+        first = end;
+    }
+    return st;
 }
 
 /* ---- rules ---- */

@@ -155,8 +155,29 @@ def test_an_open_message_that_exceeds_a_log_entry_is_passed_and_kept(size, qos, 
     with Broker(LARGE) as b:
         ok(b, "data", "import", str(tmp_path / "archive"))
         with client(b, "reader", **session) as reader:
-            while reader.message().payload != payload:
-                assert topic_filter != TOPIC    # an archive has no position in a stream, so the stream is read again
+            assert reader.message().payload == payload
+
+
+def test_an_import_keeps_large_messages_in_order(tmp_path):
+    filters, sizes = (TOPIC, f"$share/g/{TOPIC}", "$stream/jobs", "$queue/jobs"), [1, 600_000, 2, 900_000, 3]
+    with Broker(SECURE) as b:
+        create(b, "streams")
+        create(b, "queues")
+        for n, topic_filter in enumerate(filters):
+            with client(b, f"reader{n}", **DURABLE) as reader:
+                reader.subscribe(topic_filter, 1)
+                reader.disconnect()
+        b.barrier()
+        for size in sizes:
+            send(b, bytes(size))
+        ok(b, "data", "export", str(tmp_path / "archive"))
+    with Broker(SECURE) as b:
+        ok(b, "data", "import", str(tmp_path / "archive"))
+        received = {}
+        for n, topic_filter in enumerate(filters):
+            with client(b, f"reader{n}", **DURABLE) as reader:
+                received[topic_filter] = [len(reader.message().payload) for _ in sizes]
+        assert received == dict.fromkeys(filters, sizes)
 
 
 def reach_the_end_of_the_cursor(b, reader):
