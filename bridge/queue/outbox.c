@@ -125,17 +125,6 @@ static void keep_record(struct worker *w, struct cargo *c, size_t before, struct
         outbox_flush(w);
 }
 
-/* The record lies at the end of `bytes`, from `at` on. */
-static void identify_record(struct buffer *bytes, size_t at)
-{
-    struct buffer plain = { 0 };
-
-    buffer_append_view(&plain, view_skip(buffer_view(bytes), at));
-    bytes->end = bytes->start + at;
-    record_put_identified(bytes, buffer_view(&plain), box.identity_ms, box.identity_n);
-    buffer_fini(&plain);
-}
-
 /* Dropping the oldest records makes no room on a full disk, or without a leader. */
 static bool drops_new_records(struct sink *s)
 {
@@ -187,7 +176,7 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
     if (origin.producer || (origin.source.id && !source_is_direct_publisher(origin.source)) ||
         !exactly_once_defers(w, s, rule_id, view_skip(buffer_view(&c->bytes), before + 4), &line)) {
         if (UNLIKELY(box.identity_ms))
-            identify_record(&c->bytes, before + 4);
+            record_identify(&c->bytes, before + 4, box.identity_ms, box.identity_n);
         keep_record(w, c, before, origin, NULL, NULL);
         return SINK_TAKEN;
     }

@@ -569,6 +569,7 @@ bool rule_event_column(struct eval *e, void *source, struct view name, struct va
 {
     struct rule_event *event = source;
 
+#pragma GCC unroll 64    /* the names become constants, and their length selects among them */
     for (size_t i = 0; i < ARRAY_LEN(columns); i++)
         if (columns[i].name.len == name.len && columns[i].name.p[0] == name.p[0] && view_eq(columns[i].name, name) &&
             is_made(event, &columns[i]))

@@ -6,6 +6,7 @@
 
 enum { RECORD_VERSION = 1, RECORD_IDENTIFIED = 2, IDENTITY_LEN = 14, DEPTH_MAX = 512 };
 enum { RECORD_BYTES_MAX = 320 * 1024 * 1024 };    /* more than the largest MQTT packet */
+enum { SHORT_LEN_MAX = 0x7F, SHORT_MEMBER_BYTES = 3 + 2 * SHORT_LEN_MAX }; /* the varint of such a length has one byte */
 enum { TAG_LONG_INTEGER = 8 }; /* the other tags are those of enum value_type */
 
 static bool (*long_integers_are_readable)(void *arg);
@@ -27,6 +28,24 @@ static inline char *extend(struct buffer *out, size_t len)
     return to;
 }
 
+/* Two overlapping moves copy a name or a short text without a call. */
+static inline void copy_bytes(char *to, struct view v)
+{
+    if (v.len > 16) {
+        memcpy(to, v.p, v.len);
+    } else if (v.len >= 8) {
+        memcpy(to, v.p, 8);
+        memcpy(to + v.len - 8, v.p + v.len - 8, 8);
+    } else if (v.len >= 4) {
+        memcpy(to, v.p, 4);
+        memcpy(to + v.len - 4, v.p + v.len - 4, 4);
+    } else if (v.len > 0) {
+        to[0] = v.p[0];
+        to[v.len / 2] = v.p[v.len / 2];
+        to[v.len - 1] = v.p[v.len - 1];
+    }
+}
+
 static inline void put_bytes(struct buffer *out, struct view v)
 {
     if (LIKELY(v.len < 0x80))
@@ -35,6 +54,36 @@ static inline void put_bytes(struct buffer *out, struct view v)
         put_le_varint(out, v.len);
     if (v.len > 0)
         memcpy(extend(out, v.len), v.p, v.len);
+}
+
+/* Returns the end of what it wrote. */
+static inline char *write_short_bytes(char *to, struct view v)
+{
+    assert(v.len <= SHORT_LEN_MAX);
+    *to = (char)v.len;
+    copy_bytes(to + 1, v);
+    return to + 1 + v.len;
+}
+
+/* Most members have a short key, and no value, a short text or an integer. False: it is another one or lacks room, and nothing was
+ * appended. */
+static inline bool put_short_member(struct buffer *out, const struct member *m)
+{
+    enum value_type type = m->value.type;
+    char           *to;
+
+    if (m->key.len > SHORT_LEN_MAX || out->capacity - out->end < SHORT_MEMBER_BYTES)
+        return false;
+    to = write_short_bytes(out->data + out->end, m->key);
+    *to++ = (char)type;
+    if (type == VALUE_STRING && m->value.string.len <= SHORT_LEN_MAX)
+        to = write_short_bytes(to, m->value.string);
+    else if (type == VALUE_INT)
+        to = (char *)memcpy(to, &m->value.number, 8) + 8;
+    else if (type != VALUE_UNDEFINED)
+        return false;
+    out->end = (size_t)(to - out->data);
+    return true;
 }
 
 static bool put_value(struct buffer *out, const struct value *v, unsigned depth, size_t end_max)
@@ -64,6 +113,8 @@ static bool put_value(struct buffer *out, const struct value *v, unsigned depth,
     }
     put_le_varint(out, v->count);
     for (size_t i = 0; i < v->count; i++) {
+        if (depth == 0 && buffer_len(out) <= end_max && put_short_member(out, &v->members[i]))
+            continue;
         put_bytes(out, v->members[i].key);
         if (!put_value(out, &v->members[i].value, depth + 1, end_max))
             return false;
@@ -123,6 +174,29 @@ static bool get_list(struct eval *e, struct cursor *c, struct value *out, unsign
     return !cursor_failed(c);
 }
 
+/* Reads what put_short_member() writes. False: it is another member or damaged, and the cursor has not moved. */
+static inline bool get_short_member(struct cursor *from, struct member *m)
+{
+    struct cursor c = *from; /* stays in registers */
+    uint8_t       key_len = read_u8(&c), text_len = 0, tag;
+
+    m->key = read_bytes(&c, key_len);
+    tag = read_u8(&c);
+    m->value = (struct value){ .type = (enum value_type)tag };
+    if (tag == VALUE_STRING) {
+        text_len = read_u8(&c);
+        m->value.string = read_bytes(&c, text_len);
+    } else if (tag == VALUE_INT) {
+        m->value.number = (int64_t)read_le(&c, 8);
+    } else if (tag != VALUE_UNDEFINED) {
+        return false;
+    }
+    if (cursor_failed(&c) || key_len > SHORT_LEN_MAX || text_len > SHORT_LEN_MAX)
+        return false;
+    from->p = c.p;
+    return true;
+}
+
 static bool get_map(struct eval *e, struct cursor *c, struct value *out, unsigned depth)
 {
     out->count = (size_t)read_le_varint(c);
@@ -132,6 +206,8 @@ static bool get_map(struct eval *e, struct cursor *c, struct value *out, unsigne
     for (size_t i = 0; i < out->count; i++) {
         if (!out->members)
             return false;
+        if (depth == 0 && get_short_member(c, &out->members[i]))
+            continue;
         out->members[i].key = get_bytes(c);
         if (!get_value(e, c, &out->members[i].value, depth + 1))
             return false;
@@ -166,12 +242,21 @@ struct view record_key(struct view record)
     return skip_head(&c) ? read_le_view(&c, 2) : VIEW_NONE;
 }
 
+void record_identify(struct buffer *out, size_t at, uint64_t time_ms, uint64_t n)
+{
+    size_t   len = buffer_len(out) - at;
+    uint8_t *record = (uint8_t *)extend(out, IDENTITY_LEN) - len;
+
+    assert(len > 0);
+    memmove(record + IDENTITY_LEN, record, len);
+    record[0] = RECORD_IDENTIFIED;
+    (void)le_put(le_put(record + 1, time_ms, 6), n, 8);
+}
+
 void record_put_identified(struct buffer *out, struct view record, uint64_t time_ms, uint64_t n)
 {
-    put_le(out, RECORD_IDENTIFIED, 1);
-    put_le(out, time_ms, 6);
-    put_le(out, n, 8);
-    buffer_append_view(out, view_skip(record, 1));
+    buffer_append_view(out, record);
+    record_identify(out, buffer_len(out) - record.len, time_ms, n);
 }
 
 bool record_identity(struct view record, uint64_t *time_ms, uint64_t *n)

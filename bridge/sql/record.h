@@ -21,6 +21,8 @@ MUST_USE bool record_get(struct eval *e, struct view record, struct view *key, s
 struct view record_key(struct view record);
 /* Appends a copy of what record_put() made, with an identity that does not depend on its queue. */
 void record_put_identified(struct buffer *out, struct view record, uint64_t time_ms, uint64_t n);
+/* The same in place, for the record that `out` has from offset `at` to its end. */
+void record_identify(struct buffer *out, size_t at, uint64_t time_ms, uint64_t n);
 /* False: it has none, and nothing is written. */
 bool record_identity(struct view record, uint64_t *time_ms, uint64_t *n);
 

@@ -2,6 +2,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "bridge/sql/key_filter.h"
 #include "bridge/sql/sql_plan.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/topic.h"
@@ -330,7 +331,8 @@ static bool read_column(struct eval *e, const struct step *path, struct value *o
 static bool eval_path(struct eval *e, const struct step *path, struct value *out)
 {
     struct run         *run = run_of(e);
-    const struct value *places[] = { run->scope, &run->selected, &run->extra };
+    bool may_be_selected = run->selected.count > 0 && key_filter_may_have(run->selected_keys, path->key);
+    const struct value *places[] = { run->scope, may_be_selected ? &run->selected : NULL, &run->extra };
 
     if (!run_count_step(e))
         return false;
@@ -341,7 +343,9 @@ static bool eval_path(struct eval *e, const struct step *path, struct value *out
 
         if (!found)
             continue;
-        if (!path_read(e, found, path->next, false, out))
+        if (!path->next)
+            *out = *found;
+        else if (!path_read(e, found, path->next, false, out))
             return false;
         if (out->type != VALUE_UNDEFINED)
             return true;
@@ -591,14 +595,12 @@ static bool eval_two(struct eval *e, const struct sql_node *n, struct value *out
 }
 
 /* No deeper than the parser let it be, but for chains of operators, which lean to the left. */
-bool node_eval(struct eval *e, const struct sql_node *n, struct value *out)
+static __attribute__((noinline)) bool eval_operation(struct eval *e, const struct sql_node *n, struct value *out)
 {
     switch (n->type) {
     case NODE_CONSTANT:
-        *out = n->constant;
-        return true;
     case NODE_PATH:
-        return eval_path(e, n->path, out);
+        break;
     case NODE_RANGE:
         return eval_range(e, n, out);
     case NODE_LIST:
@@ -648,4 +650,13 @@ bool node_eval(struct eval *e, const struct sql_node *n, struct value *out)
         return eval_case(e, n, out);
     }
     return false;
+}
+
+/* Half of all nodes are constants and paths, which do not need the stack frame of eval_operation(). */
+bool node_eval(struct eval *e, const struct sql_node *n, struct value *out)
+{
+    if (n->type != NODE_CONSTANT)
+        return n->type == NODE_PATH ? eval_path(e, n->path, out) : eval_operation(e, n, out);
+    *out = n->constant;
+    return true;
 }

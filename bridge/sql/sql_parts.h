@@ -168,6 +168,7 @@ struct sql {
 struct run {
     const struct value      *scope;       /* while an index of payload.a[i] is read: the payload; or NULL */
     struct value             selected;    /* so far; looked at first */
+    const struct key_filter *selected_keys; /* of `selected`, while select_fields() only appends to it; else NULL */
     struct value             extra;       /* FOREACH: its other fields and the item */
     struct sql_input        *in;
     const struct row        *row;         /* on the owner of a statement with state; else NULL */

@@ -6,6 +6,7 @@
  */
 #include <stdlib.h>
 
+#include "bridge/sql/key_filter.h"
 #include "bridge/sql/sql_plan.h"
 #include "bridge/sql/stateful/dry_run.h"
 #include "broker/lib/base/mem.h"
@@ -37,16 +38,20 @@ bool select_all(struct eval *e, struct value *map)
 
 /* What was selected so far. There is room for so many members, and nobody else holds the map: a new one just goes behind. */
 struct selection {
-    struct value *map;
-    size_t        room;
+    struct value     *map;
+    size_t            room;
+    struct key_filter keys;
 };
 
 static bool put_field(struct eval *e, struct selection *s, const struct step *name, const struct value *v)
 {
-    if (s->map->count < s->room && !name->next && name->key.p && !map_find(s->map, name->key)) {
+    if (s->map->count < s->room && !name->next && name->key.p &&
+        !(key_filter_may_have(&s->keys, name->key) && map_find(s->map, name->key))) {
+        key_filter_add(&s->keys, name->key);
         s->map->members[s->map->count++] = (struct member){ name->key, *v };
         return true;
     }
+    run_of(e)->selected_keys = NULL;
     if (!path_write(e, s->map, name, v, s->map))
         return false;
     s->room = s->map->count;    /* it is a copy, without room */
@@ -57,21 +62,24 @@ bool select_fields(struct eval *e, const struct field *fields)
 {
     struct selection s = { .map = &run_of(e)->selected };
     struct value     v;
+    bool             ok = true;
 
     for (const struct field *f = fields; f; f = f->next)
         s.room++;
     if (!new_map(e, s.room, s.map))
         return false;
-    for (const struct field *f = fields; f; f = f->next) {
-        if (!f->value) {
-            if (!select_all(e, s.map))
-                return false;
+    run_of(e)->selected_keys = &s.keys;
+    for (const struct field *f = fields; f && ok; f = f->next) {
+        if (f->value) {
+            ok = node_eval(e, f->value, &v) && put_field(e, &s, f->name, &v);
+        } else {
+            run_of(e)->selected_keys = NULL;
+            ok = select_all(e, s.map);
             s.room = s.map->count;
-        } else if (!node_eval(e, f->value, &v) || !put_field(e, &s, f->name, &v)) {
-            return false;
         }
     }
-    return true;
+    run_of(e)->selected_keys = NULL;
+    return ok;
 }
 
 static enum sql_outcome run_select(const struct sql *s, struct eval *e, sql_result_fn *result, void *arg)

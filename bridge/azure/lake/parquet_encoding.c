@@ -110,13 +110,18 @@ static void grow_table(struct parquet_dictionary *d, size_t width)
 /* False: a new value does not fit. */
 static bool find_or_add_values(struct parquet_dictionary *d, struct view plain, size_t width, uint64_t *indexes)
 {
-    while (plain.len > 0) {
-        struct view                     value = value_at(plain.p, width);
-        struct parquet_dictionary_slot *slot;
+    struct parquet_dictionary_slot *slot = NULL;
+    struct view                     previous = VIEW_NONE;
 
-        if (2 * (size_t)d->count >= d->_slot_count)
-            grow_table(d, width);
-        slot = find_slot(d, value, width);
+    while (plain.len > 0) {
+        struct view value = value_at(plain.p, width);
+
+        if (!slot || !view_eq(value, previous)) { /* neighbouring rows often have the same site, device and time */
+            if (2 * (size_t)d->count >= d->_slot_count)
+                grow_table(d, width);
+            slot = find_slot(d, value, width);
+        }
+        previous = value;
         if (slot->number == 0) {
             if (buffer_len(&d->values) + value.len > DICTIONARY_BYTES_MAX)
                 return false;
