@@ -319,6 +319,12 @@ def test_only_a_table_without_files_is_no_failure_of_the_views(cloud, tmp_path, 
     assert deploy(tmp_path, "views", SYNAPSE=printed)[0].returncode == status
 
 
+def test_the_script_of_the_views_creates_nothing_that_exists():
+    script = re.sub(r"--.*", "", (AZURE / "synapse.sql").read_text())
+    repeatable = re.findall(r"CREATE OR ALTER|IF (?:NOT EXISTS \(.*\)|DB_ID\(.*\) IS NULL)\s+CREATE", script)
+    assert len(repeatable) == script.count("CREATE") > 0
+
+
 @pytest.mark.parametrize("refusal, refusals, pushes", [("unauthorized", 2, 3), ("unauthorized", 99, 41), ("no space left", 2, 1)])
 def test_a_step_waits_ten_minutes_for_a_new_role(cloud, tmp_path, refusal, refusals, pushes):
     done, calls = deploy(tmp_path, "image", "v1", REFUSAL=refusal, REFUSALS=str(refusals))

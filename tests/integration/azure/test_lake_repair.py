@@ -29,7 +29,7 @@ def shipped(container):
 
 
 @contextmanager
-def plant(cloud, folder, container):
+def plant(cloud, folder, container, edit=lambda conf: conf):
     lake, authority = Lake.of(cloud), Authority(folder, "sites")
     lake.azurite.createContainer(container)
     conf = (accepting(authority) + 'profile = secure, dashboard.default_password = public, federation.accept.up = ["renata/#"]\n'
@@ -40,7 +40,7 @@ def plant(cloud, folder, container):
         stored = f"read_parquet({files}, hive_partitioning = true, filename = true, union_by_name = true)"
         return files and lake.readers.duckdb(re.sub(r"\w+_stored", stored, with_views(f"SELECT {columns} FROM {table} ORDER BY ALL")))
 
-    with DataPath(conf) as b:
+    with DataPath(edit(conf)) as b:
         eventually(lambda: "repair_stream_ready" in b.log_text())
         with Site(authority, "basel", b, 'up = [{ topic = "renata/basel/#" }], heartbeat = 1s') as site, client(site.broker, "") as plc:
             site.connect()
@@ -62,6 +62,28 @@ def test_a_repair_on_the_next_day_leaves_the_view_as_it_was(cloud, tmp_path):
         ok(b, "federation", "repair", "basel", ACTION, "earliest")
         eventually(lambda: len(query("measurements_stored", "ts")) == 18, pause=1)
         assert query("measurements", columns) == before
+
+
+def test_files_without_row_numbers_are_read_beside_their_repair(cloud, tmp_path):
+    """Release 0.5.0 wrote no column repair_row."""
+    def without_row_numbers(conf):
+        return conf.replace('{"name": "repair_row"', '{"name": "unused"')
+
+    now_ms, columns = int(time.time()) * 1000, "ts, value, message_id, CAST(dt AS VARCHAR) AS day, hh"
+    with plant(cloud, tmp_path, "upgraded", without_row_numbers) as (b, plc, query):
+        assert max(send_all(plc, [(f"{DEVICE}/data", batch(ts, [1, 2, 2])) for ts in (now_ms, 1325376000000)])) < 0x80
+        before = eventually(lambda: len(rows := query("measurements_stored", columns)) == 6 and rows, pause=1)
+        assert "repair_row" not in query("measurements_stored", "*")[0]
+        b.stop()
+        b.write_conf(b.conf_file.read_text().replace('"unused"', '"repair_row"'))
+        b.advance_clock(86400)
+        b.start()
+        b.publish("plc", (f"{DEVICE}/data", batch(now_ms + 1000, [3])))
+        eventually(lambda: len(query("measurements_stored", "ts")) == 7, pause=1)
+        *earlier, newer = query("measurements", columns)
+        ok(b, "federation", "repair", "basel", ACTION, "earliest")
+        eventually(lambda: len(query("measurements_stored", "ts")) == 13, pause=1)
+        assert earlier == before and query("measurements", columns) == [*before, newer]
 
 
 def test_a_broken_batch_is_a_failure_with_a_gap_and_is_stored_raw(cloud, tmp_path):
