@@ -14,7 +14,6 @@ from typing import Any
 
 from brokers import ROOT, Mainspring, RunFailed
 from rows.bench_lake import EDGE_PROGRAM, status_mib
-from rows.streams import written_bytes
 from table import Line, Options
 
 sys.path.append(str(ROOT / "tests"))
@@ -43,6 +42,9 @@ CHART = "durable.shards = 16\ndurable.replicas = 3\n"
 # By the names of the threads. The other threads send the queues.
 STAGES = {"link and rules": "worker", "replication": "consensus|links", "storage": "storage|state|rocksdb|checkpoint"}
 SENDING = "files and events"
+WRITERS = {"log": "storage", "tables": "checkpoint|rocksdb"}
+REST_S = 2    # a Raft group writes a checkpoint after one second without entries
+REST_BYTES = 500_000    # idle nodes write less than this to their tables in that time
 
 
 @dataclass
@@ -107,10 +109,22 @@ class Road:
             except AssertionError:
                 raise RunFailed(f"{action} has not sent {self.readings():,} readings") from None
 
+    def written(self, writer: str) -> int:
+        return sum(int(io.partition("wchar:")[2].split()[0]) for node in self.nodes for name, io in thread_files(node.pid, "io")
+                   if re.match(WRITERS[writer], name))
+
+    def await_checkpoints(self) -> None:
+        for _ in range(PATIENCE_S // REST_S):
+            before = self.written("tables")
+            time.sleep(REST_S)
+            if self.written("tables") - before < REST_BYTES:
+                return
+        raise RunFailed("the nodes go on writing checkpoints without input")
+
     def usage(self) -> Counter[str]:
         """Nanoseconds of CPU time and bytes so far, summed over the nodes."""
         used = Counter(gateways=sum(ns for gateway in self.gateways for _, ns in thread_times(gateway.pid)),
-                       written=sum(written_bytes(node.pid) for node in self.nodes),
+                       log=self.written("log"), tables=self.written("tables"),
                        replicated=sum(node.get("cluster.links.bytes.sent", 0) for node in self.api.get("/metrics").json))
         for name, ns in (thread for node in self.nodes for thread in thread_times(node.pid)):
             used[next((stage for stage, names in STAGES.items() if re.match(names, name)), SENDING)] += ns
@@ -118,10 +132,14 @@ class Road:
         return used
 
 
-def thread_times(pid: int) -> Iterator[tuple[str, int]]:
+def thread_files(pid: int, file: str) -> Iterator[tuple[str, str]]:
     for task in Path(f"/proc/{pid}/task").iterdir():
         with suppress(OSError):    # the thread has ended
-            yield (task / "comm").read_text(), int((task / "schedstat").read_text().split()[0])
+            yield (task / "comm").read_text(), (task / file).read_text()
+
+
+def thread_times(pid: int) -> Iterator[tuple[str, int]]:
+    return ((name, int(text.split()[0])) for name, text in thread_files(pid, "schedstat"))
 
 
 def deployment_of(program: Path) -> Path:
@@ -156,11 +174,13 @@ def running_road(o: Options, sites: int, stopped_nodes: int) -> Iterator[Road]:
 
 
 def measure(road: Road, work: Callable[[], None]) -> tuple[Counter[str], float]:
-    """The usage and the seconds until every action has sent everything."""
+    """The usage with the checkpoints that follow, and the seconds until every action has sent everything."""
     before, began = road.usage(), time.monotonic()
     work()
     road.await_delivery()
-    return road.usage() - before, time.monotonic() - began
+    seconds = time.monotonic() - began
+    road.await_checkpoints()
+    return road.usage() - before, seconds
 
 
 def cost_lines(what: str, used: Counter[str], readings: int) -> list[Line]:
@@ -170,7 +190,8 @@ def cost_lines(what: str, used: Counter[str], readings: int) -> list[Line]:
     stages = [*STAGES, SENDING]
     return [Line(f"{what}: CPU per reading, all nodes / gateway", f"{us('cloud')} / {us('gateways')} us", cost=used["cloud"]),
             Line(f"the same: {' / '.join(stages)}", " / ".join(map(us, stages)) + " us"),
-            Line("the same: bytes between the nodes / written by all nodes", f"{used['replicated'] / readings:,.0f} / {used['written'] / readings:,.0f} B")]
+            Line("the same: bytes between the nodes / to the logs / to checkpoints and table files",
+                 " / ".join(f"{used[kind] / readings:,.0f}" for kind in ("replicated", *WRITERS)) + " B")]
 
 
 def check_ledgers(road: Road) -> None:
