@@ -272,6 +272,22 @@ def test_a_group_records_its_progress_past_a_large_open_message_of_qos_2():
             assert_nothing_else(b, reader)
 
 
+@pytest.mark.slow
+def test_a_large_message_that_is_still_on_its_way_is_no_straggler():
+    not_in_static_file("preloaded libraries")
+    patient = "listeners.tcp.default.tcp_options.send_timeout = 10m"
+    with Broker(LARGE + patient) as b, client(b, "reader", keepalive=0, **DURABLE) as reader:
+        reader.subscribe(TOPIC, 1)
+        for n in range(2):
+            send(b, bytes([n]) * 17 * MIB)
+        eventually(lambda: metrics(b)["messages.sent"] > 0)
+        for _ in range(8):
+            b.advance_clock(1)
+            b.barrier()
+        assert Api(b).login(password=PASSWORD).get("/clients/reader").json["inflight_cnt"] == 1
+        assert [reader.message().payload[0] for _ in range(2)] == [0, 1]
+
+
 def leave_many_open(b, reader, count):
     payloads = [b"open %d" % n for n in range(count)]
     with client(b) as writer:

@@ -5,6 +5,8 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/session/session_rows.h"
 #include "broker/core/node/node_state.h"
+#include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/output.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
@@ -25,9 +27,16 @@ static bool fits_row(const struct durable_session *ds, const struct message *m)
     return !m || message_size(m) + session_client_id(ds->session).len + COMMAND_OVERHEAD_MAX <= PROPOSAL_MAX;
 }
 
+static bool is_sending_large_message(const struct connection *c)
+{
+    return c && c->out && c->out->bytes + buffer_len(&c->out->rest) > BLOB_PART_MAX;
+}
+
+/* A large message may still be on its way to a slow client, and a second one would overrun the connection. */
 bool slot_is_straggler(const struct durable_session *ds, const struct inflight_slot *slot)
 {
-    return ds->worker->now_s >= slot->sent_s + STRAGGLER_AGE_S;
+    return ds->worker->now_s >= slot->sent_s + STRAGGLER_AGE_S &&
+           (fits_row(ds, slot->message) || !is_sending_large_message(ds->session->connection));
 }
 
 /* False for a client that has a large window and acknowledges in order. */

@@ -599,14 +599,20 @@ static void put_inline_windows(struct session *s, const struct durable_sub *sub)
         struct origin       *at = &ds->origins.slots[i];
         struct progress_item item = { .kind = PROGRESS_WINDOW_PUT };
         struct buffer        room;
+        uint64_t             ordinal = at->n;
+        bool                 has_row;
 
         if (at->packet_id == 0 || !at->cursor || at->cursor->sub != sub)
             continue;
         buffer_init(&room);
-        if (durable_inline_row(ds, at, &item.window, &room) || released_row(ds, at, &item.window)) {
+        has_row = durable_inline_row(ds, at, &item.window, &room) || released_row(ds, at, &item.window);
+        if (!has_row) /* it is too large, so its earlier row goes, with the parts of a copy */
+            item = (struct progress_item){ .kind = PROGRESS_WINDOW_DELETE,
+                                           .window = cursor_window_row(at->cursor, at->packet_id, 0, 0, ordinal) };
+        if (has_row || at->parts_sent > 0) {
             r = r ? durable_progress_next(r) : durable_progress_begin(ds);
             progress_add(&r->request.commands, &item);
-            at->noted = true;
+            at->noted = has_row;
         }
         buffer_fini(&room);
     }
