@@ -156,7 +156,7 @@ static bool has_run(const struct joining *j)
 /* A cloud before release 0.6.0 may not say it. */
 static bool may_be_spare(const struct joining *j, const json_t *issued)
 {
-    return fleet_flag(issued, "has_predecessor") || j->replaces || !has_run(j);
+    return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(file_join(j->data_dir, "store").text);
 }
 
 static bool is_enrolled_as_site(const struct joining *j)
