@@ -294,7 +294,7 @@ void transport_tls_give_time(struct connection *c, uint64_t ms)
  * behind them time out too. A probe that half-closes right after its ClientHello still gets an answer. */
 static bool is_hello_abandoned(int fd)
 {
-    struct tcp_info info;
+    struct tcp_info info = { 0 };
     socklen_t       len = sizeof(info);
     unsigned char   record_type;
 
