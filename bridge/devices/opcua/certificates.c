@@ -111,7 +111,8 @@ static bool read_pair(const char *certfile, const char *keyfile, const char *pas
     if (st == ST_OK)
         return true;
     if (st != ST_NOT_FOUND) {
-        buffer_printf(why, "%s: %s%s", certfile, key_pair_pkcs12_reason(st), st == ST_DENIED ? "; set key_password" : "");
+        buffer_printf(why, "%s: %s%s", certfile, key_pair_pkcs12_reason(st),
+                      st == ST_DENIED ? "; set key_password" : "");
         return false;
     }
     out->chain = read_certificates(certfile, why);

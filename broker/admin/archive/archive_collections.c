@@ -186,6 +186,7 @@ static struct message *with_annex(const struct collection *c, const json_t *o, c
                                                 .qos = m->qos,
                                                 .flags = m->flags,
                                                 .expiry_s = m->expiry_s,
+                                                .has_default_expiry = m->has_default_expiry,
                                                 .now_ms = m->received_ms });
     buffer_fini(&bytes);
     buffer_fini(&entries);

@@ -28,6 +28,7 @@
 #include "broker/lib/base/text/log_recall.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/link/links.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
 
@@ -325,6 +326,8 @@ static struct message *message_of(const struct reader *r, const json_t *o, bool 
     struct message      *m = NULL;
     struct buffer        payload, props, sender;
 
+    parts.has_default_expiry = expires && json_is_true(json_object_get(o, "default_expiry")) && r->broker &&
+                               r->broker->state && node_state_all_know(r->broker->state, LINK_FEATURE_0_6);
     buffer_init(&payload);
     buffer_init(&props);
     buffer_init(&sender);

@@ -229,6 +229,8 @@ static json_t *message_fields(const struct message *m, uint8_t qos)
                   "props", base64_json(message_props(m)), "qos", (int)qos);
     if (m->flags & MESSAGE_EXPIRES)
         (void)json_object_set_new(o, "expires_in", json_integer(left_s));
+    if (m->has_default_expiry)
+        (void)json_object_set_new(o, "default_expiry", json_true());
     if (m->sender_len > 0)
         (void)json_object_set_new(o, "sender", base64_json(message_sender_bytes(m)));
     return o;

@@ -46,6 +46,7 @@ static struct message_parts parts_of(const struct worker *w, const struct messag
                                    .qos = m->qos,
                                    .flags = m->flags,
                                    .expiry_s = m->expiry_s,
+                                   .has_default_expiry = m->has_default_expiry,
                                    .now_ms = w->now_ms };
 }
 

@@ -305,7 +305,8 @@ static void add_file(const struct files *f, struct view user, const char *field,
 static void add_other_files(const struct files *f, const struct conf_value *v, const char *key, const char *name)
 {
     const struct conf_value *enable = conf_value_get(v, VIEW("enable"));
-    const struct conf_value *key_password = conf_value_get(v, VIEW("key_password")); /* a device's `password` is its login */
+    const struct conf_value *key_password =
+        conf_value_get(v, VIEW("key_password")); /* a device's `password` is its login */
     const struct conf_value *password = key_password ? key_password : conf_value_get(v, VIEW("password"));
     bool                     is_tls = strcmp(name, "ssl") == 0 || strcmp(name, "ssl_options") == 0;
 

@@ -431,6 +431,19 @@ def test_a_gateways_default_expiry_is_a_loss_on_its_link_and_behind_it(tmp_path,
         assert losses(cloud) == ({("historian", "expired"): 2} if cloud_level == 15 else {})
 
 
+def test_a_default_expiry_stays_a_loss_after_an_import(tmp_path):
+    with Broker(SECURE + "mqtt.message_expiry_interval = 1h") as b:
+        leave_subscribed(b, "historian", "t")
+        send(b, "t", [b"x"])
+        send(b, "t", [b"brief"], properties=[("message_expiry_interval", HOUR)])
+        ok(b, "data", "export", str(tmp_path / "archive"))
+    with Broker(SECURE) as b:
+        ok(b, "data", "import", str(tmp_path / "archive"))
+        b.advance_clock(2 * HOUR)
+        with come(b, "historian", properties=FOR_EVER, present=True):
+            assert eventually(lambda: losses(b)) == {("historian", "expired"): 1}
+
+
 def test_a_default_expiry_of_zero_is_an_announced_loss():
     with Broker(SECURE + "mqtt.message_expiry_interval = 0s") as b, come(b, "historian") as c:
         c.subscribe("t", 1)

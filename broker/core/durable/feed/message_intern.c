@@ -35,9 +35,8 @@ static bool is_equal(const struct table_item *item, const void *message)
 
     return message_stored_ms(a) == message_stored_ms(b) && a->qos == b->qos && a->flags == b->flags &&
            a->has_default_expiry == b->has_default_expiry && a->publisher == b->publisher &&
-           llabs((long long)a->expiry_s - b->expiry_s) <= 1 &&
-           a->topic_len == b->topic_len && a->payload_len == b->payload_len && a->props_len == b->props_len &&
-           view_eq(content_of(a), content_of(b));
+           llabs((long long)a->expiry_s - b->expiry_s) <= 1 && a->topic_len == b->topic_len &&
+           a->payload_len == b->payload_len && a->props_len == b->props_len && view_eq(content_of(a), content_of(b));
 }
 
 void message_intern_collect(void)

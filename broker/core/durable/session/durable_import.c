@@ -52,6 +52,7 @@ void durable_import(struct session *s, const struct queued *item)
                                    .qos = item->qos,
                                    .flags = (uint8_t)((m->flags & MESSAGE_EXPIRES) | MESSAGE_STORED),
                                    .expiry_s = m->expiry_s,
+                                   .has_default_expiry = m->has_default_expiry,
                                    .now_ms = m->received_ms };
 
     if (!s->durable->import)
@@ -105,6 +106,7 @@ struct message *durable_import_unwrap(struct message *m)
                                    .qos = m->qos,
                                    .flags = m->flags,
                                    .expiry_s = m->expiry_s,
+                                   .has_default_expiry = m->has_default_expiry,
                                    .now_ms = m->received_ms };
     struct message      *own;
     struct buffer        props;
