@@ -149,7 +149,7 @@ static json_t *read_layer(const struct fleet_rollout *r, json_t *cache)
     return json_copy(json_object_get(cache, r->release.digest.text));
 }
 
-static bool has_guard(const struct fleet_rollout *r)
+bool fleet_rollout_has_guard(const struct fleet_rollout *r)
 {
     json_t     *cache = json_object(), *layer = read_layer(r, cache);
     json_t     *values = single_values(json_object_get(layer, "settings")), *value;
@@ -174,7 +174,7 @@ bool fleet_site_gets_guards(const char *site, const json_t *labels)
         bool may_be_offered = fleet_rollout_is_running(r) || fleet_number(r->row, "deleted_ms") > 0;
 
         gets_one = may_be_offered && r->release.kind == FLEET_BUNDLE &&
-                   fleet_release_is_for(&r->release, site, labels) && has_guard(r);
+                   fleet_release_is_for(&r->release, site, labels) && fleet_rollout_has_guard(r);
     }
     fleet_snapshot_fini(&s);
     return gets_one;

@@ -164,15 +164,18 @@ static bool create_row(void *fields, json_t *row)
     return (json_object_size(row) == 0 || is_its_plan) && json_object_update(row, fields) == 0;
 }
 
-static enum status add_rollout(const json_t *request, uint64_t id)
+static enum status add_rollout(const json_t *request, const struct fleet_release *release, uint64_t id)
 {
     uint64_t    wave_size = fleet_number(request, "wave_size");
     json_t     *fields = json_pack("{s:I, s:s, s:s, s:I, s:I, s:[], s:[], s:b, s:b, s:s, s:s, s:b}", "id", (json_int_t)id, "manifest",
                                    json_text_at(request, "manifest"), "signature", json_text_at(request, "signature"), "created_ms",
                                    (json_int_t)clock_unix_ms(), "wave_size", (json_int_t)wave_size, "released", "skipped", "open",
                                    wave_size == 0, "proven", false, "halted_by", "", "reason", "", "planned", fleet_flag(request, "plan"));
-    enum status st = fleet_row_change(ROW_ROLLOUT, row_name_of(id).text, create_row, fields);
+    enum status st;
 
+    if (release->kind == FLEET_BUNDLE && fleet_rollout_has_guard(&(struct fleet_rollout){ .release = *release }))
+        (void)json_object_set_new(fields, "has_guard", json_true());
+    st = fleet_row_change(ROW_ROLLOUT, row_name_of(id).text, create_row, fields);
     json_decref(fields);
     return st;
 }
@@ -189,7 +192,7 @@ enum status fleet_rollout_start(const json_t *request, uint64_t *id, char reason
         *id = *id ? *id : find_free_id(&release, reason);
         if (*id == 0)
             return ST_EXISTS;
-        st = add_rollout(request, *id);
+        st = add_rollout(request, &release, *id);
     }
     if (st == ST_OK && !fleet_flag(request, "plan"))
         log_info(NULL, "federation_rollout_started id=%" PRIu64 " kind=%s version=%s", *id,

@@ -273,6 +273,22 @@ static bool is_new_and_closed(const struct fleet_site *site)
            !fleet_installed_layers(site->record);
 }
 
+/* Such a gateway serves no plant yet, so it need not wait for its wave. If the fleet runs a proven bundle, it gets that one. */
+static bool is_due_to_closed_site(const struct fleet_snapshot *s, const struct fleet_rollout *r,
+                                  const struct fleet_site *site)
+{
+    if (!is_set(r, "has_guard") || !is_new_and_closed(site))
+        return false;
+    for (const struct fleet_rollout *other = s->rollouts; other < s->rollouts + s->rollout_count; other++) {
+        bool is_due = fleet_rollout_is_running(other) ? is_due_to_new_site(s, other, site)
+                                                      : fleet_rollout_is_inherited(s, other, site);
+
+        if (other != r && fleet_releases_compete(&r->release, &other->release) && is_due)
+            return false;
+    }
+    return true;
+}
+
 static size_t count_sites_running(const struct fleet_snapshot *s, const struct fleet_rollout *r)
 {
     size_t count = 0;
@@ -323,7 +339,7 @@ static bool is_offered(const struct fleet_snapshot *s, const struct fleet_rollou
         return true;
     if (strcmp(stage, "pending") == 0 && is_listed(r, "rolled_back", site))
         return false;
-    if (is_due_to_new_site(s, r, site))
+    if (is_due_to_new_site(s, r, site) || is_due_to_closed_site(s, r, site))
         return true;
     return (!*json_text_at(r->row, "halted_by") ||
             (strcmp(stage, "pending") != 0 && fleet_text_is(r->row, "halted_by", site->peer->name))) &&

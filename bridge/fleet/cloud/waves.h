@@ -8,6 +8,7 @@
  *   skipped       sites whose failure, findings or silence an operator has passed over
  *   open          the waves are over, and every site gets it when it connects
  *   proven        a site has committed it
+ *   has_guard             its bundle controls access, so a new, closed gateway gets it outside the waves
  *   halted_by, reason     the site that has refused it or rolled it back, or one of a wave in which all have findings; only
  *                 new sites begin meanwhile
  *   rolled_back   the sites that have rolled it back; it is not offered to them again

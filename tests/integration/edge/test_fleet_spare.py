@@ -225,6 +225,17 @@ def test_a_new_gateway_that_lacks_a_variable_stays_closed_until_it_has_the_passw
         assert fleet.await_layers("bern") == {"all": "1", "site:bern": "2"}
 
 
+def test_the_first_gateways_of_a_fleet_stay_closed_also_while_its_rollout_is_halted():
+    with Fleet(SECURE) as fleet:
+        rollout = fleet.roll_out(fleet.sign("bundle", PASSWORDS + 'mqtt.max_topic_levels = "${site.n}"', "--all"))
+        for name in "basel", "bern":
+            gateway = fleet.gateway(name)
+            fleet.await_stage(rollout, name, "refused")
+            assert is_closed(gateway)
+        ok(fleet.cloud, "sites", "set", "bern", "--var", "n=21")
+        await_guarded(gateway)
+
+
 def test_a_new_gateway_is_open_if_it_has_run_requires_a_login_or_gets_no_guard():
     with Fleet(SECURE) as fleet:
         needs_variable = 'mqtt.max_topic_levels = "${site.n}"'
