@@ -22,6 +22,7 @@
 #include "broker/core/durable/progress_fence.h"
 #include "broker/core/durable/session/durable_receipts.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/peers/forward_throttle.h"
 #include "broker/core/receipts/sync_pace.h"
 #include "broker/core/routing/admission.h"
@@ -85,6 +86,7 @@ bool fed_pacing_applies(const struct fed_session *s) { return false; }
 bool fed_pacing_is_busy(void) { return false; }
 bool fed_report_is_live(const struct fed_report *report) { return false; }
 bool fed_route_barrier_has_passed(struct fed_session *s) { return true; }
+bool node_state_all_know(const struct node_state *n, uint16_t feature) { return true; }
 bool fleet_channel_is_offered(const struct fed_session *s) { return false; }
 bool publish_disk_is_full(struct worker *w) { return false; }
 bool publish_is_retained_by_log(const struct worker *w, const struct message *m) { return true; }
