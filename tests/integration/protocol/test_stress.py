@@ -268,11 +268,11 @@ def test_who_does_not_read_the_answers_is_not_read_for_ever(four_workers, bystan
 
 @pytest.mark.slow
 def test_a_first_message_never_acknowledged_does_not_hang_the_worker():
-    """65,534 later ones pass it; then the identifiers are spanned, and the rest waits."""
+    """65,534 later ones pass it; then their identifiers are used again."""
     def acknowledge(count):
         """Takes the next messages; all are ten bytes, of which the last two are the identifier."""
         data = b""
-        sub.sock.settimeout(sub.timeout)    # expect_nothing() has left it little
+        sub.sock.settimeout(sub.timeout)
         while count:
             data += sub.sock.recv(65536)
             whole = len(data) // 10 * 10
@@ -302,12 +302,12 @@ def test_a_first_message_never_acknowledged_does_not_hang_the_worker():
             taken(1)
             send(100, 65535)
             taken(100)
-            sub.expect_nothing()
+            assert first.packet_id not in [sub.message().packet_id for _ in range(100)]
             with Client(b.port()) as c:
                 c.connect("span-other")
                 assert c.is_open()
             sub.send_bytes(ack(PUBACK, first.packet_id))
-            acknowledge(100)
+            assert sub.drain() == []
 
 
 # --- enormous and deep ----------------------------------------------------------------------------------------------
