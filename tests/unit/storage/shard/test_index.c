@@ -354,7 +354,8 @@ static void test_damage_at_the_end_of_the_disk_is_passed(void **state)
 static bool look_at_message(void *arg, uint64_t n, struct message *m, uint64_t deadline_ms)
 {
     (void)arg, (void)n;
-    assert_int_equal(deadline_ms, 0xfffffffffffe);
+    assert_int_equal(deadline_ms, 0x7ffffffffffe);
+    assert_true(m->has_default_expiry);
     assert_int_equal(m->qos, 2);
     assert_int_equal(m->flags, MESSAGE_RETAIN | MESSAGE_WILL | MESSAGE_EXPIRES);
     assert_int_equal(m->publisher, 0x1234567890abcdef);
@@ -369,7 +370,8 @@ static void test_a_message_comes_back_whole_from_tail_and_disk(void **state)
     struct bench   *b = bench_new(NULL, NULL);
     uint64_t        fid = add_interest(b, "a/+", 1, NULL);
     struct pub_item item = { .message = { .flags = 2 | STORED_RETAIN | STORED_WILL,
-                                          .deadline_ms = 0xfffffffffffe,
+                                          .deadline_ms = 0x7ffffffffffe,
+                                          .has_default_expiry = true,
                                           .time_ms = 77,
                                           .publisher = 0x1234567890abcdef,
                                           .topic = VIEW("a/b"),
