@@ -1,5 +1,6 @@
 """Every loss of a stored message is announced, and no limit deletes more than the settings of all nodes allow."""
 import json
+import signal
 
 import pytest
 
@@ -263,6 +264,29 @@ def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_
         b.advance_clock(HOUR)
         advance_until(b, lambda: len(losses(b)) >= 2)
         assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3}
+
+
+@pytest.mark.slow
+@pytest.mark.controls
+def test_an_expiry_is_announced_although_its_leader_steps_down_before_the_answer():
+    names = [f"historian{n}" for n in range(14)]
+    with Cluster(3, SECURE + "mqtt.max_session_expiry_interval = 2h\n", timeout_scale=3) as nodes:
+        b, *others = nodes
+        for name in names:
+            leave_subscribed(b, name, "t", expiry_s=DAY)
+        send(b, "t", numbered(3))
+        b.advance_clock(HOUR)
+        try:
+            for node in others:
+                node.process.send_signal(signal.SIGSTOP)
+            b.control("jump-clock", (HOUR + 60) * 1000)
+            eventually(lambda: b.log_text().count("cluster_node_down") >= 2)
+        finally:
+            for node in others:
+                node.process.send_signal(signal.SIGCONT)
+        for node in others:
+            node.control("jump-clock", (HOUR + 60) * 1000)
+        eventually(lambda: set(losses(b)) == {(name, "session_expired") for name in names}, 30, 0.2)
 
 
 @pytest.mark.parametrize("limit", ["", "durable_sessions.max_queue_len = 2"])

@@ -33,9 +33,11 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/os/timed_wait.h"
+#include "broker/lib/base/table.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/limits.h"
+#include "storage/shard/placement.h"
 #include "storage/shard/shard.h"
 
 enum {
@@ -206,11 +208,34 @@ static void take_due(void *arg, enum client_due what, struct view client_id, con
 
 struct expiry {
     struct durable_request request;
+    struct table_item      item; /* in `expiries` */
     struct due_round      *round;
+    uint64_t               sid;
+    uint64_t               term; /* in which this node led the shard when it proposed */
     char                  *client_id;
     bool                   had_interval;    /* else its client wanted it to end */
     bool                   is_imposed;
 };
+
+/* Those that have no answer yet. A later round does not propose them again. Thread: worker 0. */
+static _Thread_local struct table expiries;
+
+static bool is_expiry_of(const struct table_item *item, const void *found)
+{
+    const struct expiry *x = CONTAINER_OF(item, const struct expiry, item);
+    const struct found  *f = found;
+
+    return x->sid == f->sid && x->request.proposal.group == f->shard;
+}
+
+/* After a change of leader, the command is applied again, and only that answer comes back. */
+static bool may_have_ended_unanswered(const struct worker *w, const struct expiry *x)
+{
+    const struct durable_request *r = &x->request;
+
+    return r->proposal.status == ST_OK && r->answer.status == ST_NOT_FOUND &&
+           cluster_led_term(w->broker->durable->cluster, r->proposal.group) != x->term;
+}
 
 static void expired(struct durable_request *r, struct worker *w)
 {
@@ -219,6 +244,11 @@ static void expired(struct durable_request *r, struct worker *w)
     if (r->proposal.status == ST_OK && r->answer.status == ST_OK && r->answer.value) {
         metric_inc(METRIC_SESSION_TERMINATED);
         hook_session_terminated(w, view_of(x->client_id), "expired");
+    }
+    table_remove(&expiries, &x->item);
+    if (may_have_ended_unanswered(w, x)) { /* the report finds no rows if another node has swept them */
+        r->answer.status = ST_OK;
+        r->answer.value = x->sid;
     }
     if (x->had_interval)
         ended_backlog_report_expiry(r, w, x->is_imposed);
@@ -245,16 +275,20 @@ static void open_due(struct letter *l, void *owner)
         struct session_ref ref = ref_of(f);
 
         round->found = f->next;
-        round->pending++;
         if (f->will) {
+            round->pending++;
             row_will_publish_due(w, f->will, finish_due_item, round);
-        } else {
+        } else if (!table_find(&expiries, filter_key_hash(f->shard, f->sid), is_expiry_of, f)) {
             struct expiry *x = mem_zalloc(sizeof(*x));
             char          *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
 
             x->is_imposed = ended_backlog_expiry_is_imposed(conf_zone_find(w->conf, zone), f->version, f->expiry_s);
             free(zone);
+            round->pending++;
             x->round = round;
+            x->sid = f->sid;
+            x->term = cluster_led_term(w->broker->durable->cluster, f->shard);
+            table_add(&expiries, &x->item, filter_key_hash(f->shard, f->sid));
             x->client_id = mem_strndup(ref.client_id);
             x->had_interval = f->expiry_s > 0;
             durable_request_init(&x->request, f->shard, expired);
