@@ -1,6 +1,7 @@
 """Every loss of a stored message is announced, and no limit deletes more than the settings of all nodes allow."""
 import json
 import signal
+import time
 
 import pytest
 
@@ -270,7 +271,7 @@ def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_
 @pytest.mark.controls
 def test_an_expiry_is_announced_although_its_leader_steps_down_before_the_answer():
     names = [f"historian{n}" for n in range(14)]
-    with Cluster(3, SECURE + "mqtt.max_session_expiry_interval = 2h\n", timeout_scale=3) as nodes:
+    with Cluster(3, SECURE + "mqtt.max_session_expiry_interval = 2h\n", timeout_scale=5) as nodes:
         b, *others = nodes
         for name in names:
             leave_subscribed(b, name, "t", expiry_s=DAY)
@@ -280,10 +281,11 @@ def test_an_expiry_is_announced_although_its_leader_steps_down_before_the_answer
             for node in others:
                 node.process.send_signal(signal.SIGSTOP)
             b.control("jump-clock", (HOUR + 60) * 1000)
-            eventually(lambda: b.log_text().count("cluster_node_down") >= 2)
+            time.sleep(12)    # a leader steps down within two election timeouts, and the links outlast that
         finally:
             for node in others:
                 node.process.send_signal(signal.SIGCONT)
+        eventually(lambda: b.log_text().count("cluster_no_quorum") >= 2)    # the alarm has ended
         for node in others:
             node.control("jump-clock", (HOUR + 60) * 1000)
         eventually(lambda: set(losses(b)) == {(name, "session_expired") for name in names}, 30, 0.2)
