@@ -281,9 +281,8 @@ def test_a_large_message_that_is_still_on_its_way_is_no_straggler():
         for n in range(2):
             send(b, bytes([n]) * 17 * MIB)
         eventually(lambda: metrics(b)["messages.sent"] > 0)
-        for _ in range(8):
-            b.advance_clock(1)
-            b.barrier()
+        for _ in range(4):
+            b.advance_clock(2)
         assert Api(b).login(password=PASSWORD).get("/clients/reader").json["inflight_cnt"] == 1
         assert [reader.message().payload[0] for _ in range(2)] == [0, 1]
 

@@ -29,7 +29,9 @@ static bool fits_row(const struct durable_session *ds, const struct message *m)
 
 static bool is_sending_large_message(const struct connection *c)
 {
-    return c && c->out && c->out->bytes + buffer_len(&c->out->rest) > BLOB_PART_MAX;
+    const struct output *o = c ? c->out : NULL;
+
+    return o && o->bytes + (o->large ? o->large->payload_len - o->large_sent : 0) > BLOB_PART_MAX;
 }
 
 /* A large message may still be on its way to a slow client, and a second one would overrun the connection. */
