@@ -180,6 +180,7 @@ def cpu_per_message(build: Build) -> Figures:
 
 def memory_per_connection(build: Build) -> Figures:
     with running(build.broker, Broker(disk=IN_MEMORY)) as broker:
+        time.sleep(3)    # as in bench.py: what the first periodic jobs allocate is no cost of a connection
         result = load(together([broker]), ["sub", "-c", str(CONNECTIONS), "-t", "memory/%i", "-q", "1", "-V", "4", "-R", "3000", "--duration", "3"])
     growth = result["points"]["measure_end"]["broker_anon_bytes"] - result["points"]["before"]["broker_anon_bytes"]
     yield "memory: a connection with one subscription", MEMORY, growth / CONNECTIONS
