@@ -27,6 +27,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/footprint.h"
 #include "broker/lib/base/os/thread.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/qsbr.h"
@@ -400,6 +401,7 @@ void worker_tick(struct worker *w)
     hook_worker_tick(w);
     waiting_publishes_retry(w);
     health_note_tick(w->index);
+    footprint_thread_tick();
 }
 
 static void on_tick(evutil_socket_t fd, short events, void *arg)

@@ -5,6 +5,10 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#ifdef HAVE_JEMALLOC
+#include <jemalloc/jemalloc.h>
+#endif
+
 #include "broker/lib/base/mem.h"
 
 /* The loader touches much of each library, also of those that a gateway never calls. What is needed again comes back from the
@@ -28,4 +32,23 @@ void footprint_shrink(void)
 {
     mem_give_back();
     (void)dl_iterate_phdr(release_file_pages, NULL);
+}
+
+/* jemalloc trims a thread's cache only while that thread allocates. */
+void footprint_thread_tick(void)
+{
+#ifdef HAVE_JEMALLOC
+    enum { QUIET_BYTES = 64 * KIB, BURST_BYTES = 256 * KIB };
+    static _Thread_local uint64_t at_last_tick, at_last_flush;
+    uint64_t                      allocated = 0;
+    size_t                        size = sizeof(allocated);
+
+    if (mallctl("thread.allocated", &allocated, &size, NULL, 0) != 0)
+        return;
+    if (allocated - at_last_tick < QUIET_BYTES && allocated - at_last_flush >= BURST_BYTES) {
+        (void)mallctl("thread.tcache.flush", NULL, NULL, NULL, 0);
+        at_last_flush = allocated;
+    }
+    at_last_tick = allocated;
+#endif
 }
