@@ -30,6 +30,8 @@
  * digest of session_owner.h. The last three kinds come after all sessions, because they are published to them. "omitted" counts
  * by enum archive_omission what the node had and the archive has not. An archive of release 0.1 has none of these.
  *
+ * A message has "default_expiry":true if its expiry comes from mqtt.message_expiry_interval.
+ *
  * A delayed message and a will have "sender", the record for their access check (broker/core/durable/delayed_sender.h).
  *
  * An action record with "failed" is a dead letter. An import appends both kinds to the queue of their action, once for each archive.

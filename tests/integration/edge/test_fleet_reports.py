@@ -129,7 +129,7 @@ BAD_AT_CLOSE = "max(topic) * 2"
 
 @pytest.mark.slow
 @pytest.mark.parametrize("before, after, stage", [
-    (None, WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 6)"), "rolled_back"),
+    pytest.param(None, WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 6)"), "rolled_back", marks=pytest.mark.feature),
     (WINDOW % ("count(*)", "TumblingWindow(hour, 1)"), WINDOW % (BAD_AT_CLOSE, "TumblingWindow(second, 1)"), "rolled_back"),
     (None, WINDOW % (f"CASE WHEN max(int(payload)) mod 2 = 0 THEN {BAD_AT_CLOSE} ELSE 1 END", "int(payload) mod 2, TumblingWindow(second, 1)"), "unproven"),
     (None, WINDOW % ("sum(CASE WHEN int(payload) mod 2 = 0 THEN topic * 2 ELSE 1 END)", "TumblingWindow(hour, 1)"), "unproven"),
