@@ -24,6 +24,7 @@ struct losses {
 
 static pthread_mutex_t       lock = PTHREAD_MUTEX_INITIALIZER;
 static struct losses pending GUARDED_BY(lock);
+static message_loss_listener_fn *_Atomic listener;
 
 static struct loss loss_of(struct view receiver, const char *reason, uint64_t count)
 {
@@ -63,10 +64,20 @@ static void add_loss(struct losses *all, struct loss loss)
 void message_loss_announce(struct view receiver, const char *reason, uint64_t count)
 {
     struct loss loss = loss_of(receiver, reason, count);
+    message_loss_listener_fn *notify = atomic_load(&listener);
+    bool is_first;
 
     (void)pthread_mutex_lock(&lock);
+    is_first = pending.count == 0;
     add_loss(&pending, loss);
     (void)pthread_mutex_unlock(&lock);
+    if (is_first && notify)
+        notify(loss.receiver, loss.reason);
+}
+
+void message_loss_set_listener(message_loss_listener_fn *fn)
+{
+    atomic_store(&listener, fn);
 }
 
 void message_loss_count(const struct refusal_facts *facts)

@@ -34,3 +34,6 @@ void message_loss_count(const struct refusal_facts *facts);
 void message_loss_announce(struct view receiver, const char *reason, uint64_t count);
 /* Adds the latest losses to the alarm. False: there were none. Thread: one at a time. */
 bool message_loss_update_alarm(void);
+/* It is called for the first loss after each update, on the thread that reports it. */
+typedef void message_loss_listener_fn(const char *receiver, const char *reason);
+void message_loss_set_listener(message_loss_listener_fn *fn);
