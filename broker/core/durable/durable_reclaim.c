@@ -67,12 +67,14 @@ static void swept(struct durable_request *r, struct worker *w)
     struct cursor c = cursor_of(buffer_view(&r->commands));
     uint64_t      sid;
 
-    if (!durable_applied(r))
-        return;
-    durable_free_interest(w, r->proposal.group, buffer_view(&r->more));
     (void)read_le(&c, COMMAND_HEAD + 1);
     if (!sweep_get(&c, &sid))
         return;
+    if (!durable_applied(r) || r->answer.value == 0)
+        ended_backlog_sweep_ended(sid);
+    if (!durable_applied(r))
+        return;
+    durable_free_interest(w, r->proposal.group, buffer_view(&r->more));
     if (r->answer.value)
         durable_sweep(w, r->proposal.group, sid);
     else
@@ -91,13 +93,13 @@ void durable_ended_done(struct durable_request *r, struct worker *w)
 {
     struct cursor      c = cursor_of(buffer_view(&r->commands));
     struct session_ref ended;
-    bool               force;
+    enum expire_mode   mode;
 
     if (!durable_applied(r) || r->answer.value == 0)
         return;
     (void)read_le(&c, COMMAND_HEAD + 1);
     ended_backlog_report(w, r->proposal.group, r->answer.value,
-                         expire_get(&c, &ended, &force) ? ended.client_id : VIEW_NONE);
+                         expire_get(&c, &ended, &mode) ? ended.client_id : VIEW_NONE);
 }
 
 /* ---- floors (sessions.md §6.3) ---- */

@@ -353,18 +353,18 @@ bool wrel_get(struct cursor *c, struct session_ref *s, uint16_t *packet_id)
 
 /* ---- the end, and floors ---- */
 
-void expire_put(struct buffer *b, const struct session_ref *s, bool force)
+void expire_put(struct buffer *b, const struct session_ref *s, enum expire_mode mode)
 {
     put_session(b, CMD_EXPIRE, s);
-    put_le(b, force, 1);
+    put_le(b, mode, 1);
 }
 
-bool expire_get(struct cursor *c, struct session_ref *s, bool *force)
+bool expire_get(struct cursor *c, struct session_ref *s, enum expire_mode *mode)
 {
     if (!get_session(c, s))
         return false;
-    *force = read_flag(c);
-    return command_read_whole(c);
+    *mode = (enum expire_mode)read_le(c, 1);
+    return *mode <= EXPIRE_TIMED_OUT && command_read_whole(c);
 }
 
 void sweep_put(struct buffer *b, uint64_t sid)

@@ -41,7 +41,7 @@ struct claim_answer {
     bool     present;              /* the session was there and goes on */
     uint16_t again;                /* so many messages of each index may have been sent and not noted */
     uint64_t created_ms;
-    uint64_t ended_sid;            /* a session this claim ended, to be swept; 0: none */
+    uint64_t ended_sid;            /* a session this claim ended, to be swept; 0: none, or it had expired */
     uint64_t cutoff_ms;            /* of the row, if the command has sets_cutoff; else 0 */
 };
 void claim_answer_put(struct buffer *b, const struct claim_answer *a);
@@ -181,10 +181,14 @@ MUST_USE bool wrel_get(struct cursor *c, struct session_ref *s, uint16_t *packet
 
 /* ---- the end, and floors ------------------------------------------------------------------------------------------------ */
 
-/* force: whatever its expiry; then sid 0 means any. answer.value: the sid that ended and wants SWEEP, or 0. ST_AGAIN: it
- * has not ended, or its will has not been published. */
-void expire_put(struct buffer *b, const struct session_ref *s, bool force);
-MUST_USE bool expire_get(struct cursor *c, struct session_ref *s, bool *force);
+enum expire_mode {
+    EXPIRE_IF_DUE,
+    EXPIRE_FORCE,     /* whatever its expiry; sid 0 means any */
+    EXPIRE_TIMED_OUT, /* the owner's timer has ended, which may be just before the row's. From level 15 on. */
+};
+/* answer.value: the sid that ended and wants SWEEP, or 0. ST_AGAIN: it has not ended, or its will has not been published. */
+void expire_put(struct buffer *b, const struct session_ref *s, enum expire_mode mode);
+MUST_USE bool expire_get(struct cursor *c, struct session_ref *s, enum expire_mode *mode);
 /* answer.value: 1 there is more; answer.more: struct freed_interest ... A session that has not ended stays. */
 void sweep_put(struct buffer *b, uint64_t sid);
 MUST_USE bool sweep_get(struct cursor *c, uint64_t *sid);

@@ -16,6 +16,7 @@ struct client_shard *client_shard_open(struct rows *rows, uint16_t shard)
     cs->rows = rows;
     cs->shard = shard;
     cs->events = &nobody;
+    cs->expired_max = EXPIRED_UNKNOWN;
     return cs;
 }
 
@@ -25,6 +26,7 @@ void client_listen(struct client_shard *cs, const struct client_events *events, 
     cs->owner = owner;
     sessions_tell_count(cs);
     timers_tell_next(cs);
+    sweeps_tell_expired(cs);
 }
 
 void client_entry_begins(struct client_shard *cs, uint64_t previous_ms)

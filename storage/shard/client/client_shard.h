@@ -7,6 +7,7 @@
  *
  *   S client id -> the session              sessions.c
  *   Z what is due of those that are away    timers.c
+ *   Y sessions that are being removed       sweeps.c
  *   K nodes that are gone, with sessions    lost.c
  *   U subscription                          subscriptions.c
  *   V its cursors                           cursors.c
@@ -144,6 +145,10 @@ MUST_USE bool client_window_part(struct client_shard *cs, uint64_t sid, struct w
 void place_get(struct cursor *c, uint16_t *t, uint64_t *fid);
 /* Sessions whose removal is not finished: SWEEP them. */
 void client_each_sweep(struct client_shard *cs, void (*fn)(void *arg, uint64_t sid), void *arg);
+/* Those of them that have expired, `max` at most. The row has only sid, version, expiry_s and attributes. Returns their number. */
+unsigned client_each_expired(struct client_shard *cs, unsigned max,
+                             void (*fn)(void *arg, struct view client_id, const struct session_row *row), void *arg);
+bool client_has_expired(struct client_shard *cs, uint64_t sid);
 
 /* Has it a subscription that reads this index? Then *reported is the floor it has told of, by the answer to a FLOORTICK. */
 bool client_reads(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t *reported);

@@ -1,7 +1,7 @@
 #pragma once
 /*
  * client_tables.h - the tables of a client shard to one another. Internal to
- * client_shard.c, sessions.c, timers.c, lost.c, subscriptions.c, cursors.c,
+ * client_shard.c, sessions.c, sweeps.c, timers.c, lost.c, subscriptions.c, cursors.c,
  * windows.c and interest.c.
  *
  * A command is read whole before its first row changes: a damaged one changes
@@ -24,6 +24,7 @@ struct client_shard {
     void         *owner;
     struct state_key swept[SWEEPS];    /* by sid: U rows of a session being removed are gone up to here; only saves time */
     uint64_t      first_due_ms;   /* no Z row is due earlier; a search from here passes no old tombstones */
+    uint64_t      expired_max;    /* at most so many Y rows are of expired sessions; 0 saves a search through tombstones */
     uint64_t      previous_ms;    /* time of the entry before this one */
 };
 
@@ -74,8 +75,17 @@ uint64_t sessions_peek_sid(struct client_shard *cs);
 void apply_claim(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out);
 void apply_detach(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out);
 void apply_expire(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out);
-void apply_sweep(struct client_shard *cs, struct cursor *body, struct answer *out);
 void apply_wdone(struct client_shard *cs, struct cursor *body, struct answer *out);
+
+/* ---- sweeps.c ---- */
+
+#define EXPIRED_UNKNOWN (UINT64_MAX / 2)
+
+/* Call it before the session's row changes. */
+void sweep_begin(struct client_shard *cs, struct view client_id, const struct session_row *row, bool has_expired);
+/* Tells the listener that work is due, if an expired session waits. */
+void sweeps_tell_expired(struct client_shard *cs);
+void apply_sweep(struct client_shard *cs, struct cursor *body, struct answer *out);
 
 /* ---- timers.c: only numbers of the rows are read ---- */
 

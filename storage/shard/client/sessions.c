@@ -1,4 +1,4 @@
-/* sessions.c - tables S and Y: who has a session, and which are being removed. */
+/* sessions.c - table S: who has a session. */
 #include "storage/shard/client/client_tables.h"
 
 #include <stdlib.h>
@@ -10,8 +10,7 @@
  * S  20 c2 client_id
  *    layout1 state1 version1 in_memory1 epoch4 sid8 owner_site8 owner_inc4 expiry4 detached6 created6 receive_max2
  *    subscriptions4 will_delay4 will_due6 will_len4 attr_len2 | will | attributes [ | len1 counters [ | cutoff6 ] ]
- * Y  27 c2 sid8    layout1
- *    27 c2 0       layout1 next8 sessions8 subscriptions8      the number the next session gets; how many there are
+ * Y  27 c2 0       layout1 next8 sessions8 subscriptions8      the number the next session gets; how many there are
  */
 static struct view session_key(const struct client_shard *cs, struct view client_id, struct buffer *room)
 {
@@ -187,32 +186,6 @@ static void session_change(struct client_shard *cs, struct view client_id, const
 
 /* ---- Y ---- */
 
-static void sweep_begin(struct client_shard *cs, uint64_t sid)
-{
-    struct state_key key = key_session(TABLE_Y, cs->shard, sid);
-    struct buffer    b;
-
-    buffer_init(&b);
-    row_begin(&b);
-    row_put(cs, &key, &b);
-    buffer_fini(&b);
-}
-
-static bool sweep_is_pending(struct client_shard *cs, uint64_t sid)
-{
-    struct state_key key = key_session(TABLE_Y, cs->shard, sid);
-    struct buffer    room;
-    struct view      value;
-    bool             pending;
-
-    if (sid == 0)    /* that row is no session's */
-        return false;
-    buffer_init(&room);
-    pending = rows_get(cs->rows, state_key_view(&key), &room, &value);
-    buffer_fini(&room);
-    return pending;
-}
-
 /* ---- numbers of the whole table ---- */
 
 struct totals {
@@ -298,19 +271,6 @@ static uint64_t next_sid(struct client_shard *cs)
 uint64_t sessions_peek_sid(struct client_shard *cs)
 {
     return (uint64_t)cs->shard << 48 | totals_load(cs).next;
-}
-
-void client_each_sweep(struct client_shard *cs, void (*fn)(void *arg, uint64_t sid), void *arg)
-{
-    struct state_key  prefix = key_table(TABLE_Y, cs->shard);
-    struct rows_iter *it = rows_iter_open(cs->rows, state_key_view(&prefix));
-    struct view       key, value;
-
-    while (rows_iter_next(it, &key, &value)) {
-        if (key_id_of(key) != 0)
-            fn(arg, key_id_of(key));
-    }
-    rows_iter_close(it);
 }
 
 void client_each_session(struct client_shard *cs,
@@ -409,8 +369,10 @@ void apply_claim(struct client_shard *cs, const struct apply_context *at, struct
     if (c.sets_cutoff && answer.present && row.state != SESSION_ROW_DETACHED && !is_repeated(&row, &c))
         row.cutoff_ms = at->time_ms;
     if (exists && !answer.present) {    /* what it holds goes in slices (H11) */
-        answer.ended_sid = row.sid;
-        sweep_begin(cs, row.sid);
+        bool has_expired = row.expiry_s > 0 && client_session_is_over(cs, &row, at->time_ms);
+
+        answer.ended_sid = has_expired ? 0 : row.sid;
+        sweep_begin(cs, c.client_id, &row, has_expired);
     }
     if (!answer.present)
         row = (struct session_row){ .sid = next_sid(cs), .created_ms = at->time_ms };
@@ -509,50 +471,30 @@ void apply_wdone(struct client_shard *cs, struct cursor *body, struct answer *ou
     buffer_fini(&room);
 }
 
-/* ---- EXPIRE, SWEEP ---- */
+/* ---- EXPIRE ---- */
 
 void apply_expire(struct client_shard *cs, const struct apply_context *at, struct cursor *body, struct answer *out)
 {
     struct session_ref s;
     struct session_row row;
     struct buffer      room;
-    bool               force;
+    enum expire_mode   mode;
 
-    if (!expire_get(body, &s, &force)) {
+    if (!expire_get(body, &s, &mode)) {
         out->status = ST_CORRUPT;
         return;
     }
     buffer_init(&room);
     if (!client_session(cs, s.client_id, &room, &row))
         out->status = ST_NOT_FOUND;
-    else if (s.sid ? row.sid != s.sid || row.epoch != s.epoch : !force)
+    else if (s.sid ? row.sid != s.sid || row.epoch != s.epoch : mode != EXPIRE_FORCE)
         out->status = ST_DENIED;
-    else if (!force && (row.will.len || !client_session_is_over(cs, &row, at->time_ms)))
+    else if (mode == EXPIRE_IF_DUE && (row.will.len || !client_session_is_over(cs, &row, at->time_ms)))
         out->status = ST_AGAIN;    /* the will is due before, and published first */
     else {
         out->value = row.sid;
+        sweep_begin(cs, s.client_id, &row, mode != EXPIRE_FORCE && row.expiry_s > 0);
         session_change(cs, s.client_id, &row, NULL);
-        sweep_begin(cs, out->value);
     }
     buffer_fini(&room);
-}
-
-void apply_sweep(struct client_shard *cs, struct cursor *body, struct answer *out)
-{
-    struct state_key key;
-    uint64_t         sid;
-
-    if (!sweep_get(body, &sid)) {
-        out->status = ST_CORRUPT;
-        return;
-    }
-    if (!sweep_is_pending(cs, sid))    /* done, or not ended: nothing of a living session goes */
-        return;
-    out->value = subscriptions_remove_some(cs, sid, out);
-    if (out->value)
-        return;
-    key = key_session(TABLE_W, cs->shard, sid);
-    rows_delete_prefix(cs->rows, state_key_view(&key));
-    key = key_session(TABLE_Y, cs->shard, sid);
-    rows_delete(cs->rows, state_key_view(&key));
 }

@@ -267,28 +267,61 @@ def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_
         assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3}
 
 
-@pytest.mark.slow
 @pytest.mark.controls
-def test_an_expiry_is_announced_although_its_leader_steps_down_before_the_answer():
+@pytest.mark.parametrize("fate", ["dies", pytest.param("steps down", marks=pytest.mark.slow)])
+def test_an_expiry_is_announced_although_its_proposer_gets_no_answer(fate):
     names = [f"historian{n}" for n in range(14)]
-    with Cluster(3, SECURE + "mqtt.max_session_expiry_interval = 2h\n", timeout_scale=5) as nodes:
+    with Cluster(3, SECURE + "mqtt { max_session_expiry_interval = 2h, exclusive_subscription = true }\n", timeout_scale=5) as nodes:
         b, *others = nodes
         for name in names:
             leave_subscribed(b, name, "t", expiry_s=DAY)
+        for name in names[::2]:    # these stay in the node's memory, and have a timer there
+            leave_subscribed(b, name, f"$exclusive/{name}", expiry_s=DAY)
         send(b, "t", numbered(3))
         b.advance_clock(HOUR)
         try:
             for node in others:
                 node.process.send_signal(signal.SIGSTOP)
             b.control("jump-clock", (HOUR + 60) * 1000)
-            time.sleep(12)    # a leader steps down within two election timeouts, and the links outlast that
+            time.sleep(2 if fate == "dies" else 12)    # for a tick, or for two election timeouts, which the links outlast
+            if fate == "dies":
+                b.kill9()
         finally:
             for node in others:
                 node.process.send_signal(signal.SIGCONT)
-        eventually(lambda: b.log_text().count("cluster_no_quorum") >= 2)    # the alarm has ended
+        if fate == "steps down":
+            eventually(lambda: b.log_text().count("cluster_no_quorum") >= 2)    # the alarm has ended
         for node in others:
             node.control("jump-clock", (HOUR + 60) * 1000)
-        eventually(lambda: set(losses(b)) == {(name, "session_expired") for name in names}, 30, 0.2)
+        eventually(lambda: set(losses(others[0])) == {(name, "session_expired") for name in names}, 60, 0.2)
+
+
+@pytest.mark.controls
+def test_a_session_that_its_own_client_finds_expired_is_a_loss():
+    with Broker(SECURE + "mqtt.max_session_expiry_interval = 2h\n") as b:
+        leave_subscribed(b, "historian", "t", expiry_s=DAY)
+        send(b, "t", numbered(3))
+        b.barrier()
+        b.control("jump-clock", 3 * HOUR * 1000)
+        come(b, "historian", properties=FOR_EVER, present=False).close()
+        assert eventually(lambda: losses(b)) == {("historian", "session_expired"): 3}
+
+
+def test_a_crash_right_after_the_first_loss_does_not_hide_it():
+    with Broker(SECURE + "mqtt.max_session_expiry_interval = 2s\n") as b:
+        for name in ("first", "after_clearing"):
+            with come(b, name, properties=FOR_EVER) as c:
+                c.subscribe("t", 1)
+                send(b, "t", numbered(3))
+            eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
+            come(b, name).close()    # its command follows the SWEEP
+            crash(b)
+            assert set(eventually(lambda: losses(b))) == {(name, "session_expired")}
+            b.restart()    # which waits for a repeated report
+            ok(b, "alarms", "deactivate", "messages_lost")
+        b.restart()
+        b.barrier()
+        assert not losses(b)
 
 
 @pytest.mark.parametrize("limit", ["", "durable_sessions.max_queue_len = 2"])

@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/drops/harmless_trims.h"
+#include "broker/core/durable/drops/loss_notes.h"
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable_limits.h"
@@ -20,6 +21,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/table.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
@@ -47,6 +49,13 @@ struct report {
     size_t                client_id_len;
     char                  client_id[];
 };
+
+struct expiry {
+    struct table_item item;
+    uint64_t sid;
+};
+
+static _Thread_local struct table expiries; /* that this worker reports or sweeps */
 
 static void ask_for_rows(struct report *r);
 
@@ -204,17 +213,19 @@ static void on_rows(struct far_question *q, struct worker *w)
     struct report           *r = CONTAINER_OF(q, struct report, question);
     struct cursor            rows = cursor_of(far_answered(q));
     struct session_rows_item item = { 0 };
+    bool                     has_new_eviction = false;
 
-    (void)w;
     stored_cursors_fini(&r->cursors);
     r->next_cursor = 0;
     while (session_rows_next(&rows, &item) && item.kind == SESSION_HAS_SUBSCRIPTION) {
         struct topic_filter f;
 
         if (r->is_imposed && topic_filter_parse(item.subscription.filter, &f))
-            group_backlog_note_eviction(&f);
+            has_new_eviction |= group_backlog_note_eviction(&f);
         stored_cursors_add(&r->cursors, &item.subscription);
     }
+    if (has_new_eviction)
+        loss_notes_save_early(w->broker);
     r->has_more_rows = item.kind == SESSION_GOES_ON && !item.next.windows;
     r->next_rows = item.next;
     buffer_fini(&q->bytes);
@@ -260,18 +271,41 @@ bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t versi
     return version != MQTT_5_0 || expiry_s >= zone->mqtt.max_session_expiry_interval / 1000;
 }
 
-void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w, bool is_imposed)
+static bool is_expiry_of(const struct table_item *item, const void *sid)
 {
-    struct cursor      c = cursor_of(view_skip(buffer_view(&expire->commands), COMMAND_HEAD + 1));
-    struct session_ref ended;
-    bool               force;
+    return CONTAINER_OF(item, const struct expiry, item)->sid == *(const uint64_t *)sid;
+}
 
-    if (durable_applied(expire) && expire->answer.value != 0 && expire_get(&c, &ended, &force))
-        queue_report(w, expire->proposal.group, expire->answer.value, ended.client_id, true, is_imposed);
+static void free_expiry(struct table_item *item)
+{
+    free(CONTAINER_OF(item, struct expiry, item));
+}
+
+void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id, bool is_imposed)
+{
+    struct expiry *x;
+
+    if (!w->durable || table_find(&expiries, filter_key_hash(0, sid), is_expiry_of, &sid))
+        return;
+    x = mem_zalloc(sizeof(*x));
+    x->sid = sid;
+    table_add(&expiries, &x->item, filter_key_hash(0, sid));
+    queue_report(w, shard, sid, client_id, true, is_imposed);
+}
+
+void ended_backlog_sweep_ended(uint64_t sid)
+{
+    struct table_item *item = table_find(&expiries, filter_key_hash(0, sid), is_expiry_of, &sid);
+
+    if (!item)
+        return;
+    table_remove(&expiries, item);
+    free_expiry(item);
 }
 
 void ended_backlog_stop(struct worker *w)
 {
+    table_drain(&expiries, free_expiry);
     while (!list_empty(&w->durable->ended))
         report_free(NODE_OWNER(list_pop_front(&w->durable->ended), struct report, waiting));
 }

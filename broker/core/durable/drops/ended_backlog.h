@@ -5,22 +5,25 @@
  *   its cursors, a portion at a time ──► one read of each index ──► metrics, warning, events ──► SWEEP
  *
  * Every message is counted. The first 1,000 of a session also raise an event, and only these are read. A worker reports on 64
- * sessions at a time. After a crash before the SWEEP, the next start reports the session again, without its client ID.
+ * sessions at a time. After a crash before the SWEEP, the session is reported again: an expired one by its shard's leader, and
+ * any other by the next start, without its client ID.
  *
  * Threads    a worker.
  */
 #include "broker/lib/base/view.h"
 
 struct conf_zone;
-struct durable_request;
 struct worker;
 
 enum { ENDED_BACKLOG_EVENTS_MAX = 1000 };
 
 /* client_id is copied, and may be empty. */
 void ended_backlog_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id);
-/* The same for the answer to an EXPIRE of a session whose time is over. A backlog also raises the alarm session_expired. */
-void ended_backlog_report_expiry(struct durable_request *expire, struct worker *w, bool is_imposed);
+/* The same for a session that has expired. A backlog also raises the alarm session_expired. Further calls for the session do
+ * nothing until ended_backlog_sweep_ended() on this worker. */
+void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id,
+                                 bool is_imposed);
+void ended_backlog_sweep_ended(uint64_t sid);
 /* The settings have chosen the interval, not the client. Only then is the backlog a loss. */
 bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t version, uint32_t expiry_s);
 /* The worker stops: sessions that wait for their turn are left to the next start. */

@@ -98,19 +98,22 @@ static bool is_recent(const json_t *eviction)
     return (json_int_t)clock_monotonic_ms() < json_integer_value(json_object_get(eviction, "until_ms"));
 }
 
-void group_backlog_note_eviction(const struct topic_filter *f)
+bool group_backlog_note_eviction(const struct topic_filter *f)
 {
     char key[KEY_BYTES];
+    bool is_first;
 
     if (f->kind != FILTER_SHARED)
-        return;
+        return false;
     print_group_key(key, f);
     (void)pthread_mutex_lock(&lock);
-    if (!json_object_get(evictions, key))
+    is_first = !json_object_get(evictions, key);
+    if (is_first)
         (void)json_object_set_new(evictions, key, json_object());
     renew_eviction(json_object_get(evictions, key));
     (void)pthread_mutex_unlock(&lock);
     atomic_store(&has_change, true);
+    return is_first;
 }
 
 /* True once for each index, because a restart may replay the end of the group. */

@@ -15,8 +15,9 @@ struct durable;
 struct shard;
 struct topic_filter;
 
-/* The broker is about to end a subscription unasked. If its group ends with it, the backlog is a loss. Thread: any. */
-void group_backlog_note_eviction(const struct topic_filter *f);
+/* The broker is about to end a subscription unasked. If its group ends with it, the backlog is a loss. Thread: any.
+ * True: it is the first one of that group. */
+bool group_backlog_note_eviction(const struct topic_filter *f);
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid);
 /* On each replica: a limit is about to drop these ordinals of a group's index. */
 void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_t fid, uint64_t from, uint64_t to,

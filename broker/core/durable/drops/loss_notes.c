@@ -18,6 +18,7 @@ enum { SAVE_TICKS = 60 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static json_t *saved GUARDED_BY(lock); /* lives as long as the process */
+static atomic_bool was_saved_early;
 
 static json_t *current_notes(void)
 {
@@ -39,10 +40,17 @@ static void save_if_changed(struct broker *b)
     (void)pthread_mutex_unlock(&lock);
 }
 
+void loss_notes_save_early(struct broker *b)
+{
+    if (!atomic_exchange(&was_saved_early, true))
+        save_if_changed(b);
+}
+
 static void on_node_tick(struct broker *b)
 {
     static unsigned ticks;
 
+    atomic_store(&was_saved_early, false);
     if (group_backlog_take_change() || ++ticks % SAVE_TICKS == 0)
         save_if_changed(b);
 }

@@ -10,3 +10,5 @@
 struct broker;
 
 void loss_notes_start(const struct broker *b);
+/* Does not wait for the tick, unless it has been called since the last one. Thread: any. */
+void loss_notes_save_early(struct broker *b);

@@ -111,7 +111,7 @@ static void check_session(void *repair, struct view client_id, const struct sess
     stored_cursors_fini(&r->cursors);
     if (!r->is_usable) {
         session_doubts_report(&r->doubts, client_id);
-        expire_put(&command, &session, true);
+        expire_put(&command, &session, EXPIRE_FORCE);
         add_command(r, r->shard, &command);
     } else if (r->has_doubts && row->will.len) { /* the reconnect that cancelled it may be lost */
         wdone_put(&command, &session);

@@ -2,6 +2,7 @@
  * durable_away.c - sessions that are rows and nothing else: what becomes due of them, and what a start finds.
  *
  *   Z rows that are due ──► a will is published, a session expires        once a second, and at once after a full round
+ *   Y rows of expired sessions ──► their backlogs are reported            by the leader, so also after a crash
  *   S rows after a start ─► those that were attached are away now (LOST); the few that must be in memory come there
  *                         MQTT 3 sessions get back the time that the broker was down
  *
@@ -33,7 +34,6 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/os/timed_wait.h"
-#include "broker/lib/base/table.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/limits.h"
@@ -65,6 +65,7 @@ struct found {
     uint8_t          version;
     bool             is_lost;     /* attached to a process that is no more */
     bool             in_memory;
+    bool             has_ended;   /* only its report and its SWEEP are left */
     uint64_t         downtime_ms; /* that may be added to its expiry */
     struct buffer    attributes;
     size_t           client_id_len;
@@ -206,57 +207,49 @@ static void take_due(void *arg, enum client_due what, struct view client_id, con
     round->found = f;
 }
 
+static void take_expired(void *arg, struct view client_id, const struct session_row *row)
+{
+    struct due_round *round = arg;
+    struct found     *f = found_new(round->shard, client_id, row);
+
+    f->has_ended = true;
+    buffer_append_view(&f->attributes, row->attributes);
+    f->next = round->found;
+    round->found = f;
+}
+
+/* Only the leader reports. Another one finds the session in table Y. */
+static void report_expiry(struct worker *w, const struct found *f)
+{
+    char *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
+    bool  is_imposed = ended_backlog_expiry_is_imposed(conf_zone_find(w->conf, zone), f->version, f->expiry_s);
+
+    free(zone);
+    if (cluster_leads(w->broker->durable->cluster, f->shard))
+        ended_backlog_report_expiry(w, f->shard, f->sid, ref_of(f).client_id, is_imposed);
+}
+
 struct expiry {
     struct durable_request request;
-    struct table_item      item; /* in `expiries` */
     struct due_round      *round;
-    uint64_t               sid;
-    uint64_t               term; /* in which this node led the shard when it proposed */
-    char                  *client_id;
-    bool                   had_interval;    /* else its client wanted it to end */
-    bool                   is_imposed;
+    struct found          *found;
 };
-
-/* Those that have no answer yet. A later round does not propose them again. Thread: worker 0. */
-static _Thread_local struct table expiries;
-
-static bool is_expiry_of(const struct table_item *item, const void *found)
-{
-    const struct expiry *x = CONTAINER_OF(item, const struct expiry, item);
-    const struct found  *f = found;
-
-    return x->sid == f->sid && x->request.proposal.group == f->shard;
-}
-
-/* After a change of leader, the command is applied again, and only that answer comes back. */
-static bool may_have_ended_unanswered(const struct worker *w, const struct expiry *x)
-{
-    const struct durable_request *r = &x->request;
-
-    return r->proposal.status == ST_OK && r->answer.status == ST_NOT_FOUND &&
-           cluster_led_term(w->broker->durable->cluster, r->proposal.group) != x->term;
-}
 
 static void expired(struct durable_request *r, struct worker *w)
 {
     struct expiry *x = CONTAINER_OF(r, struct expiry, request);
 
-    if (r->proposal.status == ST_OK && r->answer.status == ST_OK && r->answer.value) {
+    if (durable_applied(r) && r->answer.value) {
         metric_inc(METRIC_SESSION_TERMINATED);
-        hook_session_terminated(w, view_of(x->client_id), "expired");
+        hook_session_terminated(w, ref_of(x->found).client_id, "expired");
+        if (x->found->expiry_s > 0)
+            report_expiry(w, x->found);
+        else
+            durable_ended_done(r, w);
     }
-    table_remove(&expiries, &x->item);
-    if (may_have_ended_unanswered(w, x)) { /* the report finds no rows if another node has swept them */
-        r->answer.status = ST_OK;
-        r->answer.value = x->sid;
-    }
-    if (x->had_interval)
-        ended_backlog_report_expiry(r, w, x->is_imposed);
-    else
-        durable_ended_done(r, w);
     finish_due_item(x->round);
     durable_request_fini(r);
-    free(x->client_id);
+    found_free(x->found);
     free(x);
 }
 
@@ -278,22 +271,18 @@ static void open_due(struct letter *l, void *owner)
         if (f->will) {
             round->pending++;
             row_will_publish_due(w, f->will, finish_due_item, round);
-        } else if (!table_find(&expiries, filter_key_hash(f->shard, f->sid), is_expiry_of, f)) {
+        } else if (f->has_ended) {
+            report_expiry(w, f);
+        } else {
             struct expiry *x = mem_zalloc(sizeof(*x));
-            char          *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
 
-            x->is_imposed = ended_backlog_expiry_is_imposed(conf_zone_find(w->conf, zone), f->version, f->expiry_s);
-            free(zone);
             round->pending++;
             x->round = round;
-            x->sid = f->sid;
-            x->term = cluster_led_term(w->broker->durable->cluster, f->shard);
-            table_add(&expiries, &x->item, filter_key_hash(f->shard, f->sid));
-            x->client_id = mem_strndup(ref.client_id);
-            x->had_interval = f->expiry_s > 0;
+            x->found = f;
             durable_request_init(&x->request, f->shard, expired);
-            expire_put(durable_command(&x->request), &ref, false);
+            expire_put(durable_command(&x->request), &ref, EXPIRE_IF_DUE);
             durable_propose(w, &x->request);
+            continue;
         }
         found_free(f);
     }
@@ -321,6 +310,10 @@ static void open_look_for_due(struct letter *l, void *owner)
         if (round->will_bytes >= DUE_WILL_BYTES)
             next_ms = now_ms;
         round->is_full |= next_ms <= now_ms;
+        if (round->digest_before == 0)
+            (void)client_each_expired(shard_client(d->shards[round->shard]), DUE_AT_ONCE, take_expired, round);
+        else
+            round->has_skipped = true;
         if (round->found != before || round->has_skipped)
             next_ms = min_u64(max_u64(next_ms, now_ms), now_ms + DUE_AGAIN_MS);
         atomic_store_explicit(&d->next_session_ms[round->shard], next_ms, memory_order_relaxed);
@@ -445,6 +438,8 @@ static void sweep_found(void *arg, uint64_t sid)
     struct finds *finds = arg;
     struct found *f;
 
+    if (client_has_expired(finds->clients, sid))
+        return;
     if (finds->sweeps_left == 0) {
         finds->sweeps_passed++;
         return;

@@ -138,7 +138,7 @@ static void propose_end(struct claim *claim)
     struct claim_request *r = claim_request_new(claim, end_done);
 
     metric_inc(claim->clean_start ? METRIC_SESSION_DISCARDED : METRIC_SESSION_TERMINATED);
-    expire_put(durable_command(&r->request), &(struct session_ref){ .client_id = registry_client_id(claim->entry) }, true);
+    expire_put(durable_command(&r->request), &(struct session_ref){ .client_id = registry_client_id(claim->entry) }, EXPIRE_FORCE);
     durable_propose(claim->worker, &r->request);
 }
 
@@ -573,6 +573,6 @@ void durable_unclaimed(struct claim *claim)
     if (claim->present)
         detach_begin(durable_command(r), &ref, claim->expiry_s, false);
     else
-        expire_put(durable_command(r), &ref, true);
+        expire_put(durable_command(r), &ref, EXPIRE_FORCE);
     durable_propose(w, r);
 }

@@ -108,8 +108,11 @@ static void look_at_session(void *arg, struct view client_id, const struct sessi
 static void sweep_found(void *arg, uint64_t sid)
 {
     struct lost_walk    *walk = arg;
-    struct lost_session *s = lost_session_new(VIEW(""), sid, 0, 0);
+    struct lost_session *s;
 
+    if (client_has_expired(shard_client(walk->worker->broker->durable->shards[walk->shard]), sid))
+        return;
+    s = lost_session_new(VIEW(""), sid, 0, 0);
     s->next = walk->found;
     walk->found = s;
 }

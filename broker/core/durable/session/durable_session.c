@@ -12,6 +12,7 @@
 #include "broker/core/durable/session/qos0_order.h"
 #include "broker/core/durable/session/session_counters.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/registry.h"
@@ -26,6 +27,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
+#include "cluster/link/links.h"
 #include "storage/shard/placement.h"
 
 enum { WALKS_AT_ONCE = 64 };
@@ -535,13 +537,16 @@ static void report_expiry(struct session_request *r, struct worker *w, bool is_i
 {
     struct cursor      command = cursor_of(view_skip(buffer_view(&r->request.commands), COMMAND_HEAD + 1));
     struct session_ref ended;
-    bool               force;
+    enum expire_mode   mode;
 
-    if (reports_expiry(r->ds) && durable_applied(&r->request) && expire_get(&command, &ended, &force)) {
+    if (!durable_applied(&r->request) || !expire_get(&command, &ended, &mode))
+        return;
+    if (reports_expiry(r->ds)) {
         metric_inc(METRIC_SESSION_TERMINATED);
         hook_session_terminated(w, ended.client_id, "expired");
     }
-    ended_backlog_report_expiry(&r->request, w, is_imposed);
+    if (mode == EXPIRE_FORCE) /* else the shard's leader reports it */
+        ended_backlog_report_expiry(w, r->request.proposal.group, r->request.answer.value, ended.client_id, is_imposed);
 }
 
 static void expired_done(struct session_request *r, struct worker *w) { report_expiry(r, w, false); }
@@ -550,18 +555,23 @@ static void imposed_expiry_done(struct session_request *r, struct worker *w) { r
 /* Its will goes into the log first: the row ends when that is done (durable_away.c). */
 static void end_rows(struct durable_session *ds, bool has_expired)
 {
+    const struct session   *s = ds->session;
     struct session_request *r;
     struct session_ref      ref;
+    enum expire_mode        mode = EXPIRE_FORCE;
+    bool is_imposed = has_expired && ended_backlog_expiry_is_imposed(s->zone, s->version, s->expiry_s);
 
     if (ds->will_leaves) {
-        propose_detach(ds, 0, true);
+        propose_detach(ds, is_imposed ? s->expiry_s : 0, true);
         return;
     }
     ref = durable_ref(ds);
     r = session_request_new(ds, has_expired ? expired_done : ended_done);
-    if (has_expired && ended_backlog_expiry_is_imposed(ds->session->zone, ds->session->version, ds->session->expiry_s))
+    if (is_imposed)
         r->done = imposed_expiry_done;
-    expire_put(durable_command(&r->request), &ref, true);
+    if (is_imposed && s->expiry_s > 0 && node_state_all_know(ds->worker->broker->state, LINK_FEATURE_0_6))
+        mode = EXPIRE_TIMED_OUT;
+    expire_put(durable_command(&r->request), &ref, mode);
     session_request_send(r);
 }
 

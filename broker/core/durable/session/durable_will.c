@@ -90,7 +90,7 @@ static void forget_row(struct will_receipt *r)
     if (r->taken)
         removal->place = will_order_reserve_row(r->worker->broker->durable, r);
     if (r->alone)
-        expire_put(durable_command(&removal->request), &ref, true);
+        expire_put(durable_command(&removal->request), &ref, EXPIRE_FORCE);
     else
         wdone_put(durable_command(&removal->request), &ref);
     durable_propose(r->worker, &removal->request);

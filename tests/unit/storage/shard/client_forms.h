@@ -57,6 +57,7 @@ static inline bool again_of_session(uint8_t kind, struct cursor *c, struct buffe
     uint32_t           expiry_s;
     uint16_t           packet_id;
     bool               flag;
+    enum expire_mode   mode;
 
     switch (kind) {
     case CMD_DETACH:
@@ -85,9 +86,9 @@ static inline bool again_of_session(uint8_t kind, struct cursor *c, struct buffe
         wput_put(b, &s, &w);
         break;
     case CMD_EXPIRE:
-        if (!expire_get(c, &s, &flag))
+        if (!expire_get(c, &s, &mode))
             return false;
-        expire_put(b, &s, flag);
+        expire_put(b, &s, mode);
         return true;
     case CMD_WDONE:
         if (!wdone_get(c, &s))

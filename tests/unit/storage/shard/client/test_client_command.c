@@ -284,7 +284,7 @@ static void test_the_rest_comes_back(void **state)
     struct cursor         c;
     uint64_t              number;
     uint16_t              t;
-    bool                  force;
+    enum expire_mode      mode;
     (void)state;
 
     buffer_init(&b);
@@ -296,7 +296,7 @@ static void test_the_rest_comes_back(void **state)
     buffer_clear(&b);
     make_expire(&b);
     c = body_of(&b, CMD_EXPIRE);
-    assert_true(expire_get(&c, &s, &force) && force);
+    assert_true(expire_get(&c, &s, &mode) && mode == EXPIRE_FORCE);
     buffer_clear(&b);
     make_sweep(&b);
     c = body_of(&b, CMD_SWEEP);

@@ -50,7 +50,8 @@ static void test_a_claim_finds_a_session_until_it_is_due(void **state)
         back = claim_with(b, &(struct claim_command){ .client_id = s.client_id });
         assert_int_equal(back.answer.present, cases[i].present);
         assert_true((back.ref.sid == s.sid) == cases[i].present);
-        assert_true(back.answer.ended_sid == (cases[i].present ? 0 : s.sid));
+        assert_true(back.answer.ended_sid == (cases[i].expiry_s > 0 ? 0 : s.sid));
+        assert_int_equal(client_has_expired(shard_client(b->shard), s.sid), !cases[i].present && cases[i].expiry_s > 0);
         bench_free(b);
     }
 }
