@@ -1,4 +1,4 @@
-/* row_map.c - a B+ tree of rows that only grows. */
+/* row_map.c - a B+ tree of rows whose nodes never merge. */
 #include "storage/state/row_map.h"
 
 #include <stdlib.h>
@@ -97,7 +97,8 @@ static struct row *row_new(struct row_map *m, struct view key, size_t room)
 
     r->len = 0;
     r->room = (uint32_t)room;
-    r->key_len = (uint32_t)key.len & INT32_MAX;
+    r->key_len = (uint32_t)key.len & (UINT32_MAX >> 2);
+    r->is_new = 0;
     r->deleted = 1;
     memcpy(r->bytes, key.p, key.len);
     return r;
@@ -193,6 +194,14 @@ static void node_insert(struct row_node *n, unsigned at, uint64_t head, struct r
     n->count++;
 }
 
+static void leaf_remove(struct row_node *n, unsigned at)
+{
+    assert(n->is_leaf && at > 0 && at < n->count);
+    n->count--;
+    memmove(n->heads + at, n->heads + at + 1, (n->count - at) * sizeof(*n->heads));
+    memmove(n->rows + at, n->rows + at + 1, (n->count - at) * sizeof(*n->rows));
+}
+
 /* Moves the rows from `at` on to the end of an empty node. */
 static void node_move_tail(struct row_node *to, struct row_node *from, unsigned at)
 {
@@ -283,11 +292,12 @@ static struct row *row_with_room(struct row_map *m, struct view key, size_t len)
     /* It grows: half as much again, so that what grows step by step leaves little behind. Separators above may still
      * name the old row; its key is the same. */
     r = row_new(m, key, len + len / 2);
+    r->is_new = old->is_new;
     leaf->rows[up_to - 1] = r;
     return r;
 }
 
-void row_map_put(struct row_map *m, struct view key, struct view value)
+static struct row *put_row(struct row_map *m, struct view key, struct view value)
 {
     struct row *r = row_with_room(m, key, value.len);
 
@@ -295,6 +305,32 @@ void row_map_put(struct row_map *m, struct view key, struct view value)
         memcpy(r->bytes + r->key_len, value.p, value.len);
     r->len = (uint32_t)value.len;
     r->deleted = 0;
+    return r;
+}
+
+void row_map_put(struct row_map *m, struct view key, struct view value)
+{
+    (void)put_row(m, key, value);
+}
+
+void row_map_insert(struct row_map *m, struct view key, struct view value)
+{
+    size_t      count_before = m->count;
+    struct row *r = put_row(m, key, value);
+
+    if (m->count > count_before) /* or it has replaced a tombstone */
+        r->is_new = 1;
+}
+
+static void remove_unless_separator(struct row_map *m, struct view key)
+{
+    unsigned         up_to = 0;
+    struct row_node *leaf = leaf_of(m, key, &up_to);
+
+    if (up_to <= 1)
+        return;
+    leaf_remove(leaf, up_to - 1);
+    m->count--;
 }
 
 void row_map_delete(struct row_map *m, struct view key)
@@ -303,6 +339,8 @@ void row_map_delete(struct row_map *m, struct view key)
 
     r->len = 0;
     r->deleted = 1;
+    if (r->is_new)
+        remove_unless_separator(m, key);
 }
 
 /* ---- walking -------------------------------------------------------------------------------------------------------- */

@@ -6,8 +6,8 @@
  *              │    │    │
  *            leaf  leaf  leaf          row   lengths, key, value
  *
- * A B+ tree that only grows: a deleted row stays as a tombstone, since it has
- * to hide the row of the layer below. That keeps it short and makes every
+ * A B+ tree whose nodes never merge. A deleted row stays as a tombstone if it may
+ * hide a row of the layer below, or if it is the first of its leaf. That makes every
  * separator a row that exists. Comparisons look at the eight bytes in the node
  * and go to the row only where those are equal. Rows and nodes lie in blocks that
  * are freed with the map; a value is overwritten in place where it fits. Large
@@ -25,7 +25,8 @@ struct row_block;
 struct row {
     uint32_t len;         /* of the value */
     uint32_t room;        /* of the place it lies in */
-    uint32_t key_len : 31;
+    uint32_t key_len : 30;
+    uint32_t is_new : 1; /* the layers below have no row with this key */
     uint32_t deleted : 1;
     char     bytes[];     /* key, value */
 };
@@ -37,7 +38,7 @@ struct row_map {
     size_t            count;     /* rows, tombstones too */
 };
 
-/* Where in the order; the next insertion makes it invalid. */
+/* Where in the order; the next insertion or row_map_delete() makes it invalid. */
 struct row_cursor {
     const struct row_node *leaf;
     unsigned               at;
@@ -47,6 +48,8 @@ void row_map_init(struct row_map *m);
 void row_map_fini(struct row_map *m);
 
 void row_map_put(struct row_map *m, struct view key, struct view value);
+/* The same for a key that has no row in this layer or, unless a tombstone here hides it, in those below. */
+void row_map_insert(struct row_map *m, struct view key, struct view value);
 void row_map_delete(struct row_map *m, struct view key);
 
 /* NULL: neither a row nor a tombstone. */

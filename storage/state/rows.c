@@ -124,6 +124,12 @@ void rows_put(struct rows *r, struct view key, struct view value)
     r->changes++;
 }
 
+void rows_insert(struct rows *r, struct view key, struct view value)
+{
+    row_map_insert(&r->dirty->tables[table_of(r, key)], short_key(key), value);
+    r->changes++;
+}
+
 void rows_delete(struct rows *r, struct view key)
 {
     row_map_delete(&r->dirty->tables[table_of(r, key)], short_key(key));
@@ -567,7 +573,8 @@ static void write_row(struct state_db *db, struct state_batch *batch, enum state
     struct view value = row_value(row);
 
     if (row->deleted) {
-        db->ops->batch_delete(batch, state_family_of(table), key);
+        if (!row->is_new)
+            db->ops->batch_delete(batch, state_family_of(table), key);
         return;
     }
     if (is_sealed(table))

@@ -37,6 +37,9 @@ void rows_free(struct rows *r);
 void rows_reset(struct rows *r);
 
 void rows_put(struct rows *r, struct view key, struct view value);
+/* The same for a key that has no row. If the row is deleted before the next checkpoint, the database gets no tombstone, which
+ * every iterator would have to pass until a compaction. */
+void rows_insert(struct rows *r, struct view key, struct view value);
 void rows_delete(struct rows *r, struct view key);    /* of no row: no effect */
 /* All rows whose keys start with `prefix`, which names at least the table. One step whatever the number in the
  * database; rows in memory are walked. */

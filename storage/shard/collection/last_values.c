@@ -108,11 +108,16 @@ static void add_news(struct shard *s, struct filter *f, struct key_digest d, uin
 {
     struct state_key key = key_of_digest(s, TABLE_NEWS, f, d);
     struct cursor    c;
+    bool             exists = shard_get(s, state_key_view(&key), &c);
+    struct buffer   *v = shard_value(s);
 
-    if (!shard_get(s, state_key_view(&key), &c))
+    put_le(v, origin_us, 8);
+    if (exists) {
+        shard_put(s, state_key_view(&key));
+    } else {
+        rows_insert(s->rows, state_key_view(&key), buffer_view(v));
         collection_index_of(f)->news++;
-    put_le(shard_value(s), origin_us, 8);
-    shard_put(s, state_key_view(&key));
+    }
     filters_touch(&s->filters, f);
     if (s->events.collection_has_news)
         s->events.collection_has_news(s->owner, s);
@@ -219,7 +224,7 @@ void last_values_append(struct shard *s, struct filter *f, const struct stored *
     put_le(v, stored_weight(m), 8);
     put_le(v, m->seq, 8);
     stored_message_put(v, &form);
-    shard_put(s, state_key_view(&key));
+    rows_insert(s->rows, state_key_view(&key), buffer_view(v));
     x->values++;
     if (text.p)
         replace_key(s, f, d, (struct key_row){ f->head, a.origin_us, stored_weight(m) });

@@ -2,6 +2,8 @@
 #include "storage/shard/collection/annex.h"
 #include "storage/shard/collection/collection_reading.h"
 #include "storage/shard/invariants.h"
+#include "storage/shard/shard_state.h"
+#include "storage/state/state_db.h"
 #include "tests/unit/storage/shard/topic_fixture.h"
 
 static struct collection_rules rules_of(uint64_t id, uint8_t flags)
@@ -205,6 +207,43 @@ static void test_a_queue_counts_failures_and_only_open_messages(void **state)
     }
 }
 
+static const struct state_db_ops *real_ops;
+static unsigned                   tombstones_written;
+
+static void count_tombstone(struct state_batch *batch, enum state_family family, struct view key)
+{
+    tombstones_written += key_table_of(key) == TABLE_VALUE || key_table_of(key) == TABLE_NEWS;
+    real_ops->batch_delete(batch, family, key);
+}
+
+static void test_replaced_values_and_sent_news_leave_no_tombstones(UNUSED void **state)
+{
+    enum { UPDATES = 1000 };
+    struct bench       *b = bench_new(NULL, NULL);
+    struct state_db    *db = state_store_db(b->store);
+    struct state_db_ops counting_ops = *db->ops;
+    uint64_t            fid = collect(b, "$stream/a/t/#", rules_of(1, COLLECTION_LAST_VALUE));
+
+    real_ops = db->ops;
+    counting_ops.batch_delete = count_tombstone;
+    db->ops = &counting_ops;
+    send_from(b, "constant", "c", 1);
+    send_from(b, "changing", "on disk", 1);
+    assert_true(shard_collection_news(b->shard, &b->command));
+    bench_apply(b);
+    bench_checkpoint(b);
+    assert_int_equal(tombstones_written, 0);
+    for (unsigned i = 0; i < UPDATES; i++)
+        send_from(b, "changing", "x", 2 + i);
+    assert_in_range(rows_dirty_count(b->shard->rows), 0, UPDATES + UPDATES / 10); /* each update has its own producer */
+    bench_checkpoint(b);
+    assert_int_equal(tombstones_written, 1);
+    db->ops = real_ops;
+    assert_survives_crash_and_copy(b);
+    assert_string_equal(list_filter(b, fid), "1:c 1002:x");
+    bench_free(b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -213,6 +252,7 @@ int main(void)
         cmocka_unit_test(test_the_newest_value_of_a_key_stays_whichever_shard_tells_first),
         cmocka_unit_test(test_the_quota_takes_no_more_last_values_than_it_needs),
         cmocka_unit_test(test_a_queue_counts_failures_and_only_open_messages),
+        cmocka_unit_test(test_replaced_values_and_sent_news_leave_no_tombstones),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

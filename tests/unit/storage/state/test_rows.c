@@ -133,8 +133,13 @@ static void change_something(void)
     struct view key = random_key();
     struct view value = model_random_value();
     unsigned    what = model_random(100);
+    size_t      at = model_lower_bound(key);
+    bool        exists = at < model.count && view_eq(model_key(at), key);
 
-    if (what < 65) {
+    if (what < 40 && !exists) {
+        rows_insert(rows, key, value);
+        model_put(key, value);
+    } else if (what < 65) {
         rows_put(rows, key, value);
         model_put(key, value);
     } else if (what < 95) {
@@ -367,6 +372,37 @@ static void test_memory_is_counted_and_given_back(void **state)
     close_variant();
 }
 
+static void test_inserted_rows_are_deleted_across_leaves(UNUSED void **state)
+{
+    enum { COUNT = 3001, STRIDE = 997 };
+    struct state_key  prefix = key_table(TABLE_F, GROUP);
+    struct rows_iter *it;
+    struct view       key, value;
+    unsigned          seen = 0;
+
+    open_variant(&(struct variant){ .memory = true });
+    for (unsigned i = 0; i < COUNT; i++) {
+        struct state_key inserted = key_filter(TABLE_F, GROUP, i * STRIDE % COUNT);
+
+        rows_insert(rows, state_key_view(&inserted), VIEW("short"));
+        put_number(i * STRIDE % COUNT, "a value that moves the row");
+    }
+    it = rows_iter_open(rows, state_key_view(&prefix));
+    for (; rows_iter_next(it, &key, &value); seen++) {
+        assert_int_equal(key_id_of(key), seen);
+        if (seen % 1000 != 0)
+            delete_number(seen);
+    }
+    assert_int_equal(seen, COUNT);
+    assert_in_range(rows_dirty_count(rows), 4, COUNT / 10);
+    put_number(1500, "again");
+    rows_iter_seek(it, state_key_view(&prefix));
+    assert_numbers(it, (unsigned[]){ 0, 1000, 1500, 2000, 3000 }, 5);
+    assert_false(rows_iter_next(it, &key, &value));
+    rows_iter_close(it);
+    close_variant();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -379,6 +415,7 @@ int main(void)
         cmocka_unit_test(test_a_frozen_layer_is_read_by_two_threads),
         cmocka_unit_test_setup_teardown(test_an_unreadable_row_ends_the_process, folder_setup, folder_teardown),
         cmocka_unit_test(test_memory_is_counted_and_given_back),
+        cmocka_unit_test(test_inserted_rows_are_deleted_across_leaves),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
