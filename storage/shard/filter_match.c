@@ -14,7 +14,7 @@ enum { CAPACITY_MIN = 64, FILL_MOST = 85, SORT_BY_HAND = 16 };
 enum { CACHE_SLOTS = 512, CACHED_FILTERS_MIN = 4, CACHED_FILTERS_MAX = 16, CACHED_TOPIC_MAX = 116 };
 
 /* The low bits of a key; never 0: that is a free slot. */
-enum key_kind { KEY_QUEUE = 3, KEY_PREFIX = 4, KEY_FILTER = 5, KEY_MULTI = 6 };
+enum key_kind { KEY_FILTER_LIST = 1, KEY_MULTI_LIST, KEY_QUEUE, KEY_PREFIX, KEY_FILTER, KEY_MULTI, KEY_EXACT_LIST };
 #define KEY_KIND ((uint64_t)7)
 
 #define PREFIX_LITERAL     ((uint64_t)1)
@@ -24,7 +24,13 @@ enum key_kind { KEY_QUEUE = 3, KEY_PREFIX = 4, KEY_FILTER = 5, KEY_MULTI = 6 };
 
 struct match_slot {
     uint64_t key;
-    uint64_t word;    /* struct filter *, or counts */
+    uint64_t word;    /* struct filter *, struct filter_list *, or counts */
+};
+
+/* Owned by its slot, and never empty. */
+struct filter_list {
+    size_t         count;
+    struct filter *filters[];
 };
 
 /* A path still to be visited, and the levels of the topic behind it. */
@@ -156,6 +162,55 @@ static void erase(struct match_table *t, struct match_slot *slot)
     t->used--;
 }
 
+/* ---- lists ---- */
+
+static bool key_is_list(uint64_t key)
+{
+    uint64_t kind = key & KEY_KIND;
+
+    return kind == KEY_FILTER_LIST || kind == KEY_MULTI_LIST || kind == KEY_EXACT_LIST;
+}
+
+/* NULL for NULL. */
+static struct filter_list *list_in_slot(const struct match_slot *slot)
+{
+    return slot ? (struct filter_list *)(uintptr_t)slot->word : NULL;
+}
+
+static void add_listed(struct match_table *t, uint64_t key, struct filter *f)
+{
+    struct match_slot  *slot = find(t, key, 0);
+    struct filter_list *list = list_in_slot(slot);
+    size_t              count = list ? list->count : 0;
+
+    list = mem_realloc(list, sizeof(*list) + (count + 1) * sizeof(struct filter *));
+    list->filters[count] = f;
+    list->count = count + 1;
+    if (slot)
+        slot->word = (uintptr_t)list;
+    else
+        insert(t, key, (uintptr_t)list);
+    t->exact_listed += (key & KEY_KIND) == KEY_EXACT_LIST;
+}
+
+static void remove_listed(struct match_table *t, uint64_t key, const struct filter *f)
+{
+    struct match_slot  *slot = find(t, key, 0);
+    struct filter_list *list = list_in_slot(slot);
+    size_t              i = 0;
+
+    assert(list);
+    while (list->filters[i] != f)
+        i++;
+    assert(i < list->count);
+    list->filters[i] = list->filters[--list->count];
+    t->exact_listed -= (key & KEY_KIND) == KEY_EXACT_LIST;
+    if (list->count > 0)
+        return;
+    free(list);
+    erase(t, slot);
+}
+
 /* ---- filters ---- */
 
 static uint64_t word_of(const struct filter *f)
@@ -170,7 +225,7 @@ static struct filter *filter_of(uint64_t word)
 
 static bool is_exact(uint8_t kind, struct view pattern)
 {
-    return kind != KIND_QUEUE && !topic_has_wildcard(pattern);
+    return kind == KIND_PLAIN && !topic_has_wildcard(pattern);
 }
 
 static uint64_t exact_hash(const struct filter *f)
@@ -178,20 +233,24 @@ static uint64_t exact_hash(const struct filter *f)
     return hash_view(filter_pattern(f));
 }
 
-/* Of those that are not exact. */
+/* Of those that are not in the table `exact`. */
 static uint64_t filter_key(uint8_t kind, struct view pattern)
 {
     struct path_cursor c = path_begin(pattern);
 
     if (kind == KIND_QUEUE)
         return key_of(hash_view(pattern), KEY_QUEUE);
+    if (!topic_has_wildcard(pattern))
+        return key_of(hash_view(pattern), KEY_EXACT_LIST);
     while (path_next(&c)) {}
+    if (kind != KIND_PLAIN)
+        return key_of(c.path, c.kind == '#' ? KEY_MULTI_LIST : KEY_FILTER_LIST);
     return key_of(c.path, c.kind == '#' ? KEY_MULTI : KEY_FILTER);
 }
 
 static bool key_is_wildcard(uint64_t key)
 {
-    return (key & KEY_KIND) == KEY_FILTER || (key & KEY_KIND) == KEY_MULTI;
+    return (key & KEY_KIND) != KEY_QUEUE && (key & KEY_KIND) != KEY_EXACT_LIST;
 }
 
 static void prefix_more(struct match_table *t, uint64_t key, uint64_t step)
@@ -232,7 +291,10 @@ void match_add(struct match_table *t, struct filter *f)
         return;
     }
     key = filter_key(f->kind, filter_pattern(f));
-    insert(t, key, word_of(f));
+    if (key_is_list(key))
+        add_listed(t, key, f);
+    else
+        insert(t, key, word_of(f));
     if (key_is_wildcard(key)) {
         count_prefixes(t, filter_pattern(f), prefix_more);
         t->wildcards++;
@@ -249,7 +311,10 @@ void match_remove(struct match_table *t, struct filter *f)
         return;
     }
     key = filter_key(f->kind, filter_pattern(f));
-    erase(t, find(t, key, word_of(f)));
+    if (key_is_list(key))
+        remove_listed(t, key, f);
+    else
+        erase(t, find(t, key, word_of(f)));
     if (key_is_wildcard(key)) {
         count_prefixes(t, filter_pattern(f), prefix_less);
         t->wildcards--;
@@ -281,6 +346,14 @@ static struct filter *find_exact(const struct match_table *t, uint8_t kind, stru
     return f;
 }
 
+static struct filter *find_listed(const struct filter_list *list, uint8_t kind, struct view text)
+{
+    for (size_t i = 0; list && i < list->count; i++)
+        if (is_named(list->filters[i], kind, text))
+            return list->filters[i];
+    return NULL;
+}
+
 struct filter *match_find(const struct match_table *t, uint8_t kind, struct view text)
 {
     uint64_t key;
@@ -290,6 +363,8 @@ struct filter *match_find(const struct match_table *t, uint8_t kind, struct view
     if (t->capacity == 0)
         return NULL;
     key = filter_key(kind, pattern_of(kind, text));
+    if (key_is_list(key))
+        return find_listed(list_in_slot(find(t, key, 0)), kind, text);
     for (uint32_t i = home_of(t, key); t->slots[i].key; i = next_slot(t, i))
         if (t->slots[i].key == key && is_named(filter_of(t->slots[i].word), kind, text))
             return filter_of(t->slots[i].word);
@@ -299,6 +374,9 @@ struct filter *match_find(const struct match_table *t, uint8_t kind, struct view
 void match_fini(struct match_table *t)
 {
     filter_table_fini(&t->exact);
+    for (uint32_t i = 0; i < t->capacity; i++)
+        if (key_is_list(t->slots[i].key))
+            free(list_in_slot(&t->slots[i]));
     free(t->slots);
     free(t->found);
     free(t->steps);
@@ -329,6 +407,12 @@ static void take(struct walk *w, struct filter *f)
     t->found[w->found++] = f;
 }
 
+static void take_listed(struct walk *w, const struct filter_list *list)
+{
+    for (size_t i = 0; list && i < list->count; i++)
+        take(w, list->filters[i]);
+}
+
 static void push_step(struct walk *w, uint64_t path, const char *rest)
 {
     struct match_table *t = w->t;
@@ -357,6 +441,8 @@ static uint64_t visit(struct walk *w, uint64_t path, bool end)
             prefix = word;
         else if (kind == KEY_MULTI || (kind == KEY_FILTER && end))
             take(w, filter_of(word));
+        else if (kind == KEY_MULTI_LIST || (kind == KEY_FILTER_LIST && end))
+            take_listed(w, list_in_slot(&t->slots[i]));
     }
     return prefix;
 }
@@ -438,6 +524,8 @@ size_t match_topic(struct match_table *t, struct view topic, struct filter *cons
     }
     if (t->exact.count > 0)
         take_exact(&w);
+    if (t->exact_listed > 0)
+        take_listed(&w, list_in_slot(find(t, key_of(hash_view(topic), KEY_EXACT_LIST), 0)));
     if (t->wildcards)
         walk_wildcards(&w);
     sort_by_fid(t->found, w.found);

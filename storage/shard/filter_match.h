@@ -11,6 +11,8 @@
  *      MULTI    <this path>/#
  *      PREFIX   how many wildcard filters go on from here, by a literal level (low half), by '+' (high half)
  *      QUEUE    kind 2: found by name, matched by nothing
+ *      _LIST    all shared groups and streams with one pattern, even an exact one. With a slot each, they would form
+ *               a long probe sequence that other topics must pass
  *
  * A topic is walked along the prefixes there are, so the cost does not depend on
  * the number of filters. Hashes are seeded by process and only find candidates:
@@ -35,6 +37,7 @@ struct match_table {
     uint32_t            capacity;
     uint32_t            used;
     uint32_t            wildcards;    /* filters that have some */
+    uint32_t            exact_listed; /* groups and streams that have none */
     uint32_t            found_room;
     uint32_t            step_room;
     struct filter     **found;        /* the last answer */

@@ -165,12 +165,39 @@ static void test_a_filter_without_wildcards_takes_ten_bytes(void **state)
     match_fini(&t);
 }
 
+/* The slots in use bound what a topic probes. */
+static void test_groups_with_one_pattern_share_a_slot(UNUSED void **state)
+{
+    enum { GROUPS = 300, PREFIXES = 3 };
+    static const char *const patterns[] = { "a/+/c", "a/+/#", "a/b/c" };
+    struct match_table       t = { 0 };
+    struct filter           *groups[GROUPS];
+    struct filter *const    *found = NULL;
+    char                     text[32];
+
+    for (unsigned i = 0; i < GROUPS; i++) {
+        (void)snprintf(text, sizeof(text), "$share/g%u/%s", i, patterns[i % ARRAY_LEN(patterns)]);
+        groups[i] = filter_new(i, KIND_SHARED, view_of(text));
+        match_add(&t, groups[i]);
+    }
+    assert_int_equal(t.used + t.exact.count, PREFIXES + ARRAY_LEN(patterns));
+    for (unsigned i = 0; i < GROUPS; i += 2)
+        match_remove(&t, groups[i]);
+    for (unsigned i = 0; i < GROUPS; i++)
+        assert_ptr_equal(match_find(&t, KIND_SHARED, filter_text(groups[i])), i % 2 ? groups[i] : NULL);
+    assert_int_equal(match_topic(&t, VIEW("a/b/c"), &found), GROUPS / 2);
+    match_fini(&t);
+    for (unsigned i = 0; i < GROUPS; i++)
+        free(groups[i]);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_filters_match_as_the_standard_says),
         cmocka_unit_test(test_random_filters_match_like_a_list),
         cmocka_unit_test(test_a_filter_without_wildcards_takes_ten_bytes),
+        cmocka_unit_test(test_groups_with_one_pattern_share_a_slot),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
