@@ -13,6 +13,7 @@ enum {
     GENERATIONS_MAX = 64,        /* up to so many, small generations are left alone */
     MOVED_BYTES_MAX = 16 * MIB,  /* by one checkpoint, but for the first generation it takes */
     MOVED_RUNS_MAX = 50000,
+    ROWS_PER_SEEK = 128,         /* of table I: about one block, which a seek to a body also reads */
     TRIES = 3,                   /* of a read that fails, before its messages are given up */
 };
 
@@ -119,6 +120,13 @@ static int compare_ranges(const void *a, const void *b)
     return (x->n_first > y->n_first) - (x->n_first < y->n_first);
 }
 
+static void move_ranges(struct shard *s, struct run_range *ranges, size_t count)
+{
+    qsort(ranges, count, sizeof(*ranges), compare_ranges);
+    for (size_t i = 0; i < count; i++)
+        move_range(s, &ranges[i]);
+}
+
 static void move_recent_runs(struct shard *s)
 {
     const struct recent_runs *recent = &s->index.runs.recent;
@@ -128,10 +136,60 @@ static void move_recent_runs(struct shard *s)
     for (size_t i = 0; i < recent->capacity; i++)
         if (is_chosen(s, recent->ranges[i].generation))
             chosen[count++] = recent->ranges[i];
-    qsort(chosen, count, sizeof(*chosen), compare_ranges);
-    for (size_t i = 0; i < count; i++)
-        move_range(s, &chosen[i]);
+    move_ranges(s, chosen, count);
     free(chosen);
+}
+
+/* A search for the runs of generations by the keys of their bodies. */
+struct run_search {
+    struct run_range *found;
+    size_t            count;
+    uint64_t          seeks_left;
+};
+
+/* False: the seeks are used up, or a body is missing. */
+static bool search_generation(struct shard *s, const struct generation *g, struct run_search *search)
+{
+    struct body_place place = { .fid = SHARED_FID + 1 };
+
+    for (size_t end = search->count + g->runs; search->count < end; search->seeks_left--) {
+        const struct filter *f;
+        struct run_range     run;
+
+        if (search->seeks_left == 0 || !body_seek_place(state_store_db(s->store), s->t, g->number, &place))
+            return false;
+        f = filters_find(&s->filters, place.fid);
+        if (!f || !f->run_last || !runs_find_ordinal(s, f, place.n, &run)) {
+            place = (struct body_place){ .fid = place.fid + 1 };
+            continue;
+        }
+        if (run.generation == g->number)
+            search->found[search->count++] = run;
+        place.n = run.n_last + 1;
+    }
+    return true;
+}
+
+/* False: nothing was moved, because a scan of table I is cheaper or the search has failed. */
+static bool move_searched_runs(struct shard *s)
+{
+    const struct runs *r = &s->index.runs;
+    struct run_search  search = { .seeks_left = runs_count(r) / ROWS_PER_SEEK };
+    size_t             wanted = 0;
+    bool               has_all = true;
+
+    for (size_t i = 0; i < r->count; i++)
+        wanted += r->generations[i].merges ? r->generations[i].runs : 0;
+    assert(wanted > 0);
+    if (wanted > search.seeks_left)
+        return false;
+    search.found = mem_alloc(wanted * sizeof(*search.found));
+    for (size_t i = 0; has_all && i < r->count; i++)
+        has_all = !r->generations[i].merges || search_generation(s, &r->generations[i], &search);
+    if (has_all)
+        move_ranges(s, search.found, search.count);
+    free(search.found);
+    return has_all;
 }
 
 /* By ascending filter and ordinal. */
@@ -146,7 +204,7 @@ static void move_chosen_runs(struct shard *s)
         return;
     if (recent_runs_cover(&r->recent, r->generations[oldest].number))
         move_recent_runs(s);
-    else
+    else if (!move_searched_runs(s))
         (void)!shard_each(s, TABLE_I, move_row_if_chosen);
     assert(r->generations[oldest].runs == 0);
 }

@@ -40,13 +40,18 @@ static struct generation *add_generation(struct runs *r, uint32_t number, uint64
     return &r->generations[r->count++];
 }
 
-void runs_begin_generation(struct runs *r, uint32_t number, uint64_t total_bytes)
+uint64_t runs_count(const struct runs *r)
 {
     uint64_t rows = 0;
 
     for (size_t i = 0; i < r->count; i++)
         rows += r->generations[i].runs;
-    recent_runs_resize(&r->recent, number, rows);
+    return rows;
+}
+
+void runs_begin_generation(struct runs *r, uint32_t number, uint64_t total_bytes)
+{
+    recent_runs_resize(&r->recent, number, runs_count(r));
     (void)add_generation(r, number, total_bytes);
 }
 
@@ -305,6 +310,19 @@ static bool next_run_from(struct shard *s, const struct filter *f, struct runs_c
             return true;
     }
     return false;
+}
+
+bool runs_find_ordinal(struct shard *s, const struct filter *f, uint64_t n, struct run_range *out)
+{
+    struct runs_cursor c = cursor_before(s, f, n);
+    struct run         run;
+    uint32_t           generation;
+    bool               has_run = next_run_from(s, f, &c, n, &run, &generation);
+
+    runs_cursor_close(&c);
+    if (has_run)
+        *out = (struct run_range){ f->fid, run.n_first, run.n_last, generation };
+    return has_run;
 }
 
 bool runs_find_time(struct shard *s, const struct filter *f, uint64_t from, uint64_t to, uint64_t time_ms,

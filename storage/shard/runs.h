@@ -64,6 +64,11 @@ MUST_USE bool      runs_parse(struct view key, struct view value, struct run *ru
 /* NULL: none of its runs is left. */
 struct generation *runs_find_generation(const struct runs *r, uint32_t number);
 
+/* The rows of table I. */
+uint64_t runs_count(const struct runs *r);
+/* The filter's first run that ends at ordinal n or later. False: it has none. */
+MUST_USE bool runs_find_ordinal(struct shard *s, const struct filter *f, uint64_t n, struct run_range *out);
+
 /* Reads table I, after the filters. False: damaged; logged. */
 MUST_USE bool runs_load(struct shard *s);
 void          runs_fini(struct runs *r);

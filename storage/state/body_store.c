@@ -177,6 +177,23 @@ void body_reader_close(struct body_reader *r)
     free(r);
 }
 
+bool body_seek_place(struct state_db *db, uint16_t t, uint32_t generation, struct body_place *place)
+{
+    struct state_key from = key_body(generation, t, place->fid, place->n), end = key_body(generation, t, UINT64_MAX, 0);
+    enum status      st;
+
+    do {
+        struct state_iter *it = db->ops->iter_open(db, FAMILY_BODY, state_key_view(&from), state_key_view(&end));
+        struct view        key, value;
+
+        st = db->ops->iter_next(it, &key, &value);
+        if (st == ST_OK)
+            *place = (struct body_place){ key_body_fid(key), key_body_n(key) };
+        db->ops->iter_close(it);
+    } while (st == ST_IO && damage_take_retry());
+    return st == ST_OK;
+}
+
 enum status body_get_blob(struct state_db *db, uint16_t t, struct blob_place place, struct buffer *room)
 {
     struct state_key key = key_blob(t, place.blob, place.part);

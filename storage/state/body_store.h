@@ -55,6 +55,9 @@ struct body_reader *body_reader_open(struct state_db *db, uint16_t t, uint64_t f
 MUST_USE enum status body_reader_next(struct body_reader *r, uint64_t *n, struct view *body);
 void body_reader_close(struct body_reader *r);
 
+/* Moves *place to the generation's first body at or above it. False: there is none, or it cannot be read. */
+MUST_USE bool body_seek_place(struct state_db *db, uint16_t t, uint32_t generation, struct body_place *place);
+
 /* One part of a blob, in place of what is in `room`. ST_NOT_FOUND, ST_CORRUPT, ST_IO. */
 MUST_USE enum status body_get_blob(struct state_db *db, uint16_t t, struct blob_place place, struct buffer *room);
 

@@ -153,9 +153,47 @@ static void test_a_recent_generation_is_merged_without_reading_other_runs(UNUSED
     assert_in_range(merge_beside_backlog(0), 1, 20);
 }
 
-static void test_an_older_generation_is_merged_by_reading_the_table(UNUSED void **state)
+static void test_an_older_generation_is_merged_without_reading_other_runs(UNUSED void **state)
 {
-    assert_true(merge_beside_backlog(3) >= OFFLINE_FILTERS * OFFLINE_ROUNDS);
+    assert_in_range(merge_beside_backlog(3), 1, 40);
+}
+
+/* The search passes the bodies of so many filters that have been read, and then finds one that shares its message. */
+static unsigned merge_behind_dead_filters(unsigned count)
+{
+    struct bench *b = counting_bench_new();
+    uint64_t      dead[OFFLINE_FILTERS], slow;
+    unsigned      rows;
+
+    for (unsigned i = 0; i < OFFLINE_FILTERS; i++)
+        dead[i] = add_interest(b, offline_topic(i), 1, NULL);
+    slow = add_interest(b, "slow", 1, NULL);
+    (void)add_interest(b, "slow/#", 1, NULL);
+    (void)add_interest(b, "+", 1, NULL);
+    publish_megabyte(b, offline_topic(0));
+    for (unsigned i = 1; i < count; i++)
+        publish_text(b, offline_topic(i), "x");
+    publish_text(b, "slow", "a");
+    bench_checkpoint(b);
+    add_offline_runs(b, OFFLINE_ROUNDS);
+    for (unsigned i = 0; i < count; i++)
+        set_floor(b, dead[i], 1, i == 0 ? MEGABYTE_MESSAGES : 1);
+    assert_true(merge_is_due(b->shard));
+    rows_read = 0;
+    bench_checkpoint(b);
+    rows = rows_read;
+    bench_checkpoint(b);
+    assert_false(merge_is_due(b->shard));
+    bench_crash(b);
+    assert_string_equal(list_filter(b, slow), "1:a");
+    check_and_free(b);
+    return rows;
+}
+
+static void test_a_merge_reads_the_table_only_if_seeks_cost_more(UNUSED void **state)
+{
+    assert_in_range(merge_behind_dead_filters(3), 1, 60);
+    assert_true(merge_behind_dead_filters(OFFLINE_FILTERS) >= OFFLINE_FILTERS * OFFLINE_ROUNDS);
 }
 
 static void test_a_small_generation_stays_among_many_large_ones(UNUSED void **state)
@@ -179,7 +217,8 @@ int main(void)
         cmocka_unit_test(test_a_read_skips_the_runs_before_it),
         cmocka_unit_test(test_an_only_run_is_found_without_the_database),
         cmocka_unit_test(test_a_recent_generation_is_merged_without_reading_other_runs),
-        cmocka_unit_test(test_an_older_generation_is_merged_by_reading_the_table),
+        cmocka_unit_test(test_an_older_generation_is_merged_without_reading_other_runs),
+        cmocka_unit_test(test_a_merge_reads_the_table_only_if_seeks_cost_more),
         cmocka_unit_test(test_a_small_generation_stays_among_many_large_ones),
     };
 
