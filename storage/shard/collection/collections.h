@@ -21,6 +21,7 @@ struct collection_index {
     uint64_t                dropped;  /* messages that were lost: from a queue to any limit, from a stream to the quota */
     uint64_t                oldest_us; /* this replica's cache: the stamp of message oldest_n */
     uint64_t                oldest_n;
+    uint64_t                news_from; /* upper half of the digest at which this replica's last news ended; not stored */
     uint64_t                done_ms;  /* store time of the latest GDONE that this replica has applied; not stored */
 };
 

@@ -168,20 +168,53 @@ void last_values_supersede(struct shard *s, const struct apply_context *at, stru
     }
 }
 
+struct news_batch {
+    struct key_news items[SUPERSEDE_KEYS_MAX];
+    size_t          count;
+    size_t          wanted;
+};
+
+static void read_news(struct rows_iter *it, struct state_key from, struct news_batch *batch)
+{
+    struct view key, value;
+
+    rows_iter_seek(it, state_key_view(&from));
+    for (batch->count = 0; batch->count < batch->wanted && rows_iter_next(it, &key, &value);) {
+        struct cursor c;
+
+        if (!value.p) /* deleted, and not yet written */
+            continue;
+        c = cursor_of(view_skip(value, 1));
+        batch->items[batch->count++] =
+            (struct key_news){ { key_ordinal_of(key), state_key_get(key, key.len - 8, 8) }, read_le(&c, 8) };
+    }
+}
+
+/* The database has the tombstones of earlier news, in random places. So it is read only if memory lacks some news, and then in
+ * rounds that pass each tombstone once. */
 void last_values_put_news(struct shard *s, struct filter *f, struct buffer *command)
 {
-    struct state_key  prefix = key_table_u64(TABLE_NEWS, s->t, f->fid);
-    struct rows_iter *it = rows_iter_open(s->rows, state_key_view(&prefix));
-    struct view       key, value;
+    struct collection_index *x = collection_index_of(f);
+    struct state_key         prefix = key_table_u64(TABLE_NEWS, s->t, f->fid);
+    struct news_batch        batch = { .wanted = (size_t)min_u64(x->news, SUPERSEDE_KEYS_MAX) };
+    struct rows_iter        *it;
 
-    supersede_begin(command, collection_index_of(f)->rules.id, s->t);
-    for (unsigned i = 0; i < SUPERSEDE_KEYS_MAX && rows_iter_next(it, &key, &value); i++) {
-        struct cursor   c = cursor_of(view_skip(value, 1));
-        struct key_news news = { { key_ordinal_of(key), state_key_get(key, prefix.len + 8u, 8) }, read_le(&c, 8) };
-
-        supersede_add(command, &news);
+    if (x->news <= SUPERSEDE_KEYS_MAX) {
+        it = rows_iter_open_unwritten(s->rows, state_key_view(&prefix));
+        read_news(it, prefix, &batch);
+        rows_iter_close(it);
     }
-    rows_iter_close(it);
+    if (batch.count < x->news) {
+        it = rows_iter_open(s->rows, state_key_view(&prefix));
+        read_news(it, key_ordinal(TABLE_NEWS, s->t, f->fid, x->news_from), &batch);
+        if (batch.count == 0)
+            read_news(it, prefix, &batch);
+        rows_iter_close(it);
+        x->news_from = batch.count == SUPERSEDE_KEYS_MAX ? batch.items[batch.count - 1].key.high : 0;
+    }
+    supersede_begin(command, x->rules.id, s->t);
+    for (size_t i = 0; i < batch.count; i++)
+        supersede_add(command, &batch.items[i]);
 }
 
 /* ---- appending ---- */

@@ -244,6 +244,61 @@ static void test_replaced_values_and_sent_news_leave_no_tombstones(UNUSED void *
     bench_free(b);
 }
 
+static unsigned news_scans; /* from the stream's first key */
+
+static struct state_iter *count_news_scan(struct state_db *db, enum state_family family, struct view from,
+                                          struct view end)
+{
+    bool is_news = family != FAMILY_BODY && key_table_of(from) == TABLE_NEWS;
+
+    news_scans += is_news && (from.len == key_table_u64(TABLE_NEWS, 0, 0).len || key_ordinal_of(from) == 0);
+    return real_ops->iter_open(db, family, from, end);
+}
+
+static void send_keys(struct bench *b, const char *prefix, unsigned count)
+{
+    char key[32];
+
+    for (unsigned i = 0; i < count; i++) {
+        (void)snprintf(key, sizeof(key), "%s%u", prefix, i);
+        send_from(b, key, "x", 1);
+    }
+}
+
+static unsigned scans_for_all_news(struct bench *b)
+{
+    news_scans = 0;
+    for (unsigned batches = 0; shard_collection_news(b->shard, &b->command); batches++) {
+        assert_in_range(batches, 0, 5);
+        bench_apply(b);
+    }
+    return news_scans;
+}
+
+static void test_news_do_not_pass_the_tombstones_of_earlier_news(UNUSED void **state)
+{
+    struct bench       *b = bench_new(NULL, NULL);
+    struct state_db    *db = state_store_db(b->store);
+    struct state_db_ops counting_ops = *db->ops;
+
+    real_ops = db->ops;
+    counting_ops.iter_open = count_news_scan;
+    db->ops = &counting_ops;
+    (void)collect(b, "$stream/a/t/#", rules_of(1, COLLECTION_LAST_VALUE));
+    send_keys(b, "burst", 4 * SUPERSEDE_KEYS_MAX);
+    bench_checkpoint(b);
+    assert_int_equal(scans_for_all_news(b), 1);
+    send_keys(b, "in memory", 3);
+    assert_int_equal(scans_for_all_news(b), 0);
+    send_keys(b, "on disk", 3);
+    bench_checkpoint(b);
+    send_keys(b, "beside those", 3);
+    assert_int_equal(scans_for_all_news(b), 1);
+    db->ops = real_ops;
+    assert_survives_crash_and_copy(b);
+    bench_free(b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -253,6 +308,7 @@ int main(void)
         cmocka_unit_test(test_the_quota_takes_no_more_last_values_than_it_needs),
         cmocka_unit_test(test_a_queue_counts_failures_and_only_open_messages),
         cmocka_unit_test(test_replaced_values_and_sent_news_leave_no_tombstones),
+        cmocka_unit_test(test_news_do_not_pass_the_tombstones_of_earlier_news),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
