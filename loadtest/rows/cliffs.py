@@ -11,7 +11,9 @@ from pathlib import Path
 from typing import cast
 
 from brokers import Broker, DurableMainspring, RunFailed, load
-from rows.durable import KEPT, Disk
+from rows.admin import Operator
+from rows.durable import KEPT, Disk, Plain
+from rows.streams import StreamNode
 from rows.subscribing import ms_until_retained
 from table import Line, Options
 
@@ -150,4 +152,88 @@ def access_rules(o: Options) -> list[Line]:
     return [job.line(sizes, "access rules with + in the middle")]
 
 
-RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry}
+@contextmanager
+def last_value_stream(o: Options) -> Iterator[Broker]:
+    """The stream's filter spans all shards, which must tell each other of new keys."""
+    with StreamNode(None, "tcp", CHART_LIMIT, cast(Disk, o.disk).folder) as broker:
+        Operator(broker.api_port()).ask("create", "POST", "/streams", {
+            "name": "state", "topic_filter": "acme/+/area1/+/+/data/#", "is_lastvalue": True, "key_expression": "message.topic"})
+        yield broker
+
+
+def replaced_values(o: Options) -> list[Line]:
+    sizes = (50_000, 100_000, 1_000_000)
+    job = Job("a client reads the 11 values of a last-value stream", 50)
+    with last_value_stream(o) as broker:
+        publish(broker, f"{AREA}/line1/m1/data/constant", 1, 100, "-c", "1", "-m", "x")
+        for step, count in enumerate(increments(sizes)):
+            publish(broker, f"{AREA}/line%i/m1/data/tag", count, 100, "-m", "x" * 100)
+            with job.measured(broker):
+                durable_clients(broker, f"reader{step}", job.count, "$stream/state@earliest", 11 * job.count)
+    return [job.line(sizes, "replaced values")]
+
+
+def new_keys(o: Options) -> list[Line]:
+    sizes = (1000, 10_000, 100_000)
+    job = Job("a client adds a key to a last-value stream", 20)
+    with last_value_stream(o) as broker:
+        for step, count in enumerate(increments(sizes)):
+            publish(broker, f"{AREA}/line%i/m%m/data/tag{step}", count, 100)
+            with job.measured(broker), Plain(broker.port) as client:
+                client.connect("publisher")
+                for i in range(job.count):
+                    topic = f"{AREA}/line1/m{i}/data/new{step}".encode()
+                    client.call(0x32, len(topic).to_bytes(2, "big") + topic + b"\x00\x01\x00value")
+                    time.sleep(0.1)    # or the shards would hear of several keys together
+    return [job.line(sizes, "keys")]
+
+
+def shared_groups(o: Options) -> list[Line]:
+    sizes = (40, 400, 4000)
+    job = Job("a message is stored for an offline session", 50_000)
+    for count in sizes:
+        with limited_broker(o) as broker:
+            durable_clients(broker, "member", count, f"$share/g%i/{AREA}/+/all/cmd/#")
+            durable_clients(broker, "offline", 1, f"{AREA}/+/+/data/#")
+            with job.measured(broker):
+                publish(broker, f"{AREA}/line%i/m%rand_320/data/tag", job.count, 100)
+    return [job.line(sizes, "shared groups on one other filter", 2)]
+
+
+def restart(broker: Broker) -> None:
+    """An orderly stop writes a checkpoint."""
+    assert broker.process and isinstance(broker, DurableMainspring)
+    broker.process.terminate()
+    broker.process.wait(60)
+    broker.start()
+
+
+def old_generation(o: Options) -> list[Line]:
+    """Each size merges one of the oldest message files. Each checkpoint in between adds a run for each machine."""
+    sizes, machines = (10_000, 20_000, 200_000), 10_000
+    job = Job("a session ends, and the rest of its old message file is merged", 1)
+    with limited_broker(o, "durable.shards = 1") as broker:
+        with Plain(broker.port) as client:
+            client.connect("offline")
+            for first in range(0, machines, 500):
+                client.subscribe([f"{AREA}/+/m{i:08}/data/#" for i in range(first, first + 500)])
+        for step in range(len(sizes)):
+            with Plain(broker.port) as client:
+                client.connect(f"ending{step}")
+                client.subscribe([f"{AREA}/+/m{step}/cmd/#"])
+            publish(broker, f"{AREA}/line%i/m00000001/data/tag", 10, 100)
+            publish(broker, f"{AREA}/line%i/m{step}/cmd/tag", 8000, 1000)
+            restart(broker)
+        for step, count in enumerate(increments(sizes)):
+            for _ in range(count // machines):
+                publish(broker, f"{AREA}/line1/m%m/data/tag", machines, 100, "-c", "1")
+                restart(broker)
+            with job.measured(broker), Plain(broker.port) as client:
+                client.connect(f"ending{step}")
+                publish(broker, f"{AREA}/line%i/m00000001/data/tag", 10, 20_000)    # enough for a checkpoint after a pause
+                time.sleep(3)
+    return [job.line(sizes, "runs of other sessions", 2)]
+
+
+RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry,
+        "cliffs-values": replaced_values, "cliffs-keys": new_keys, "cliffs-groups": shared_groups, "cliffs-merge": old_generation}
