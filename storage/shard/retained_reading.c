@@ -12,7 +12,8 @@
 
 enum { SKIPPED_BYTES_PER_BYTE = 32 }; /* a row that is passed over takes no memory, but the time of other readers */
 enum { LARGE_ROW_BYTES = 16 * KIB };
-enum { STEPS_PER_SEEK = 8, BYTES_PER_SEEK = 2 * KIB }; /* stepping over so many rows or bytes costs about as much as a seek */
+enum { STEPS_PER_SEEK = 8, BYTES_PER_SEEK = 8 * KIB }; /* stepping over so many rows or bytes costs about as much as a seek */
+enum { SHORT_TRIES = 32, SHORT_TRY_BYTES = 2 * KIB }; /* after such steps were in vain, so many skips give up sooner */
 
 /* ---- where the topics of a filter lie ---- */
 
@@ -155,7 +156,9 @@ void retained_reading_begin(struct shard *s, struct retained_reading *r)
 /* Two lists by ascending topic, each with the row it has next; a topic without p: none. */
 struct lists {
     struct range       range;
-    struct state_iter *disk;
+    struct state_iter *disk;        /* NULL: no more rows follow on disk */
+    struct buffer      exact_value; /* of a filter without wildcards */
+    unsigned           short_tries; /* that are left */
     struct view        disk_key;
     struct view        disk_topic;
     struct view        disk_value;
@@ -170,7 +173,7 @@ struct lists {
 
 static enum status next_on_disk(const struct retained_reading *r, struct lists *l)
 {
-    enum status st = r->_hidden ? ST_NOT_FOUND : r->_db->ops->iter_next(l->disk, &l->disk_key, &l->disk_value);
+    enum status st = !l->disk ? ST_NOT_FOUND : r->_db->ops->iter_next(l->disk, &l->disk_key, &l->disk_value);
 
     l->disk_topic =
         st == ST_OK && !is_behind(&l->range, key_name_of(l->disk_key)) ? key_name_of(l->disk_key) : VIEW_NONE;
@@ -223,18 +226,22 @@ static enum status skip_large_rows(const struct retained_reading *r, struct list
 static enum status skip_on_disk(const struct retained_reading *r, struct lists *l)
 {
     size_t bytes = l->disk_value.len;
+    size_t bytes_max = l->short_tries > 0 ? SHORT_TRY_BYTES : BYTES_PER_SEEK;
 
+    if (!l->disk)
+        return next_on_disk(r, l);
     if (bytes >= LARGE_ROW_BYTES)
         return skip_large_rows(r, l);
     if (!find_seek_target(r->filter, l->disk_key, &l->seek_target))
         return next_on_disk(r, l);
-    for (unsigned steps = 0; steps < STEPS_PER_SEEK && bytes < BYTES_PER_SEEK; steps++) {
+    for (unsigned steps = 0; steps < STEPS_PER_SEEK && bytes < bytes_max; steps++) {
         enum status st = next_on_disk(r, l);
 
         if (!l->disk_topic.p || key_compare(l->disk_key, buffer_view(&l->seek_target)) >= 0)
             return st;
         bytes += l->disk_value.len;
     }
+    l->short_tries = l->short_tries > 0 ? l->short_tries - 1 : SHORT_TRIES;
     return seek_on_disk(r, l, &l->seek_target);
 }
 
@@ -247,24 +254,37 @@ static void next_newer(struct lists *l)
     l->newer_value = read_le_view(&l->newer, 4);
 }
 
+/* A point lookup uses the Bloom filters, whereas an iterator reads a block of every level. */
+static enum status get_exact_row(const struct retained_reading *r, struct lists *l, struct view key)
+{
+    enum status st = r->_db->ops->get(r->_db, FAMILY_RETAINED, key, &l->exact_value);
+
+    if (st != ST_OK)
+        return st == ST_NOT_FOUND ? ST_OK : st;
+    l->disk_key = key;
+    l->disk_topic = key_name_of(key);
+    l->disk_value = buffer_view(&l->exact_value);
+    return ST_OK;
+}
+
 static enum status open_lists(const struct retained_reading *r, struct lists *l)
 {
     struct view   at = buffer_view(&r->at);
     struct view   from;
-    struct buffer first;
 
     *l = (struct lists){ .range = range_of(r->filter), .newer = cursor_of(buffer_view(&r->_newer)) };
-    buffer_init(&first);
     l->gaps_version = key_gaps_version(r->_db);
-    from = first_key(r, &l->range, &first);
-    if (!r->_hidden)
-        l->disk = r->_db->ops->iter_open(
-            r->_db, FAMILY_RETAINED, from,
-            state_prefix_end((struct view){ from.p, STATE_PREFIX_LEN + l->range.prefix.len }, &l->disk_end));
-    buffer_fini(&first);
+    from = first_key(r, &l->range, &l->seek_target);
     do    /* the disk may have failed behind some of them */
         next_newer(l);
     while (l->newer_topic.p && at.len > 0 && !r->with_at && key_compare(l->newer_topic, at) <= 0);
+    if (r->_hidden)
+        return ST_OK;
+    if (l->range.last < 0)
+        return view_eq(key_name_of(from), r->filter) ? get_exact_row(r, l, from) : ST_OK;
+    l->disk = r->_db->ops->iter_open(
+        r->_db, FAMILY_RETAINED, from,
+        state_prefix_end((struct view){ from.p, STATE_PREFIX_LEN + l->range.prefix.len }, &l->disk_end));
     return next_on_disk(r, l);
 }
 
@@ -342,6 +362,7 @@ enum status retained_reading_go(struct retained_reading *r)
     buffer_fini(&l.seek_target);
     buffer_fini(&l.disk_end);
     buffer_fini(&l.gap_key);
+    buffer_fini(&l.exact_value);
     return st;
 }
 
