@@ -7,11 +7,16 @@
  *
  * Every pass over the disk reads all that the filter covers. When large messages do not fit into one pass, the picks therefore
  * keep only their topics, and each message is fetched when its turn comes.
+ *
+ * If many more passes over the disk would follow, one pass writes the remaining topics into a spill file, in buckets by the top
+ * bits of their order. Each later pass reads only one bucket. A topic that is created afterwards reaches the subscriber live, as
+ * it does after the last pass. Without a usable file, the passes over the store go on from `after`.
  */
 #include "broker/feature/retainer/retained_order.h"
 
 #include <stdlib.h>
 
+#include "broker/core/durable/feed/topic_spill.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/limits/memory_budget.h"
 #include "broker/feature/retainer/retained_cache.h"
@@ -30,6 +35,17 @@ enum {
     LARGE_BYTES = 256,
     FOUND_MAX = 64,
     FETCHES_MAX = 32,
+    FETCH_BATCH = 16,        /* fetches that begin together wake the other threads once */
+    SPILL_PASSES = 4,        /* a spill costs about as much as so many passes, */
+    SPILL_PASSES_WHOLE = 16, /* or so many if their picks need no fetches */
+    BUCKET_SHIFT = 64 - TOPIC_SPILL_BUCKET_BITS,
+};
+
+enum spill_state {
+    SPILL_NONE,
+    SPILL_WRITING, /* this pass picks nothing */
+    SPILL_READING,
+    SPILL_GIVEN_UP,
 };
 
 static atomic_size_t disk_orders;
@@ -47,11 +63,18 @@ struct fetch {
 
 struct retained_order {
     struct retained_store  *memory;
-    struct retained_search *search;    /* of this pass */
+    struct retained_search *search;    /* of the last pass over the store */
+    struct topic_spill     *spill;     /* while it is written or read */
+    enum spill_state        spill_state;
+    bool                    has_fetched; /* a pick of this pass */
+    uint64_t                pass_after; /* `after` when this pass began */
     bool                    is_under_way;
     bool                    memory_had_all;    /* when this pass began */
     unsigned                cache_drops;       /* likewise */
     bool                    reads_disk; /* it counts in disk_orders */
+    struct worker          *worker;    /* these three are from retained_order_ask() */
+    void                  (*done)(struct worker *w, void *arg);
+    void                   *arg;
     struct fetch           *fetches;   /* [FETCHES_MAX], a ring by the index of the pick; NULL: picks are whole */
     struct pick            *picks;     /* [2 * limit] at most */
     size_t                  capacity;
@@ -65,18 +88,43 @@ struct retained_order {
     char                    filter[];
 };
 
-static void begin_pass(struct retained_order *o)
+static unsigned bucket_of(uint64_t order)
+{
+    return (unsigned)(order >> BUCKET_SHIFT);
+}
+
+static void begin_bucket_pass(struct retained_order *o)
+{
+    unsigned bucket = bucket_of(o->after + 1);
+
+    topic_spill_select(o->spill, bucket);
+    o->below = bucket == bucket_of(UINT64_MAX) ? UINT64_MAX : (uint64_t)(bucket + 1) << BUCKET_SHIFT;
+}
+
+static void begin_store_pass(struct retained_order *o)
 {
     size_t fair = retainer_topics() ? PICKS_MAX : retained_count(o->memory) / PASSES;
 
     o->limit = fair < PICKS_MIN ? PICKS_MIN : min_size(fair, PICKS_MAX);
-    o->cache_drops = retained_cache_drops();
     retained_search_free(o->search);
     o->search = retained_search_new(o->memory, (struct view){ o->filter, o->filter_len });
     o->memory_had_all = retained_search_began_in_cache(o->search);
     retained_search_above(o->search, o->after);
-    o->is_under_way = true;
     o->below = UINT64_MAX;
+}
+
+static void begin_pass(struct retained_order *o)
+{
+    while (o->at < o->count)
+        message_unref(o->picks[o->at++].message);
+    o->cache_drops = retained_cache_drops();
+    if (o->spill_state == SPILL_READING)
+        begin_bucket_pass(o);
+    else
+        begin_store_pass(o);
+    o->is_under_way = true;
+    o->has_fetched = false;
+    o->pass_after = o->after;
     o->count = o->at = o->bytes = 0;
 }
 
@@ -112,6 +160,7 @@ void retained_order_free(struct retained_order *o)
     while (o->at < o->count)
         message_unref(o->picks[o->at++].message);
     retained_search_free(o->search);
+    topic_spill_free(o->spill);
     end_fetches(o);
     if (o->reads_disk)
         atomic_fetch_sub_explicit(&disk_orders, 1, memory_order_relaxed);
@@ -187,27 +236,40 @@ static void begin_omitting(struct retained_order *o)
         omit_payload(o, &o->picks[i]);
 }
 
-/* Takes over the reference. */
-static void pick(struct retained_order *o, struct message *m)
+static bool is_in_pass(const struct retained_order *o, uint64_t order)
 {
-    uint64_t order = durable_retained_order(message_topic(m));
+    return order > o->after && order < o->below;
+}
 
-    if (order <= o->after || order >= o->below) {
-        message_unref(m);
-        return;
-    }
+/* Takes over the reference. */
+static void add_pick(struct retained_order *o, struct pick p)
+{
     if (o->count == o->capacity) {
         o->capacity = o->capacity ? o->capacity * 2 : 16;
         o->picks = mem_realloc(o->picks, o->capacity * sizeof(*o->picks));
     }
-    o->picks[o->count++] = (struct pick){ .order = order, .message = m };
-    o->bytes += sizeof(struct pick) + message_size(m);
+    o->picks[o->count++] = p;
+    o->bytes += sizeof(struct pick) + message_size(p.message);
     if (o->fetches)
         omit_payload(o, &o->picks[o->count - 1]);
     else if (is_over_budget(o) && o->count > 1)
         begin_omitting(o);
     if (o->count >= 2 * o->limit || is_over_budget(o))
         leave_out_later(o);
+}
+
+/* Takes over the reference. */
+static void pick_or_spill(struct retained_order *o, struct message *m)
+{
+    uint64_t order = durable_retained_order(message_topic(m));
+
+    if (is_in_pass(o, order) && o->spill_state != SPILL_WRITING) {
+        add_pick(o, (struct pick){ .order = order, .message = m });
+        return;
+    }
+    if (is_in_pass(o, order))
+        topic_spill_add(o->spill, bucket_of(order), message_topic(m), message_size(m));
+    message_unref(m);
 }
 
 /* NULL: the pick is whole. */
@@ -234,8 +296,37 @@ static bool advance_fetch(const struct retained_order *o, struct fetch *f, size_
     return step != SEARCH_DISK;
 }
 
-/* Until the pass has ended, or has to wait. */
-static enum search_step go_on(struct retained_order *o, unsigned *nodes)
+static void give_up_spill(struct retained_order *o)
+{
+    topic_spill_free(o->spill);
+    o->spill = NULL;
+    o->spill_state = SPILL_GIVEN_UP;
+    if (o->is_under_way)
+        begin_pass(o);
+}
+
+/* Orders are spread evenly, so the range that a pass has covered tells how many more would follow. */
+static bool is_worth_spilling(const struct retained_order *o)
+{
+    uint64_t passes_left = (UINT64_MAX - o->below) / (o->below - o->pass_after);
+
+    return o->reads_disk && passes_left >= (o->has_fetched ? SPILL_PASSES : SPILL_PASSES_WHOLE);
+}
+
+static void begin_next_pass(struct retained_order *o)
+{
+    bool wants_spill = o->spill_state == SPILL_NONE && is_worth_spilling(o);
+
+    if (o->spill_state == SPILL_READING)
+        o->after = o->below - 1;
+    begin_pass(o);
+    if (wants_spill && !o->memory_had_all) {
+        o->spill = topic_spill_new(o->worker, o->done, o->arg);
+        o->spill_state = o->spill ? SPILL_WRITING : SPILL_NONE;
+    }
+}
+
+static enum search_step search_store(struct retained_order *o, unsigned *nodes)
 {
     enum search_step step = SEARCH_ON;
 
@@ -245,7 +336,63 @@ static enum search_step go_on(struct retained_order *o, unsigned *nodes)
 
         step = retained_search_next(o->search, nodes, found, FOUND_MAX, &n);
         for (size_t i = 0; i < n; i++)
-            pick(o, found[i]);
+            pick_or_spill(o, found[i]);
+        if (o->spill && topic_spill_unwritten_bytes(o->spill) >= budget_bytes() / 4) {
+            topic_spill_start_io(o->spill);
+            return SEARCH_DISK;
+        }
+    }
+    return step;
+}
+
+static enum search_step write_spill(struct retained_order *o, unsigned *nodes)
+{
+    enum search_step step = search_store(o, nodes);
+
+    if (step != SEARCH_END)
+        return step;
+    if (retained_search_is_incomplete(o->search)) {
+        give_up_spill(o);
+        return SEARCH_ON;
+    }
+    if (topic_spill_unwritten_bytes(o->spill) > 0) {
+        topic_spill_start_io(o->spill);
+        return SEARCH_DISK;
+    }
+    o->spill_state = SPILL_READING;
+    begin_pass(o);
+    if (!o->fetches)
+        begin_omitting(o);
+    return SEARCH_ON;
+}
+
+static enum search_step read_spill(struct retained_order *o)
+{
+    struct view topic;
+    size_t      bytes;
+
+    while (topic_spill_next(o->spill, &topic, &bytes)) {
+        uint64_t order = durable_retained_order(topic);
+
+        if (is_in_pass(o, order))
+            add_pick(o, (struct pick){ order, message_new(&(struct message_parts){ .topic = topic }), bytes });
+    }
+    if (!topic_spill_has_more(o->spill))
+        return SEARCH_END;
+    topic_spill_start_io(o->spill);
+    return SEARCH_DISK;
+}
+
+/* Until the pass has ended, or has to wait. */
+static enum search_step go_on(struct retained_order *o, unsigned *nodes)
+{
+    enum search_step step = SEARCH_DISK;
+
+    switch (o->spill_state) {
+    case SPILL_WRITING:  step = write_spill(o, nodes); break;
+    case SPILL_READING:  step = read_spill(o); break;
+    case SPILL_NONE:
+    case SPILL_GIVEN_UP: step = search_store(o, nodes); break;
     }
     if (step == SEARCH_END) {
         o->is_under_way = false;
@@ -264,13 +411,15 @@ bool retained_order_is_outdated(const struct retained_order *o)
 
 enum order_step retained_order_look(struct retained_order *o, unsigned *nodes, struct message **next)
 {
+    if (o->spill && topic_spill_is_busy(o->spill))
+        return ORDER_DISK;
+    if (o->spill && topic_spill_is_unusable(o->spill))
+        give_up_spill(o);
     for (;;) {
         enum search_step step = o->is_under_way ? go_on(o, nodes) : SEARCH_END;
 
         if (retained_order_is_outdated(o)) {    /* its search begins again, and would find some twice */
             end_fetches(o);
-            while (o->at < o->count)
-                message_unref(o->picks[o->at++].message);
             begin_pass(o);
             continue;
         }
@@ -288,7 +437,7 @@ enum order_step retained_order_look(struct retained_order *o, unsigned *nodes, s
         }
         if (o->below == UINT64_MAX)
             return ORDER_END;
-        begin_pass(o);
+        begin_next_pass(o);
     }
 }
 
@@ -299,6 +448,7 @@ void retained_order_take(struct retained_order *o)
 
     if (f)
         end_fetch(f);
+    o->has_fetched |= f != NULL;
     o->after = p->order;
     message_unref(p->message);
 }
@@ -306,16 +456,22 @@ void retained_order_take(struct retained_order *o)
 void retained_order_ask(struct retained_order *o, struct worker *w, void (*done)(struct worker *w, void *arg),
                         void *arg)
 {
-    size_t bytes = 0;
+    size_t end = min_size(o->count, o->at - o->at % FETCH_BATCH + FETCHES_MAX);
+    size_t bytes = 0, bytes_max = budget_bytes() / 2;
 
     if (!o->reads_disk)
         atomic_fetch_add_explicit(&disk_orders, 1, memory_order_relaxed);
     o->reads_disk = true;
+    o->worker = w;
+    o->done = done;
+    o->arg = arg;
+    if (o->spill && topic_spill_is_busy(o->spill))
+        return;
     if (o->is_under_way) {
         retained_search_ask(o->search, w, done, arg);
         return;
     }
-    for (size_t i = o->at; i < min_size(o->count, o->at + FETCHES_MAX) && bytes < budget_bytes() / 2; i++) {
+    for (size_t i = o->at; i < end && bytes < bytes_max; i++) {
         struct fetch *f = fetch_of(o, i);
 
         if (f && !advance_fetch(o, f, i))

@@ -6,6 +6,7 @@
  * The store has no order that outlives the process, and the disk has another
  * one. So all is walked several times, and each time the next few thousand in
  * order are picked: two bytes and some microseconds for each message there is.
+ * Very many topics on disk are sorted through a temporary file.
  *
  * Ownership  holds a reference to each message it has picked.
  * Threads    one at a time.
