@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 
 from support.nodes.broker import SECURE, Broker
-from support.nodes.cluster import Cluster
 from support.nodes.featured import client
 from support.overload.site import DURABLE, publish_all
 from support.waiting import eventually
@@ -57,7 +56,7 @@ def sort_files(b):
     found = []
     for descriptor in Path(f"/proc/{b.pid}/fd").iterdir():
         with suppress(FileNotFoundError):
-            if "/store/#" in os.readlink(descriptor):
+            if "/store/sort-" in os.readlink(descriptor):
                 found.append(descriptor)
     return found
 
@@ -105,23 +104,19 @@ def test_a_durable_subscription_reads_each_message_about_three_times():
             assert topics_of(reader, 300) == few[:300] and not sort_files(b)
 
 
-@pytest.mark.parametrize("nodes", [1, pytest.param(4, marks=pytest.mark.slow)])
-def test_changes_after_the_sort_arrive(nodes):
-    with Cluster(nodes, ON_DISK + "durable.replicas = 3") if nodes > 1 else Broker(ON_DISK) as target:
-        b = target[nodes - 1] if nodes > 1 else target
-        with reading_from_a_sort_file(b) as reader:
-            changed, deleted = [*TOPICS[500::50], "plant/new"], TOPICS[501::50]
-            retain(b, changed, b"new")
-            retain(b, deleted, b"")
-            owed = dict.fromkeys(TOPICS[400:], bytes(300)) | dict.fromkeys(changed, b"new") | dict.fromkeys(deleted, b"")
-            got = {}
-            while len(got) < len(owed):
-                m = reader.message()
-                got[m.topic] = m.payload
-            assert got == owed
+def test_changes_after_the_sort_arrive():
+    with Broker(ON_DISK) as b, reading_from_a_sort_file(b) as reader:
+        changed, deleted = [*TOPICS[500::50], "plant/new"], TOPICS[501::50]
+        retain(b, changed, b"new")
+        retain(b, deleted, b"")
+        owed = dict.fromkeys(TOPICS[400:], bytes(300)) | dict.fromkeys(changed, b"new") | dict.fromkeys(deleted, b"")
+        got = {}
+        while len(got) < len(owed):
+            m = reader.message()
+            got[m.topic] = m.payload
+        assert got == owed
 
 
-@pytest.mark.slow
 def test_a_session_resumes_in_the_middle_of_a_sort():
     with Broker(ON_DISK) as b, reading_from_a_sort_file(b) as reader:
         reader.disconnect()

@@ -17,6 +17,7 @@
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/file.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
@@ -60,6 +61,17 @@ struct topic_spill {
 
 /* ---- on the reader's thread: a function that returns text returns the reason of its failure, or NULL ---- */
 
+/* NFS and older overlay file systems lack O_TMPFILE. */
+static int open_unlinked_file(const char *folder)
+{
+    struct file_path path = file_join(folder, "sort-XXXXXX");
+    int              fd = mkostemp(path.text, O_CLOEXEC);
+
+    if (fd >= 0)
+        (void)unlink(path.text);
+    return fd;
+}
+
 static const char *append_to_file(struct topic_spill *s, struct view bytes)
 {
     struct durable_store *store = s->durable->disk;
@@ -70,7 +82,7 @@ static const char *append_to_file(struct topic_spill *s, struct view bytes)
     if (!disk_reserve_fits(&store->reserve, DISK_COPY_OPTIONAL, FREE_SPACE_FACTOR * all_bytes))
         return "too little disk space";
     if (s->fd < 0)
-        s->fd = open(store->folder, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+        s->fd = open_unlinked_file(store->folder);
     written = s->fd < 0 ? -1 : write(s->fd, bytes.p, bytes.len);
     if (written < 0)
         return strerror(errno);
