@@ -31,7 +31,7 @@ def alarms(b):
 
 def losses(b):
     """Of all nodes."""
-    return {(row["receiver"], row["reason"]): row["messages"] for alarm in get(b, "/alarms?activated=true")["data"]
+    return {(row["receiver"], row["reason"]): row.get("messages") for alarm in get(b, "/alarms?activated=true")["data"]
             if alarm["name"] == "messages_lost" for row in alarm["details"]["losses"]}
 
 
