@@ -28,6 +28,9 @@ static bool read_flag(struct cursor *c)
 
 /* ---- CLAIM ---- */
 
+#define CLAIM_SETS_CUTOFF 1u
+#define CLAIM_RECORDS_EXPIRY 2u
+
 void claim_put(struct buffer *b, const struct claim_command *c)
 {
     command_put_kind(b, CMD_CLAIM);
@@ -41,12 +44,15 @@ void claim_put(struct buffer *b, const struct claim_command *c)
     put_le(b, c->will_delay_s, 4);
     put_le_view(b, c->will, 4);
     put_le_view(b, c->attributes, 2);
-    if (c->sets_cutoff)
-        put_le(b, true, 1);
+    if (c->sets_cutoff || c->records_expiry)
+        put_le(b, c->sets_cutoff * CLAIM_SETS_CUTOFF + c->records_expiry * CLAIM_RECORDS_EXPIRY, 1);
 }
 
 bool claim_get(struct cursor *c, struct claim_command *out)
 {
+    bool     has_flags;
+    uint64_t flags;
+
     out->client_id = read_le_view(c, 2);
     out->site = read_le(c, 8);
     out->incarnation = (uint32_t)read_le(c, 4);
@@ -57,8 +63,11 @@ bool claim_get(struct cursor *c, struct claim_command *out)
     out->will_delay_s = (uint32_t)read_le(c, 4);
     out->will = read_le_view(c, 4);
     out->attributes = read_le_view(c, 2);
-    out->sets_cutoff = cursor_left(c) > 0;
-    return (!out->sets_cutoff || read_flag(c)) && command_read_whole(c);
+    has_flags = cursor_left(c) > 0;
+    flags = has_flags ? read_le(c, 1) : 0;
+    out->sets_cutoff = flags & CLAIM_SETS_CUTOFF;
+    out->records_expiry = flags & CLAIM_RECORDS_EXPIRY;
+    return has_flags == (flags > 0) && flags <= (CLAIM_SETS_CUTOFF | CLAIM_RECORDS_EXPIRY) && command_read_whole(c);
 }
 
 void claim_answer_put(struct buffer *b, const struct claim_answer *a)

@@ -31,6 +31,7 @@ struct claim_command {
     struct view will;              /* a struct stored_message, or empty */
     struct view attributes;        /* the broker's own, < 64 KiB: zone, mountpoint, user name */
     bool        sets_cutoff;       /* from cluster level 13 on: it maintains session_row.cutoff_ms */
+    bool        records_expiry;    /* from level 15 on: the leader reports and sweeps a session that it finds expired */
 };
 void claim_put(struct buffer *b, const struct claim_command *c);
 MUST_USE bool claim_get(struct cursor *c, struct claim_command *out);
@@ -41,7 +42,7 @@ struct claim_answer {
     bool     present;              /* the session was there and goes on */
     uint16_t again;                /* so many messages of each index may have been sent and not noted */
     uint64_t created_ms;
-    uint64_t ended_sid;            /* a session this claim ended, to be swept; 0: none, or it had expired */
+    uint64_t ended_sid;            /* a session this claim ended, to be swept; 0: none, or the leader does that */
     uint64_t cutoff_ms;            /* of the row, if the command has sets_cutoff; else 0 */
 };
 void claim_answer_put(struct buffer *b, const struct claim_answer *a);

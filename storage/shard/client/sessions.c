@@ -369,7 +369,7 @@ void apply_claim(struct client_shard *cs, const struct apply_context *at, struct
     if (c.sets_cutoff && answer.present && row.state != SESSION_ROW_DETACHED && !is_repeated(&row, &c))
         row.cutoff_ms = at->time_ms;
     if (exists && !answer.present) {    /* what it holds goes in slices (H11) */
-        bool has_expired = row.expiry_s > 0 && client_session_is_over(cs, &row, at->time_ms);
+        bool has_expired = c.records_expiry && row.expiry_s > 0 && client_session_is_over(cs, &row, at->time_ms);
 
         answer.ended_sid = has_expired ? 0 : row.sid;
         sweep_begin(cs, c.client_id, &row, has_expired);

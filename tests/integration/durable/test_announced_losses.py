@@ -1,13 +1,15 @@
 """Every loss of a stored message is announced, and no limit deletes more than the settings of all nodes allow."""
 import json
 import signal
+import struct
 import time
 
 import pytest
 
 from support.emqx import archives
+from support.faults.power_cut import preload
 from support.mqtt.durable_steps import all_messages, come, crash, numbered, payloads, send
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, binary, shim
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, run
 from support.nodes.federation_peers import Site, accepting, retained, send_all
@@ -267,8 +269,9 @@ def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_
         assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3}
 
 
+@pytest.mark.slow
 @pytest.mark.controls
-@pytest.mark.parametrize("fate", ["dies", pytest.param("steps down", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("fate", ["dies", "steps down"])
 def test_an_expiry_is_announced_although_its_proposer_gets_no_answer(fate):
     names = [f"historian{n}" for n in range(14)]
     with Cluster(3, SECURE + "mqtt { max_session_expiry_interval = 2h, exclusive_subscription = true }\n", timeout_scale=5) as nodes:
@@ -305,6 +308,31 @@ def test_a_session_that_its_own_client_finds_expired_is_a_loss():
         b.control("jump-clock", 3 * HOUR * 1000)
         come(b, "historian", properties=FOR_EVER, present=False).close()
         assert eventually(lambda: losses(b)) == {("historian", "session_expired"): 3}
+
+
+@pytest.mark.controls
+@pytest.mark.parametrize("other_filter", ["other", "$exclusive/other"], ids=["stored", "in-memory"])
+def test_a_crash_between_an_expiry_and_its_report_does_not_hide_the_loss(tmp_path, other_filter):
+    def commands_in_log():
+        return sum(file.read_bytes().count(b"historian") for file in (b.data_dir / "store" / "log").glob("*.log"))
+
+    b = Broker(SECURE + "mqtt { max_session_expiry_interval = 50s, exclusive_subscription = true }\n")
+    (tmp_path / "sync-ms").write_bytes(struct.pack("q", 0))
+    b.env.update(LD_PRELOAD=preload(shim("slow_sync"), binary()), SLOW_SYNC_FILE=str(tmp_path / "sync-ms"))
+    with b, open(tmp_path / "sync-ms", "r+b", buffering=0) as delay:
+        with come(b, "historian", properties=FOR_EVER) as c:
+            assert c.subscribe("t", 1).codes == c.subscribe(other_filter, 1).codes == [1]
+            send(b, "t", numbered(3))
+            c.disconnect()
+        let_limits_act(b, 3)
+        before = commands_in_log()
+        delay.write(struct.pack("q", 700))
+        b.control("jump-clock", 50_000)
+        eventually(lambda: commands_in_log() > before)    # EXPIRE is written, and waits for its sync
+        b.kill9()
+        del b.env["LD_PRELOAD"]
+        b.start()
+        assert b.hurry_until(lambda: losses(b)).keys() == {("historian", "session_expired")}
 
 
 def test_a_crash_right_after_the_first_loss_does_not_hide_it():

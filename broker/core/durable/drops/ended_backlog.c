@@ -25,6 +25,7 @@
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
+#include "cluster/consensus/cluster.h"
 
 enum { REPORTS_AT_ONCE = 64 };
 
@@ -55,9 +56,19 @@ struct expiry {
     uint64_t sid;
 };
 
-static _Thread_local struct table expiries; /* that this worker reports or sweeps */
+static _Thread_local struct table expiries; /* that this worker reports or sweeps as the leader */
 
 static void ask_for_rows(struct report *r);
+
+static bool is_expiry_of(const struct table_item *item, const void *sid)
+{
+    return CONTAINER_OF(item, const struct expiry, item)->sid == *(const uint64_t *)sid;
+}
+
+static struct table_item *find_expiry(uint64_t sid)
+{
+    return table_find(&expiries, filter_key_hash(0, sid), is_expiry_of, &sid);
+}
 
 static bool wants_events(const struct report *r)
 {
@@ -98,6 +109,17 @@ static void start_waiting_reports(struct worker *w)
     }
 }
 
+static void release_report(struct report *r)
+{
+    struct worker *w = r->worker;
+
+    if (w->durable) {
+        w->durable->ended_reports--;
+        start_waiting_reports(w);
+    }
+    report_free(r);
+}
+
 static void finish_report(struct report *r)
 {
     struct worker *w = r->worker;
@@ -111,12 +133,9 @@ static void finish_report(struct report *r)
         message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = r->acknowledged, .reason = "session_expired", .client_id = { r->client_id, r->client_id_len }));
     if (r->has_expired)
         expiry_alarm_note((struct view){ r->client_id, r->client_id_len }, r->count);
-    if (w->durable) {
+    if (w->durable)
         durable_sweep(w, r->shard, r->sid);
-        w->durable->ended_reports--;
-        start_waiting_reports(w);
-    }
-    report_free(r);
+    release_report(r);
 }
 
 static void on_read(struct feed_read *read, struct worker *w);
@@ -139,6 +158,11 @@ static void read_index(struct report *r, uint64_t from)
 
 static void continue_report(struct report *r)
 {
+    if (find_expiry(r->sid) && !cluster_leads(r->worker->broker->durable->cluster, r->shard)) {
+        ended_backlog_sweep_ended(r->sid);
+        release_report(r);
+        return;
+    }
     if (r->worker->durable && r->next_cursor < r->cursors.count)
         read_index(r, r->cursors.all[r->next_cursor].base + 1);
     else if (r->worker->durable && r->has_more_rows)
@@ -271,11 +295,6 @@ bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t versi
     return version != MQTT_5_0 || expiry_s >= zone->mqtt.max_session_expiry_interval / 1000;
 }
 
-static bool is_expiry_of(const struct table_item *item, const void *sid)
-{
-    return CONTAINER_OF(item, const struct expiry, item)->sid == *(const uint64_t *)sid;
-}
-
 static void free_expiry(struct table_item *item)
 {
     free(CONTAINER_OF(item, struct expiry, item));
@@ -283,9 +302,15 @@ static void free_expiry(struct table_item *item)
 
 void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id, bool is_imposed)
 {
+    queue_report(w, shard, sid, client_id, true, is_imposed);
+}
+
+void ended_backlog_report_as_leader(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id,
+                                    bool is_imposed)
+{
     struct expiry *x;
 
-    if (!w->durable || table_find(&expiries, filter_key_hash(0, sid), is_expiry_of, &sid))
+    if (!w->durable || find_expiry(sid))
         return;
     x = mem_zalloc(sizeof(*x));
     x->sid = sid;
@@ -295,7 +320,7 @@ void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid,
 
 void ended_backlog_sweep_ended(uint64_t sid)
 {
-    struct table_item *item = table_find(&expiries, filter_key_hash(0, sid), is_expiry_of, &sid);
+    struct table_item *item = find_expiry(sid);
 
     if (!item)
         return;

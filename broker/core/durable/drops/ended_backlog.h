@@ -19,10 +19,13 @@ enum { ENDED_BACKLOG_EVENTS_MAX = 1000 };
 
 /* client_id is copied, and may be empty. */
 void ended_backlog_report(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id);
-/* The same for a session that has expired. A backlog also raises the alarm session_expired. Further calls for the session do
- * nothing until ended_backlog_sweep_ended() on this worker. */
+/* The same for a session that has expired. A backlog also raises the alarm session_expired. */
 void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id,
                                  bool is_imposed);
+/* The same if table Y records the expiry. It is given up if this node no longer leads the shard. Further calls for the session do
+ * nothing until ended_backlog_sweep_ended() on this worker. */
+void ended_backlog_report_as_leader(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id,
+                                    bool is_imposed);
 void ended_backlog_sweep_ended(uint64_t sid);
 /* The settings have chosen the interval, not the client. Only then is the backlog a loss. */
 bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t version, uint32_t expiry_s);

@@ -22,6 +22,7 @@
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/will_order.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/node_state.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/will.h"
@@ -35,6 +36,7 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/limits.h"
 #include "storage/shard/placement.h"
@@ -218,14 +220,16 @@ static void take_expired(void *arg, struct view client_id, const struct session_
     round->found = f;
 }
 
-/* Only the leader reports. Another one finds the session in table Y. */
 static void report_expiry(struct worker *w, const struct found *f)
 {
     char *zone = mem_strndup(session_attributes_get(buffer_view(&f->attributes)).zone);
     bool  is_imposed = ended_backlog_expiry_is_imposed(conf_zone_find(w->conf, zone), f->version, f->expiry_s);
 
     free(zone);
-    if (cluster_leads(w->broker->durable->cluster, f->shard))
+    if (f->has_ended || node_state_all_know(w->broker->state, LINK_FEATURE_0_6) ||
+        cluster_leads(w->broker->durable->cluster, f->shard))
+        ended_backlog_report_as_leader(w, f->shard, f->sid, ref_of(f).client_id, is_imposed);
+    else /* the next leader may be of an older release, which would not find it */
         ended_backlog_report_expiry(w, f->shard, f->sid, ref_of(f).client_id, is_imposed);
 }
 

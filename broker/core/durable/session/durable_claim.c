@@ -238,7 +238,8 @@ static void propose_claim(struct claim *claim)
                                            props_has(&p->will.props, PROP_WILL_DELAY) ? p->will.props.will_delay_s : 0,
                                        .will = buffer_view(&will),
                                        .attributes = buffer_view(&attributes),
-                                       .sets_cutoff = r->sets_cutoff });
+                                       .sets_cutoff = r->sets_cutoff,
+                                       .records_expiry = node_state_all_know(d->broker->state, LINK_FEATURE_0_6) });
     buffer_fini(&attributes);
     buffer_fini(&will);
     sync_pace_suspend(); /* until publishers can see that the client is connected */

@@ -36,9 +36,9 @@ UNUSED static void detach(struct bench *b, const struct session_ref *s, uint32_t
     bench_apply(b);
 }
 
-UNUSED static void expire(struct bench *b, const struct session_ref *s, bool force)
+UNUSED static void expire(struct bench *b, const struct session_ref *s, enum expire_mode mode)
 {
-    expire_put(&b->command, s, force);
+    expire_put(&b->command, s, mode);
     bench_apply(b);
 }
 

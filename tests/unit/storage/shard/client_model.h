@@ -355,7 +355,7 @@ static inline struct m_session *m_claim(struct client_model *m, unsigned client,
 
     *ended_sid = 0;
     if (s && (c->clean || m_due(s, time_ms))) {
-        *ended_sid = s->expiry_s > 0 && m_due(s, time_ms) ? 0 : s->sid;
+        *ended_sid = s->sid;
         m_end(s);
         s = NULL;
     }

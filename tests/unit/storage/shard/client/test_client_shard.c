@@ -31,6 +31,43 @@ static void test_a_claim_makes_a_session_or_goes_on_with_it(void **state)
     bench_free(b);
 }
 
+static void check_expired(void *sid, struct view client_id, const struct session_row *row)
+{
+    assert_true(view_eq_str(client_id, "c") && row->sid == *(uint64_t *)sid && row->expiry_s == 10);
+}
+
+static void test_an_expiry_is_recorded_until_the_sweep(void **state)
+{
+    static const struct {
+        bool is_claim;
+        enum expire_mode mode;
+        uint64_t away_ms;
+        unsigned expired;
+    } cases[] = { { false, EXPIRE_IF_DUE, 10000, 1 }, { false, EXPIRE_TIMED_OUT, 9000, 1 }, { false, EXPIRE_FORCE, 9000, 0 },
+                  { true, EXPIRE_IF_DUE, 10000, 1 }, { true, EXPIRE_IF_DUE, 9000, 0 } };
+    (void)state;
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct bench *b = bench_new(NULL, NULL);
+        struct session_ref s = claim_session(b, "c");
+        struct claim_command clean = { .client_id = s.client_id, .clean = true, .records_expiry = true };
+
+        detach(b, &s, 10);
+        b->time_ms += cases[i].away_ms;
+        if (cases[i].is_claim)
+            assert_true(claim_with(b, &clean).answer.ended_sid == (cases[i].expired ? 0 : s.sid));
+        else
+            expire(b, &s, cases[i].mode);
+        assert_int_equal(client_each_expired(shard_client(b->shard), 10, check_expired, &s.sid), cases[i].expired);
+        bench_checkpoint(b);
+        bench_crash(b);
+        assert_int_equal(client_each_expired(shard_client(b->shard), 10, check_expired, &s.sid), cases[i].expired);
+        sweep(b, s.sid);
+        assert_int_equal(client_each_expired(shard_client(b->shard), 10, check_expired, &s.sid), 0);
+        bench_free(b);
+    }
+}
+
 /* EXPIRE may be late; the session has ended all the same. */
 static void test_a_claim_finds_a_session_until_it_is_due(void **state)
 {
@@ -50,8 +87,7 @@ static void test_a_claim_finds_a_session_until_it_is_due(void **state)
         back = claim_with(b, &(struct claim_command){ .client_id = s.client_id });
         assert_int_equal(back.answer.present, cases[i].present);
         assert_true((back.ref.sid == s.sid) == cases[i].present);
-        assert_true(back.answer.ended_sid == (cases[i].expiry_s > 0 ? 0 : s.sid));
-        assert_int_equal(client_has_expired(shard_client(b->shard), s.sid), !cases[i].present && cases[i].expiry_s > 0);
+        assert_true(back.answer.ended_sid == (cases[i].present ? 0 : s.sid));
         bench_free(b);
     }
 }
@@ -646,6 +682,7 @@ static void test_another_replica_takes_over_sessions(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_an_expiry_is_recorded_until_the_sweep),
         cmocka_unit_test(test_a_claim_makes_a_session_or_goes_on_with_it),
         cmocka_unit_test(test_a_claim_finds_a_session_until_it_is_due),
         cmocka_unit_test(two_claims_at_once_one_wins_s),
