@@ -81,15 +81,28 @@ def retained(o: Options) -> list[Line]:
     """The cache ends between the first two sizes."""
     sizes, portion = (130_000, 200_000, o.of(1_600_000, 300_000)), 200_000
     job = Job("a client subscribes with + to one retained message", 50)
+    small_branches = Job("the same over 2,000 machines with 1 / 2 / 3 other messages each", 20)
+    durable = Job("a durable subscription gets one of all retained messages", 0)
     with limited_broker(o) as broker:
         publish(broker, f"{AREA}/line%i/m%i/cmd/speed", 10, 16, "-r", "--window", "1")
+        publish(broker, "acme/site1/area2/line1/z/cmd/speed", 1, 16, "-r", "-c", "1")
         for step, count in enumerate(increments(sizes)):
+            publish(broker, f"acme/site1/area2/line1/m%m/data/tag{step}", 2000, 1000, "-r", "-c", "1")
             for first in range(0, count, portion):
                 wait_until_idle(broker)    # on a busy machine, compactions fall behind and stop all writes
-                publish(broker, f"{AREA}/line%i/m%m/data/tag{step}-{first}", min(portion, count - first), 1000, "-r")
+                publish(broker, f"{AREA}/line%i/m%m/data/tag{step}-{first}", min(portion, count - first), 1000, "-r", "-m", "x" * 1000)
             with job.measured(broker):
                 ms_until_retained(broker, [f"{AREA}/+/m{1 + i % 10}/cmd/#" for i in range(job.count)], 1)
-    return [job.line(sizes, "retained messages of 1 kB")]
+            with small_branches.measured(broker):
+                ms_until_retained(broker, ["acme/site1/area2/line1/+/cmd/#"] * small_branches.count, 1)
+            durable.count = sizes[step]
+            with durable.measured(broker):
+                result = load(broker, ["sub", "-c", "1", "-t", f"{AREA}/+/+/data/#", "-q", "1", "-L", str(durable.count), "--duration", "600",
+                                       "-V", "5", "-C", "false", "-x", "1"], 660)
+            if result["counters"]["received"] < durable.count:
+                raise RunFailed(f"{result['counters']['received']} of {durable.count} retained messages came")
+    unit = "retained messages of 1 kB"
+    return [job.line(sizes, unit), small_branches.line(sizes, unit), durable.line(sizes, unit, 1.5)]
 
 
 def backlog(o: Options) -> list[Line]:
