@@ -431,7 +431,7 @@ static enum step step_search(struct worker *w, struct job *j)
         j->phase = PHASE_WAITING;
         return STEP_PAUSED;
     }
-    if (retained_search_is_incomplete(j->is_ordered ? retained_order_search(j->order) : j->search))
+    if (j->is_ordered ? retained_order_is_incomplete(j->order) : retained_search_is_incomplete(j->search))
         return STEP_OVER;
     j->phase = PHASE_DELETING;
     return step_deletions(w, j);

@@ -66,6 +66,7 @@ struct retained_order {
     struct retained_search *search;    /* of the last pass over the store */
     struct topic_spill     *spill;     /* while it is written or read */
     enum spill_state        spill_state;
+    bool                    is_incomplete; /* a read has failed, in any pass or fetch */
     bool                    has_fetched; /* a pick of this pass */
     uint64_t                pass_after; /* `after` when this pass began */
     bool                    is_under_way;
@@ -395,6 +396,7 @@ static enum search_step go_on(struct retained_order *o, unsigned *nodes)
     case SPILL_GIVEN_UP: step = search_store(o, nodes); break;
     }
     if (step == SEARCH_END) {
+        o->is_incomplete |= retained_search_is_incomplete(o->search);
         o->is_under_way = false;
         sort(o);
     }
@@ -433,7 +435,8 @@ enum order_step retained_order_look(struct retained_order *o, unsigned *nodes, s
             *next = f ? f->message : o->picks[o->at].message;
             if (*next)
                 return ORDER_FOUND;
-            retained_order_take(o); /* deleted meanwhile */
+            o->is_incomplete |= f && retained_search_is_incomplete(f->search);
+            retained_order_take(o); /* deleted meanwhile, or unreadable */
         }
         if (o->below == UINT64_MAX)
             return ORDER_END;
@@ -478,6 +481,11 @@ void retained_order_ask(struct retained_order *o, struct worker *w, void (*done)
             retained_search_ask(f->search, w, done, arg);
         bytes += o->picks[i].omitted_bytes;
     }
+}
+
+bool retained_order_is_incomplete(const struct retained_order *o)
+{
+    return o->is_incomplete;
 }
 
 const struct retained_search *retained_order_search(const struct retained_order *o)

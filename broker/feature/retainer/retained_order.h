@@ -32,5 +32,7 @@ void retained_order_ask(struct retained_order *o, struct worker *w, void (*done)
                         void *arg);
 /* The cache has been dropped since the next one was found. The next look finds it again. */
 bool retained_order_is_outdated(const struct retained_order *o);
+/* After ORDER_END: a read has failed, so a topic that was not found may still have a message. */
+bool retained_order_is_incomplete(const struct retained_order *o);
 /* The search that found the next one. */
 const struct retained_search *retained_order_search(const struct retained_order *o);
