@@ -407,7 +407,7 @@ static void test_values_no_maker_writes_are_refused(void **state)
 
     buffer_init(&b);
     make_expire(&b);
-    b.data[b.end - 1] = 2;    /* a flag that is neither */
+    b.data[b.end - 1] = EXPIRE_TIMED_OUT + 1;
     assert_false(decodes_to_itself(buffer_view(&b).p, buffer_len(&b)));
     for (size_t i = 0; i < ARRAY_LEN(makers); i++) {
         buffer_clear(&b);
