@@ -79,12 +79,21 @@ def durable_clients(broker: Broker, name: str, count: int, topic_filter: str, me
         raise RunFailed(f"{result['counters']['received']} of {messages} messages came")
 
 
+def expire_retained(broker: Broker) -> None:
+    topic, expiry = f"{AREA}/line1/m1/alarm/oil".encode(), b"\x05\x02" + (1).to_bytes(4, "big")
+    with Plain(broker.port) as client:
+        client.connect("alarm")
+        client.call(0x33, len(topic).to_bytes(2, "big") + topic + b"\x00\x01" + expiry + b"low")
+    time.sleep(3)
+
+
 def retained(o: Options) -> list[Line]:
     """The cache ends between the first two sizes."""
     sizes, portion = (130_000, 200_000, o.of(1_600_000, 300_000)), 200_000
     job = Job("a client subscribes with + to one retained message", 50)
     small_branches = Job("the same over 2,000 machines with 1 / 2 / 3 other messages each", 20)
     durable = Job("a durable subscription gets one of all retained messages", 0)
+    expired = Job("three seconds in which one retained message expires", 1)
     with limited_broker(o) as broker:
         publish(broker, f"{AREA}/line%i/m%i/cmd/speed", 10, 16, "-r", "--window", "1")
         publish(broker, "acme/site1/area2/line1/z/cmd/speed", 1, 16, "-r", "-c", "1")
@@ -97,6 +106,8 @@ def retained(o: Options) -> list[Line]:
                 ms_until_retained(broker, [f"{AREA}/+/m{1 + i % 10}/cmd/#" for i in range(job.count)], 1)
             with small_branches.measured(broker):
                 ms_until_retained(broker, ["acme/site1/area2/line1/+/cmd/#"] * small_branches.count, 1)
+            with expired.measured(broker):
+                expire_retained(broker)
             durable.count = sizes[step]
             with durable.measured(broker):
                 result = load(broker, ["sub", "-c", "1", "-t", f"{AREA}/+/+/data/#", "-q", "1", "-L", str(durable.count), "--duration", "600",
@@ -104,7 +115,7 @@ def retained(o: Options) -> list[Line]:
             if result["counters"]["received"] < durable.count:
                 raise RunFailed(f"{result['counters']['received']} of {durable.count} retained messages came")
     unit = "retained messages of 1 kB"
-    return [job.line(sizes, unit), small_branches.line(sizes, unit), durable.line(sizes, unit, 1.5)]
+    return [job.line(sizes, unit), small_branches.line(sizes, unit), durable.line(sizes, unit, 1.5), expired.line(sizes, unit)]
 
 
 def backlog(o: Options) -> list[Line]:

@@ -5,8 +5,10 @@
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/hook.h"
 #include "broker/core/worker.h"
+#include "broker/feature/retainer/retained_expiring.h"
 #include "broker/feature/retainer/retained_search.h"
 #include "broker/feature/retainer/retainer.h"
+#include "broker/lib/base/little_endian.h"
 #include "broker/lib/mqtt/message.h"
 
 enum {
@@ -15,12 +17,16 @@ enum {
     PAUSE_MIN_MS = 10000,
     PAUSE_MAX_MS = 3600000,
     PAUSE_FACTOR = 20,
+    MESSAGES_PER_LOOKUP = 16, /* a scan passes so many at the cost of one lookup */
 };
 
-static _Atomic uint64_t first_expiry_ms = UINT64_MAX; /* monotonic; of what was noted since the last sweep began */
+static _Atomic uint64_t first_expiry_ms =
+    UINT64_MAX; /* monotonic; of the unlisted topics that were noted since the last scan began */
 
 static struct {
     struct retained_search *search; /* NULL: none is under way */
+    struct buffer           topics; /* that this sweep looks up; empty: it scans all */
+    struct cursor           next_topic;
     uint64_t                began_ms, ended_ms;
     bool                    is_posted;
 } sweep;
@@ -35,8 +41,13 @@ static void note_expiry(uint64_t at_ms)
 
 void retained_sweep_note(const struct message *m)
 {
-    if (m->flags & MESSAGE_EXPIRES && !(m->flags & MESSAGE_SYS))
-        note_expiry(m->received_ms + (uint64_t)m->expiry_s * 1000);
+    uint64_t at_ms;
+
+    if (!(m->flags & MESSAGE_EXPIRES) || m->flags & MESSAGE_SYS)
+        return;
+    at_ms = m->received_ms + (uint64_t)m->expiry_s * 1000;
+    if (at_ms < atomic_load(&first_expiry_ms) && !retained_expiring_add(message_topic(m), at_ms))
+        note_expiry(at_ms);
 }
 
 /* Takes over the reference. */
@@ -55,7 +66,18 @@ static void end_sweep(const struct worker *w)
 {
     retained_search_free(sweep.search);
     sweep.search = NULL;
+    buffer_clear(&sweep.topics);
+    buffer_release_if_empty(&sweep.topics);
     sweep.ended_ms = w->now_ms;
+}
+
+static void begin_search(void)
+{
+    struct view filter = cursor_left(&sweep.next_topic) > 0 ? read_le_view(&sweep.next_topic, 2) : VIEW_NONE;
+
+    retained_search_free(sweep.search);
+    sweep.search = retained_search_new(retainer_store(), filter);
+    retained_search_skip_remote(sweep.search);
 }
 
 static void continue_sweep(struct worker *w, UNUSED void *arg)
@@ -74,6 +96,10 @@ static void continue_sweep(struct worker *w, UNUSED void *arg)
         for (size_t i = 0; i < count; i++)
             remove_if_expired(found[i], w->now_ms);
     }
+    if (step == SEARCH_END && cursor_left(&sweep.next_topic) > 0) {
+        begin_search();
+        step = SEARCH_ON;
+    }
     sweep.is_posted = step != SEARCH_END;
     switch (step) {
     case SEARCH_ON:   worker_call(w, continue_sweep, NULL); break;
@@ -82,14 +108,32 @@ static void continue_sweep(struct worker *w, UNUSED void *arg)
     }
 }
 
-static bool is_due(const struct worker *w)
+static bool is_pause_over(const struct worker *w)
 {
     uint64_t interval_ms = w->conf->retainer.msg_clear_interval;
     uint64_t pause_ms = min_u64((sweep.ended_ms - sweep.began_ms) * PAUSE_FACTOR, PAUSE_MAX_MS);
 
     if (interval_ms > 0)
         return w->now_ms - sweep.began_ms >= interval_ms;
-    return w->now_ms >= atomic_load(&first_expiry_ms) && w->now_ms - sweep.ended_ms >= max_u64(pause_ms, PAUSE_MIN_MS);
+    return w->now_ms - sweep.ended_ms >= max_u64(pause_ms, PAUSE_MIN_MS);
+}
+
+static void begin_sweep_if_due(const struct worker *w)
+{
+    size_t due = retained_expiring_take(w->now_ms, &sweep.topics);
+    bool   scans_all = w->conf->retainer.msg_clear_interval > 0 || w->now_ms >= atomic_load(&first_expiry_ms) ||
+                     due * MESSAGES_PER_LOOKUP > retainer_count();
+
+    if (!scans_all && due == 0)
+        return;
+    if (scans_all) { /* it lists the topics again, without those that have been deleted */
+        (void)retained_expiring_take(UINT64_MAX, &sweep.topics);
+        buffer_clear(&sweep.topics);
+        atomic_store(&first_expiry_ms, UINT64_MAX);
+    }
+    sweep.next_topic = cursor_of(buffer_view(&sweep.topics));
+    sweep.began_ms = w->now_ms;
+    begin_search();
 }
 
 static void on_tick(struct worker *w)
@@ -99,12 +143,8 @@ static void on_tick(struct worker *w)
     retained_ended_tick(w);
     if (sweep.began_ms == 0)
         sweep.began_ms = sweep.ended_ms = w->now_ms;
-    if (!sweep.search && is_due(w)) {
-        atomic_store(&first_expiry_ms, UINT64_MAX);
-        sweep.began_ms = w->now_ms;
-        sweep.search = retained_search_new(retainer_store(), VIEW_NONE);
-        retained_search_skip_remote(sweep.search);
-    }
+    if (!sweep.search && is_pause_over(w))
+        begin_sweep_if_due(w);
     if (!sweep.is_posted)
         continue_sweep(w, NULL);
 }

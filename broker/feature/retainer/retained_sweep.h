@@ -2,8 +2,8 @@
 /*
  * retained_sweep.h - removes expired retained messages that no subscriber reads.
  *
- * A sweep reads all messages. Without retainer.msg_clear_interval it therefore runs only when one is known to have
- * expired, and pauses for many times its own duration.
+ * Without retainer.msg_clear_interval, a sweep runs only when a message is known to have expired, and pauses for many times its own
+ * duration. It looks up the topics of retained_expiring.h, or scans all messages if that list is full or a scan costs less.
  *
  * Threads    worker 0, unless said otherwise.
  */

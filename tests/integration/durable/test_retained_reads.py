@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from support.nodes.broker import SECURE, Broker
+from support.nodes.ctl import ok
 from support.nodes.featured import client
 from support.overload.site import DURABLE, publish_all
 from support.waiting import eventually
@@ -154,3 +155,29 @@ def test_overlapping_table_files_do_not_multiply_the_reads():
             move_to_disk(b)
         assert 0 < cost_of("a/b/c/d/+/cmd") < 1.3 * 900 * 1000
         assert cost_of("a/b/c/d/m99/cmd") < 1.3 * len(BLOCK)
+
+
+@pytest.mark.parametrize("expiring, topic_bytes, scans", [(20, 10, False), (20, 60_000, True), (40, 10, True)], ids=["few", "full-list", "many"])
+def test_expired_messages_go_without_a_scan_if_they_are_few(expiring, topic_bytes, scans):
+    def count():
+        return int(re.search(r"retained\.count *: *(\d+)", ok(b, "broker", "stats"))[1])
+
+    def expire_in(seconds, topics):
+        with client(b) as writer:
+            for topic in topics:
+                writer.publish(topic, b"x", 1, retain=True, properties=[("message_expiry_interval", seconds)])
+
+    with Broker(ON_DISK + "sys_topics.sys_msg_interval = disabled") as b:
+        retain(b, TOPICS[:400], BLOCK)
+        move_to_disk(b)
+        b.barrier()
+        others, before = count(), bytes_read(b)
+        expire_in(600, ["renewed", *(f"a/{n}".ljust(topic_bytes, "x") for n in range(expiring))])
+        expire_in(100_000, ["renewed"])
+        b.advance_clock(700)
+        b.hurry_until(lambda: count() == others + 1)
+        if scans:
+            eventually(lambda: bytes_read(b) - before > 200 * len(BLOCK))
+        b.advance_clock(100_000)
+        b.hurry_until(lambda: count() == others, step=600)
+        assert scans or bytes_read(b) - before < 100 * len(BLOCK)
