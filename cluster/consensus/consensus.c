@@ -19,6 +19,7 @@
 #include "broker/lib/base/os/thread.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/random.h"
+#include "cluster/consensus/catch_up_budget.h"
 #include "cluster/consensus/consensus_parts.h"
 #include "cluster/consensus/courier.h"
 #include "cluster/consensus/leases.h"
@@ -319,8 +320,15 @@ static void open_stop(struct letter *l, void *owner)
 
 /* ---- checkpoints and silence ---- */
 
-static void want_checkpoint(struct member *m)
+static void want_checkpoint(struct consensus *c, struct member *m)
 {
+    size_t room = min_size(catch_up_budget_bytes(), c->config.trailing_bytes ? c->config.trailing_bytes : SIZE_MAX);
+
+    EACH_GROUP(c, i) {
+        if (&c->members[i] != m)
+            room -= min_size(room, group_catch_up_bytes(c->members[i].group));
+    }
+    group_set_catch_up_limit(m->group, room);
     m->checkpoint_wanted = true;
     group_checkpoint(m->group);
     group_run(m->group);
@@ -345,7 +353,7 @@ static void keep_within_memory(struct consensus *c)
         if (m->checkpoint_wanted)
             continue;
         if (is_own_group(c, (uint16_t)i) && m->memory > QUEUED_MEMORY) {
-            want_checkpoint(m);
+            want_checkpoint(c, m);
             continue;
         }
         log += group_log_bytes(m->group);
@@ -354,7 +362,7 @@ static void keep_within_memory(struct consensus *c)
             largest = m;
     }
     if (largest && (log > c->config.log_memory || total > 2 * c->config.log_memory))
-        want_checkpoint(largest);
+        want_checkpoint(c, largest);
 }
 
 /* Checkpoints are written one at a time. When they lag, the groups' own limits together would exceed the node's memory, so each
@@ -383,7 +391,7 @@ static void share_log_memory(struct consensus *c)
 
         group_set_log_ahead(m->group, is_short ? share : c->config.log_ahead);
         if (is_short && !m->checkpoint_wanted && group_log_bytes(m->group) > 2 * share)
-            want_checkpoint(m);
+            want_checkpoint(c, m);
     }
 }
 
@@ -418,7 +426,7 @@ static void look_at_age(struct consensus *c, struct member *m, uint16_t group, u
 {
     if (!m->checkpoint_wanted && (is_old(c, m, now_ms) || rests(m, now_ms) || may_free_space(c, m, now_ms) ||
                                   has_unsaved_tables(c, m, group, now_ms)))
-        want_checkpoint(m);
+        want_checkpoint(c, m);
     if (c->config.silent && !m->mute && group_is_leader(m->group) &&
         now_ms - m->entry_ms >= c->config.silence_s * UINT64_C(1000)) {
         m->entry_ms = now_ms;
@@ -602,7 +610,7 @@ static bool makes_last_images(struct consensus *c)
     if (!largest)
         return false;
     largest->last_image = true;
-    want_checkpoint(largest);
+    want_checkpoint(c, largest);
     turn(c);
     return true;
 }

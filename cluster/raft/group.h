@@ -161,6 +161,9 @@ void group_checkpoint(struct group *g);
 bool group_is_checkpointing(const struct group *g);
 /* Replaces group_config.log_ahead. Proposals that wait go on at the end of the checkpoint at the latest. */
 void group_set_log_ahead(struct group *g, size_t bytes);
+/* How much memory a leader's next checkpoints may leave in entries that lagging members need, and how much the last one left. */
+void   group_set_catch_up_limit(struct group *g, size_t bytes);
+size_t group_catch_up_bytes(const struct group *g);
 /* While another node installs a snapshot of this one: it is not given up, and the log keeps what follows, as far as memory
  * allows. May be called by ops->save. */
 void group_hold_log(struct group *g, bool hold);

@@ -67,6 +67,7 @@ struct group {
     bool                holding;          /* another node installs a snapshot, */
     uint64_t            held_from;        /* and will need what follows it */
     size_t              held_bytes;       /* of entries committed since then */
+    size_t              catch_up_limit, catch_up_bytes;
 
     struct raft_change  change;
     bool                change_wanted;    /* step and site are to be submitted */

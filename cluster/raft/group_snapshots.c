@@ -9,6 +9,7 @@
 enum {
     DESCRIPTOR_VERSION = 1,
     HELD_BUDGETS = 8,         /* of log_budget */
+    ENTRY_OVERHEAD = 192,     /* bytes of memory that libraft and the allocator need for an entry */
 };
 
 void group_put_descriptor(uint8_t out[static DESCRIPTOR_BYTES], uint16_t group, uint64_t index, uint64_t time_ms)
@@ -94,6 +95,34 @@ static unsigned usual_trailing(const struct group *g, uint64_t applied)
     return max_u32(g->config.trailing, 1);
 }
 
+/* The entries behind a snapshot that lagging members need, of those members for which they fit into catch_up_limit. A new leader
+ * does not know where an absent member is, and keeps all that it has. */
+static unsigned trailing_for_members(struct group *g, uint64_t applied)
+{
+    const struct raft     *r = &g->raft;
+    const struct raft_log *log = &r->log;
+    uint64_t               kept = 0;
+
+    g->catch_up_bytes = 0;
+    if (r->state != RAFT_LEADER || g->catch_up_limit == 0 || !log->entries)
+        return 0;
+    for (unsigned i = 0; i < r->configuration.n; i++) {
+        const struct raft_server *member = &r->configuration.servers[i];
+        uint64_t match = r->leader_state.progress[i].match_index, from = match ? match : log->offset;
+        size_t   bytes = 0;
+
+        if (member->id == r->id || member->role == RAFT_SPARE || from < log->offset || from + kept >= applied)
+            continue;
+        for (uint64_t at = from; at < applied && bytes <= g->catch_up_limit; at++)
+            bytes += ENTRY_OVERHEAD + log->entries[(log->front + (at - log->offset)) % log->size].buf.len;
+        if (bytes > g->catch_up_limit)
+            continue;
+        kept = applied - from;
+        g->catch_up_bytes = bytes;
+    }
+    return (unsigned)kept;
+}
+
 /* How many entries the log keeps behind a snapshot: all that a node needs which installs an older one. More than a node
  * should hold in memory for that, and the other one needs another snapshot. */
 static unsigned trailing(struct group *g)
@@ -102,7 +131,7 @@ static unsigned trailing(struct group *g)
     unsigned usual = usual_trailing(g, applied);
 
     if (!g->holding)
-        return usual;
+        return usual + trailing_for_members(g, applied);
     if (g->held_bytes > HELD_BUDGETS * g->config.log_budget) {
         log_warn(NULL, "raft_log_not_held group=%u bytes=%zu effect=\"a node that installs a snapshot needs another\"",
                  g->config.number, g->held_bytes);
@@ -156,6 +185,16 @@ bool group_is_checkpointing(const struct group *g)
 void group_set_log_ahead(struct group *g, size_t bytes)
 {
     g->config.log_ahead = bytes;
+}
+
+void group_set_catch_up_limit(struct group *g, size_t bytes)
+{
+    g->catch_up_limit = bytes;
+}
+
+size_t group_catch_up_bytes(const struct group *g)
+{
+    return g->catch_up_bytes;
 }
 
 bool group_takes_snapshot(const struct group *g)

@@ -18,6 +18,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/metrics.h"
+#include "cluster/consensus/catch_up_budget.h"
 #include "storage/db/damage.h"
 
 enum {
@@ -217,8 +218,10 @@ void disk_watch_tick(struct broker *b)
 {
     struct durable_store *disk = b->state->disk;
     struct disk_account   account;
+    uint64_t              state_bytes = durable_store_state_bytes(disk);
 
-    disk_reserve_set_held(&disk->reserve, durable_store_state_bytes(disk));
+    catch_up_budget_note_store(disk_reserve_is_short(&disk->reserve) ? 0 : state_bytes);
+    disk_reserve_set_held(&disk->reserve, state_bytes);
     account = disk_reserve_account(&disk->reserve);
     metric_add(METRIC_DURABLE_DISK_FREE_BYTES,
                (long long)account.free_bytes - metric_get(METRIC_DURABLE_DISK_FREE_BYTES));

@@ -177,6 +177,40 @@ def test_a_node_that_was_away_for_long_fetches_only_what_it_lacks(topic):
         assert eventually(comes_back, 2 * PATIENCE), re.findall("snapshot_fetch.*", three.log_text())
 
 
+@pytest.mark.bulk
+def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
+    """Each node is away once, so the shard's leader is among them. The kept log may have a quarter of the store."""
+    def send(node, topic, count, size):
+        with Client(node.port(), timeout=PATIENCE) as publisher:
+            publisher.connect("publisher")
+            for n in range(count):
+                publisher.publish(topic, b"%d " % n + random.Random(n).randbytes(size), qos=1)
+
+    def fetches_after_absence(away, large_messages):
+        others = [node for node in nodes if node is not away]
+        before = away.log_text().count("snapshot_fetched")
+        away.kill9()
+        send(others[0], "large", large_messages, 400_000)
+        sent = fill("small", 2_000, *others)
+        cluster.start(away)
+        with session_of(away, "small") as reader:
+            assert [int(reader.message().payload.split()[0]) for _ in range(sent)] == list(range(sent))
+            reader.disconnect()
+        away.barrier()
+        return away.log_text().count("snapshot_fetched") > before
+
+    cluster = Cluster(3, "profile = secure\ndurable.shards = 1", timeout_scale=1)
+    with cluster as nodes:
+        for name in ("large", "small"):
+            with Client(nodes[0].port(), timeout=PATIENCE) as reader:
+                reader.connect(name, **DURABLE)
+                reader.subscribe(name, qos=1)
+        send(nodes[0], "large", 220, 400_000)
+        nodes[0].advance_clock(1)
+        assert not any(fetches_after_absence(node, 0) for node in nodes)
+        assert fetches_after_absence(nodes[0], 130)
+
+
 @pytest.mark.slow
 def test_one_node_goes_on_when_the_majority_is_lost_and_others_join_it(topic):
     cluster = Cluster(3, timeout_scale=1)
