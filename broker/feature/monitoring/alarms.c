@@ -6,8 +6,7 @@
  *                             /deactivate   the same, with deactivate_at
  *
  * <data>/alarms.json has active and past ones. Those that were active when the process ended are history to the next,
- * except those that record a loss. The loss that will raise messages_lost is written at once, to <data>/first_loss.json, so that a
- * crash before the next tick cannot hide it.
+ * except those that record a loss.
  *
  * Threads    on_alarm: any; published by worker 0. The file: the steward's, and main at start and end.
  */
@@ -15,16 +14,15 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
+#include "broker/feature/monitoring/loss_journal.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/file.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/message_loss.h"
@@ -41,12 +39,11 @@ static struct {
     bool            log;              /* alarm.actions */
     bool            publish;
     char           *path;
-    struct file_path first_loss_path;
-    atomic_bool     has_loss_on_disk; /* in either file */
     unsigned        saved_version;
     unsigned        age_s;            /* of the file */
     bool            was_up;
     bool            has_unsaved_losses;
+    size_t          journal_length;   /* of loss_journal.h, before the last update of the alarm */
     atomic_bool     must_save;        /* an alarm that records a loss has begun or ended */
 } alarms = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
@@ -133,10 +130,8 @@ static void on_alarm(const struct alarm *a)
                     a->deactivated_us ? "alarm_is_deactivated" : "alarm_is_activated", a->name, a->message);
     if (records_loss(a->name))
         atomic_store(&alarms.must_save, true);
-    if (a->deactivated_us && strcmp(a->name, MESSAGE_LOSS_ALARM) == 0) {
-        (void)unlink(alarms.first_loss_path.text);
-        atomic_store(&alarms.has_loss_on_disk, false);
-    }
+    if (a->deactivated_us && strcmp(a->name, MESSAGE_LOSS_ALARM) == 0)
+        loss_journal_note_cleared_alarm();
     post_news(a, publish);
 }
 
@@ -159,6 +154,8 @@ static void save(void)
         json_text_save(alarms.path, list) != ST_OK; /* a full disk is a common cause of losses */
     if (alarms.has_unsaved_losses)
         log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", alarms.path, strerror(errno));
+    else
+        loss_journal_note_saved(alarms.journal_length);
     json_decref(list);
     alarms.saved_version = version;
     alarms.age_s = 0;
@@ -168,6 +165,7 @@ static void load(void)
 {
     json_t *list = json_load_file(alarms.path, 0, NULL);    /* NULL: none yet */
     size_t  i = json_array_size(list);
+    bool    has_loss = false;
 
     while (i-- > 0) {
         json_t      *o = json_array_get(list, i);
@@ -182,42 +180,19 @@ static void load(void)
         a.deactivated_us = (uint64_t)json_integer_value(json_object_get(o, "deactivate_at"));
         if (a.deactivated_us == 0 && !records_loss(name))
             a.deactivated_us = clock_unix_us();
-        if (a.deactivated_us == 0 && strcmp(name, MESSAGE_LOSS_ALARM) == 0)
-            atomic_store(&alarms.has_loss_on_disk, true);
+        has_loss |= a.deactivated_us == 0 && strcmp(name, MESSAGE_LOSS_ALARM) == 0;
         alarms_remember(&a);
     }
+    loss_journal_start(alarms.broker->data_dir, has_loss);
     json_decref(list);
     alarms.saved_version = alarms_version();
-}
-
-static void save_first_loss(const char *receiver, const char *reason)
-{
-    json_t *loss;
-
-    if (atomic_exchange(&alarms.has_loss_on_disk, true))
-        return;
-    loss = json_pack("{s:s, s:s}", "receiver", receiver, "reason", reason);
-    if (json_text_save(alarms.first_loss_path.text, loss) != ST_OK)
-        log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", alarms.first_loss_path.text,
-                    strerror(errno));
-    json_decref(loss);
-}
-
-/* It has no count, because the loss may be reported again after the crash. */
-static void load_first_loss(void)
-{
-    json_t     *loss = json_load_file(alarms.first_loss_path.text, 0, NULL);
-    const char *receiver, *reason;
-
-    if (json_unpack(loss, "{s:s, s:s}", "receiver", &receiver, "reason", &reason) == 0 && !atomic_exchange(&alarms.has_loss_on_disk, true))
-        message_loss_announce(view_of(receiver), reason, 0);
-    json_decref(loss);
 }
 
 static void on_node_tick(struct broker *b)
 {
     (void)b;
     alarms.was_up = true;
+    alarms.journal_length = loss_journal_length();
     alarms.has_unsaved_losses |= message_loss_update_alarm();
     alarms.age_s++;
     if (atomic_exchange(&alarms.must_save, false) || (alarms.age_s >= SAVE_LOSSES_S && alarms.has_unsaved_losses) ||
@@ -276,10 +251,7 @@ void alarms_start(struct broker *b)
     if (asprintf(&alarms.path, "%s/alarms.json", b->data_dir) < 0)
         abort();
     configure(&b->conf->alarm);
-    alarms.first_loss_path = file_join(b->data_dir, "first_loss.json");
     load();
-    load_first_loss();
-    message_loss_set_listener(save_first_loss);
     alarm_set_listener(on_alarm);
     hook_add_conf_changed(on_conf_changed);
     hook_add_worker_started(on_worker_started);
@@ -290,6 +262,7 @@ void alarms_start(struct broker *b)
 void alarms_stop(struct broker *b)
 {
     (void)b;
+    alarms.journal_length = loss_journal_length();
     alarms.has_unsaved_losses |= message_loss_update_alarm();
     if (alarms.has_unsaved_losses || atomic_load(&alarms.must_save) ||
         (alarms.was_up && alarms_version() != alarms.saved_version))

@@ -9,7 +9,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/text/unicode.h"
 
-enum { LISTED_MAX = 16, NAMED_IN_MESSAGE = 3, RECEIVER_BYTES = 128, REASON_BYTES = 40 };
+enum { NAMED_IN_MESSAGE = 3, RECEIVER_BYTES = 128, REASON_BYTES = 40 };
 
 struct loss {
     char     receiver[RECEIVER_BYTES], reason[REASON_BYTES];
@@ -17,7 +17,7 @@ struct loss {
 };
 
 struct losses {
-    struct loss listed[LISTED_MAX]; /* the latest one last */
+    struct loss listed[MESSAGE_LOSS_LISTED_MAX]; /* the latest one last */
     unsigned    count;
     uint64_t    unlisted_messages;
 };
@@ -56,7 +56,7 @@ static void add_loss(struct losses *all, struct loss loss)
         if (strcmp(all->listed[i].receiver, loss.receiver) == 0 && strcmp(all->listed[i].reason, loss.reason) == 0)
             loss.count += remove_loss(all, i);
     }
-    if (all->count == LISTED_MAX)
+    if (all->count == MESSAGE_LOSS_LISTED_MAX)
         all->unlisted_messages += remove_loss(all, 0);
     all->listed[all->count++] = loss;
 }
@@ -65,13 +65,11 @@ void message_loss_announce(struct view receiver, const char *reason, uint64_t co
 {
     struct loss loss = loss_of(receiver, reason, count);
     message_loss_listener_fn *notify = atomic_load(&listener);
-    bool is_first;
 
     (void)pthread_mutex_lock(&lock);
-    is_first = pending.count == 0;
     add_loss(&pending, loss);
     (void)pthread_mutex_unlock(&lock);
-    if (is_first && notify)
+    if (notify)
         notify(loss.receiver, loss.reason);
 }
 

@@ -17,6 +17,8 @@
 
 #define MESSAGE_LOSS_ALARM "messages_lost"
 
+enum { MESSAGE_LOSS_LISTED_MAX = 16 };
+
 /* As log_refusal(). The receiver is the client of the facts, or else their topic filter. */
 #define log_loss(facts, ...) log_drop(true, facts, __VA_ARGS__)
 /* For a drop that is a loss only in some cases. */
@@ -34,6 +36,6 @@ void message_loss_count(const struct refusal_facts *facts);
 void message_loss_announce(struct view receiver, const char *reason, uint64_t count);
 /* Adds the latest losses to the alarm. False: there were none. Thread: one at a time. */
 bool message_loss_update_alarm(void);
-/* It is called for the first loss after each update, on the thread that reports it. */
+/* It is called for each loss, on the thread that reports it. */
 typedef void message_loss_listener_fn(const char *receiver, const char *reason);
 void message_loss_set_listener(message_loss_listener_fn *fn);

@@ -335,16 +335,18 @@ def test_a_crash_between_an_expiry_and_its_report_does_not_hide_the_loss(tmp_pat
         assert b.hurry_until(lambda: losses(b)).keys() == {("historian", "session_expired")}
 
 
-def test_a_crash_right_after_the_first_loss_does_not_hide_it():
+def test_a_crash_right_after_losses_does_not_hide_them():
     with Broker(SECURE + "mqtt.max_session_expiry_interval = 2s\n") as b:
-        for name in ("first", "after_clearing"):
-            with come(b, name, properties=FOR_EVER) as c:
-                c.subscribe("t", 1)
-                send(b, "t", numbered(3))
-            eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
-            come(b, name).close()    # its command follows the SWEEP
+        for names in (["first", 'sec"ond', "third"], ["after_clearing"]):
+            for name in names:
+                with come(b, name, properties=FOR_EVER) as c:
+                    c.subscribe(name, 1)
+                    send(b, name, numbered(3))
+            eventually(lambda: metrics(b)["delivery.lost"] == 3 * len(names), pause=0.01)
+            for name in names:
+                come(b, name).close()    # its command follows the SWEEP
             crash(b)
-            assert set(eventually(lambda: losses(b))) == {(name, "session_expired")}
+            eventually(lambda: set(losses(b)) == {(name, "session_expired") for name in names})
             b.restart()    # which waits for a repeated report
             ok(b, "alarms", "deactivate", "messages_lost")
         b.restart()

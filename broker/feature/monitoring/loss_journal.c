@@ -1,0 +1,103 @@
+/* loss_journal.c - see loss_journal.h. */
+#include "broker/feature/monitoring/loss_journal.h"
+
+#include <errno.h>
+#include <jansson.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "broker/lib/base/file.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct file_path path;
+static atomic_bool must_sync;
+static uint64_t hashes[MESSAGE_LOSS_LISTED_MAX] GUARDED_BY(lock); /* of the lines */
+static size_t count GUARDED_BY(lock);
+
+static bool append_line(const char *receiver, const char *reason)
+{
+    json_t *line = json_pack("[s, s]", receiver, reason);
+    FILE *file = fopen(path.text, "ae");
+    bool is_written = file && json_dumpf(line, file, 0) == 0 && fputc('\n', file) != EOF && fflush(file) == 0;
+
+    if (is_written && atomic_exchange(&must_sync, false))
+        is_written = fsync(fileno(file)) == 0;
+    if (file)
+        (void)fclose(file);
+    json_decref(line);
+    return is_written;
+}
+
+static void on_loss(const char *receiver, const char *reason)
+{
+    uint64_t hash = hash_view(view_of(receiver)) * 3 + hash_view(view_of(reason));
+    size_t i = 0;
+
+    (void)pthread_mutex_lock(&lock);
+    while (i < count && hashes[i] != hash)
+        i++;
+    if (i == count && count < MESSAGE_LOSS_LISTED_MAX) {
+        hashes[count++] = hash;
+        if (!append_line(receiver, reason))
+            log_limited(LOG_ERROR, NULL, "alarms_not_saved path=%s reason=\"%s\"", path.text, strerror(errno));
+    }
+    (void)pthread_mutex_unlock(&lock);
+}
+
+/* A crash may have cut the last line. */
+static void announce_lines(FILE *file)
+{
+    json_t *line;
+
+    while ((line = json_loadf(file, JSON_DISABLE_EOF_CHECK, NULL)) != NULL) {
+        const char *receiver, *reason;
+
+        if (json_unpack(line, "[s, s]", &receiver, &reason) == 0)
+            message_loss_announce(view_of(receiver), reason, 0);
+        json_decref(line);
+    }
+}
+
+void loss_journal_start(const char *data_dir, bool has_alarm)
+{
+    FILE *file;
+
+    path = file_join(data_dir, "unsaved_losses.jsonl");
+    file = fopen(path.text, "re");
+    if (file) {
+        announce_lines(file);
+        (void)fclose(file);
+    }
+    atomic_store(&must_sync, !has_alarm);
+    message_loss_set_listener(on_loss);
+}
+
+void loss_journal_note_cleared_alarm(void)
+{
+    atomic_store(&must_sync, true);
+}
+
+size_t loss_journal_length(void)
+{
+    size_t length;
+
+    (void)pthread_mutex_lock(&lock);
+    length = count;
+    (void)pthread_mutex_unlock(&lock);
+    return length;
+}
+
+void loss_journal_note_saved(size_t length)
+{
+    (void)pthread_mutex_lock(&lock);
+    assert(length <= count);
+    if (length == count) { /* else the later lines cause another save */
+        (void)unlink(path.text);
+        count = 0;
+    }
+    (void)pthread_mutex_unlock(&lock);
+}
