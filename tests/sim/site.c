@@ -411,6 +411,7 @@ static void replica_start(struct replica *r)
     r->restarting = false;
     history_hash(&c->history, n->id, r->number, r->place, r->machine->ops->hash(r->machine));
     r->group = group_new(&config);
+    group_set_catch_up_limit(r->group, n->id % 2 ? 0 : 32 * KIB);
     st = group_start(r->group);
     if (st != ST_OK)
         trace_fail(&c->run->trace, "log_is_readable", "node %u group %u: %s", n->id, r->number, status_text(st));
