@@ -335,6 +335,22 @@ def test_a_crash_between_an_expiry_and_its_report_does_not_hide_the_loss(tmp_pat
         assert b.hurry_until(lambda: losses(b)).keys() == {("historian", "session_expired")}
 
 
+@pytest.mark.slow
+@pytest.mark.controls
+def test_a_restart_between_a_trim_and_its_report_does_not_hide_the_loss():
+    with Broker(SECURE + "durable.shards = 1\ndurable_sessions.max_queue_len = 0") as b:
+        leave_subscribed(b, "historian", "t")
+        send(b, "t", numbered(3000))    # one walk reports 1,024
+        b.control("jump-clock", b._add_clock_offset(2 * DAY))
+        eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
+        b.restart()
+        let_limits_act(b)
+        lost = losses(b)["historian", "retention"]
+        with come(b, "historian", properties=FOR_EVER, present=True) as c:
+            send(b, "t", [b"last"])
+            assert c.message().payload == [*numbered(3000), b"last"][lost]
+
+
 def test_a_crash_right_after_losses_does_not_hide_them():
     with Broker(SECURE + "mqtt.max_session_expiry_interval = 2s\n") as b:
         for names in (["first", 'sec"ond', "third"], ["after_clearing"]):

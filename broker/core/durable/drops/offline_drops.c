@@ -60,6 +60,7 @@ struct offline_drops {
     bool                is_walking;
     uint64_t            limits;    /* the sum of all zones' queue limits */
     uint64_t            log_state; /* that sum and the log's size when the last walk began */
+    uint64_t           *terms;     /* [shards]: in which this node led at the last tick, or 0 */
     uint16_t            shard;
     struct session_mark at;
     unsigned            slices_left, cost, unanswered;
@@ -414,7 +415,7 @@ static void report_loss(struct worker *w, const struct loss *loss)
                     "messages_dropped reason=%s count=%u clientid=\"%.*s\"", session_drop_name((enum session_drop)why),
                     loss->counts[why], VIEW_ARG(buffer_view(&loss->client_id)));
     }
-    for (size_t i = 0; i < buffer_len(&loss->events) / sizeof(*drops); i++)
+    for (size_t i = 0; !w->stopping && i < buffer_len(&loss->events) / sizeof(*drops); i++)
         hook_offline_delivery_dropped(w, buffer_view(&loss->client_id), buffer_view(&loss->username), drops[i].message,
                                       session_drop_name(drops[i].why));
 }
@@ -424,7 +425,7 @@ static void on_recorded(struct durable_request *request, struct worker *w)
     struct loss          *loss = CONTAINER_OF(request, struct loss, request);
     struct offline_drops *o = loss->walk;
 
-    if (durable_applied(request) && !w->stopping)
+    if (durable_applied(request))
         report_loss(w, loss);
     loss_free(loss);
     count_answer(o);
@@ -446,10 +447,25 @@ static void propose_losses(struct letter *l, void *owner)
     count_answer(o);
 }
 
+/* No node has walked a shard that had no leader, or whose leader stopped. */
+static void wake_for_new_terms(struct offline_drops *o)
+{
+    if (!o->terms)
+        o->terms = mem_zalloc(o->durable->placement.shards * sizeof(*o->terms));
+    for (uint16_t c = 0; c < o->durable->placement.shards; c++) {
+        uint64_t term = cluster_led_term(o->durable->cluster, c);
+
+        if (term != 0 && term != o->terms[c])
+            offline_drops_wake(o);
+        o->terms[c] = term;
+    }
+}
+
 void offline_drops_tick(struct offline_drops *o, struct worker *w)
 {
     if (o->conf || w->stopping || !session_counters_are_stored(o->durable))
         return;
+    wake_for_new_terms(o);
     o->limits = 0;
     for (size_t i = 0; deletion_limits_are_known() && i < w->conf->zones_count; i++)
         o->limits += durable_max_queue_len(&w->conf->zones[i]);
@@ -486,5 +502,6 @@ void offline_drops_free(struct offline_drops *o)
     }
     conf_unref(o->conf);
     buffer_fini(&o->at.client_id);
+    free(o->terms);
     free(o);
 }

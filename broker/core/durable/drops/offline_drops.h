@@ -7,6 +7,7 @@
  *                                                  ▼
  *                                             PROG with the session's counters ── applied ──► metrics, warning, events
  *
+ * A new leader walks too.
  * The PROG is refused if the client has come back meanwhile, so the walk or the resumed session reports a drop, but not both.
  * What the walk cannot see is reported when the client returns: shards that the leader lacks, sessions that stay in memory, and
  * subscriptions beyond a session's first 64.
