@@ -5,7 +5,7 @@
 
 #include "broker/lib/base/os/container.h"
 
-enum { STORE_BYTES_MIN = 64 * MIB, STORE_PARTS = 4, MEMORY_PARTS = 16, BYTES_MAX = 128 * MIB };
+enum { STORE_BYTES_MIN = 64 * MIB, STORE_PARTS = 4, MEMORY_PARTS = 16, BYTES_MAX = 32 * MIB };
 
 static atomic_size_t budget;
 

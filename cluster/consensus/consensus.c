@@ -36,6 +36,7 @@ enum {
     REST_MS = 1000,              /* a group without entries for so long gives its memory back, */
     REST_WORTH = 128 * KIB,      /* if it is that much, and a start has nothing to apply */
     SHORT_OF_SPACE_MS = 2000,    /* between the checkpoints of a group */
+    CATCH_UP_REVIEW_MS = 60000,  /* likewise, while it keeps entries for a member */
     TABLES_SAVED_MS = 10000,     /* likewise, for the tables of a single broker */
     QUEUED_MEMORY =
         2 * MIB, /* a backlog above it is going to disk anyway, and a checkpoint holds several copies of it */
@@ -422,10 +423,16 @@ static bool has_unsaved_tables(const struct consensus *c, const struct member *m
            now_ms - m->checkpoint_ms >= TABLES_SAVED_MS;
 }
 
+static bool may_release_entries(const struct member *m, uint64_t now_ms)
+{
+    return group_catch_up_bytes(m->group) > 0 && group_log_bytes(m->group) > 0 &&
+           now_ms - m->checkpoint_ms >= CATCH_UP_REVIEW_MS;
+}
+
 static void look_at_age(struct consensus *c, struct member *m, uint16_t group, uint64_t now_ms)
 {
     if (!m->checkpoint_wanted && (is_old(c, m, now_ms) || rests(m, now_ms) || may_free_space(c, m, now_ms) ||
-                                  has_unsaved_tables(c, m, group, now_ms)))
+                                  has_unsaved_tables(c, m, group, now_ms) || may_release_entries(m, now_ms)))
         want_checkpoint(c, m);
     if (c->config.silent && !m->mute && group_is_leader(m->group) &&
         now_ms - m->entry_ms >= c->config.silence_s * UINT64_C(1000)) {
@@ -461,6 +468,11 @@ static void schedule_tick(struct consensus *c)
     (void)event_add(&c->tick_event, &tv);
 }
 
+static bool is_peer_up(const void *consensus, uint64_t site)
+{
+    return peers_is_up(consensus, site);
+}
+
 static void tick(struct consensus *c)
 {
     uint64_t now_ms = clock_monotonic_ms(), log_bytes = 0;
@@ -471,6 +483,7 @@ static void tick(struct consensus *c)
         links_add_pings(c->config.links);
     }
     EACH_GROUP(c, i) {
+        group_skip_absent(c->members[i].group, is_peer_up);
         group_tick(c->members[i].group);
         look_at_age(c, &c->members[i], i, now_ms);
         log_bytes += group_log_bytes(c->members[i].group);

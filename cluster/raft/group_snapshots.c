@@ -97,14 +97,15 @@ static unsigned usual_trailing(const struct group *g, uint64_t applied)
 
 /* The entries behind a snapshot that lagging members need, of those members for which they fit into catch_up_limit. A new leader
  * does not know where an absent member is, and keeps all that it has. */
-static unsigned trailing_for_members(struct group *g, uint64_t applied)
+static unsigned trailing_for_members(struct group *g, uint64_t applied, unsigned usual)
 {
     const struct raft     *r = &g->raft;
     const struct raft_log *log = &r->log;
     uint64_t               kept = 0;
+    bool pins_too_much = raft_memory_block_bytes() > 2 * g->config.log_budget + g->catch_up_limit;
 
     g->catch_up_bytes = 0;
-    if (r->state != RAFT_LEADER || g->catch_up_limit == 0 || !log->entries)
+    if (r->state != RAFT_LEADER || g->catch_up_limit == 0 || pins_too_much || !log->entries)
         return 0;
     for (unsigned i = 0; i < r->configuration.n; i++) {
         const struct raft_server *member = &r->configuration.servers[i];
@@ -118,7 +119,7 @@ static unsigned trailing_for_members(struct group *g, uint64_t applied)
         if (bytes > g->catch_up_limit)
             continue;
         kept = applied - from;
-        g->catch_up_bytes = bytes;
+        g->catch_up_bytes = kept > usual ? bytes : 0;
     }
     return (unsigned)kept;
 }
@@ -131,7 +132,7 @@ static unsigned trailing(struct group *g)
     unsigned usual = usual_trailing(g, applied);
 
     if (!g->holding)
-        return usual + trailing_for_members(g, applied);
+        return usual + trailing_for_members(g, applied, usual);
     if (g->held_bytes > HELD_BUDGETS * g->config.log_budget) {
         log_warn(NULL, "raft_log_not_held group=%u bytes=%zu effect=\"a node that installs a snapshot needs another\"",
                  g->config.number, g->held_bytes);
@@ -195,6 +196,22 @@ void group_set_catch_up_limit(struct group *g, size_t bytes)
 size_t group_catch_up_bytes(const struct group *g)
 {
     return g->catch_up_bytes;
+}
+
+/* A new leader begins the same way. The member's first rejection tells where its log ends. */
+void group_skip_absent(struct group *g, bool (*is_up)(const void *context, uint64_t site))
+{
+    struct raft *r = &g->raft;
+
+    if (g->catch_up_bytes == 0 || g->restart || r->state != RAFT_LEADER)
+        return;
+    for (unsigned i = 0; i < r->configuration.n; i++) {
+        struct raft_progress *progress = &r->leader_state.progress[i];
+        uint64_t              site = r->configuration.servers[i].id;
+
+        if (site != r->id && progress->snapshot_index == 0 && !is_up(g->config.context, site))
+            progress->next_index = raft_last_index(r) + 1;
+    }
 }
 
 bool group_takes_snapshot(const struct group *g)

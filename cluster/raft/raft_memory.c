@@ -28,11 +28,19 @@ struct head {
 
 static bool                        in_use;     /* set before there are threads */
 static _Thread_local struct block *filling;
+static atomic_size_t               block_count;
 
 static void let_go(struct block *b)
 {
-    if (atomic_fetch_sub_explicit(&b->live, 1, memory_order_acq_rel) == 1)
-        mem_pages_free(b, BLOCK_BYTES);
+    if (atomic_fetch_sub_explicit(&b->live, 1, memory_order_acq_rel) != 1)
+        return;
+    mem_pages_free(b, BLOCK_BYTES);
+    atomic_fetch_sub_explicit(&block_count, 1, memory_order_relaxed);
+}
+
+size_t raft_memory_block_bytes(void)
+{
+    return atomic_load_explicit(&block_count, memory_order_relaxed) * BLOCK_BYTES;
 }
 
 static void *from_heap(void *data, size_t size)
@@ -107,6 +115,7 @@ static struct block *block_new(void)
 {
     struct block *b = mem_pages_alloc(BLOCK_BYTES);
 
+    atomic_fetch_add_explicit(&block_count, 1, memory_order_relaxed);
     atomic_init(&b->live, 1);
     b->used = sizeof(*b);
     return b;

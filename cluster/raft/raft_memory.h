@@ -14,6 +14,8 @@
 void raft_memory_use(void);
 /* For the bytes of entries; goes by raft_free(). */
 void *raft_entry_alloc(size_t size);
+/* Of all blocks. The groups share them, and one entry keeps its whole block. */
+size_t raft_memory_block_bytes(void);
 
 struct raft_log;
 /* libraft's tables of a log grow with the entries between two images, and stay so: gives back what a short log does not need.
