@@ -12,6 +12,7 @@ from typing import cast
 
 from brokers import Broker, DurableMainspring, RunFailed, load
 from rows.admin import Operator
+from rows.cluster import cluster_of, together
 from rows.durable import KEPT, Disk, Plain
 from rows.streams import StreamNode
 from rows.subscribing import ms_until_retained
@@ -259,5 +260,27 @@ def old_generation(o: Options) -> list[Line]:
     return [job.line(sizes, "runs of other sessions", 2)]
 
 
+def short_absence(o: Options) -> list[Line]:
+    """The first store is too small for leaders to keep their log."""
+    sizes = (40, 100, o.of(1000, 300))
+    job = Job("the other two nodes help one that has missed 9,000 small messages", 1)
+    with cluster_of(o) as cluster:
+        *others, away = cluster.nodes
+        target = together(others)
+        durable_clients(target, "archive", 1, f"{AREA}/+/+/data/#")
+        for megabytes in increments(sizes):
+            publish(target, f"{AREA}/line%i/m%i/data/wave", 10 * megabytes, 100_000, "--window", "4")
+            wait_until_idle(away)
+            away.kill9()
+            publish(target, f"{AREA}/line%i/m%i/data/tag", 9000, 200, "--window", "1")
+            time.sleep(3)    # a shard writes a checkpoint after a pause
+            before = sum(map(cpu_us, others))
+            cluster.start(away)
+            wait_until_idle(away)
+            job.costs_us.append(sum(map(cpu_us, others)) - before)
+    return [job.line(sizes, "MB stored")]
+
+
 RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry,
-        "cliffs-values": replaced_values, "cliffs-keys": new_keys, "cliffs-groups": shared_groups, "cliffs-merge": old_generation}
+        "cliffs-values": replaced_values, "cliffs-keys": new_keys, "cliffs-groups": shared_groups, "cliffs-merge": old_generation,
+        "cliffs-absence": short_absence}

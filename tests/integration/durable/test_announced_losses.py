@@ -341,6 +341,7 @@ def test_a_restart_between_a_trim_and_its_report_does_not_hide_the_loss():
     with Broker(SECURE + "durable.shards = 1\ndurable_sessions.max_queue_len = 0") as b:
         leave_subscribed(b, "historian", "t")
         send(b, "t", numbered(3000))    # one walk reports 1,024
+        b.restart()    # the messages are in one file, and one trim takes them all
         b.control("jump-clock", b._add_clock_offset(2 * DAY))
         eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
         b.restart()
