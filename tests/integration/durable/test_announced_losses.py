@@ -342,8 +342,10 @@ def test_a_restart_between_a_trim_and_its_report_does_not_hide_the_loss():
         leave_subscribed(b, "historian", "t")
         send(b, "t", numbered(3000))    # one walk reports 1,024
         b.restart()    # the messages are in one file, and one trim takes them all
+        leave_subscribed(b, "other", "u")
         b.control("jump-clock", b._add_clock_offset(2 * DAY))
         eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
+        send(b, "u", [bytes(400_000)] * 3)    # the stop writes a checkpoint, so the start does not replay the trim
         b.restart()
         let_limits_act(b)
         lost = losses(b)["historian", "retention"]
