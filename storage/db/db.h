@@ -62,6 +62,7 @@ struct db_options {
     const struct db_format *format;
     bool                    always_synced;    /* every write is: wal_check.h can tell damage from a torn tail */
     bool                    pads_wal;         /* for faster syncs: wal_padding.h. Needs always_synced and one family */
+    bool                    spreads_stalls; /* its writer uses compaction_lag.h */
     uint64_t                wal_ahead_bytes;  /* most that a write-ahead log takes of the disk in advance; 0: as a write buffer */
     uint64_t                cache_bytes;
     unsigned                jobs;

@@ -37,6 +37,7 @@ struct db {
     rocksdb_options_t       *options;
     rocksdb_cache_t         *cache;
     size_t                   cache_bytes;
+    unsigned                level0_limit_files; /* 0: RocksDB's own limits apply */
     rocksdb_writeoptions_t  *write_options;
     rocksdb_writeoptions_t  *synced_options;
     rocksdb_readoptions_t   *read_options;

@@ -29,11 +29,12 @@ struct profile {
     bool     index_in_cache;
     uint64_t table_bytes;    /* of a table file, and half of level 1; 0: RocksDB's 64 and 256 MiB */
     uint64_t wal_ahead_max_bytes; /* 0: no limit */
+    unsigned level0_limit_files; /* compaction_lag.h */
 };
 
 static const struct profile profiles[] = {
-    [DB_CLOUD] = { 64 * MIB, 3, 512 * KIB, 2, 1024, false, 0, 0 },    /* what is read twice is mostly in memory by then: rows.h */
-    [DB_EDGE]  = { 2 * MIB, 2, 2 * MIB, 2, 64, true, 8 * MIB, 0 },
+    [DB_CLOUD] = { 64 * MIB, 3, 512 * KIB, 2, 1024, false, 0, 0, 64 },    /* what is read twice is mostly in memory by then: rows.h */
+    [DB_EDGE]  = { 2 * MIB, 2, 2 * MIB, 2, 64, true, 8 * MIB, 0, 36 },
 };
 
 /* ---- options ------------------------------------------------------------------------------------------------------- */
@@ -147,10 +148,18 @@ static struct profile profile_for_volume(const struct db_options *o)
     return p;
 }
 
+static void stall_only_at_limit(struct db *db, const struct profile *p)
+{
+    db->level0_limit_files = p->level0_limit_files;
+    rocksdb_options_set_level0_slowdown_writes_trigger(db->options, (int)db->level0_limit_files);
+    rocksdb_options_set_level0_stop_writes_trigger(db->options, (int)db->level0_limit_files);
+}
+
 struct db *db_new(const struct db_options *o)
 {
     const struct profile  profile = profile_for_volume(o);
     const struct profile *p = &profile;
+    const bool            is_small_volume = p->wal_ahead_max_bytes != 0;
     struct db            *db = mem_zalloc(sizeof(*db));
 
     db->name = mem_strdup(o->name);
@@ -164,6 +173,8 @@ struct db *db_new(const struct db_options *o)
     db->cache = rocksdb_cache_create_lru(db->cache_bytes);
     db->options = rocksdb_options_create();
     set_database(db->options, o, p);
+    if (o->spreads_stalls && !is_small_volume)
+        stall_only_at_limit(db, p);
     if (file_syncs_ranges(o->path))    /* else RocksDB would sync the whole file each time */
         be_strict_about_syncs(db);
     (void)set_by_text(

@@ -10,6 +10,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/disk_failure.h"
+#include "storage/db/compaction_lag.h"
 #include "storage/db/db.h"
 #include "storage/db/db_salvage.h"
 #include "storage/db/disk_reserve.h"
@@ -199,6 +200,7 @@ static void bound_write_ahead_log(struct rocks_db *r, size_t bytes)
     if (r->logged_bytes < r->logged_max)
         return;
     r->logged_bytes = 0;
+    compaction_lag_wait(r->db);
     must(db_flush(r->db, false), "flush");
 }
 
@@ -231,6 +233,7 @@ static void write_with_staged_file(struct rocks_db *r, struct state_batch *b)
     rocksdb_sstfilewriter_finish(b->staged, &err);
     must_rocks(r, "file_finish", err);
     rocksdb_sstfilewriter_destroy(b->staged);
+    compaction_lag_wait(r->db);
     must(db_write_staged(r->db, b->rocks, b->staged_family), "write");
 }
 
@@ -516,6 +519,7 @@ static struct db_options describe_database(const struct state_db_options *o,
         .format = &format,
         .wal_ahead_bytes = o->edge ? 3 * MIB : 16 * MIB,    /* it seldom has more than logged_max */
         .always_synced = true,
+        .spreads_stalls = true,
         .keeps_spares = o->is_only_copy,
         .spares_logs = o->is_only_copy,
     };
