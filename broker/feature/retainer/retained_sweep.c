@@ -22,6 +22,7 @@ enum {
 
 static _Atomic uint64_t first_expiry_ms =
     UINT64_MAX; /* monotonic; of the unlisted topics that were noted since the last scan began */
+static atomic_size_t stored_count; /* retainer_count() at the last tick */
 
 static struct {
     struct retained_search *search; /* NULL: none is under way */
@@ -46,8 +47,8 @@ void retained_sweep_note(const struct message *m)
     if (!(m->flags & MESSAGE_EXPIRES) || m->flags & MESSAGE_SYS)
         return;
     at_ms = m->received_ms + (uint64_t)m->expiry_s * 1000;
-    if (at_ms < atomic_load(&first_expiry_ms) && !retained_expiring_add(message_topic(m), at_ms))
-        note_expiry(at_ms);
+    if (at_ms < atomic_load(&first_expiry_ms))
+        note_expiry(retained_expiring_add(message_topic(m), at_ms, atomic_load(&stored_count)));
 }
 
 /* Takes over the reference. */
@@ -127,7 +128,7 @@ static void begin_sweep_if_due(const struct worker *w)
     if (!scans_all && due == 0)
         return;
     if (scans_all) { /* it lists the topics again, without those that have been deleted */
-        (void)retained_expiring_take(UINT64_MAX, &sweep.topics);
+        (void)retained_expiring_take(UINT64_MAX, NULL);
         buffer_clear(&sweep.topics);
         atomic_store(&first_expiry_ms, UINT64_MAX);
     }
@@ -141,6 +142,7 @@ static void on_tick(struct worker *w)
     if (w->index != 0)
         return;
     retained_ended_tick(w);
+    atomic_store(&stored_count, retainer_count());
     if (sweep.began_ms == 0)
         sweep.began_ms = sweep.ended_ms = w->now_ms;
     if (!sweep.search && is_pause_over(w))
