@@ -6,6 +6,7 @@ the broker changes its method.
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import cast
@@ -80,11 +81,24 @@ def durable_clients(broker: Broker, name: str, count: int, topic_filter: str, me
         raise RunFailed(f"{result['counters']['received']} of {messages} messages came")
 
 
+def retained_packet(topic: str, expiry_s: int) -> bytes:
+    body = len(topic).to_bytes(2, "big") + topic.encode() + b"\x00\x01\x05\x02" + expiry_s.to_bytes(4, "big") + b"low"
+    assert len(body) < 128
+    return bytes([0x33, len(body)]) + body
+
+
+def retain(client: Plain, topics: Sequence[str], expiry_s: int) -> None:
+    client.socket.sendall(b"".join(retained_packet(topic, expiry_s) for topic in topics))
+    for _ in topics:
+        kind, size = client.input.read(2)
+        if kind != 0x40 or client.input.read(size)[2:3] >= b"\x80":
+            raise RunFailed("a retained message was refused")
+
+
 def expire_retained(broker: Broker) -> None:
-    topic, expiry = f"{AREA}/line1/m1/alarm/oil".encode(), b"\x05\x02" + (1).to_bytes(4, "big")
     with Plain(broker.port) as client:
         client.connect("alarm")
-        client.call(0x33, len(topic).to_bytes(2, "big") + topic + b"\x00\x01" + expiry + b"low")
+        retain(client, [f"{AREA}/line1/m1/alarm/oil"], 1)
     time.sleep(3)
 
 
@@ -101,7 +115,6 @@ def retained(o: Options) -> list[Line]:
         for step, count in enumerate(increments(sizes)):
             publish(broker, f"acme/site1/area2/line1/m%m/data/tag{step}", 2000, 1000, "-r", "-c", "1")
             for first in range(0, count, portion):
-                wait_until_idle(broker)    # on a busy machine, compactions fall behind and stop all writes
                 publish(broker, f"{AREA}/line%i/m%m/data/tag{step}-{first}", min(portion, count - first), 1000, "-r", "-m", "x" * 1000)
             with job.measured(broker):
                 ms_until_retained(broker, [f"{AREA}/+/m{1 + i % 10}/cmd/#" for i in range(job.count)], 1)
@@ -117,6 +130,37 @@ def retained(o: Options) -> list[Line]:
                 raise RunFailed(f"{result['counters']['received']} of {durable.count} retained messages came")
     unit = "retained messages of 1 kB"
     return [job.line(sizes, unit), small_branches.line(sizes, unit), durable.line(sizes, unit, 1.5), expired.line(sizes, unit)]
+
+
+def sweep(o: Options) -> list[Line]:
+    """The list of expiring topics is full between the first two sizes."""
+    sizes, batch = (12_000, 20_000, 200_000), 25
+    job = Job("three seconds in which one retained message expires", 1)
+    with limited_broker(o, "retainer.backend.ram_copies = false") as broker, Plain(broker.port) as client:
+        client.connect("plant")
+        for step, count in enumerate(increments(sizes)):
+            for machine in range(count // batch):
+                retain(client, [f"{AREA}/line{step}/m{machine}/data/tag{i}" for i in range(batch)], 86400)
+            time.sleep(10)    # the least pause between two sweeps
+            with job.measured(broker):
+                expire_retained(broker)
+    return [job.line(sizes, "others that expire later")]
+
+
+def compaction(o: Options) -> list[Line]:
+    """The load outruns RocksDB's compactions on most machines."""
+    count, longest_s = o.of(1_300_000, 300_000), 0.0
+    with limited_broker(o) as broker, Plain(broker.port) as client, ThreadPoolExecutor() as pool:
+        client.connect("sensor")
+        loading = pool.submit(publish, broker, f"{AREA}/line%i/m%m/data/tag", count, 1000, "-r", "-c", "100", "--window", "32")
+        while not loading.done():
+            began = time.monotonic()
+            retain(client, [f"acme/site1/area2/line{i}/m1/data/tag" for i in range(16)], 86400)
+            longest_s = max(longest_s, time.monotonic() - began)
+            time.sleep(0.1)
+        loading.result()
+    return [Line(f"longest wait of a light publisher while 100 clients load {count:,} retained messages of 1 kB", f"{longest_s:.1f} s",
+                 "≤ 3 s", longest_s <= 3)]
 
 
 def backlog(o: Options) -> list[Line]:
@@ -283,4 +327,4 @@ def short_absence(o: Options) -> list[Line]:
 
 RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry,
         "cliffs-values": replaced_values, "cliffs-keys": new_keys, "cliffs-groups": shared_groups, "cliffs-merge": old_generation,
-        "cliffs-absence": short_absence}
+        "cliffs-absence": short_absence, "cliffs-sweep": sweep, "cliffs-compaction": compaction}
