@@ -200,7 +200,7 @@ static void bound_write_ahead_log(struct rocks_db *r, size_t bytes)
     if (r->logged_bytes < r->logged_max)
         return;
     r->logged_bytes = 0;
-    compaction_lag_wait(r->db);
+    compaction_lag_wait(r->db, r->base.reserve);
     must(db_flush(r->db, false), "flush");
 }
 
@@ -233,7 +233,7 @@ static void write_with_staged_file(struct rocks_db *r, struct state_batch *b)
     rocksdb_sstfilewriter_finish(b->staged, &err);
     must_rocks(r, "file_finish", err);
     rocksdb_sstfilewriter_destroy(b->staged);
-    compaction_lag_wait(r->db);
+    compaction_lag_wait(r->db, r->base.reserve);
     must(db_write_staged(r->db, b->rocks, b->staged_family), "write");
 }
 
