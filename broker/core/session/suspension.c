@@ -80,17 +80,18 @@ static bool filter_matches(const struct session *s, struct view filter, const st
     return topic_matches(collection_filter_topics(s->worker, filter), message_topic(m));
 }
 
-/* A bit for each state that a matching subscription has. The search ends at the first active one. */
-static unsigned matching_states(const struct session *s, const struct message *m, const struct shared_group *group)
+/* A bit for each state that a matching subscription has. The search ends at the first one in the state `wanted`. */
+static unsigned matching_states(const struct session *s, const struct message *m, const struct shared_group *group,
+                                enum subscription_state wanted)
 {
-    const unsigned active = 1u << SUBSCRIPTION_ACTIVE;
+    const unsigned last = 1u << wanted;
     unsigned       states = 0;
 
-    for (const struct shared_member *member = s->shared; member && !(states & active); member = member->next) {
+    for (const struct shared_member *member = s->shared; member && !(states & last); member = member->next) {
         if (group ? member->group == group : filter_matches(s, member->group->filter, m))
             states |= 1u << member->options.state;
     }
-    for (uint32_t i = 0; !group && i < s->subscriptions.capacity && !(states & active); i++) {
+    for (uint32_t i = 0; !group && i < s->subscriptions.capacity && !(states & last); i++) {
         const struct subscription *sub = s->subscriptions.slots[i];
 
         if (sub && filter_matches(s, filter_entry_filter(sub->member.entry), m))
@@ -101,14 +102,14 @@ static unsigned matching_states(const struct session *s, const struct message *m
 
 bool suspension_denies(const struct session *s, const struct message *m, const struct shared_group *group)
 {
-    unsigned states = matching_states(s, m, group);
+    unsigned states = matching_states(s, m, group, SUBSCRIPTION_ACTIVE);
 
     return states != 0 && !(states & 1u << SUBSCRIPTION_ACTIVE);
 }
 
 static bool is_abandoned(const struct session *s, const struct message *m, const struct shared_group *group)
 {
-    return (matching_states(s, m, group) & ~(1u << SUBSCRIPTION_EXPIRED)) == 0;
+    return (matching_states(s, m, group, SUBSCRIPTION_ACTIVE) & ~(1u << SUBSCRIPTION_EXPIRED)) == 0;
 }
 
 /* ---- the two queues ---- */
@@ -182,9 +183,10 @@ static bool requeue_if_allowed(struct session *s, struct queued item)
     return !suspension_denies(s, item.message, item.group) && requeue_item(s, item);
 }
 
-static bool drop_if_abandoned(struct session *s, struct queued item)
+/* An active subscription that matches too has had its own copy, or is newer than the message. */
+static bool drop_unless_suspended(struct session *s, struct queued item)
 {
-    if (!is_abandoned(s, item.message, item.group))
+    if (matching_states(s, item.message, item.group, SUBSCRIPTION_SUSPENDED) & 1u << SUBSCRIPTION_SUSPENDED)
         return false;
     drop_item(s, item, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
     return true;
@@ -228,7 +230,7 @@ static void drop_abandoned(struct session *s, const struct topic_filter *f)
     uint16_t *ids = mem_alloc((s->inflight.count + 1u) * sizeof(*ids));
     uint32_t  count = 0;
 
-    sift_queue(s, &suspension_of(s)->_queue, f, drop_if_abandoned);
+    sift_queue(s, &suspension_of(s)->_queue, f, drop_unless_suspended);
     for (uint32_t i = 0; i < s->inflight.span; i++) {
         const struct inflight_slot *slot = inflight_at(&s->inflight, i, &ids[count]);
         bool                        awaits_resend = slot->withheld || slot->resend || !s->connection;

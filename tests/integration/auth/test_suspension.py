@@ -144,6 +144,17 @@ def test_a_group_gets_back_what_a_suspended_member_would_resend(b):
         assert take(spare, 3) == [0, 1, 2]
 
 
+@pytest.mark.parametrize("kind", ["memory", "durable"])
+def test_unsubscribing_repeats_nothing_that_an_overlapping_subscription_has_delivered(b, kind):
+    with subscribed(login(b, "c", kind=kind), "plant/#", "plant/a", "open", qos=2) as c:
+        set_rules('{allow, all, all, ["plant/a"]}. ' + DENY, b)
+        send(b, "plant/a", range(10), 2)
+        assert take(c, 10) == list(range(10))
+        assert c.unsubscribe("plant/#").codes == [0]
+        b.advance_clock(2)
+        expect_only_marker(b, c)
+
+
 @pytest.mark.parametrize("qos", [1, 2])
 def test_unsubscribing_does_not_release_withheld_messages(b, qos):
     with subscribed(login(b, "c"), "plant/#", "open", qos=qos) as c:
