@@ -296,19 +296,36 @@ static enum acl_answer judge_entry(const struct row_check *c, const json_t *entr
     return answer;
 }
 
-static enum acl_answer judge_rows(const struct database *d, const struct acl_question *q, const json_t *rows)
+static enum acl_answer judge_row(const struct row_check *c, json_t *row)
 {
-    enum acl_answer answer = ACL_IGNORE;
-
-    for (size_t i = 0; answer == ACL_IGNORE && i < json_array_size(rows); i++) {
-        json_t          *row = json_array_get(rows, i);
-        struct row_check c = { d, q, row, i + 1 };
-
-        answer = d->kind == CONF_BACKEND_REDIS  ? judge_hash(&c, row)
-                 : d->kind == CONF_BACKEND_LDAP ? judge_entry(&c, row)
-                                                : judge(&c, rule_of_row(row));
+    switch (c->database->kind) {
+    case CONF_BACKEND_REDIS: return judge_hash(c, row);
+    case CONF_BACKEND_LDAP:  return judge_entry(c, row);
+    default:                 return judge(c, rule_of_row(row));
     }
-    return answer;
+}
+
+static enum acl_answer judge_rows(const struct database *d, struct auth_question *inquiry, const struct acl_question *q,
+                                  const json_t *rows)
+{
+    bool            counts_denials = directory_name_of(q->client).len > 0;
+    enum acl_answer first = ACL_IGNORE;
+    unsigned        denials = 0;
+
+    for (size_t i = 0; (first == ACL_IGNORE || counts_denials) && i < json_array_size(rows); i++) {
+        json_t         *row = json_array_get(rows, i);
+        enum acl_answer answer = judge_row(&(struct row_check){ d, q, row, i + 1 }, row);
+
+        denials += answer == ACL_DENY;
+        if (first == ACL_IGNORE)
+            first = answer;
+    }
+    return acl_source_combine_names(inquiry, first, denials);
+}
+
+static enum acl_answer judge_failure(struct auth_question *inquiry)
+{
+    return acl_source_combine_names(inquiry, acl_source_failed(inquiry), 0);
 }
 
 /* ---- one question ---- */
@@ -326,9 +343,9 @@ static void answered(struct letter *letter, void *worker)
     } else if (a->request.st != ST_OK) {
         log_limited(LOG_WARN, NULL, "authorization_backend_failed backend=\"%s\" reason=\"%s\"",
                     backend_name(a->of->backend), a->request.error);
-        answer = acl_source_failed(inquiry);
+        answer = judge_failure(inquiry);
     } else {
-        answer = judge_rows(a->of, &q, a->request.rows);
+        answer = judge_rows(a->of, inquiry, &q, a->request.rows);
     }
     backend_request_fini(&a->request);
     free(a);
@@ -354,13 +371,13 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
     switch (backend_ask(d->backend, &a->request, acl_question_placeholder, q)) {
     case BACKEND_ASKED: return ACL_LATER;
     case BACKEND_ANSWERED:
-        answer = judge_rows(d, q, a->request.rows);
+        answer = judge_rows(d, inquiry, q, a->request.rows);
         backend_request_fini(&a->request);
         break;
     case BACKEND_BUSY:
         log_limited(LOG_WARN, NULL, "authorization_backend_failed backend=\"%s\" reason=\"too many wait\"",
                     backend_name(d->backend));
-        answer = acl_source_failed(inquiry);
+        answer = judge_failure(inquiry);
         break;
     }
     free(a);

@@ -211,10 +211,12 @@ static enum acl_answer ask_about_both_names(const struct acl_step *s, struct acl
 {
     enum acl_answer answer = ACL_IGNORE;
 
+    if (x)
+        x->directory_denials = 0;
     if (x && s->ops != &acl_http_source && directory_name_of(q->client).len > 0 && acl_step_asks_server(s, q->client)) {
         struct acl_question first = *q;
 
-        first.sends_directory_name = true;
+        first.sends_directory_name = x->awaits_directory_name = true;
         answer = acl_ask_step(s, &first, x, NULL);
         x->awaits_directory_name = answer == ACL_LATER;
     }
@@ -374,12 +376,13 @@ void acl_source_answer(struct auth_question *x, enum acl_answer answer)
 {
     const struct acl_step *s = &x->policy->steps[x->step];
     unsigned               next = x->step + 1;
+    bool                   was_about_directory_name = x->awaits_directory_name;
     struct acl_question    q;
 
     assert(answer != ACL_LATER);
-    if (x->awaits_directory_name && answer != ACL_DENY && acl_source_question(x, &q))
-        answer = acl_ask_step(s, &q, x, NULL);
     x->awaits_directory_name = false;
+    if (was_about_directory_name && answer != ACL_DENY && acl_source_question(x, &q))
+        answer = acl_ask_step(s, &q, x, NULL);
     if (answer == ACL_LATER)
         return;
     if (answer == ACL_SKIP_NEXT) {
@@ -390,6 +393,14 @@ void acl_source_answer(struct auth_question *x, enum acl_answer answer)
         answer = ACL_IGNORE;
     count_answer(s, answer);
     go_on(x, next, answer, type_of(s));
+}
+
+enum acl_answer acl_source_combine_names(struct auth_question *x, enum acl_answer first, unsigned denials)
+{
+    if (!x->awaits_directory_name)
+        return x->directory_denials > denials ? ACL_DENY : first;
+    x->directory_denials = first == ACL_DENY ? denials : 0;
+    return denials > 0 ? ACL_IGNORE : first;
 }
 
 bool acl_source_question(struct auth_question *x, struct acl_question *out)

@@ -123,6 +123,17 @@ def test_another_spelling_passes_no_deny_rule_of_a_server():
         assert {json.loads(request[3])["ldap"] for request in http.asked} == {"anna", "ben"}
 
 
+def test_a_final_deny_row_for_everybody_leaves_the_rows_of_the_name_as_sent_in_force():
+    rows = "('Anna', 'allow', 'line'), ('ben', 'deny', '#'), ('', 'allow', 'canteen'), ('', 'deny', '#')"
+    with Ldap(PEOPLE) as directory, \
+            Postgres(["CREATE TABLE acl (name TEXT, permission TEXT, topic TEXT, id SERIAL)", f"INSERT INTO acl VALUES {rows}"]) as sql, \
+            with_sources(directory, source_in(
+                sql, "postgresql", username=sql.user,
+                query="SELECT permission, 'all' AS action, topic FROM acl WHERE name IN (${username}, '') ORDER BY id")) as b:
+        for name, allowed in ("Anna", ["line", "canteen"]), ("anna", ["canteen"]), ("Ben", []):
+            assert [t for t in ("line", "canteen", "other") if may_publish(b, t, name, "pw")] == allowed, name
+
+
 def test_an_http_allow_list_needs_only_the_name_as_sent_and_gets_a_warning():
     def decide(request):
         return 200, {"result": "allow" if json.loads(request[3])["name"] == "Anna" else "deny"}
