@@ -115,8 +115,10 @@ void user_hashes_find(const struct conf_password_hash *configured, struct user_s
                       struct user_hashes *out)
 {
     enum conf_password_hash_name form = algorithm_by_form(u->hash);
-    bool                         is_digest = form != CONF_HASH_PLAIN && !is_self_describing(form);
-    /* An unsalted hash from an import or an earlier release cannot be told from a plain password that looks like one. */
+    /* An unsalted hash from an import or an earlier release cannot be told from a plain password that looks like one. It counts as
+     * only one of the two, or its user would have two passwords. */
+    bool counts_as_plain = configured->name == CONF_HASH_PLAIN && !u->is_hashed && u->salt.len == 0;
+    bool is_digest = form != CONF_HASH_PLAIN && !is_self_describing(form) && !counts_as_plain;
     bool is_ruled_out =
         configured->name == CONF_HASH_PLAIN && (u->is_hashed || (u->salt.len > 0 && !may_be_plain(configured, u)));
 

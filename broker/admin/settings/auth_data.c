@@ -12,7 +12,6 @@
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/thread_pool.h"
 #include "broker/lib/expr/json_text.h"
-#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 
 #define REMOVAL_PREFIX VIEW("removed_auth\0")
@@ -102,7 +101,7 @@ static void follow_removal(void *arg, const char *owner, UNUSED const struct con
         return;
     if (c->is_deletion) {
         c->status = auth_owner_delete_data(owner);
-    } else if (node_state_all_know(c->broker->state, LINK_FEATURE_0_6)) {
+    } else {
         c->status = record_removal(c->broker->state->tables, owner, true);
         log_warn(NULL, "auth_data_unused of=%s", owner);
     }

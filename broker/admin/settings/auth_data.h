@@ -7,7 +7,8 @@
  *
  *   "removed_auth" NUL owner  ->  store_clock_ms(), 8 bytes, little-endian          (owners: auth/authn/stored_data.h)
  *
- * Rows without such a record stay: after an edit of a file, after an import without settings, and below feature level 15.
+ * Earlier releases keep and ignore that record, so it needs no feature level. Rows without one stay: after an edit of a file, and
+ * after an import without settings.
  *
  * Threads    auth_data_due: the admin thread. The rest: main.
  */

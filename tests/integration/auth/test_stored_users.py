@@ -2,6 +2,8 @@
 import hashlib
 import json
 
+import pytest
+
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
@@ -80,7 +82,7 @@ def test_an_unsalted_hash_that_the_broker_made_is_no_plain_password():
             assert api.put(PATH, DATABASE | {"password_hash_algorithm": {"name": name, "salt_position": "disable"}}).status == 204
             assert api.post(PATH + "/users", {"user_id": name, "password": password}).status == 201
         b.restart()
-        assert code(b, "sha256", digest) != 0
+        assert code(b, "sha256", digest) != 0 and code(b, "plain", "pw") != 0
         assert code(b, "sha256", "pw") == code(b, "plain", digest) == 0
         assert admin(b).put(PATH + "/users/sha256", {"password": digest}).status == 200 and code(b, "sha256", digest) == 0
 
@@ -115,8 +117,9 @@ def await_deletion(nodes, owner):
     nodes[0].hurry_until(lambda: any(f"auth_data_deleted of={owner}" in node.log_text() for node in nodes))
 
 
-def test_users_and_rules_wait_for_the_grace_period_and_grant_nothing():
-    with Broker(SECURE) as b:
+@pytest.mark.parametrize("level", [0, 14])
+def test_users_and_rules_wait_for_the_grace_period_and_grant_nothing(level):
+    with Broker(SECURE + f"cluster.link.feature_level = {level}") as b:
         add_user_and_rule(b)
         replace(b, JWT, False)
         assert code(b, "u", "pw") != 0
