@@ -75,10 +75,12 @@ static void try_renewal(struct ring_entry *e, uint64_t stamp, struct key_pair *l
         e->refused = key_pair_copy(loaded);
         e->error = (struct key_pair_error){ "certfile", fault };
     } else {
+        bool may_go_unchecked = e->files.purpose == KEY_FOR_CLIENT; /* a server that objects fails the connection */
+
         key_pair_fini(&e->pair);
         e->pair = key_pair_copy(loaded);
         e->state = FILES_IN_USE;
-        e->error = (struct key_pair_error){ "certfile", key_pair_fault(&e->files, loaded) };
+        e->error = (struct key_pair_error){ "certfile", may_go_unchecked ? NULL : key_pair_fault(&e->files, loaded) };
     }
     (void)atomic_fetch_add_explicit(&late_renewals, is_late, memory_order_relaxed);
     (void)atomic_fetch_add_explicit(&changes, is_late || e->stamp != stamp || e->error.reason != reason_before,

@@ -99,6 +99,17 @@ def test_listeners_and_connectors_read_every_form(pki):
             assert [run("check", "-c", b.conf_file).returncode for b in (hub, site)] == [0, 0]
 
 
+def test_a_connector_whose_server_asks_for_no_certificate_needs_no_client_usage(pki):
+    issue(pki.ca, "outgoing", "serverAuth")
+    files = f'certfile = "{pki.ca.folder}/outgoing.pem", keyfile = "{pki.ca.folder}/outgoing.key"'
+    with Broker(SECURE + listener("plant", pki.forms["pfx"])) as hub, Broker(SECURE + f"""connectors.mqtt.up {{
+            server = "127.0.0.1:{hub.port("ssl:plant")}", ssl {{ enable = true, cacertfile = "{pki.root.pem}", {files} }} }}""") as site:
+        api = Api(site).login("admin", PASSWORD)
+        eventually(lambda: api.get("/connectors").json[0]["status"] == "connected")
+        site.advance_clock(120)
+        assert not alarms(api, "listener_certificate/") and "clientAuth" not in ctl(site, "doctor").stdout
+
+
 def test_libcurl_and_libpq_get_der_and_pfx_files(pki, tmp_path):
     (tmp_path / "ca.der").write_bytes(ssl.PEM_cert_to_DER_cert(certificates().ca.read_text()))
     tls = f"verify = verify_peer, {pki.forms['pfx']}"
