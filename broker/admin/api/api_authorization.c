@@ -214,7 +214,7 @@ static void keep_rule_file(const struct conf *conf, json_t *sent, json_t *before
     json_decref(shown);
 }
 
-static void change(struct call *c)
+static void change_source(struct call *c, bool may_keep_file)
 {
     json_t *list = sources_read(c->conf, false), *sent = sent_source(c);
     long    at = find(c, list);
@@ -224,7 +224,8 @@ static void change(struct call *c)
         at = -1;
     }
     if (at >= 0) {
-        keep_rule_file(c->conf, sent, json_array_get(list, (size_t)at));
+        if (may_keep_file)
+            keep_rule_file(c->conf, sent, json_array_get(list, (size_t)at));
         settings_restore_secrets(sent, json_array_get(list, (size_t)at));
         settings_keep_limits(c, sent, json_array_get(list, (size_t)at));
         (void)json_array_set(list, (size_t)at, sent);
@@ -233,6 +234,34 @@ static void change(struct call *c)
     }
     json_decref(sent);
     json_decref(list);
+}
+
+static void change(struct call *c) { change_source(c, true); }
+static void change_and_store_rules(struct call *c) { change_source(c, false); }
+
+/* Rules that only this node's file has must be stored, or the other nodes would not get them. */
+static bool another_node_has_other_rules(struct call *c)
+{
+    const json_t *sent = json_object_get(c->body, "rules");
+    json_t       *others, *other;
+    bool          differ = false;
+    size_t        i;
+
+    if (!sent || !view_eq_str(c->path[0], "file") || !elsewhere_is_some(c))
+        return false;
+    others = elsewhere_documents(c, "/api/v5/authorization/sources/file", NULL);
+    json_array_foreach(others, i, other)
+        differ |= !json_equal(json_object_get(json_object_get(other, "document"), "rules"), sent);
+    json_decref(others);
+    return differ;
+}
+
+void api_authorization_source_change(struct call *c)
+{
+    if (another_node_has_other_rules(c))
+        settings_change(c, change_and_store_rules);
+    else
+        settings_update(c, api_authorization_source, change);
 }
 
 static void remove_one(struct call *c)
@@ -283,7 +312,6 @@ static void arrange(struct call *c)
 }
 
 void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
-void api_authorization_source_change(struct call *c) { settings_update(c, api_authorization_source, change); }
 void api_authorization_source_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authorization_source_move(struct call *c) { settings_change(c, move); }
 void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }

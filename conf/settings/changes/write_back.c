@@ -28,9 +28,13 @@ static bool is_unedited(const struct place *at, const char *key)
     return conf_value_is_same(conf_member(at->sent, key), conf_member(at->shown, key));
 }
 
-/* A written enable_crl_check changes the default of check_crl_files. */
+/* A written enable_crl_check changes the default of check_crl_files. For no_match, see loopback_exception.h. */
 static bool loses_its_default(const struct place *at, const char *key)
 {
+    const char *text = conf_member_text(at->sent, key);
+
+    if (strcmp(key, "no_match") == 0)
+        return text && strcmp(text, "deny") == 0 && !conf_member(at->sent, CONF_LOOPBACK_EXCEPTION);
     return strcmp(key, "check_crl_files") == 0 && !is_unedited(at, "enable_crl_check");
 }
 

@@ -6,6 +6,7 @@ import pytest
 
 from support.nodes.api import Api
 from support.nodes.broker import Broker
+from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok
 from support.nodes.login import code, may_publish
 
@@ -139,3 +140,28 @@ def test_an_edited_answer_neither_copies_nor_revives_the_rule_file():
         assert api.delete(path).status == 204
         assert api.put("/configs/authorization", api.get("/configs/authorization").json | {"deny_action": "disconnect"}).status == 200
         assert may_publish(b, "t")
+
+
+def test_rules_that_only_one_file_has_reach_all_nodes():
+    def make(_, conf):
+        node = Node(conf)
+        (node.folder / "acl.conf").write_text("{allow, all}.")
+        return node
+
+    with Cluster(3, SECURE, make=make) as nodes:
+        api, path = Api(nodes[0]).login(password="first-Hour-1"), "/authorization/sources/file"
+        before = stored(nodes[0], api)
+        assert api.put(path, api.get(path).json).status == 204 and stored(nodes[0], api) == before
+        (nodes[0].folder / "acl.conf").write_text("{deny, all}.")
+        assert api.put(path, api.get(path).json).status == 204
+        nodes[0].barrier()
+        assert not any(may_publish(node, "t") for node in nodes)
+
+
+def test_a_text_with_deny_and_no_exception_gives_a_new_loopback_listener_none():
+    with Broker(SECURE + 'listeners.tcp.default.bind = "0.0.0.0:0"') as b:
+        api = Api(b).login(password="first-Hour-1")
+        text = ok(b, "conf", "show", "authorization")
+        assert "loopback_exception" not in text
+        assert api.put("/configs", text + '\nlisteners.tcp.proxy.bind = "127.0.0.1:0"', mode="merge").status == 200
+        assert "loopback_exception" not in api.get("/authorization/settings").json
