@@ -1,10 +1,13 @@
-/* bridge_changes.c - the connectors and actions that release 0.5.0 runs differently from 0.4.0. See bridge.h. */
+/* bridge_changes.c - the connectors and actions that a release runs differently from the one before. See bridge.h. */
 #include <stdio.h>
 
 #include "bridge/bridge.h"
 #include "bridge/connectors/mqtt_settings.h"
 #include "bridge/connectors/mqtt_two_way.h"
 #include "bridge/delivery/conduit.h"
+
+#define TWO_WAY "since release 0.5.0, the actions of a two-way bridge use the connection of its source"
+#define NEW_CLIENT_ID ", which has a new client ID in a cluster; check the access rules of the other broker"
 
 enum { KEY_MAX = 600 };
 
@@ -39,14 +42,15 @@ static const char *change_of_connector(const struct conf *conf, struct view type
                       has_entry(conf_value_get(conf->actions, type), name, is_enabled_user);
 
     if (!conduit_entry_is_enabled(connector))
-        return "a disabled connector stops its actions, sources, backups and file exports";
+        return "since release 0.5.0, a disabled connector stops its actions, sources, backups and file exports";
     if (!is_two_way || (static_ids && static_ids->count > 0))
         return NULL;
     if (mqtt_setting_flag(connector, "clean_start", false))
-        return "the actions of a two-way bridge use the connection of its source; with clean_start = true, a restart "
-               "loses the messages that the other broker gets meanwhile";
-    return "the actions of a two-way bridge use the connection of its source, which has a new client ID in a "
-           "cluster; check the access rules of the other broker";
+        return TWO_WAY "; with clean_start = true, a restart loses the messages that the other broker gets meanwhile";
+    if (mqtt_setting_text(connector, "clean_start", NULL))
+        return TWO_WAY NEW_CLIENT_ID;
+    return TWO_WAY NEW_CLIENT_ID
+        ". Since release 0.6.0, that broker also keeps the bridge's session, by default for a day";
 }
 
 void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *arg)
@@ -69,6 +73,6 @@ void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *ar
     for (uint32_t n = 0; n < entry_count(pagers); n++) {
         (void)snprintf(key, sizeof(key), "actions.pagerduty.%.400s", pagers->keys[n]);
         if (!conf_value_at(pagers->items[n], "parameters.severity"))
-            note(arg, key, "an action without `severity` sends the severity of the alarm");
+            note(arg, key, "since release 0.5.0, an action without `severity` sends the severity of the alarm");
     }
 }

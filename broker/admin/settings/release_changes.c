@@ -8,6 +8,7 @@
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/os/container.h"
 #include "cluster/link/links.h"
+#include "conf/settings/checks/access.h"
 #include "conf/settings/checks/unused_guards.h"
 
 enum { KEY_MAX = 600 };
@@ -17,10 +18,15 @@ struct review {
     struct conf_report *report;
 };
 
-static void note_change(void *arg, const char *key, const char *change)
+static void note(void *arg, const char *key, const char *text)
 {
     const struct review *r = arg;
 
+    conf_report_at(r->report, r->conf, CONF_NOTICE, key, "%s", text);
+}
+
+static void note_change(struct review *r, const char *key, const char *change)
+{
     conf_report_at(r->report, r->conf, CONF_NOTICE, key, "since release 0.5.0, %s", change);
 }
 
@@ -121,11 +127,47 @@ static void review_republishing(struct review *r)
 
         (void)snprintf(key, sizeof(key), "rule_engine.rules.%s%.400s%s", quote, rules[i].id, quote);
         if (runs_action(&rules[i], "republish", "args"))
-            conf_report_at(
-                r->report, r->conf, CONF_NOTICE, key,
-                "since release 0.6.0, what this rule republishes from a two-way bridge can go back over it; "
-                "check that it forms no loop with the other broker's rules, because a slow loop is not stopped");
+            note(r, key,
+                 "since release 0.6.0, what this rule republishes from a two-way bridge can go back over it; "
+                 "check that it forms no loop with the other broker's rules, because a slow loop is not stopped");
     }
+}
+
+static void review_default_expiry(struct review *r)
+{
+    bool has_expiry = false;
+
+    for (size_t i = 0; i < r->conf->zones_count; i++)
+        has_expiry |= r->conf->zones[i].mqtt.message_expiry_interval != CONF_INFINITY;
+    if (has_expiry)
+        note(
+            r, "mqtt.message_expiry_interval",
+            "since release 0.6.0, a stored message that this default drops raises the alarm messages_lost, which stays "
+            "until an operator clears it");
+}
+
+static void review_http_servers(struct review *r)
+{
+    const struct conf_authorization *a = &r->conf->authorization;
+    bool                             has_source = false;
+
+    if (conf_authenticates_with(r->conf, CONF_BACKEND_HTTP))
+        note(r, "authentication",
+             "since release 0.6.0, HTTP 408 and 429 count as a failure of the server, not as its answer");
+    for (size_t i = 0; i < a->sources_count; i++)
+        has_source |= a->sources[i].enable && strcmp(a->sources[i].type, "http") == 0;
+    if (has_source)
+        note(r, "authorization.sources",
+             "since release 0.6.0, HTTP 408 and 429 count as a failure of the server, not as its answer; except in the "
+             "legacy profile, a SUBSCRIBE without an answer closes the connection");
+}
+
+static void review_sessions(struct review *r)
+{
+    if (r->conf->authorization.recheck_sessions)
+        note(r, "authorization.recheck_sessions",
+             "since release 0.6.0, a denied subscription is suspended instead of deleted, and in the secure profile "
+             "another user takes a persistent session only if it may read all of its subscriptions");
 }
 
 static void review_defaults(struct review *r)
@@ -150,6 +192,8 @@ void release_changes_report(const struct conf *conf, struct conf_report *report)
                        "the next start raises the format of the store; to keep a rollback open, set %u", stored_level);
     if (stored_level > 0 && stored_level < LINK_FEATURE_0_5)
         review_defaults(&r);
+    if (stored_level > 0 && stored_level < LINK_FEATURE_0_6)
+        review_sessions(&r);
     if (is_single && edge_disk_has_gateway_settings(conf))
         review_gateway(&r);
     if (conf->crl_cache.files.count > 0)
@@ -158,5 +202,7 @@ void release_changes_report(const struct conf *conf, struct conf_report *report)
         review_automatic_creation(&r);
     review_federation(&r);
     review_republishing(&r);
-    bridge_each_change(conf, note_change, &r);
+    review_default_expiry(&r);
+    review_http_servers(&r);
+    bridge_each_change(conf, note, &r);
 }

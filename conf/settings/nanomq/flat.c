@@ -157,6 +157,9 @@ static struct conf_value *value_of(struct reader *r, enum form form, struct view
     case YES_OR_NO: /* NanoMQ takes an unknown word as false, and ignores an empty value */
         if (text.len == 0)
             return v;
+        if (!means_yes(text) && !view_eq(text, VIEW("false")))
+            conf_report_add(r->report, CONF_NOTICE, file, line, "allow_anonymous",
+                            "since release 0.6.0, this value refuses anonymous clients, as in NanoMQ");
         text = means_yes(text) ? VIEW("true") : VIEW("false");
         return nanomq_word(r, text, file, line);
     case SECONDS: v->text = v->type == CONF_V_NUMBER ? reader_printf(r, "%ss", v->text) : v->text; break;
@@ -244,7 +247,7 @@ static bool read_line(struct reader *r, struct view line, const char *file, uint
         path = renamed(r, &renames[i], key);
         form = path ? renames[i].form : WORD;
     }
-    if (form != OBJECT)
+    if (form != OBJECT && form != YES_OR_NO)
         line = without_comment(r, conf_arena_text(r->arena, key), trimmed(line), file, number);
     v = value_of(r, form, trimmed(line), file, number);
     if (v)

@@ -31,6 +31,9 @@ CHANGES = {
     "cluster.link.ssl_options.check_crl_files": (CRL + 'cluster.link.ssl_options.certfile = "CERTIFICATE"', "crl_cache.files = []"),
     "federation.accept.up": (HTTP + 'federation.accept.up = ["plant/#"]', "federation.accept.up = []"),
     "federation.fleet.signing_keys": (f'federation.fleet.signing_keys = ["{SIGNING_KEY}"]', "federation.fleet.signing_keys = []"),
+    "mqtt.message_expiry_interval": ("zones.far.mqtt.message_expiry_interval = 1h", "zones.far.mqtt.message_expiry_interval = infinity"),
+    "authentication": ('authentication = [{ mechanism = password_based, backend = http, url = "http://127.0.0.1:1" }]', "authentication = []"),
+    "authorization.sources": ('authorization.sources = [{ type = http, url = "http://127.0.0.1:1" }]', "authorization.sources = []"),
     "streams.auto_create": ("streams.enable = true", "streams.enable = false"),
     "mq.auto_create": ("mq.enable = true", "mq.enable = false"),
 }
@@ -67,5 +70,19 @@ def test_a_two_way_bridge_with_a_clean_session_is_told_of_the_loss(installed, va
 def test_changed_defaults_are_named_only_for_the_store_of_an_earlier_release(installed):
     assert named_keys(installed, "") == set()
     with Broker(SECURE + "cluster.link.feature_level = 13\nmemory_guard.limit = 1GB") as old:
-        assert named_keys(old, "") == {"authorization.no_match"}
-        assert named_keys(old, "cluster.link.feature_level = 0") == {"authorization.no_match", "cluster.link.feature_level"}
+        defaults = {"authorization.no_match", "authorization.recheck_sessions"}
+        assert named_keys(old, "") == defaults
+        assert named_keys(old, "cluster.link.feature_level = 0") == defaults | {"cluster.link.feature_level"}
+
+
+def test_a_two_way_bridge_without_clean_start_is_told_of_its_session(installed):
+    assert "keeps the bridge's session" in check(installed, BRIDGE)
+    assert "keeps the bridge's session" not in check(installed, BRIDGE + "connectors.mqtt.far.clean_start = false")
+
+
+@pytest.mark.parametrize("value, is_named", [("no", True), ("False", True), ("false # off", True), ("false", False), ("yes", False)])
+def test_a_flat_file_is_told_that_it_now_refuses_anonymous_clients(tmp_path, value, is_named):
+    file = tmp_path / "nanomq.conf"
+    file.write_text(f"url=nmq-tcp://127.0.0.1:1883\nallow_anonymous={value}\n")
+    result = run("edge", "check", "--old_conf", file)
+    assert result.returncode == 0 and ("since release 0.6.0, this value refuses" in result.stdout) == is_named
