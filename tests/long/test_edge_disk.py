@@ -64,6 +64,8 @@ def test_it_starts_on_a_full_disk_and_drains(authority, cloud, name, profile):
         edge.start()
         await_alarm(edge, "disk_reserve")
         check_local_traffic(edge)
+        edge.advance_clock(61)    # the link returns only after a checkpoint
+        edge.barrier()
         with client(cloud, "", f"plant/{name}/#") as reader:
             site.connect()
             assert [reader.message().payload for _ in sent] == sent

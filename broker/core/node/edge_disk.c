@@ -16,6 +16,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/os/device_writes.h"
 #include "broker/lib/base/os/disk_failure.h"
+#include "cluster/consensus/cluster.h"
 #include "storage/log/log_unwritten.h"
 
 #define MEMORY_ALARM "disk_failed_memory"
@@ -25,6 +26,7 @@ enum {
     SPARE_BYTES = 64 * MIB,
     SPARE_VOLUME_PARTS = 16,
     SPARE_FREE_PARTS = 4,
+    CHECKPOINT_SPACE_LOGS = 5,
     LOOK_EVERY_MS = 60000,
 };
 
@@ -89,20 +91,32 @@ void edge_disk_make_room(const struct broker *b)
         log_warn(NULL, "spare_space_used path=%s free_bytes=%llu", path, (unsigned long long)space.free_bytes);
 }
 
-/* On a nearly full disk it leaves most of the free space to the store. */
+/* A checkpoint writes its part of the log twice, to a write-ahead log and to a table, and each database allocates its next
+ * write-ahead log in advance. */
+static uint64_t checkpoint_space_bytes(const struct broker *b)
+{
+    size_t log_bytes = b->state->disk->log_memory;
+
+    return (uint64_t)CHECKPOINT_SPACE_LOGS * (log_bytes ? log_bytes : CLUSTER_LOG_MEMORY);
+}
+
+/* On a nearly full disk it leaves most of the free space to the store, and at least that of a checkpoint. */
 static void grow_spare(const struct broker *b)
 {
     char              path[FILE_PATH_MAX];
     struct disk_space space;
     struct stat       file;
-    uint64_t          bytes, possible_bytes;
+    uint64_t          bytes, room_bytes, possible_bytes;
     int               fd;
 
     spare_path(b, path);
     bytes = stat(path, &file) == 0 ? (uint64_t)file.st_size : 0;
     if (bytes >= edge.spare_wanted_bytes || !disk_space_of(b->data_dir, &space))
         return;
-    possible_bytes = min_u64(edge.spare_wanted_bytes, (space.free_bytes + bytes) / SPARE_FREE_PARTS);
+    room_bytes = space.free_bytes + bytes;
+    possible_bytes =
+        min_u64(room_bytes / SPARE_FREE_PARTS, room_bytes - min_u64(room_bytes, checkpoint_space_bytes(b)));
+    possible_bytes = min_u64(possible_bytes, edge.spare_wanted_bytes);
     fd = possible_bytes > bytes ? open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
     if (fd < 0)
         return;
