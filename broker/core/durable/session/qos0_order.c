@@ -45,6 +45,7 @@ struct qos0_order {
     uint32_t           stored_topics[TOPICS];    /* direct-mapped by topic hash; 0: free */
     struct list        queue;                    /* struct live_message, oldest first */
     unsigned           count;
+    unsigned           with_successor;           /* of those that are not sent */
     unsigned           unknown_shards;           /* those with has_unknown_topics */
     size_t             bytes;
     struct shard_order shards[];
@@ -93,8 +94,10 @@ void qos0_order_note_stored(struct session *s, const struct message *m)
     LIST_FOREACH(n, &s->durable->qos0->queue) {
         struct live_message *live = NODE_OWNER(n, struct live_message, link);
 
-        if (live->successor == 0 && is_same_flow(live, m))
+        if (live->successor == 0 && !live->is_sent && is_same_flow(live, m)) {
             live->successor = digest_of(m);
+            s->durable->qos0->with_successor++;
+        }
     }
 }
 
@@ -246,7 +249,9 @@ static bool must_wait(const struct durable_session *ds, const struct live_messag
 
 static void send_live(struct durable_session *ds, struct live_message *live)
 {
+    assert(!live->is_sent);
     live->is_sent = true;
+    ds->qos0->with_successor -= live->successor != 0;
     live->delivery.message = message_ref(live->delivery.message);
     qos0_late_note_live(ds, live->delivery.message);
     if (UNLIKELY(ds->session->has_suspension) && suspension_denies(ds->session, live->delivery.message, NULL))
@@ -258,6 +263,8 @@ static void send_live(struct durable_session *ds, struct live_message *live)
 void qos0_order_send_predecessors(struct durable_session *ds, const struct delivery *d, uint64_t stored_ms)
 {
     assert(ds->qos0);
+    if (ds->qos0->with_successor == 0)
+        return;
     LIST_FOREACH(n, &ds->qos0->queue) {
         struct live_message *live = NODE_OWNER(n, struct live_message, link);
         bool                 is_candidate = live->successor != 0 && !live->is_sent &&
