@@ -12,12 +12,14 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "auth/authz/acl_inquiry.h"
 #include "auth/authz/acl_source.h"
 #include "auth/backend/backend.h"
 #include "auth/client_acl.h"
 #include "auth/client_info.h"
 #include "auth/directory_name.h"
 #include "auth/services.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text_file.h"
@@ -305,27 +307,58 @@ static enum acl_answer judge_row(const struct row_check *c, json_t *row)
     }
 }
 
+static uint64_t digest_of_row(const json_t *row)
+{
+    char    *text = json_dumps(row, JSON_COMPACT | JSON_SORT_KEYS | JSON_ENCODE_ANY);
+    uint64_t digest = hash_view(view_of(text ? text : ""));
+
+    free(text);
+    return digest;
+}
+
+static unsigned count_equal_rows(const json_t *rows, uint64_t digest)
+{
+    unsigned count = 0;
+
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        count += digest_of_row(json_array_get(rows, i)) == digest;
+    return count;
+}
+
+/* An LDAP user is asked about under two names. The directory's name denies only by a row of its own, and not by a final deny row
+ * that the name as sent gets too. `rows` and `deciding` are NULL if the server gave no answer. */
+static enum acl_answer combine_names(struct auth_question *x, enum acl_answer answer, const json_t *rows,
+                                     const json_t *deciding)
+{
+    if (!x->awaits_directory_name) {
+        bool has_own_denial =
+            x->directory_denials > 0 && x->directory_denials > count_equal_rows(rows, x->directory_row);
+
+        return has_own_denial ? ACL_DENY : answer;
+    }
+    if (answer != ACL_DENY || !deciding)
+        return answer;
+    x->directory_row = digest_of_row(deciding);
+    x->directory_denials = count_equal_rows(rows, x->directory_row);
+    return ACL_IGNORE;
+}
+
 static enum acl_answer judge_rows(const struct database *d, struct auth_question *inquiry, const struct acl_question *q,
                                   const json_t *rows)
 {
-    bool            counts_denials = directory_name_of(q->client).len > 0;
-    enum acl_answer first = ACL_IGNORE;
-    unsigned        denials = 0;
+    enum acl_answer answer = ACL_IGNORE;
+    json_t         *row = NULL;
 
-    for (size_t i = 0; (first == ACL_IGNORE || counts_denials) && i < json_array_size(rows); i++) {
-        json_t         *row = json_array_get(rows, i);
-        enum acl_answer answer = judge_row(&(struct row_check){ d, q, row, i + 1 }, row);
-
-        denials += answer == ACL_DENY;
-        if (first == ACL_IGNORE)
-            first = answer;
+    for (size_t i = 0; answer == ACL_IGNORE && i < json_array_size(rows); i++) {
+        row = json_array_get(rows, i);
+        answer = judge_row(&(struct row_check){ d, q, row, i + 1 }, row);
     }
-    return acl_source_combine_names(inquiry, first, denials);
+    return combine_names(inquiry, answer, rows, row);
 }
 
 static enum acl_answer judge_failure(struct auth_question *inquiry)
 {
-    return acl_source_combine_names(inquiry, acl_source_failed(inquiry), 0);
+    return combine_names(inquiry, acl_source_failed(inquiry), NULL, NULL);
 }
 
 /* ---- one question ---- */

@@ -19,7 +19,8 @@ struct auth_question {
     void               *reviewed_arg;
     bool                source_failed;
     bool                awaits_directory_name; /* the pending answer is about directory_name_of() */
-    unsigned            directory_denials;     /* rows of that answer that deny; 0 if it was no denial */
+    uint64_t            directory_row;         /* digest of the row that denied in that answer */
+    unsigned            directory_denials;     /* how often the answer had that row; 0: it was no denial */
     struct births      *births;     /* owned; while it is set, the steps are asked about these and not about `access` */
     char                text[];
 };

@@ -36,9 +36,6 @@ void acl_source_register(const struct acl_source_ops *ops);
 void acl_source_answer(struct auth_question *inquiry, enum acl_answer answer);
 /* Notes that the source's server gave no answer, and returns what the source says then. */
 enum acl_answer acl_source_failed(struct auth_question *inquiry);
-/* What a database's rows say, given the first row that matches and the number of rows that deny. An LDAP user is asked about under
- * two names. The directory's name denies only by rows of its own, and not by a final deny row that every name gets. */
-enum acl_answer acl_source_combine_names(struct auth_question *inquiry, enum acl_answer first, unsigned denials);
 /* The question again, for rules that came with the answer; false: nobody waits for it any more. */
 MUST_USE bool acl_source_question(struct auth_question *inquiry, struct acl_question *out);
 

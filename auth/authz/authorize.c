@@ -395,14 +395,6 @@ void acl_source_answer(struct auth_question *x, enum acl_answer answer)
     go_on(x, next, answer, type_of(s));
 }
 
-enum acl_answer acl_source_combine_names(struct auth_question *x, enum acl_answer first, unsigned denials)
-{
-    if (!x->awaits_directory_name)
-        return x->directory_denials > denials ? ACL_DENY : first;
-    x->directory_denials = first == ACL_DENY ? denials : 0;
-    return denials > 0 ? ACL_IGNORE : first;
-}
-
 bool acl_source_question(struct auth_question *x, struct acl_question *out)
 {
     if (!x->done)

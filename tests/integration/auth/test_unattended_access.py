@@ -124,7 +124,8 @@ def test_another_spelling_passes_no_deny_rule_of_a_server():
 
 
 def test_a_final_deny_row_for_everybody_leaves_the_rows_of_the_name_as_sent_in_force():
-    rows = "('Anna', 'allow', 'line'), ('ben', 'deny', '#'), ('', 'allow', 'canteen'), ('', 'deny', '#')"
+    rows = """('anna', 'deny', 'other'), ('Anna', 'allow', 'line'), ('Anna', 'allow', 'other'), ('Anna', 'deny', 'other/#'),
+              ('ben', 'deny', '#'), ('', 'allow', 'canteen'), ('', 'deny', '#')"""
     with Ldap(PEOPLE) as directory, \
             Postgres(["CREATE TABLE acl (name TEXT, permission TEXT, topic TEXT, id SERIAL)", f"INSERT INTO acl VALUES {rows}"]) as sql, \
             with_sources(directory, source_in(
