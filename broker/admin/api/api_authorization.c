@@ -240,7 +240,7 @@ static void change(struct call *c) { change_source(c, true); }
 static void change_and_store_rules(struct call *c) { change_source(c, false); }
 
 /* Rules that only this node's file has must be stored, or the other nodes would not get them. */
-static bool another_node_has_other_rules(struct call *c)
+static bool another_node_may_have_other_rules(struct call *c)
 {
     const json_t *sent = json_object_get(c->body, "rules");
     json_t       *others, *other;
@@ -253,12 +253,12 @@ static bool another_node_has_other_rules(struct call *c)
     json_array_foreach(others, i, other)
         differ |= !json_equal(json_object_get(json_object_get(other, "document"), "rules"), sent);
     json_decref(others);
-    return differ;
+    return differ || json_array_size(c->missing_nodes) > 0;
 }
 
 void api_authorization_source_change(struct call *c)
 {
-    if (another_node_has_other_rules(c))
+    if (another_node_may_have_other_rules(c))
         settings_change(c, change_and_store_rules);
     else
         settings_update(c, api_authorization_source, change);

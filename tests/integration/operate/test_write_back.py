@@ -142,7 +142,8 @@ def test_an_edited_answer_neither_copies_nor_revives_the_rule_file():
         assert may_publish(b, "t")
 
 
-def test_rules_that_only_one_file_has_reach_all_nodes():
+@pytest.mark.parametrize("is_one_down", [False, True])
+def test_rules_that_not_every_file_has_reach_all_nodes(is_one_down):
     def make(_, conf):
         node = Node(conf)
         (node.folder / "acl.conf").write_text("{allow, all}.")
@@ -152,8 +153,13 @@ def test_rules_that_only_one_file_has_reach_all_nodes():
         api, path = Api(nodes[0]).login(password="first-Hour-1"), "/authorization/sources/file"
         before = stored(nodes[0], api)
         assert api.put(path, api.get(path).json).status == 204 and stored(nodes[0], api) == before
-        (nodes[0].folder / "acl.conf").write_text("{deny, all}.")
+        for node in nodes[:2]:
+            (node.folder / "acl.conf").write_text("{deny, all}.")
+        if is_one_down:
+            nodes[2].stop()
         assert api.put(path, api.get(path).json).status == 204
+        if is_one_down:
+            nodes[2].start()
         nodes[0].barrier()
         assert not any(may_publish(node, "t") for node in nodes)
 
