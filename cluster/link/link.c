@@ -359,6 +359,9 @@ static const char *tls_failure(const struct link *l)
     long        verify = SSL_get_verify_result(l->ssl);
     const char *reason = ERR_reason_error_string(ERR_peek_last_error());    /* static text; it names the peer's alert */
 
+    if (verify == X509_V_ERR_UNSPECIFIED &&
+        !SSL_get_certificate(l->ssl)) /* the session of an accepted cookie has this */
+        return "the peer has the right cookie, but did not finish the TLS handshake";
     if (verify != X509_V_OK)
         return X509_verify_cert_error_string(verify);
     if (!SSL_get_certificate(l->ssl))

@@ -2,6 +2,7 @@
 import json
 import re
 import shutil
+import socket
 
 import pytest
 
@@ -33,6 +34,20 @@ def assert_third_is_kept_out(settings, *complaints):
 def test_without_certificates_only_nodes_with_the_same_cookie_connect():
     assert_third_is_kept_out(lambda number: f'node.cookie = "{"another" if number == 2 else "a long secret"}"',
                              "node.cookie and cluster.name must be the same")
+
+
+def test_an_abandoned_handshake_with_the_right_cookie_blames_no_certificate():
+    own = ("127.0.0.1", free_port())
+    with socket.create_server(("127.0.0.1", 0)) as seed:
+        conf = f"""node.cookie = "a long secret", cluster.bootstrap_wait = 0s
+                   cluster.static.seeds = ["127.0.0.1:{own[1]}", "127.0.0.1:{seed.getsockname()[1]}"]"""
+        with Cluster(1, TLS + conf, addresses=[f"127.0.0.1:{own[1]}"]) as (node,):
+            seed.settimeout(30)
+            with seed.accept()[0] as dialled, socket.create_connection(own, timeout=30) as peer:
+                peer.sendall(dialled.recv(4096))    # the node's own ClientHello
+                assert peer.recv(4096)
+            eventually(lambda: "did not finish the TLS handshake" in node.log_text())
+            assert "certificate verification" not in node.log_text()
 
 
 def test_certificates_are_verified_by_the_configured_name_and_not_by_address(tmp_path):
