@@ -95,8 +95,37 @@ static unsigned usual_trailing(const struct group *g, uint64_t applied)
     return max_u32(g->config.trailing, 1);
 }
 
-/* The entries behind a snapshot that lagging members need, of those members for which they fit into catch_up_limit. A new leader
- * does not know where an absent member is, and keeps all that it has. */
+static const struct raft_entry *entry_after(const struct raft_log *log, uint64_t index)
+{
+    assert(index >= log->offset);
+    return &log->entries[(log->front + (index - log->offset)) % log->size];
+}
+
+/* Of the entries after `from`. The count ends when it exceeds catch_up_limit. */
+static size_t bytes_to_catch_up(const struct group *g, uint64_t from, uint64_t applied)
+{
+    size_t bytes = 0;
+
+    for (uint64_t at = from; at < applied && bytes <= g->catch_up_limit; at++)
+        bytes += ENTRY_OVERHEAD + entry_after(&g->raft.log, at)->buf.len;
+    return bytes;
+}
+
+/* A new leader does not know where an absent member is, and keeps all that it has. If that does not fit, it keeps the entries of
+ * its own term, which are all that the previous leader lacks. */
+static uint64_t assumed_match(const struct group *g, uint64_t applied)
+{
+    const struct raft_log *log = &g->raft.log;
+    uint64_t               from = log->offset;
+
+    if (bytes_to_catch_up(g, from, applied) <= g->catch_up_limit)
+        return from;
+    while (from < applied && entry_after(log, from)->term < g->raft.current_term)
+        from++;
+    return from;
+}
+
+/* The entries behind a snapshot that lagging members need, of those members for which they fit into catch_up_limit. */
 static unsigned trailing_for_members(struct group *g, uint64_t applied, unsigned usual)
 {
     const struct raft     *r = &g->raft;
@@ -109,13 +138,12 @@ static unsigned trailing_for_members(struct group *g, uint64_t applied, unsigned
         return 0;
     for (unsigned i = 0; i < r->configuration.n; i++) {
         const struct raft_server *member = &r->configuration.servers[i];
-        uint64_t match = r->leader_state.progress[i].match_index, from = match ? match : log->offset;
-        size_t   bytes = 0;
+        uint64_t match = r->leader_state.progress[i].match_index, from = match ? match : assumed_match(g, applied);
+        size_t   bytes;
 
         if (member->id == r->id || member->role == RAFT_SPARE || from < log->offset || from + kept >= applied)
             continue;
-        for (uint64_t at = from; at < applied && bytes <= g->catch_up_limit; at++)
-            bytes += ENTRY_OVERHEAD + log->entries[(log->front + (at - log->offset)) % log->size].buf.len;
+        bytes = bytes_to_catch_up(g, from, applied);
         if (bytes > g->catch_up_limit)
             continue;
         kept = applied - from;
