@@ -177,8 +177,7 @@ def test_a_node_that_was_away_for_long_fetches_only_what_it_lacks(topic):
         assert eventually(comes_back, 2 * PATIENCE), re.findall("snapshot_fetch.*", three.log_text())
 
 
-@pytest.mark.slow
-@pytest.mark.feature
+@pytest.mark.bulk
 def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
     """Each node is away once, so the shard's leader is among them. The kept log may have a quarter of the store."""
     def send(node, topic, count, size):
