@@ -38,6 +38,7 @@ struct birth {
 };
 
 struct write {
+    struct node   link;  /* in writes_awaiting_leader */
     struct birth *birth; /* it stays while it has writes */
     uint64_t      version;
     struct hold  *hold;
@@ -51,6 +52,9 @@ static struct {
     atomic_bool       is_enabled;
     _Atomic(uint64_t) alarm_ends_ms, unknown_alarm_ends_ms; /* 0: no alarm */
 } births = { .lock = PTHREAD_RWLOCK_INITIALIZER };
+
+/* Failed writes that an acknowledgement waits for. A hold belongs to one worker, so that worker repeats them. */
+static _Thread_local struct list writes_awaiting_leader;
 
 /* ---- memory; with the lock ---- */
 
@@ -147,20 +151,35 @@ static void end_writes(struct worker *w, struct birth *b)
     buffer_fini(&row);
 }
 
+static void report_not_stored(const struct worker *w, struct view topic, const char *reason)
+{
+    log_limited(LOG_WARN, NULL, "sparkplug_birth_not_stored topic=\"%.*s\" reason=\"%s\"", VIEW_ARG(topic), reason);
+    atomic_store(&births.alarm_ends_ms, w->now_ms + ALARM_MS);
+    (void)alarm_activate(BIRTH_ALARM, json_pack("{s:s%}", "topic", topic.p, topic.len),
+                         "A Sparkplug birth was not stored: %s", reason);
+}
+
 static void on_written(void *arg, enum status st, void *worker)
 {
-    struct write *write = arg;
-    struct birth *b = write->birth;
+    struct worker *w = worker;
+    struct write  *write = arg;
+    struct birth  *b = write->birth;
+    bool           is_awaited = write->hold && !w->stopping;
 
+    if (is_awaited && (st == ST_AGAIN || st == ST_IN_DOUBT)) {
+        list_push_back(&writes_awaiting_leader, &write->link);
+        return;
+    }
+    if (is_awaited && st != ST_OK)
+        report_not_stored(w, topic_of(b), "its write failed, so only this node knows it until a retry succeeds");
     (void)pthread_rwlock_wrlock(&births.lock);
     if (--b->writes == 0 && st == ST_OK && write->version == b->version)
-        end_writes(worker, b);
+        end_writes(w, b);
     else if (b->writes == 0)
         list_push_back(&births.retries, &b->retry);
     (void)pthread_rwlock_unlock(&births.lock);
     if (write->hold)
-        hold_leave(write->hold,
-                   true); /* a failed write is repeated, and must not hold up the messages behind the birth */
+        hold_leave(write->hold, st == ST_OK || !w->stopping);
     free(write);
 }
 
@@ -175,13 +194,47 @@ static void write_birth(struct worker *w, struct birth *b, struct hold *hold)
     struct tables *tables = w->broker->state->tables;
     struct write  *write = mem_alloc(sizeof(*write));
 
-    *write = (struct write){ b, b->version, hold };
+    *write = (struct write){ .birth = b, .version = b->version, .hold = hold };
+    node_init(&write->link);
     b->writes++;
     list_remove(&b->retry);
     if (index_of(b).len > 0 && fits_table(b))
         tables_put(tables, TABLES_SPARKPLUG, topic_of(b), index_of(b), &w->mailbox, on_written, write);
     else
         tables_delete(tables, TABLES_SPARKPLUG, topic_of(b), &w->mailbox, on_written, write);
+}
+
+static struct write *take_awaiting_write(void)
+{
+    struct write *write = NODE_OWNER(list_first(&writes_awaiting_leader), struct write, link);
+
+    list_remove(&write->link);
+    return write;
+}
+
+static void repeat_awaiting_writes(struct worker *w)
+{
+    while (!list_empty(&writes_awaiting_leader)) {
+        struct write *failed = take_awaiting_write();
+
+        (void)pthread_rwlock_wrlock(&births.lock);
+        failed->birth->writes--;
+        write_birth(w, failed->birth, failed->hold);
+        (void)pthread_rwlock_unlock(&births.lock);
+        free(failed);
+    }
+}
+
+static void on_worker_started(struct worker *w)
+{
+    (void)w;
+    list_init(&writes_awaiting_leader);
+}
+
+static void on_worker_stopped(struct worker *w)
+{
+    while (!list_empty(&writes_awaiting_leader))
+        on_written(take_awaiting_write(), ST_CLOSED, w);
 }
 
 struct alarm_topic {
@@ -231,6 +284,8 @@ static void end_alarm_if_due(const char *name, _Atomic(uint64_t) *ends_ms, uint6
 
 static void on_tick(struct worker *w)
 {
+    if (!w->stopping)
+        repeat_awaiting_writes(w);
     if (w->index != 0)
         return;
     end_alarm_if_due(BIRTH_ALARM, &births.alarm_ends_ms, w->now_ms);
@@ -242,14 +297,6 @@ static void on_tick(struct worker *w)
 }
 
 /* ---- births that arrive ---- */
-
-static void report_not_stored(const struct worker *w, struct view topic, const char *reason)
-{
-    log_limited(LOG_WARN, NULL, "sparkplug_birth_not_stored topic=\"%.*s\" reason=\"%s\"", VIEW_ARG(topic), reason);
-    atomic_store(&births.alarm_ends_ms, w->now_ms + ALARM_MS);
-    (void)alarm_activate(BIRTH_ALARM, json_pack("{s:s%}", "topic", topic.p, topic.len),
-                         "A Sparkplug birth was not stored: %s", reason);
-}
 
 /* False: the births take too much memory. The earlier birth of the topic is forgotten then. */
 static bool remember(struct worker *w, struct view topic, struct view index)
@@ -398,6 +445,8 @@ void sparkplug_start(struct broker *b)
     hook_add_store_ready(on_store_ready);
     hook_add_message_judged(on_judged);
     hook_add_message_published(on_published);
+    hook_add_worker_started(on_worker_started);
+    hook_add_worker_stopped(on_worker_stopped);
     hook_add_worker_tick(on_tick);
 }
 

@@ -11,6 +11,7 @@ import pytest
 
 from support.faults.crash import DurableBroker
 from support.mqtt.mqtt_raw import PUBACK, publish
+from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
@@ -180,6 +181,24 @@ def test_a_birth_is_known_on_every_node():
         announce(nodes[2], ("Torque", 2, INT16, 0))
         assert name_of_alias(nodes[2], 2) == "Torque"
         eventually(lambda: name_of_alias(nodes[1], 2) == "Torque")
+
+
+@pytest.mark.slow
+@pytest.mark.feature
+def test_a_birth_that_meets_an_election_is_acknowledged_only_when_it_is_stored():
+    with Cluster(3, DECODING, timeout_scale=1) as (node, *others), client(node, "gateway") as c:
+        api = Api(node).login()
+        for other in others:
+            other.stand_still()
+        eventually(lambda: [n["node_status"] for n in api.get("/nodes").json].count("running") == 1)
+        c.send_bytes(publish(BIRTH, payload(("Speed", 2, INT16, 0)), 1, c.next_id(), c.version))
+        early = c.drain()
+        for other in others:
+            other.go_on()
+        assert early == [], "the birth was acknowledged before a majority had it"
+        c.wait_for(PUBACK)
+        node.kill9()
+        eventually(lambda: name_of_alias(others[0], 2) == "Speed")
 
 
 @pytest.mark.slow
