@@ -321,15 +321,24 @@ static void open_stop(struct letter *l, void *owner)
 
 /* ---- checkpoints and silence ---- */
 
+/* Each group may keep what the others leave of the budget. */
+static void share_catch_up_budget(struct consensus *c)
+{
+    size_t budget = min_size(catch_up_budget_bytes(), c->config.trailing_bytes ? c->config.trailing_bytes : SIZE_MAX);
+    size_t kept = 0;
+
+    EACH_GROUP(c, i)
+        kept += group_catch_up_bytes(c->members[i].group);
+    EACH_GROUP(c, i) {
+        struct group *g = c->members[i].group;
+
+        group_set_catch_up_limit(g, budget - min_size(budget, kept - group_catch_up_bytes(g)));
+    }
+}
+
 static void want_checkpoint(struct consensus *c, struct member *m)
 {
-    size_t room = min_size(catch_up_budget_bytes(), c->config.trailing_bytes ? c->config.trailing_bytes : SIZE_MAX);
-
-    EACH_GROUP(c, i) {
-        if (&c->members[i] != m)
-            room -= min_size(room, group_catch_up_bytes(c->members[i].group));
-    }
-    group_set_catch_up_limit(m->group, room);
+    share_catch_up_budget(c);
     m->checkpoint_wanted = true;
     group_checkpoint(m->group);
     group_run(m->group);
@@ -481,6 +490,7 @@ static void tick(struct consensus *c)
     if (c->courier) {
         links_cork(c->config.links);    /* until the turn that follows */
         links_add_pings(c->config.links);
+        share_catch_up_budget(c); /* a group whose log is full begins a checkpoint by itself */
     }
     EACH_GROUP(c, i) {
         group_skip_absent(c->members[i].group, is_peer_up);

@@ -252,6 +252,17 @@ static const struct group_member *better_sender(const struct consensus *c, uint1
     return NULL;
 }
 
+static bool is_member_reachable(const void *consensus, uint64_t site)
+{
+    return is_reachable(consensus, site);
+}
+
+/* Under another leader, a member that is away would need a snapshot. An even spread of leaders is not worth that. */
+static bool stays_for_member(const struct consensus *c, uint16_t group)
+{
+    return !drains(c, c->config.site) && group_keeps_log_for_member(c->members[group].group, is_member_reachable);
+}
+
 /* The one it was placed with; for a node that is drained whoever is there. NULL: this node goes on. */
 static const struct group_member *next_leader(const struct consensus *c, uint16_t group,
                                               const struct group_member *members, size_t count)
@@ -262,7 +273,7 @@ static const struct group_member *next_leader(const struct consensus *c, uint16_
     if (sender)
         return sender;
     if (may_lead(c, group, placed) && (!avoids(c, group, placed->site) || avoids(c, group, c->config.site)))
-        return placed;
+        return stays_for_member(c, group) ? NULL : placed;
     for (size_t i = 0; i < count && drains(c, c->config.site); i++) {
         if (may_lead(c, group, &members[i]))
             return &members[i];

@@ -166,6 +166,8 @@ void   group_set_catch_up_limit(struct group *g, size_t bytes);
 size_t group_catch_up_bytes(const struct group *g);
 /* With each tick. Otherwise libraft encodes all kept entries into every heartbeat for a member that is down. */
 void group_skip_absent(struct group *g, bool (*is_up)(const void *context, uint64_t site));
+/* Whether a member that is down or lags depends on this leader's log. Followers keep no entries for it. */
+bool group_keeps_log_for_member(const struct group *g, bool (*is_up)(const void *context, uint64_t site));
 /* While another node installs a snapshot of this one: it is not given up, and the log keeps what follows, as far as memory
  * allows. May be called by ops->save. */
 void group_hold_log(struct group *g, bool hold);

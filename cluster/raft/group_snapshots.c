@@ -242,6 +242,25 @@ void group_skip_absent(struct group *g, bool (*is_up)(const void *context, uint6
     }
 }
 
+bool group_keeps_log_for_member(const struct group *g, bool (*is_up)(const void *context, uint64_t site))
+{
+    const struct raft *r = &g->raft;
+
+    if (g->catch_up_limit == 0 || g->restart || r->state != RAFT_LEADER)
+        return false;
+    for (unsigned i = 0; i < r->configuration.n; i++) {
+        const struct raft_server *member = &r->configuration.servers[i];
+        uint64_t                  match = r->leader_state.progress[i].match_index;
+        bool                      log_reaches_it = match ? match >= r->log.offset : g->catch_up_bytes > 0;
+
+        if (member->id == r->id || member->role == RAFT_SPARE || !log_reaches_it)
+            continue;
+        if (match < r->log.snapshot.last_index || !is_up(g->config.context, member->id))
+            return true;
+    }
+    return false;
+}
+
 bool group_takes_snapshot(const struct group *g)
 {
     return !guard_holds_snapshot(&g->guard) && !g->io.incoming.restoring;

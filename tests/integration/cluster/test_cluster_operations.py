@@ -177,26 +177,35 @@ def test_a_node_that_was_away_for_long_fetches_only_what_it_lacks(topic):
         assert eventually(comes_back, 2 * PATIENCE), re.findall("snapshot_fetch.*", three.log_text())
 
 
-@pytest.mark.bulk
+@pytest.mark.slow
+@pytest.mark.feature
 def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
-    """Each node is away once, so the shard's leader is among them. The kept log may have a quarter of the store."""
+    """Each node is away once, so the shard's leader is among them. Each also becomes able to lead again while another is away,
+    as in a rolling restart. The kept log may have a quarter of the store."""
     def send(node, topic, count, size):
         with Client(node.port(), timeout=PATIENCE) as publisher:
             publisher.connect("publisher")
             for n in range(count):
                 publisher.publish(topic, b"%d " % n + random.Random(n).randbytes(size), qos=1)
 
+    def leads_both_groups(node):
+        return leads(node)[f"n{nodes.index(node) + 1}@127.0.0.1"] == 2
+
     def fetches_after_absence(away, large_messages):
-        others = [node for node in nodes if node is not away]
+        writer, drained = (nodes[(nodes.index(away) + i) % 3] for i in (1, 2))
         before = away.log_text().count("snapshot_fetched")
         away.kill9()
-        send(others[0], "large", large_messages, 400_000)
-        sent = fill("small", 2_000, *others)
+        order(drained, "rebalance", "start", "--evacuation", "--wait-health-check", "0", until=r"started\n")
+        eventually(lambda: leads_both_groups(writer))
+        send(writer, "large", large_messages, 400_000)
+        sent = fill("small", 2_000, writer, drained)
+        order(drained, "rebalance", "stop", until=r"stopped\n|already disabled")
         cluster.start(away)
         with session_of(away, "small") as reader:
             assert [int(reader.message().payload.split()[0]) for _ in range(sent)] == list(range(sent))
             reader.disconnect()
         away.barrier()
+        eventually(lambda: not leads_both_groups(writer))
         return away.log_text().count("snapshot_fetched") > before
 
     cluster = Cluster(3, "profile = secure\ndurable.shards = 1", timeout_scale=1)
@@ -206,6 +215,7 @@ def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
                 reader.connect(name, **DURABLE)
                 reader.subscribe(name, qos=1)
         send(nodes[0], "large", 220, 400_000)
+        fill("unread", 2_000, *nodes)    # the budget follows the size of the store, which grows with a checkpoint
         nodes[0].advance_clock(1)
         assert not any(fetches_after_absence(node, 0) for node in nodes)
         assert fetches_after_absence(nodes[0], 130)
