@@ -28,7 +28,7 @@ FROM ${PACKAGES_FROM} AS packages
 
 FROM ${BASE}
 COPY --from=packages /package /tmp/package
-RUN apt-get -qq update \
+RUN apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade -y \
     && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends curl \
         /tmp/package/mainspring_*.deb /tmp/package/mainspring-tools_*.deb \
     && rm -rf /tmp/package /var/lib/apt/lists/* /var/cache/apt/* \
