@@ -111,6 +111,8 @@ def test_the_retained_limit_holds_although_no_node_has_all_shards(cluster, topic
     nodes, limit = cluster.nodes, 10
     api = Api(nodes[0]).login()
     eventually(lambda: all(lacked(n) for n in nodes) and sum(bool(said(n, "shard_removed")) for n in nodes) >= 3)
+    # A node with all shards also counts its own $SYS topics, which can fill this small limit, until it has asked for the shards' sum.
+    eventually(lambda: not any(map(retained_count, nodes)))
 
     def publish(node, number, payload):
         with Client(node.port(), timeout=PATIENCE) as client:
