@@ -65,7 +65,7 @@ def advance_until(b, check):
         b.advance_clock(5)
         return check()
 
-    eventually(look)
+    eventually(look, 60 if b.has_test_controls else 400)    # without controls, each step waits for real timers
 
 
 def reload_with(b, line):
