@@ -32,9 +32,13 @@ def alarms(b):
 
 
 def losses(b):
-    """Of all nodes."""
-    return {(row["receiver"], row["reason"]): row.get("messages") for alarm in get(b, "/alarms?activated=true")["data"]
-            if alarm["name"] == "messages_lost" for row in alarm["details"]["losses"]}
+    """The sum of all nodes, each of which reports for the shards that it leads. None: a count is unknown."""
+    counts = {}
+    for alarm in get(b, "/alarms?activated=true")["data"]:
+        if alarm["name"] == "messages_lost":
+            for row in alarm["details"]["losses"]:
+                counts.setdefault((row["receiver"], row["reason"]), []).append(row.get("messages"))
+    return {key: None if None in parts else sum(parts) for key, parts in counts.items()}
 
 
 def unreachable_action(topic_filter):
