@@ -206,10 +206,7 @@ static void write_birth(struct worker *w, struct birth *b, struct hold *hold)
 
 static struct write *take_awaiting_write(void)
 {
-    struct write *write = NODE_OWNER(list_first(&writes_awaiting_leader), struct write, link);
-
-    list_remove(&write->link);
-    return write;
+    return NODE_OWNER(list_pop_front(&writes_awaiting_leader), struct write, link);
 }
 
 static void repeat_awaiting_writes(struct worker *w)
