@@ -389,7 +389,10 @@ alarms. They can reach [Prometheus](../operate/monitoring.md) and [PagerDuty](..
 
 def alarm_rows(root):
     """(names, severity, effect and remedy) of each row."""
-    rows = re.findall(rf"^ALARM\(({STRING}), (\w+), ({STRING}),\s*({STRING})\)$", (root / "broker/lib/base/alarms.def").read_text(), re.M)
+    text = (root / "broker/lib/base/alarms.def").read_text()
+    rows = re.findall(rf"^ALARM\(({STRING}), (\w+), ({STRING}),\s*({STRING})\)$", text, re.M)
+    if len(rows) != len(re.findall(r"^ALARM\(", text, re.M)):
+        sys.exit("broker/lib/base/alarms.def: a row cannot be read; write each text as one string literal")
     return [(json.loads(names), severity.lower(), " ".join(filter(None, (json.loads(effect), json.loads(remedy)))))
             for names, severity, effect, remedy in rows]
 
