@@ -177,7 +177,8 @@ def test_files_count_by_the_lines_that_are_in_force(nodes, api, tmp_path):
 
 def test_a_lasting_difference_raises_one_alarm_but_a_rollout_none():
     def alarms_a_little_later():
-        nodes[0].advance_clock(5)
+        if nodes[0].has_test_controls:    # a shipped build waits for the two minutes in real time
+            nodes[0].advance_clock(5)
         return alarms(nodes[0], "cluster_nodes_differ")
 
     cluster = Cluster(3, acl_setting("acl.conf"))
@@ -185,7 +186,7 @@ def test_a_lasting_difference_raises_one_alarm_but_a_rollout_none():
     write_file(cluster.nodes[2:], "acl.conf", ALLOW)
     with cluster as nodes:
         assert alarms_a_little_later() == []
-        [message] = eventually(alarms_a_little_later, 120)
+        [message] = eventually(alarms_a_little_later, 120 if nodes[0].has_test_controls else 240, pause=0.2)
         assert message.startswith(f"{N3} differs from n") and message.endswith("in authorization.sources.1.path, file acl.conf")
 
         nodes[2].stop()
