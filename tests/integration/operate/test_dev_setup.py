@@ -36,10 +36,16 @@ def machine(tmp_path):
     return tmp_path
 
 
+def accept_interruptions():
+    """A suite that runs in the background or under nohup ignores these signals, and its children inherit that."""
+    for number in (signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, signal.SIG_DFL)
+
+
 def install(machine, then, interruption=None, has_reader=True):
     environment = {"PATH": f"{machine}/bin:/usr/bin:/bin", "DPKG_ROOT": machine, "THEN": then}
     with subprocess.Popen([ROOT / "conf/deploy/dev/install-packages.sh", "mosquitto"], env=environment, stderr=subprocess.PIPE, text=True,
-                          start_new_session=True, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as script:
+                          start_new_session=True, preexec_fn=accept_interruptions) as script:
         assert [script.stderr.readline() for _ in range(2)] == ["denied 101\n", "unpacked\n"]
         if not has_reader:
             script.stderr.close()
