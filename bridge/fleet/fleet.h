@@ -56,9 +56,9 @@ int fleet_exit_code(int code);
 /* ---- commands; each returns the exit code ---- */
 
 /* `token` "-": it is read from standard input. `proxy` and `signing_key` may be NULL.
- * `replaces`: the gateway may be enrolled as another site. */
+ * `replaces`: the gateway may be enrolled as another site. `*is_closed`: it admits no client until it has its bundles. */
 int fleet_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
-               bool replaces);
+               bool replaces, bool *is_closed);
 /* `mainspring sign WORDS`. */
 int fleet_sign(int count, char **words);
 

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "bridge/fleet/fleet.h"
+#include "broker/admin/settings/dry_run.h"
 #include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
 #include "broker/edge/edge.h"
@@ -280,13 +281,37 @@ static int convert(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
     return ok ? 0 : 1;
 }
 
+/* NanoMQ's default admits everybody, and the link extends that access to the site's topics in the cloud. */
+static void warn_of_open_listeners(const struct conf_source *source)
+{
+    struct conf_report report;
+    struct conf       *conf = NULL;
+    size_t             count;
+
+    conf_report_init(&report);
+    count = conf_load(source, &conf, &report) == ST_OK ? conf->listeners_count : 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct conf_listener *l = &conf->listeners[i];
+
+        if (dry_run_admits_anonymous(conf, l))
+            (void)printf("Warning: listener %s:%s admits clients of other hosts without a login, and the link carries "
+                         "their messages. Require a login, or bind it to 127.0.0.1.\n",
+                         conf_listener_type_name(l->type), l->name);
+    }
+    conf_report_fini(&report);
+    conf_unref(conf);
+}
+
 int edge_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
               bool replaces)
 {
     static char conf_word[] = "conf", reload_word[] = "reload";
     char       *dir = conf_find_data_dir(source);
-    int         code = fleet_join(source, token, proxy, signing_key, replaces);
+    bool        is_closed;
+    int         code = fleet_join(source, token, proxy, signing_key, replaces, &is_closed);
 
+    if (code == 0 && !is_closed)
+        warn_of_open_listeners(source);
     if (code == 0 && ctl_client_pid(dir) > 0) {
         (void)printf("Reloading the running broker: ");
         (void)fflush(stdout);

@@ -252,7 +252,7 @@ static bool join(struct joining *j)
 }
 
 int fleet_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
-               bool replaces)
+               bool replaces, bool *is_closed)
 {
     struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key, .replaces = replaces };
     uint8_t        key[CONF_SIGNING_KEY_BYTES];
@@ -266,6 +266,7 @@ int fleet_join(const struct conf_source *source, const char *token, const char *
     if (!has_joined)
         (void)fprintf(stderr, "mainspring: cannot join%s%s: %s\n", *j.token.server ? " " : "", j.token.server,
                       j.reason);
+    *is_closed = j.lacks_bundles || j.awaits_guards;
     free(j.data_dir);
     return has_joined ? 0 : 1;
 }

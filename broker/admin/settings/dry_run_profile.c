@@ -64,6 +64,11 @@ static bool serves_other_hosts(const struct conf *conf, const struct conf_listen
     return l->enable && !lacks_certificate && !is_loopback(&l->bind);
 }
 
+static bool requires_certificate(const struct conf_listener *l)
+{
+    return l->ssl_options.verify == CONF_VERIFY_PEER && l->ssl_options.fail_if_no_peer_cert;
+}
+
 /* Returns whether some listener lets clients of other hosts in. */
 static bool check_listeners(const struct conf *conf, struct conf_report *report)
 {
@@ -72,7 +77,7 @@ static bool check_listeners(const struct conf *conf, struct conf_report *report)
 
     for (size_t i = 0; i < conf->listeners_count; i++) {
         const struct conf_listener *l = &conf->listeners[i];
-        bool by_certificate = l->ssl_options.verify == CONF_VERIFY_PEER && l->ssl_options.fail_if_no_peer_cert;
+        bool                        by_certificate = requires_certificate(l);
 
         if (!serves_other_hosts(conf, l))
             continue;
@@ -121,6 +126,14 @@ bool dry_run_refuses_all_clients(const struct conf *conf)
         serves |= l->enable;
     }
     return serves && conf->profile == CONF_PROFILE_SECURE;
+}
+
+bool dry_run_admits_anonymous(const struct conf *conf, const struct conf_listener *l)
+{
+    bool admits_without_login =
+        l->enable_authn == CONF_AUTHN_OFF || (conf->profile != CONF_PROFILE_SECURE && !has_authenticator(conf, l));
+
+    return admits_without_login && !requires_certificate(l) && serves_other_hosts(conf, l);
 }
 
 void dry_run_profile(const struct conf *conf, struct conf_report *report)

@@ -2,6 +2,7 @@
 import base64
 import hashlib
 import json
+import re
 import shutil
 import socket
 import ssl
@@ -136,6 +137,19 @@ def test_a_gateway_changes_its_site_only_if_told_to_and_learns_that_it_is_retire
         fleet.await_connected("chur")
         ok(fleet.cloud, "sites", "retire", "chur")
         eventually(lambda: "the site is retired" in ok(edge, "federation"))
+
+
+@pytest.mark.parametrize("conf, is_open", [
+    ('listeners.tcp.bind = "0.0.0.0:0"', True),
+    ('listeners.tcp.bind = "127.0.0.1:0"', False),
+    ('listeners.tcp.bind = "0.0.0.0:0"\nauth { allow_anonymous = false, password { plc = secret } }', False),
+], ids=["default", "loopback", "password"])
+def test_join_warns_of_a_listener_that_admits_everybody(tmp_path, conf, is_open):
+    (tmp_path / "nanomq.conf").write_text(conf + "\n")
+    with Fleet() as fleet:
+        joined = edge_command("join", fleet.invite("basel"), "--conf", tmp_path / "nanomq.conf", "--data", tmp_path / "data")
+        assert joined.returncode == 0, joined.stderr
+        assert re.findall(r"listener (\S+) admits clients of other hosts without a login", joined.stdout) == ["tcp:default"] * is_open
 
 
 def test_check_names_join_for_a_link_without_a_server(tmp_path):
