@@ -103,10 +103,12 @@ static void print_next_step(struct buffer *out, json_t *client)
     const char *colon = strrchr(json_text_at(client, "bind"), ':');
     bool        only_reads = strcmp(json_text_at(client, "access"), "subscribe") == 0;
     const char *program = only_reads ? "mosquitto_sub" : "mosquitto_pub";
+    bool        has_tls = strncmp(json_text_at(client, "listener"), "ssl:", strlen("ssl:")) == 0;
 
     print_rights(out, client);
     if (strcmp(json_text_at(client, "by"), "password") == 0)
-        buffer_printf(out, "Try it:\n  %s -p %s -u %s -P %s", program, colon ? colon + 1 : "1883", name,
+        buffer_printf(out, "Try it:\n  %s%s -p %s -u %s -P %s", program,
+                      has_tls ? " -h BROKER_NAME --cafile BROKER_CA" : "", colon ? colon + 1 : "1883", name,
                       *password ? password : "PASSWORD");
     else
         buffer_printf(out,

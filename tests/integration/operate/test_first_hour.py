@@ -2,6 +2,7 @@
 import json
 import os
 import re
+import shlex
 import shutil
 import socket
 import subprocess
@@ -48,6 +49,14 @@ def test_a_client_is_admitted_by_password():
         b.restart()
         assert publish_code(b, "scada", scada["password"], "plant/plc8/t") < 0x80
         assert publish_code(b, "plc7", password, "plant/plc7/t") < 0x80
+
+
+@pytest.mark.parametrize("listener", ["tcp", "ssl"])
+def test_the_command_that_admit_suggests_works(listener):
+    with Broker(SECURE, listeners=(listener,)) as b:
+        command = ok(b, "admit", "plc7").splitlines()[-1].replace("BROKER_NAME", "localhost").replace("BROKER_CA", str(certificates().ca))
+        done = subprocess.run([*shlex.split(command), "-V", "5"], capture_output=True, text=True, timeout=60)
+        assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_admitted_clients_are_listed_changed_and_removed():
