@@ -9,7 +9,7 @@ import pytest
 from support.emqx import archives
 from support.faults.power_cut import preload
 from support.mqtt.durable_steps import all_messages, come, crash, numbered, payloads, send
-from support.nodes.broker import Broker, binary, shim
+from support.nodes.broker import Broker, binary, not_in_static_file, shim
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, run
 from support.nodes.federation_peers import Site, accepting, retained, send_all
@@ -202,6 +202,7 @@ def test_a_raised_limit_holds_for_subscriptions_that_were_made_under_the_lower_o
 
 
 def test_an_import_from_emqx_does_not_limit_durable_sessions(tmp_path):
+    not_in_static_file("import of EMQX archives")
     with Broker(SECURE) as b:
         ok(b, "data", "import", archives.write(tmp_path / "a", "mqtt.max_mqueue_len = 3000"))
         assert [ok(b, "conf", "show", key) for key in ("mqtt.max_mqueue_len", "durable_sessions.max_queue_len")] == ["3000\n", "0\n"]
