@@ -53,6 +53,40 @@ static const char *change_of_connector(const struct conf *conf, struct view type
         ". Since release 0.6.0, that broker also keeps the bridge's session, by default for a day";
 }
 
+static bool has_text(const struct conf_value *entry, const char *path, const char *text)
+{
+    const struct conf_value *value = conf_value_at(entry, path);
+
+    return conf_value_is_scalar(value) && strcmp(value->text, text) == 0;
+}
+
+static void note_consumers(const struct conf *conf, const char *type, bridge_wrong_fn *note, void *arg)
+{
+    const struct conf_value *sources = conf_value_get(conf->sources, view_of(type));
+    char                     key[KEY_MAX];
+
+    for (uint32_t n = 0; n < entry_count(sources); n++) {
+        (void)snprintf(key, sizeof(key), "sources.%s.%.400s", type, sources->keys[n]);
+        if (!has_text(sources->items[n], "parameters.offset_reset_policy", "earliest"))
+            note(arg, key,
+                 "since release 0.6.0, a partition without an offset is read from its beginning if the group has "
+                 "offsets for other partitions");
+    }
+}
+
+static void note_rtu_devices(const struct conf_value *devices, bridge_wrong_fn *note, void *arg)
+{
+    char key[KEY_MAX];
+
+    for (uint32_t n = 0; n < entry_count(devices); n++) {
+        (void)snprintf(key, sizeof(key), "devices.%.400s", devices->keys[n]);
+        if (conf_value_at(devices->items[n], "rtu") || has_text(devices->items[n], "framing", "rtu"))
+            note(arg, key,
+                 "since release 0.6.0, Modbus RTU does not compare values to find repeated frames; use Modbus TCP with "
+                 "a converter that repeats frames");
+    }
+}
+
 void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *arg)
 {
     const struct conf_value *pagers = conf_value_get(conf->actions, VIEW("pagerduty"));
@@ -75,4 +109,7 @@ void bridge_each_change(const struct conf *conf, bridge_wrong_fn *note, void *ar
         if (!conf_value_at(pagers->items[n], "parameters.severity"))
             note(arg, key, "since release 0.5.0, an action without `severity` sends the severity of the alarm");
     }
+    note_consumers(conf, "kafka_consumer", note, arg);
+    note_consumers(conf, "azure_event_hub_consumer", note, arg);
+    note_rtu_devices(conf->devices, note, arg);
 }

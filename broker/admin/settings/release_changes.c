@@ -86,11 +86,18 @@ static void review_federation(struct review *r)
                     "in sites' variables, a decimal needs a point, and a value outside quotes in SQL must be one "
                     "number or name");
         note_change(r, "federation.fleet", "a spare admits no client until it has the bundles of its predecessor");
+        note(r, "federation.fleet",
+             "since release 0.6.0, a site with an offline device or an overridden key is `unproven` instead of `done`, "
+             "and a new gateway without a login stays closed until it has the access settings of its bundles");
     }
-    if (f->accept.up.count > 0 && r->conf->actions)
+    if (f->accept.up.count > 0 && r->conf->actions) {
         note_change(r, "federation.accept.up",
                     "\"complete until\" of actions needs feature level 14, and a job that reads it must also compare "
                     "complete_from");
+        note(r, "federation.accept.up",
+             "since release 0.6.0, the lists of completeness also have the source $direct for the cloud's own "
+             "publishers, and after a change of rules it needs a repair like a site");
+    }
 }
 
 static void review_automatic_creation(struct review *r)

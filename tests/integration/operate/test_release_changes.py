@@ -16,6 +16,7 @@ rule_engine.rules.answer { sql = "SELECT * FROM t", actions = ["mqtt:out", { fun
 """
 CRL = 'crl_cache.files = ["plant.crl"]\n'
 GATEWAY = "durable.small_footprint = true\n"
+METER = "devices.meter { driver = modbus, topic = meter, tags.power.address = 40001 }\n"
 SIGNING_KEY = "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo="
 
 # The key that is named: settings that the change concerns, and an addition after which it does not.
@@ -34,6 +35,10 @@ CHANGES = {
     "mqtt.message_expiry_interval": ("zones.far.mqtt.message_expiry_interval = 1h", "zones.far.mqtt.message_expiry_interval = infinity"),
     "authentication": ('authentication = [{ mechanism = password_based, backend = http, url = "http://127.0.0.1:1" }]', "authentication = []"),
     "authorization.sources": ('authorization.sources = [{ type = http, url = "http://127.0.0.1:1" }]', "authorization.sources = []"),
+    **{f"sources.{kind}.orders": (f"sources.{kind}.orders {{ connector = far, parameters.topic = orders }}",
+                                  f"sources.{kind}.orders.parameters.offset_reset_policy = earliest")
+       for kind in ("kafka_consumer", "azure_event_hub_consumer")},
+    "devices.meter": (METER + 'devices.meter { tcp = "127.0.0.1:1", framing = rtu }', "devices.meter.framing = tcp"),
     "streams.auto_create": ("streams.enable = true", "streams.enable = false"),
     "mq.auto_create": ("mq.enable = true", "mq.enable = false"),
 }
@@ -60,6 +65,13 @@ def test_a_change_is_named_only_where_it_applies(installed, key):
     concerned, remedy = CHANGES[key]
     assert key in named_keys(installed, concerned)
     assert key not in named_keys(installed, f"{concerned}\n{remedy}")
+
+
+@pytest.mark.parametrize("conf, words", [(CHANGES["federation.accept.up"][0], "the source $direct"),
+                                         (CHANGES["federation.fleet.signing_keys"][0], "`unproven` instead of `done`"),
+                                         (METER + 'devices.meter.rtu.device = "/dev/ttyS1"', "Modbus RTU")], ids=["direct", "unproven", "serial"])
+def test_a_corrected_result_is_named(installed, conf, words):
+    assert words in check(installed, conf) and words not in check(installed, "")
 
 
 @pytest.mark.parametrize("value", ["true", "false"])
