@@ -17,7 +17,7 @@ def pytest_addoption(parser):
     parser.addoption("--context", help="the kubectl context; this machine must reach the addresses of its Services")
     parser.addoption("--image", default="localhost/mainspring:dev")
     parser.addoption("--released-image", help="an image of release 0.2.0, from which test_upgrades.py then upgrades")
-    parser.addoption("--previous-image", default="localhost/mainspring:0.5.0", help="an image of release 0.5.0, for test_operations.py")
+    parser.addoption("--previous-image", default="localhost/mainspring:0.6.0", help="an image of release 0.6.0, for test_operations.py")
     parser.addoption("--seed", type=int, default=1, help="of the operations in test_sequence.py")
     parser.addoption("--rounds", type=int, default=1, help="how often test_sequence.py runs each operation")
     parser.addoption("--rate", type=int, default=20, help="messages a second of each publisher")

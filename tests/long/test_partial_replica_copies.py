@@ -4,6 +4,7 @@ from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.copies import check_pending_work, leave_pending_work
 from support.nodes.ctl import ok, refused, run
+from support.nodes.releases import THIS_LEVEL
 from support.waiting import eventually
 
 # Placement depends on random node ids, but gives no node more than 9/8 of its share. Of four nodes, none has all of 16 shards.
@@ -46,7 +47,7 @@ def test_a_cluster_imports_an_archive(tmp_path):
         packet_ids = leave_pending_work(b, b.barrier)
         ok(b, "data", "export", archive)
     with Cluster(3, CONF) as nodes:
-        eventually(lambda: all("cluster_feature_level level=15" in node.log_text() for node in nodes))
+        eventually(lambda: all(f"cluster_feature_level level={THIS_LEVEL}" in node.log_text() for node in nodes))
         ok(nodes[0], "data", "import", archive)
         nodes[0].barrier()
         check_pending_work(nodes[1], packet_ids)

@@ -4,6 +4,7 @@ from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
 from support.nodes.cluster_steps import PATIENCE
 from support.nodes.ctl import ok, run
+from support.nodes.releases import THIS_LEVEL
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
 from support.waiting import eventually
@@ -64,7 +65,7 @@ def test_a_node_without_a_replica_exports_the_queues_of_the_others(tmp_path):
             assert "Not included: 1 nodes' local action queues" in ok(core, "data", "export", str(tmp_path / "partial"))
 
         with Cluster(2, conf) as nodes:    # the actions come with the archive
-            eventually(lambda: "cluster_feature_level level=15" in nodes[0].log_text(), PATIENCE)
+            eventually(lambda: f"cluster_feature_level level={THIS_LEVEL}" in nodes[0].log_text(), PATIENCE)
             ok(nodes[0], "data", "import", archive)
             ok(nodes[0], "data", "import", archive)
             await_replication(*nodes)

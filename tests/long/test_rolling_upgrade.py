@@ -8,7 +8,8 @@ from support.nodes.api import Api
 from support.nodes.cluster import Cluster
 from support.nodes.copies import messages_until_marker
 from support.nodes.ctl import ctl, ok, refused
-from support.nodes.releases import COMMITS, FORMATS, LEVELS, THIS_FORMAT, check_store_is_refused_unchanged, program_of, store_format
+from support.nodes.releases import (COMMITS, FORMATS, LEVELS, THIS_FORMAT, THIS_LEVEL, check_store_is_refused_unchanged, program_of,
+                                    store_format)
 from support.waiting import eventually
 
 
@@ -69,10 +70,10 @@ def test_a_rolling_upgrade_loses_and_doubles_nothing(release):
                 plant.publish(nodes)
                 plant.roam(node)
 
-        assert ok(nodes[0], "cluster", "raise-level") == "The feature level is 15.\n"
+        assert ok(nodes[0], "cluster", "raise-level") == f"The feature level is {THIS_LEVEL}.\n"
         assert "feature level" not in ctl(nodes[0], "doctor").stdout
         for node in nodes:
-            eventually(lambda: "cluster_feature_level level=15" in node.log_text())
+            eventually(lambda: f"cluster_feature_level level={THIS_LEVEL}" in node.log_text())
             assert store_format(node) == THIS_FORMAT
             assert Api(node).login().get("/configs/mqtt").json["max_inflight"] == 11
         send(nodes[0], "plant/a", [b"marker"], 2)
@@ -108,5 +109,5 @@ def test_nodes_with_new_volumes_keep_the_level_until_the_file_of_the_chart_raise
         cluster.start(nodes[1])
         assert [Api(node).login().get("/cluster/feature_level").json["level"] for node in nodes] == [LEVELS[release]] * 3
 
-        level_file.write_text("15")
+        level_file.write_text(str(THIS_LEVEL))
         eventually(lambda: all(store_format(node) == THIS_FORMAT for node in nodes))

@@ -12,6 +12,7 @@ from support.nodes.cluster_group_scenarios import group_of_this_test  # noqa: F4
 from support.nodes.cluster_group_scenarios import test_members_on_all_nodes_take_turns  # noqa: F401
 from support.nodes.cluster_sessions import session_of
 from support.nodes.lifecycle import pod, wait_until_ready
+from support.nodes.releases import THIS_LEVEL
 from support.mqtt.mqtt_raw import Client
 
 pytestmark = pytest.mark.xdist_group("subset")    # one cluster for all of them
@@ -87,7 +88,7 @@ def forwarded(node):
 
 def test_a_filter_that_starts_with_a_wildcard_draws_only_what_it_matches(cluster, topic):
     here, there = cluster.nodes[:2]
-    eventually(lambda: all("cluster_feature_level level=15" in n.log_text() for n in (here, there)))
+    eventually(lambda: all(f"cluster_feature_level level={THIS_LEVEL}" in n.log_text() for n in (here, there)))
     with Client(here.port(), timeout=PATIENCE) as reader, Client(there.port(), timeout=PATIENCE) as publisher:
         reader.connect(f"{topic}-reader")
         publisher.connect(f"{topic}-publisher")

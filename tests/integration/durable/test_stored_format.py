@@ -66,13 +66,14 @@ def test_the_format_follows_the_feature_level_and_never_falls(tmp_path):
         assert formats(b, tmp_path / "11") == (1, 1, 1)
         head, rest = (tmp_path / "11" / "export.jsonl").read_text().split("\n", 1)
         for number, reason in ((2, "needs a higher feature level"), (3, "needs a higher feature level"), (4, "needs a higher feature level"),
-                               (5, "needs a higher feature level"), (6, "a newer release wrote it")):
+                               (5, "needs a higher feature level"), (6, "needs a higher feature level"), (7, "a newer release wrote it")):
             (tmp_path / "newer.jsonl").write_text(json.dumps({**json.loads(head), "format": number}) + "\n" + rest)
             refused(b, "data", "import", str(tmp_path / "newer.jsonl"))
             assert reason in b.log_text()
 
         for setting, level, number in (("cluster.link.feature_level = 12\n", 12, 2), ("cluster.link.feature_level = 13\n", 13, 3),
-                                       ("cluster.link.feature_level = 14\n", 14, 4), ("", 15, 5)):
+                                       ("cluster.link.feature_level = 14\n", 14, 4),
+                                       ("cluster.link.feature_level = 15\n", 15, 5), ("", 16, 6)):
             b.write_conf(held.replace(KEEP_ROLLBACK, setting))
             b.restart()
             assert formats(b, tmp_path / str(level)) == (number, number, number)
@@ -81,8 +82,8 @@ def test_the_format_follows_the_feature_level_and_never_falls(tmp_path):
         b.stop()
 
         b.write_conf(held)
-        assert "cluster.link.feature_level is 11, but the store has already been used at level 15" in refusal(b)
+        assert "cluster.link.feature_level is 11, but the store has already been used at level 16" in refusal(b)
         description = b.data_dir / "store" / "node"
-        description.write_text(description.read_text().replace("mainspring-store 5", "mainspring-store 6"))
+        description.write_text(description.read_text().replace("mainspring-store 6", "mainspring-store 7"))
         check_store_is_refused_unchanged(b)
         assert "input or output" not in refusal(b)

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from long.factory.checks import silences
 from support.devices.line import OVEN, TANK
+from support.nodes.releases import THIS_LEVEL
 
 GUIDE = Path(__file__).parents[3] / "docs/process/plant-figures.md"
 RULE, RESULTS = "silent", "lines/cloud/silent"
@@ -30,7 +31,7 @@ def start(run):
         return
     action = {"function": "republish", "args": {"topic": RESULTS, "payload": "${.}", "qos": 2}}
     for node in factory.nodes:
-        run.retry(lambda: "cluster_feature_level level=15" in node.log_text(), f"{node.name} does not reach the feature level")
+        run.retry(lambda: f"cluster_feature_level level={THIS_LEVEL}" in node.log_text(), f"{node.name} does not reach the feature level")
     run.retry(lambda: factory.request(factory.nodes[0], "POST", "/rules", {"id": RULE, "sql": statement(), "actions": [action]}),
               "the job cannot be created")
     for node in factory.nodes:
