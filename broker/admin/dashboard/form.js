@@ -153,10 +153,13 @@ export function schemaForm({ schema, value = {}, first, save, reload, test, conf
     return form;
 }
 
-// A list of choices above a form. Another choice replaces the form with makeForm(choice). choices: [value, label].
+// A list of choices above a form. Another choice replaces the form with makeForm(choice). choices: [value, label, group?].
+// With `chosen` "", no form is shown until the user chooses.
 export function formByChoice(label, choices, makeForm, chosen) {
-    const select = h("select", {}, choices.map(([value, title]) => h("option", { value, selected: value === chosen }, title)));
-    const holder = h("div", {}, makeForm(select.value));
+    const options = (group) => choices.filter((c) => c[2] === group).map(([value, title]) => h("option", { value, selected: value === chosen }, title));
+    const select = h("select", {}, chosen === "" && h("option", { value: "", selected: true, disabled: true }, "Choose…"),
+        [...new Set(choices.map((c) => c[2]))].map((group) => group ? h("optgroup", { label: group }, options(group)) : options(group)));
+    const holder = h("div", {}, select.value && makeForm(select.value));
     let shown = select.value;
 
     select.addEventListener("change", () => {

@@ -92,8 +92,7 @@ async function addRole() {
 async function addConnectorAndAction() {
   await go('Connectors')
   await link('Create connector').click()
-  await field('Name').waitFor()
-  seen.fieldCounts = await field('Type').evaluate((select) => [...select.options].map(({ value }) => {
+  seen.fieldCounts = await field('Type').evaluate((select) => [...select.options].slice(1).map(({ value }) => {
     select.value = value
     select.dispatchEvent(new Event('change'))
     return document.querySelectorAll('.setting').length

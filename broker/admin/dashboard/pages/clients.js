@@ -1,6 +1,6 @@
-// clients.js - find a client, see its session, disconnect it.
-import { api, get, mayChange, severalNodes } from "../api.js";
-import { act, button, card, choice, crumbs, duration, facts, field, h, number, payloadText, pill, problem, submit, table, values, when } from "../dom.js";
+// clients.js - find a client, see its session, and trace, disconnect, kick or ban it.
+import { api, get, has, mayChange, severalNodes } from "../api.js";
+import { act, button, card, choice, createLink, crumbs, duration, facts, field, goTo, h, number, payloadText, pill, problem, submit, table, values, when } from "../dom.js";
 
 export const link = (clientid) => h("a", { href: `#/clients/${encodeURIComponent(clientid)}` }, clientid || "(empty)");
 
@@ -159,21 +159,47 @@ async function readClient(clientid, path) {
     return [clients.data[0], subscriptions.data];
 }
 
+// What the end of the client's session deletes, as a sentence.
+function sessionLoss(c) {
+    const count = (n, kind) => `${number(n)} ${kind} message${n === 1 ? "" : "s"}`;
+    const unacknowledged = c.inflight_cnt > 0 ? ` and ${count(c.inflight_cnt, "unacknowledged")}` : "";
+
+    return `Its session is deleted, with ${count(c.mqueue_len, "waiting")}${unacknowledged}.`;
+}
+
+function controls(place, client, path) {
+    const { clientid } = client;
+    // The question is about the session as it is now, because its queue may have grown since the page was shown.
+    const control = (text, question, run, next, kind = "") => mayChange() && h(`button${kind}`, { onclick: act(place, async () => {
+        const [current] = await readClient(clientid, path);
+
+        if (!confirm(question(current))) return;
+        await run();
+        goTo(next);
+    }) }, text);
+    const disconnectEffect = (c) => c.expiry_interval > 0 ? "Its session and its waiting messages stay." : sessionLoss(c);
+
+    return [
+        has("POST /trace") && createLink(`traces?${new URLSearchParams({ clientid })}`, "Trace"),
+        Boolean(path) && client.connected && control("Disconnect", (c) => `Disconnect "${clientid}"? ${disconnectEffect(c)} It can connect again.`,
+            () => api("POST", `${path}/disconnect`), "clients"),
+        control("Kick", (c) => `Kick "${clientid}"? ${sessionLoss(c)} It can connect again.`,
+            () => path ? api("DELETE", path) : api("POST", "/clients/kickout/bulk", [clientid]), "clients", ".danger"),
+        has("POST /banned") && control("Ban", (c) => `Ban the client ID "${clientid}"? ${sessionLoss(c)} Its retained messages are hidden, and it cannot connect until you delete the ban.`,
+            () => api("POST", "/banned", { as: "clientid", who: clientid }), "banned", ".danger"),
+    ];
+}
+
 async function one(place, clientid) {
     const path = /^\.\.?$/.test(clientid) ? "" : `/clients/${encodeURIComponent(clientid)}`;
     const [client, subscriptions] = await readClient(clientid, path);
-    const kick = h("button.danger", { onclick: act(place, async () => {
-        if (!confirm(`Disconnect "${clientid}" and end its session?`)) return;
-        await (path ? api("DELETE", path) : api("POST", "/clients/kickout/bulk", [clientid]));
-        location.hash = "#/clients";
-    }) }, "Kick");
     const isLive = Boolean(path) && client.connected;
     const leave = (s) => path ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic }),
         { sure: `Unsubscribe "${clientid}" from ${s.topic}? The client is not told.` }) : "";
     const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic + (s.suspended ? " (suspended: access denied)" : "")], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
         Boolean(path) && subscribing(place, path)));
 
-    place.append(h("div.bar.middle", {}, h("div.grow", {}, crumbs("clients", "Clients", clientid)), state(client), mayChange() && kick),
+    place.append(h("div.bar.middle", {}, h("div.grow", {}, crumbs("clients", "Clients", clientid)), state(client), controls(place, client, path)),
         h("div.columns", {}, card("Session", sessionFacts(client), h("details", {}, h("summary", {}, "All fields"), h("pre", {}, JSON.stringify(client, null, 2)))), side));
     if (!path) return;
     if (isLive) side.prepend(await tlsCard(path));

@@ -17,6 +17,7 @@ const SINGULAR = { connectors: "connector", actions: "action", sources: "source"
 const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
 // A connection string stands for the hub's name, the identity and its key.
 const IOT_HUB_FIRST = ["name", "connection_string", "tier"];
+const COMMON_TYPES = ["http", "mqtt", "kafka_producer", "pgsql", "mysql", "influxdb", "azure_event_hub_producer", "azure_iot_hub", "azure_data_lake"];
 const DEAD_LETTERS_SHOWN = 100;
 const DRAIN_POLL_MS = 1000;
 
@@ -52,13 +53,21 @@ export function partForm(kind, type, typeSchema, connectors, { existing, created
     });
 }
 
+// The choices of formByChoice() for these names of `types`, with the common ones first.
+export function typeChoices(types, names = Object.keys(types)) {
+    const choices = (group, members) => members.map((type) => [type, types[type].title, group]);
+
+    return [...choices("Common", COMMON_TYPES.filter((type) => names.includes(type))), ...choices("Others", names.filter((type) => !COMMON_TYPES.includes(type)))];
+}
+
 async function create(place, kind) {
     const [{ [kind]: types }, connectors] = await Promise.all([schemas(), get("/connectors")]);
     const usable = Object.keys(types).filter((type) => kind === "connectors" || connectors.some((c) => c.type === type));
 
     place.append(crumbs("connectors", "Connectors", `New ${SINGULAR[kind]}`), usable.length === 0
         ? h("p", {}, `Every ${SINGULAR[kind]} uses a connector, and there is no suitable one yet. `, createLink("connectors/connectors/", "Create connector"))
-        : formByChoice("Type", usable.map((type) => [type, types[type].title]), (type) => partForm(kind, type, types[type], connectors, { created: () => goTo("connectors") })));
+        : formByChoice("Type", typeChoices(types, usable), (type) => partForm(kind, type, types[type], connectors, { created: () => goTo("connectors") }),
+            kind === "connectors" ? "" : undefined));
 }
 
 async function deadLetters(place, id) {

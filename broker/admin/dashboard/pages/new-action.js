@@ -3,7 +3,7 @@ import { get } from "../api.js";
 import { act, h } from "../dom.js";
 import { formByChoice, schemas } from "../form.js";
 import { mayDiscard } from "../unsaved.js";
-import { partForm } from "./integration.js";
+import { partForm, typeChoices } from "./integration.js";
 
 // A copy of the schema in which the Parquet columns know the rule's result.
 function withResult(schema, result) {
@@ -40,7 +40,7 @@ export async function openActionDialog(place, result, created) {
     }
 
     dialog.append(h("div.bar.middle", {}, h("h2.grow", {}, "New action"), h("button", { type: "button", onclick: () => mayDiscard(dialog) && dialog.close() }, "Cancel")),
-        formByChoice("Type", Object.entries(types.actions).map(([type, { title }]) => [type, title]), steps, connectors.find((c) => types.actions[c.type])?.type ?? "http"));
+        formByChoice("Type", typeChoices(types.actions), steps, connectors.find((c) => types.actions[c.type])?.type ?? "http"));
     place.append(dialog);
     dialog.showModal();
     dialog.querySelector("select").focus();

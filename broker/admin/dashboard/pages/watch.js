@@ -41,13 +41,15 @@ async function trace(place, name) {
     return () => clearInterval(timer);
 }
 
-async function traces(place, [name]) {
+// With `clientid` in the query, the form is filled in for that client.
+async function traces(place, [name], { clientid }) {
     if (name !== undefined) return trace(place, name);
     const kinds = ["clientid", "topic", "ip_address", "ruleid"];
+    const proposedName = clientid && `client-${clientid.replace(/[^A-Za-z0-9_-]/g, "_").slice(0, 40)}`;
     const form = h("form.bar", {},
-        field("Name", h("input", { name: "name", required: true, pattern: "[A-Za-z][A-Za-z0-9_\\-]*" })),
+        field("Name", h("input", { name: "name", value: proposedName, required: true, pattern: "[A-Za-z][A-Za-z0-9_\\-]*" })),
         field("Type", choice("type", kinds)),
-        field("Value", h("input", { name: "value", required: true })),
+        field("Value", h("input", { name: "value", value: clientid, required: true })),
         field("Minutes", h("input", { name: "minutes", type: "number", min: 1, value: 10 })),
         field("Payload", choice("payload_encode", ["text", "hex", "hidden"])),
         h("button.main", {}, "Start trace"));
