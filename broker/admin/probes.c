@@ -123,7 +123,10 @@ void probes_answer(void *admin, struct http_request *q, struct http_response *r)
     } else if (q->probes_only && !asks_for_status(&q->head)) {
         answer_json(r, 404,
                     json_pack("{s:s, s:s}", "code", "NOT_FOUND", "message",
-                              "This port serves only /livez, /readyz and /status"));
+                              "This port serves only /livez, /readyz and /status. For the dashboard and the API, "
+                              "use the HTTPS port (dashboard.listeners.https), or bind dashboard.listeners.http to "
+                              "127.0.0.1. Behind a proxy that terminates TLS, set "
+                              "dashboard.listeners.http.behind_tls = true."));
     } else if (health_is_starting(&why)) {
         answer_during_start(admin, q, r, buffer_view(&why));
     } else {

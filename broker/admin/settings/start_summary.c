@@ -5,27 +5,49 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "broker/admin/admin.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/listener.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/text/log_recall.h"
 
-static void add_dashboards(struct buffer *out, const struct broker *b, struct view lines)
+/* Each of `lines` is "NAME ADDRESS", where NAME is http, https or probes. Returns whether one serves the dashboard. */
+static bool add_http_listeners(struct buffer *out, struct view lines)
 {
-    struct buffer password = { 0 };
+    bool has_dashboard = false;
 
-    buffer_printf(&password, "%s/initial_admin_password%c", b->data_dir, 0);
     while (lines.len > 0) {
         struct view line = { lines.p, view_find(lines, '\n') };
+        struct view name = { line.p, view_find(line, ' ') };
+        struct view address = view_skip(line, min_size(name.len + 1, line.len));
 
-        buffer_printf(out, "Dashboard: %s://%.*s\n", view_starts_with(line, VIEW("https")) ? "https" : "http",
-                      VIEW_ARG(view_skip(line, min_size(view_find(line, ' ') + 1, line.len))));
+        if (view_eq_str(name, "probes")) {
+            buffer_printf(out, "Probes: http://%.*s serves only /livez, /readyz and /status.\n", VIEW_ARG(address));
+        } else {
+            buffer_printf(out, "Dashboard: %.*s://%.*s\n", VIEW_ARG(name), VIEW_ARG(address));
+            has_dashboard = true;
+        }
         lines = view_skip(lines, min_size(line.len + 1, lines.len));
-        if (lines.len == 0 && access(buffer_view(&password).p, F_OK) == 0)
-            buffer_printf(out, "  Log in as admin. The password is in %s\n", buffer_view(&password).p);
     }
-    buffer_fini(&password);
+    return has_dashboard;
+}
+
+static void add_initial_password(struct buffer *out, const struct broker *b)
+{
+    struct buffer path = { 0 };
+
+    buffer_printf(&path, "%s/initial_admin_password%c", b->data_dir, 0);
+    if (access(buffer_view(&path).p, F_OK) == 0)
+        buffer_printf(out, "  Log in as admin. The password is in %s\n", buffer_view(&path).p);
+    buffer_fini(&path);
+}
+
+static bool dashboard_lacks_tls(const struct conf *conf)
+{
+    const struct conf_dashboard_http *http = &conf->dashboard.listeners.http;
+
+    return admin_listener_is_on(http->enable, &http->bind) && admin_http_needs_tls(conf);
 }
 
 void start_summary_print(struct broker *b, struct view dashboards)
@@ -39,7 +61,12 @@ void start_summary_print(struct broker *b, struct view dashboards)
         listener_address(b->listeners[i], address, sizeof(address));
         buffer_printf(&out, "Listener %s on %s started.\n", listener_id(b->listeners[i]), address);
     }
-    add_dashboards(&out, b, dashboards);
+    if (add_http_listeners(&out, dashboards))
+        add_initial_password(&out, b);
+    else if (dashboard_lacks_tls(conf))
+        buffer_printf(&out, "The dashboard is off, because other machines could reach it without TLS.\n"
+                            "  Set dashboard.listeners.https, or bind dashboard.listeners.http to 127.0.0.1.\n"
+                            "  Behind a proxy that terminates TLS, set dashboard.listeners.http.behind_tls = true.\n");
     if (dry_run_refuses_all_clients(conf))
         buffer_printf(&out,
                       "No client can log in yet. Admit the first one in the dashboard, or with:\n"

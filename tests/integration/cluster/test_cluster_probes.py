@@ -81,12 +81,15 @@ def test_the_secure_profile_serves_probes_without_the_api():
     with Broker(conf) as b:
         ports = [int(line.rpartition(":")[2]) for line in eventually((b.data_dir / "dashboard").read_text).splitlines()]
         assert len(ports) == 2
+        eventually(lambda: "Probes: " in b.log_text())
         assert "it is the only node" in refused(b, "cluster", "can-stop", "--wait")
         for port in ports:
             assert [get(port, path)[0] for path in ("/livez", "/readyz", "/status", "/api/v5/status")] == [200] * 4
             for path in ("/", "/api/v5/nodes", "/api/v5/prometheus/stats", "/api-docs/swagger.json", "/status/../api/v5/nodes"):
                 status, text = get(port, path)
-                assert status == 404 and "serves only" in text, path
+                assert status == 404 and "serves only" in text and "dashboard.listeners.https" in text, path
+            assert f":{port} serves only /livez" in b.log_text()
+        assert "The dashboard is off" in b.log_text() and "Dashboard: " not in b.log_text() and "Log in as admin" not in b.log_text()
 
 
 @pytest.mark.slow
