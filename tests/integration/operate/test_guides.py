@@ -10,9 +10,16 @@ from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, Broker
-from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, run_guide, script_of
+from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_lines, run_guide, script_of
 from support.servers.databases import Postgres
 from support.servers.targets import HttpServer
+
+
+def test_a_page_shows_whole_lines_in_which_only_times_ids_and_ports_vary():
+    output = "2027-01-04T10:31:14.843+00:00 refused reason=bad_password peer=127.0.0.1:50944 count=1\n"
+    assert missing_lines(["2026-03-02T00:00:00.000+00:00 refused reason=bad_password peer=127.0.0.1:40000 count=1"], output) == []
+    wrong = ["reason=bad_password", output.replace("count=1\n", "count=2"), output.replace("50944", "1883").strip()]
+    assert missing_lines(wrong, output) == wrong
 
 
 def test_ports_and_tls_guide(own_network, tmp_path):

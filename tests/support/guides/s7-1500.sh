@@ -5,7 +5,9 @@ sed -i "s/192.0.2.10:4840/$PLC/" mainspring.conf
 (umask 077; printf %s "$PLC_PASSWORD" > press-password)
 start_broker
 retry prints state=offline mainspring ctl devices list
-#run mainspring ctl devices list
+{
+    #run mainspring ctl devices list
+} | sed "s/$PLC/192.0.2.10:4840/"
 #run mainspring ctl devices trust
 #run mainspring ctl devices browse
 #run mosquitto_sub

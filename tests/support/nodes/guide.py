@@ -1,7 +1,7 @@
-"""Runs the commands of a guide as they are printed. A guide is a series of numbered sections in a page of docs/.
+"""Runs the commands of a guide as they are printed. A guide is a series of numbered sections in a page of docs/, or one section that has a fixture.
 
-All `sh` blocks of these sections run in one bash, which stops at the first command that fails. A `text` block lists lines that
-the `sh` block before it must print.
+All `sh` blocks of these sections run in one bash, which stops at the first command that fails. A `text` block shows whole lines that
+the `sh` block before it must print. Copy them from a real run: times, IDs and the ports of clients may differ, as VARYING lists.
 
 What only the test needs, such as starting a broker or waiting for it, is in the guide's fixture, if it has one: the script
 support/guides/PAGE.sh, or PAGE--HEADING.sh. It names every block of the guide, in order, by its first words:
@@ -20,7 +20,11 @@ from support.nodes.broker import ROOT, _die_with_parent, binary
 DOCS = ROOT / "docs"
 FIXTURES = ROOT / "tests/support/guides"
 TIMEOUT_S = 180
-END_OF_BLOCK = "--- end of block ---"
+START_OF_BLOCK, END_OF_BLOCK = "--- start of block ---", "--- end of block ---"
+VARYING = re.compile(r"""\d{4}-\d\d-\d\dT[\d:.]+(Z|\+00:00)    # a time
+                       | \b1\d{12}\b                            # Unix milliseconds
+                       | \b[0-9A-Fa-f]{32,}\b                   # a message ID or a fingerprint
+                       | (?<=\d:)[3-6]\d{4}\b                   # a port that the kernel chose""", re.VERBOSE)
 
 
 def guides_of(page):
@@ -32,6 +36,8 @@ def guides_of(page):
             guides[name] = guides.get(name, "") + text
         elif level == "##":
             above = heading
+            if fixture_of(f"{page}: {heading}").exists():
+                guides[f"{page}: {heading}"] = text
     return guides
 
 
@@ -54,18 +60,25 @@ def blocks_of(name):
 
 
 def script_of(name, part=slice(None)):
-    bodies, end = [body for body, _ in blocks_of(name)[part]], f"echo '{END_OF_BLOCK}'\n"
+    bodies = [body for body, _ in blocks_of(name)[part]]
+    start, end = f"echo '{START_OF_BLOCK}'\n", f"echo '{END_OF_BLOCK}'\n"
     if not fixture_of(name).exists():
-        return "".join(body + end for body in bodies)
+        return "".join(start + body + end for body in bodies)
 
     def insert_block(marker):
         file, words, body = marker[1], marker[2], bodies.pop(0)
         assert body.startswith(words), f"{fixture_of(name)} expects {words!r}, but the next block is: {body}"
-        return (f"cat >> {file} <<'END_OF_FILE'\n{body}END_OF_FILE\n" if file else body) + end
+        return start + (f"cat >> {file} <<'END_OF_FILE'\n{body}END_OF_FILE\n" if file else body) + end
 
     script = re.sub(r"^ *#(?:run|append (\S+)) (.*)\n", insert_block, fixture_of(name).read_text(), flags=re.MULTILINE)
     assert not bodies, f"{fixture_of(name)} leaves out: {bodies}"
     return (FIXTURES / "common.sh").read_text() + script
+
+
+def missing_lines(shown: list[str], output: str) -> list[str]:
+    """The lines that a page shows and that are not whole lines of the output."""
+    printed = {VARYING.sub("", line).rstrip() for line in output.splitlines()}
+    return [line for line in shown if VARYING.sub("", line).rstrip() not in printed]
 
 
 def run_guide(name, folder, env=None, enter=(), part=slice(None)):
@@ -94,6 +107,6 @@ def run_guide(name, folder, env=None, enter=(), part=slice(None)):
     logs = "".join(f"\n{log.name}:\n{log.read_text()}" for log in sorted(work.glob("*.log")))
     assert shell.wait() == 0, printed[-3000:] + logs
     assert not re.search(r"Sanitizer|runtime error:", logs), logs
-    for (_, expected), output in zip(blocks, printed.split(END_OF_BLOCK)):
-        for line in expected:
-            assert line in output, output + logs
+    for (_, shown), text in zip(blocks, printed.split(END_OF_BLOCK)):
+        output = text.rpartition(START_OF_BLOCK)[2]
+        assert not missing_lines(shown, output), f"the page shows {missing_lines(shown, output)}, but the output is:{output}{logs}"
