@@ -236,7 +236,7 @@ static void record_result(void *command, enum command_result result, const char 
 
 static bool is_writer(const struct live_device *d, const struct intake *in)
 {
-    if (!in->is_verified || d->is_outdated || in->is_link != view_starts_with(view_of(in->sender), VIEW("link:")))
+    if (in->is_withheld || d->is_outdated || !intake_has_proved_sender(in))
         return false;
     for (size_t i = 0; i < d->settings->writers.count; i++) {
         if (strcmp(d->settings->writers.items[i], in->sender) == 0)

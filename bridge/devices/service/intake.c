@@ -17,11 +17,22 @@
 
 static struct {
     pthread_rwlock_t lock;
-    json_t          *device_topics GUARDED_BY(lock); /* topic: name */
+    json_t          *device_topics GUARDED_BY(lock); /* topic: {"name", "writers": {sender: true}} */
     json_t          *source_filters GUARDED_BY(lock);
     atomic_bool      has_sources;
     bool             is_watching;
 } routes = { .lock = PTHREAD_RWLOCK_INITIALIZER };
+
+static bool intercept_denied(struct worker *w, struct publish_request *r, struct message *m);
+
+static json_t *route_of(const struct live_device *d)
+{
+    json_t *writers = json_object();
+
+    for (size_t i = 0; i < d->settings->writers.count && !d->is_outdated; i++)
+        (void)json_object_set_new_nocheck(writers, d->settings->writers.items[i], json_true());
+    return json_pack("{s:s, s:o}", "name", d->settings->name, "writers", writers);
+}
 
 void intake_follow_devices(void)
 {
@@ -30,7 +41,7 @@ void intake_follow_devices(void)
     for (size_t i = 0; i < service.count; i++) {
         const struct device_settings *s = service.devices[i]->settings;
 
-        (void)json_object_set_new(topics, s->topic, json_string(s->name));
+        (void)json_object_set_new(topics, s->topic, route_of(service.devices[i]));
         if (s->source_topic)
             (void)json_array_append_new(filters, json_string_nocheck(s->source_topic));
     }
@@ -44,6 +55,7 @@ void intake_follow_devices(void)
     if (routes.is_watching != (service.count > 0))
         hook_watch_message_routed(service.count > 0);
     routes.is_watching = service.count > 0;
+    publish_set_interceptor(service.count > 0 ? intercept_denied : NULL);
 }
 
 /* ---- on the service's worker ---- */
@@ -65,15 +77,20 @@ void intake_release(struct intake *in, bool stored)
     in->_hold = NULL;
 }
 
-void intake_free(struct intake *in)
+static void free_unposted(struct intake *in)
 {
-    intake_release(in, !service.is_stopped);
     message_unref(in->message);
     free(in->sender);
     free(in->client_id);
     free(in->peer_host);
     free(in->response_topic);
     free(in);
+}
+
+void intake_free(struct intake *in)
+{
+    intake_release(in, !service.is_stopped);
+    free_unposted(in);
 }
 
 static struct view find_property(const struct message *m, enum property_id id)
@@ -93,10 +110,20 @@ struct view intake_correlation_data(const struct intake *in)
     return find_property(in->message, PROP_CORRELATION_DATA);
 }
 
+bool intake_has_proved_sender(const struct intake *in)
+{
+    return in->is_verified && in->is_link == view_starts_with(view_of(in->sender), VIEW("link:"));
+}
+
 /* With the lock held, or on the service's worker. NULL: it is no device's topic for commands. */
+static const json_t *route_of_command(struct view topic)
+{
+    return json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL));
+}
+
 static const char *device_of_command(struct view topic)
 {
-    return json_string_value(json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL)));
+    return json_string_value(json_object_get(route_of_command(topic), "name"));
 }
 
 static void open_intake(struct letter *l, void *worker)
@@ -209,31 +236,78 @@ static struct hold *delay_acknowledgement(struct worker *w, struct publish_reque
     return h;
 }
 
-/* This hook costs nothing while there are no devices. route() reads r->hold and r->matched after it. */
-static void on_routed(struct worker *w, const struct publish_request *request, struct message *m)
+static bool is_for_service(const struct publish_request *r, const struct message *m)
 {
-    struct publish_request *r = (struct publish_request *)(uintptr_t)request;
-    struct intake          *in;
-    bool                    is_a_command;
+    bool is_deletion = m->flags & MESSAGE_RETAIN && m->payload_len == 0;
 
-    if (r && (r->origin == ORIGIN_DEVICE || r->imported))
-        return;
-    is_a_command = is_command(message_topic(m));
-    if ((!is_a_command && !is_from_gateway(message_topic(m))) || (m->flags & MESSAGE_RETAIN && m->payload_len == 0))
-        return;
-    in = mem_zalloc(sizeof(*in));
+    return !is_deletion && !(r && (r->origin == ORIGIN_DEVICE || r->imported));
+}
+
+static struct intake *new_intake(struct worker *w, const struct publish_request *r, struct message *m,
+                                 bool is_a_command)
+{
+    struct intake *in = mem_zalloc(sizeof(*in));
+
     in->letter.open = open_intake;
     in->message = message_ref(m);
     in->is_command = is_a_command;
     in->_from = w;
-    in->_hold = delay_acknowledgement(w, r);
-    if (is_a_command) {
+    if (is_a_command)
         name_sender(in, r);
-        in->response_topic = response_topic_of(w, r, m);
-    }
-    publish_count_receiver(r);
+    return in;
+}
+
+static void post_intake(struct worker *w, struct publish_request *r, struct intake *in)
+{
+    in->_hold = delay_acknowledgement(w, r);
+    if (in->is_command)
+        in->response_topic = response_topic_of(w, r, in->message);
     (void)atomic_fetch_add(&service_worker()->backlog, 1);
     mailbox_post(&service_worker()->mailbox, &in->letter);
+}
+
+static bool is_denied(const struct intake *in)
+{
+    const json_t *writers;
+    bool          denied;
+
+    (void)pthread_rwlock_rdlock(&routes.lock);
+    writers = json_object_get(route_of_command(message_topic(in->message)), "writers");
+    denied = writers && !(intake_has_proved_sender(in) && json_object_get(writers, in->sender));
+    (void)pthread_rwlock_unlock(&routes.lock);
+    return denied;
+}
+
+/* The first copy of a repeated QoS 2 command has been answered. */
+static bool intercept_denied(struct worker *w, struct publish_request *r, struct message *m)
+{
+    struct intake *in;
+    bool           denied;
+
+    if (!is_for_service(r, m) || !is_command(message_topic(m)))
+        return false;
+    in = new_intake(w, r, m, true);
+    in->is_withheld = denied = is_denied(in);
+    if (denied && !(r && r->again))
+        post_intake(w, r, in);
+    else
+        free_unposted(in);
+    return denied;
+}
+
+/* This hook costs nothing while there are no devices. route() reads r->hold and r->matched after it. */
+static void on_routed(struct worker *w, const struct publish_request *request, struct message *m)
+{
+    struct publish_request *r = (struct publish_request *)(uintptr_t)request;
+    bool                    is_a_command;
+
+    if (!is_for_service(r, m))
+        return;
+    is_a_command = is_command(message_topic(m));
+    if (!is_a_command && !is_from_gateway(message_topic(m)))
+        return;
+    publish_count_receiver(r);
+    post_intake(w, r, new_intake(w, r, m, is_a_command));
 }
 
 void intake_add_hook(void)

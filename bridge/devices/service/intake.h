@@ -3,6 +3,7 @@
  * intake.h - the messages that are meant for devices: commands, and what ThingsPro gateways publish.
  *
  * The worker that routes such a message passes it to the service's worker. Its acknowledgement waits until intake_release().
+ * A command from a sender outside `writers` is not routed: a bridge could bring it back under the bridge's own name.
  *
  * Threads    the service's worker; intake_add_hook(): main.
  */
@@ -18,6 +19,7 @@ struct intake {
     bool  is_command;
     bool  is_verified; /* `sender` is a user name that was proved, or a link */
     bool  is_link;
+    bool  is_withheld; /* it was not routed, so it is denied even if `writers` has changed since */
     bool  is_altered;  /* as in publish_request */
     const char *proof; /* who has proved the user name; or NULL */
     char *sender;         /* the user name, "link:NAME", or a word for the way that it came */
@@ -36,5 +38,7 @@ void intake_follow_devices(void);
 void intake_release(struct intake *in, bool stored);
 /* Releases it too. */
 void intake_free(struct intake *in);
+/* Whether `writers` can name the sender: it is proved, and no user has the name of a link. */
+bool intake_has_proved_sender(const struct intake *in);
 /* The Correlation Data; p NULL: none. */
 struct view intake_correlation_data(const struct intake *in);

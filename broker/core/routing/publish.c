@@ -124,6 +124,22 @@ static struct message *message_of_request(struct worker *w, struct publish_reque
     return m;
 }
 
+/* ---- the interceptor ---- */
+
+static _Atomic(publish_interceptor *) interceptor;
+
+void publish_set_interceptor(publish_interceptor *intercept)
+{
+    atomic_store(&interceptor, intercept);
+}
+
+static inline bool is_intercepted(struct worker *w, struct publish_request *r, struct message *m)
+{
+    publish_interceptor *intercept = atomic_load_explicit(&interceptor, memory_order_relaxed);
+
+    return UNLIKELY(intercept != NULL) && intercept(w, r, m);
+}
+
 /* ---- the log ---- */
 
 static bool some_zone_keeps_qos0(const struct conf *conf)
@@ -404,6 +420,8 @@ bool publish_later(struct worker *w, struct publish_request *r, struct message *
                               .replaces = r->replaces,
                               .due_ms = due_ms };
 
+    if (is_intercepted(w, NULL, m))    /* when it is due, durable sessions have it before anybody is asked */
+        return true;
     m->flags |= MESSAGE_STORED;    /* who is subscribed then is not known yet */
     r->disk_full = (r->session || r->refusable) && !r->taken && durable_is_full(w);
     if (UNLIKELY(r->disk_full))
@@ -416,12 +434,26 @@ bool publish_later(struct worker *w, struct publish_request *r, struct message *
     return true;
 }
 
+/* Takes over the reference. */
+static struct publish_outcome answer_intercepted(struct worker *w, struct publish_request *r, struct message *m)
+{
+    struct publish_outcome outcome = { .reason = RC_SUCCESS };
+
+    w->replay.position++;
+    if (r->hold)
+        answer_when_held(r, &outcome);
+    message_unref(m);
+    return outcome;
+}
+
 /* The message was routed under this packet identifier before: it is not again [MQTT-4.3.3-10]. */
 static struct publish_outcome receipt_again(struct worker *w, struct publish_request *r)
 {
     struct message        *m = message_new(&r->parts);
     struct publish_outcome outcome;
 
+    if (is_intercepted(w, r, m))
+        return answer_intercepted(w, r, m);
     /* With its body: the copy before it may yet be refused as one of an older epoch. The receipt drops it if it was not. */
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;
@@ -492,6 +524,8 @@ static struct publish_outcome route(struct worker *w, struct publish_request *r)
         return receipt_again(w, r);
     default_expiry(w, r);
     m = message_of_request(w, r);
+    if (is_intercepted(w, r, m))
+        return answer_intercepted(w, r, m);
     if (goes_by_log(w, m))
         m->flags |= MESSAGE_STORED;    /* nobody else has seen it yet */
     no_room = lack_of_room(w, r, m);
@@ -647,6 +681,8 @@ void publish_fired(struct worker *w, struct message *m)
     fired_has_receiver = false;
     if (m->flags & MESSAGE_RETAINED && w->broker->nodes)
         retained_fence_note_logged(w, placement_topic(&w->broker->durable->placement, message_topic(m)));
+    if (is_intercepted(w, NULL, m))
+        return;
     if (hook_message_published(w, NULL, m)) {
         hook_message_routed(w, NULL, m);
         if (router_publish(w, m) == 0 && !fired_has_receiver)

@@ -41,6 +41,12 @@ static inline bool topic_is_sparkplug_certificate(struct view topic)
     return topic.len > 0 && memmem(topic.p, topic.len, SPARKPLUG_CERTIFICATES, strlen(SPARKPLUG_CERTIFICATES)) != NULL;
 }
 
+/* True: it has taken the message, which then reaches no subscriber, rule, link or store. The publisher is acknowledged, after
+ * r->hold. `r` is NULL for a delayed message. Takes no reference. */
+typedef bool publish_interceptor(struct worker *w, struct publish_request *r, struct message *m);
+/* There is at most one; NULL removes it. It sees each message as it would be routed. Thread: any. */
+void publish_set_interceptor(publish_interceptor *intercept);
+
 /* The entry for every message that comes in (admission.h); the topic is without mountpoint. With r->session, the caller has
  * checked the zone's limits, and counts the message and reports its refusal (drop.h). Without one, all that is done here. */
 struct publish_outcome publish_request(struct worker *w, struct publish_request *r);

@@ -228,6 +228,44 @@ def test_a_command_over_a_bridge_is_from_that_link(relay):
         assert [request.count for request in relay.writes()] == [9]
 
 
+def test_a_denied_command_does_not_return_through_a_bridge(relay):
+    with Upstream() as upstream, mqtt(upstream.port, "mes", CMD) as mes:
+        bridges = f"""bridges.mqtt.up {{ server = "mqtt-tcp://127.0.0.1:{upstream.port}", proto_ver = 5, clientid = up
+              forwards = [{{ local_topic = "{CMD}", remote_topic = "", qos = 1 }}] }}
+            bridges.mqtt.down {{ server = "mqtt-tcp://127.0.0.1:{upstream.port}", proto_ver = 5, clientid = down
+              subscription = [{{ remote_topic = "{CMD}", local_topic = "", qos = 1 }}] }}\n"""
+        with Edge('listeners.tcp.bind = "127.0.0.1:0"\nlog { to = [console] }\n' + bridges + device(relay, '"link:down"', "mainspring.")) as edge:
+            answers, anybody = Watcher(mqtt(edge.port(), "answers", ANSWERS)), mqtt(edge.port(), "anybody")
+            eventually(lambda: mes.publish(CMD, command("first", "speed", 1), 1) and relay.writes())    # until the bridge has subscribed
+            anybody.publish(CMD, command("forged", "speed", 2), 1)
+            assert answers.until(ANSWERS, id="forged")["result"] == "denied"
+            mes.publish(CMD, command("last", "speed", 3), 1)
+            assert answers.until(ANSWERS, id="last")["result"] == "ok"
+        assert [request.count for request in relay.writes()] == [1, 3]
+
+
+@pytest.mark.parametrize("version", [4, 5])
+def test_a_denied_command_is_answered_but_reaches_nobody(relay, version):
+    rule = f"""rule_engine.rules.copy {{ sql = "SELECT payload FROM \\"{CMD}\\""
+      actions = [{{ function = republish, args {{ topic = copies, qos = 1, payload = "${{payload}}" }} }}] }}\n"""
+    lasting = {"clean": False, "properties": {"session_expiry_interval": 600}}
+    with Broker(USERS + rule + device(relay, "scada")) as broker:
+        scada, live, copies = session(broker), login(broker, "live", CMD), login(broker, "copies", "copies")
+        login(broker, "away", CMD, **lasting).disconnect()
+        guest = login(broker, "guest", username="guest", version=version, clean=False)
+        ways = [(CMD, 0, False), (CMD, 1, False), (CMD, 2, False), (CMD, 1, True), (f"$delayed/1/{CMD}", 1, False)]
+        for n, (topic, qos, retain) in enumerate(ways):
+            guest.publish(topic, command(f"d{n}", "speed", 1), qos, retain=retain)
+            assert scada.watcher.next(ANSWERS) == {"id": f"d{n}", "result": "denied"}
+        login(broker, "dying", username="guest", will={"topic": CMD, "payload": command("will", "speed", 1), "qos": 1}).close()
+        assert scada.watcher.next(ANSWERS) == {"id": "will", "result": "denied"}
+
+        late = login(broker, "late", CMD)
+        assert scada.send(command("allowed", "speed", 2))["result"] == "ok"
+        for reader in (live, copies, late, login(broker, "away", **lasting)):
+            assert json.loads(reader.message().payload)["id"] == "allowed"
+
+
 @pytest.mark.parametrize("echoes", [True, False])
 def test_the_echo_of_a_serial_adapter_is_no_answer(echoes):
     """The echo of a read from register 768 has the form of an answer, and that of a write is the same as its confirmation."""
