@@ -51,6 +51,12 @@ static bool overtakes_waiting(const struct connection *c, const struct incoming 
     return in->p.qos > 0 && !in->is_retry && c->extra && c->extra->waits && c->extra->waits->publishes;
 }
 
+/* MQTT 3 has no reason codes, so its PUBACK and PUBREC always promise the message. */
+static bool cannot_be_refused(const struct connection *c, const struct publish *p)
+{
+    return p->qos > 0 && c->version != MQTT_5_0;
+}
+
 /* Before MQTT 5.0 nothing can tell a client that an identifier is in use, so DUP does not count. */
 static bool may_be_repetition(const struct connection *c, const struct publish *p)
 {
@@ -114,33 +120,52 @@ static void charge_client(struct connection *c, struct client_limits *l, size_t 
     bucket_charge(&l->bytes, (double)bytes, now);
 }
 
+/* A repetition costs nothing, so refuse() first loads the receipts that would show one. */
+static bool is_slowed_by_own_rate(const struct connection *c, const struct publish *p)
+{
+    if (c->conf->compat == CONF_COMPAT_5_8)
+        return true;
+    return cannot_be_refused(c, p) &&
+           (p->qos == 1 || durable_stored_receipt(c->session, p->packet_id) != STORED_RECEIPT_NOT_LOADED);
+}
+
 /* EMQX 5.8 held the socket back rather than refuse: this one still passes, and what follows waits for it too. */
 static void hold_back(struct connection *c, struct client_limits *l)
 {
     uint64_t wait_ms = max_u64(bucket_wait_ms(&l->messages, 0), bucket_wait_ms(&l->bytes, 0));
 
-    if (wait_ms == 0)
-        return;
-    connection_pause(c);
-    connection_resume_later(c, wait_ms);
+    if (wait_ms > 0)
+        connection_pause_for(c, wait_ms);
 }
 
-/* The client's own rates and its zone's: all are asked before any is charged. */
-static inline bool within_quota(struct connection *c, size_t bytes)
+static bool zone_allows(struct connection *c, size_t bytes)
+{
+    return zone_limits_publish(c->worker->broker->zone_limits, c->zone->name, bytes, c->worker->now_ms);
+}
+
+/* The client's own rates and its zone's: all are asked before any is charged. A message that cannot be refused asks its zone
+ * later, in publish_and_answer(), where it can wait. */
+static inline bool within_quota(struct connection *c, const struct incoming *in)
 {
     struct client_limits *l = c->extra ? c->extra->limits : NULL;
-    bool                  holds_back = c->conf->compat == CONF_COMPAT_5_8;
+    size_t                bytes = in->body.len;
 
-    if (UNLIKELY(l != NULL) && !holds_back && !client_allows(c, l, bytes))
+    if (UNLIKELY(l != NULL) && !is_slowed_by_own_rate(c, &in->p) && !client_allows(c, l, bytes))
         return false;
-    if (!zone_limits_publish(c->worker->broker->zone_limits, c->zone->name, bytes, c->worker->now_ms))
+    if (!cannot_be_refused(c, &in->p) && !zone_allows(c, bytes))
         return false;
     if (UNLIKELY(l != NULL)) {
         charge_client(c, l, bytes);
-        if (holds_back)
+        if (is_slowed_by_own_rate(c, &in->p))
             hold_back(c, l);
     }
     return true;
+}
+
+/* A shared rate gives no credit, because every new connection could take more, and the others would wait for that debt. */
+static bool waits_for_zone(struct connection *c, const struct incoming *in)
+{
+    return cannot_be_refused(c, &in->p) && !in->taken && !in->screening && !zone_allows(c, in->body.len);
 }
 
 static void refuse_quota(struct connection *c, const struct publish *p)
@@ -252,7 +277,7 @@ static struct publish_outcome publish(struct connection *c, const struct incomin
 
 /* ---- refusals ---- */
 
-/* The disk, or a queue it has to go to, has no room for it. 5.0 is told so; 3.x has no word for that, so the packet waits,
+/* The disk, a queue or a shared rate has no room for it. 5.0 is told so; 3.x has no word for that, so the packet waits,
  * unanswered. */
 static enum mqtt_reason refuse_full(struct connection *c, const struct incoming *in, enum drop_reason why)
 {
@@ -261,7 +286,7 @@ static enum mqtt_reason refuse_full(struct connection *c, const struct incoming 
 
     if (in->is_retry)
         return RC_SUCCESS;
-    if (p->qos > 0 && c->version != MQTT_5_0) {
+    if (cannot_be_refused(c, p)) {
         log_refusal(REFUSAL_AT(POLICY, NO_COUNTER, .ctx = &ctx, .reason = drop_reason_name(why), .topic = p->topic),
                     "publish_refused reason=%s topic=\"%.*s\"", drop_reason_name(why), VIEW_ARG(p->topic));
         waiting_publish_add(c, p, in->flags, in->body, why);
@@ -355,7 +380,7 @@ static enum mqtt_reason refuse_denied(struct connection *c, const struct incomin
 {
     enum drop_reason drop = strcmp(auth_decided_by(), "exhook") == 0 ? DROPPED_EXHOOK_FAILED : DROPPED_NOT_AUTHORIZED;
 
-    if (auth_provider_has_failed() && in->p.qos > 0 && c->version != MQTT_5_0)
+    if (auth_provider_has_failed() && cannot_be_refused(c, &in->p))
         return refuse(c, in, (struct refusal){ REFUSED_REPORTED, RC_NOT_AUTHORIZED, auth_failure_name(), drop, NULL });
     return refuse_for(c, in, REFUSED_UNAUTHORIZED, RC_NOT_AUTHORIZED);
 }
@@ -384,16 +409,34 @@ static void remove_stale_receipt(struct session *s, const struct publish *p)
         (void)receipts_remove(s->receipts, p->packet_id);
 }
 
+/* MQTT 3 waits for a passing shortage, and is disconnected for a message that can never be taken. What remains is acknowledged:
+ * the drops that the operator has asked for, which docs/evaluate/guarantees.md lists. */
+static struct refusal refusal_of(const struct connection *c, const struct publish *p, struct publish_outcome outcome)
+{
+    struct refusal r = { REFUSED_REPORTED, outcome.reason, outcome.disconnect, outcome.cause, outcome.note };
+
+    if (!cannot_be_refused(c, p) || r.disconnect)
+        return r;
+    if (r.drop == DROPPED_QUOTA_EXCEEDED || r.drop == DROPPED_DELAYED_FULL || r.drop == DROPPED_DISK_RESERVE)
+        r.cause = REFUSED_NO_ROOM;
+    else if (r.drop == DROPPED_TOPIC_TOO_LONG || r.drop == DROPPED_TOO_MANY_LEVELS || r.drop == DROPPED_MALFORMED)
+        r.disconnect = drop_reason_name(r.drop);
+    return r;
+}
+
 static enum mqtt_reason publish_and_answer(struct connection *c, const struct incoming *in, bool again)
 {
-    struct publish_outcome outcome = publish(c, in, again);
+    struct publish_outcome outcome;
 
+    if (UNLIKELY(waits_for_zone(c, in)))
+        return refuse(c, in, (struct refusal){ REFUSED_NO_ROOM, RC_QUOTA_EXCEEDED, NULL, DROPPED_QUOTA_EXCEEDED, NULL });
+    outcome = publish(c, in, again);
     if (UNLIKELY(outcome.is_pending))
         return RC_SUCCESS;
     if (UNLIKELY(outcome.disk_full))
         return refuse(c, in, (struct refusal){ REFUSED_NO_ROOM, RC_QUOTA_EXCEEDED, NULL, outcome.cause, NULL });
     if (UNLIKELY(outcome.reason >= RC_UNSPECIFIED_ERROR))
-        return refuse(c, in, (struct refusal){ REFUSED_REPORTED, outcome.reason, outcome.disconnect, outcome.cause, outcome.note });
+        return refuse(c, in, refusal_of(c, &in->p, outcome));
     if (in->p.qos == 2 && c->session)
         add_receipt(c->session, &in->p, again ? PUBLISH_ANY_SHARD : outcome.shard);
     if (!outcome.deferred)
@@ -494,6 +537,16 @@ static struct incoming incoming_of_held(struct connection *c, const struct held_
     return in;
 }
 
+/* Releasing a packet resumes the connection, although the client's rate may not have paid for that packet yet. */
+static struct incoming incoming_of_released(struct connection *c, const struct held_packet *h)
+{
+    struct incoming in = incoming_of_held(c, h);
+
+    if (c->extra && c->extra->limits && is_slowed_by_own_rate(c, &in.p))
+        hold_back(c, c->extra->limits);
+    return in;
+}
+
 static void end_held(struct connection *c, struct held_packet *h, enum mqtt_reason reason)
 {
     held_packet_free(h);
@@ -509,7 +562,7 @@ static void on_verdict(void *arg, bool allowed)
 
     if (!h)
         return;
-    in = incoming_of_held(c, h);
+    in = incoming_of_released(c, h);
     end_held(c, h, allowed ? take(c, &in) : refuse_denied(c, &in));
 }
 
@@ -521,7 +574,7 @@ static void on_screened(void *arg)
 
     if (!h)
         return;
-    in = incoming_of_held(c, h);
+    in = incoming_of_released(c, h);
     in.screening = h->screening;
     end_held(c, h, publish_by_qos(c, &in));
 }
@@ -550,6 +603,8 @@ static bool is_for_a_limit(struct refusal r)
     return r.reason == RC_QUOTA_EXCEEDED || r.reason == RC_RECEIVE_MAXIMUM_EXCEEDED;
 }
 
+static inline enum mqtt_reason admit(struct connection *c, struct incoming *in);
+
 static void on_receipts_loaded(struct connection *c, bool is_loaded)
 {
     struct held_packet *h = packet_release(c);
@@ -557,16 +612,18 @@ static void on_receipts_loaded(struct connection *c, bool is_loaded)
 
     if (!h)
         return;
-    in = incoming_of_held(c, h);
+    in = incoming_of_released(c, h);
     if (!is_loaded)
         end_held(c, h, RC_SERVER_UNAVAILABLE);
     else if (h->refusal.reason == RC_SUCCESS || (in.taken && is_for_a_limit(h->refusal)))
         end_held(c, h, take_if_authorized(c, &in));
+    else if (h->refusal.cause == REFUSED_RATE && cannot_be_refused(c, &in.p))
+        end_held(c, h, admit(c, &in));
     else
         end_held(c, h, refuse(c, &in, h->refusal));
 }
 
-/* It has passed authorization and the rates. */
+/* It has passed authorization and the client's own rates. */
 void handle_waiting_publish(struct connection *c, uint8_t flags, struct view body, struct screening *screening)
 {
     struct incoming  in = { .flags = flags, .body = body, .is_retry = true, .screening = screening };
@@ -605,7 +662,7 @@ static inline enum mqtt_reason admit(struct connection *c, struct incoming *in)
 
     if (UNLIKELY(has_too_many_levels(p->topic, c->zone->mqtt.max_topic_levels)))
         return refuse_for(c, in, REFUSED_TOPIC_LEVELS, RC_TOPIC_NAME_INVALID);
-    if (UNLIKELY(!in->taken && !within_quota(c, in->body.len)))
+    if (UNLIKELY(!in->taken && !within_quota(c, in)))
         return refuse_for(c, in, REFUSED_RATE, RC_QUOTA_EXCEEDED);
     if (UNLIKELY(p->dup) && awaits_receipts(c, in))
         return RC_SUCCESS;

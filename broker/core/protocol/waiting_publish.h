@@ -1,6 +1,6 @@
 #pragma once
 /*
- * waiting_publish.h - MQTT 3 PUBLISH packets that wait, unacknowledged, for room on the disk or in a queue.
+ * waiting_publish.h - MQTT 3 PUBLISH packets that wait, unacknowledged, for room on the disk, in a queue or in a shared rate.
  *
  * MQTT 3 cannot refuse a message. The packet is copied and tried again once a second, and its acknowledgement keeps its place
  * in the ack queue [MQTT-4.6.0-2]. The connection is still read, so PINGREQ, acknowledgements and messages for other topics

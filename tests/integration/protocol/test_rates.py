@@ -5,7 +5,8 @@ import pytest
 
 from support.waiting import eventually
 from support.nodes.featured import client, messages, silent, started, sys_value
-from support.mqtt.mqtt_raw import Client, Closed, connect
+from support.mqtt.mqtt_raw import Client, Closed, connect, publish
+from support.servers.http_auth import HttpAuth
 
 
 # --- rates and quotas ---------------------------------------------------------------
@@ -49,6 +50,40 @@ def test_as_in_5_8_the_socket_is_held_back_instead():
         began = time.monotonic()
         assert {c.publish("a", b"x", qos=1).code for _ in range(25)} == {0x10}
         assert time.monotonic() - began > 1.0
+
+
+RATES = {"client": 'listeners.tcp.default.messages_rate = "20/s"', "bytes": 'listeners.tcp.default.bytes_rate = "140B/s"',
+         "zone": 'mqtt.limiter.messages_rate = "20/s"', "tenant": 'quotas.q { by = listener, messages_rate = "20/s" }'}
+
+
+@pytest.mark.parametrize("rate, qos", [("client", 1), ("bytes", 2), ("zone", 1), ("zone", 2), ("tenant", 1)])
+def test_mqtt_3_waits_for_a_rate_and_loses_nothing(rate, qos):
+    with started(RATES[rate]) as b, client(b) as sub, client(b, "plc", 4) as plc:
+        sub.subscribe("a")
+        began = time.monotonic()
+        plc.send_bytes(*(publish("a", b"%02d" % n, qos, n) for n in range(1, 46)))
+        assert [plc.recv_packet().packet_id for _ in range(45)] == list(range(1, 46))
+        assert time.monotonic() - began > 1.0
+        assert [int(m.payload) for m in messages(sub, 45)] == list(range(1, 46))
+        assert sys_value(b, "metrics/messages/dropped/quota_exceeded") == 0
+
+
+def test_mqtt_3_waits_for_its_rate_although_a_server_authorizes_each_message():
+    with HttpAuth({"/acl": (200, {"result": "allow"})}) as server:
+        acl = f'authorization {{ cache.enable = false, sources = [{{ type = http, method = post, url = "{server.url}/acl" }}] }}\n'
+        with started(acl + 'listeners.tcp.default.messages_rate = "4/s"') as b, client(b, "plc", 4) as plc:
+            began = time.monotonic()
+            for _ in range(10):
+                plc.publish("a", b"x", 1)
+            assert time.monotonic() - began > 1.0
+
+
+def test_new_connections_of_mqtt_3_do_not_get_past_a_zones_limit():
+    with started('mqtt.limiter.messages_rate = "1/1h"') as b, client(b, "first", 4) as first, client(b, "second", 4) as second:
+        first.publish("a", b"x", 1)
+        second.send_bytes(publish("a", b"x", 1, 1), publish("a", b"dropped", 0))
+        assert second.drain() == []
+        assert sys_value(b, "metrics/messages/dropped/quota_exceeded") == 1
 
 
 def test_a_zones_limit_is_shared_by_its_clients():
