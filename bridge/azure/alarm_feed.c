@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "bridge/azure/node_feed.h"
+#include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/receipts/hold.h"
@@ -17,6 +18,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 
@@ -33,7 +35,8 @@ static struct {
     json_t         *incidents;       /* { action: { alarm: true if this process has queued the trigger } } */
     json_t         *changes;         /* [[action, record]] */
     char           *path;
-    uint64_t        started_ms;
+    uint64_t        started_ms;      /* monotonic */
+    uint64_t        started_store_ms;
     bool            all_taken;       /* the worker's */
 } feed = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
@@ -55,7 +58,7 @@ static void queue_changes(struct worker *w, void *unused)
         const json_t *change = json_array_get(feed.changes, i), *record = json_array_get(change, 1);
         struct sink  *sink = sink_of(view_of(json_string_value(json_array_get(change, 0))));
 
-        feed.all_taken &= node_feed_put(w, sink, view_of(json_string_value(json_object_get(record, "name"))), record);
+        feed.all_taken &= node_feed_put(w, sink, OWN_ALARM, json_view_at(record, "name"), record);
     }
     h = hold_close(w);
     if (h)
@@ -126,6 +129,14 @@ static bool is_wanted(const struct conf_value *patterns, const char *name)
     return found;
 }
 
+/* Release 0.6.0 and a drained node put triggers into the replicated queue. A resolve must not overtake those. */
+static bool has_older_replicated_records(struct sink *sink)
+{
+    const struct queue *q = sink_wants_replication(sink) ? sink_replica(sink) : NULL;
+
+    return q && atomic_load(&q->waiting) > 0 && atomic_load(&q->oldest_ms) <= feed.started_store_ms;
+}
+
 static void compare_action(void *comparison, struct sink *sink, const struct conf_value *patterns)
 {
     struct comparison *c = comparison;
@@ -136,7 +147,7 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
         c->active = json_object();
         alarms_each(true, add_active_alarm, c);
     }
-    if (atomic_load(&sink->full))    /* it must not hold up the other actions; the difference is found again */
+    if (!own_records_fit(sink, OWN_ALARM))    /* it must not hold up the other actions; the difference is found again */
         return;
     json_object_foreach(c->active, name, value) {
         if (!json_is_true(json_object_get(open, name)) && is_wanted(patterns, name))
@@ -145,7 +156,8 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
     json_object_foreach(open, name, value) {
         bool has_ended = !json_object_get(c->active, name) || !is_wanted(patterns, name);
 
-        if (has_ended && (json_is_true(value) || clock_monotonic_ms() - feed.started_ms >= GRACE_MS))
+        if (has_ended && !has_older_replicated_records(sink) &&
+            (json_is_true(value) || clock_monotonic_ms() - feed.started_ms >= GRACE_MS))
             (void)json_array_append_new(
                 feed.changes, json_pack("[s, o]", sink->id, new_record("alarm.deactivated", c->node, name, "ended")));
     }
@@ -203,6 +215,8 @@ static void on_node_tick(struct broker *b)
     struct comparison c = { .node = b->node_name };
     struct conf      *conf;
 
+    if (feed.started_store_ms == 0)
+        feed.started_store_ms = store_clock_ms();
     if (handover == AT_WORKER)
         return;
     if (handover == STORED)
@@ -224,8 +238,16 @@ static void on_node_tick(struct broker *b)
     (void)pthread_mutex_unlock(&feed.lock);
 }
 
+static void expect_alarms(void *unused, struct sink *sink, const struct conf_value *patterns)
+{
+    (void)unused;
+    if (conf_value_is_scalar(patterns) ? patterns->text[0] != 0 : patterns->count > 0)
+        own_records_expect(sink);
+}
+
 void alarm_feed_start(struct broker *b)
 {
+    node_feed_each_action(b->conf, "pagerduty", "alarms", expect_alarms, NULL);
     if (asprintf(&feed.path, "%s/incidents.json", b->data_dir) < 0)
         abort();
     load_incidents();

@@ -11,6 +11,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/rfc3339.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { WAITING_MAX = 5000 };    /* lines between two flushes */
 
@@ -79,12 +80,13 @@ static void keep_line(const struct log_line *line)
 static void put_row(struct worker *w, const struct log_targets *targets, json_t *row)
 {
     enum log_level level = LOG_ERROR;
+    bool           is_alarm = view_starts_with(json_view_at(row, "Event"), VIEW("alarm_is_"));
 
     (void)!log_level_parse(view_of(json_string_value(json_object_get(row, "Level"))), &level);
     set_text(row, "Node", view_of(w->broker->node_name));
     for (size_t i = 0; i < targets->count; i++) {
         if (level >= targets->items[i].least)
-            (void)!node_feed_put(w, targets->items[i].sink, VIEW("log"), row);
+            (void)!node_feed_put(w, targets->items[i].sink, is_alarm ? OWN_ALARM : OWN_LOG_LINE, VIEW("log"), row);
     }
 }
 
@@ -120,6 +122,7 @@ static void add_target(void *arg, struct sink *sink, const struct conf_value *se
 
     if (!conf_value_is_scalar(setting) || !log_feed_parse_level(setting->text, &least) || least == LOG_OFF)
         return;
+    own_records_expect(sink);
     all->items = mem_realloc(all->items, (all->count + 1) * sizeof(*all->items));
     all->items[all->count++] = (struct log_target){ sink, least };
     if (least < all->least)

@@ -38,7 +38,8 @@ json_t *node_feed_text(struct view text)
     return string;
 }
 
-bool node_feed_put(struct worker *w, struct sink *sink, struct view key, const json_t *record)
+bool node_feed_put(struct worker *w, struct sink *sink, enum own_record_kind kind, struct view key,
+                   const json_t *record)
 {
     char        *text = json_dumps(record, JSON_COMPACT), unused[8];
     struct eval  e;
@@ -46,7 +47,7 @@ bool node_feed_put(struct worker *w, struct sink *sink, struct view key, const j
     bool         is_taken;
 
     eval_begin(&e, unused, sizeof(unused));
-    is_taken = text && json_read(&e, view_of(text), &v) == ST_OK && sink_put(w, sink, key, &v) == SINK_TAKEN;
+    is_taken = text && json_read(&e, view_of(text), &v) == ST_OK && own_records_put(w, sink, kind, key, &v);
     eval_end(&e);
     free(text);
     return is_taken;

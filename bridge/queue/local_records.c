@@ -23,7 +23,7 @@ static void count_sink(void *arg, struct sink *s)
 
     if (!s->queue)
         return;
-    if (sink_wants_replication(s))
+    if (sink_wants_replication(s) && !atomic_load(&s->has_own_records))
         count->unreplicated += atomic_load(&s->queue->waiting);
     else
         count->other += atomic_load(&s->queue->waiting);

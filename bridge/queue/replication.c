@@ -50,8 +50,9 @@ bool sink_wants_replication(const struct sink *s)
 /* With switch_lock held. */
 static enum sink_route update_route(struct sink *s)
 {
-    bool replicates = should_replicate(s) && (atomic_load(&s->replicates) || (atomic_load(&s->local_in_flight) == 0 &&
-                                                                              atomic_load(&s->queue->waiting) == 0));
+    bool is_local_empty = atomic_load(&s->local_in_flight) == 0 && atomic_load(&s->queue->waiting) == 0;
+    bool replicates =
+        should_replicate(s) && (atomic_load(&s->replicates) || is_local_empty || atomic_load(&s->has_own_records));
 
     if (atomic_exchange(&s->replicates, replicates) != replicates)
         log_info(NULL, "action_queue_changed action=%s replicated=%s shard=%u", s->id, replicates ? "true" : "false",
@@ -123,7 +124,7 @@ void sink_route_done(struct sink *s, enum sink_route route, size_t bytes)
     if (route == ROUTE_REPLICATED) {
         (void)atomic_fetch_sub(&s->unconfirmed_bytes, bytes);
         (void)atomic_fetch_sub(&shards()->outstanding, 1);
-    } else if (is_in_cluster() && !s->is_rule_input) {
+    } else if (route == ROUTE_LOCAL && is_in_cluster() && !s->is_rule_input) {
         (void)atomic_fetch_sub(&s->local_in_flight, 1);
     }
 }

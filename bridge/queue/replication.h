@@ -9,6 +9,9 @@
  * node has LINK_FEATURE_SHARD_QUEUES. A node changes to the replicated queue only when its local one is empty, so that no record
  * overtakes an earlier one. Both queues are always drained.
  *
+ * The node's own alarms and log lines always go to the local queue (own_records.h). An action that has them changes to the
+ * replicated queue at once, because its local one may never be empty.
+ *
  * The input of a rule never changes its queue: it is in a shard if there are shards, also on a single node.
  *
  * Threads    any, unless a function says otherwise.
@@ -20,6 +23,7 @@
 
 enum sink_route {
     ROUTE_LOCAL,
+    ROUTE_OWN,     /* the local queue, whichever one takes the records of rules */
     ROUTE_REPLICATED,
     ROUTE_WAIT,    /* the local queue is about to be empty: ask again */
 };

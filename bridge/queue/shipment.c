@@ -324,6 +324,13 @@ static bool has_room(const struct shipment *x, const struct cargo *c)
                PROPOSAL_MAX;
 }
 
+static enum sink_route choose_route(const struct cargo *c)
+{
+    if (c->is_own)
+        return ROUTE_OWN;
+    return c->kind == CARGO_MARKERS ? sink_route_markers(c->sink, c->size) : sink_choose_route(c->sink, c->size);
+}
+
 void shipments_dispatch(struct worker *w)
 {
     struct shipment *local = NULL;    /* takes more */
@@ -331,19 +338,20 @@ void shipments_dispatch(struct worker *w)
     while (dock.first) {
         struct cargo    *c = dock.first;
         struct shipment *x;
+        bool             is_local;
 
-        c->route =
-            c->kind == CARGO_MARKERS ? sink_route_markers(c->sink, c->size) : sink_choose_route(c->sink, c->size);
+        c->route = choose_route(c);
+        is_local = c->route == ROUTE_LOCAL || c->route == ROUTE_OWN;
         if (c->route == ROUTE_WAIT)
             break;
         dock.first = c->next;
-        if (local && c->route == ROUTE_LOCAL && !has_room(local, c)) {
+        if (local && is_local && !has_room(local, c)) {
             ship(w, local);
             local = NULL;
         }
-        x = local && c->route == ROUTE_LOCAL ? local : shipment_new(queue_of(c));
+        x = local && is_local ? local : shipment_new(queue_of(c));
         load_cargo(w, x, c);
-        if (c->route == ROUTE_LOCAL && !x->parts)
+        if (is_local && !x->parts)
             local = x;
         else
             ship(w, x);

@@ -31,6 +31,7 @@ struct cargo {
     struct buffer        marks;       /* without one: queue_add_mark() for some records */
     struct hold        **holds;       /* each is joined once */
     size_t               hold_count, hold_room;
+    bool                 is_own;      /* own_records.h */
     enum sink_route      route;
     size_t               size;        /* of `bytes` when it was handed over */
 };

@@ -258,6 +258,12 @@ static bool is_out_of_disk(struct sink *s)
     return disk_share_stops(disk_of(s), bytes_on_disk(sink_filling_queue(s)), atomic_load(&s->lacks_space));
 }
 
+bool sink_local_queue_lacks_disk(struct sink *s)
+{
+    return sinks_disk_is_full() ||
+           (all.disk && disk_share_stops(disk_share_of(&all.disk->reserve, false), bytes_on_disk(s->queue), false));
+}
+
 bool sink_is_blocked(struct sink *s)
 {
     return is_out_of_disk(s) || sink_replicas_are_blocked(s);

@@ -65,6 +65,8 @@ struct sink {
     atomic_bool    replicates;    /* new records go to the replicated queue */
     atomic_ullong  local_in_flight, unconfirmed_bytes;    /* proposed to the local and to the replicated queue */
     atomic_ullong  paused_until_ms;                       /* monotonic */
+    atomic_bool    has_own_records;                       /* the local queue may hold some: own_records.h */
+    atomic_ullong  own_reserve_bytes;                     /* of those that it took while the disk was full */
     bool           warned_unreplicated;                   /* worker 0's */
     atomic_bool    in_service;    /* it has settings, and they are not disabled */
     atomic_bool    is_known;      /* it has settings */
@@ -98,6 +100,8 @@ struct sink *sink_find(struct view id);    /* NULL: no action has had that name 
 bool sinks_disk_is_full(void);
 /* Whether this node reaches the target of that action. Thread: any. */
 void sink_note_target(struct view id, bool is_reachable);
+/* The disk that holds the local queue has no room for it. */
+bool sink_local_queue_lacks_disk(struct sink *s);
 /* No record can be stored, whatever the limits of the sink are. */
 bool sink_is_blocked(struct sink *s);
 /* The size at which the queue is full: max_buffer_bytes, or less for drop_oldest on a full disk. UINT64_MAX: none. */

@@ -3,8 +3,7 @@ import time
 
 import pytest
 
-from support.azure.cloud import trust
-from support.azure.services import events_of, rows_of
+from support.azure.services import events_of, monitor_action, pagerduty_action, rows_of
 from support.nodes.api import Api
 from support.nodes.data_path import DataPath, rule
 from support.nodes.fleet import Fleet
@@ -14,17 +13,6 @@ from support.waiting import eventually
 pytestmark = pytest.mark.xdist_group("azure_services")
 
 ALARM = "connector:http:plant"
-
-
-def pagerduty_action(pagerduty, name, parameters):
-    pagerduty.setKey(name)
-    return (f'connectors.pagerduty.{name} {{ endpoint = "{pagerduty.url}/v2/enqueue", integration_key = {name}, {trust()} }}\n'
-            f"actions.pagerduty.{name} {{ connector = {name}, parameters {{ {parameters} }} }}\n")
-
-
-def monitor_action(cloud, monitor, name, parameters):
-    return (f'connectors.azure_monitor_logs.{name} {{ endpoint = "{monitor.url}", {trust()}, {cloud.identity(name)} }}\n'
-            f"actions.azure_monitor_logs.{name} {{ connector = {name}, parameters {{ dcr_immutable_id = dcr-1, {parameters} }} }}\n")
 
 
 def test_alarms_become_incidents_and_the_log_becomes_rows(cloud, monitor, pagerduty):
@@ -59,6 +47,21 @@ def test_alarms_become_incidents_and_the_log_becomes_rows(cloud, monitor, pagerd
         b.advance_clock(120)
         eventually(lambda: pagerduty.incidents("oncall") == [])
         assert events_of(pagerduty, "others") == []
+
+
+@pytest.mark.parametrize("overflow", ["backpressure", "drop_oldest"])
+def test_a_node_without_disk_space_reports_that(cloud, monitor, pagerduty, overflow):
+    name, roomy, full = f"full{time.monotonic_ns()}", "durable.disk_reserve = 1MB", "durable.disk_reserve = 1000000GB"
+    conf = pagerduty_action(pagerduty, name, 'alarms = ["disk_reserve"]')
+    conf += monitor_action(cloud, monitor, name, f"stream = Custom-{name}, broker_log = warning")
+    conf += "".join(f"actions.{kind}.{name}.resource_opts.overflow = {overflow}\n" for kind in ("pagerduty", "azure_monitor_logs"))
+    with DataPath(conf + roomy) as b:
+        b.change(roomy, full)
+        assert eventually(lambda: pagerduty.incidents(name)) == ["emqx@127.0.0.1/disk_reserve"]
+        eventually(lambda: any('alarm_is_activated name="disk_reserve"' in row["Message"] for row in rows_of(monitor, name)))
+        assert b.metric(f"azure_monitor_logs:{name}", "dropped") == 0
+        b.change(full, roomy)
+        eventually(lambda: pagerduty.incidents(name) == [])
 
 
 @pytest.mark.slow

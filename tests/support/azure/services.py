@@ -47,3 +47,14 @@ def start_pagerduty(cloud):
 
 def events_of(pagerduty, key):
     return [json.loads(event) for event in pagerduty.events(key)]
+
+
+def pagerduty_action(pagerduty, name, parameters):
+    pagerduty.setKey(name)
+    return (f'connectors.pagerduty.{name} {{ endpoint = "{pagerduty.url}/v2/enqueue", integration_key = {name}, {trust()} }}\n'
+            f"actions.pagerduty.{name} {{ connector = {name}, parameters {{ {parameters} }} }}\n")
+
+
+def monitor_action(cloud, monitor, name, parameters):
+    return (f'connectors.azure_monitor_logs.{name} {{ endpoint = "{monitor.url}", {trust()}, {cloud.identity(name)} }}\n'
+            f"actions.azure_monitor_logs.{name} {{ connector = {name}, parameters {{ dcr_immutable_id = dcr-1, {parameters} }} }}\n")

@@ -1,6 +1,7 @@
 """A small volume for a broker's data: a tmpfs in a mount namespace that ends with the test."""
 import contextlib
 import ctypes
+import os
 import subprocess
 import tempfile
 from pathlib import Path
@@ -22,6 +23,14 @@ def small_volume(mib, second_mount=None):
                               stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as holder:
             assert holder.stdout.readline() == "mounted\n", "this machine does not allow a mount namespace"
             yield Path(f"/proc/{holder.pid}/root{folder}")
+
+
+def leave_free(volume, mib):
+    """Grows another file on the volume until so much is free. Returns its path."""
+    space, path = os.statvfs(volume), volume / "neighbour"
+    with path.open("ab") as filler:
+        os.posix_fallocate(filler.fileno(), filler.tell(), space.f_bavail * space.f_frsize - (mib << 20))
+    return path
 
 
 def enter_mount_namespace():

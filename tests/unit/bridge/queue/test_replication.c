@@ -6,6 +6,7 @@
 
 #include <cmocka.h>
 
+#include "bridge/queue/own_records.h"
 #include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
@@ -28,6 +29,7 @@ static struct sink         sink;
 static struct proposal    *proposed[64];
 static unsigned            proposed_count, lists;
 static uint64_t            now_ms = 1000000, leader;
+static bool                is_disk_full;
 
 /* In place of these (tests/CMakeLists.txt). */
 struct broker *__wrap_sinks_broker(void);
@@ -35,6 +37,13 @@ uint64_t       __wrap_cluster_leader(const struct cluster *c, uint16_t group);
 void           __wrap_cluster_propose(struct cluster *c, struct proposal *p);
 void           __wrap_cluster_propose_together(struct cluster *c, struct proposal *first);
 int            __wrap_clock_gettime(clockid_t clock, struct timespec *now);
+bool           __wrap_sink_local_queue_lacks_disk(struct sink *s);
+
+bool __wrap_sink_local_queue_lacks_disk(struct sink *s)
+{
+    (void)s;
+    return is_disk_full;
+}
 
 struct broker *__wrap_sinks_broker(void)
 {
@@ -112,6 +121,7 @@ static int set_up(void **state)
                           .max_bytes = UINT64_MAX };
     queue_init_address(&sink.address, sink.id, 1);
     leader = 1;
+    is_disk_full = false;
     return 0;
 }
 
@@ -176,6 +186,65 @@ static void test_no_record_overtakes_one_on_its_way_to_the_local_queue(void **st
     sample_with_backlog(100);
     put_record(1);
     assert_int_equal(commit(), LOCAL_GROUP);
+}
+
+static bool put_own(enum own_record_kind kind)
+{
+    struct value v = value_string(VIEW("disk_reserve"));
+
+    return own_records_put(&worker, &sink, kind, VIEW("k"), &v);
+}
+
+static void test_own_records_stay_local_and_those_of_rules_replicated(void **state)
+{
+    (void)state;
+    assert_true(put_own(OWN_ALARM));
+    assert_int_equal(commit(), LOCAL_GROUP);
+    sample_with_backlog(60000);
+    put_record(1);
+    assert_int_equal(commit(), SHARD);
+    assert_true(put_own(OWN_LOG_LINE));
+    assert_int_equal(commit(), LOCAL_GROUP);
+    assert_int_equal(sink.local_in_flight, 0);
+}
+
+static void test_own_records_obey_the_limit_of_the_local_queue(void **state)
+{
+    (void)state;
+    sink.max_bytes = 1000;
+    local_queue.bytes = 999;
+    assert_true(put_own(OWN_LOG_LINE));
+    local_queue.bytes = 1000;
+    assert_false(put_own(OWN_LOG_LINE));
+    assert_int_equal(sink.dropped_queue_full, 1);
+    sink.overflow = SINK_DROP_OLDEST;
+    assert_true(put_own(OWN_LOG_LINE));
+    assert_int_equal(commit(), LOCAL_GROUP);
+}
+
+static void test_on_a_full_disk_log_lines_get_two_mib_and_alarms_four(void **state)
+{
+    static const struct {
+        uint64_t used_bytes, queue_bytes;
+        bool     takes_line, takes_alarm;
+    } cases[] = {
+        { 0, 60 * MIB, true, true }, /* a backlog from before */
+        { 2 * MIB - 1, 60 * MIB, true, true },  { 2 * MIB, 60 * MIB, false, true },
+        { 4 * MIB - 1, 60 * MIB, false, true }, { 4 * MIB, 60 * MIB, false, false },
+        { 4 * MIB, 0, true, true }, /* all has been sent */
+    };
+
+    (void)state;
+    is_disk_full = true;
+    assert_true(put_own(OWN_ALARM));
+    assert_int_equal(commit(), LOCAL_GROUP);
+    assert_true(sink.own_reserve_bytes > 0);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        sink.own_reserve_bytes = cases[i].used_bytes;
+        local_queue.bytes = cases[i].queue_bytes;
+        assert_int_equal(own_records_fit(&sink, OWN_LOG_LINE), cases[i].takes_line);
+        assert_int_equal(own_records_fit(&sink, OWN_ALARM), cases[i].takes_alarm);
+    }
 }
 
 static void test_without_a_leader_the_queue_is_full_above_two_mib(void **state)
@@ -249,6 +318,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_long_local_backlog_causes_no_pause, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_no_record_overtakes_one_on_its_way_to_the_local_queue, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_without_a_leader_the_queue_is_full_above_two_mib, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_own_records_stay_local_and_those_of_rules_replicated, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_own_records_obey_the_limit_of_the_local_queue, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_on_a_full_disk_log_lines_get_two_mib_and_alarms_four, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
