@@ -15,6 +15,7 @@
 #include "broker/program/commands.h"
 #include "broker/program/large_features.h"
 #include "broker/program/options.h"
+#include "conf/settings/nanomq/nanomq.h"
 
 /* jemalloc reads it before main(): few arenas, memory given back within a second. */
 extern const char *malloc_conf;
@@ -143,9 +144,17 @@ static int say_unknown(int count, char *const *words)
     return usage(stderr);
 }
 
-static int run_for_edge(const char *verb, const struct conf_source *source)
+/* A gateway that has Mainspring's own file and no nanomq.conf runs with `foreground`, so its other commands read that file too. */
+static int run_for_edge(const char *name, const struct conf_source *source, int word_count, char **words)
 {
-    return verb_find(verb)->run(&(struct options){ .source = source });
+    const struct verb *verb = verb_find(name);
+    struct options     o = { .data_dir = source->data_dir, .overrides = (const char **)source->overrides, .override_count = source->override_count };
+
+    if (words && !options_parse(word_count, words, &o, verb->words))
+        return 2;
+    if (!o.file || (nanomq_file(source->nanomq) && strcmp(o.file, DEFAULT_FILE) == 0))
+        o.source = source;
+    return verb->run(&o);
 }
 
 /* Called as emqx it knows the same sub-commands; called as emqx_ctl it is `ctl`. */

@@ -1,4 +1,4 @@
-/* command.c - NanoMQ's command line: start, stop, restart and reload, with check, convert and ctl. */
+/* command.c - NanoMQ's command line: start, stop, restart and reload, with check, convert, ctl and restore. */
 #include <getopt.h>
 #include <jansson.h>
 #include <libgen.h>
@@ -20,16 +20,19 @@
 
 static const char usage[] =
     "Usage: mainspring-edge start|restart [OPTION]...   run the broker from a nanomq.conf\n"
-    "       mainspring-edge stop                        stop it, and wait until it has ended\n"
+    "       mainspring-edge stop [--conf FILE]          stop it, and wait until it has ended\n"
     "       mainspring-edge reload [--conf FILE]        read its files again\n"
     "       mainspring-edge check [OPTION]...           report what is wrong or has no effect\n"
     "       mainspring-edge convert [OPTION]...         print the equivalent Mainspring configuration\n"
     "       mainspring-edge join TOKEN [OPTION]...      enrol with the cloud; also takes --proxy URL, --signing-key "
     "KEY, --replace\n"
     "       mainspring-edge ctl COMMAND                 talk to the running broker; `ctl help` lists the commands\n"
+    "       mainspring-edge restore PATH [--conf FILE]  put a backup into the data folder; also takes "
+    "--deliver-commands\n"
+    "       mainspring-edge doctor|ping|pid             check the machine and the settings; say whether it runs\n"
     "       mainspring-edge pub|sub [OPTION]...         an MQTT client; `pub --help` lists its options\n"
     "The same commands work as `nanomq ...` and `mainspring edge ...`.\n"
-    "To restore a backup, run `mainspring-edge restore PATH --data DIR`, or the same with `mainspring`.\n\n"
+    "Each finds the data folder as start does, so give it the same --conf or --data.\n\n"
     "  --conf FILE, --old_conf FILE   default: NANOMQ_CONF_PATH, nanomq.conf beside the program, " SYSTEM_FILE "\n"
     "  --data DIR                     the data folder\n"
     "  --set KEY=VALUE                a Mainspring setting\n"
@@ -177,6 +180,12 @@ static bool read_arguments(int argc, char **argv, struct arguments *a)
     return !wrong;
 }
 
+static void arguments_fini(struct arguments *a)
+{
+    nanomq_free(a->nanomq);
+    free((void *)a->overrides);
+}
+
 static struct conf_source source_of(const struct arguments *a)
 {
     return (struct conf_source){ .data_dir = a->data_dir,
@@ -212,23 +221,50 @@ static int start(const struct arguments *a, edge_verb_fn *run_verb)
     if (wants_daemon(a->nanomq) && !fleet_is_update_trial() && !process_detach())
         return 1;
     process_want_pid_file(nanomq_file(a->nanomq));
-    code = run_verb("foreground", &source);
+    code = run_verb("foreground", &source, 0, NULL);
     process_remove_pid_file();
     return code;
+}
+
+/* The pid file is the first guess, because it also knows the options of the start. */
+static bool is_running(const struct arguments *a, struct running_broker *running)
+{
+    struct conf_source source = source_of(a);
+    bool               is_found = process_find(running);
+    char              *dir;
+
+    if (is_found && *running->data_dir)
+        return true;
+    dir = conf_find_data_dir(&source);
+    if (is_found)
+        (void)snprintf(running->data_dir, sizeof(running->data_dir), "%s", dir);
+    else
+        is_found = process_find_in(dir, running);
+    free(dir);
+    return is_found;
 }
 
 static int restart(const struct arguments *a, edge_verb_fn *run_verb)
 {
     struct running_broker running;
 
-    return !process_find(&running) || process_stop(running.pid) ? start(a, run_verb) : 1;
+    return !is_running(a, &running) || process_stop(&running) ? start(a, run_verb) : 1;
 }
 
-static bool find_running(struct running_broker *running)
+static bool find_running(const struct arguments *a, struct running_broker *running)
 {
-    if (!process_find(running))
-        (void)fprintf(stderr, "mainspring: no broker is running; NANOMQ_PID_FILE must be as it was at the start\n");
-    return running->pid > 0;
+    if (is_running(a, running))
+        return true;
+    if (running->pid > 0)
+        (void)fprintf(
+            stderr,
+            "mainspring: no broker is running under this pid file; NANOMQ_PID_FILE must be as it was at the start\n");
+    else
+        (void)fprintf(stderr,
+                      "mainspring: no broker is running on %s; the user, --conf, --data and NANOMQ_PID_FILE must be as "
+                      "they were at the start\n",
+                      running->data_dir);
+    return false;
 }
 
 static int stop(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
@@ -237,7 +273,7 @@ static int stop(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
 
     if (a->data_dir)
         return ctl_client_stop(a->data_dir);
-    return find_running(&running) && process_stop(running.pid) ? 0 : 1;
+    return find_running(a, &running) && process_stop(&running) ? 0 : 1;
 }
 
 static int reload(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
@@ -245,7 +281,7 @@ static int reload(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
     static char           conf_word[] = "conf", reload_word[] = "reload";
     struct running_broker running = { .pid = 0 };
     char                 *file = a->file ? realpath(a->file, NULL) : NULL;
-    bool                  ok = a->data_dir || find_running(&running);
+    bool                  ok = a->data_dir || find_running(a, &running);
 
     if (ok && a->file && !a->data_dir && (!file || strcmp(file, running.file) != 0)) {
         (void)fprintf(stderr, "mainspring: the broker was started with %s; restart it to use another file\n",
@@ -262,7 +298,7 @@ static int check(const struct arguments *a, edge_verb_fn *run_verb)
 {
     struct conf_source source = source_of(a);
 
-    return run_verb("check", &source);
+    return run_verb("check", &source, 0, NULL);
 }
 
 static int convert(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
@@ -330,18 +366,66 @@ static int join(const struct arguments *a, UNUSED edge_verb_fn *run_verb)
     return edge_join(&source, a->token ? a->token : "", a->proxy, a->signing_key, a->replaces);
 }
 
+static bool selects_broker(const char *option)
+{
+    return strcmp(option, "--conf") == 0 || strcmp(option, "--old_conf") == 0 || strcmp(option, "--data") == 0 ||
+           strcmp(option, "--set") == 0;
+}
+
+static bool ctl_needs_broker(int count, char **words)
+{
+    bool imports_tags = count > 1 && strcmp(words[0], "devices") == 0 && strcmp(words[1], "import") == 0;
+
+    return count > 0 && strcmp(words[0], "help") != 0 && !imports_tags;
+}
+
 static int ctl(int argc, char **argv)
 {
     struct running_broker running = { .pid = 0 };
-    bool                  imports_tags = argc > 2 && strcmp(argv[1], "devices") == 0 && strcmp(argv[2], "import") == 0;
+    struct arguments      a = { .nanomq = NULL };
+    int                   first = 1, code = 1;
 
-    if (argc > 2 && strcmp(argv[1], "--data") == 0)
-        return ctl_client(argv[2], broker_majority_listens, argc - 3, argv + 3);
-    if (argc > 1 && strcmp(argv[1], "help") != 0 && !imports_tags && !find_running(&running))
-        return 1;
-    return ctl_client(running.data_dir, broker_majority_listens, argc - 1, argv + 1);
+    while (first + 1 < argc && selects_broker(argv[first]))
+        first += 2;
+    if (!read_arguments(first, argv, &a))
+        code = 2;
+    else if (a.data_dir || !ctl_needs_broker(argc - first, argv + first) || find_running(&a, &running))
+        code =
+            ctl_client(a.data_dir ? a.data_dir : running.data_dir, broker_majority_listens, argc - first, argv + first);
+    arguments_fini(&a);
+    return code;
 }
 
+/* A command of the full program, on the gateway's settings. A restore is for the next start, which no pid file foretells. */
+static int run_program_command(int argc, char **argv, edge_verb_fn *run_verb)
+{
+    char                **options = mem_zalloc((size_t)(argc + 1) * sizeof(char *));
+    int                   option_count = 1, word_count = 0, code = 2;
+    struct arguments      a = { .nanomq = NULL };
+    struct running_broker running;
+
+    options[0] = argv[0];
+    for (int i = 1; i < argc; i++) {
+        if (selects_broker(argv[i]) && i + 1 < argc) {
+            options[option_count++] = argv[i++];
+            options[option_count++] = argv[i];
+        } else {
+            argv[1 + word_count++] = argv[i];
+        }
+    }
+    if (read_arguments(option_count, options, &a)) {
+        struct conf_source source = source_of(&a);
+
+        if (option_count == 1 && strcmp(argv[0], "restore") != 0 && process_find(&running) && *running.data_dir)
+            source.data_dir = running.data_dir;
+        code = run_verb(argv[0], &source, word_count, argv + 1);
+    }
+    arguments_fini(&a);
+    free(options);
+    return code;
+}
+
+/* A command without a function is one of the full program. */
 static const struct command {
     const char *name;
     int (*with_options)(const struct arguments *a, edge_verb_fn *run_verb);
@@ -349,7 +433,8 @@ static const struct command {
 } commands[] = {
     { "start", start, NULL }, { "restart", restart, NULL }, { "stop", stop, NULL }, { "reload", reload, NULL },
     { "check", check, NULL }, { "convert", convert, NULL }, { "ctl", NULL, ctl },   { "pub", NULL, pub_main },
-    { "sub", NULL, sub_main }, { "join", join, NULL },
+    { "sub", NULL, sub_main }, { "join", join, NULL }, { "restore", NULL, NULL }, { "doctor", NULL, NULL },
+    { "ping", NULL, NULL }, { "pid", NULL, NULL },
 };
 
 static const struct command *command_named(const char *name)
@@ -417,6 +502,8 @@ int edge_main(int argc, char **argv, edge_verb_fn *run_verb)
         (void)fputs(usage, asked ? stdout : stderr);
         return asked ? 0 : 2;
     }
+    if (!command->with_options)
+        return run_program_command(argc, argv, run_verb);
     if (command->with_options == join && (argc < 2 || strncmp(argv[1], "--", 2) == 0)) {
         (void)fputs("mainspring: join needs the token of `ctl sites invite` as its first argument\n", stderr);
         return 2;
@@ -426,7 +513,6 @@ int edge_main(int argc, char **argv, edge_verb_fn *run_verb)
         argc--;
     }
     code = read_arguments(argc, argv, &a) ? command->with_options(&a, run_verb) : 2;
-    nanomq_free(a.nanomq);
-    free((void *)a.overrides);
+    arguments_fini(&a);
     return code;
 }

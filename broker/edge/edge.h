@@ -12,8 +12,9 @@ struct conf_source;
 
 /* Whether the arguments are NanoMQ's: `mainspring edge ...`, or a command under the name mainspring-edge or nanomq. */
 bool edge_is_called(int argc, char **argv);
-/* Runs a sub-command of the program ("foreground", "check") on this configuration; returns its exit code. */
-typedef int edge_verb_fn(const char *verb, const struct conf_source *source);
+/* Runs a sub-command of the program, such as "check", on this configuration; returns its exit code. `words` are its other arguments,
+ * or NULL if NanoMQ's options were all. */
+typedef int edge_verb_fn(const char *verb, const struct conf_source *source, int word_count, char **words);
 int         edge_main(int argc, char **argv, edge_verb_fn *run_verb);
 
 /* `join`: enrols the gateway, and reloads a broker that runs on its data folder. Returns the exit code. */

@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "broker/ctl/ctl.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 
@@ -36,6 +37,12 @@ static const char *pid_file(void)
 static const char *data_file(char *path, size_t size)
 {
     (void)snprintf(path, size, "%s.data", pid_file());
+    return path;
+}
+
+static const char *start_record(char *path, size_t size, const char *data_dir)
+{
+    (void)snprintf(path, size, "%s/started", data_dir);
     return path;
 }
 
@@ -74,13 +81,35 @@ bool process_find(struct running_broker *out)
             out->data_dir[0] = '\0';
         (void)fclose(f);
     }
+    out->has_pid_file = out->pid > 0;
     return out->pid > 0;
 }
 
-bool process_stop(int pid)
+bool process_find_in(const char *data_dir, struct running_broker *out)
+{
+    char  path[4200], pid[16], recorded_pid[16], its_pid_file[4096];
+    FILE *f = fopen(start_record(path, sizeof(path), data_dir), "re");
+    bool  is_recorded;
+
+    *out = (struct running_broker){ .pid = ctl_client_pid(data_dir) };
+    (void)snprintf(out->data_dir, sizeof(out->data_dir), "%s", data_dir);
+    (void)snprintf(pid, sizeof(pid), "%d", out->pid);
+    is_recorded = f && fscanf(f, "%15[^\n]\n%4095[^\n]\n%4095[^\n]", recorded_pid, its_pid_file, out->file) >= 2 &&
+                  strcmp(recorded_pid, pid) == 0;
+    if (f)
+        (void)fclose(f);
+    if (!is_recorded)
+        out->file[0] = '\0';
+    return out->pid > 0 && (!is_recorded || strcmp(its_pid_file, pid_file()) == 0);
+}
+
+bool process_stop(const struct running_broker *running)
 {
     uint64_t until_ms = clock_monotonic_ms() + STOP_MS;
+    int      pid = running->pid;
 
+    if (!running->has_pid_file)
+        return ctl_client_stop(running->data_dir) == 0;
     if (kill(pid, SIGTERM) != 0) {
         (void)fprintf(stderr, "mainspring: cannot stop process %d: %s\n", pid, strerror(errno));
         return false;
@@ -130,6 +159,22 @@ static bool write_data_file(const char *data_dir)
     return ok;
 }
 
+/* Without the record, commands still find the broker, so a full disk is no error. */
+static void write_start_record(const char *data_dir)
+{
+    char  path[4200];
+    char *file = own.conf_file ? realpath(own.conf_file, NULL) : NULL;
+    int   fd;
+
+    (void)unlink(start_record(path, sizeof(path), data_dir));
+    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
+    if (fd >= 0) {
+        (void)dprintf(fd, "%d\n%s\n%s\n", (int)getpid(), pid_file(), file ? file : "");
+        (void)close(fd);
+    }
+    free(file);
+}
+
 static void write_pid_file(const char *data_dir)
 {
     struct flock lock = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
@@ -174,8 +219,10 @@ void process_ready(const char *data_dir)
         (void)puts(own.ready_line);
         (void)fflush(stdout);
     }
-    if (own.wanted)
+    if (own.wanted) {
+        write_start_record(data_dir);
         write_pid_file(data_dir);
+    }
     if (own.parent >= 0)
         release_parent();
     process_notify("READY=1");

@@ -4,6 +4,7 @@
  *
  * The running broker holds a lock on its pid file, so a file left by a crash never makes `stop` signal another process.
  * PIDFILE.data names the data folder and the configuration file, for `reload` and `ctl`.
+ * Both may be missing, because /tmp is cleaned, so DATA/started names the process, its pid file and its configuration file too.
  *
  * Threads    main; process_notify: any.
  */
@@ -11,14 +12,17 @@
 
 struct running_broker {
     int  pid;
+    bool has_pid_file;
     char data_dir[4096];
     char file[4096];    /* "": none */
 };
 
 /* False: no broker runs under the pid file. */
 bool process_find(struct running_broker *out);
+/* False: no broker runs on this folder, or it was started with another NANOMQ_PID_FILE. out->data_dir is set anyway. */
+bool process_find_in(const char *data_dir, struct running_broker *out);
 /* SIGTERM, and waits for the end. False after a message. */
-bool process_stop(int pid);
+bool process_stop(const struct running_broker *running);
 
 /* Returns in the child. The parent exits when the child is ready, or has failed to start. False after a message. */
 bool process_detach(void);

@@ -24,8 +24,13 @@ static void print_restore_error(const char *path, enum status st)
 }
 
 /* To standard error, because scripts compare the output with "ok". */
-static void print_restore_note(void)
+static void print_restore_note(const char *data_dir)
 {
+    char *whole = realpath(data_dir, NULL);
+
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "Restored into %s.\n", whole ? whole : data_dir);
+    free(whole);
     (void)fprintf(
         stderr,
         "Note: a backup has neither the configuration file nor the files that it names. Start the node with them, "
@@ -55,7 +60,7 @@ static int restore_from_blob(const struct options *o)
         data_error_describe(DATA_RESTORE, o->words[0], st, "", &why);
     (void)printf(st == ST_OK ? "ok%.*s\n" : "Error: %.*s\n", VIEW_ARG(buffer_view(&why)));
     if (st == ST_OK)
-        print_restore_note();
+        print_restore_note(conf->data_dir);
     buffer_fini(&why);
     conf_report_fini(&report);
     key_vault_stop();
@@ -91,7 +96,7 @@ int program_restore(const struct options *o)
     else if (dir)
         (void)printf("ok\n");
     if (st == ST_OK)
-        print_restore_note();
+        print_restore_note(dir);
     free(dir);
     return status_exit_code(st);
 }
