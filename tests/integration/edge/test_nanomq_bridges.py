@@ -10,7 +10,7 @@ from support.nodes.broker import Broker
 from support.nodes.edge import LOOPBACK, REST, Edge, mqtt
 from support.nodes.federation_peers import send_all
 from support.servers.gate import Gate
-from support.servers.mqtt_peers import Upstream
+from support.servers.mqtt_peers import ScriptedServer, Upstream
 from support.waiting import eventually
 
 
@@ -62,6 +62,13 @@ def test_a_two_way_tree_has_no_echo(upstream, version):
                 for sender, payload in [(here, b"1"), (there, b"2"), (here, b"3"), (there, b"4")]:
                     sender.publish("t/x", payload, qos=1)    # an echo would come before the next message
                     assert (here.message().payload, there.message().payload) == (payload, payload)
+
+
+@pytest.mark.parametrize("setting, is_clean", [("", True), ("clean_start = false", False)])
+def test_a_two_way_bridge_has_a_clean_session_by_default_as_in_nanomq(setting, is_clean):
+    topics = 'forwards = [{ local_topic = up, remote_topic = "" }]\nsubscription = [{ remote_topic = down, local_topic = "", qos = 1 }]\n'
+    with ScriptedServer() as server, Edge(bridge(server.port, topics + setting)):
+        assert bool(server.accept().connect[7] & 0x02) == is_clean
 
 
 def test_a_full_cache_drops_its_oldest_messages_and_the_plant_goes_on():
