@@ -177,10 +177,8 @@ def test_an_update_from_an_earlier_release_can_be_reverted_until_it_is_finished(
         assert fleet.await_stage(rollout, "basel", "done")["awaits_finish"]
         ok(fleet.cloud, "rollouts", "finish", str(rollout))
         eventually(lambda: store_format(edge) == THIS_FORMAT)
-        ok(fleet.cloud, "rollouts", "revert", str(rollout))
-        assert f"version {release} cannot read the store" in fleet.await_stage(rollout, "basel", "refused")["reason"]
-        assert runs(binary()) and fleet.rollout(rollout)["state"] == "reverting"
-        assert "update 99.0.0 keeps running" in ok(edge, "alarms", "list")
+        assert "this update is finished" in refused(fleet.cloud, "rollouts", "revert", str(rollout))
+        assert runs(binary()) and fleet.rollout(rollout)["state"] == "released"
 
 
 @pytest.mark.parametrize("release, level", [("0.4.0", 13), ("0.5.0", 13), ("0.5.0", 14)])

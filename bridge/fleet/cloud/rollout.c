@@ -225,6 +225,26 @@ enum status fleet_rollout_resume(uint64_t id, char reason[static FLEET_REASON_SI
     return st == ST_DENIED ? ST_EXISTS : st;
 }
 
+/* A site that has got the update since it was finished still has its way back. */
+static bool is_finished_everywhere(uint64_t id)
+{
+    struct fleet_snapshot s = fleet_snapshot_take();
+    bool                  is_finished = false;
+
+    for (const struct fleet_rollout *r = s.rollouts; r < s.rollouts + s.rollout_count; r++) {
+        json_t *finished = json_object_get(r->row, "finished");
+
+        if (id_of(r) != id || is_deleted(r->row))
+            continue;
+        is_finished = json_array_size(finished) > 0;
+        for (const struct fleet_site *site = s.sites; is_finished && site < s.sites + s.site_count; site++)
+            is_finished = !fleet_rollout_includes(r, site) || !fleet_rollout_is_in_force(r, site) ||
+                          fleet_list_has(finished, site->peer->name);
+    }
+    fleet_snapshot_fini(&s);
+    return is_finished;
+}
+
 static bool mark_reverted(void *opens, json_t *row)
 {
     if (is_deleted(row))
@@ -241,6 +261,11 @@ enum status fleet_rollout_revert(uint64_t id, const char *opens, char reason[sta
 
     if (!all_nodes_know("a rollout can be reverted", reason))
         return ST_INVALID;
+    if (is_finished_everywhere(id)) {
+        (void)fleet_fail(reason, "this update is finished, so its gateways cannot return to their previous release; "
+                                 "start a corrected update");
+        return ST_INVALID;
+    }
     consent = fleet_string(view_of(opens), sizeof(((struct fleet_release *)NULL)->opens) - 1);
     st = fleet_explain_write(fleet_row_change(ROW_ROLLOUT, row_name_of(id).text, mark_reverted, consent), reason);
     json_decref(consent);

@@ -218,7 +218,8 @@ def test_a_spare_says_what_it_compares_and_why_it_stays_closed():
 
 @pytest.mark.slow
 @pytest.mark.feature
-def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
+@pytest.mark.parametrize("late_site", ["finished", "reverted"])
+def test_an_update_keeps_the_format_of_the_store_until_it_is_finished(late_site):
     """A limit on the feature level stands for the old release. tests/long/test_fleet_releases.py has the real ones."""
     limit = "mainspring.cluster.link.feature_level = 14\n"
 
@@ -243,12 +244,18 @@ def test_an_update_keeps_the_format_of_the_store_until_it_is_finished():
         ok(fleet.cloud, "rollouts", "finish", str(rollout))
         eventually(lambda: not fleet.rollout(rollout)["sites"][0]["awaits_finish"])
         assert store_format(edge) == THIS_FORMAT
+        assert "this update is finished" in refused(fleet.cloud, "rollouts", "revert", str(rollout))
+        assert fleet.rollout(rollout)["state"] == "released"
         fleet.assert_data_flows(edge, "basel")
         update(late, "bern")
         fleet.await_stage(fleet.send("mqtt.max_topic_levels = 20", "--site", "bern"), "bern", "done")
         assert store_format(late) == 4
-        ok(fleet.cloud, "rollouts", "finish", str(rollout))
-        eventually(lambda: store_format(late) == THIS_FORMAT)
+        if late_site == "reverted":
+            ok(fleet.cloud, "rollouts", "revert", str(rollout))
+            fleet.await_stage(rollout, "bern", "reverted")
+        else:
+            ok(fleet.cloud, "rollouts", "finish", str(rollout))
+            eventually(lambda: store_format(late) == THIS_FORMAT)
 
 
 @pytest.mark.slow
