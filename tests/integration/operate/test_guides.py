@@ -9,10 +9,10 @@ import yaml
 from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
 from support.nodes.api import Api
-from support.nodes.broker import ROOT, Broker
+from support.nodes.broker import ROOT, Broker, not_in_static_file
 from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_lines, run_guide, script_of
 from support.servers.databases import Postgres
-from support.servers.targets import HttpServer
+from support.servers.targets import HttpServer, KafkaServer
 
 
 def test_a_page_shows_whole_lines_in_which_only_times_ids_and_ports_vary():
@@ -51,6 +51,26 @@ def test_the_settings_and_commands_of_the_common_questions_work(own_network):
         for command in re.findall(r"`ctl ([^`]+)`", page):
             ctl.ok(b, *shlex.split(command))
         assert (b.data_dir / "log/emqx.log").exists()
+
+
+def test_rules_guide(own_network, tmp_path):
+    run_guide("process/rules.md", tmp_path)
+
+
+def test_rule_fields_guide(own_network, tmp_path):
+    run_guide("reference/rule-fields.md: Fields of a message", tmp_path)
+
+
+def test_rule_events_guide(own_network, tmp_path):
+    run_guide("reference/rule-fields.md: Events", tmp_path)
+
+
+def test_kafka_guide(own_network, tmp_path):
+    """It runs kcat."""
+    not_in_static_file("Kafka")
+    with KafkaServer() as kafka:
+        kafka.tell("topic readings 2")
+        run_guide("process/connectors.md: Kafka", tmp_path, {"KAFKA": kafka.address})
 
 
 def test_device_certificates_guide(own_network, tmp_path):
