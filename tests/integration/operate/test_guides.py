@@ -9,9 +9,10 @@ import yaml
 from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
 from support.nodes.api import Api
-from support.nodes.broker import ROOT, Broker, not_in_static_file
+from support.nodes.broker import ROOT, Broker, certificates, not_in_static_file
 from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_lines, run_guide, script_of
-from support.servers.databases import Postgres
+from support.servers.databases import Ldap, Postgres
+from support.servers.http_auth import HttpAuth
 from support.servers.targets import HttpServer, KafkaServer
 
 
@@ -71,6 +72,30 @@ def test_kafka_guide(own_network, tmp_path):
     with KafkaServer() as kafka:
         kafka.tell("topic readings 2")
         run_guide("process/connectors.md: Kafka", tmp_path, {"KAFKA": kafka.address})
+
+
+def test_logins_guide(own_network, tmp_path):
+    run_guide("secure/logins.md", tmp_path)
+
+
+def test_jwt_login_guide(own_network, tmp_path):
+    run_guide("secure/external-logins.md: JWT", tmp_path)
+
+
+def test_http_login_guide(own_network, tmp_path):
+    def answer(request):
+        is_known = json.loads(request[3]) == {"username": "plc7", "password": "change-me"}
+        return 200, (tmp_path / "work/answer.json").read_text() if is_known else {"result": "deny"}
+
+    with HttpAuth({"/login": answer}, port=8080):
+        run_guide("secure/external-logins.md: HTTP", tmp_path)
+
+
+def test_ldap_login_guide(own_network, tmp_path):
+    """It runs slapd."""
+    with Ldap([f"dn: uid=plc7,{Ldap.base}\nobjectClass: inetOrgPerson\nuid: plc7\ncn: plc7\nsn: plc7\nuserPassword: change-me"]) as directory:
+        run_guide("secure/external-logins.md: LDAP", tmp_path,
+                  {"LDAP": f"127.0.0.1:{directory.tls_port}", "LDAP_CA": str(certificates().ca), "LDAP_PASSWORD": directory.password})
 
 
 def test_device_certificates_guide(own_network, tmp_path):

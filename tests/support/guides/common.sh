@@ -52,3 +52,8 @@ add_host_addresses() {
     NETWORK=192.0.2
     for n in 1 2 3 10; do ip address add "$NETWORK.$n/32" dev lo; done
 }
+
+may_publish_only_below() {    # may_publish_only_below PREFIX OPTIONS_OF_LOGIN...
+    [ -z "$(mosquitto_pub -V 5 -q 1 "${@:2}" -t "$1/t" -m 1 2>&1)" ]
+    prints 'Not authorized' mosquitto_pub -V 5 -q 1 "${@:2}" -t plant/another/t -m 1
+}
