@@ -41,11 +41,9 @@ enum action_outcome action_publish_new(const struct action_call *call, const str
 
     if (LIKELY(!outer) || !outer[0] || outer[0] == LOOP_MARK)
         return action_publish(call, parts, direct);
-    step = (struct loop_step){ view_of(call->rule_id), VIEW(""), VIEW(""), parts->topic, parts->payload };
-    if (call->event && call->event->message) {
+    step = (struct loop_step){ view_of(call->rule_id), VIEW(""), parts->topic };
+    if (call->event && call->event->message)
         step.input_topic = message_topic(call->event->message);
-        step.input_payload = message_payload(call->event->message);
-    }
     call->worker->relayed_from = NULL;
     if (!loop_guard_allows(&step, call->worker->now_ms)) {
         buffer_printf(&mark, "%c%s%c", LOOP_MARK, outer, '\0');

@@ -5,45 +5,39 @@
 
 #include "broker/lib/base/hash.h"
 
-enum { BUCKETS = 2048, SAME_BURST = 500, SAME_INTERVAL_MS = 100, ANY_BURST = 20000, ANY_INTERVAL_MS = 5 };
+enum { BUCKETS = 2048, BURST = 20000, INTERVAL_MS = 5 };
 
 struct bucket {
     uint64_t key;
     uint64_t full_ms; /* when it has all its tokens again; then another key may take it */
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* for both tables; no other lock is taken under it */
-static struct bucket   same_payloads[BUCKETS], any_payloads[BUCKETS];
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* for the buckets; no other lock is taken under it */
+static struct bucket   buckets[BUCKETS];
 
 /* A key whose bucket is in use passes uncounted, so a collision never withholds a message. */
-static bool take_token(struct bucket *table, uint64_t key, uint64_t burst, uint64_t interval_ms, uint64_t now_ms)
+static bool take_token(uint64_t key, uint64_t now_ms)
 {
-    struct bucket *b = &table[key % BUCKETS];
+    struct bucket *b = &buckets[key % BUCKETS];
 
     if (b->full_ms <= now_ms)
         *b = (struct bucket){ key, now_ms };
     if (b->key != key)
         return true;
-    if (b->full_ms + interval_ms > now_ms + burst * interval_ms)
+    if (b->full_ms + INTERVAL_MS > now_ms + (uint64_t)BURST * INTERVAL_MS)
         return false;
-    b->full_ms += interval_ms;
+    b->full_ms += INTERVAL_MS;
     return true;
-}
-
-static uint64_t hash_pair(struct view a, struct view b, uint64_t seed)
-{
-    return hash_bytes_seeded(b.p, b.len, hash_bytes_seeded(a.p, a.len, seed));
 }
 
 bool loop_guard_allows(const struct loop_step *step, uint64_t now_ms)
 {
-    uint64_t topics = hash_pair(step->input_topic, step->result_topic, hash_view(step->rule_id));
-    uint64_t payloads = hash_pair(step->input_payload, step->result_payload, topics);
+    uint64_t key = hash_bytes_seeded(step->input_topic.p, step->input_topic.len, hash_view(step->rule_id));
     bool     allows;
 
+    key = hash_bytes_seeded(step->result_topic.p, step->result_topic.len, key);
     (void)pthread_mutex_lock(&lock);
-    allows = take_token(same_payloads, payloads, SAME_BURST, SAME_INTERVAL_MS, now_ms) &&
-             take_token(any_payloads, topics, ANY_BURST, ANY_INTERVAL_MS, now_ms);
+    allows = take_token(key, now_ms);
     (void)pthread_mutex_unlock(&lock);
     return allows;
 }

@@ -123,6 +123,16 @@ def test_what_a_rule_republishes_crosses_the_bridge_that_brought_its_cause(setti
                 assert [panel.message().payload for _ in range(2)] == [b"300", b"hot"]
 
 
+def test_equal_answers_to_a_burst_of_equal_messages_all_cross():
+    with Upstream() as up, DataPath(inbound(up, "proto_ver = v5") + outbound() + republishing("plant/press", "plant/answer")) as b:
+        b.await_connected("mqtt:old", "sources")
+        with mqtt(up.port, "press", keepalive=0) as press:
+            for _ in range(900):
+                press.publish("plant/press", "1", qos=1)
+        eventually(lambda: b.api.get("/rules/derive/metrics").json["metrics"]["actions.success"] == 900)
+        eventually(lambda: b.api.get("/actions/mqtt:old/metrics").json["metrics"]["success"] == 900)
+
+
 @pytest.mark.slow
 def test_messages_that_circle_between_the_rules_of_two_brokers_are_ended():
     """Each failure ends one message. On a slow machine, the last few may circle below the limit."""
@@ -132,5 +142,5 @@ def test_messages_that_circle_between_the_rules_of_two_brokers_are_ended():
             b.await_connected("mqtt:old", "sources")
             for _ in range(50):
                 plc.publish("plant/a", "1", qos=1)
-            eventually(lambda: b.api.get("/rules/to_old/metrics").json["metrics"]["actions.failed"] >= 40)
+            eventually(lambda: b.api.get("/rules/to_old/metrics").json["metrics"]["actions.failed"] >= 40, 300)
             eventually(lambda: "may form a loop" in b.log_text())

@@ -1,4 +1,4 @@
-/* The limits of loop_guard.h, on both sides. Each case begins when the buckets of the earlier ones are full again. */
+/* The limit of loop_guard.h, on both sides. Each case begins when the buckets of the earlier ones are full again. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,11 +11,9 @@
 static void only_results_above_a_limit_are_withheld(void **state)
 {
     static const struct {
-        bool     varies;
         unsigned count, interval_ms, allowed;
     } cases[] = {
-        { false, 501, 0, 500 },    { false, 5000, 100, 5000 }, { false, 5001, 50, 3000 },
-        { true, 20001, 0, 20000 }, { true, 50000, 5, 50000 },  { true, 50001, 1, 30000 },
+        { 20001, 0, 20000 }, { 50000, 5, 50000 },  { 50001, 1, 30000 },
     };
 
     (void)state;
@@ -24,8 +22,7 @@ static void only_results_above_a_limit_are_withheld(void **state)
         unsigned allowed = 0;
 
         for (unsigned n = 0; n < cases[i].count; n++, now_ms += cases[i].interval_ms) {
-            struct view      payload = { (const char *)&n, cases[i].varies ? sizeof(n) : 0 };
-            struct loop_step step = { VIEW("rule"), VIEW("reading"), payload, VIEW("alarm"), VIEW("hot") };
+            struct loop_step step = { VIEW("rule"), VIEW("reading"), VIEW("alarm") };
 
             allowed += loop_guard_allows(&step, now_ms);
         }
