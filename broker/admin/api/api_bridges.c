@@ -1,5 +1,5 @@
 /*
- * api_bridges.c - /bridges of EMQX 5.0 to 5.8, under compat = "5.8".
+ * api_bridges.c - /bridges of EMQX 5.0 to 5.8. Changes need compat = "5.8".
  *
  * A bridge is an action or source together with its connector. Writes go through conf/settings/compat/old_bridges.c; all else is a request to
  * the routes of connectors, actions and sources.
@@ -57,7 +57,7 @@ static void remove_keys(json_t *object, const char *keys)
 /* False after an answer. */
 static bool is_served(struct call *c)
 {
-    if (c->conf->compat == CONF_COMPAT_5_8)
+    if (c->route->method == HTTP_GET || c->conf->compat == CONF_COMPAT_5_8)
         return true;
     reply_error(c, 501, "NOT_IMPLEMENTED",
                 "EMQX 6 has no /bridges: use /connectors, /actions and /sources, or set compat = \"5.8\"");
@@ -243,8 +243,6 @@ void api_bridges(struct call *c)
     json_t     *all, *list, *bridge;
     const char *id;
 
-    if (!is_served(c))
-        return;
     all = all_bridges(c);
     list = json_array();
     json_object_foreach(all, id, bridge)

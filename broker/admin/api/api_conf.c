@@ -153,6 +153,16 @@ static json_t *detailed_errors(struct view text, json_t *errors)
     return details;
 }
 
+static enum status check_change(struct call *c, const struct conf_change *change, json_t *errors)
+{
+    struct settings_preview preview;
+    enum status             st = settings_preview(c->admin, change, &preview);
+
+    (void)json_object_update(errors, preview.errors);
+    settings_preview_fini(&preview);
+    return st;
+}
+
 static void put_text(struct call *c)
 {
     json_t            *errors = json_object();
@@ -161,7 +171,8 @@ static void put_text(struct call *c)
                                   .is_document = true,
                                   .refuse_unknown = true,
                                   .pass_over = view_eq_str(call_query(c, "ignore_readonly"), "true") };
-    enum status        st = settings_apply(c->admin, &change, errors);
+    enum status        st = view_eq_str(call_query(c, "mode"), "check") ? check_change(c, &change, errors)
+                                                                        : settings_apply(c->admin, &change, errors);
 
     if (st == ST_INVALID)
         reply_json(c, 400, json_pack("{s:s, s:O, s:o}", "code", "BAD_REQUEST", "message", errors, "errors", detailed_errors(change.text, errors)));

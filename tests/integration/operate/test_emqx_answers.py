@@ -260,3 +260,20 @@ def test_ctl_lines(b, api):
     assert "kept" in ok(b, "retainer", "topics").splitlines()[1:]
     said = ok(b, "data", "export")
     assert any(row["filename"] in said for row in api.get("/data/files").json["data"])
+
+
+def test_bridges_can_be_read_without_compat_and_missing_routes_are_named():
+    with Broker('connectors.http.mes.url = "http://127.0.0.1:1", actions.http.mes { connector = mes, parameters.method = post }') as b:
+        api = Api(b).login()
+        assert [(row["type"], row["name"]) for row in api.get("/bridges").json] == [("webhook", "mes")]
+        assert api.get("/bridges/webhook:mes/metrics").json["metrics"]["matched"] == 0
+        assert api.delete("/bridges/webhook:mes").status == 501
+        assert [api.get(path).status for path in ("/schemas/hotconf", "/schemas/actions", "/relup/status")] == [501] * 3
+
+
+def test_a_check_of_settings_answers_as_a_merge_and_changes_nothing():
+    with Broker() as b:
+        api = Api(b).login()
+        assert api.put("/configs", "mqtt.max_inflight = 7", mode="check").status == 200
+        assert "mqtt.max_inflight" in api.put("/configs", "mqtt.max_inflight = many", mode="check").json["message"]
+        assert api.get("/configs/mqtt").json["max_inflight"] == 32
