@@ -49,16 +49,20 @@ static void print_report(const struct import_plan *p, json_t *counts, struct buf
 {
     const char *key;
     json_t     *v, *logins = added_logins(p);
+    bool        has_only_sessions = strcmp(p->format->name, "sessions") == 0;
 
     buffer_append_view(out, buffer_view(&p->summary));
     json_object_foreach(counts, key, v) {
+        if (has_only_sessions && strcmp(key, import_kind_name(IMPORT_SESSIONS)) != 0)
+            continue;
         buffer_printf(out, "%s: %lld added, %lld changed, %lld unchanged", key, number_at(v, "added"),
                       number_at(v, "changed"), number_at(v, "unchanged"));
         if (number_at(v, "kept") > 0)
             buffer_printf(out, ", %lld kept", number_at(v, "kept"));
         buffer_printf(out, "\n");
     }
-    buffer_printf(out, "settings: %zu changed\n", json_object_size(p->changed_settings));
+    if (!has_only_sessions)
+        buffer_printf(out, "settings: %zu changed\n", json_object_size(p->changed_settings));
     json_object_foreach(p->changed_settings, key, v)
         buffer_printf(out, "  %s = %s\n", key, json_is_string(v) ? json_string_value(v) : "(removed)");
     if (p->request->dry_run)

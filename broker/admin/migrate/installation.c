@@ -115,6 +115,8 @@ static size_t list_idle_keys(struct survey *s, const struct conf_schema *schema,
 
 static void advise(struct survey *s, const struct conf_value *tree)
 {
+    if (conf_value_at(tree, "node.data_dir"))
+        buffer_printf(&s->lines[TO_ADD], "  node.data_dir = \"/var/lib/mainspring\"    # in place of EMQX's folder\n");
     if (!conf_value_at(tree, "profile")) {
         s->overrides[s->source.override_count++] = "profile=legacy";
         buffer_printf(&s->lines[TO_ADD], "  profile = legacy    # EMQX's permissive defaults\n");

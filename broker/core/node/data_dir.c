@@ -40,10 +40,12 @@ bool data_dir_is_writable(const char *dir)
 
         is_writable = faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) == 0 || errno != EACCES || stat(path, &file) != 0;
         if (!is_writable)
-            log_error(NULL,
-                      "data_dir_not_writable path=%s owner=%u user=%u hint=\"run the node as the owner, or give it the "
-                      "folder: chown -R %u %s\"",
-                      i ? path : dir, (unsigned)file.st_uid, (unsigned)geteuid(), (unsigned)geteuid(), dir);
+            log_error(
+                NULL,
+                "data_dir_not_writable path=%s owner=%u user=%u hint=\"if another program such as EMQX uses this "
+                "folder, "
+                "change node.data_dir; otherwise run the node as the owner, or give it the folder: chown -R %u %s\"",
+                i ? path : dir, (unsigned)file.st_uid, (unsigned)geteuid(), (unsigned)geteuid(), dir);
         free(path);
     }
     return is_writable;

@@ -1,6 +1,5 @@
 /* access.c - compares whom the two brokers admit. The bridge is a superuser, so the more permissive broker decides. */
 #include <ctype.h>
-#include <stdlib.h>
 
 #include "broker/program/migrate/steps.h"
 
@@ -41,15 +40,6 @@ struct access {
     json_t      *fields;  /* { name: text }; compared if both have it, since an API may omit a default */
 };
 
-static const char *text_of(struct move *m, const json_t *value)
-{
-    char       *json = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_SORT_KEYS);
-    const char *text = json_is_string(value) ? json_string_value(value) : move_text(m, "%s", json ? json : "");
-
-    free(json);
-    return text;
-}
-
 static void append_entry(struct access *a, const char *name, const char *text)
 {
     const char *before = json_text_at(a->entries, name);
@@ -64,7 +54,7 @@ static void read_fields(struct access *a, const char *name, json_t *section)
 
         if (value && !json_is_null(value))
             (void)json_object_set_new(a->fields, move_text(a->move, "%s.%s", name, compared_fields[i]),
-                                      json_string(text_of(a->move, value)));
+                                      json_string(move_json_text(a->move, value)));
     }
 }
 
@@ -88,7 +78,7 @@ static void read_authenticator(struct access *a, json_t *entry)
 /* Empty for all levels. The APIs return a condition as it was written: in any order, or as one number or text. */
 static const char *qos_condition(struct move *m, json_t *rule)
 {
-    const char *given = text_of(m, json_at(rule, "qos")), *levels = "";
+    const char *given = move_json_text(m, json_at(rule, "qos")), *levels = "";
 
     for (const char *level = "012"; *level; level++) {
         if (!*given || strchr(given, *level))
@@ -99,7 +89,7 @@ static const char *qos_condition(struct move *m, json_t *rule)
 
 static const char *retain_condition(struct move *m, json_t *rule)
 {
-    const char *given = text_of(m, json_at(rule, "retain"));
+    const char *given = move_json_text(m, json_at(rule, "retain"));
 
     if (!*given || strcmp(given, "all") == 0 || strcmp(json_text_at(rule, "action"), "subscribe") == 0)
         return "";
@@ -199,7 +189,7 @@ static void read_listener(struct access *a, const char *name, json_t *listener)
         return;
     read_fields(a, name, listener);
     read_zone(a, name, listener);
-    if (strcmp(text_of(a->move, json_at(listener, "enable_authn")), "false") == 0)
+    if (strcmp(move_json_text(a->move, json_at(listener, "enable_authn")), "false") == 0)
         append_entry(a, name, "open without a login");
     if (own_count > 0)
         append_entry(a, name, move_text(a->move, "%zu authenticators of its own", own_count));

@@ -1,6 +1,4 @@
-/* bridge.c - the import of EMQX's data, and the two-way bridge that joins the brokers during a move. */
-#include <stdlib.h>
-
+/* bridge.c - the two-way bridge that joins the brokers during a move. */
 #include "broker/lib/base/clock.h"
 #include "broker/program/migrate/steps.h"
 
@@ -19,55 +17,6 @@ static const char bridge_settings[] =
     "  \"move_out\": {\"sql\": \"SELECT * FROM \\\"#\\\"\", \"actions\": [\"mqtt:move_out\"]},"
     "  \"move_in\": {\"sql\": \"SELECT * FROM \\\"$bridges/mqtt:move_in\\\"\","
     "   \"actions\": [{\"function\": \"relay\", \"args\": {\"origin\": \"mqtt:move_out\"}}]}}}}";
-
-/* Imports --archive, or else the export that `request` describes. Its file does not stay on EMQX. */
-static void import_export(struct move *m, const char *request, const char *option, const char *value)
-{
-    const char *path;
-    json_t     *file;
-    struct view bytes;
-    bool        has_failed;
-
-    if (m->archive) {
-        move_import_file(m, m->archive, option, value);
-        return;
-    }
-    file = move_request(m, EMQX, "POST", "/data/export", json_loads(request, 0, NULL));
-    if (m->has_failed)
-        return;
-    path = move_text(m, "/data/files/%s?node=%s", move_escape(m, json_text_at(file, "filename")),
-                     move_escape(m, json_text_at(file, "node")));
-    (void)move_get(m, EMQX, path);
-    bytes = arena_copy(&m->arena, buffer_view(&m->answer));
-    has_failed = m->has_failed;
-    m->has_failed = false;
-    if (has_failed)
-        move_print(m, "Run `emqx ctl data export`, and name its file with --archive.");
-    (void)move_try(m, EMQX, "DELETE", path);
-    m->has_failed |= has_failed;
-    move_import_bytes(m, bytes, option, value);
-}
-
-void move_import(struct move *m)
-{
-    const char *version = json_text_at(json_array_get(move_get(m, EMQX, "/nodes"), 0), "version");
-
-    if (!m->archive && strtol(version, NULL, 10) >= 6)
-        move_obstacle(m,
-                      "EMQX %s may omit API keys and dashboard users from an export by API key. Run `emqx ctl data "
-                      "export`, and name its file with --archive.",
-                      version);
-    if (!move_may_go_on(m))
-        return;
-    import_export(m,
-                  "{\"table_sets\": [\"api_keys\", \"banned\", \"builtin_authn\", \"builtin_authz\", "
-                  "\"dashboard_users\", \"psk\"]}",
-                  "--leave-out",
-                  move_text(m, "rule_engine,sources,mnesia/emqx_retainer_message%s%s", m->leave_out ? "," : "",
-                            m->leave_out ? m->leave_out : ""));
-    move_print(m, "The step `bridge` brings the retained messages, and the step `rules` the rules and sources.");
-    move_print_rule_differences(m);
-}
 
 /* EMQX's default zone with the limits lifted. NULL: it needs no change. */
 static json_t *lifted_limits(struct move *m)
@@ -132,6 +81,11 @@ static void await_connection(struct move *m)
         if (strcmp(json_text_at(source, "status"), "connected") == 0)
             return;
     } while (move_wait(m, since_ms));
+    if (strstr(json_text_at(source, "status_reason"), "refuses the subscription"))
+        move_print(m,
+                   "MIGRATE_USER is no superuser. If EMQX has no logins, put this line first into the acl.conf of both "
+                   "brokers: {allow, {username, \"%s\"}, all, [\"#\"]}.",
+                   m->user);
     move_fail(m, "The bridge is not connected: %s", json_text_at(source, "status_reason"));
 }
 
@@ -172,13 +126,11 @@ static void await_inbound(struct move *m)
     }
 }
 
-void move_await_bridge(struct move *m)
+static void await_crossing(struct move *m)
 {
     json_t *alarms, *alarm;
     size_t  i;
 
-    if (!move_may_go_on(m))
-        return;
     await_connection(m);
     await_outbound(m);
     await_inbound(m);
@@ -188,6 +140,14 @@ void move_await_bridge(struct move *m)
             move_obstacle(m, "%s. Acknowledge that with `mainspring ctl alarms deactivate " LOST_SESSION_ALARM "`.",
                           json_text_at(alarm, "message"));
     }
+}
+
+void move_await_bridge(struct move *m)
+{
+    if (!move_may_go_on(m))
+        return;
+    await_crossing(m);
+    move_report_unlisted_backlogs(m);
 }
 
 static void create_bridge(struct move *m)
@@ -200,8 +160,21 @@ static void create_bridge(struct move *m)
         (void)json_object_set_new(connector, "ssl", json_pack("{s:b, s:s, s:s*}", "enable", true, "verify", "verify_peer", "cacertfile", m->tls.ca_file));
     (void)json_object_set_new(settings, "connectors", json_pack("{s:{s:o}}", "mqtt", "move", connector));
     (void)move_request(m, MAINSPRING, "PUT", "/configs?mode=merge", settings);
-    move_await_bridge(m);
+    await_crossing(m);
     check_session_limit(m);
+}
+
+static void bring_retained(struct move *m)
+{
+    json_t *sample;
+
+    move_import_retained(m);
+    sample = move_sample_retained(m);
+    if (json_array_size(sample) > 0)
+        await_crossing(m);
+    move_check_retained(m, sample);
+    if (move_may_go_on(m))
+        (void)move_request(m, MAINSPRING, "PUT", "/rules/move_in", json_pack("{s:s}", "description", COMPLETE));
 }
 
 /* The retained messages come last, so that the bridge carries each later change. */
@@ -222,22 +195,39 @@ void move_start_bridge(struct move *m)
         (void)move_request(m, EMQX, "PUT", "/configs/global_zone", json_incref(limits));
     if (move_announce(m, "start the bridge to %s", m->mqtt_address))
         create_bridge(m);
-    if (!is_complete && move_announce(m, "import the retained messages")) {
-        import_export(m, "{\"root_keys\": [], \"table_sets\": [\"builtin_retainer\"]}", "--tables-only", NULL);
-        (void)move_request(m, MAINSPRING, "PUT", "/rules/move_in", json_pack("{s:s}", "description", COMPLETE));
-    }
+    if (!is_complete && move_announce(m, "import the retained messages"))
+        bring_retained(m);
+}
+
+static void remove_local_half(struct move *m)
+{
+    static const char *const parts[] = { "/rules/move_out", "/rules/move_in", "/sources/mqtt:move_in", "/actions/mqtt:move_out", "/connectors/mqtt:move" };
+
+    for (size_t i = 0; i < ARRAY_LEN(parts); i++)
+        (void)move_try(m, MAINSPRING, "DELETE", parts[i]);
+}
+
+void move_abandon_bridge(struct move *m, const char *why)
+{
+    json_t    *metrics = json_at(move_try(m, MAINSPRING, "GET", "/actions/mqtt:move_out/metrics"), "metrics");
+    json_int_t waiting = json_integer_value(json_at(metrics, "queuing"));
+
+    move_obstacle(m, "%s What is left on EMQX is unknown. Messages that wait for it, and will be deleted: %lld.", why,
+                  (long long)waiting);
+    if (!move_announce(m, "remove the bridge from Mainspring"))
+        return;
+    remove_local_half(m);
+    move_print(m, "If EMQX runs again, repeat this step to delete the bridge's session there.");
 }
 
 void move_remove_bridge(struct move *m)
 {
-    static const char *const parts[] = { "/rules/move_out", "/rules/move_in", "/sources/mqtt:move_in", "/actions/mqtt:move_out", "/connectors/mqtt:move" };
     json_t *sessions, *row;
     size_t  i;
 
     if (!move_announce(m, "remove the bridge, and its session on EMQX"))
         return;
-    for (i = 0; i < ARRAY_LEN(parts); i++)
-        (void)move_try(m, MAINSPRING, "DELETE", parts[i]);
+    remove_local_half(m);
     sessions = bridge_sessions(m);
     json_array_foreach(sessions, i, row) {
         if (view_starts_with(json_view_at(row, "clientid"), VIEW(BRIDGE_CLIENT_PREFIX)))

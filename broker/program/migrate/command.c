@@ -14,35 +14,68 @@
 
 enum { TIMEOUT_S = 60, STATUS_TIMEOUT_S = 5 };
 
+static void print_hidden_count(struct move *m)
+{
+    if (m->hidden_lines > 0)
+        move_print(m, "%u more lines of these kinds are not shown. Add --details to see them.", m->hidden_lines);
+    m->hidden_lines = 0;
+}
+
+static const char *next_step(const struct move *m, const struct move_census *census, size_t rules)
+{
+    if (census->without_copy > 0)
+        return "sessions";
+    if (census->not_moved > 0)
+        return "move the clients, directly after sessions";
+    if (rules > 0 && !m->selection)
+        return "rules";
+    return census->left_behind > 0 || m->selection ? "settle" : "finish";
+}
+
+/* Runs the checks of all later steps, so that none of them stops after the clients have moved. */
+static void check_later_steps(struct move *m)
+{
+    unsigned obstacles = m->obstacles;
+
+    m->obstacles = 0; /* an earlier obstacle would end the check of the bridge */
+    move_await_bridge(m);
+    m->obstacles += obstacles;
+    move_check_limits(m);
+    move_check_rules(m);
+    move_check_logins(m);
+}
+
 static void print_status(struct move *m)
 {
     bool               has_bridge = move_has_bridge(m);
-    unsigned           differences = move_compare_access(m, true);
     struct move_census census = move_take_census(m);
     size_t             rules = move_list_running_rules(m);
-    const char        *next = "finish";
-    unsigned           obstacles = m->obstacles;
+    bool               has_all_moved = rules + census.without_copy + census.not_moved + census.left_behind == 0;
+    const char        *next = next_step(m, &census, rules);
+    unsigned           differences;
 
+    if (!has_bridge && has_all_moved && census.on_target > 0 && !m->selection) {
+        move_print(m,
+                   "No bridge runs, and no client or rule is left on %s. If you have run `finish`, stop that broker.",
+                   side_name(m->from));
+        return;
+    }
+    differences = move_compare_access(m, true);
     if (m->from == EMQX && (!has_bridge || rules > 0))
         move_print_rule_differences(m);
-    if (has_bridge) {
-        m->obstacles = 0; /* an earlier obstacle would end the check of the bridge */
-        move_await_bridge(m);
-        m->obstacles += obstacles;
-        move_check_limits(m);
-    }
     move_check_backlogs(m);
-    move_check_outgoing(m, has_bridge && rules + census.without_copy + census.not_moved + census.left_behind == 0);
-    if (!has_bridge)
+    move_check_outgoing(m, has_bridge && has_all_moved);
+    if (has_bridge)
+        check_later_steps(m);
+    else
         next = differences > 0 ? "import, and correct the remaining differences in access" : "bridge, after import";
-    else if (census.without_copy > 0)
-        next = "sessions";
-    else if (census.not_moved > 0)
-        next = "move the clients, directly after sessions";
-    else if (rules > 0 && !m->selection)
-        next = "rules";
-    else if (census.left_behind > 0 || m->selection)
-        next = "settle";
+    print_hidden_count(m);
+    move_print(m, "Bridge:   %s", has_bridge ? "connected" : "not complete");
+    move_print(m, "Access:   %u differences", differences);
+    move_print(m, "Clients:  %u connected to %s, %u moved to %s", census.not_moved, side_name(m->from),
+               census.on_target, side_name(m->to));
+    move_print(m, "Sessions: %u to copy, %u to settle", census.without_copy, census.left_behind);
+    move_print(m, "Rules:    %zu on %s, sources included", rules, side_name(m->from));
     move_print(m, "%sNext step: %s%s%s", move_may_go_on(m) ? "You can go on. " : "", next,
                has_bridge && m->to == EMQX ? " --back" : "",
                has_bridge && m->selection ? ", with the same --clients" : "");
@@ -60,12 +93,15 @@ static void finish_move(struct move *m)
         move_obstacle(m, "Clients have left sessions on %s. Run the step `settle`.", side_name(m->from));
     move_check_backlogs(m);
     move_check_outgoing(m, true);
-    if (move_try(m, MAINSPRING, "GET", "/rules/move_out"))
+    if (move_try(m, MAINSPRING, "GET", "/rules/move_out")) {
         move_await_bridge(m);
+        if (m->failure) /* the bridge is not connected */
+            move_obstacle(m, "%s", move_take_failure(m));
+    }
     move_remove_bridge(m);
 }
 
-#define COMMON_OPTIONS "--dry-run --force --timeout SECONDS"
+#define COMMON_OPTIONS "--details --dry-run --force --timeout SECONDS"
 
 static const struct step {
     const char *name;
@@ -183,6 +219,8 @@ static int read_options(struct move *m, const struct step *step, int count, char
             words[rest++] = word;
         else if (strcmp(word, "--back") == 0)
             m->from = MAINSPRING;
+        else if (strcmp(word, "--details") == 0)
+            m->shows_details = true;
         else if (strcmp(word, "--dry-run") == 0)
             m->is_dry_run = true;
         else if (strcmp(word, "--force") == 0)
@@ -200,22 +238,39 @@ static int read_options(struct move *m, const struct step *step, int count, char
     return rest;
 }
 
-static int run_step(struct move *m, const struct step *step, const struct options *o)
+/* False: EMQX does not answer at MIGRATE_FROM. The run has failed then, as it has for a wrong API key. */
+static bool find_emqx(struct move *m)
 {
-    read_variables(m, o->from);
-    m->data_dir = options_data_dir(o);
-    if (m->has_failed || !m->data_dir)
-        return 2;
-    (void)signal(SIGPIPE, SIG_IGN);
-    if (move_try(m, EMQX, "GET", "/rules/move_in"))
-        move_fail(m, "The broker at MIGRATE_FROM has the bridge's rule move_in. Expected EMQX, by an address that has "
-                     "not moved.");
+    if (!move_try(m, EMQX, "GET", "/rules/move_in"))
+        return m->http_code != 0 && m->http_code < 500;
+    move_fail(m, "The broker at MIGRATE_FROM has the bridge's rule move_in. Expected EMQX, by an address that has "
+                 "not moved.");
+    return false;
+}
+
+/* A step also runs after an obstacle of the bridge. It changes nothing then, but shows all that --force would accept. */
+static void run_with_emqx(struct move *m, const struct step *step)
+{
     if (step->needs_bridge && !move_has_bridge(m))
         move_fail(m, "The step `bridge` is not complete.");
     if (step->needs_bridge)
         move_await_bridge(m);
-    if (move_may_go_on(m))
+    if (!m->failure)
         step->run(m);
+}
+
+static int run_step(struct move *m, const struct step *step, const struct options *o)
+{
+    read_variables(m, o->from);
+    m->data_dir = options_data_dir(o);
+    if (m->failure || !m->data_dir)
+        return 2;
+    (void)signal(SIGPIPE, SIG_IGN);
+    if (find_emqx(m))
+        run_with_emqx(m, step);
+    else if (step->run == finish_move && m->failure)
+        move_abandon_bridge(m, move_take_failure(m));
+    print_hidden_count(m);
     if (!move_may_go_on(m))
         move_print(m, "Do not go on. Remove the causes marked STOP, or accept them with --force.");
     else if (step->run != print_status)
@@ -260,9 +315,11 @@ int program_migrate(const struct options *given)
         return report_on_folder(&o);
     m.timeout_ms = (uint64_t)(step->run == print_status ? STATUS_TIMEOUT_S : TIMEOUT_S) * 1000;
     m.owned = json_array();
+    m.line_counts = move_own(&m, json_object());
     arena_init(&m.arena);
     if (options_parse(read_options(&m, step, o.word_count - 1, o.words + 1), o.words + 1, &o, NO_WORDS))
         code = run_step(&m, step, &o);
+    move_end(&m);
     regex_free(m.selection);
     free(m.data_dir);
     buffer_fini(&m.answer);

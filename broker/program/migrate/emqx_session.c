@@ -49,7 +49,7 @@ void move_open_emqx_session(struct move *m, const char *client_id, uint32_t expi
     sigset_t mask;
     bool ok;
 
-    if (m->has_failed)
+    if (m->failure)
         return;
     props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
     o.props = buffer_view(&props);

@@ -1,6 +1,7 @@
 /* move.c - see move.h. */
 #include "broker/program/migrate/move.h"
 
+#include <assert.h>
 #include <ctype.h>
 #include <errno.h>
 #include <stdarg.h>
@@ -17,6 +18,7 @@
 #include "conf/settings/hocon/edit.h"
 
 enum { POLL_MS = 200, PAGE_ROWS = 10000, CONNECT_TIMEOUT_MS = 10000, REQUEST_TIMEOUT_MS = 300000 };
+enum { LINE_BYTES = 2000, LINES_OF_A_KIND = 10 };
 
 const char *side_name(enum side side)
 {
@@ -60,6 +62,15 @@ const char *move_escape(struct move *m, const char *text)
     return encode_text(m, http_escape, text);
 }
 
+const char *move_json_text(struct move *m, const json_t *value)
+{
+    char       *json = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_SORT_KEYS);
+    const char *text = json_is_string(value) ? json_string_value(value) : move_text(m, "%s", json ? json : "");
+
+    free(json);
+    return text;
+}
+
 json_t *json_at(json_t *value, const char *path)
 {
     size_t len = strcspn(path, ".");
@@ -70,18 +81,35 @@ json_t *json_at(json_t *value, const char *path)
 
 /* ---- findings ---- */
 
-static PRINTF_LIKE(3, 0) void print_line(const struct move *m, const char *prefix, const char *fmt, va_list args)
+static PRINTF_LIKE(2, 0) const char *format_line(char line[static LINE_BYTES], const char *fmt, va_list args)
 {
-    char line[2000];
-
-    (void)vsnprintf(line, sizeof(line), fmt, args);
+    (void)vsnprintf(line, LINE_BYTES, fmt, args);
     for (char *p = line; *p; p++) {
         if (iscntrl((unsigned char)*p))
             *p = '?';
     }
-    if (!m->has_failed)
-        (void)printf("%s%s\n", prefix, line);
+    return line;
+}
+
+static PRINTF_LIKE(3, 0) void print_line(const struct move *m, const char *prefix, const char *fmt, va_list args)
+{
+    char line[LINE_BYTES];
+
+    if (!m->failure)
+        (void)printf("%s%s\n", prefix, format_line(line, fmt, args));
     (void)fflush(stdout);
+}
+
+/* Counts the line. */
+static bool is_shown(struct move *m, const char *fmt)
+{
+    json_int_t count = json_integer_value(json_object_get(m->line_counts, fmt)) + 1;
+
+    (void)json_object_set_new(m->line_counts, fmt, json_integer(count));
+    if (count <= LINES_OF_A_KIND || m->shows_details)
+        return true;
+    m->hidden_lines++;
+    return false;
 }
 
 void move_print(struct move *m, const char *fmt, ...)
@@ -89,33 +117,53 @@ void move_print(struct move *m, const char *fmt, ...)
     va_list args;
 
     va_start(args, fmt);
-    print_line(m, "", fmt, args);
+    if (is_shown(m, fmt))
+        print_line(m, "", fmt, args);
     va_end(args);
 }
 
+/* What --force accepts is always printed, because the step may delete the evidence. */
 void move_obstacle(struct move *m, const char *fmt, ...)
 {
     va_list args;
 
     va_start(args, fmt);
-    print_line(m, m->is_forced ? "Accepted: " : "STOP: ", fmt, args);
+    if (m->is_forced || is_shown(m, fmt))
+        print_line(m, m->is_forced ? "Accepted: " : "STOP: ", fmt, args);
     va_end(args);
     m->obstacles++;
 }
 
 void move_fail(struct move *m, const char *fmt, ...)
 {
+    char    line[LINE_BYTES];
     va_list args;
 
     va_start(args, fmt);
-    print_line(m, "Error: ", fmt, args);
+    if (!m->failure)
+        m->failure = move_text(m, "%s", format_line(line, fmt, args));
     va_end(args);
-    m->has_failed = true;
+}
+
+const char *move_take_failure(struct move *m)
+{
+    const char *failure = m->failure;
+
+    m->failure = NULL;
+    return failure;
+}
+
+void move_end(struct move *m)
+{
+    if (m->failure)
+        (void)printf("Error: %s\n", m->failure);
+    if (m->temporary_folder)
+        (void)!file_remove_tree(m->temporary_folder);
 }
 
 bool move_may_go_on(const struct move *m)
 {
-    return !m->has_failed && (m->obstacles == 0 || m->is_forced);
+    return !m->failure && (m->obstacles == 0 || m->is_forced);
 }
 
 bool move_announce(struct move *m, const char *fmt, ...)
@@ -132,7 +180,7 @@ bool move_announce(struct move *m, const char *fmt, ...)
 
 bool move_wait(const struct move *m, uint64_t since_ms)
 {
-    if (m->has_failed || clock_monotonic_ms() >= since_ms + m->timeout_ms)
+    if (m->failure || clock_monotonic_ms() >= since_ms + m->timeout_ms)
         return false;
     (void)usleep(POLL_MS * 1000);
     return true;
@@ -189,7 +237,7 @@ static json_t *exchange(struct move *m, enum side side, const char *method, cons
                         bool may_miss)
 {
     buffer_clear(&m->answer);
-    if (m->has_failed)
+    if (m->failure)
         return NULL;
     if (side == EMQX)
         send_to_emqx(m, method, path, body);
@@ -204,7 +252,7 @@ static json_t *exchange(struct move *m, enum side side, const char *method, cons
     if (m->http_code / 100 != 2)
         move_fail(m, "%s answered %s %s with %u: %.*s", side_name(side), method, path, m->http_code,
                   VIEW_ARG(buffer_view(&m->answer)));
-    return m->has_failed || buffer_len(&m->answer) == 0 ? NULL : json_text_read(buffer_view(&m->answer), 0, NULL);
+    return m->failure || buffer_len(&m->answer) == 0 ? NULL : json_text_read(buffer_view(&m->answer), 0, NULL);
 }
 
 json_t *move_request(struct move *m, enum side side, const char *method, const char *path, json_t *body)
@@ -250,7 +298,10 @@ json_t *move_list(struct move *m, enum side side, const char *path, const char *
             }
             (void)json_array_append(rows, row);
         }
-        has_next = json_is_true(json_at(page, "meta.hasnext"));
+        if (json_at(page, "meta.hasnext"))
+            has_next = json_is_true(json_at(page, "meta.hasnext"));
+        else /* EMQX's list of bans */
+            has_next = json_array_size(json_at(page, "data")) == PAGE_ROWS;
         json_decref(page);
     }
     return rows;
@@ -283,15 +334,16 @@ void move_import_file(struct move *m, const char *path, const char *option, cons
         move_fail(m, "The import has failed. Remove the cause, and repeat this step.");
 }
 
-void move_import_bytes(struct move *m, struct view bytes, const char *option, const char *value)
+const char *move_write_temporary(struct move *m, struct view bytes)
 {
     struct file_path folder = file_join(getenv("TMPDIR") ? getenv("TMPDIR") : "/tmp", "mainspring-migrate-XXXXXX");
-    bool             has_folder = mkdtemp(folder.text) != NULL;
-    struct file_path file = file_join(folder.text, "from-emqx");
+    const char      *path;
 
-    if (!has_folder || file_write_draft(file.text, bytes, 0600) != ST_OK)
-        move_fail(m, "Cannot write %s: %s. Name another folder in TMPDIR.", file.text, strerror(errno));
-    move_import_file(m, file.text, option, value);
-    if (has_folder)
-        (void)!file_remove_tree(folder.text);
+    assert(!m->temporary_folder);
+    if (mkdtemp(folder.text))
+        m->temporary_folder = move_text(m, "%s", folder.text);
+    path = move_text(m, "%s/from-emqx", folder.text);
+    if (!m->temporary_folder || file_write_draft(path, bytes, 0600) != ST_OK)
+        move_fail(m, "Cannot write %s: %s. Name another folder in TMPDIR.", path, strerror(errno));
+    return path;
 }

@@ -5,8 +5,8 @@
  * No state is kept between runs. Each step reads from the brokers what has been done.
  *
  * Ownership  the run owns all JSON and text that these functions return, until it ends.
- * Failure    the first failure is printed and sets `has_failed`. Later requests are not sent and return NULL, which
- *            jansson reads as empty, so a step cannot act on an incomplete list.
+ * Failure    the first failure is kept in `failure`, and printed when the run ends. Later requests are not sent and
+ *            return NULL, which jansson reads as empty, so a step cannot act on an incomplete list.
  * Threads    main, without a node.
  */
 #include "broker/lib/base/arena.h"
@@ -27,24 +27,32 @@ struct move {
     const char     *archive, *leave_out; /* NULL: not given */
     struct regex   *selection;           /* of client IDs; NULL: all */
     enum side       from, to;
-    bool            is_dry_run, is_forced, lifts_limits, keeps_connections;
+    bool            is_dry_run, is_forced, lifts_limits, keeps_connections, shows_details;
     uint64_t        timeout_ms;
 
-    bool          has_failed;
-    unsigned      obstacles;
+    const char   *failure; /* NULL: none */
+    unsigned      obstacles, hidden_lines;
+    json_t       *line_counts;           /* { format: how often it was printed } */
+    bool          has_unlisted_backlog;  /* EMQX has a session whose messages it does not list */
+    bool          has_reported_unlisted; /* and that was printed */
+    const char   *temporary_folder;      /* NULL: none yet */
     unsigned      http_code; /* of the last request */
     struct buffer answer;    /* likewise */
-    json_t       *owned, *settings[SIDES], *clients[SIDES];
+    json_t       *owned, *settings[SIDES], *clients[SIDES], *running_parts;
     struct arena  arena;
 };
 
 const char *side_name(enum side side);
 
-/* Prints a line; control characters become question marks. */
+/* Prints a line; control characters become question marks. Only --details shows more than ten lines of one format. */
 void move_print(struct move *m, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Prints a reason not to go on, which --force overrules. */
 void move_obstacle(struct move *m, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void move_fail(struct move *m, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Returns the failure, or NULL, and lets the run go on. */
+const char *move_take_failure(struct move *m);
+/* Prints the failure, and removes the temporary files. */
+void move_end(struct move *m);
 bool move_may_go_on(const struct move *m);
 /* Announces a change. False: it must not be made, as in a dry run. */
 MUST_USE bool move_announce(struct move *m, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -55,6 +63,8 @@ json_t     *move_own(struct move *m, json_t *value);
 const char *move_text(struct move *m, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* For a part of a URL. */
 const char *move_escape(struct move *m, const char *text);
+/* A string as it is, and any other value as JSON. */
+const char *move_json_text(struct move *m, const json_t *value);
 /* The value at a path with dots; NULL: there is none. */
 json_t *json_at(json_t *value, const char *path);
 
@@ -70,4 +80,5 @@ json_t *move_settings(struct move *m, enum side side);
 
 /* Runs `ctl data import` with up to two further words, and prints its report. */
 void move_import_file(struct move *m, const char *path, const char *option, const char *value);
-void move_import_bytes(struct move *m, struct view bytes, const char *option, const char *value);
+/* Writes a file that only this user can read, and returns its path. Once in a run. */
+const char *move_write_temporary(struct move *m, struct view bytes);

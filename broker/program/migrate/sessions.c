@@ -111,6 +111,8 @@ struct move_census move_take_census(struct move *m)
         move_print(m, "Not moved: %s (%s%s)", id, is_connected(row) ? "connected" : "offline",
                    lacks_copy ? ", session not copied" : "");
     }
+    json_object_foreach(clients_of(m, m->to), id, row)
+        census.on_target += was_used(m, row);
     return census;
 }
 
@@ -127,6 +129,24 @@ void move_check_clients_moved(struct move *m)
 
 /* ---- backlogs ---- */
 
+/* After 404 for a list of messages. Either the session has ended, or this EMQX has no such lists. */
+static bool has_counted_backlog(struct move *m, enum side side, const char *client_id)
+{
+    json_t *row = move_try(m, side, "GET", client_path(m, client_id, ""));
+
+    m->has_unlisted_backlog |= row && side == EMQX;
+    return json_integer_value(json_at(row, "mqueue_len")) > 0 ||
+           (!is_connected(row) && json_integer_value(json_at(row, "inflight_cnt")) > 0);
+}
+
+void move_report_unlisted_backlogs(struct move *m)
+{
+    if (m->has_unlisted_backlog && !m->has_reported_unlisted)
+        move_obstacle(m, "Which messages wait on EMQX is unknown. It lists them only from 5.6 on, and its counters may "
+                         "be 15 seconds old. Upgrade EMQX, or check the consumers yourself.");
+    m->has_reported_unlisted = m->has_unlisted_backlog;
+}
+
 /* EMQX's mqueue_len may be 15 seconds old, so this reads the oldest messages, in the order in which they pass the lists. */
 bool move_has_backlog(struct move *m, enum side side, const char *client_id, uint64_t before_unix_ms)
 {
@@ -136,6 +156,8 @@ bool move_has_backlog(struct move *m, enum side side, const char *client_id, uin
         json_t *oldest =
             json_array_get(json_at(move_try(m, side, "GET", client_path(m, client_id, lists[i])), "data"), 0);
 
+        if (m->http_code == 404)
+            return has_counted_backlog(m, side, client_id);
         if (m->http_code == 501) {
             move_obstacle(m, "The backlog of %s is unknown, because EMQX does not list that of a durable session.",
                           client_id);
@@ -154,12 +176,17 @@ static void check_backlog(struct move *m, json_t *row, uint64_t before_unix_ms, 
     bool        may_collect = is_connected(row) && !has_moved(m, row, on_target(m, id));
 
     while (expiry_of(row) > 0 && move_has_backlog(m, m->from, id, before_unix_ms)) {
-        if (!may_collect || !move_wait(m, since_ms)) {
+        if (may_collect && move_wait(m, since_ms))
+            continue;
+        if (m->has_unlisted_backlog && m->from == EMQX)
+            move_obstacle(m, "EMQX counts waiting messages for %s. Those from before the step `sessions` do not move.",
+                          id);
+        else
             move_obstacle(m, "Messages wait for %s on %s, and do not move. Let the client collect them there.", id,
                           side_name(m->from));
-            return;
-        }
+        break;
     }
+    move_report_unlisted_backlogs(m);
 }
 
 void move_check_backlogs(struct move *m)
@@ -197,7 +224,7 @@ static void import_sessions(struct move *m, json_t *clients, json_t *subscriptio
     json_t *pages = json_pack("[{s:O, s:{s:i}}, {s:O, s:{s:i}}]", "data", clients, "meta", "page", 1, "data", subscriptions, "meta", "page", 1);
     char   *text = json_dumps(move_own(m, pages), JSON_COMPACT);
 
-    move_import_bytes(m, view_of(text), NULL, NULL);
+    move_import_file(m, move_write_temporary(m, view_of(text)), NULL, NULL);
     free(text);
 }
 
@@ -243,16 +270,26 @@ static void check_copies(struct move *m)
     }
 }
 
+void move_check_logins(struct move *m)
+{
+    const char *id;
+    json_t     *row;
+
+    json_object_foreach(clients_of(m, m->from), id, row) {
+        if (is_connected(row) && strcmp(json_text_at(row, "username"), m->user) == 0)
+            move_fail(m, "The client %s logs in as MIGRATE_USER, which marks copies of sessions. Use another user.",
+                      id);
+    }
+}
+
 void move_copy_sessions(struct move *m)
 {
     json_t     *missing = move_own(m, json_array()), *row;
     uint64_t    since_ms = clock_monotonic_ms(), now_ms = clock_unix_ms();
     const char *id;
 
+    move_check_logins(m);
     json_object_foreach(clients_of(m, m->from), id, row) {
-        if (is_connected(row) && strcmp(json_text_at(row, "username"), m->user) == 0)
-            move_fail(m, "The client %s logs in as MIGRATE_USER, which marks copies of sessions. Use another user.",
-                      id);
         if (is_outdated(
                 m, row,
                 on_target(m, id))) /* the session that is replaced has these messages, and the new one will not */

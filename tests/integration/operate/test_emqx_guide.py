@@ -5,12 +5,15 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from support.emqx.releases import FORMS, KEY, SECRET, Release
 from support.mqtt.durable_steps import come
 from support.mqtt.ledger import Field
+from support.nodes.api import Api, basic
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.copies import messages_until_marker
@@ -86,8 +89,8 @@ class Plant:
         self.run_until(lambda: all(c.in_session for c in self.ports), "CONNACKs")
         return call.result()
 
-    def migrate(self, words, code=0):
-        return self.under_traffic(migrate, *self.pair, words, code)
+    def migrate(self, words, code=0, **env):
+        return self.under_traffic(migrate, *self.pair, words, code, **env)
 
     def run_guide(self, name, to=None, group=".", meanwhile=lambda: None):
         """The clients move after the first block."""
@@ -217,3 +220,35 @@ def test_a_gradual_move_to_three_nodes_and_its_way_back(tmp_path):
         plant.run_guide("deploy/from-emqx.md: The way back", "old", "^(line1-|historian)")
         plant.migrate("finish --back")
         assert plant.rules_run_on() == ["old"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", FORMS)
+def test_a_move_and_its_way_back_with_the_answers_of_each_release(tmp_path, version):
+    """The operator follows the advice of each STOP that the release causes."""
+    with old_broker(tmp_path) as old, Broker(new_settings(tmp_path)) as new, Release(version, api_of(old), tmp_path) as release, ExitStack() as stack:
+        plant, form = Plant(stack, tmp_path, old, [new]), release.form
+        step = partial(plant.migrate, MIGRATE_FROM=release.url)
+        force = "" if form.lists_messages else " --force"
+        plant.retain("old", recipe="a")
+        if form.exports_logins:
+            step("import")
+        else:
+            assert "STOP: The export lacks the API keys" in step("import", 1)
+            step(f"import --archive {release.ctl_data_export()}")
+        assert Api(new, basic(KEY, SECRET)).get("/rules").status == 200
+        if form.retained_table != "full":
+            assert "STOP: Retained messages such as recipe have not arrived" in step("bridge --lift-limits", 1)
+            plant.retain("old", recipe="a")
+        step("bridge --lift-limits")
+        plant.await_retained("new", recipe="a")
+        assert ("STOP: Which messages wait on EMQX is unknown" in step("status --timeout 60", 1 if force else 0)) == bool(force)
+        for to, option in (("new", force), ("old", force + " --back"), ("new", force)):
+            step("sessions" + option)
+            plant.redirect(to, ".")
+            step("rules" + option)
+            step("settle" + option)
+            plant.check_nothing_is_missing()
+            assert plant.rules_run_on() == [to]
+        step("finish" + force)
+        plant.check_nothing_is_missing()

@@ -26,6 +26,7 @@ def test_the_report_covers_etc_and_data(tmp_path):
     assert code == 0 and said.startswith("EMQX 5.8.9"), said
     assert {"mqtt", "retainer"} <= set(report["Works as it is"].split())
     assert "overload_protection" in report["Behaves differently"] and "gateway" in report["Missing"]
+    assert 'node.data_dir = "/var/lib/mainspring"' in report["Settings to add"]
     assert "profile = legacy" in report["Settings to add"] and 'compat = "5.8"' in report["Settings to add"]
 
 

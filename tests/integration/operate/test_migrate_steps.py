@@ -1,5 +1,6 @@
 """Where the steps of `mainspring migrate` stop, and what they report. See support/nodes/move.py."""
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -44,13 +45,60 @@ def test_a_step_needs_the_one_before_it_and_a_dry_run_changes_nothing(tmp_path):
         assert "an address that has not moved" in migrate(new, new, "rules", 1)
         assert "Would copy 1 sessions" in step("sessions --dry-run")
         assert "Run the step `sessions`" in step("rules", 1)
-        step("sessions")
+        copied = step("sessions")
+        assert "sessions: 1 added" in copied and " 0 added" not in copied
         assert "still connected to EMQX: 1" in step("settle", 1)
         with come(new, "plc/1 %", 4, present=True, keepalive=0) as moved:
             assert "Run the step `settle`" in step("finish", 1)
             step("settle")
             assert moved.sock.recv(1) == b""
         come(new, "plc/1 %", present=True).close()
+        step("finish")
+        assert "If you have run `finish`, stop that broker" in step("status")
+
+
+@pytest.mark.slow
+def test_status_is_a_summary_with_details_on_request(tmp_path):
+    with brokers(tmp_path) as (old, _, step):
+        for count, hidden in ((10, ""), (12, "2 more lines")):
+            for n in range(count):
+                come(old, f"plc{n}").close()
+            summary = step("status")
+            assert summary.count("Not moved: ") == 10 and f"Sessions: {count} to copy" in summary
+            assert hidden in summary and ("--details" in summary) == bool(hidden)
+        assert step("status --details").count("Not moved: ") == 12
+
+
+@pytest.mark.slow
+def test_the_bridge_can_be_removed_when_emqx_is_gone(tmp_path):
+    with brokers(tmp_path) as (old, new, step):
+        prepare(step)
+        gone = SimpleNamespace(api_port=lambda port=old.api_port(): port, port=lambda port=old.port(): port)
+        assert "refuses MIGRATE_API_KEY" in step("finish --force", 1, MIGRATE_API_KEY="move:wrong")
+        old.stop()
+        with come(new, "plc") as plc:
+            plc.publish("t", "for EMQX", 1)
+        assert "STOP: EMQX did not answer" in migrate(gone, new, "finish", 1)
+        assert "STOP: The broker at MIGRATE_FROM has the bridge's rule" in migrate(new, new, "finish", 1)
+        assert "Would remove the bridge" in migrate(gone, new, "finish --force --dry-run")
+        assert api_of(new).get("/rules/move_out").status == 200
+        migrate(gone, new, "finish --force")
+        assert api_of(new).get("/rules").json["data"] == api_of(new).get("/actions").json == api_of(new).get("/connectors").json == []
+
+
+@pytest.mark.slow
+def test_the_line_that_lets_the_bridge_subscribe_is_named(tmp_path):
+    rules = tmp_path / "acl.conf"
+    rules.write_text('{deny, all, subscribe, [{eq, "#"}]}.\n{allow, all}.\n')
+    sources = f'[{{ type = file, path = "{rules}" }}]'
+    with brokers(tmp_path, f"authorization.sources = {sources}", EMQX_AUTHORIZATION__SOURCES=sources) as (old, new, step):
+        refusal = step("bridge --lift-limits --timeout 5", 1)
+        rules.write_text(re.search(r"acl.conf of both brokers: (.*)", refusal)[1] + "\n" + rules.read_text())
+        assert "Accepted: The bridge is not connected" in step("finish --back --force --timeout 0")
+        old.restart()
+        new.restart()
+        step("bridge --lift-limits --force")    # accepts that the first attempt's session is gone
+        assert api_of(new).get("/sources/mqtt:move_in").json["status"] == "connected"
 
 
 def test_bad_input_is_named(tmp_path):
@@ -171,7 +219,7 @@ def test_the_bridge_carries_each_message_once_to_and_from_mosquitto(tmp_path):
 
 @pytest.mark.slow
 def test_an_archive_replaces_the_export_by_api_key(tmp_path):
-    archive = archives.write(tmp_path / "a", 'mqtt.max_inflight = 7\nrule_engine.rules.early.sql = "SELECT * FROM t"\n')
+    archive = archives.write(tmp_path / "a", 'mqtt.max_inflight = 7\nrule_engine.rules.early.sql = "SELECT * FROM t"\n', emqx_app=[], emqx_admin=[])
     with brokers(tmp_path) as (_, new, step):
         step(f"import --archive {archive}")
         assert api_of(new).get("/configs/mqtt").json["max_inflight"] == 7 and api_of(new).get("/rules/early").status == 404
