@@ -54,6 +54,10 @@ def test_the_settings_and_commands_of_the_common_questions_work(own_network):
         assert (b.data_dir / "log/emqx.log").exists()
 
 
+def test_curl_guide(own_network, tmp_path):
+    run_guide("start/questions.md: How do I publish over HTTP, as with curl?", tmp_path)
+
+
 def test_rules_guide(own_network, tmp_path):
     run_guide("process/rules.md", tmp_path)
 

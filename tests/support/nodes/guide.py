@@ -43,7 +43,7 @@ def guides_of(page):
 
 def fixture_of(name):
     page, _, heading = name.partition(": ")
-    suffix = "--" + heading.lower().replace(" ", "-") if heading else ""
+    suffix = "--" + "-".join(re.findall(r"\w+", heading.lower())) if heading else ""
     return FIXTURES / f"{(DOCS / page).stem}{suffix}.sh"
 
 
