@@ -294,7 +294,7 @@ void http_service_note_result(struct http_service *s, const struct http_request 
         server_health_connected(&s->health, r->error);
     if (r->st == ST_OK && r->code == 200 && is_unreadable(s, r))
         server_health_failed(&s->health, "its answer is neither JSON nor a form");
-    else if (r->st != ST_OK || http_status_is_failure(r->code))
+    else if (r->st != ST_OK || (http_status_is_failure(r->code) && r->code != 429)) /* 429 may concern one user */
         server_health_failed(&s->health, r->st == ST_OK ? error : r->error);
     else
         server_health_succeeded(&s->health);

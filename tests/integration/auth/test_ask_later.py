@@ -6,7 +6,7 @@ import pytest
 from support.mqtt.mqtt_raw import DISCONNECT, PUBACK, Closed, publish, subscribe
 from support.nodes.broker import TIMER_SECONDS, Broker
 from support.nodes.login import metrics
-from support.nodes.plant_access import CONF, login, prepared, send, subscribed, take
+from support.nodes.plant_access import CONF, alarms, login, prepared, send, subscribed, take
 from support.servers.http_auth import HttpAuth
 
 
@@ -36,6 +36,15 @@ def test_nothing_is_acknowledged_or_cached(status):
 def test_a_login_is_told_to_come_again():
     with HttpAuth({"/": (429, None)}) as server, authenticated_by(server) as b:
         login(b, "c", code=0x88).close()
+
+
+@pytest.mark.parametrize("status, is_down", [(429, False), (503, True)])
+def test_one_locked_account_does_not_report_the_server_as_down(status, is_down):
+    with HttpAuth({"/": (status, None)}) as server, authenticated_by(server) as b:
+        for _ in range(4):
+            login(b, "c", code=0x88).close()
+        b.advance_clock(2)
+        assert any(name.startswith("backend/") for name in alarms(b)) == is_down
 
 
 @pytest.mark.parametrize("version", [4, 5])
