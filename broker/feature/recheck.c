@@ -150,7 +150,8 @@ static void apply_answer(struct job *j, enum auth_review answer)
 
     j->source_failed |= answer == REVIEW_SOURCE_FAILED;
     if (!j->is_at_will)
-        subscription_review_apply(&j->review, s, answer);
+        subscription_review_apply(&j->review, s,
+                                  subscription_review_weigh(&j->review, s->worker, j->connection->client, answer));
     if (!j->is_at_will || answer != REVIEW_DENIED)
         return;
     log_refusal(REFUSAL_AT(ACCESS, NO_COUNTER, .ctx = &ctx, .reason = "not_authorized", .topic = s->will->topic),
@@ -384,7 +385,7 @@ static enum auth_review judge_locally(struct subscription_review *r, struct work
 {
     enum auth_review answer = subscription_review_screen(r, w, ci);
 
-    return answer == REVIEW_ASKING ? auth_review_locally(ci, &r->access) : answer;
+    return subscription_review_weigh(r, w, ci, answer == REVIEW_ASKING ? auth_review_locally(ci, &r->access) : answer);
 }
 
 static void check_offline(struct session *s, const struct client_info *ci)
@@ -449,16 +450,22 @@ static void on_visit(struct session *s, void *ci)
 /* A subscription is denied, or is stored as denied: access may have returned while the node was down. */
 static bool needs_visit(struct worker *w, const struct listed_session *l, const struct client_info *ci)
 {
-    for (const struct listed_subscription *sub = l->subs; sub; sub = sub->next) {
-        struct subscription_review r = { .access.qos = sub_options_unpack(sub->options).qos };
+    struct subscription_review r = { 0 };
+    bool                       is_denied = false;
 
-        if (sub->is_suspended)
-            return true;
-        if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &r.mounted) &&
-            judge_locally(&r, w, ci) == REVIEW_DENIED)
-            return true;
+    for (const struct listed_subscription *sub = l->subs; sub; sub = sub->next) {
+        struct sub_options  o = sub_options_unpack(sub->options);
+        struct topic_filter f;
+
+        o.origin = FILTER_ORIGIN_CLIENT; /* a listing lacks it, and the visit finds out */
+        is_denied |= sub->is_suspended;
+        if (topic_filter_parse((struct view){ sub->filter, sub->filter_len }, &f))
+            subscription_review_add(&r, &f, &o);
     }
-    return false;
+    while (!is_denied && subscription_review_step(&r))
+        is_denied = judge_locally(&r, w, ci) == REVIEW_DENIED;
+    subscription_review_fini(&r);
+    return is_denied;
 }
 
 /* Each node looks after the sessions that were last connected to it. */

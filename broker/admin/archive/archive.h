@@ -15,8 +15,8 @@
  *   {"collection":{"kind":"stream","fields":{...}}}           a stream or queue; its messages follow (archive_collections.h)
  *   {"collection_message":{"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false,"ts":1,"key":"...","dead_letter":false}}
  *   {"retained":{"topic":"a/b","payload":"...","props":"...","qos":1,"expires_in":60,"published_at":1766000000000}}
- *   {"session":{"clientid":"c","version":5,"expiry":7200,"owner":"8c3f...","released":[7],"subscriptions":[
- *       {"topic":"$share/g/x/+","qos":1,"nl":0,"rap":0,"rh":0,"id":0}, ...]}}
+ *   {"session":{"clientid":"c","version":5,"expiry":7200,"owner":"8c3f...","username":"u","released":[7],"subscriptions":[
+ *       {"topic":"$share/g/x/+","qos":1,"nl":0,"rap":0,"rh":0,"id":0,"origin":1}, ...]}}
  *   {"message":{"clientid":"c","topic":"x/1","payload":"...","props":"...","qos":1,"retain":false,"id":0,"expires_in":60}}
  *   {"group_message":{"group":"$share/g/x/+","topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
  *   {"delayed":{"due_at":1766003600000,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
@@ -29,6 +29,7 @@
  * A message that is in flight has "packet_id". "released" lists the packet identifiers that wait for PUBCOMP. "owner" is the
  * digest of session_owner.h. The last three kinds come after all sessions, because they are published to them. "omitted" counts
  * by enum archive_omission what the node had and the archive has not. An archive of release 0.1 has none of these.
+ * "username" is the proved name of the session's last client, and "origin" an enum filter_origin. Both are new in 0.7.0.
  *
  * A message has "default_expiry":true if its expiry comes from mqtt.message_expiry_interval.
  *

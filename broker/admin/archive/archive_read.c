@@ -551,6 +551,7 @@ static enum status take_delayed(struct reader *r, const json_t *o)
 static struct inside_session session_of(const json_t *o)
 {
     return (struct inside_session){ .client_id = json_view_at(o, "clientid"),
+                                    .username = json_view_at(o, "username"),
                                     .version = (uint8_t)number_of(o, "version"),
                                     .expiry_s = (uint32_t)number_of(o, "expiry"),
                                     .owner = strtoull(json_view_at(o, "owner").p, NULL, 16) };

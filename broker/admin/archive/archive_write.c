@@ -389,6 +389,8 @@ static void set_session_fields(json_t *o, const struct session_copy *c, uint32_t
     (void)snprintf(owner, sizeof(owner), "%016llx", (unsigned long long)c->owner);
     if (c->owner)
         (void)json_object_set_new(o, "owner", json_string(owner));
+    if (c->username.len > 0)
+        (void)json_object_set_new(o, "username", json_text(c->username));
 }
 
 /* A file without a name beside the archive. NULL: errno has the cause. */
@@ -463,10 +465,11 @@ static void write_session(struct writer *w, struct session_copy *c)
         const struct sub_options *o = &c->subscriptions[i].options;
 
         note_group(w, &c->subscriptions[i]);
-        (void)json_array_append_new(subscriptions, json_pack("{s:o, s:i, s:i, s:i, s:i, s:I}", "topic",
+        (void)json_array_append_new(subscriptions, json_pack("{s:o, s:i, s:i, s:i, s:i, s:I, s:i}", "topic",
                                                              json_text(c->subscriptions[i].filter), "qos", (int)o->qos,
                                                              "nl", (int)o->no_local, "rap", (int)o->retain_as_published,
-                                                             "rh", (int)o->retain_handling, "id", (json_int_t)o->id));
+                                                             "rh", (int)o->retain_handling, "id", (json_int_t)o->id,
+                                                             "origin", (int)o->origin));
     }
     session = json_pack("{s:i, s:o, s:o}", "version", (int)c->version, "released", released_ids(c), "subscriptions",
                         subscriptions);

@@ -88,6 +88,8 @@ static void restore_on_worker(struct worker *w, struct question *question)
                                                   .no_local = number_at(item->fields, "nl") != 0,
                                                   .retain_as_published = number_at(item->fields, "rap") != 0,
                                                   .retain_handling = (uint8_t)number_at(item->fields, "rh"),
+                                                  .origin = (uint8_t)min_u64((uint64_t)number_at(item->fields, "origin"),
+                                                                             FILTER_ORIGIN_REWRITE),
                                                   .id = (uint32_t)number_at(item->fields, "id") };
 
         batch->unanswered++;

@@ -45,6 +45,7 @@ struct session_answer {
 struct pending_answer {
     struct buffer bytes;
     uint64_t to;
+    bool has_other_user; /* false: neither the session nor the claimant has one */
     size_t client_id_len;
     char client_id[];
 };
@@ -216,6 +217,8 @@ static void answer_with_subscriptions(struct worker *w, void *arg)
 
         if (s && !s->durable && session_is_persistent(s) && !session_is_expired(s))
             subscription_review_init(&review, s);
+        subscription_review_keep_guards(&review, p->has_other_user,
+                                        node_state_all_know(w->broker->state, LINK_FEATURE_0_7));
         is_incomplete |= buffer_len(&p->bytes) + review.rest.len >= LINK_MESSAGE_MAX;
         put_le(&p->bytes, is_incomplete, 1);
         if (!is_incomplete)
@@ -237,7 +240,8 @@ static void on_query(void *nodes, uint64_t from, struct view message)
     struct view            client_id = read_le_view(&c, 2);
     struct buffer          answer = { 0 };
     struct session_summary session;
-    bool is_of_other_user;
+    uint64_t user;
+    bool needs_check;
 
     if (cursor_failed(&c))
         return;
@@ -245,12 +249,13 @@ static void on_query(void *nodes, uint64_t from, struct view message)
     buffer_append_view(&answer, worker_and_number);
     put_le(&answer, session.owner, 8);
     put_le(&answer, session.age_s, 4);
-    is_of_other_user =
-        session.owner == 0 && session.user != 0 && cursor_left(&c) >= 8 && read_le(&c, 8) != session.user;
-    if (is_of_other_user && atomic_load_explicit(&n->serving, memory_order_acquire)) {
+    user = read_le(&c, 8); /* missing if the claimant's node checks no access */
+    needs_check = !cursor_failed(&c) && session.age_s != SESSION_AGE_NONE && session.owner == 0 &&
+                  (user == 0 || user != session.user);
+    if (needs_check && atomic_load_explicit(&n->serving, memory_order_acquire)) {
         struct pending_answer *p = mem_alloc(sizeof(*p) + client_id.len);
 
-        *p = (struct pending_answer){ .bytes = answer, .to = from, .client_id_len = client_id.len };
+        *p = (struct pending_answer){ .bytes = answer, .to = from, .has_other_user = user != session.user, .client_id_len = client_id.len };
         memcpy(p->client_id, client_id.p, client_id.len);
         worker_call(n->broker->workers[session.worker], answer_with_subscriptions, p);
         return;

@@ -535,9 +535,11 @@ static uint8_t subscribe_one(struct session *s, const struct client_info *ci, st
 {
     struct exclusive_claim *claim;
     enum mqtt_reason        refusal;
+    struct view             asked = w->filter.filter;
 
     if (!resolve(s, ci, w))
         return RC_TOPIC_FILTER_INVALID;
+    w->options.origin = view_eq(asked, w->filter.filter) ? FILTER_ORIGIN_CLIENT : FILTER_ORIGIN_REWRITE;
     w->options.exclusive = w->filter.kind == FILTER_EXCLUSIVE;
     claim = w->options.exclusive ? exclusive_claims_take(claims) : NULL;
     if ((refusal = grant(s, ci, w)) != RC_SUCCESS) {

@@ -43,6 +43,9 @@ struct traffic;
 /* Whether the access rules still allow a subscription (suspension.h). */
 enum subscription_state { SUBSCRIPTION_ACTIVE, SUBSCRIPTION_SUSPENDED, SUBSCRIPTION_EXPIRED };
 
+/* Whether a rewrite rule has made a subscription's filter. Unknown for what releases before 0.7.0 have stored. */
+enum filter_origin { FILTER_ORIGIN_UNKNOWN, FILTER_ORIGIN_CLIENT, FILTER_ORIGIN_REWRITE };
+
 /* Options of a subscription [MQTT-3.8.3.1]. */
 struct sub_options {
     uint8_t  qos;
@@ -52,6 +55,7 @@ struct sub_options {
     bool     exclusive;    /* the session holds the topic (exclusive.h) */
     bool     log_fed;      /* stored messages come from the log (durable_session.h) */
     uint8_t  state;        /* enum subscription_state; a replaced subscription keeps its own */
+    uint8_t  origin;       /* enum filter_origin */
     uint32_t id;           /* Subscription Identifier, 0: none */
 };
 
@@ -65,7 +69,7 @@ struct subscription_more {
     char     conditions[];    /* message_filter.h */
 };
 
-/* A plain or exclusive subscription; 32 bytes. member.spare: its options; its state and whether nodes know it as durable; has_more. */
+/* A plain or exclusive subscription; 32 bytes. member.spare: its options; its state, origin and whether nodes know it as durable; has_more. */
 enum { SUBSCRIPTION_HAS_MORE = 2 };
 struct subscription {
     struct topic_member member;

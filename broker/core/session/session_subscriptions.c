@@ -20,7 +20,7 @@
 
 enum { OPT_QOS = 3, OPT_NO_LOCAL = 4, OPT_RAP = 8, OPT_RH_SHIFT = 4, OPT_RH = 3 << OPT_RH_SHIFT, OPT_EXCLUSIVE = 64, OPT_LOG_FED = 128 };
 
-enum { STATE_MASK = 3, KNOWN_AS_DURABLE = 4 }; /* in member.spare[1] */
+enum { STATE_MASK = 3, KNOWN_AS_DURABLE = 4, ORIGIN_SHIFT = 3 }; /* in member.spare[1] */
 
 uint8_t sub_options_pack(const struct sub_options *o)
 {
@@ -45,12 +45,13 @@ struct sub_options subscription_options(const struct subscription *sub)
 
     o.id = sub->member.spare[SUBSCRIPTION_HAS_MORE] ? sub->more->id : sub->id;
     o.state = sub->member.spare[1] & STATE_MASK;
+    o.origin = sub->member.spare[1] >> ORIGIN_SHIFT;
     return o;
 }
 
 void subscription_set_state(struct subscription *sub, enum subscription_state state)
 {
-    sub->member.spare[1] = (uint8_t)((sub->member.spare[1] & KNOWN_AS_DURABLE) | (int)state);
+    sub->member.spare[1] = (uint8_t)((sub->member.spare[1] & ~STATE_MASK) | (int)state);
 }
 
 static void free_more(struct subscription *sub)
@@ -210,6 +211,8 @@ enum subscribe_outcome session_subscribe(struct session *s, const struct topic_f
         sub = s->subscriptions.slots[at];
         /* Once held it is held until it is unsubscribed, by whichever name. */
         sub->member.spare[0] = (uint8_t)(sub_options_pack(o) | (sub->member.spare[0] & (OPT_EXCLUSIVE | OPT_LOG_FED)));
+        sub->member.spare[1] =
+            (uint8_t)((sub->member.spare[1] & (STATE_MASK | KNOWN_AS_DURABLE)) | o->origin << ORIGIN_SHIFT);
         set_id(sub, o->id, f->conditions);
         return SUBSCRIBED_AGAIN;
     }
@@ -217,7 +220,7 @@ enum subscribe_outcome session_subscribe(struct session *s, const struct topic_f
     sub->session = s;
     set_id(sub, o->id, f->conditions);
     sub->member.spare[0] = sub_options_pack(o);
-    sub->member.spare[1] = o->state;
+    sub->member.spare[1] = (uint8_t)(o->state | o->origin << ORIGIN_SHIFT);
     (void)topic_index_add(s->worker->broker->index, f->filter, s->worker->index, &sub->member);
     tell_nodes(s, sub, 1);
     set_add(&s->subscriptions, sub);

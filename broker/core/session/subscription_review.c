@@ -3,8 +3,10 @@
 
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
+#include "broker/core/hook.h"
 #include "broker/core/placeholder.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/rewrite_sources.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/suspension_expiry.h"
 #include "broker/core/worker.h"
@@ -22,24 +24,13 @@ static bool is_automatic(struct worker *w, const struct client_info *ci, struct 
     struct topic_filter               f;
 
     for (size_t i = 0; i < conf->topics_count; i++) {
-        if (topic_filter_parse(placeholder_render(&w->arena, view_of(conf->topics[i].topic), ci), &f) &&
-            view_eq(f.filter, filter))
-            return true;
-    }
-    return false;
-}
+        struct view rewritten;
 
-/* By the text of dest_topic before its first substitution. */
-static bool may_be_rewritten(const struct conf *conf, struct view topic)
-{
-    for (size_t i = 0; i < conf->rewrite_count; i++) {
-        struct view dest = view_of(conf->rewrite[i].dest_topic);
-        size_t      fixed = 0;
-
-        while (fixed < dest.len && !(dest.p[fixed] == '$' && strchr("{123456789", dest.p[fixed + 1])))
-            fixed++;
-        if (conf->rewrite[i].action != CONF_REWRITE_PUBLISH &&
-            (fixed == dest.len ? view_eq(topic, dest) : view_starts_with(topic, (struct view){ dest.p, fixed })))
+        if (!topic_filter_parse(placeholder_render(&w->arena, view_of(conf->topics[i].topic), ci), &f))
+            continue;
+        rewritten = f.filter;
+        hook_filter_asked(w, ci, &rewritten);
+        if (view_eq(f.filter, filter) || view_eq(rewritten, filter))
             return true;
     }
     return false;
@@ -56,8 +47,7 @@ bool subscription_review_access(struct worker *w, const struct client_info *ci, 
                                 struct auth_access *out)
 {
     *out = (struct auth_access){ AUTH_SUBSCRIBE, unmounted(ci, collection_filter_topics(w, mounted_filter)), qos, false, w->now_ms, &w->mailbox };
-    return !durable_is_import(mounted_filter) && !is_automatic(w, ci, out->topic) &&
-           !may_be_rewritten(w->conf, out->topic);
+    return !durable_is_import(mounted_filter) && !is_automatic(w, ci, out->topic);
 }
 
 /* The levels that a client writes before the topics of a stream or queue. Empty for other subscriptions. */
@@ -84,59 +74,91 @@ bool subscription_name_is_denied(struct worker *w, const struct client_info *ci,
     return auth_denies_by_name(ci, &(struct auth_access){ AUTH_SUBSCRIBE, whole, qos, false, w->now_ms, NULL }, name);
 }
 
-/* ---- the copy: kind1 qos1 len2 group len2 filter, for each subscription ---- */
+/* ---- the copy: kind1 qos1 len2 group len2 filter, for each subscription. The first byte also has state and origin ---- */
 
-static void put_subscription(struct buffer *b, enum filter_kind kind, uint8_t qos, struct view group,
-                             struct view filter)
+enum { KIND_MASK = 15, STATE_SHIFT = 4, STATE_MASK = 3, ORIGIN_SHIFT = 6 };
+
+void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted,
+                             const struct sub_options *o)
 {
-    put_le(b, kind, 1);
-    put_le(b, qos, 1);
-    put_le_view(b, group, 2);
-    put_le_view(b, filter, 2);
+    put_le(&r->all, (uint8_t)((int)mounted->kind | o->state << STATE_SHIFT | o->origin << ORIGIN_SHIFT), 1);
+    put_le(&r->all, o->qos, 1);
+    put_le_view(&r->all, mounted->group, 2);
+    put_le_view(&r->all, mounted->filter, 2);
+    r->rest = buffer_view(&r->all);
 }
 
-static void put_plain(struct session *s, struct subscription *sub, void *b)
+static void add_plain(UNUSED struct session *s, struct subscription *sub, void *review)
 {
-    (void)s;
-    put_subscription(b, FILTER_PLAIN, subscription_options(sub).qos, VIEW(""), filter_entry_filter(sub->member.entry));
+    struct sub_options  o = subscription_options(sub);
+    struct topic_filter f = { .kind = FILTER_PLAIN, .group = VIEW(""), .filter = filter_entry_filter(sub->member.entry) };
+
+    subscription_review_add(review, &f, &o);
 }
 
 void subscription_review_init(struct subscription_review *r, struct session *s)
 {
     *r = (struct subscription_review){ 0 };
-    buffer_init(&r->all);
-    session_each_subscription(s, put_plain, &r->all);
-    for (const struct shared_member *m = s->shared; m; m = m->next)
-        put_subscription(&r->all, m->group->queue ? FILTER_QUEUE : FILTER_SHARED, m->options.qos, m->group->name,
-                         m->group->filter);
-    r->rest = buffer_view(&r->all);
+    session_each_subscription(s, add_plain, r);
+    for (const struct shared_member *m = s->shared; m; m = m->next) {
+        struct topic_filter f = { .kind = m->group->queue ? FILTER_QUEUE : FILTER_SHARED, .group = m->group->name, .filter = m->group->filter };
+
+        subscription_review_add(r, &f, &m->options);
+    }
 }
 
 void subscription_review_fini(struct subscription_review *r)
 {
     buffer_fini(&r->all);
-}
-
-void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted, uint8_t qos)
-{
-    put_subscription(&r->all, mounted->kind, qos, mounted->group, mounted->filter);
-    r->rest = buffer_view(&r->all);
+    buffer_fini(&r->sources);
 }
 
 bool subscription_review_step(struct subscription_review *r)
 {
-    struct cursor c;
+    struct cursor c = cursor_of(r->untried.len > 0 ? r->untried : r->rest);
+    uint8_t       first;
 
+    r->source = VIEW_NONE;
+    if (r->untried.len > 0) {
+        r->source = read_le_view(&c, 2);
+        r->untried = read_bytes(&c, cursor_left(&c));
+        return true;
+    }
     if (r->rest.len == 0)
         return false;
-    c = cursor_of(r->rest);
-    r->mounted.kind = (enum filter_kind)read_le(&c, 1);
+    first = (uint8_t)read_le(&c, 1);
+    r->mounted.kind = (enum filter_kind)(first & KIND_MASK);
+    r->state = first >> STATE_SHIFT & STATE_MASK;
+    r->origin = first >> ORIGIN_SHIFT;
     r->access.qos = (uint8_t)read_le(&c, 1);
     r->mounted.group = read_le_view(&c, 2);
     r->mounted.full = r->mounted.filter = read_le_view(&c, 2);
     r->mounted.has_wildcard = topic_has_wildcard(r->mounted.filter);
     r->rest = read_bytes(&c, cursor_left(&c));
     return true;
+}
+
+static void copy_in_state(struct subscription_review *from, enum subscription_state state, bool keeps_origin,
+                          struct subscription_review *to)
+{
+    from->rest = buffer_view(&from->all);
+    while (subscription_review_step(from)) {
+        struct sub_options o = { .qos = from->access.qos, .origin = keeps_origin ? from->origin : 0 };
+
+        if (from->state == state && !durable_is_import(from->mounted.filter))
+            subscription_review_add(to, &from->mounted, &o);
+    }
+}
+
+void subscription_review_keep_guards(struct subscription_review *r, bool suspended_guard, bool keeps_origin)
+{
+    struct subscription_review guards = { 0 };
+
+    copy_in_state(r, SUBSCRIPTION_ACTIVE, keeps_origin, &guards);
+    if (guards.rest.len == 0 && suspended_guard)
+        copy_in_state(r, SUBSCRIPTION_SUSPENDED, keeps_origin, &guards);
+    subscription_review_fini(r);
+    *r = guards;
 }
 
 /* ---- answers ---- */
@@ -146,11 +168,37 @@ enum auth_review subscription_review_screen(struct subscription_review *r, struc
 {
     bool is_reviewed = subscription_review_access(w, ci, r->mounted.filter, r->access.qos, &r->access);
 
+    if (r->source.p)
+        r->access.topic = r->source;
     if (!w->conf->authorization.recheck_sessions)
         return REVIEW_ALLOWED;
     if (subscription_name_is_denied(w, ci, &r->mounted, r->access.qos))
         return REVIEW_DENIED;
     return is_reviewed ? REVIEW_ASKING : REVIEW_ALLOWED;
+}
+
+/* Streams and queues are never rewritten. */
+static bool may_be_rewritten(const struct subscription_review *r, struct worker *w)
+{
+    return r->origin != FILTER_ORIGIN_CLIENT && w->conf->rewrite_count > 0 &&
+           collection_prefix(w, &r->mounted, collection_filter_topics(w, r->mounted.filter)).len == 0;
+}
+
+enum auth_review subscription_review_weigh(struct subscription_review *r, struct worker *w,
+                                           const struct client_info *ci, enum auth_review answer)
+{
+    if (answer == REVIEW_DENIED && !r->source.p && may_be_rewritten(r, w)) {
+        bool is_complete;
+
+        buffer_clear(&r->sources);
+        is_complete = rewrite_sources_find(w, ci, unmounted(ci, r->mounted.filter), &r->sources);
+        if (!is_complete && r->origin == FILTER_ORIGIN_REWRITE && !r->is_takeover)
+            return REVIEW_ALLOWED; /* the request was allowed, and cannot be reconstructed */
+        r->untried = buffer_view(&r->sources);
+    }
+    if (answer != REVIEW_DENIED)
+        r->untried = VIEW_NONE;
+    return r->untried.len > 0 ? REVIEW_ASKING : answer;
 }
 
 static bool is_unchanged(const struct subscription_review *r, struct session *s)
@@ -168,6 +216,8 @@ void subscription_review_apply(struct subscription_review *r, struct session *s,
     enum subscription_state state = suspension_state(s, &r->mounted);
     struct log_context      ctx = { .client_id = session_client_id(s) };
 
+    if (answer == REVIEW_ASKING)
+        return;
     if (answer != REVIEW_ALLOWED && answer != REVIEW_DENIED) {
         r->has_doubt |= state != SUBSCRIPTION_ACTIVE;
         return;

@@ -10,6 +10,7 @@
 #include "broker/lib/mqtt/topic.h"
 
 struct session;
+struct sub_options;
 struct worker;
 
 struct subscription_review {
@@ -17,24 +18,38 @@ struct subscription_review {
     struct view         rest;    /* of `all` */
     struct topic_filter mounted; /* the current subscription */
     struct auth_access  access;  /* and the request that it stands for */
+    uint8_t             state;   /* enum subscription_state, when the copy was made */
+    uint8_t             origin;  /* enum filter_origin */
+    struct buffer       sources; /* of a denied filter (rewrite_sources.h) */
+    struct view         source;  /* the one that is being asked about; .p is NULL for the filter itself */
+    struct view         untried; /* of `sources` */
     unsigned            suspended; /* by this review */
+    bool                is_takeover; /* the client is not the one that subscribed */
     bool                has_doubt; /* a suspended subscription got no definite answer */
 };
 
 void subscription_review_init(struct subscription_review *r, struct session *s);
 void subscription_review_fini(struct subscription_review *r);
 /* Adds a subscription to a review that was zeroed, before its first step. */
-void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted, uint8_t qos);
-/* Moves to the next subscription, and sets `mounted` and access.qos. False: there is none. */
+void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted,
+                             const struct sub_options *o);
+/* Before the first step. Keeps the subscriptions that another client must be allowed in order to take the session: the active ones.
+ * Without any, the suspended ones guard their messages, if `suspended_guard`. Without `keeps_origin`, 0.6.0 can read `all`. */
+void subscription_review_keep_guards(struct subscription_review *r, bool suspended_guard, bool keeps_origin);
+/* Moves to the next question, and sets `mounted` and access.qos. False: there is none. */
 MUST_USE bool subscription_review_step(struct subscription_review *r);
 /* Sets `access`. REVIEW_ASKING: the access rules decide about the current subscription. Anything else is the answer. */
 MUST_USE enum auth_review subscription_review_screen(struct subscription_review *r, struct worker *w,
                                                      const struct client_info *ci);
+/* What the answer of the access rules means for the current subscription. A rewrite rule may lead to its filter from an allowed one.
+ * REVIEW_ASKING: that is still open, and the next step stays at this subscription. */
+MUST_USE enum auth_review subscription_review_weigh(struct subscription_review *r, struct worker *w,
+                                                    const struct client_info *ci, enum auth_review answer);
 /* Suspends the current subscription or makes it active, unless the client has replaced it meanwhile. */
 void subscription_review_apply(struct subscription_review *r, struct session *s, enum auth_review answer);
 
-/* Fills in the request that a stored filter stands for. False for subscriptions that the configuration makes: by
- * auto_subscribe, or by a rewrite rule, whose input was authorized and is no longer known. */
+/* Fills in the request that a stored filter stands for. False for a subscription of auto_subscribe, which no rule decides, and
+ * for that of an import, whose messages are judged one by one (durable_import.h). */
 MUST_USE bool subscription_review_access(struct worker *w, const struct client_info *ci, struct view mounted_filter,
                                          uint8_t qos, struct auth_access *out);
 /* Whether a stored filter reads a stream or queue that a deny rule names, as $stream/NAME or $queue/NAME. */

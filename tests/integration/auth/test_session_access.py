@@ -1,14 +1,16 @@
-"""Another user takes a persistent session only if it may read all of its subscriptions."""
+"""Another user takes a persistent session only if it may read its subscriptions."""
 import json
 import threading
 
 import pytest
 
 from support.mqtt.mqtt_raw import Client, connect
+from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster, Node
+from support.nodes.ctl import ok
 from support.nodes.login import NOT_AUTHORIZED
-from support.nodes.plant_access import CONF, login, prepared, send, subscribed, take
+from support.nodes.plant_access import ALLOW, CONF, DENY, expect_only_marker, login, prepared, send, set_rules, subscribed, take
 from support.servers.http_auth import HttpAuth
 from support.waiting import eventually
 
@@ -117,3 +119,100 @@ def test_a_session_in_a_zone_that_only_an_http_authenticator_assigns():
             url = "{http.url}/", request_timeout = 1m, body.name = "${{username}}" }}]"""
         with Cluster(3, conf, make=lambda _, text: prepared(Node(text))) as (home, other, _), subscribed(login(home, "c"), "plant/#"):
             login(other, "c", "vendor", code=NOT_AUTHORIZED).close()
+
+
+ANONYMOUS = 'listeners.tcp.anonymous { bind = "127.0.0.1:0", enable_authn = false }\n'
+
+
+def anonymous(b, code=0):
+    c = Client(b.port("tcp:anonymous"))
+    assert c.connect("c", clean=False, keepalive=0, properties={"session_expiry_interval": 3600}).code == code
+    return c
+
+
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_a_session_without_a_user_is_checked_and_its_client_is_not_locked_out(kind):
+    zone = "listeners.tcp.anonymous.zone = memory" if kind == "memory" else ""
+    with prepared(Broker(CONF + ANONYMOUS + zone)) as b:
+        subscribed(anonymous(b), "plant/#").disconnect()
+        send(b, "plant/a", [0])
+        for clean in (False, True):
+            login(b, "c", "vendor", kind, code=NOT_AUTHORIZED, clean=clean).close()
+        with anonymous(b) as c:
+            assert take(c, 1) == [0]
+            set_rules('{deny, all, subscribe, ["plant/#"]}. ' + ALLOW, b)
+            c.disconnect()
+        send(b, "plant/a", [1])
+        login(b, "c", "vendor", kind, code=NOT_AUTHORIZED).close()
+        with anonymous(b) as c:
+            set_rules(ALLOW, b)
+            assert take(c, 1) == [1]
+
+
+def test_a_session_without_a_user_in_the_memory_of_another_node():
+    conf = CONF + ANONYMOUS + "listeners.tcp.anonymous.zone = memory\n"
+    with Cluster(2, conf, make=lambda _, text: prepared(Node(text))) as (home, other), subscribed(anonymous(home), "plant/#") as c:
+        login(other, "c", "vendor", "memory", code=NOT_AUTHORIZED).close()
+        with anonymous(other):
+            assert c.expect_close()[-1].code == 0x8E
+
+
+def test_a_client_without_a_user_returns_after_a_server_has_narrowed_its_rights():
+    with HttpAuth({"/acl": (204, None)}) as server, \
+            prepared(Broker(CONF + ANONYMOUS + f'authorization.sources = [{{ type = http, url = "{server.url}/acl" }}]')) as b:
+        subscribed(anonymous(b), "plant/#").disconnect()
+        server.answers["/acl"] = (200, {"result": "deny"})
+        anonymous(b).close()
+
+
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_an_imported_session_is_not_for_everybody(kind, tmp_path):
+    archive = str(tmp_path / "export.tar.gz")
+    with prepared(Broker(CONF)) as old:
+        subscribed(login(old, "c", kind=kind), "plant/#", "open").disconnect()
+        send(old, "plant/a", range(20))
+        ok(old, "data", "export", archive)
+    with prepared(Broker(CONF)) as b:
+        ok(b, "data", "import", archive)
+        for clean in (False, True):
+            login(b, "c", "vendor", code=NOT_AUTHORIZED, clean=clean).close()
+        with login(b, "c") as c:
+            assert take(c, 20) == list(range(20))
+
+
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_a_new_account_needs_no_right_that_the_former_one_has_lost(kind):
+    with prepared(Broker(CONF)) as b:
+        with subscribed(login(b, "c", kind=kind), "plant/#", "open") as c, subscribed(login(b, "only", kind=kind), "plant/#") as only:
+            set_rules(DENY, b)
+            c.disconnect(), only.disconnect()
+        send(b, "plant/a", [0])
+        with login(b, "c", "vendor", kind) as c:
+            expect_only_marker(b, c)
+        login(b, "only", "vendor", kind, code=NOT_AUTHORIZED).close()    # its backlog still waits for a correction
+
+
+@pytest.mark.parametrize("clean", [True, False])
+def test_the_session_of_a_deleted_user_locks_nobody_out(clean):
+    with prepared(Broker(CONF)) as b:
+        subscribed(login(b, "c"), "plant/#").disconnect()
+        send(b, "plant/a", [0])
+        assert Api(b).login().delete("/authentication/password_based:built_in_database/users/scada").status == 204
+        with subscribed(login(b, "c", "vendor", clean=clean), "open") as c:
+            expect_only_marker(b, c)
+
+
+@pytest.mark.parametrize("kind", ["durable", "memory"])
+def test_a_session_outside_the_mountpoint_is_refused(kind):
+    def at_tenant(client_id, user, code=0):
+        c = Client(b.port("tcp:tenant"))
+        assert c.connect(client_id, username=user, password="pw", clean=False, properties={"session_expiry_interval": 3600}).code == code
+        return c
+
+    zone = ", zone = memory" if kind == "memory" else ""
+    with prepared(Broker(CONF + f'listeners.tcp.tenant {{ bind = "127.0.0.1:0", mountpoint = "tenant/"{zone} }}')) as b:
+        subscribed(login(b, "outside", kind=kind), "open").disconnect()
+        subscribed(at_tenant("inside", "scada"), "open").disconnect()
+        at_tenant("outside", "spare", NOT_AUTHORIZED).close()
+        with at_tenant("inside", "spare") as c:
+            assert c.connack.session_present

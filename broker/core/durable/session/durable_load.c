@@ -102,7 +102,7 @@ static void hold_exclusive_topic(struct session *s, struct view topic)
 
 static void make_subscription(struct session *s, const struct load *load, const struct subscription_row *from)
 {
-    struct sub_options  options = sub_options_unpack(from->options);
+    struct sub_options  options = stored_subscription_options(from);
     struct topic_filter f;
     struct durable_sub *sub;
     bool                is_shared;
@@ -110,12 +110,8 @@ static void make_subscription(struct session *s, const struct load *load, const 
     if (!topic_filter_parse(from->filter, &f))
         return;
     f.conditions = from->conditions;
-    options.id = from->subscription_id;
     options.log_fed = from->place_count > 0 && !(from->wants & WANTS_STREAM);
-    options.state = from->wants & WANTS_SUSPENDED ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
-    if (stored_suspension_has_expired(&f, from->wants, from->place_count))
-        options.state = SUBSCRIPTION_EXPIRED;
-    else if (options.exclusive)
+    if (options.exclusive && options.state != SUBSCRIPTION_EXPIRED)
         hold_exclusive_topic(s, f.filter);
     (void)session_subscribe(s, &f, &options);
     if (options.state != SUBSCRIPTION_ACTIVE) {

@@ -3,11 +3,12 @@
 
 #include <stdlib.h>
 
-#include "broker/core/durable/session/durable_import.h"
+#include "auth/authn/users.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/session/registry.h"
@@ -22,24 +23,29 @@ struct access_check {
     session_access_fn         *done;
     struct subscription_review review;
     struct auth_question      *question;
+    struct client_info        *former;      /* the session's last client, if it is recorded */
+    uint64_t                   former_user; /* session_user_of() it */
     struct far_question        rows; /* of a stored session, as the next two */
     uint64_t                   sid;
     uint16_t                   shard;
     bool is_remote;
 };
 
-static void refuse_unless_allowed(struct claim *claim, enum auth_review answer)
+static void take_answer(struct access_check *k, enum auth_review answer)
 {
+    struct claim *claim = k->claim;
+
+    answer = subscription_review_weigh(&k->review, claim->worker, claim->connection->client, answer);
     if (answer == REVIEW_DENIED)
         connect_refuse_other_owner(claim);
-    else if (answer != REVIEW_ALLOWED)
+    else if (answer != REVIEW_ALLOWED && answer != REVIEW_ASKING)
         connect_refuse(claim->connection, RC_SERVER_UNAVAILABLE, "authorization_failed");
 }
 
 /* The rules see topics without the mountpoint, so they cannot tell that a filter lies outside it. */
 static bool is_outside_mountpoint(const struct worker *w, const struct client_info *ci, struct view filter)
 {
-    return client_info_mountpoint(ci).len > 0 && !durable_is_import(filter) &&
+    return client_info_mountpoint(ci).len > 0 &&
            !view_starts_with(collection_filter_topics(w, filter), client_info_mountpoint(ci));
 }
 
@@ -50,8 +56,6 @@ static enum auth_review judge_current(struct worker *w, struct access_check *k)
     struct client_info *ci = k->claim->connection->client;
     enum auth_review    answer = subscription_review_screen(&k->review, w, ci);
 
-    if (is_outside_mountpoint(w, ci, k->review.mounted.filter))
-        return REVIEW_DENIED;
     return answer == REVIEW_ASKING ? auth_review(ci, &k->review.access, on_answer, k, &k->question) : answer;
 }
 
@@ -62,14 +66,19 @@ static void run_check(struct worker *w, void *check)
     session_access_fn   *done = k->done;
 
     for (unsigned steps = 1; claim->connection && subscription_review_step(&k->review); steps++) {
-        enum auth_review answer = judge_current(w, k);
+        enum auth_review answer;
 
+        if (is_outside_mountpoint(w, claim->connection->client, k->review.mounted.filter)) {
+            connect_refuse_other_owner(claim);
+            break;
+        }
+        answer = judge_current(w, k);
         arena_reset(&w->arena);
         if (answer == REVIEW_ASKING) {
             claim->asking = k;
             return;
         }
-        refuse_unless_allowed(claim, answer);
+        take_answer(k, answer);
         if (steps == STEPS_PER_TURN) {
             worker_call(w, run_check, k);
             return;
@@ -78,6 +87,7 @@ static void run_check(struct worker *w, void *check)
     if (!k->is_remote)
         claim->identity.needs_access = false;
     subscription_review_fini(&k->review);
+    client_info_free(k->former);
     free(k);
     done(claim);
 }
@@ -87,7 +97,7 @@ static void on_answer(void *check, enum auth_review answer)
     struct access_check *k = check;
 
     k->claim->asking = NULL;
-    refuse_unless_allowed(k->claim, answer);
+    take_answer(k, answer);
     run_check(k->claim->worker, k);
 }
 
@@ -102,41 +112,71 @@ void session_access_cancel(struct claim *claim)
 
 /* ---- which claims need a check ---- */
 
-static uint64_t stored_user(const struct claim *claim, struct view attributes)
+/* Whether the access rules see the same facts in two logins without a proved user name. */
+static bool is_same_login(const struct client_info *former, const struct client_info *now)
 {
-    struct client_info *ci = last_connection_client(registry_client_id(claim->entry), attributes);
-    uint64_t            user = session_user_of(ci);
+    bool has_own_facts =
+        former->is_partial || client_info_attrs(former) || client_info_attrs(now) || client_info_acl(now);
 
-    client_info_free(ci);
-    return user;
+    return !has_own_facts && former->superuser == now->superuser && view_eq(former->username, now->username) &&
+           strcmp(former->listener, now->listener) == 0 &&
+           memcmp(&former->peer_host, &now->peer_host, sizeof(now->peer_host)) == 0;
 }
 
-/* NULL: the session had no proved user, or the claimant's. */
-static struct access_check *check_new(struct claim *claim, uint64_t user, session_access_fn *done)
+/* The session is the claimant's own, or that of a user who cannot return. Thread: the claimant's worker. */
+static bool is_rightful(const struct access_check *k)
 {
+    const struct client_info *now = k->claim->connection->client;
+    bool                      is_superuser;
+
+    if (k->former && auth_user_was_deleted(k->former, &is_superuser))
+        return true;
+    return k->former_user == 0 && (now->proved.client_id != PROOF_NONE ||
+                                   (k->former && k->claim->identity.username == 0 && is_same_login(k->former, now)));
+}
+
+/* Empty `attributes`: only `user` is known of the session's last client. NULL: it was the claimant's user. */
+static struct access_check *check_new(struct claim *claim, struct view attributes, uint64_t user,
+                                      session_access_fn *done)
+{
+    struct client_info *former =
+        attributes.len ? last_connection_client(registry_client_id(claim->entry), attributes) : NULL;
     struct access_check *k;
 
-    if (user == 0 || user == claim->identity.username)
+    user = former ? session_user_of(former) : user;
+    if (user != 0 && user == claim->identity.username) {
+        client_info_free(former);
         return NULL;
-    k = mem_zalloc(sizeof(*k));
-    k->claim = claim;
-    k->done = done;
+    }
+    k = mem_alloc(sizeof(*k));
+    *k = (struct access_check){ .claim = claim, .done = done, .former = former, .former_user = user };
     return k;
+}
+
+/* The review has all subscriptions of the session. */
+static void begin_check(struct worker *w, void *check)
+{
+    struct access_check *k = check;
+
+    subscription_review_keep_guards(&k->review, k->former_user != k->claim->identity.username, true);
+    k->review.is_takeover = true;
+    if (k->claim->connection && is_rightful(k))
+        k->review.rest = VIEW_NONE;
+    run_check(w, k);
 }
 
 bool session_access_check(struct claim *claim, struct session *s, session_access_fn *done)
 {
-    struct view          attributes = durable_last_attributes(s);
     struct access_check *k;
 
     if (!claim->identity.needs_access || !session_is_persistent(s) || session_is_expired(s) ||
         registry_session_owner(claim->entry) != 0)
         return false;
-    k = check_new(claim, attributes.len ? stored_user(claim, attributes) : registry_session_user(claim->entry), done);
+    k = check_new(claim, durable_last_attributes(s), registry_session_user(claim->entry), done);
     if (!k)
         return false;
     subscription_review_init(&k->review, s);
-    worker_call(claim->worker, run_check, k);
+    worker_call(claim->worker, begin_check, k);
     return true;
 }
 
@@ -144,7 +184,7 @@ void session_access_check_remote(struct claim *claim, struct view subscriptions,
 {
     struct access_check *k = mem_alloc(sizeof(*k));
 
-    *k = (struct access_check){ .claim = claim, .done = done, .is_remote = true };
+    *k = (struct access_check){ .claim = claim, .done = done, .review.is_takeover = true, .is_remote = true };
     buffer_append_view(&k->review.all, subscriptions);
     k->review.rest = buffer_view(&k->review.all);
     worker_call(claim->worker, run_check, k);
@@ -161,8 +201,10 @@ static void on_rows(struct far_question *q, struct worker *w)
     bool                     is_read;
 
     while ((is_read = session_rows_next(&rows, &item)) && item.kind == SESSION_HAS_SUBSCRIPTION) {
+        struct sub_options o = stored_subscription_options(&item.subscription);
+
         if (topic_filter_parse(item.subscription.filter, &f))
-            subscription_review_add(&k->review, &f, sub_options_unpack(item.subscription.options).qos);
+            subscription_review_add(&k->review, &f, &o);
     }
     buffer_fini(&q->bytes);
     if (!is_read && k->claim->connection)
@@ -170,7 +212,7 @@ static void on_rows(struct far_question *q, struct worker *w)
     if (k->claim->connection && item.kind == SESSION_GOES_ON && !item.next.windows)
         ask_for_rows(k, &item.next);
     else
-        run_check(w, k);
+        begin_check(w, k);
 }
 
 static void ask_for_rows(struct access_check *k, const struct session_place *from)
@@ -183,11 +225,15 @@ static void ask_for_rows(struct access_check *k, const struct session_place *fro
 bool session_access_check_stored(struct claim *claim, uint16_t shard, uint64_t sid, struct view attributes,
                                  session_access_fn *done)
 {
-    struct access_check *k =
-        claim->identity.needs_access ? check_new(claim, stored_user(claim, attributes), done) : NULL;
+    struct access_check *k = claim->identity.needs_access ? check_new(claim, attributes, 0, done) : NULL;
 
     if (!k)
         return false;
+    if (is_rightful(k)) { /* its rows need not be read */
+        client_info_free(k->former);
+        free(k);
+        return false;
+    }
     k->shard = shard;
     k->sid = sid;
     ask_for_rows(k, &(struct session_place){ 0 });

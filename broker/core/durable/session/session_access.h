@@ -1,9 +1,10 @@
 #pragma once
 /*
- * session_access.h - whether a client may take a persistent session that another user has left (session_owner.h).
+ * session_access.h - whether a client may take a persistent session that another or an unknown user has left (session_owner.h).
  *
- * It may if the access rules allow it all of the session's subscriptions. The check comes before the session's connection is
- * closed, and before Clean Start ends the session.
+ * It may if the access rules allow it all active subscriptions of the session, or without any, the suspended ones. Between two clients
+ * without a proved user name only the active ones count, because they may be the same client. The check comes before the session's
+ * connection is closed, and before Clean Start ends the session.
  *
  * Ownership  the claim has its check until done() is called.
  * Threads    done() runs on the claimant's worker, in a later turn.

@@ -131,6 +131,7 @@ void session_copy_free(struct session_copy *c)
     free(c->subscriptions);
     free(c->_cursors);
     free((char *)(uintptr_t)c->client_id.p);
+    free((char *)(uintptr_t)c->username.p);
     free(c);
 }
 

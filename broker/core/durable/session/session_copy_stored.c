@@ -1,6 +1,7 @@
 /* session_copy_stored.c - copies a durable session from its rows, on this node or on another one. See session_copy.h. */
 #include <stdlib.h>
 
+#include "auth/client_info.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/retained_reader.h"
@@ -8,10 +9,12 @@
 #include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_will.h"
+#include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/row_query.h"
 #include "broker/core/durable/session/session_copy_builder.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
+#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/durable/shard_far_wait.h"
 #include "broker/core/node/node_state.h"
 #include "broker/lib/base/little_endian.h"
@@ -118,10 +121,9 @@ static bool is_shared(struct view filter)
 
 static void open_subscription(struct session_copy *c, struct subscription_row *row)
 {
-    struct sub_options o = sub_options_unpack(row->options);
+    struct sub_options o = stored_subscription_options(row);
     struct view        text = VIEW_NONE;
 
-    o.id = row->subscription_id;
     if (!durable_is_import(row->filter)) {
         text = asked_for(o.exclusive ? "$exclusive/" : "", row->filter, row->conditions);
         add_subscription(c, text, o);
@@ -267,8 +269,12 @@ static bool open_row(struct session_copy *c, struct durable *d)
 
     if (answered && answer.found && answer.row.sid == c->_sid) {
         struct session_attributes attributes = session_attributes_get(answer.row.attributes);
+        struct client_info       *client = last_connection_client(c->client_id, answer.row.attributes);
 
         c->owner = attributes.owner;
+        if (!client_info_name_is_unproved(client))
+            c->username = copy(attributes.username);
+        client_info_free(client);
         open_will(c, &answer.row, attributes.mountpoint);
     }
     ask_end(&a);

@@ -11,6 +11,9 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "cluster/link/links.h"
+#include "storage/shard/client/client_shard.h"
+
+enum { ID_BITS = 28, ID_MASK = (1 << ID_BITS) - 1 };
 
 uint8_t stored_suspension_flags(struct session *s, const struct topic_filter *f)
 {
@@ -27,6 +30,27 @@ bool stored_suspension_has_expired(const struct topic_filter *f, uint8_t wants, 
     bool needs_no_index = topic_filter_is_shared(f) && (shared_names_queue(f) || !(wants & WANTS_QOS12));
 
     return place_count == 0 && !needs_no_index;
+}
+
+uint32_t stored_subscription_id(const struct session *s, const struct sub_options *o)
+{
+    bool has_origin =
+        o->origin != FILTER_ORIGIN_UNKNOWN && node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_7);
+
+    return (o->id & ID_MASK) | (has_origin ? (uint32_t)o->origin << ID_BITS : 0);
+}
+
+struct sub_options stored_subscription_options(const struct subscription_row *row)
+{
+    struct sub_options  o = sub_options_unpack(row->options);
+    struct topic_filter f;
+
+    o.id = row->subscription_id & ID_MASK;
+    o.origin = (uint8_t)(row->subscription_id >> ID_BITS);
+    o.state = row->wants & WANTS_SUSPENDED ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
+    if (topic_filter_parse(row->filter, &f) && stored_suspension_has_expired(&f, row->wants, row->place_count))
+        o.state = SUBSCRIPTION_EXPIRED;
+    return o;
 }
 
 static unsigned count_places(const struct durable_sub *sub)
@@ -48,13 +72,14 @@ static void rewrite_row(struct durable_sub *sub, struct topic_filter f)
     for (unsigned i = 0; i < sub->cursor_count; i++)
         places[i] = (struct sub_place){ .t = sub->cursors[i].shard, .fid = sub->cursors[i].fid, .start = sub->cursors[i].base };
     subc_begin(durable_command(&r->request), &ref);
-    subc_add(&r->request.commands, &(struct subc_item){ .options = sub_options_pack(&options),
-                                                        .wants = (uint8_t)wants,
-                                                        .subscription_id = options.id,
-                                                        .filter = { sub->filter, sub->filter_len },
-                                                        .conditions = f.conditions,
-                                                        .place_count = (uint16_t)count_places(sub),
-                                                        .places = sub->group_places ? sub->group_places : places });
+    subc_add(&r->request.commands,
+             &(struct subc_item){ .options = sub_options_pack(&options),
+                                  .wants = (uint8_t)wants,
+                                  .subscription_id = stored_subscription_id(sub->owner->session, &options),
+                                  .filter = { sub->filter, sub->filter_len },
+                                  .conditions = f.conditions,
+                                  .place_count = (uint16_t)count_places(sub),
+                                  .places = sub->group_places ? sub->group_places : places });
     session_request_send(r);
     free(places);
     sub->retained_told = 0;
