@@ -58,6 +58,18 @@ def test_curl_guide(own_network, tmp_path):
     run_guide("start/questions.md: How do I publish over HTTP, as with curl?", tmp_path)
 
 
+def test_configuration_guide(tmp_path):
+    run_guide("deploy/configuration.md: Checking a configuration", tmp_path)
+
+
+def test_durability_guide(own_network, tmp_path):
+    run_guide("operate/durability.md: Example", tmp_path)
+
+
+def test_streams_guide(own_network, tmp_path):
+    run_guide("process/streams.md: Example", tmp_path)
+
+
 def test_rules_guide(own_network, tmp_path):
     run_guide("process/rules.md", tmp_path)
 

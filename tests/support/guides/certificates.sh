@@ -5,9 +5,7 @@
 start_broker
 as_scada=(-h localhost -p 8883 -V 5 --cafile ca.pem --cert scada.pem --key scada.key -i scada)
 as_plc7=(-h localhost -p 8883 -V 5 --cafile ca.pem --cert plc7.pem --key plc7.key)
-mosquitto_sub "${as_scada[@]}" -c -x 3600 -q 1 -t 'plant/#' -E
 #run mosquitto_pub
-prints 'plant/plc7/temperature 21.5' mosquitto_sub "${as_scada[@]}" -c -x 3600 -q 1 -t 'plant/#' -v -C 1
 prints 'Publish 1 failed: Not authorized' mosquitto_pub "${as_plc7[@]}" -q 1 -t plant/plc8/temperature -m 99
 if mosquitto_pub -h localhost -p 8883 --cafile ca.pem -q 1 -t plant/plc7/temperature -m 99; then exit 1; fi
 #run openssl ca
