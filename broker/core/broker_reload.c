@@ -81,6 +81,13 @@ static void take_conf(struct worker *w, void *arg)
     w->conf = arg;
 }
 
+static bool is_routine_reload;
+
+void broker_reload_set_routine(bool is_routine)
+{
+    is_routine_reload = is_routine;
+}
+
 void broker_put_in_force(struct broker *b, struct conf *conf)
 {
     struct conf *old = b->conf;
@@ -101,7 +108,7 @@ void broker_put_in_force(struct broker *b, struct conf *conf)
     durable_store_reload(b->state->disk, &conf->durable);
     hook_conf_changed(b, old, conf);
     conf_unref(old);
-    log_warn(NULL, "reloaded changes=%zu", changes);
+    log_at(is_routine_reload ? LOG_INFO : LOG_WARN, NULL, "reloaded changes=%zu", changes);
 }
 
 #define RELOAD_ALARM "reload_failed"

@@ -62,10 +62,22 @@ static json_t *request_of(const struct ctl_request *r, struct ctl_reply *reply)
     return NULL;
 }
 
+static void print_lines(struct buffer *out, const char *prefix, json_t *lines)
+{
+    json_t *line;
+    size_t  i;
+
+    json_array_foreach(lines, i, line) {
+        buffer_printf(out, "%s", prefix);
+        ctl_print_value(out, line);
+        buffer_printf(out, "\n");
+    }
+}
+
 static void print_rights(struct buffer *out, json_t *client)
 {
     const char *access = json_text_at(client, "access");
-    json_t     *topic, *warning;
+    json_t     *topic;
     size_t      i;
 
     buffer_printf(out, "%s may %s to ", json_text_at(client, "name"),
@@ -77,11 +89,8 @@ static void print_rights(struct buffer *out, json_t *client)
     buffer_printf(out, "%sby the role %s.\n", i == 0 ? "its topics, " : "", json_text_at(client, "role"));
     if (json_object_get(client, "password"))
         buffer_printf(out, "Its password is shown only now: %s\n", json_text_at(client, "password"));
-    json_array_foreach(json_object_get(client, "warnings"), i, warning) {
-        buffer_printf(out, "Warning: ");
-        ctl_print_value(out, warning);
-        buffer_printf(out, "\n");
-    }
+    print_lines(out, "", json_object_get(client, "notes"));
+    print_lines(out, "Warning: ", json_object_get(client, "warnings"));
 }
 
 /* A topic that the filter matches, quoted for a shell. */

@@ -21,6 +21,7 @@ static void ask_main(void *arg)
 
     m->listeners = m->node->listeners(m->node->broker);
     m->settings = doctor_settings(m->node->source, origins);
+    doctor_admitted_clients(m->settings, m->node);
     json_decref(origins);
 }
 

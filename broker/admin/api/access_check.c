@@ -30,7 +30,7 @@ struct dry_run {
     struct question             question; /* first */
     struct conf                *conf;
     const struct conf_listener *listener;
-    json_t                     *request;  /* { listener, name, name_option }, and { password }, { action, topic } or { grants } */
+    json_t                     *request;  /* { listener, name, name_option, ip }, and { password }, { action, topic } or { grants } */
     struct client_info         *client;
     struct auth_login          *login;    /* while it waits */
     json_t                     *result;   /* { allowed, why }, or { grants } */
@@ -80,7 +80,7 @@ static void start_dry_run(struct worker *w, struct question *q)
                                    json_text_at(r, "name_option"),
                                    json_text_at(r, "name"),
                                    "--ip",
-                            conf_listener_is_on_loopback(run->listener) ? "127.0.0.1" : OTHER_HOST };
+                                   json_text_at(r, "ip") };
     struct auth_access access = { .action = *json_text_at(r, "action") == 'p' ? AUTH_PUBLISH : AUTH_SUBSCRIBE,
                                   .topic = json_view_at(r, "topic"),
                                   .qos = 1 };
@@ -122,6 +122,7 @@ struct check {
     json_t                       *findings;     /* { text: { listener ID: true } } */
     json_t                       *filters;      /* to try on this listener; a dry run adds its grants */
     char                          why[KEY_MAX]; /* of the latest dry run; one line */
+    bool                          is_through_loopback; /* the client is tried from 127.0.0.1 on a public listener */
     bool                          may_work;     /* on some listener, as far as a dry run can tell */
 };
 
@@ -155,9 +156,11 @@ static enum outcome try_request(struct check *k, const char *name_option, json_t
     struct dry_run *run = mem_zalloc(sizeof(*run));
     uint64_t        until_ms = clock_monotonic_ms() + LOGIN_WAIT_MS;
     enum outcome    outcome = NO_ANSWER;
+    bool            is_local = k->is_through_loopback || conf_listener_is_on_loopback(k->listener);
     bool            has_started;
 
-    (void)json_object_update_new(request, json_pack("{s:s, s:s, s:s}", "listener", k->id, "name", k->intended->name, "name_option", name_option));
+    (void)json_object_update_new(request, json_pack("{s:s, s:s, s:s, s:s}", "listener", k->id, "name", k->intended->name,
+                                                    "name_option", name_option, "ip", is_local ? "127.0.0.1" : OTHER_HOST));
     run->conf = conf_ref(k->conf);
     run->listener = k->listener;
     run->request = request;
@@ -212,13 +215,25 @@ static bool is_intended(const struct intended_access *a, const char *action, con
     return is_covered && (strcmp(a->action, "all") == 0 || strcmp(a->action, action) == 0);
 }
 
+struct deviation {
+    bool lacks_own, has_more;
+};
+
+static json_t *describe_excess(const struct check *k, const char *action, const char *topic)
+{
+    if (!k->is_through_loopback)
+        return json_sprintf("it may do more, such as %s to %s: %s", action, topic, k->why);
+    return json_sprintf("it may do more through 127.0.0.1, and so through a proxy on this machine, such as %s to %s. "
+                        "`ctl admitted set %s --access %s` ends that, unless an earlier role allows it. The rule is %s",
+                        action, topic, k->intended->name, k->intended->action, k->why);
+}
+
 /* Tries its own filters, those of every other rule that allows it something, and a topic for authorization.no_match.
- * Returns whether it may use its own. */
-static bool check_topics(struct check *k)
+ * What `found` has already is not reported again. */
+static void check_topics(struct check *k, struct deviation *found)
 {
     static const char *const actions[] = { "publish", "subscribe" };
     json_t *filter;
-    bool    lacks_own = false, has_more = false;
     size_t  i;
 
     k->filters = json_pack("[s]", "other/#");
@@ -230,19 +245,34 @@ static bool check_topics(struct check *k)
         for (size_t a = 0; a < ARRAY_LEN(actions) && topic_name_valid(view_of(topic)) && !strstr(topic, "${"); a++) {
             bool is_own = is_intended(k->intended, actions[a], topic);
 
-            if (is_own && !lacks_own && try_topic(k, actions[a], topic) == DENIED) {
-                lacks_own = true;
+            if (is_own && !found->lacks_own && try_topic(k, actions[a], topic) == DENIED) {
+                found->lacks_own = true;
                 add_finding(k, json_sprintf("it may not %s to %s: %s", actions[a], topic, k->why));
-            } else if (!is_own && !has_more && try_topic(k, actions[a], topic) == ALLOWED) {
-                has_more = true;
-                add_finding(k, json_sprintf("it may do more, such as %s to %s: %s", actions[a], topic, k->why));
+            } else if (!is_own && !found->has_more && try_topic(k, actions[a], topic) == ALLOWED) {
+                found->has_more = true;
+                add_finding(k, describe_excess(k, actions[a], topic));
             }
         }
         free(topic);
     }
     json_decref(k->filters);
     k->filters = NULL;
-    return !lacks_own;
+}
+
+/* Returns whether the client may use its own topics. */
+static bool check_topics_from_all_addresses(struct check *k)
+{
+    const char      *host = k->listener->bind.host;
+    bool             is_on_all_addresses = host[strspn(host, "0.:")] == '\0';
+    struct deviation found = { false, false };
+
+    check_topics(k, &found);
+    if (is_on_all_addresses && !found.has_more) {
+        k->is_through_loopback = true;
+        check_topics(k, &(struct deviation){ .lacks_own = true });
+        k->is_through_loopback = false;
+    }
+    return !found.lacks_own;
 }
 
 /* ---- logins ---- */
@@ -257,11 +287,16 @@ static bool demands_certificate(const struct conf_listener *l)
     return verifies_certificates(l) && l->ssl_options.fail_if_no_peer_cert;
 }
 
+static bool accepts_anonymous(struct check *k)
+{
+    return !demands_certificate(k->listener) && try_request(k, "--username", json_object()) == ALLOWED;
+}
+
 static void check_anonymous_login(struct check *k)
 {
     const char *text = "a client needs no credentials";
 
-    if (demands_certificate(k->listener) || try_request(k, "--username", json_object()) != ALLOWED)
+    if (!accepts_anonymous(k))
         return;
     if (verifies_certificates(k->listener))
         add_finding(k, json_sprintf("%s: set %s.ssl_options.fail_if_no_peer_cert = true", text, k->key));
@@ -310,7 +345,7 @@ static bool check_client(struct check *k)
     if (is_by_client_id)
         add_finding(k, json_string("its client ID is checked instead of its user name: the built-in database in "
                                    "authentication has user_id_type = clientid"));
-    k->may_work |= check_topics(k) || !is_by_client_id;
+    k->may_work |= check_topics_from_all_addresses(k) || !is_by_client_id;
     return true;
 }
 
@@ -395,8 +430,26 @@ json_t *access_check(struct call *c, const struct intended_access *intended)
     check_ban(c, "clientid", intended->name, warnings);
     (void)json_object_set_new(result, "cannot_work", json_boolean(has_listener && !k.may_work));
     (void)json_object_set_new(result, "warnings", warnings);
+    (void)json_object_set_new(result, "notes", json_array());
     json_decref(listeners);
     json_decref(k.findings);
     conf_unref(k.conf);
     return result;
+}
+
+json_t *access_check_open_listeners(struct call *c)
+{
+    const struct intended_access anybody = { .name = "anybody" };
+    struct check k = { .call = c, .conf = broker_conf(c->broker), .intended = &anybody, .findings = json_object() };
+    json_t      *listeners = read_route(c, "/listeners"), *open = json_object(), *row;
+    size_t       i;
+
+    json_array_foreach(listeners, i, row) {
+        if (select_listener(&k, row) && accepts_anonymous(&k))
+            (void)json_object_set_new(open, k.id, json_true());
+    }
+    json_decref(listeners);
+    json_decref(k.findings);
+    conf_unref(k.conf);
+    return open;
 }

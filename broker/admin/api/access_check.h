@@ -15,6 +15,8 @@ struct intended_access {
     json_t     *topics;
 };
 
-/* Returns { warnings: [text], cannot_work, listener }. Each warning names the setting in the way. `listener` is one that accepts
+/* Returns { warnings: [text], notes: [], cannot_work, listener }. Each warning names the setting in the way. `listener` is one that accepts
  * the client, and may be absent. */
 MUST_USE json_t *access_check(struct call *c, const struct intended_access *intended);
+/* Returns { ID: true } of the running listeners that accept a client without credentials. */
+MUST_USE json_t *access_check_open_listeners(struct call *c);

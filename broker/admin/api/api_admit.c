@@ -2,6 +2,9 @@
  * api_admit.c - admits a client in one request: its login, by password or by certificate, and a role for its topics. Lists,
  * changes and removes such clients, which are known by the names of their roles.
  *
+ * A request that names topics or access gets a role that ends with denials, so that no later rule adds to it: the shipped
+ * acl.conf allows 127.0.0.1 everything, and so every client of a proxy on this machine.
+ *
  * Each step is a request to another route, which checks and replicates it. access_check.h then tries the result.
  */
 #include <stdio.h>
@@ -33,6 +36,7 @@ struct admitted {
     const char *listener;  /* of a client with a certificate */
     const char *access;    /* the action of its rules */
     json_t     *topics;    /* owned */
+    bool        denies_the_rest;
 };
 
 /* Takes over `body`. Returns the status; *answer may be NULL. */
@@ -62,11 +66,14 @@ static bool take_step(struct call *c, const char *method, const char *path, json
 
 static json_t *settings_with_role(const struct admitted *a)
 {
+    static const char *const rest[] = { "#", "$SYS/#", "$events/#", "$event/#" };
     json_t *rules = json_array(), *topic;
     size_t  i;
 
     json_array_foreach(a->topics, i, topic)
         (void)json_array_append_new(rules, json_pack("{s:s, s:s, s:O}", "permission", "allow", "action", a->access, "topic", topic));
+    for (i = 0; a->denies_the_rest && i < ARRAY_LEN(rest); i++)
+        (void)json_array_append_new(rules, json_pack("{s:s, s:s, s:s}", "permission", "deny", "action", "all", "topic", rest[i]));
     return json_pack("{s:{s:{s:{s:o, s:o}}}}", "authorization", "roles", a->role, "match",
                      a->by_password ? json_pack("{s:s}", "username", a->name)
                                     : json_pack("{s:s, s:s}", "cert_common_name", a->name, "listener", a->listener),
@@ -118,6 +125,11 @@ static json_t *check_access(struct call *c, const struct admitted *a, const char
     return access_check(c, &(struct intended_access){ a->name, password, a->listener, a->access, a->topics });
 }
 
+static void add_note(json_t *checked, json_t *text)
+{
+    (void)json_array_append_new(json_object_get(checked, "notes"), text);
+}
+
 /* Takes over `checked`. */
 static void reply_admitted(struct call *c, int status, const struct admitted *a, const char *password, json_t *checked)
 {
@@ -126,8 +138,12 @@ static void reply_admitted(struct call *c, int status, const struct admitted *a,
 
     if (!*listener)
         listener = a->by_password ? "tcp:default" : a->listener;
-    (void)json_object_update_new(client, json_pack("{s:o, s:s, s:O}", "bind", bind_of(c, listener), "listener", listener,
-                                                   "warnings", json_object_get(checked, "warnings")));
+    if (a->denies_the_rest)
+        add_note(checked,
+                 json_string("The role denies it everything else, whatever acl.conf or another source allows."));
+    (void)json_object_update_new(client, json_pack("{s:o, s:s, s:O, s:O}", "bind", bind_of(c, listener), "listener",
+                                                   listener, "warnings", json_object_get(checked, "warnings"), "notes",
+                                                   json_object_get(checked, "notes")));
     json_decref(checked);
     reply_json(c, status, client);
 }
@@ -174,17 +190,32 @@ static void undo_admission(struct call *c, const struct admitted *a, bool had_ro
     json_decref(checked);
 }
 
-static void admit_by_password(struct call *c, const struct admitted *a, bool keeps_role)
+/* `before` is a result of access_check_open_listeners(). */
+static void note_end_of_anonymous_access(struct call *c, json_t *before, json_t *checked)
+{
+    json_t       *now = json_object_size(before) > 0 ? access_check_open_listeners(c) : NULL, *unused;
+    struct buffer closed = { 0 };
+    const char   *id;
+
+    json_object_foreach(before, id, unused) {
+        if (!json_object_get(now, id))
+            buffer_printf(&closed, "%s%s", buffer_len(&closed) ? ", " : "", id);
+    }
+    if (buffer_len(&closed) > 0)
+        add_note(checked, json_sprintf("This ends anonymous access on %.*s. Admit the other clients too, or set "
+                                       "enable_authn = false on a listener that needs no login.",
+                                       VIEW_ARG(buffer_view(&closed))));
+    buffer_fini(&closed);
+    json_decref(now);
+}
+
+static void add_user_and_role(struct call *c, const struct admitted *a, bool keeps_role, json_t *open_before)
 {
     json_t     *checked;
     const char *given = call_string(c, "password", NULL);
     char        made[2 * PASSWORD_BYTES + 1];
 
     random_text(made, PASSWORD_BYTES);
-    if (request(c, "GET", DATABASE, NULL, NULL) == 404 &&
-        !take_step(c, "POST", "/authentication",
-                   json_pack("{s:s, s:s}", "mechanism", "password_based", "backend", "built_in_database")))
-        return;
     if (!take_step(c, "POST", DATABASE "/users", json_pack("{s:s, s:s}", "user_id", a->name, "password", given ? given : made)))
         return;
     if (!keeps_role && !take_step(c, "PUT", "/configs?mode=merge", settings_with_role(a))) {
@@ -192,10 +223,23 @@ static void admit_by_password(struct call *c, const struct admitted *a, bool kee
         return;
     }
     checked = check_access(c, a, given ? given : made);
+    note_end_of_anonymous_access(c, open_before, checked);
     if (json_is_true(json_object_get(checked, "cannot_work")))
         undo_admission(c, a, has_role(c->conf, a->role), checked);
     else
         reply_admitted(c, 201, a, given ? NULL : made, checked);
+}
+
+static void admit_by_password(struct call *c, const struct admitted *a, bool keeps_role)
+{
+    bool    has_database = request(c, "GET", DATABASE, NULL, NULL) != 404;
+    json_t *open_before = has_database ? NULL : access_check_open_listeners(c);
+
+    if (has_database ||
+        take_step(c, "POST", "/authentication",
+                  json_pack("{s:s, s:s}", "mechanism", "password_based", "backend", "built_in_database")))
+        add_user_and_role(c, a, keeps_role, open_before);
+    json_decref(open_before);
 }
 
 /* ---- by certificate ---- */
@@ -466,6 +510,7 @@ static bool read_rights(struct call *c, struct admitted *a)
     }
     json_decref(topics);
     a->access = call_string(c, "access", a->access);
+    a->denies_the_rest = names_rights(c);
     json_array_foreach(a->topics, i, topic) {
         if (names_rights(c) && !topic_filter_valid(json_string_view(topic))) {
             reply_error(c, 400, "BAD_REQUEST", "The topic is not a valid topic filter");

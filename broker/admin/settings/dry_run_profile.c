@@ -90,7 +90,8 @@ static bool check_listeners(const struct conf *conf, struct conf_report *report)
             report, conf, CONF_WARNING, key,
             "the secure profile refuses every client of this listener, because there is no authenticator; %s",
             by_certificate ? "set enable_authn = false to rely on client certificates"
-                           : "add one to authentication, bind to 127.0.0.1, or set profile = legacy");
+                           : "admit a client with `mainspring ctl admit NAME` once the broker runs, add one to "
+                             "authentication, bind to 127.0.0.1, or set profile = legacy");
     }
     return admits;
 }

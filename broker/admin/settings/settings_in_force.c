@@ -31,10 +31,12 @@ enum status settings_put_in_force(struct admin *a, struct broker *b)
 {
     enum status st = ST_OK;
 
+    broker_reload_set_routine(true);
     if (known.next && known.conf == b->conf)
         broker_put_in_force(b, conf_ref(known.next));
     else
         st = admin_reload(a);
+    broker_reload_set_routine(false);
     settings_in_force_forget();
     if (st == ST_OK) {
         known.conf = conf_ref(b->conf);

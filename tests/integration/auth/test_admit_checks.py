@@ -1,4 +1,7 @@
 """`admit` reports the access that is in force, and the loopback exception is shown and can be ended."""
+import json
+from pathlib import Path
+
 import pytest
 
 from support.mqtt.mqtt_raw import DISCONNECT, Client
@@ -29,6 +32,58 @@ def test_admit_warns_of_the_setting_that_gives_other_access(conf, warning):
         text = ok(b, "admit", "plc7")
         assert warning in text if warning else "Warning" not in text
         assert not any(count for name, count in metrics(b).items() if name.startswith(("authentication.success", "authentication.failure")))
+
+
+SHIPPED_RULES = Path(__file__).parents[3] / "conf/acl.conf"
+PACKAGED = f'listeners.tcp.default.bind = "0.0.0.0:0"\nauthorization.sources = [{{ type = file, path = "{SHIPPED_RULES}" }}]\n'
+
+
+def rights_through_loopback(b, name):
+    with Client(b.port()) as c:
+        assert c.connect(name, username=name, password="pw").code == 0
+        granted = [topic for topic in ("plant/oven/#", "$share/g/plant/oven/#", "#", "$SYS/#", "$events/#", "$event/#") if c.subscribe(topic).codes == [0]]
+        return granted + [topic for topic in ("plant/oven/cmd", "plant/press/cmd") if c.publish(topic, b"", 1).code < 0x80]
+
+
+def access_findings(b):
+    return [row["found"] for row in json.loads(run("ctl", "--data", b.data_dir, "doctor", "--json").stdout) if row["check"] == "access"]
+
+
+@pytest.mark.parametrize("conf", [PACKAGED, ""], ids=["acl.conf", "loopback listener"])
+def test_admit_grants_what_it_prints_also_through_loopback(conf):
+    with Broker(SECURE + conf) as b:
+        text = ok(b, "admit", "tablet", "--topic", "plant/oven/#", "--access", "subscribe", "--password", "pw")
+        assert "denies it everything else" in text and "Warning" not in text
+        assert rights_through_loopback(b, "tablet") == ["plant/oven/#", "$share/g/plant/oven/#"] and access_findings(b) == []
+
+        assert ("it may do more through 127.0.0.1" if conf else "it may do more, such as") in ok(b, "admit", "oven", "--password", "pw")
+        ok(b, "admitted", "set", "oven", "--password", "pw")
+        assert "plant/press/cmd" in rights_through_loopback(b, "oven")
+        assert [found.rpartition(": ")[2] for found in access_findings(b)] == ["oven"]
+        assert "Warning" not in ok(b, "admitted", "set", "oven", "--access", "all")
+        assert rights_through_loopback(b, "oven") == ["plant/oven/#", "$share/g/plant/oven/#", "plant/oven/cmd"] and access_findings(b) == []
+        assert "reloaded" not in b.log_text().replace("[info] reloaded", "")
+
+
+def test_a_limited_client_can_read_streams_and_queues_of_its_topics():
+    with Broker(SECURE + PACKAGED + "streams.enable = true, mq.enable = true") as b, Client(b.port()) as c:
+        ok(b, "admit", "reader", "--topic", "plant/#", "--password", "pw")
+        assert c.connect("reader", username="reader", password="pw").code == 0
+        assert [c.subscribe(f"${kind}/{topic[0]}/{topic}", 1).codes[0] for topic in ("plant/#", "other/#") for kind in ("stream", "queue")] == [1, 1, 0x87, 0x87]
+
+
+@pytest.mark.parametrize("conf, was_open", [(SECURE, True), (PACKAGED, True), (SECURE + PACKAGED, False)], ids=["loopback", "legacy", "packaged"])
+def test_the_first_admit_says_that_it_ends_anonymous_access(conf, was_open):
+    with Broker(conf) as b:
+        assert (code(b) == 0) == was_open
+        assert ("ends anonymous access on tcp:default" in ok(b, "admit", "plc7")) == was_open and code(b) != 0
+        assert "anonymous" not in ok(b, "admit", "plc8")
+
+
+def test_check_offers_admit_while_no_client_can_log_in():
+    b = Broker(SECURE + PACKAGED)
+    checked = run("check", "-c", b.conf_file, "--data", b.data_dir)
+    assert "`mainspring ctl admit NAME`" in checked.stdout + checked.stderr
 
 
 def test_admit_finds_a_grant_in_the_built_in_database():

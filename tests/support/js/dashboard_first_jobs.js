@@ -48,7 +48,7 @@ run(async () => {
   const reader = page.getByRole('row', { name: 'Only subscribe' })
 
   await reader.waitFor()
-  await look('admit', 'authorization.no_match is not set')
+  await look('admit', 'The role denies it everything else')
   await reader.getByRole('button', { name: 'Remove' }).click()
   await reader.waitFor({ state: 'detached' })
   await go(page, 'Authorization')

@@ -15,6 +15,7 @@ function result(client) {
         facts([["Address", client.bind && addressOf(client.bind)], ["User name", client.password && client.name], ["Password", client.password && h("code", {}, client.password)],
             ["Common name of its certificate", !client.password && client.name], ["Topics", client.topics.join(", ")], ["Role", client.role]].filter(([, value]) => value)),
         client.password && h("p", {}, "The password is shown only now."),
+        client.notes?.map((text) => h("p", {}, text)),
         client.warnings?.map((text) => h("p", {}, pill("warning", "warn"), " ", text)),
         h("p", {}, "Connect the client, and find it under ", h("a", { href: "#/clients" }, "Clients"), "."));
 }
