@@ -11,6 +11,7 @@ from support.nodes import ctl
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, Broker, certificates, not_in_static_file
 from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_lines, run_guide, script_of
+from support.servers import modbus
 from support.servers.databases import Ldap, Postgres
 from support.servers.http_auth import HttpAuth
 from support.servers.targets import HttpServer, KafkaServer
@@ -68,6 +69,24 @@ def test_durability_guide(own_network, tmp_path):
 
 def test_streams_guide(own_network, tmp_path):
     run_guide("process/streams.md: Example", tmp_path)
+
+
+def test_devices_guide(own_network, tmp_path):
+    """It runs pymodbus."""
+    with modbus.server(5020, [2950]):
+        run_guide("connect/devices.md: Example", tmp_path)
+
+
+def test_file_transfer_guide(own_network, tmp_path):
+    run_guide("connect/file-transfer.md: Sending a file", tmp_path)
+
+
+def test_federation_guide(own_network, tmp_path):
+    run_guide("deploy/federation.md: Set-up", tmp_path)
+
+
+def test_prometheus_guide(own_network, tmp_path):
+    run_guide("operate/monitoring.md: Prometheus and Grafana", tmp_path)
 
 
 def test_rules_guide(own_network, tmp_path):
