@@ -553,26 +553,29 @@ bool shared_may_take(const struct shared_member *m)
     return shared_is_here(m) && !m->full && !m->must_return && m->given < m->room;
 }
 
-bool shared_has_room(const struct shared_group *g)
+bool shared_other_has_room(const struct shared_group *g, uint64_t member_id)
 {
     for (uint32_t i = 0; i < g->count; i++) {
-        if (shared_may_take(g->members[i]))
+        if (g->members[i]->id != member_id && shared_may_take(g->members[i]))
             return true;
     }
     return false;
 }
 
-struct shared_member *shared_pick_with_room(struct worker *w, struct shared_group *g, const struct message *m)
+struct shared_member *shared_pick_with_room(struct worker *w, struct shared_group *g, const struct message *m,
+                                            uint64_t avoided)
 {
     uint32_t start;
 
     if (!shared_has_room(g))    /* nobody's turn has passed then */
         return NULL;
+    if (avoided && !shared_other_has_room(g, avoided))
+        avoided = 0;
     start = pick_start(w, g, m);
     for (uint32_t i = 0; i < g->count; i++) {
         struct shared_member *member = g->members[(start + i) % g->count];
 
-        if (shared_may_take(member)) {
+        if (member->id != avoided && shared_may_take(member)) {
             g->stuck[shared_publisher(m)] = member->id;
             return member;
         }

@@ -47,7 +47,7 @@ struct shared_member {
     uint16_t               given;      /* what it has, */
     bool                   full;       /* and whether it refused one since it last said that it has room */
     bool                   must_return; /* those in transit would overtake one that it has refused */
-    uint16_t               in_transit; /* its entries with is_in_transit */
+    uint16_t               in_transit; /* its entries in ENTRY_IN_TRANSIT */
     uint16_t               paused;     /* of a queue: rejected jobs that count as given during their pause */
     uint64_t               active_ms;  /* of a queue: when it last got a first job, or ended one */
 };
@@ -136,10 +136,16 @@ struct shared_group *shared_group_of(const struct session *s, const struct topic
 struct shared_member *shared_membership(const struct session *s, const struct shared_group *g);
 /* What a member's options make of a message; takes over its reference. */
 struct delivery shared_delivery(const struct session *s, const struct sub_options *o, struct message *m);
-/* Under the group's lock: NULL when it has left; the strategy's choice among connected members with room, or NULL. */
+/* These under the group's lock. NULL: it has left. */
 struct shared_member *shared_member_find(const struct shared_group *g, uint64_t id);
-struct shared_member *shared_pick_with_room(struct worker *w, struct shared_group *g, const struct message *m);
-bool                  shared_has_room(const struct shared_group *g);
+/* The strategy's choice among connected members with room, or NULL. The member `avoided` comes last. */
+struct shared_member *shared_pick_with_room(struct worker *w, struct shared_group *g, const struct message *m,
+                                            uint64_t avoided);
+bool                  shared_other_has_room(const struct shared_group *g, uint64_t member_id);
+static inline bool    shared_has_room(const struct shared_group *g)
+{
+    return shared_other_has_room(g, 0);
+}
 bool shared_may_take(const struct shared_member *m);
 /* Whether the filter is that of a message queue's group. */
 bool shared_names_queue(const struct topic_filter *f);

@@ -347,6 +347,30 @@ def test_a_healthy_member_does_not_wait_for_the_messages_of_a_stuck_one():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("strategy", ["random", "round_robin"])
+def test_a_straggler_goes_to_another_member_and_is_counted(strategy):
+    def collect():
+        for name, reader in readers.items():
+            got = reader.drain()
+            reader.send_bytes(*(ack(PUBACK, m.packet_id) for m in got if name == "healthy" or m.payload not in held))
+            missing.difference_update(m.payload for m in got)
+        return not missing
+
+    with Broker(SECURE + f"mqtt {{ max_inflight = 200, shared_subscription_strategy = {strategy} }}") as b, \
+            client(b, "holder", keepalive=0, **DURABLE) as holder, client(b, "healthy", keepalive=0, **DURABLE) as healthy:
+        readers = {"holder": holder, "healthy": healthy}
+        holder.subscribe(f"$share/g/{TOPIC}", 1)
+        held = leave_many_open(b, holder, 8)
+        healthy.subscribe(f"$share/g/{TOPIC}", 1)
+        missing = {b"%d" % n for n in range(PAST_A_GROUP)}
+        with client(b, keepalive=0) as writer:
+            publish_all(writer, ((TOPIC, payload) for payload in missing))
+        missing.update(held)
+        eventually(collect, seconds=120, pause=0)
+        assert metrics(b)["shared.redispatched"] == len(held)
+
+
+@pytest.mark.slow
 def test_a_gateway_goes_on_when_the_same_message_fails_on_each_connection():
     with Edge(LOOPBACK) as b:
         for is_first in True, False:

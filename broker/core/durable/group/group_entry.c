@@ -6,6 +6,7 @@
 #include "broker/core/durable/group/log_group_parts.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/shard/placement.h"
 
@@ -91,17 +92,9 @@ void group_entry_insert(struct log_group *lg, struct group_entry *e, struct node
     set_waiting(lg, lg->waiting_count + 1, lg->waiting_bytes + message_size(e->message));
 }
 
-void group_entry_wait(struct log_group *lg, struct group_entry *e)
-{
-    group_entry_insert(lg, e, lg->waiting.head.next);
-    e->failed_at = e->member;
-    e->member = 0;
-    e->assigning = false;
-}
-
 void group_entry_forget(struct log_group *lg, struct group_entry *e)
 {
-    if (e->member == 0 && e->message)
+    if (e->state == ENTRY_WAITING)
         group_entry_remove(lg, e);
     if (e->message)
         table_remove(&lg->entries, &e->item);
@@ -114,15 +107,33 @@ void group_entry_forget(struct log_group *lg, struct group_entry *e)
 void group_entry_release(struct shared_group *g, const struct group_entry *e, bool full)
 {
     struct shared_member *member = e->member ? shared_member_find(g, e->member) : NULL;
+    bool                  is_in_transit = e->state == ENTRY_IN_TRANSIT;
 
     if (!member)
         return;
     member->given--;
     member->active_ms = g->is_queue ? clock_monotonic_ms() : 0;
     member->full |= full;
-    assert(member->in_transit >= e->is_in_transit);
-    member->in_transit -= e->is_in_transit;
+    assert(member->in_transit >= is_in_transit);
+    member->in_transit -= is_in_transit;
     member->must_return = member->in_transit > 0 && (member->must_return || full);
+}
+
+void group_entry_put_back(struct shared_group *g, struct group_entry *e, enum group_return why)
+{
+    struct log_group *lg = shared_log(g);
+
+    assert(e->state != ENTRY_WAITING && e->state != ENTRY_COMPLETED);
+    group_entry_release(g, e, why == RETURN_NO_ROOM);
+    metric_add(METRIC_SHARED_REDISPATCHED, why == RETURN_UNACKNOWLEDGED);
+    if (lg->kind == GROUP_SERVED || !e->message) {
+        group_entry_forget(lg, e);
+        return;
+    }
+    group_entry_insert(lg, e, lg->waiting.head.next);
+    e->failed_at = e->member;
+    e->member = 0;
+    e->state = ENTRY_WAITING;
 }
 
 /* One whose message was still to be read; the others go with `entries`. */

@@ -21,7 +21,6 @@ struct far_gift group_far_gift(struct group_entry *e, const struct shared_member
 
     e->site = far->site;
     e->number = far->number;
-    e->doubtful = false;
     return (struct far_gift){
         .site = far->site, .member = far->number, .fid = e->fid, .n = e->n, .assigned = e->assigned, .shard = e->shard
     };
@@ -121,9 +120,9 @@ static void note_held(struct shared_group *g, uint64_t from, const struct group_
     struct group_entry *e = group_entry_numbered(lg, &at);
     struct far_member  *m = shared_far_find(g, from, word->member);
 
-    if (e && e->member && e->site == from && e->number == word->member)
-        e->doubtful = false;
-    if (e && (e->member || e->over))
+    if (e && e->state == ENTRY_DOUBTFUL && e->site == from && e->number == word->member)
+        e->state = ENTRY_GIVEN;
+    if (e && e->state != ENTRY_WAITING)
         return;
     if (e) {
         group_entry_remove(lg, e);
@@ -132,6 +131,7 @@ static void note_held(struct shared_group *g, uint64_t from, const struct group_
         *e = (struct group_entry){ .shard = word->shard, .fid = word->fid, .n = word->n };
         group_entry_add(lg, e);
     }
+    e->state = ENTRY_GIVEN;
     e->assigned = word->assigned;
     e->site = from;
     e->number = word->member;
@@ -145,25 +145,19 @@ static void note_done(struct shared_group *g, const struct group_word *word)
     struct log_group   *lg = shared_log(g);
     struct group_entry *e = group_entry_numbered(lg, &(struct group_number){ word->shard, word->fid, word->n });
 
-    if (!e || e->over)
+    if (!e || e->state == ENTRY_COMPLETED)
         return;
     lg->done++;
     group_entry_release(g, e, false);
     if (e->message)
         group_entry_forget(lg, e);
     else
-        e->over = true;    /* it is passed over when it is read */
+        e->state = ENTRY_COMPLETED;    /* it is passed over when it is read */
 }
 
-static void give_up(struct shared_group *g, struct group_entry *e, bool full)
+static bool is_open_at(const struct group_entry *e, uint64_t site)
 {
-    struct log_group *lg = shared_log(g);
-
-    group_entry_release(g, e, full);
-    if (e->message)
-        group_entry_wait(lg, e);
-    else
-        group_entry_forget(lg, e);    /* it is to be read anyhow */
+    return (e->state == ENTRY_GIVEN || e->state == ENTRY_DOUBTFUL) && e->site == site;
 }
 
 static void note_back(struct shared_group *g, uint64_t from, const struct group_word *word)
@@ -171,10 +165,10 @@ static void note_back(struct shared_group *g, uint64_t from, const struct group_
     struct group_entry *e =
         group_entry_numbered(shared_log(g), &(struct group_number){ word->shard, word->fid, word->n });
 
-    if (!e || !e->member || e->over || e->site != from || e->number != word->member)    /* others have it by now */
+    if (!e || !is_open_at(e, from) || e->number != word->member)    /* others have it by now */
         return;
     e->assigned = word->assigned;
-    give_up(g, e, word->flag);
+    group_entry_put_back(g, e, word->flag ? RETURN_NO_ROOM : RETURN_UNSENT); /* that node has counted it */
 }
 
 /* What the node has, or only what it is doubted to have. */
@@ -185,10 +179,8 @@ static void take_back_from(struct shared_group *g, struct log_group *lg, uint64_
             struct group_entry *e = CONTAINER_OF(it, struct group_entry, number_item);
 
             next = it->next;
-            if (!e->member || e->site != site || e->over || (doubtful && !e->doubtful))
-                continue;
-            give_up(g, e, false);
-            metric_inc(METRIC_SHARED_REDISPATCHED);
+            if (is_open_at(e, site) && (!doubtful || e->state == ENTRY_DOUBTFUL))
+                group_entry_put_back(g, e, RETURN_UNACKNOWLEDGED);
         }
     }
 }
@@ -222,7 +214,8 @@ void group_far_doubt(struct shared_group *g, uint64_t site)
         for (struct table_item *it = lg->numbers.buckets[i]; it; it = it->next) {
             struct group_entry *e = CONTAINER_OF(it, struct group_entry, number_item);
 
-            e->doubtful |= e->member && e->site == site;
+            if (is_open_at(e, site))
+                e->state = ENTRY_DOUBTFUL;
         }
     }
     (void)pthread_mutex_unlock(&g->lock);

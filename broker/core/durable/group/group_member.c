@@ -120,7 +120,7 @@ static void give_on(struct assignment *a, struct worker *w)
     if (e)
         e->assigned = a->wish.sid;
     (void)pthread_mutex_unlock(&a->group->lock);
-    (void)log_group_back(w, a->group, a->message, false);
+    (void)log_group_back(w, a->group, a->message, RETURN_UNSENT);
 }
 
 /* ---- refused: it is another member's ---- */
@@ -250,7 +250,7 @@ static void not_taken(struct assignment *a, struct worker *w)
 {
     struct session *s = waiting_session(a, w);
 
-    (void)log_group_back(w, a->group, a->message, true);
+    (void)log_group_back(w, a->group, a->message, RETURN_NO_ROOM);
     if (s)
         session_unsend(s, a->packet_id);
     assignment_end(a, w);
@@ -406,14 +406,14 @@ static struct session *find_taker(struct worker *w, struct shared_group *g, uint
     (void)pthread_mutex_lock(&g->lock);
     found = log_group_entry(g, m);
     member = found && found->member == member_id ? shared_member_find(g, member_id) : NULL;
-    would_overtake = member && member->must_return && found->is_in_transit;
+    would_overtake = member && member->must_return && found->state == ENTRY_IN_TRANSIT;
     if (member && member->worker == w && member->session->connection && member->options.state == SUBSCRIPTION_ACTIVE &&
         !would_overtake) {
-        member->in_transit -= found->is_in_transit;
-        found->is_in_transit = false;
+        if (found->state == ENTRY_IN_TRANSIT)
+            member->in_transit--;
         s = member->session;
         *o = member->options;
-        found->assigning = m->qos == 2 && !g->is_queue;
+        found->state = m->qos == 2 && !g->is_queue ? ENTRY_ASSIGNING : ENTRY_GIVEN;
         *e = *found;
     }
     (void)pthread_mutex_unlock(&g->lock);
@@ -546,7 +546,7 @@ void group_member_take(struct worker *w, struct shared_group *g, uint64_t member
             message_unref(m);
             return;
         }
-        if (d.qos > 0 || !e.assigning) {
+        if (d.qos > 0 || e.state != ENTRY_ASSIGNING) {
             sent = session_send_logged(s, &d, false, &packet_id);
         } else if (keeps_up_with_qos0(s)) {
             assign_once(s, g, &e);
@@ -557,7 +557,7 @@ void group_member_take(struct worker *w, struct shared_group *g, uint64_t member
     if (sent == LOG_NO_ROOM) {
         if (s)
             member_turns_wait(s, g, !has_all_its_jobs(s, g));
-        (void)log_group_back(w, g, m, s != NULL);
+        (void)log_group_back(w, g, m, s ? RETURN_NO_ROOM : RETURN_UNSENT);
         message_unref(m);
     } else if (sent == LOG_DROPPED && g->is_queue &&
                is_alive) { /* too large for this consumer; its entry still has it */
@@ -647,9 +647,9 @@ static void give_back(struct session *s, struct inflight_slot *slot, uint16_t pa
         queue_group_suspect(s->worker, g, slot->message);
         session_unsend(s, packet_id);
         log_group_pump(s->worker, g);
-    } else if (slot->state == INFLIGHT_QOS1_SENT && log_group_back(s->worker, g, slot->message, false)) {
+    } else if (slot->state == INFLIGHT_QOS1_SENT &&
+               log_group_back(s->worker, g, slot->message, RETURN_UNACKNOWLEDGED)) {
         session_unsend(s, packet_id);
-        metric_inc(METRIC_SHARED_REDISPATCHED);
         log_group_pump(s->worker, g);
     }
     shared_group_unref(g);

@@ -48,8 +48,9 @@ static void straggler_stored(struct durable_request *request, struct worker *w)
     (void)pthread_mutex_lock(&g->lock);
     is_last = --r->place->storing_stragglers == 0;
     e = durable_applied(request) ? log_group_entry(g, r->message) : NULL;
-    if (e)
-        e->is_straggler = r->place->has_stragglers = true;
+    if (e && e->straggler == STRAGGLER_NO)
+        e->straggler = STRAGGLER_STORED;
+    r->place->has_stragglers |= e != NULL;
     (void)pthread_mutex_unlock(&g->lock);
     if (is_last && w->durable)
         log_group_pump(w, g);

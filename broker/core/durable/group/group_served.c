@@ -222,6 +222,7 @@ static struct worker *note_given(struct shared_group *g, const struct group_word
                                .fid = word->fid,
                                .n = word->n,
                                .member = word->member,
+                               .state = ENTRY_GIVEN,
                                .assigned = word->assigned };
     group_entry_add(lg, e);
     member->given++;

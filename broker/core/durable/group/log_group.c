@@ -43,8 +43,10 @@ static bool was_done(const struct group_place *p, uint64_t n)
 
 static void restore_straggler(struct group_place *p, struct group_entry *e)
 {
-    if (p->before && group_snapshot_is_straggler(p->before, e->n))
-        e->is_straggler = e->was_taken_back = p->has_stragglers = true;
+    if (p->before && group_snapshot_is_straggler(p->before, e->n)) {
+        e->straggler = STRAGGLER_REPEATED;
+        p->has_stragglers = true;
+    }
 }
 
 static uint64_t next_order(struct log_group *lg, struct group_place *p, const struct message *m)
@@ -60,9 +62,9 @@ static bool is_held(struct log_group *lg, struct group_place *p, uint64_t n, str
 
     if (!e)
         return false;
-    if (e->message || e->over) {
+    if (e->message || e->state == ENTRY_COMPLETED) {
         message_unref(m);
-        if (e->over)
+        if (!e->message)
             group_entry_forget(lg, e);
         return true;
     }
@@ -101,7 +103,7 @@ static uint64_t oldest_open(const struct log_group *lg, const struct group_place
         for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
             const struct group_entry *e = CONTAINER_OF(it, const struct group_entry, item);
 
-            if (e->fid == p->fid && e->shard == p->shard && !e->is_straggler)
+            if (e->fid == p->fid && e->shard == p->shard && e->straggler == STRAGGLER_NO)
                 oldest = min_u64(oldest, e->n);
         }
     }
@@ -283,13 +285,14 @@ static bool give_one(struct worker *w, struct shared_group *g, struct gift *gift
         return false;
     if (disk_has_failed() && e->message->qos == 2) /* its packet identifier cannot be stored */
         return false;
-    member = g->is_queue ? queue_group_pick(w, g, e) : shared_pick_with_room(w, g, e->message);
+    member = g->is_queue ? queue_group_pick(w, g, e) : shared_pick_with_room(w, g, e->message, e->failed_at);
     if (!member)
         return false;
     group_entry_remove(lg, e);
     e->member = member->id;
-    e->is_in_transit = lg->kind == GROUP_ALONE && !g->is_queue;
-    member->in_transit += e->is_in_transit;
+    e->state = lg->kind == GROUP_ALONE && !g->is_queue ? ENTRY_IN_TRANSIT : ENTRY_GIVEN;
+    if (e->state == ENTRY_IN_TRANSIT)
+        member->in_transit++;
     if (member->given++ == 0)
         member->active_ms = w->now_ms;
     gift->to = member->worker;
@@ -421,27 +424,21 @@ bool log_group_done(struct worker *w, struct shared_group *g, const struct messa
     (void)pthread_mutex_unlock(&g->lock);
     if (e)
         group_progress_add(w, was.shard, was.fid, was.n, was.assigned != 0);
-    if (e && g->is_queue && !was.assigning)
+    if (e && g->is_queue && was.state != ENTRY_ASSIGNING)
         queue_group_job_done(w, g, &was);
     return e != NULL;
 }
 
-bool log_group_back(struct worker *w, struct shared_group *g, const struct message *m, bool full)
+bool log_group_back(struct worker *w, struct shared_group *g, const struct message *m, enum group_return why)
 {
-    struct log_group   *lg = shared_log(g);
     struct group_entry *e;
 
     (void)pthread_mutex_lock(&g->lock);
     e = log_group_entry(g, m);
-    if (e && e->member) {
-        group_entry_release(g, e, full);
-        if (lg->kind == GROUP_SERVED) {
-            group_served_tell_back(w, g, e, full);
-            group_entry_forget(lg, e);
-        } else {
-            group_entry_wait(lg, e);
-        }
-    }
+    if (e && shared_log(g)->kind == GROUP_SERVED)
+        group_served_tell_back(w, g, e, why == RETURN_NO_ROOM);
+    if (e && e->state != ENTRY_WAITING)
+        group_entry_put_back(g, e, why);
     (void)pthread_mutex_unlock(&g->lock);
     return e != NULL;
 }
@@ -499,29 +496,27 @@ void log_group_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n
     log_group_pump(w, p->group);
 }
 
-static void take_back(struct shared_group *g, struct group_entry *e)
-{
-    group_entry_release(g, e, false);
-    group_entry_wait(shared_log(g), e);
-    e->was_taken_back = true;
-}
-
-/* Returns true if the member is connected, and another attempt with the message may help. */
+/* Returns true if the member is connected, and another one should get the message. */
 static bool review_given(struct worker *w, struct group_place *p, struct group_entry *e, bool is_held_up)
 {
     const struct shared_member *member = shared_member_find(p->group, e->member);
     bool                        is_old = is_held_up && e->n + REACH / 2 < p->next;
 
     if (!member || !shared_is_here(member)) {
-        if (!e->assigning)
-            take_back(p->group, e);
+        if (e->state != ENTRY_ASSIGNING)
+            group_entry_put_back(p->group, e, RETURN_UNACKNOWLEDGED);
         return false;
     }
     if (!node_state_all_know(w->broker->state, LINK_FEATURE_0_6))
-        return !e->assigning && e->n == p->oldest;
-    if (is_old && !e->is_straggler)
+        return e->n == p->oldest;
+    if (is_old && e->straggler == STRAGGLER_NO)
         group_place_store_straggler(w, p, e);
-    return (is_old || e->is_straggler) && !e->assigning && !e->was_taken_back && p->group->count > 1;
+    return e->straggler == STRAGGLER_STORED;
+}
+
+static bool can_move(const struct shared_group *g, const struct group_entry *e)
+{
+    return e->state != ENTRY_ASSIGNING && shared_other_has_room(g, e->member);
 }
 
 /* When the group can go no further, others get what members have that are away, and old messages become stragglers. Each straggler
@@ -540,15 +535,17 @@ static void review_open_messages(struct worker *w, struct log_group *lg, struct 
 
             if (e->fid != p->fid || e->shard != p->shard)
                 continue;
-            p->has_stragglers |= e->is_straggler;
-            if (!e->member || !(is_held_up || e->is_straggler))
+            p->has_stragglers |= e->straggler != STRAGGLER_NO;
+            if (!e->member || (!is_held_up && e->straggler == STRAGGLER_NO))
                 continue;
-            if (review_given(w, p, e, is_held_up) && (!oldest || e->n < oldest->n))
+            if (review_given(w, p, e, is_held_up) && (!oldest || e->n < oldest->n) && can_move(p->group, e))
                 oldest = e;
         }
     }
+    if (oldest && oldest->straggler == STRAGGLER_STORED)
+        oldest->straggler = STRAGGLER_REPEATED;
     if (oldest)
-        take_back(p->group, oldest);
+        group_entry_put_back(p->group, oldest, RETURN_UNACKNOWLEDGED);
 }
 
 void log_groups_tick(struct worker *w)

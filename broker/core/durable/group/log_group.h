@@ -31,6 +31,24 @@ struct shard;
 struct sub_place;
 struct worker;
 
+enum group_entry_state {
+    ENTRY_WAITING,    /* for a member; in every other state, `member` has it */
+    ENTRY_IN_TRANSIT, /* single node: the member's worker has not seen it yet */
+    ENTRY_GIVEN,
+    ENTRY_ASSIGNING, /* the log is being asked whose it is, or is counting its failure */
+    ENTRY_DOUBTFUL,  /* desk: `site` has been asked whether it still has it */
+    ENTRY_COMPLETED, /* desk: before its message was read */
+};
+
+/* The log lets a group go on past a straggler (groups.h). Another member gets it once. */
+enum group_straggler { STRAGGLER_NO, STRAGGLER_STORED, STRAGGLER_REPEATED };
+
+enum group_return {
+    RETURN_UNSENT,
+    RETURN_NO_ROOM, /* the member is passed over until it has room */
+    RETURN_UNACKNOWLEDGED,
+};
+
 /* A message that is not done yet. Under the group's lock. */
 struct group_entry {
     struct table_item item;         /* all of them, by message */
@@ -42,14 +60,10 @@ struct group_entry {
     uint64_t          n;
     uint64_t          member;       /* whom it was given to; 0: it waits */
     uint64_t          assigned;     /* QoS 2: whose it is in the log, although that one never got it; or 0 */
-    uint64_t failed_at; /* of a queue: the member that had it last; or 0 */
+    uint64_t          failed_at;    /* the member that had it last; or 0 */
     uint16_t          shard;
-    bool              assigning;    /* the log is being asked whose it is */
-    bool              is_in_transit; /* of a group on a single node: given, and not yet seen by the member's worker */
-    bool              was_taken_back; /* from a member, because it held up the group */
-    bool              is_straggler; /* the log lets the group go on past it (groups.h) */
-    bool              over;         /* message NULL: and completed it */
-    bool              doubtful;     /* of a desk: does `site` still have it? It was asked */
+    enum group_entry_state state;
+    enum group_straggler   straggler;
     uint64_t          site;         /* of a desk: where `member` is, */
     uint64_t          number;       /* and its id there */
 };
@@ -67,8 +81,7 @@ void log_group_pump(struct worker *w, struct shared_group *g);
 struct group_entry *log_group_entry(struct shared_group *g, const struct message *m);
 /* What a member says of a message it was given; false: it does not come from the log. log_group_pump() follows. */
 bool log_group_done(struct worker *w, struct shared_group *g, const struct message *m);
-/* It was not sent, or not acknowledged. `full`: there was no room; the member is passed over until it has some. */
-bool log_group_back(struct worker *w, struct shared_group *g, const struct message *m, bool full);
+bool log_group_back(struct worker *w, struct shared_group *g, const struct message *m, enum group_return why);
 /* The log says it is the member's for good: the dispatcher is through with it. */
 void log_group_settled(struct worker *w, struct shared_group *g, const struct message *m);
 

@@ -78,9 +78,10 @@ void group_entry_read(struct log_group *lg, struct group_entry *e, struct messag
 void group_entry_insert(struct log_group *lg, struct group_entry *e, struct node *near);
 /* Out of those that wait. */
 void group_entry_remove(struct log_group *lg, struct group_entry *e);
-/* Whom it was given to does not have it any more: in its old place, behind those that came before it. */
-void group_entry_wait(struct log_group *lg, struct group_entry *e);
-/* ... or has completed it, or refused it. */
+/* Its member does not have it any more. It waits in its old place, preferably for another member. Frees the entry if a desk
+ * dispatches the group, or if its message is still to be read. */
+void group_entry_put_back(struct shared_group *g, struct group_entry *e, enum group_return why);
+/* It no longer takes up its member's room. */
 void group_entry_release(struct shared_group *g, const struct group_entry *e, bool full);
 void group_entries_drop(struct log_group *lg);
 

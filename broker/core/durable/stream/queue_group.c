@@ -232,8 +232,7 @@ void queue_group_suspect(struct worker *w, struct shared_group *g, struct messag
     if (c && atomic_load_explicit(&c->memory->suspects, memory_order_relaxed) < SUSPECTS_MAX)
         (void)atomic_fetch_add_explicit(&c->memory->suspects, 1, memory_order_relaxed);
     (void)pthread_mutex_unlock(&g->lock);
-    if (log_group_back(w, g, m, false))
-        metric_inc(METRIC_SHARED_REDISPATCHED);
+    (void)log_group_back(w, g, m, RETURN_UNACKNOWLEDGED);
 }
 
 /* ---- a consumer that does not answer ---- */
@@ -254,11 +253,8 @@ static void take_jobs(struct shared_group *g, struct shared_member *from)
         for (struct table_item *it = lg->entries.buckets[i]; it; it = it->next) {
             struct group_entry *e = CONTAINER_OF(it, struct group_entry, item);
 
-            if (e->member != from->id || e->assigning)
-                continue;
-            group_entry_release(g, e, false);
-            group_entry_wait(lg, e);
-            metric_inc(METRIC_SHARED_REDISPATCHED);
+            if (e->member == from->id && e->state != ENTRY_ASSIGNING)
+                group_entry_put_back(g, e, RETURN_UNACKNOWLEDGED);
         }
     }
 }
@@ -354,8 +350,8 @@ static void redeliver(struct stream_timer *t, struct worker *w)
 {
     struct failure *f = CONTAINER_OF(t, struct failure, pause);
 
-    if (stream_worker_of(w) && log_group_back(w, f->group, f->message, false))
-        metric_inc(METRIC_SHARED_REDISPATCHED);
+    if (stream_worker_of(w))
+        (void)log_group_back(w, f->group, f->message, RETURN_UNACKNOWLEDGED);
     end_failure(f);
 }
 
@@ -444,15 +440,15 @@ void queue_delivery_failed(struct worker *w, struct shared_group *g, struct mess
     struct group_entry *e;
 
     if (w->stopping || !stream_worker_of(w)) { /* that is not the message's fault */
-        (void)log_group_back(w, g, m, false);
+        (void)log_group_back(w, g, m, RETURN_UNSENT);
         return;
     }
     (void)pthread_mutex_lock(&g->lock);
     e = log_group_entry(g, m);
-    if (e && e->member && !e->assigning) {
+    if (e && e->member && e->state != ENTRY_ASSIGNING) {
         struct collection *queue = queue_of(w, g);
 
-        e->assigning = true; /* it stays the member's until the log has answered */
+        e->state = ENTRY_ASSIGNING; /* it stays the member's until the log has answered */
         f = mem_zalloc(sizeof(*f));
         f->queue = queue ? collection_ref(queue) : NULL;
         f->at = (struct qfail){ e->fid, e->n, random_u64() };

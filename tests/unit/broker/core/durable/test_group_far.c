@@ -8,6 +8,7 @@
 #include "broker/core/durable/group/group_far.h"
 #include "broker/core/durable/group/group_word.h"
 #include "broker/core/durable/group/log_group_parts.h"
+#include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/topic.h"
 #include "tests/unit/broker/core/node.h"
 
@@ -62,20 +63,21 @@ static struct group_entry *add(uint64_t n)
 
     *e = (struct group_entry){ .message = node_message("t", "x", 1), .order = n, .shard = SHARD, .fid = FID, .n = n };
     group_entry_add(desk, e);
-    group_entry_wait(desk, e);
+    group_entry_insert(desk, e, &desk->waiting.head);
     return e;
 }
 
 /* To whoever's turn it is; 0: nobody has room. */
 static uint64_t give(struct group_entry *e)
 {
-    struct shared_member *member = shared_pick_with_room(this_worker, group, e->message);
+    struct shared_member *member = shared_pick_with_room(this_worker, group, e->message, e->failed_at);
 
     if (!member)
         return 0;
     list_remove(&e->link);
     desk->waiting_count--;
     e->member = member->id;
+    e->state = ENTRY_GIVEN;
     member->given++;
     return group_far_gift(e, member).site;
 }
@@ -116,6 +118,23 @@ static void test_who_refuses_is_passed_over_until_it_has_room(void **state)
     assert_int_equal(entry(1)->site, 1);
 }
 
+static void test_a_returned_message_prefers_another_member_and_is_counted(void **state)
+{
+    int64_t counted = metric_get(METRIC_SHARED_REDISPATCHED);
+    (void)state;
+
+    come(1, 5, 9);
+    come(2, 5, 9);
+    for (uint64_t n = 1; n <= 4; n++) {
+        uint64_t first = give(add(n));
+
+        (void)give(add(n + 10)); /* it is the first one's turn again */
+        group_entry_put_back(group, entry(n), n % 2 ? RETURN_UNACKNOWLEDGED : RETURN_UNSENT);
+        assert_int_equal(give(entry(n)), 3 - first);
+    }
+    assert_int_equal(metric_get(METRIC_SHARED_REDISPATCHED), counted + 2);
+}
+
 static void test_others_get_what_a_lost_node_had_in_the_order_it_came(void **state)
 {
     (void)state;
@@ -140,7 +159,7 @@ static void test_what_members_hold_is_known_before_it_is_read(void **state)
         hear(1, (struct group_word){ .kind = WORD_HOLDS, .member = 5, .n = n });
     assert_true(entry(1)->member && !entry(1)->message);
     hear(1, (struct group_word){ .kind = WORD_DONE, .member = 5, .n = 2 });
-    assert_true(entry(2)->over);    /* it will be passed over */
+    assert_int_equal(entry(2)->state, ENTRY_COMPLETED);    /* it will be passed over */
     hear(1, (struct group_word){ .kind = WORD_BACK, .member = 5, .n = 3 });
     assert_null(entry(3));          /* it will be anybody's */
     group_far_lose(group, 1);
@@ -200,6 +219,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_members_take_turns_wherever_they_are, setup, teardown),
         cmocka_unit_test_setup_teardown(test_who_refuses_is_passed_over_until_it_has_room, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_a_returned_message_prefers_another_member_and_is_counted, setup, teardown),
         cmocka_unit_test_setup_teardown(test_others_get_what_a_lost_node_had_in_the_order_it_came, setup, teardown),
         cmocka_unit_test_setup_teardown(test_what_members_hold_is_known_before_it_is_read, setup, teardown),
         cmocka_unit_test_setup_teardown(test_members_that_a_question_does_not_find_have_gone, setup, teardown),

@@ -138,13 +138,13 @@ static void test_a_pick_ends_when_the_last_member_with_room_disconnects_during_i
     assert_int_equal(pthread_create(&thread, NULL, flap, &f), 0);
     while (!f.done) {
         (void)pthread_mutex_lock(&g->lock);
-        (void)shared_pick_with_room(this_worker, g, m);
+        (void)shared_pick_with_room(this_worker, g, m, 0);
         (void)pthread_mutex_unlock(&g->lock);
         f.picks++;
     }
     assert_int_equal(pthread_join(thread, NULL), 0);
     assert_false(f.was_locked_out);
-    assert_ptr_equal(shared_pick_with_room(this_worker, g, m), f.session->shared);
+    assert_ptr_equal(shared_pick_with_room(this_worker, g, m, 0), f.session->shared);
     f.session->presence = SESSION_AWAY;
     message_unref(m);
 }
