@@ -22,6 +22,9 @@
 #include "storage/shard/collection/collection_command.h"
 #include "storage/shard/placement.h"
 
+/* For hashes on which all nodes agree. */
+static const uint64_t FIXED_SEED = 0x9e3779b97f4a7c15u;
+
 /* The lock is taken before a group's own. */
 static struct {
     pthread_mutex_t lock;
@@ -238,15 +241,34 @@ static bool is_denied(const struct shared_member *m)
     return m->options.state != SUBSCRIPTION_ACTIVE;
 }
 
-/* Under the group's lock. */
-static void group_append(struct shared_group *g, struct shared_member *m)
+static uint32_t member_position(const struct shared_group *g, uint64_t id)
 {
+    uint32_t lo = 0;
+    uint32_t hi = g->count;
+
+    while (lo < hi) {
+        uint32_t mid = (lo + hi) / 2;
+
+        if (g->members[mid]->id < id)
+            lo = mid + 1;
+        else
+            hi = mid;
+    }
+    return lo;
+}
+
+/* Under the group's lock. */
+static void group_insert(struct shared_group *g, struct shared_member *m, uint64_t id)
+{
+    uint32_t at = member_position(g, id);
+
     if (g->count == g->capacity) {
         g->capacity = g->capacity ? g->capacity * 2 : 4;
         g->members = mem_realloc(g->members, g->capacity * sizeof(struct shared_member *));
     }
-    m->id = g->next_id++;
-    g->members[g->count++] = m;
+    memmove(&g->members[at + 1], &g->members[at], (g->count++ - at) * sizeof(struct shared_member *));
+    g->members[at] = m;
+    m->id = id;
     g->denied += is_denied(m);
 }
 
@@ -298,7 +320,7 @@ bool shared_join(struct session *s, const struct topic_filter *f, const struct s
         g = group_add(f);
     m->group = shared_group_ref(g);
     (void)pthread_mutex_lock(&g->lock);
-    group_append(g, m);
+    group_insert(g, m, g->next_id++);
     (void)pthread_mutex_unlock(&g->lock);
     table_add(&shared.memberships, &m->item, membership_hash(s, g));
     if (is_new)
@@ -342,22 +364,6 @@ struct shared_member *shared_set_state(struct session *s, const struct topic_fil
         nodes_group(s->worker, g, g->count - g->denied);
     (void)pthread_mutex_unlock(&shared.lock);
     return m;
-}
-
-static uint32_t member_position(const struct shared_group *g, uint64_t id)
-{
-    uint32_t lo = 0;
-    uint32_t hi = g->count;
-
-    while (lo < hi) {
-        uint32_t mid = (lo + hi) / 2;
-
-        if (g->members[mid]->id < id)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
-    return lo;
 }
 
 /* Takes the member out; true: it was the last. Under the group's lock. */
@@ -438,9 +444,12 @@ struct far_member *shared_far_find(const struct shared_group *g, uint64_t site, 
     return NULL;
 }
 
+/* The upper half of the ID gives the members the same order at every desk. The lower half is new each time. */
 void shared_far_add(struct shared_group *g, struct far_member *m)
 {
-    group_append(g, &m->member);
+    uint64_t rank = hash_mix(m->site ^ m->number, FIXED_SEED) >> 34;
+
+    group_insert(g, &m->member, (rank + 1) << 32 | (uint32_t)g->next_id++);
 }
 
 void shared_far_remove(struct shared_group *g, struct far_member *m)
@@ -459,6 +468,13 @@ struct shared_strategy shared_strategy(const struct worker *w, struct view group
     return own ? (struct shared_strategy){ own->strategy, own->initial_sticky_pick }
                : (struct shared_strategy){ conf->mqtt.shared_subscription_strategy,
                                            conf->mqtt.shared_subscription_initial_sticky_pick };
+}
+
+bool shared_keeps_member(const struct worker *w, const struct shared_group *g)
+{
+    enum conf_share_strategy s = shared_strategy(w, g->name).strategy;
+
+    return !g->is_queue && (s == CONF_SHARE_HASH_CLIENTID || s == CONF_SHARE_HASH_TOPIC || s == CONF_SHARE_STICKY);
 }
 
 unsigned shared_publisher(const struct message *m)
@@ -491,19 +507,30 @@ static uint32_t pick_local(const struct shared_group *g, const struct worker *w)
     return start;
 }
 
+static bool has_far_members(const struct shared_group *g)
+{
+    return !g->members[0]->session;
+}
+
+/* A desk may move to another node, and m->topic_hash differs there. */
+static uint32_t pick_by_topic(const struct shared_group *g, const struct message *m)
+{
+    return (uint32_t)((has_far_members(g) ? stable_hash(message_topic(m)) : m->topic_hash) % g->count);
+}
+
 /* Where the strategy points; the caller goes on from there if that member is away. */
 static uint32_t pick_start(struct worker *w, struct shared_group *g, const struct message *m)
 {
     struct shared_strategy s = shared_strategy(w, g->name);
     unsigned               publisher = shared_publisher(m);
-    uint64_t               publisher_hash = hash_mix(m->publisher | 1u, hash_seed | 1u);
+    uint64_t               publisher_hash = hash_mix(m->publisher | 1u, FIXED_SEED);
 
     switch (s.strategy) {
     case CONF_SHARE_RANDOM:                return random_below(g->count);
     case CONF_SHARE_ROUND_ROBIN:           return g->turns[publisher]++ % g->count;
     case CONF_SHARE_ROUND_ROBIN_PER_GROUP: return g->turn++ % g->count;
     case CONF_SHARE_LOCAL:                 return pick_local(g, w);
-    case CONF_SHARE_HASH_TOPIC:            return (uint32_t)(m->topic_hash % g->count);
+    case CONF_SHARE_HASH_TOPIC:            return pick_by_topic(g, m);
     case CONF_SHARE_HASH_CLIENTID:         return (uint32_t)(publisher_hash % g->count);
     case CONF_SHARE_STICKY:                break;
     }
@@ -512,11 +539,13 @@ static uint32_t pick_start(struct worker *w, struct shared_group *g, const struc
     if (g->stuck[publisher] && at < g->count && g->members[at]->id == g->stuck[publisher] &&
         shared_is_here(g->members[at]))
         return at;
+    if (has_far_members(g) && s.initial_sticky_pick != CONF_STICKY_PICK_HASH_TOPIC)
+        s.initial_sticky_pick = CONF_STICKY_PICK_HASH_CLIENTID;
     switch (s.initial_sticky_pick) {
     case CONF_STICKY_PICK_RANDOM:        return random_below(g->count);
     case CONF_STICKY_PICK_LOCAL:         return pick_local(g, w);
     case CONF_STICKY_PICK_HASH_CLIENTID: return (uint32_t)(publisher_hash % g->count);
-    case CONF_STICKY_PICK_HASH_TOPIC:    return (uint32_t)(m->topic_hash % g->count);
+    case CONF_STICKY_PICK_HASH_TOPIC:    return pick_by_topic(g, m);
     }
     return 0;
 }
@@ -575,12 +604,17 @@ struct shared_member *shared_pick_with_room(struct worker *w, struct shared_grou
     for (uint32_t i = 0; i < g->count; i++) {
         struct shared_member *member = g->members[(start + i) % g->count];
 
-        if (member->id != avoided && shared_may_take(member)) {
-            g->stuck[shared_publisher(m)] = member->id;
+        if (member->id != avoided && shared_may_take(member))
             return member;
-        }
     }
     return NULL; /* the member has just disconnected: its worker changes its presence without the group's lock */
+}
+
+struct shared_member *shared_pick_kept(struct worker *w, struct shared_group *g, const struct message *m)
+{
+    struct shared_member *member = pick(w, g, m);
+
+    return member && shared_may_take(member) ? member : NULL;
 }
 
 struct shared_member *shared_member_find(const struct shared_group *g, uint64_t id)

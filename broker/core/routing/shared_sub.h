@@ -41,7 +41,7 @@ struct shared_member {
     struct shared_group   *group;
     struct session        *session;    /* its presence is read under the group's lock; NULL: a far_member */
     struct worker         *worker;
-    uint64_t               id;         /* ascending in the group */
+    uint64_t               id;         /* orders the members of the group */
     struct sub_options     options;
     uint16_t               room;       /* of a group in the log, under its lock: what the member may have at once, */
     uint16_t               given;      /* what it has, */
@@ -103,6 +103,8 @@ struct shared_strategy {
     enum conf_sticky_pick    initial_sticky_pick;
 };
 struct shared_strategy shared_strategy(const struct worker *w, struct view group);
+/* The strategy is a hash or sticky: a message waits for its member while that is connected. */
+bool shared_keeps_member(const struct worker *w, const struct shared_group *g);
 /* Which of SHARED_PUBLISHERS the message is from. */
 unsigned shared_publisher(const struct message *m);
 uint32_t shared_count(struct shared_group *g);    /* active members */
@@ -141,6 +143,8 @@ struct shared_member *shared_member_find(const struct shared_group *g, uint64_t 
 /* The strategy's choice among connected members with room, or NULL. The member `avoided` comes last. */
 struct shared_member *shared_pick_with_room(struct worker *w, struct shared_group *g, const struct message *m,
                                             uint64_t avoided);
+/* For shared_keeps_member(): the message's member, or NULL if that has no room. */
+struct shared_member *shared_pick_kept(struct worker *w, struct shared_group *g, const struct message *m);
 bool                  shared_other_has_room(const struct shared_group *g, uint64_t member_id);
 static inline bool    shared_has_room(const struct shared_group *g)
 {

@@ -94,7 +94,7 @@ void group_entry_insert(struct log_group *lg, struct group_entry *e, struct node
 
 void group_entry_forget(struct log_group *lg, struct group_entry *e)
 {
-    if (e->state == ENTRY_WAITING)
+    if (e->state == ENTRY_WAITING || e->state == ENTRY_HELD)
         group_entry_remove(lg, e);
     if (e->message)
         table_remove(&lg->entries, &e->item);

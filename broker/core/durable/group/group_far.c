@@ -104,7 +104,7 @@ bool group_far_is_full(struct shared_group *g, uint64_t *done)
     (void)pthread_mutex_lock(&g->lock);
     if (lg) {
         *done = lg->done;
-        is_full = lg->waiting_count > 0 && !shared_has_room(g);
+        is_full = lg->waiting_count > 0 && (lg->keeps_member || !shared_has_room(g));
     }
     (void)pthread_mutex_unlock(&g->lock);
     return is_full;

@@ -7,6 +7,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/group/group_served.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/stored.h"
@@ -517,7 +518,7 @@ static void assign_once(struct session *s, struct shared_group *g, const struct 
     propose_gassign(s->worker, a, on_assigned_once);
 }
 
-void group_member_take(struct worker *w, struct shared_group *g, uint64_t member_id, struct message *m)
+static void take_now(struct worker *w, struct shared_group *g, uint64_t member_id, struct message *m)
 {
     struct group_entry e;
     struct sub_options o;
@@ -557,7 +558,8 @@ void group_member_take(struct worker *w, struct shared_group *g, uint64_t member
     if (sent == LOG_NO_ROOM) {
         if (s)
             member_turns_wait(s, g, !has_all_its_jobs(s, g));
-        (void)log_group_back(w, g, m, s ? RETURN_NO_ROOM : RETURN_UNSENT);
+        if (!s || !group_served_hold(w, g, m, true))
+            (void)log_group_back(w, g, m, s ? RETURN_NO_ROOM : RETURN_UNSENT);
         message_unref(m);
     } else if (sent == LOG_DROPPED && g->is_queue &&
                is_alive) { /* too large for this consumer; its entry still has it */
@@ -570,6 +572,14 @@ void group_member_take(struct worker *w, struct shared_group *g, uint64_t member
         if (d.qos == 2)
             assign(s, g, &e, packet_id, o.id);
     }
+}
+
+void group_member_take(struct worker *w, struct shared_group *g, uint64_t member_id, struct message *m)
+{
+    if (group_served_hold(w, g, m, false))
+        message_unref(m);
+    else
+        take_now(w, g, member_id, m);
 }
 
 /* ---- room ---- */

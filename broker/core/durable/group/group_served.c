@@ -13,6 +13,59 @@
 #include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 
+/* ---- waiting for a member's room ---- */
+
+bool group_served_hold(struct worker *w, struct shared_group *g, const struct message *m, bool is_refused)
+{
+    if (shared_log(g)->kind != GROUP_SERVED || !shared_keeps_member(w, g))
+        return false;
+    (void)pthread_mutex_lock(&g->lock);
+    struct group_entry   *e = log_group_entry(g, m);
+    struct shared_member *member = e && e->state != ENTRY_HELD ? shared_member_find(g, e->member) : NULL;
+    bool                  holds = member && member->worker == w && shared_is_here(member) && (is_refused || member->full);
+
+    if (holds) {
+        member->full = true;
+        e->state = ENTRY_HELD;
+        group_entry_insert(shared_log(g), e, &shared_log(g)->waiting.head);
+    }
+    (void)pthread_mutex_unlock(&g->lock);
+    return holds;
+}
+
+/* Under the lock. Returns a reference, or NULL. */
+static struct message *take_held(struct shared_group *g, uint64_t member_id)
+{
+    const struct shared_member *member = shared_member_find(g, member_id);
+
+    if (member && member->full && shared_is_here(member))
+        return NULL;
+    LIST_FOREACH(link, &shared_log(g)->waiting) {
+        struct group_entry *e = NODE_OWNER(link, struct group_entry, link);
+
+        if (e->member == member_id) {
+            group_entry_remove(shared_log(g), e);
+            e->state = ENTRY_GIVEN;
+            return message_ref(e->message);
+        }
+    }
+    return NULL;
+}
+
+/* Offers the member what is held for it. If its client has gone, the desk gets that back. */
+static void resume_held(struct worker *w, struct shared_group *g, uint64_t member_id)
+{
+    for (;;) {
+        (void)pthread_mutex_lock(&g->lock);
+        struct message *m = take_held(g, member_id);
+
+        (void)pthread_mutex_unlock(&g->lock);
+        if (!m)
+            return;
+        group_member_take(w, g, member_id, m);
+    }
+}
+
 /* ---- telling ---- */
 
 /* 0: nobody leads the group's shard. Whoever begins to will ask. */
@@ -49,11 +102,13 @@ static struct group_word word_of_entry(enum group_word_kind kind, const struct g
 
 void group_served_tell(struct worker *w, struct shared_group *g, const struct shared_member *member)
 {
+    resume_held(w, g, member->id);
     tell(w, g, word_of_member(member, 0));
 }
 
 void group_served_tell_left(struct worker *w, struct shared_group *g, const struct shared_member *member)
 {
+    resume_held(w, g, member->id);
     tell(w, g, (struct group_word){ .kind = WORD_LEFT, .member = member->id });
 }
 
@@ -218,6 +273,7 @@ static struct worker *note_given(struct shared_group *g, const struct group_word
         return NULL;
     e = mem_zalloc(sizeof(*e));
     *e = (struct group_entry){ .message = message_ref(m),
+                               .order = lg->next_order++,
                                .shard = word->shard,
                                .fid = word->fid,
                                .n = word->n,

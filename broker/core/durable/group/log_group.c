@@ -51,7 +51,10 @@ static void restore_straggler(struct group_place *p, struct group_entry *e)
 
 static uint64_t next_order(struct log_group *lg, struct group_place *p, const struct message *m)
 {
-    return queue_order_applies(p->group) ? queue_order_note(p, m) : lg->next_order++;
+    uint64_t order = queue_order_applies(p->group) ? queue_order_note(p, m) : lg->next_order;
+
+    lg->next_order = max_u64(lg->next_order, order + 1); /* the strategy may change */
+    return order;
 }
 
 /* Members had it before this dispatcher began: the message was still missing. */
@@ -235,15 +238,17 @@ static void leave_waiting_on_disk(struct log_group *lg)
         if (p == lg->places + lg->place_count || p->reading || e->n + 1 != p->next || e->assigned)
             continue;
         p->next = e->n;
-        p->read_us = 0;
+        p->read_us = p->group->is_queue ? 0 : e->order;
         group_entry_forget(lg, e);
     }
 }
 
-/* Under the lock. */
-static void read_if_wanted(struct worker *w, struct shared_group *g, struct log_group *lg)
+/* Under the lock. `next` could not be given, and may be NULL. */
+static void read_if_wanted(struct worker *w, struct shared_group *g, const struct group_entry *next)
 {
-    bool has_few = lg->waiting_count < WAITING_LOW && lg->waiting_bytes < WAITING_BYTES;
+    struct log_group *lg = shared_log(g);
+    unsigned          wanted = lg->keeps_member ? WAITING_MAX : WAITING_LOW;
+    bool              has_few = lg->waiting_count < wanted && lg->waiting_bytes < WAITING_BYTES;
 
     if (lg->closed || !w->durable)
         return;
@@ -255,7 +260,7 @@ static void read_if_wanted(struct worker *w, struct shared_group *g, struct log_
     for (unsigned i = 0; i < lg->place_count; i++) {
         struct group_place *p = &lg->places[i];
 
-        if (!(has_few || queue_order_waits_for(g, p)) || !is_behind(lg, p))
+        if (!(has_few || (next && queue_order_waits_for(g, p, next))) || !is_behind(lg, p))
             continue;
         if (reads.all < READS_MAX || reads.of_shard[p->shard % READ_SHARD_SLOTS] == 0)
             read_more(w, p);
@@ -271,21 +276,47 @@ struct gift {
     struct far_gift   far;
 };
 
-/* The oldest that waits. False: nothing does, or nobody has room. */
-static bool give_one(struct worker *w, struct shared_group *g, struct gift *gift)
+/* The oldest that waits, or NULL. In a group that keeps its member, it may pass messages whose member has no room. */
+static struct group_entry *next_to_give(struct worker *w, struct shared_group *g)
+{
+    struct log_group *lg = shared_log(g);
+    size_t            passed = 0, passed_bytes = 0;
+
+    lg->keeps_member = shared_keeps_member(w, g);
+    if (!shared_has_room(g))
+        return NULL;
+    LIST_FOREACH(link, &lg->waiting) {
+        struct group_entry *e = NODE_OWNER(link, struct group_entry, link);
+
+        if (!lg->keeps_member || shared_pick_kept(w, g, e->message))
+            return e;
+        passed_bytes += message_size(e->message);
+        if (++passed == WAITING_MAX || passed_bytes >= WAITING_BYTES)
+            break;
+    }
+    return NULL;
+}
+
+static struct shared_member *pick_member(struct worker *w, struct shared_group *g, const struct group_entry *e)
+{
+    if (g->is_queue)
+        return queue_group_pick(w, g, e);
+    if (!shared_log(g)->keeps_member)
+        return shared_pick_with_room(w, g, e->message, e->failed_at);
+    return queue_order_allows(g, NULL, e, w->now_ms) ? shared_pick_kept(w, g, e->message) : NULL;
+}
+
+/* False: it has to wait. */
+static bool give_one(struct worker *w, struct shared_group *g, struct group_entry *e, struct gift *gift)
 {
     struct log_group     *lg = shared_log(g);
-    struct group_entry   *e;
     struct shared_member *member;
 
-    if (list_empty(&lg->waiting))
-        return false;
-    e = NODE_OWNER(list_first(&lg->waiting), struct group_entry, link);
     if (UNLIKELY(message_expiry_is_unknown(e->message, w->now_ms))) /* the tick looks again */
         return false;
     if (disk_has_failed() && e->message->qos == 2) /* its packet identifier cannot be stored */
         return false;
-    member = g->is_queue ? queue_group_pick(w, g, e) : shared_pick_with_room(w, g, e->message, e->failed_at);
+    member = pick_member(w, g, e);
     if (!member)
         return false;
     group_entry_remove(lg, e);
@@ -324,9 +355,11 @@ static void pump_here(struct worker *w, struct shared_group *g)
 
     while (more && !(lg->kind == GROUP_DESK && nodes_are_behind(w))) {
         (void)pthread_mutex_lock(&g->lock);
-        more = give_one(w, g, &gift);
+        struct group_entry *next = next_to_give(w, g);
+
+        more = next && give_one(w, g, next, &gift);
         if (!more)
-            read_if_wanted(w, g, lg);
+            read_if_wanted(w, g, next);
         (void)pthread_mutex_unlock(&g->lock);
         if (more)
             hand_over(w, g, &gift);
@@ -516,7 +549,7 @@ static bool review_given(struct worker *w, struct group_place *p, struct group_e
 
 static bool can_move(const struct shared_group *g, const struct group_entry *e)
 {
-    return e->state != ENTRY_ASSIGNING && shared_other_has_room(g, e->member);
+    return e->state != ENTRY_ASSIGNING && !shared_log(g)->keeps_member && shared_other_has_room(g, e->member);
 }
 
 /* When the group can go no further, others get what members have that are away, and old messages become stragglers. Each straggler
@@ -615,6 +648,7 @@ static struct log_group *new_log_group(struct worker *w, struct shared_group *g,
     struct log_group *lg = mem_zalloc(sizeof(*lg) + count * sizeof(lg->places[0]));
 
     lg->kind = kind;
+    lg->keeps_member = shared_keeps_member(w, g);
     lg->home = w->broker->workers[g->log_name % w->broker->worker_count];
     list_init(&lg->waiting);
     lg->place_count = count;

@@ -34,6 +34,7 @@ struct worker;
 enum group_entry_state {
     ENTRY_WAITING,    /* for a member; in every other state, `member` has it */
     ENTRY_IN_TRANSIT, /* single node: the member's worker has not seen it yet */
+    ENTRY_HELD,       /* at the member's node: it waits there for that member's room (group_served.h) */
     ENTRY_GIVEN,
     ENTRY_ASSIGNING, /* the log is being asked whose it is, or is counting its failure */
     ENTRY_DOUBTFUL,  /* desk: `site` has been asked whether it still has it */

@@ -26,7 +26,7 @@ struct group_place {
     uint64_t             next;          /* to be taken next; 0: not known yet how far the group is */
     uint64_t             head;
     uint64_t             oldest;        /* all before it are done or stragglers; it may be, too */
-    uint64_t             read_us;       /* of a queue: the origin stamp of the last message that was taken */
+    uint64_t             read_us;       /* the order of the last message that was taken (queue_order.h) */
     unsigned             storing_stragglers; /* requests under way */
     uint16_t             shard;
     bool                 has_stragglers; /* false: certainly none */
@@ -50,12 +50,13 @@ struct log_group {
     atomic_bool         asked;           /* `home` is about to look whether there is something to do */
     _Atomic uint64_t    desk;            /* GROUP_SERVED: the site that asked last who is here; 0: none has */
     uint64_t            desk_term;       /*   and the term in which it leads: who asks with an older one is no desk any more */
+    bool                keeps_member;    /* shared_keeps_member(), as of the last attempt to give */
     bool                closed;
     bool                for_good;
     bool is_binding; /* this and the next two: stream/queue_group.c */
     struct collection *queue; /* one reference, or NULL */
     uint64_t queue_id; /* GROUP_ALONE: whose indexes the places are */
-    uint64_t held_ms; /* of a queue: since when its first job has waited for an earlier one; or 0 */
+    uint64_t held_ms; /* since when the next message has waited for an earlier one; or 0 */
     unsigned            place_count;
     struct group_place  places[];
 };

@@ -13,21 +13,19 @@ enum {
 
 bool queue_order_applies(const struct shared_group *g)
 {
-    return g->is_queue && shared_log(g)->place_count > 1;
+    return (g->is_queue || shared_log(g)->keeps_member) && shared_log(g)->place_count > 1;
 }
 
 uint64_t queue_order_note(struct group_place *p, const struct message *m)
 {
-    return p->read_us = annex_of_message(m).origin_us;
+    if (p->group->is_queue)
+        return p->read_us = annex_of_message(m).origin_us;
+    return p->read_us = max_u64(p->read_us + 1, message_stored_ms(m) * 1000);
 }
 
-bool queue_order_waits_for(const struct shared_group *g, struct group_place *p)
+bool queue_order_waits_for(const struct shared_group *g, struct group_place *p, const struct group_entry *next)
 {
-    const struct log_group *lg = shared_log(g);
-
-    return queue_order_applies(g) && !list_empty(&lg->waiting) &&
-           p->read_us < NODE_OWNER(list_first(&lg->waiting), struct group_entry, link)->order &&
-           log_group_has_unread(lg, p);
+    return queue_order_applies(g) && p->read_us < next->order && log_group_has_unread(shared_log(g), p);
 }
 
 static _Atomic(uint64_t) *last_given_us(const struct collection *queue, const struct message *m)
@@ -53,8 +51,8 @@ bool queue_order_allows(struct shared_group *g, const struct collection *queue, 
     if (!queue_order_applies(g) || e->failed_at)
         return true;
     for (unsigned i = 0; i < lg->place_count && !is_held; i++)
-        is_held = queue_order_waits_for(g, &lg->places[i]);
-    is_held = is_held || awaits_predecessor(queue, e);
+        is_held = queue_order_waits_for(g, &lg->places[i], e);
+    is_held = is_held || (queue && awaits_predecessor(queue, e));
     lg->held_ms = !is_held ? 0 : lg->held_ms ? lg->held_ms : now_ms;
     return !is_held || now_ms >= lg->held_ms + SHARD_WAIT_MS;
 }

@@ -135,6 +135,24 @@ static void test_a_returned_message_prefers_another_member_and_is_counted(void *
     assert_int_equal(metric_get(METRIC_SHARED_REDISPATCHED), counted + 2);
 }
 
+/* Hashes pick by position, and a desk that moves hears of the members in another order. */
+static void test_the_order_of_members_does_not_depend_on_their_arrival(void **state)
+{
+    uint64_t sites[6];
+    (void)state;
+
+    for (uint64_t site = 1; site <= ARRAY_LEN(sites); site++)
+        come(site, 1000 * site, 1);
+    for (size_t i = 0; i < ARRAY_LEN(sites); i++)
+        sites[i] = CONTAINER_OF(group->members[i], struct far_member, member)->site;
+    for (uint64_t site = ARRAY_LEN(sites); site > 0; site--) {
+        group_far_lose(group, site);
+        come(site, 1000 * site, 1);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(sites); i++)
+        assert_int_equal(CONTAINER_OF(group->members[i], struct far_member, member)->site, sites[i]);
+}
+
 static void test_others_get_what_a_lost_node_had_in_the_order_it_came(void **state)
 {
     (void)state;
@@ -220,6 +238,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_members_take_turns_wherever_they_are, setup, teardown),
         cmocka_unit_test_setup_teardown(test_who_refuses_is_passed_over_until_it_has_room, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_returned_message_prefers_another_member_and_is_counted, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_the_order_of_members_does_not_depend_on_their_arrival, setup, teardown),
         cmocka_unit_test_setup_teardown(test_others_get_what_a_lost_node_had_in_the_order_it_came, setup, teardown),
         cmocka_unit_test_setup_teardown(test_what_members_hold_is_known_before_it_is_read, setup, teardown),
         cmocka_unit_test_setup_teardown(test_members_that_a_question_does_not_find_have_gone, setup, teardown),

@@ -1,0 +1,122 @@
+"""hash_clientid, hash_topic and sticky keep their member, and its order, when the group's messages come from the log."""
+from contextlib import ExitStack
+
+import pytest
+
+from support.mqtt.groups import Member, all_of, take_all
+from support.mqtt.mqtt_raw import PUBACK, PUBCOMP, PUBREC, PUBREL, ack, publish
+from support.nodes.api import Api
+from support.nodes.broker import Broker, not_in_static_file
+from support.nodes.cluster import Cluster
+from support.nodes.featured import client
+from support.waiting import eventually
+
+STRATEGIES = ("hash_clientid", "hash_topic", "sticky")
+CONF = "\n".join(f"broker.shared_subscription_group.{s}.strategy = {s}" for s in STRATEGIES)
+DEVICES, BURST, EACH = 6, 25, 100
+SMALL_WINDOW = [("receive_maximum", 4)]
+
+
+@pytest.fixture(scope="module", params=[1, pytest.param(3, marks=pytest.mark.slow)])
+def nodes(request):
+    with Cluster(3, CONF) if request.param > 1 else Broker(CONF) as target:
+        yield target if request.param > 1 else [target] * 3
+
+
+def send_burst(device, topic, numbers, qos):
+    device.send_bytes(*(publish(topic, b"%d" % n, qos, i + 1, 5) for i, n in enumerate(numbers)))
+    answers = [device.wait_for(PUBACK if qos == 1 else PUBREC) for _ in numbers]
+    assert {p.code for p in answers} == {0}
+    for p in answers if qos == 2 else ():
+        device.send_bytes(ack(PUBREL, p.packet_id))
+        device.wait_for(PUBCOMP)
+
+
+def join(nodes, topic, strategy):
+    return [Member(node, f"{topic}-{i}", group=f"$share/{strategy}/{topic}/#").come(properties=SMALL_WINDOW)
+            for i, node in enumerate(nodes)]
+
+
+def find_a_publisher_for_each(members, topic):
+    """Also shows that the dispatcher has heard of all members. A publisher's client ID is its topic."""
+    found = {}
+    for n in range(1000):
+        with client(members[0].b, f"{topic}/probe{n}") as device:
+            send_burst(device, device.client_id, [-n], 2)
+        while not (takers := [m for m in members if -n in m.got]):
+            for m in members:
+                m.take(0.001)
+        found[takers[0]] = device.client_id
+        if len(found) == len(members):
+            break
+    take_all(*members)
+    for m in members:
+        m.got.clear()
+    return [found[m] for m in members]
+
+
+@pytest.mark.parametrize("strategy, qos", [("hash_clientid", 1), ("hash_topic", 2), ("sticky", 1)])
+def test_a_burst_stays_with_its_member_and_in_order(nodes, topic, strategy, qos):
+    members = join(nodes, topic, strategy)
+    find_a_publisher_for_each(members, topic)
+    with ExitStack() as stack:
+        devices = [stack.enter_context(client(nodes[d % 3], f"{topic}-device{d}")) for d in range(DEVICES)]
+        for first in range(0, EACH, BURST):
+            for d, device in enumerate(devices):
+                send_burst(device, f"{topic}/{d}", range(d * EACH + first, d * EACH + first + BURST), qos)
+    take_all(*members, numbers=range(DEVICES * EACH))
+    for d in range(DEVICES):
+        shares = [[n for n in dict.fromkeys(m.got) if n // EACH == d] for m in members]
+        assert sorted(shares) == [[], [], list(range(d * EACH, (d + 1) * EACH))]
+
+
+def test_others_pass_a_full_member_and_get_its_messages_when_it_leaves(nodes, topic):
+    members = join(nodes, topic, "hash_topic")
+    for_silent, for_healthy, _ = find_a_publisher_for_each(members, topic)
+    silent, healthy, third = members
+    with client(nodes[0]) as device:
+        for first in range(0, 200, BURST):
+            send_burst(device, for_silent, range(first, first + BURST), 2)
+        for first in range(1000, 1400, BURST):
+            send_burst(device, for_healthy, range(first, first + BURST), 2)
+    take_all(healthy, count=400)
+    assert (healthy.got, third.client.drain()) == (list(range(1000, 1400)), [])
+    healthy.got.clear()
+    silent.leave()
+    take_all(healthy, third, count=196)    # the first four are in its window
+    assert all_of(healthy, third) == list(range(4, 200))
+
+
+def test_a_backlog_keeps_a_publishers_order_across_topics():
+    with Broker(CONF) as b:
+        member = Member(b, "member", group="$share/hash_clientid/#").come()
+        member.say_goodbye()
+        with client(b, "device") as device:
+            for n in range(24):
+                send_burst(device, f"plant{n % 6}/command{n % 6}", [n], 1)
+                b.advance_clock(1)
+        take_all(member.come(), count=24)
+        assert member.got == list(range(24))
+
+
+def test_a_stuck_member_stops_its_group_under_an_alarm_and_nothing_is_lost():
+    def alarms():
+        return [alarm["name"] for alarm in api.get("/alarms", activated="true").json["data"]]
+
+    not_in_static_file("preloaded libraries")
+    with Broker(CONF) as b:
+        api = Api(b).login()
+        stuck, healthy = members = join([b, b], "t", "hash_topic")
+        for_stuck, for_healthy = find_a_publisher_for_each(members, "t")
+        with client(b) as device:
+            for first in range(0, 300, BURST):
+                send_burst(device, for_stuck, range(first, first + BURST), 1)
+            b.advance_clock(1)
+            send_burst(device, for_healthy, [300], 1)
+        for _ in range(3):
+            stuck.client.inbox.extend(stuck.client.drain())
+            assert healthy.client.drain() == []
+            b.advance_clock(30)
+        eventually(lambda: "consumer_stuck/t-0" in alarms())
+        take_all(*members, count=301)
+        assert all_of(stuck) == list(range(300)) and healthy.got == [300]
