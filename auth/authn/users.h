@@ -32,10 +32,6 @@ MUST_USE enum status auth_user_get(const char *chain, const char *id, struct vie
 struct conf_password_hash;
 void auth_users_assume_hash(const char *store, const struct conf_password_hash *how);
 
-/* Whether the client logged in as a built-in user who no longer exists. *is_superuser is written if the user does. */
-struct client_info;
-MUST_USE bool auth_user_was_deleted(const struct client_info *client, bool *is_superuser);
-
 /* In no order; a lock is held: fn copies what it wants. */
 typedef void auth_user_fn(void *arg, struct view user, bool is_superuser);
 MUST_USE enum status auth_users_each(const char *chain, const char *id, auth_user_fn *fn, void *arg);

@@ -379,6 +379,7 @@ static const struct ctl_command commands[] = {
     { "subscriptions show", "<clientid>",  "List the subscriptions of one session",     1, 1, false, ctl_subscriptions },
     { "subscriptions add",  "<clientid> <topic> <qos>","Subscribe on behalf of a client",  3, 3, false, ctl_subscriptions_add },
     { "subscriptions del",  "<clientid> <topic>","Unsubscribe on behalf of a client",        2, 2, false, ctl_subscriptions_delete },
+    { "subscriptions end-suspended", "[--topic <filter>] [--client <clientid>]", "End the suspended subscriptions of a filter or a client, and delete their messages", 2, 4, false, ctl_subscriptions_end_suspended },
     { "topics list",        "",            "List topic filters that have subscribers",  0, 0, false, ctl_topics_list },
     { "topics show",        "<topic>",     "List the nodes that have subscribers to a filter",               1, 1, false, ctl_topics_show },
     { "exclusive list",     "",            "List exclusive topics and their holders", 0, 0, false, ctl_exclusive_list },

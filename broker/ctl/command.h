@@ -95,6 +95,7 @@ void ctl_print_node(struct buffer *out, const json_t *row);
 
 typedef void ctl_run_fn(const struct ctl_request *r, struct ctl_reply *reply);
 ctl_run_fn ctl_clients, ctl_clients_kick, ctl_subscriptions, ctl_subscriptions_add, ctl_subscriptions_delete;
+ctl_run_fn ctl_subscriptions_end_suspended;
 ctl_run_fn ctl_topics_list, ctl_topics_show, ctl_exclusive_list, ctl_exclusive_delete;
 
 /* ---- command_admit.c, command_diagnosis.c ---- */

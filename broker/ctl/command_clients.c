@@ -158,6 +158,33 @@ void ctl_subscriptions_delete(const struct ctl_request *r, struct ctl_reply *rep
     free(id);
 }
 
+void ctl_subscriptions_end_suspended(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char   *topic = NULL, *id = NULL;
+    json_t *answer = NULL;
+    bool    is_valid = r->arg_count % 2 == 0;
+
+    for (size_t i = 0; is_valid && i < r->arg_count; i += 2) {
+        char **value = strcmp(r->args[i], "--topic") == 0 ? &topic : &id;
+
+        is_valid = !*value && r->args[i + 1][0] && (value == &topic || strcmp(r->args[i], "--client") == 0);
+        if (is_valid)
+            *value = ctl_escaped(r->args[i + 1]);
+    }
+    if (!is_valid)
+        ctl_fail(reply, "Error: expected --topic FILTER, --client CLIENTID, or both.");
+    else if (ctl_rest(r, reply, &answer, "DELETE", NULL, "/subscriptions/suspended?%s%s%s%s%s", topic ? "topic=" : "",
+                      topic ? topic : "", topic && id ? "&" : "", id ? "clientid=" : "", id ? id : "") &&
+             r->json)
+        ctl_print_json(reply, json_incref(answer));
+    else if (answer)
+        buffer_printf(&reply->text, "Suspended subscriptions ended: %lld\n",
+                      json_integer_value(json_object_get(answer, "ended")));
+    json_decref(answer);
+    free(topic);
+    free(id);
+}
+
 static void topic_line(struct buffer *out, json_t *row)
 {
     ctl_print_value(out, json_object_get(row, "topic"));

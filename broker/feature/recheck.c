@@ -7,13 +7,12 @@
  *   a session is resumed ─► a job; nothing is delivered until it is done
  *
  * Only a definite answer suspends a subscription or resumes it (suspension.h). A job that meets a failing source is repeated later.
- * A server announces no change, so sessions with a suspension are also checked from time to time, and before it expires.
- * They stay in memory while offline, as far as there is room; the others wait on disk for a later listing.
+ * A server announces no change, so denied subscriptions are also checked from time to time, and before they expire.
+ * Their sessions stay in memory while offline, as far as there is room; the others wait on disk for a later listing.
  */
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "auth/authn/users.h"
 #include "auth/changes.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
@@ -65,6 +64,7 @@ struct job {
     uint16_t                   held_quota; /* the session's send_quota while delivery is held; otherwise 0 */
     bool                       has_begun;
     bool                       is_resume;
+    bool                       is_poll; /* it asks only about denied subscriptions */
     bool                       is_at_will;
     bool                       source_failed;
     bool                       is_stale; /* it is repeated when it is done */
@@ -175,8 +175,11 @@ static void ask_about(struct job *j, const struct auth_access *a)
 
 static void ask_about_subscription(struct job *j)
 {
-    enum auth_review answer = subscription_review_screen(&j->review, j->connection->worker, j->connection->client);
+    enum auth_review answer;
 
+    if (j->is_poll && j->review.state == SUBSCRIPTION_ACTIVE)
+        return;
+    answer = subscription_review_screen(&j->review, j->connection->worker, j->connection->client);
     if (answer == REVIEW_ASKING)
         ask_about(j, &j->review.access);
     else
@@ -191,7 +194,7 @@ static void ask_about_will(struct job *j)
     j->is_at_will = true;
     if (j->is_resume || !will || will->topic.len == 0) /* CONNECT has just had it authorized */
         return;
-    if (!w->conf->authorization.recheck_sessions) /* the job only lifts suspensions */
+    if (j->is_poll || !w->conf->authorization.recheck_sessions) /* the job only lifts suspensions */
         return;
     ask_about(j, &(struct auth_access){ AUTH_PUBLISH,
                                         w->conf->delayed.enable ? delayed_real_topic(will->topic) : will->topic,
@@ -207,7 +210,7 @@ static void release_delivery(struct job *j, struct session *s)
     session_resume_delivery(s);
 }
 
-/* After a review. The session may be freed. */
+/* After a review. */
 static void expire_if_due(struct session *s, bool is_certain)
 {
     if (LIKELY(!s->has_suspension))
@@ -224,14 +227,11 @@ static void finish_job(struct job *j)
         j->review.suspended > 0 && !j->is_resume && c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT;
     bool is_certain = !j->review.has_doubt && !j->is_stale && !j->is_resume;
 
-    if (j->is_resume && suspension_take_notice(c->session)) {
-        connection_close(c, RC_NOT_AUTHORIZED, "not_authorized"); /* on_disconnected() frees the job */
-        return;
-    }
     subscription_review_fini(&j->review);
     release_delivery(j, c->session);
     if (j->is_stale || j->source_failed)
         postpone(j, j->source_failed ? RETRY_S : 0);
+    j->is_poll &= !j->is_stale;
     j->has_begun = j->is_resume = j->is_at_will = j->source_failed = j->is_stale = false;
     if (!node_linked(&j->link))
         job_free(j);
@@ -315,7 +315,7 @@ static bool follow_user(struct connection *c)
     return false;
 }
 
-static void check_connected(struct connection *c, unsigned *steps)
+static void check_connected(struct connection *c, bool is_poll, unsigned *steps)
 {
     struct job *j;
 
@@ -336,6 +336,7 @@ static void check_connected(struct connection *c, unsigned *steps)
     }
     j = j ? j : job_new(c);
     list_remove(&j->link);
+    j->is_poll = is_poll;
     /* A SUBSCRIBE under way may have been authorized by the previous rules. */
     j->is_stale = c->extra && c->extra->waits && c->extra->waits->subscribing;
     (void)run_job(j, steps);
@@ -353,8 +354,6 @@ static void on_connected(struct connection *c)
     j = job_new(c);
     j->is_resume = true;
     s->send_quota = 0;
-    if (s->has_suspension && suspension_of(s)->owes_notice)
-        steps = 0; /* the job may close the connection, which must not happen inside this hook */
     if (run_job(j, &steps))
         s->send_quota = quota;
     else
@@ -435,7 +434,7 @@ static void check_session(struct session *s, bool is_polled, unsigned *steps)
         if (stored)
             check_offline(s, stored);
         else
-            check_connected(s->connection, steps);
+            check_connected(s->connection, is_polled, steps);
     }
     client_info_free(stored);
 }

@@ -32,7 +32,6 @@ struct suspension {
     uint32_t          refreshes;  /* reads that update suspension_queue_len() */
     uint32_t          checked_s;  /* when the subscriptions were last authorized, as worker.now_s */
     bool              stays_in_memory; /* while its client is offline */
-    bool              owes_notice;     /* a subscription expired while its client was offline */
 };
 
 /* The session must have one. */

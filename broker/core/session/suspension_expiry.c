@@ -6,10 +6,8 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/session/durable_session.h"
-#include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
-#include "broker/core/protocol/connection.h"
 #include "broker/core/routing/exclusive.h"
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/shared_sub.h"
@@ -28,21 +26,13 @@ static bool is_past_grace_period(const struct suspension *x)
     return age_ms >= x->session->worker->conf->durable.deletion_grace_period;
 }
 
-static bool ends_session(const struct suspension *x)
-{
-    uint32_t denied = x->counts[SUBSCRIPTION_SUSPENDED] + x->counts[SUBSCRIPTION_EXPIRED];
-
-    return denied > 0 && denied == session_subscription_count(x->session) && is_past_grace_period(x);
-}
-
 bool suspension_is_due(const struct suspension *x)
 {
     const struct session *s = x->session;
     const struct worker  *w = s->worker;
     bool has_messages = x->counts[SUBSCRIPTION_SUSPENDED] > 0 && (s->durable || is_past_grace_period(x));
 
-    return x->reads == 0 && (has_messages || ends_session(x)) &&
-           deletion_is_due(w->broker, w->conf, "authorization", x->since_ms) &&
+    return x->reads == 0 && has_messages && deletion_is_due(w->broker, w->conf, "authorization", x->since_ms) &&
            deletion_is_agreed(w->broker, w->conf, "authentication") &&
            registry_session_on(w->broker->registry, session_client_id(s), w) == s;
 }
@@ -85,23 +75,6 @@ bool suspension_lift(struct session *s, const struct topic_filter *f)
     return true;
 }
 
-bool suspension_take_notice(struct session *s)
-{
-    struct subscription_review all;
-    bool is_still_denied = false;
-
-    if (LIKELY(!s->has_suspension) || !suspension_of(s)->owes_notice)
-        return false;
-    suspension_of(s)->owes_notice = false;
-    subscription_review_init(&all, s);
-    while (subscription_review_step(&all)) {
-        is_still_denied |= suspension_state(s, &all.mounted) != SUBSCRIPTION_ACTIVE;
-        durable_store_suspension(s, &all.mounted);
-    }
-    subscription_review_fini(&all);
-    return is_still_denied;
-}
-
 static void report_expiry(struct session *s, const struct topic_filter *f, uint8_t qos)
 {
     struct log_context ctx = { .client_id = session_client_id(s) };
@@ -117,10 +90,15 @@ static void report_expiry(struct session *s, const struct topic_filter *f, uint8
                  "messages_dropped reason=access_withdrawn count=%llu", (unsigned long long)lost);
 }
 
-static void announce_end(struct session *s, struct topic_filter f, uint8_t qos)
+void suspension_end(struct session *s, const struct topic_filter *mounted, durable_subscribed_fn *stored, void *arg)
 {
-    struct buffer text = { 0 };
+    struct topic_filter f = *mounted;
+    uint8_t             qos = suspension_read_subscription(s, &f).qos;
+    struct buffer       text = { 0 };
 
+    assert(suspension_state(s, mounted) != SUBSCRIPTION_ACTIVE);
+    durable_unsubscribe(s, mounted, stored, arg);
+    (void)!session_unsubscribe(s, mounted);
     if (s->mountpoint && view_starts_with(f.filter, session_mountpoint(s)))
         f.filter = view_skip(f.filter, session_mountpoint(s).len);
     topic_filter_print(&text, &f);
@@ -141,7 +119,7 @@ static void remove_with_messages(struct session *s, const struct topic_filter *f
                                       .client_id = session_client_id(s)));
 }
 
-static void expire_subscription(struct session *s, struct topic_filter f, bool session_stays)
+static void expire_subscription(struct session *s, struct topic_filter f)
 {
     struct sub_options o = suspension_read_subscription(s, &f);
 
@@ -151,10 +129,6 @@ static void expire_subscription(struct session *s, struct topic_filter f, bool s
         return;
     }
     remove_with_messages(s, &f, o.qos);
-    if (!session_stays) {
-        announce_end(s, f, o.qos);
-        return;
-    }
     o.log_fed = false;
     o.state = SUBSCRIPTION_EXPIRED;
     (void)session_subscribe(s, &f, &o);
@@ -165,23 +139,17 @@ static void expire_subscription(struct session *s, struct topic_filter f, bool s
 static void expire_measured(struct session *s)
 {
     struct subscription_review all;
-    bool                       session_stays = session_is_persistent(s) && !ends_session(suspension_of(s));
 
     if (--suspension_of(s)->reads > 0 || s->worker->stopping || !suspension_is_due(suspension_of(s)))
         return;
-    suspension_of(s)->owes_notice |= !s->connection;
     subscription_review_init(&all, s);
     while (subscription_review_step(&all)) {
         if (suspension_state(s, &all.mounted) == SUBSCRIPTION_SUSPENDED)
-            expire_subscription(s, all.mounted, session_stays);
+            expire_subscription(s, all.mounted);
     }
     subscription_review_fini(&all);
-    if (!session_stays)
-        s->expiry_s = 0;
     if (s->connection)
-        connection_close(s->connection, RC_NOT_AUTHORIZED, "not_authorized");
-    else if (!session_stays)
-        session_end(s, SESSION_DISCARDED);
+        session_pump(s);
 }
 
 static void measure_backlog(struct session *s, struct subscription *sub, UNUSED void *arg)

@@ -28,11 +28,6 @@ def listed(b, **query):
     return sorted((row["topic"], row.get("suspended", False)) for row in Api(b).login().get("/subscriptions", **query).json["data"])
 
 
-def expect_notice(b, client_id, version=5):
-    with login(b, client_id, version=version) as c:
-        assert [(packet.type, packet.code) for packet in c.expect_close()] == ([(DISCONNECT, NOT_AUTHORIZED)] if version == 5 else [])
-
-
 @pytest.mark.parametrize("kind, version", [("clean", 4), ("memory", 5), ("durable", 4)])
 def test_a_connected_client_goes_on_when_the_rule_is_corrected(b, kind, version):
     with subscribed(login(b, "c", kind=kind, version=version), "plant/#", "open") as c:
@@ -182,14 +177,17 @@ def test_after_the_grace_period_the_backlog_goes_and_no_client_stays_deaf(b, top
         b.advance_clock(23 * HOUR)
         assert c.is_open() and clean.is_open() and metrics(b).get(DROPPED, 0) == 0
         b.advance_clock(HOUR + 1)
-        assert c.expect(DISCONNECT).code == clean.expect(DISCONNECT).code == NOT_AUTHORIZED
+        b.hurry_until(lambda: metrics(b).get("authorization.subscriptions_ended") == (4 if "$share" in topic_filter else 3))
+        expect_only_marker(b, c)
+        assert take(clean, 1) == [-1]
+        c.disconnect()
     eventually(lambda: "messages_lost" in alarms(b))
     eventually(lambda: metrics(b).get("delivery.dropped") == 10)
     send(b, "plant/a", [5])
     send(b, "open", [6])
     b.restart()
     with login(b, "offline") as offline, login(b, "c") as c:
-        assert not offline.connack.session_present and take(c, 1) == [6]
+        assert offline.connack.session_present and take(c, 1) == [6]
         eventually(lambda: ALARM in alarms(b))    # the subscription still delivers nothing
         set_rules(ALLOW, b)
         eventually(lambda: ALARM not in alarms(b))
@@ -210,7 +208,6 @@ def test_a_short_disk_takes_only_the_suspended_backlog(b):
     b.change(LONG_RETENTION, huge_reserve)
     eventually(lambda: metrics(b).get(DROPPED) == 5)
     b.change(huge_reserve, LONG_RETENTION)
-    expect_notice(b, "c")
     with login(b, "c") as c:
         assert take(c, 1) == [5]
 
@@ -251,7 +248,7 @@ def test_three_nodes_of_which_one_has_an_outdated_file():
             set_rules(DENY, one, two)
             send(one, "plant/a", range(3))
             two.hurry_until(lambda: metrics(two).get(DROPPED) == 3)
-            assert c.expect(DISCONNECT).code == NOT_AUTHORIZED
+            expect_only_marker(one, c)
         login(one, "historian", kind="clean").close()
         two.hurry_until(lambda: listed(two) == [])
 
@@ -374,18 +371,10 @@ def expire_while_offline(b, count):
     b.barrier()
 
 
-def test_an_offline_client_is_told_once_of_an_expiry_unless_access_has_returned(b):
-    for name in ("early", "late", "restored"):
-        subscribed(login(b, name), "plant/#", "open").disconnect()
-    expire_while_offline(b, 3)
+def test_an_expired_subscription_stores_again_when_access_has_returned_during_a_stop(b):
+    subscribed(login(b, "restored"), "plant/#", "open").disconnect()
+    expire_while_offline(b, 1)
     send(b, "open", [0])
-    expect_notice(b, "early")
-    b.restart()
-    expect_notice(b, "late", version=4)
-    for name in ("early", "late"):
-        with login(b, name) as c:
-            assert take(c, 1) == [0]
-            c.disconnect()
     b.stop()
     prepared(b, ALLOW).start()
     b.hurry_until(lambda: listed(b, clientid="restored") == [("open", False), ("plant/#", False)])
@@ -404,7 +393,6 @@ def test_an_exclusive_topic_is_kept_for_the_grace_period_and_regained_when_it_is
             c.disconnect()
         expire_while_offline(b, 1)
         b.restart()
-        expect_notice(b, "c")
         with login(b, "c") as c, subscribed(login(b, "spare", "spare", "clean"), topic) as spare:
             set_rules(ALLOW, b)
             send(b, "plant/a", [0])
@@ -444,3 +432,90 @@ def test_the_diagnosis_blames_the_access_rules_only_while_the_subscription_is_su
         send(b, "plant/a", [1])
         assert take(c, 1) == [1]
         assert "suspended" not in diagnosis("--client", "c") + diagnosis("--topic", "plant/a")
+
+
+@pytest.mark.parametrize("kind", ["clean", "memory", "durable"])
+def test_a_mistake_that_outlasts_the_grace_period_disconnects_nobody_and_can_be_corrected(b, kind):
+    with subscribed(login(b, "c", kind=kind), "plant/#") as c, subscribed(login(b, "told", kind=kind), "$share/g/plant/#") as told:
+        set_rules(DENY, b)
+        assert told.subscribe("$share/g/plant/#", 1).codes == [NOT_AUTHORIZED]
+        send(b, "plant/a", [0])
+        b.advance_clock(24 * HOUR + 1)
+        b.hurry_until(lambda: metrics(b).get("authorization.subscriptions_ended") == 2)
+        set_rules(ALLOW, b)
+        subscribed(login(b, "later"), "#").disconnect()    # its commits follow those of the restored subscriptions
+        send(b, "plant/a", [1])
+        assert take(c, 1) == take(told, 1) == [1]
+
+
+def test_only_denied_filters_are_asked_about_again():
+    with HttpAuth({"/acl": (204, None)}) as server, prepared(Broker(CONF + http_source(server))) as b, \
+            subscribed(login(b, "c", will={"topic": "will", "payload": b""}), "plant/#", "open", "other"):
+        server.answers["/acl"] = deny_plant
+        ok(b, "authz", "cache-clean", "all")
+        eventually(lambda: any(b"will" in request[3] for request in server.asked[4:]))
+        before = len(server.asked)
+        b.hurry_until(lambda: len(server.asked) >= before + 3, step=11)
+        assert all(b"plant" in request[3] for request in server.asked[before:])
+
+
+def end_suspended(b, *selection):
+    return int(ok(b, "subscriptions", "end-suspended", *selection).split(": ")[1])
+
+
+@pytest.mark.parametrize("has_expired", [False, True])
+def test_one_command_ends_an_intended_denial(b, has_expired):
+    assert Api(b).login().post("/streams", {"name": "s", "topic_filter": "plant/s", "is_lastvalue": False}).status == 200
+    subscribed(login(b, "offline"), "$share/g/plant/#", "plant/b", "$stream/s/plant/s").disconnect()
+    with subscribed(login(b, "c"), "plant/#", "open") as c, subscribed(login(b, "clean", kind="clean"), "plant/#", "open") as clean, \
+            subscribed(login(b, "spare", "spare"), "plant/#") as spare:
+        set_rules(DENY, b)
+        b.hurry_until(lambda: "suspended: 5," in alarms(b).get(ALARM, ""))
+        if has_expired:
+            b.advance_clock(24 * HOUR + 1)
+            b.hurry_until(lambda: metrics(b).get("authorization.subscriptions_ended") == 5)
+        send(b, "plant/b", [0])
+        assert end_suspended(b, "--topic", "open") == end_suspended(b, "--topic", "plant/b", "--client", "c") == 0
+        assert end_suspended(b, "--topic", "plant/#") == 3
+        assert end_suspended(b, "--client", "offline") == 2
+        b.advance_clock(25 * HOUR)
+        b.hurry_until(lambda: ALARM not in alarms(b))
+        assert not {"messages_lost", "session_expired"} & set(alarms(b)) and metrics(b).get("delivery.lost", 0) == 0
+        set_rules(ALLOW, b)
+        send(b, "plant/b", [1])
+        expect_only_marker(b, c)
+        assert take(clean, 1) == [-1] and take(spare, 2) == [0, 1]
+    b.restart()
+    assert listed(b) == [("open", False), ("plant/#", False)]
+
+
+def test_the_command_needs_a_selection(b):
+    api = Api(b).login()
+    for query in ("", "?topic=", "?topic=&clientid=c"):
+        assert api.delete("/subscriptions/suspended" + query).status == 400
+    for words in ([], ["--topic", ""], ["--all", "x"], ["--topic", "a", "--client"], ["--topic", "a", "--topic", "b"]):
+        assert ctl(b, "subscriptions", "end-suspended", *words).returncode != 0
+
+
+def test_the_command_reaches_a_suspended_session_that_is_only_on_disk(b):
+    with subscribed(login(b, "c"), "plant/#", "open") as c:
+        set_rules(DENY, b)
+        c.disconnect()
+    b.stop()
+    b.write_conf(b.conf_file.read_text() + "\nauthorization.recheck_sessions = false\n")    # nothing loads the session
+    b.start()
+    assert end_suspended(b, "--topic", "plant/#") == 1 and listed(b) == [("open", False)]
+
+
+def test_the_command_reaches_all_nodes_and_says_if_one_is_missing():
+    with Cluster(3, CONF, make=lambda _, text: prepared(Node(text))) as (one, two, three):
+        subscribed(login(two, "offline"), "plant/#").disconnect()
+        with subscribed(login(three, "c"), "plant/#", "open") as c:
+            set_rules(DENY, one, two, three)
+            eventually(lambda: ALARM in alarms(two) and ALARM in alarms(three))
+            assert Api(one).login().delete("/subscriptions/suspended?topic=plant%2F%23").json == {"ended": 2}
+            expect_only_marker(one, c)
+        assert listed(one) == [("open", False)]
+        three.stop()
+        refused = ctl(one, "subscriptions", "end-suspended", "--client", "c")
+        assert refused.returncode != 0 and "more may be left" in refused.stdout + refused.stderr

@@ -8,6 +8,7 @@ import pytest
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, Broker
+from support.nodes.plant_access import CONF, DENY, login, prepared, set_rules, subscribed
 from support.waiting import eventually
 
 PASSWORD = "change-me-1"
@@ -41,3 +42,16 @@ def test_the_pages_in_chromium():
         "Its retained messages are hidden, and it cannot connect until you delete the ban."]
     assert (seen["type"], seen["fields"], seen["types"][:4]) == ("", 0, ["", "http", "mqtt", "kafka_producer"])
     assert sorted(seen["types"][1:]) == sorted(types)
+
+
+@pytest.mark.slow
+def test_ending_suspended_subscriptions_in_chromium():
+    with prepared(Broker(CONF + f'dashboard.default_password = "{PASSWORD}"')) as b, \
+            subscribed(login(b, "line 1/oven"), "plant/+/#", "plant/b", "open"), subscribed(login(b, "panel"), "plant/+/#"):
+        set_rules(DENY, b)
+        seen = json.loads(subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_suspended.js", f"http://127.0.0.1:{b.api_port()}", PASSWORD],
+                                                  stdin=subprocess.DEVNULL, timeout=500))
+        eventually(lambda: [row["topic"] for row in Api(b).login("admin", PASSWORD).get("/subscriptions").json["data"]] == ["open"])
+    assert seen["errors"] == []
+    assert [question.split("?")[0] for question in seen["questions"]] == [
+        "End all suspended subscriptions to plant/+/#", 'End all suspended subscriptions of "line 1/oven"']

@@ -190,6 +190,9 @@ function controls(place, client, path) {
     ];
 }
 
+export const endSuspended = (place, text, selection, which) => button(place, text, () => api("DELETE", `/subscriptions/suspended?${new URLSearchParams(selection)}`),
+    { kind: "danger", sure: `End all suspended subscriptions ${which}? Their messages are deleted, and they do not resume when access returns. No client is disconnected.` });
+
 async function one(place, clientid) {
     const path = /^\.\.?$/.test(clientid) ? "" : `/clients/${encodeURIComponent(clientid)}`;
     const [client, subscriptions] = await readClient(clientid, path);
@@ -197,6 +200,7 @@ async function one(place, clientid) {
     const leave = (s) => path ? button(place, "Unsubscribe", () => api("POST", `${path}/unsubscribe`, { topic: s.topic }),
         { sure: `Unsubscribe "${clientid}" from ${s.topic}? The client is not told.` }) : "";
     const side = h("div", {}, card("Subscriptions", table([["Topic filter", (s) => s.topic + (s.suspended ? " (suspended: access denied)" : "")], ["QoS", (s) => s.qos, "number"], ["", leave]], subscriptions, "None."),
+        subscriptions.some((s) => s.suspended) && endSuspended(place, "End suspended subscriptions", { clientid }, `of "${clientid}"`),
         Boolean(path) && subscribing(place, path)));
 
     place.append(h("div.bar.middle", {}, h("div.grow", {}, crumbs("clients", "Clients", clientid)), state(client), controls(place, client, path)),

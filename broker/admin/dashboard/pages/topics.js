@@ -1,7 +1,7 @@
 // topics.js - the subscriptions, as a list and as a tree of their topic filters.
 import { get } from "../api.js";
 import { field, h, number, table, values } from "../dom.js";
-import { link, pages } from "./clients.js";
+import { endSuspended, link, pages } from "./clients.js";
 
 const MOST = 10000;
 
@@ -23,6 +23,7 @@ async function subscriptions(place, _, query) {
     place.append(h("section.card", {}, table([
         ["Topic filter", (s) => s.topic + (s.suspended ? " (suspended: access denied)" : "")], ["Client", (s) => link(s.clientid)], ["QoS", (s) => s.qos, "number"],
         ["No local", (s) => s.nl ? "yes" : ""], ["Retain as published", (s) => s.rap ? "yes" : ""], ["Durable", (s) => s.durable ? "yes" : ""],
+        ["", (s) => s.suspended ? endSuspended(place, "End for all denied clients", { topic: s.topic }, `to ${s.topic}`) : ""],
     ], data, "No subscriptions found."), pages("subscriptions", query, meta)));
     await tree(place);
 }

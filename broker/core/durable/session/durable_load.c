@@ -114,10 +114,8 @@ static void make_subscription(struct session *s, const struct load *load, const 
     if (options.exclusive && options.state != SUBSCRIPTION_EXPIRED)
         hold_exclusive_topic(s, f.filter);
     (void)session_subscribe(s, &f, &options);
-    if (options.state != SUBSCRIPTION_ACTIVE) {
+    if (options.state != SUBSCRIPTION_ACTIVE)
         suspension_add(s, options.state);
-        suspension_of(s)->owes_notice |= (from->wants & WANTS_NOTICE) != 0;
-    }
     is_shared = f.kind == FILTER_SHARED || f.kind == FILTER_QUEUE;
     if (options.exclusive || (is_shared && !load->durable->membership && !shared_names_queue(&f)))
         s->durable->in_memory = true;

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "auth/authn/users.h"
+#include "auth/changes.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/session_far.h"

@@ -17,11 +17,7 @@ enum { ID_BITS = 28, ID_MASK = (1 << ID_BITS) - 1 };
 
 uint8_t stored_suspension_flags(struct session *s, const struct topic_filter *f)
 {
-    enum subscription_state state = suspension_state(s, f);
-
-    if (state == SUBSCRIPTION_EXPIRED && suspension_of(s)->owes_notice)
-        return WANTS_SUSPENDED | WANTS_NOTICE;
-    return state == SUBSCRIPTION_ACTIVE ? 0 : WANTS_SUSPENDED;
+    return suspension_state(s, f) == SUBSCRIPTION_ACTIVE ? 0 : WANTS_SUSPENDED;
 }
 
 /* Of active subscriptions, only the members of a queue, and those of a group with QoS 0, name no index. */

@@ -17,10 +17,10 @@ struct sub_options;
 struct subscription_row;
 struct topic_filter;
 
-/* The subscription expired while its client was offline. WANTS_LEFT has no meaning for a subscription. */
+/* Release 0.6.0 sets it to disconnect the client once; it is only cleared here. WANTS_LEFT has no meaning for a subscription. */
 enum { WANTS_NOTICE = WANTS_LEFT };
 
-/* WANTS_SUSPENDED and WANTS_NOTICE, as the subscription's present state calls for them. */
+/* WANTS_SUSPENDED, unless the subscription is active. */
 uint8_t stored_suspension_flags(struct session *s, const struct topic_filter *f);
 MUST_USE bool stored_suspension_has_expired(const struct topic_filter *f, uint8_t wants, unsigned place_count);
 /* The Subscription Identifier as a row stores it. */
