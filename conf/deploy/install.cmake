@@ -24,6 +24,9 @@ foreach(name mainspring emqx emqx_ctl)
 endforeach()
 
 set(BIN "${prefix}/${BINDIR}")
+# A unit that names a missing group does not start. Debian always has this one.
+execute_process(COMMAND getent group dialout OUTPUT_VARIABLE entry)
+string(REGEX MATCH "^dialout" SERIAL_GROUP "${entry}")
 configure_file("${SOURCE}/conf/deploy/mainspring.service" "${BUILD}/mainspring.service" @ONLY)
 file(INSTALL "${BUILD}/mainspring.service" DESTINATION "${prefix}/lib/systemd/system")
 file(INSTALL "${SOURCE}/conf/deploy/prometheus" "${SOURCE}/conf/deploy/grafana" DESTINATION "${prefix}/${DATADIR}/mainspring")

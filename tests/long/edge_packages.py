@@ -1,11 +1,25 @@
 """The .deb and the image beside the static file. `./dev test-edge` runs these tests; they need root."""
 import os
+import re
+import shutil
 import subprocess
+import sys
+from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
+from support.faults.network import Network
 from support.nodes.broker import ROOT, binary
+from support.nodes.ctl import ok
+from support.nodes.federation_peers import client
+from support.nodes.fleet import SMALL, Fleet
 from support.nodes.systemd import booted
+from support.servers.modbus import PYMODBUS, running, serial_cable
 from support.waiting import eventually
+
+# The flow meter of docs/connect/devices.md, which shows 12.5.
+METER = PYMODBUS + "StartSerialServer(context=context_of(ir=Block(1, [0] * 13 + [0x4148])), framer=RTU, port=sys.argv[1], baudrate=19200)"
 
 
 def run(*words, **how):
@@ -14,11 +28,93 @@ def run(*words, **how):
     return done.stdout.strip()
 
 
-def test_the_service_runs_unprivileged_and_the_watchdog_restarts_a_hung_broker(tmp_path):
-    root, (package,) = tmp_path / "root", binary().parent.glob("mainspring-edge_*.deb")
+@pytest.fixture(scope="module")
+def debian(tmp_path_factory):
+    """A system that has the package as /edge.deb. Tests boot copies of it."""
+    root, (package,) = tmp_path_factory.mktemp("debian") / "root", binary().parent.glob("mainspring-edge_*.deb")
     run(ROOT / "conf/deploy/debian/make-root", root)
     run("chroot", root, "sh", "-ec", "apt-get -qq update; apt-get -qq install -y --no-install-recommends systemd")
     (root / "edge.deb").write_bytes(package.read_bytes())
+    yield root
+    shutil.rmtree(root)
+
+
+@contextmanager
+def machine_with_meter(debian, root):
+    """Shares the test's network, and has the meter at /dev/ttyS1. Yields a function that runs a script in root's home folder."""
+    run("cp", "-a", debian, root)
+    with serial_cable() as (port, meter), running(sys.executable, "-c", METER, meter), booted(root, [f"--bind={port}:/dev/ttyS1"]) as enter:
+        def shell(*lines):
+            return run(*enter, "env", "--chdir=/root", "bash", "-ec", "\n".join(lines))
+
+        try:
+            yield shell
+        finally:
+            print(shell("journalctl -u 'mainspring*' -o cat -n 40"))
+    shutil.rmtree(root)
+
+
+def printed(page, pattern):
+    found = re.findall(pattern, (ROOT / "docs" / page).read_text(), re.MULTILINE)
+    assert found, f"{page} has no {pattern}"
+    return found
+
+
+def meter_settings():
+    return printed("connect/devices.md", r"^devices\.flow \{\n(?:.*\n)*?\}\n")[0]
+
+
+GIVE_PORT_TO_DIALOUT = "chown root:dialout /dev/ttyS1; chmod 660 /dev/ttyS1"    # as udev does
+
+
+def test_the_guides_enrol_a_gateway_read_a_serial_device_and_restore_it_on_a_new_machine(debian, tmp_path):
+    old, new = tmp_path / "old", tmp_path / "new"
+    with Network(1) as network, network.hosts[0], Fleet(SMALL) as fleet:
+        def await_reading():
+            with client(fleet.cloud, "", "plant/flow/rate") as reader:
+                shell("systemctl restart mainspring-edge")
+                assert next(m for m in iter(reader.message, None) if b'"good"' in m.payload).payload.startswith(b'{"value":12.5,')
+
+        with machine_with_meter(debian, old) as shell:
+            (old / "etc/nanomq.conf").write_text('listeners.tcp.bind = "127.0.0.1:1883"\nmainspring.' + meter_settings())
+            shell("dpkg -i /edge.deb", GIVE_PORT_TO_DIALOUT)
+            shell(printed("deploy/fleet.md", r"^gateway\$ (mainspring-edge join .*)")[0].replace("ms1_…", fleet.invite("flow")))
+            shell(*printed("deploy/edge.md", r"`(systemctl enable --now .*?)`"))
+            await_reading()
+            shell("mainspring-edge pub -t recipe -m kept -q 1 -r")
+
+            shell("rm -r /tmp/nanomq", "systemctl reload mainspring-edge")
+            shell("mkdir /tmp/nanomq", "systemctl restart mainspring-edge", "systemctl reload mainspring-edge")    # as after root's start by hand
+            shell(*printed("deploy/fleet.md", r"^gateway\$ (.*\btoday\b.*)"))
+            kept = {name: (old / name).read_bytes() for name in ("etc/nanomq.conf", "root/backup.tar.gz")}
+
+        with machine_with_meter(debian, new) as shell:
+            shell("groupdel dialout", "dpkg -i /edge.deb", GIVE_PORT_TO_DIALOUT)
+            for name, content in kept.items():
+                (new / name).write_bytes(content)
+            assert "ok\nRestored into /var/lib/mainspring-edge.\n" in shell("exec 2>&1", *printed("deploy/fleet.md", r"^new\$ (.*)"))
+            assert shell("mainspring-edge sub -t recipe -L 1") == "recipe: kept"
+            before = fleet.site("flow")["connects"]
+            await_reading()
+            assert fleet.site("flow")["connects"] > before and "flow, status=active" in ok(fleet.cloud, "sites", "list")
+
+
+def test_the_unit_of_the_full_program_opens_a_serial_port(debian, tmp_path):
+    """The static file stands in for that program."""
+    root = tmp_path / "root"
+    with Network(1) as network, network.hosts[0], machine_with_meter(debian, root) as shell:
+        unit = (ROOT / "conf/deploy/mainspring.service").read_text().replace("@BIN@", "/usr/bin").replace("@SERIAL_GROUP@", "dialout")
+        (root / "etc/systemd/system/mainspring.service").write_text(unit)
+        shutil.copy(binary(), root / "usr/bin/mainspring")
+        (root / "etc/mainspring").mkdir()
+        (root / "etc/mainspring/mainspring.conf").write_text('node.data_dir = "/var/lib/mainspring"\n' + meter_settings())
+        shell(GIVE_PORT_TO_DIALOUT, "systemctl daemon-reload", "systemctl start mainspring")
+        eventually(lambda: "12.5" in shell("mainspring ctl devices list flow"), pause=0.5)
+
+
+def test_the_service_runs_unprivileged_and_the_watchdog_restarts_a_hung_broker(debian, tmp_path):
+    root = tmp_path / "root"
+    run("cp", "-a", debian, root)
     (root / "etc/nanomq.conf").write_text('listeners.tcp.bind = "127.0.0.1:883"\n')
     with booted(root) as enter:
         def state(name):

@@ -64,6 +64,7 @@ END
 set -e
 getent passwd mainspring-edge >/dev/null ||
     useradd --system --user-group --home-dir /var/lib/mainspring-edge --shell /usr/sbin/nologin mainspring-edge
+getent group dialout >/dev/null || groupadd --system dialout    # the service does not start without it
 # `join` may run before the service's first start, and must find its data folder. An upgrade does not create the
 # folder, because a broker that is started by hand would then leave its ./data.
 if [ -z "$2" ] && [ ! -e /var/lib/mainspring-edge ]; then
