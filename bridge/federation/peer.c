@@ -360,7 +360,8 @@ void fed_peer_publish_report(struct fed_peer *p, struct worker *w)
 {
     struct fed_report report = fed_peer_report(p);
 
-    if (p->role == FED_SITE || fed.broker->state->membership)    /* an edge spares its flash */
+    if (p->role == FED_SITE || fed_policy(p)->shares_fleet ||
+        fed.broker->state->membership) /* an edge spares its flash */
         put_peer_row(w, p, 'r', (struct view){ (const char *)&report, sizeof(report) });
 }
 

@@ -58,10 +58,11 @@ struct fed_report {
     char                 process[48];           /* the client ID of the site's process */
     char                 node[128], address[128], software[32], reason[200];
     uint64_t             capabilities;          /* of the latest connection */
-    uint64_t             complete_until_ms;     /* of a site: status/progress.h */
+    uint64_t             complete_until_ms;     /* of a site or a standby: status/progress.h */
     struct known_gaps    gaps;                  /* in what the other side has sent */
     uint64_t             first_connected_ms;    /* 0: unknown */
     uint64_t             restarted_ms;          /* a crash ended the connection between since_ms and this time; or 0 */
+    uint64_t             returned_ms;           /* the site came back from the standby, and its time still waits for that; or 0 */
 };
 
 /* Encoded rules (protocol/frame.h). */

@@ -418,6 +418,11 @@ static void link_report_gap(struct fed_link *l, enum lane lane, uint64_t first, 
     fed_progress_report_gap(session_of(l), lane, gap);
 }
 
+static void link_handed_over(struct fed_link *l)
+{
+    fed_progress_note_return(session_of(l));
+}
+
 static void link_sent(struct fed_link *l, enum lane lane, uint64_t seq, const struct lane_record *r)
 {
     if (UNLIKELY(r->gap.count && r->gap.reason == GAP_QUEUE_FULL))
@@ -472,6 +477,7 @@ static const struct fed_link_ops link_ops = {
     .deliver = link_deliver,
     .report_gap = link_report_gap,
     .dropped = link_dropped,
+    .handed_over = link_handed_over,
     .sent = link_sent,
     .seal = link_seal,
 };

@@ -168,10 +168,9 @@ void fed_withheld_note_restore(struct fed_session *s, struct view body)
         fed_link_fail(&s->link, "frame has the wrong length");
         return;
     }
-    if (s->peer->role == FED_SITE) {
-        fed_progress_note_restore(s, (int64_t)peer_restored_ms - ahead_ms);
+    fed_progress_note_restore(s, (int64_t)peer_restored_ms - ahead_ms);
+    if (s->peer->role == FED_SITE)
         return;
-    }
     s->peer_restored_ms = peer_restored_ms;
     s->peer_ahead_ms = ahead_ms > 0 ? (uint64_t)ahead_ms : 0;
     if (own_ms != 0 && own_ms + ahead_ms > 0)

@@ -52,6 +52,8 @@ struct fed_link_ops {
     void (*report_gap)(struct fed_link *l, enum lane lane, uint64_t first, const struct lane_gap *gap);
     /* A message that has arrived is not delivered: GAP_EXPIRED or GAP_TOO_LARGE. Its gap is reported too. May be NULL. */
     void (*dropped)(struct fed_link *l, enum lane lane, const struct lane_record *r, enum gap_reason reason);
+    /* The peer has given messages to this cloud's partner instead. May be NULL. */
+    void (*handed_over)(struct fed_link *l);
     /* A message or a gap goes onto the line. A message that is dropped just now is both: `gap` is set beside its fields. May be NULL. */
     void (*sent)(struct fed_link *l, enum lane lane, uint64_t seq, const struct lane_record *r);
     /* Ends a slice: what was delivered and reported since the last one. True: fed_link_stored() follows. False: nothing has

@@ -295,6 +295,8 @@ static enum fed_delivery deliver_record(struct delivery *d, uint64_t seq, const 
     if (r->gap.count) {
         if (!is_handed_over(d->link, &r->gap))
             add_gap(d, seq, narrow_lost(d, r->gap));
+        else if (d->link->ops->handed_over)
+            d->link->ops->handed_over(d->link);
         return FED_IGNORED;
     }
     if (UNLIKELY(r->parts_bytes > r->payload.len) && !has_expired) {

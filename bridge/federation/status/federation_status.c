@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "bridge/federation/connection/heartbeat.h"
+#include "bridge/federation/status/standby_progress.h"
 #include "bridge/fleet/cloud/site_view.h"
 #include "bridge/queue/gap_report.h"
 #include "broker/lib/base/os/store_clock.h"
@@ -179,9 +180,32 @@ json_t *federation_peer(bool is_link, const char *name)
     return is_listed(p, &report) ? peer_json(p, &report) : NULL;
 }
 
+json_t *federation_standby(void)
+{
+    struct fed_peer  *p = fed_standby();
+    struct fed_report report = p ? fed_peer_report(p) : (struct fed_report){ .connects = 0 };
+    json_t           *link, *site;
+
+    if (report.connects == 0)
+        return NULL;
+    link = peer_json(p, &report);
+    site = json_pack("{s:s, s:O, s:{s:O}}", "name", fed_standby_source_name(p), "up", json_object_get(link, "down"), "filters", "up",
+                     json_object_get(json_object_get(link, "filters"), "down"));
+    set_number(site, "complete_until_ms", fed_progress_unless_ahead(report.complete_until_ms));
+    json_decref(link);
+    return site;
+}
+
+static struct fed_peer *find_source(const char *name)
+{
+    struct fed_peer *standby = fed_standby();
+
+    return standby && strcmp(fed_standby_source_name(standby), name) == 0 ? standby : fed_known_site(view_of(name));
+}
+
 json_t *federation_site_gaps(const char *name)
 {
-    struct fed_peer  *p = fed_known_site(view_of(name));
+    struct fed_peer  *p = find_source(name);
     struct fed_report report = p ? fed_peer_report(p) : (struct fed_report){ .connects = 0 };
 
     return known_gaps_json(&report.gaps);
@@ -189,7 +213,7 @@ json_t *federation_site_gaps(const char *name)
 
 struct site_times federation_site_times(const char *name)
 {
-    struct fed_peer  *p = fed_known_site(view_of(name));
+    struct fed_peer  *p = find_source(name);
     struct fed_report report;
 
     if (!p)

@@ -56,7 +56,9 @@ MUST_USE json_t *federation_sites(void);
 MUST_USE json_t *federation_links(void);
 /* One element of those arrays, or NULL. */
 MUST_USE json_t *federation_peer(bool is_link, const char *name);
-/* As known_gaps_json(); empty for an unknown site. */
+/* The link to a primary's standby, described as a site: "up" is what it sends. NULL: there is none, or it has never connected. */
+MUST_USE json_t *federation_standby(void);
+/* As known_gaps_json(); empty for an unknown site. This and the next also take the name that federation_standby() gives. */
 MUST_USE json_t *federation_site_gaps(const char *name);
 
 /* Times are ms since 1970 by this broker's clock, and 0 is unknown. */

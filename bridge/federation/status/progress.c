@@ -3,6 +3,7 @@
 
 #include "bridge/federation/connection/session.h"
 #include "bridge/federation/status/filter_revision.h"
+#include "bridge/federation/status/standby_progress.h"
 #include "bridge/queue/markers.h"
 #include "bridge/queue/site_progress.h"
 #include "broker/core/broker.h"
@@ -45,22 +46,23 @@ static bool site_sends(const struct site_progress *site, struct view filter, uin
     return sends;
 }
 
-/* The caller frees r->rules. */
+/* The caller frees r->rules. A standby has none, so no window waits for it. */
 static void report_init(struct report *r, struct fed_peer *p, const struct fed_progress *progress)
 {
-    *r = (struct report){ .site = { .id = p->id, .name = p->name, .sends = site_sends },
+    *r = (struct report){ .site = { .id = p->id, .name = p->role == FED_SITE ? p->name : fed_standby_source_name(p), .sends = site_sends },
                           .progress = progress,
                           .only_lane = LANES };
     fed_lock();
     r->site.heartbeat_ms = (uint32_t)min_u64(p->report.heartbeat_ms, UINT32_MAX);
     r->site.last_seen_ms = p->report.last_seen_ms;
     r->site.first_connected_ms = p->report.first_connected_ms;
-    buffer_append_view(&r->rules, buffer_view(&p->contract.inbound));
+    if (p->role == FED_SITE)
+        buffer_append_view(&r->rules, buffer_view(&p->contract.inbound));
     fed_unlock();
 }
 
 /* A suspended site, and one that is invited again, go on acknowledging messages and send their backlog later. */
-static bool is_live_site(struct fed_peer *p)
+bool fed_progress_is_live_site(struct fed_peer *p)
 {
     const struct fed_policy *policy = fed_policy(p);
 
@@ -69,13 +71,18 @@ static bool is_live_site(struct fed_peer *p)
     return policy->standing != FED_INVITED || fed_peer_report(p).connects > 0;
 }
 
+static bool is_source(const struct fed_peer *p)
+{
+    return p->role == FED_SITE || fed_is_standby(p);
+}
+
 static void each_site(site_progress_fn *fn, void *arg)
 {
     FED_EACH_PEER(p)
     {
         struct report r;
 
-        if (!is_live_site(p))
+        if (fed_is_standby(p) ? fed_peer_report(p).connects == 0 : !fed_progress_is_live_site(p))
             continue;
         report_init(&r, p, NULL);
         fn(arg, &r.site);
@@ -98,6 +105,63 @@ static bool is_ahead(uint64_t until_ms)
     return fed_progress_unless_ahead(until_ms) != until_ms;
 }
 
+static uint64_t hash_filters(struct fed_peer *p)
+{
+    uint64_t hash;
+
+    fed_lock();
+    hash = fed_filters_hash(buffer_view(&p->contract.inbound));
+    fed_unlock();
+    return hash;
+}
+
+/* A standby that has sent nothing is complete whatever the rules were. What it sent before it had a time is left out, or a job would
+ * reject every day before the upgrade. */
+static uint64_t delivered_ms_of(struct fed_peer *p, const struct fed_report *report)
+{
+    bool has_sent_nothing;
+
+    fed_lock();
+    has_sent_nothing = p->stored.incarnation != 0 && p->stored.in.totals.messages == 0;
+    fed_unlock();
+    return p->role == FED_LINK && (has_sent_nothing || report->complete_until_ms == 0)
+               ? 0
+               : fed_progress_last_arrival_ms(report);
+}
+
+/* A queue takes an opening marker that is far ahead of its last one for lost markers, so that one gets the old time. */
+static void advance_feed(struct worker *w, struct site_feed *feed, uint64_t until_ms)
+{
+    if (feed->until_ms > 0 && until_ms > feed->until_ms + OUTAGE_MS)
+        site_exchange.advance_feeds(w, feed);
+    feed->until_ms = until_ms;
+    site_exchange.advance_feeds(w, feed);
+}
+
+/* On the node that dials the standby. */
+static void advance_unreachable_standby(struct worker *w, struct fed_peer *p)
+{
+    static uint64_t   announced;
+    struct fed_report report = fed_peer_report(p);
+    struct site_feed  feed = { .id = p->id, .until_ms = report.complete_until_ms };
+
+    if (fed_report_is_live(&report) || atomic_load(&p->worker) || !tables_are_led_here(fed.broker->state->tables)) {
+        announced = 0;
+        return;
+    }
+    report.complete_until_ms = fed_standby_unused_until_ms(feed.until_ms);
+    if (report.complete_until_ms <= feed.until_ms || !site_exchange.progressed)
+        return;
+    feed.filters = hash_filters(p);
+    feed.delivered_ms = feed.until_ms > 0 ? delivered_ms_of(p, &report) : 0;
+    feed.announced = feed.until_ms > 0 ? announced : 0;
+    advance_feed(w, &feed, report.complete_until_ms);
+    announced = feed.announced;
+    report.revision++;
+    fed_peer_set_report(p, &report);
+    fed_peer_publish_report(p, w);
+}
+
 /* A time that lies in the future has to be withdrawn before the clock reaches it. A connection does that itself. */
 void fed_progress_tick(struct worker *w)
 {
@@ -105,9 +169,11 @@ void fed_progress_tick(struct worker *w)
     {
         struct fed_report report = fed_peer_report(p);
 
-        if (p->role != FED_SITE || report.connects == 0)
+        if (!is_source(p) || report.connects == 0)
             continue;
         atomic_store(&site_exchange.has_sites, true);
+        if (p->role == FED_LINK)
+            advance_unreachable_standby(w, p);
         if (!is_ahead(report.complete_until_ms) || atomic_load(&p->worker) ||
             !tables_are_led_here(fed.broker->state->tables))
             continue;
@@ -120,17 +186,7 @@ void fed_progress_tick(struct worker *w)
 
 static bool is_watched(const struct fed_session *s)
 {
-    return s->peer->role == FED_SITE && site_exchange.progressed;
-}
-
-static uint64_t hash_filters(struct fed_peer *p)
-{
-    uint64_t hash;
-
-    fed_lock();
-    hash = fed_filters_hash(buffer_view(&p->contract.inbound));
-    fed_unlock();
-    return hash;
+    return is_source(s->peer) && site_exchange.progressed;
 }
 
 void fed_progress_connect(struct fed_session *s, const struct fed_report *before)
@@ -140,10 +196,11 @@ void fed_progress_connect(struct fed_session *s, const struct fed_report *before
 
     s->report.complete_until_ms = fed_progress_unless_ahead(before->complete_until_ms);
     s->report.gaps = before->gaps;
+    s->report.returned_ms = before->returned_ms;
     s->report.first_connected_ms = is_new ? clock_unix_ms() : before->first_connected_ms;
     p->feed = (struct site_feed){ .id = s->peer->id,
                                   .filters = hash_filters(s->peer),
-                                  .delivered_ms = is_new ? 0 : fed_progress_last_arrival_ms(before),
+                                  .delivered_ms = is_new ? 0 : delivered_ms_of(s->peer, before),
                                   .until_ms = s->report.complete_until_ms,
                                   .heartbeat_ms = s->link.heartbeat_ms };
     p->must_store_report = true;    /* the next connection must know that this one has delivered messages */
@@ -174,7 +231,8 @@ void fed_progress_end_message(struct fed_session *s, enum lane lane, uint64_t se
     current_source.id = 0;
     if (!delivered)
         return;
-    s->progress.feed.delivered_ms = clock_unix_ms() + 1;
+    if (is_source(s->peer))
+        s->progress.feed.delivered_ms = clock_unix_ms() + 1;
     s->progress.unreported++;
     l->latest = (struct fed_proof){ seq, delivered->time_ms };
     l->floor_ms = s->report.complete_until_ms;
@@ -241,8 +299,16 @@ void fed_progress_note_incarnation(struct fed_session *s, const struct lanes_inb
 /* The site announces its restore on every connection. Once it is complete beyond that time, the gap is already listed. */
 void fed_progress_note_restore(struct fed_session *s, int64_t restored_ms)
 {
-    if (restored_ms > (int64_t)s->report.complete_until_ms)
+    if (is_source(s->peer) && restored_ms > (int64_t)s->report.complete_until_ms)
         known_gaps_add(&s->report.gaps, s->report.complete_until_ms, (uint64_t)restored_ms, LOSS_NEW_DISK);
+}
+
+void fed_progress_note_return(struct fed_session *s)
+{
+    if (!fed_standby())
+        return;
+    s->report.returned_ms = clock_unix_ms();
+    s->progress.must_store_report = true;
 }
 
 /* Messages that this broker has lost again may be older than what it has proven. */
@@ -313,7 +379,7 @@ static void advance_complete_until(struct fed_session *s)
 
     for (unsigned lane = 0; lane < LANES; lane++)
         proven_ms = min_u64(proven_ms, p->lanes[lane].proven_ms);
-    if (proven_ms <= p->proven_ms && !clock_went_back)
+    if ((proven_ms <= p->proven_ms && !clock_went_back) || fed_standby_holds_site(&s->report))
         return;
     if (clock_went_back) {
         s->report.complete_until_ms = p->feed.announced = 0;
@@ -322,11 +388,7 @@ static void advance_complete_until(struct fed_session *s)
     p->proven_ms = proven_ms;
     if (proven_ms > 0)
         s->report.complete_until_ms = max_u64(s->report.complete_until_ms, unix_ms_at(proven_ms));
-    /* A queue takes an opening marker that is far ahead of its last one for lost markers, so that one gets the old time. */
-    if (p->feed.until_ms > 0 && s->report.complete_until_ms > p->feed.until_ms + OUTAGE_MS)
-        site_exchange.advance_feeds(s->worker, &p->feed);
-    p->feed.until_ms = s->report.complete_until_ms;
-    site_exchange.advance_feeds(s->worker, &p->feed);
+    advance_feed(s->worker, &p->feed, s->report.complete_until_ms);
 }
 
 void fed_progress_run(struct fed_session *s)

@@ -7,11 +7,14 @@
  *
  * Rules with state order their input by the site's clock. For them, a stored message also proves its own time.
  *
+ * A primary's standby counts as a site, except that rules with state do not wait for it (standby_progress.h).
+ *
  * Threads    the session's worker.
  */
 #include "bridge/federation/protocol/frame.h"
 #include "bridge/queue/site_progress.h"
 
+struct fed_peer;
 struct fed_report;
 struct fed_session;
 struct lanes_inbound;
@@ -46,6 +49,9 @@ void fed_progress_start(void);
 /* Thread: worker 0, once a second. */
 void fed_progress_tick(struct worker *w);
 
+/* Whether it may still send messages. Thread: any. */
+bool fed_progress_is_live_site(struct fed_peer *p);
+
 /* `before` is the report of the site's last connection. */
 void fed_progress_connect(struct fed_session *s, const struct fed_report *before);
 /* All of the site's messages so far have arrived before this time. Thread: any. */
@@ -60,6 +66,8 @@ void fed_progress_note_heartbeat(struct fed_session *s, const struct fed_heartbe
 void fed_progress_note_incarnation(struct fed_session *s, const struct lanes_inbound *before);
 /* A restored site has lost what it had not sent since its backup. `restored_ms` is by this broker's clock. */
 void fed_progress_note_restore(struct fed_session *s, int64_t restored_ms);
+/* The site has given messages to the standby since its last connection. In a slice's hold. */
+void fed_progress_note_return(struct fed_session *s);
 void fed_progress_report_gap(struct fed_session *s, enum lane lane, const struct lane_gap *gap);
 /* `until_ms`, or 0 if it lies in the future: then the clock has been wrong, and the time proves nothing. */
 uint64_t fed_progress_unless_ahead(uint64_t until_ms);

@@ -167,12 +167,15 @@ static void add_site_name(void *names, const struct site_progress *site)
     (void)json_object_set_new(names, site->name, json_true());
 }
 
-/* Ordered by name. */
+/* Ordered by name; a standby comes last. */
 static json_t *rows_of_live_sites(void)
 {
     json_t *sites = federation_sites(), *live = json_object(), *rows = json_array(), *site;
+    json_t *standby = federation_standby();
     size_t  i;
 
+    if (standby)
+        (void)json_array_append_new(sites, standby);
     if (site_exchange.each_site)
         site_exchange.each_site(add_site_name, live);
     json_array_foreach(sites, i, site) {

@@ -437,14 +437,18 @@ void api_replays_add(struct call *c)
     collection_unref(stream);
 }
 
-/* { id, filters: { up } } of a site or of the direct publishers; NULL: there is no such source. */
+/* { id, filters: { up } } of a site, the standby or the direct publishers; NULL: there is no such source. */
 static json_t *find_repair_source(const char *name)
 {
     json_t *site;
 
     if (strcmp(name, DIRECT_SITE_NAME) == 0 && atomic_load(&site_exchange.has_direct_publishers))
         return json_pack("{s:i, s:{s:[s]}}", "id", SOURCE_DIRECT, "filters", "up", "#");
-    site = federation_peer(false, name);
+    site = federation_standby();
+    if (!site || strcmp(json_string_value(json_object_get(site, "name")), name) != 0) {
+        json_decref(site);
+        site = federation_peer(false, name);
+    }
     if (site)
         (void)json_object_set_new(site, "id", json_integer((json_int_t)federation_site_times(name).id));
     return site;

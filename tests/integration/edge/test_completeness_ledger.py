@@ -17,15 +17,17 @@ from support.faults.power_cut import preload
 from support.nodes.api import Api
 from support.nodes.broker import Broker, binary, shim
 from support.nodes.cluster import Cluster
+from support.nodes.completeness import await_backlog_at
 from support.nodes.ctl import ok
 from support.nodes.data_path import rule
-from support.nodes.federation_peers import Site, accepting, await_log, client
+from support.nodes.federation_peers import Site, accepting, await_log, client, linking
 from support.servers.authority import Authority
+from support.servers.gate import Gate
 from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 PATIENCE = 180
-DIRECT = "$direct"
+DIRECT, STANDBY = "$direct", "standby"
 SEEDS = [int(seed) for seed in os.environ.get("COMPLETENESS_SEEDS", "1").split()]
 SQL = 'SELECT payload.n AS n, 1 div payload.divisor AS checked FROM "plant/+/%s"'
 RULE = {"id": "main", "sql": SQL % "main", "actions": ["http:lake"]}
@@ -57,7 +59,8 @@ class Clock:
 
 
 class World:
-    """The operations disturb the victim: the site a, or the direct publishers. The site b only goes on publishing."""
+    """The operations disturb the victim: the site a, or the direct publishers. The site b only goes on publishing, and the standby
+    is idle unless a site uses it."""
 
     def __init__(self, stack, folder, node_count, dice):
         self.dice, self.ledger, self.unselected, self.refused, self.is_down = dice, [], set(), set(), False
@@ -66,7 +69,10 @@ class World:
         self.server.answer = lambda request: 503 if self.is_down else 400 if json.loads(request[3])["n"] in self.refused else 200
         self.server.start()
         stack.callback(self.server.stop)
-        conf = f'{accepting(authority)}connectors.http.c.url = "{self.server.url}"\n{SETTINGS}'
+        self.standby = stack.enter_context(Broker(f"{accepting(authority)}federation.fleet.primary = west\nnode.workers = 1\ndurable.shards = 1"))
+        self.between = stack.enter_context(Gate(self.standby.port("ssl:sites")))
+        link = linking(authority, "west", f"127.0.0.1:{self.between.port}", 'up = [{ topic = "#" }], down = [{ topic = "#" }], heartbeat = 1s', STANDBY)
+        conf = f'{accepting(authority)}{link}federation.fleet.standby = {STANDBY}\nconnectors.http.c.url = "{self.server.url}"\n{SETTINGS}'
         self.cluster = Cluster(3, conf, timeout_scale=1) if node_count > 1 else None
         self.nodes = self.cluster.nodes if self.cluster else [Broker(conf + "durable.shards = 2")]
         self.cloud_clock = Clock(folder / "cloud-clock", *self.nodes)
@@ -109,6 +115,25 @@ class World:
         yield
         self.is_down = False
 
+    @contextmanager
+    def standby_unreachable(self):
+        self.between.close()
+        yield
+        self.between.open()
+
+    @contextmanager
+    def failed_over(self):
+        """The site a sends to the standby meanwhile, and has no backlog when it returns."""
+        site = self.sites["a"]
+        site.gate.close()
+        site.gate.target = self.standby.port("ssl:sites")
+        site.connect()
+        yield
+        await_backlog_at(self.standby, "a")
+        site.cut()
+        self.balance()
+        site.connect()
+
     def publish(self, topic="main", site=None, divisor=1, among=None, count=None, padding=0, node=None):
         """`among` is a set that gets the messages' numbers."""
         site = site or self.victim
@@ -140,8 +165,13 @@ class World:
     def await_times(self, part):
         moment_ms = now_ms() + self.cloud_clock.ahead_ms
         for node in (node for node in self.nodes if node.running):
-            eventually(lambda node=node: sum(pair[part].get("complete_until_ms", 0) > moment_ms for pair in self.judged_answer(node).values()) == 3,
+            eventually(lambda node=node: sum(pair[part].get("complete_until_ms", 0) > moment_ms for pair in self.judged_answer(node).values()) == 4,
                        PATIENCE, pause=0.3)
+
+    def let_heartbeats_pass(self):
+        """Judges the answers of some seconds."""
+        moment_ms = now_ms() + 1000
+        eventually(lambda: self.judged_answer(self.any_node())["b"][1].get("complete_until_ms", 0) > moment_ms, PATIENCE, pause=0.3)
 
     def await_arrival(self):
         self.await_times(0)
@@ -158,12 +188,12 @@ class World:
         for api in self.apis.values():
             eventually(lambda api=api: abs(api.post("/rule_test", trial).json["now"] - time.time() - ahead_s) < 300, PATIENCE, pause=0.1)
 
-    def start(self, node):
+    def start(self, *nodes):
         if self.cluster:
-            self.cluster.start(node)
+            self.cluster.start(*nodes)
         else:
-            node.start()
-        self.apis[node] = Api(node).login()
+            nodes[0].start()
+        self.apis.update({node: Api(node).login() for node in nodes})
         self.balance()
 
     def balance(self):
@@ -175,7 +205,8 @@ OPERATIONS = []
 
 
 def operation(disturbs="", reason=None, victims=("a", DIRECT)):
-    """disturbs: "a" if the victim may get a gap or a new period, "ab" if all may. reason: of the gap that the victim must get."""
+    """disturbs: "a" if the victim may get a gap or a new period, "as" if the standby may too, "ab" if all may.
+    reason: of the gap that the victim must get."""
     return lambda run: OPERATIONS.append((run, disturbs, reason, victims))
 
 
@@ -338,6 +369,39 @@ def step_the_clouds_clock_ahead_and_back(w):
         w.await_arrival()
 
 
+@operation(victims="a")
+def fail_over_and_back(w):
+    for node in w.nodes:
+        node.kill9()
+    with w.failed_over():
+        w.publish()
+        w.start(*w.nodes)
+        w.publish("chain")
+
+
+@operation(victims="a")
+def lose_an_idle_standby(w):
+    with w.standby_unreachable():
+        w.publish()
+        w.settle()
+
+
+@operation(victims="a")
+def fail_back_before_the_standby_is_reachable(w):
+    with w.standby_unreachable():
+        with w.failed_over():
+            w.publish()
+        w.let_heartbeats_pass()
+
+
+@operation("as", "queue_full", victims="a")
+def overflow_the_standbys_queue(w):
+    ok(w.standby, "sites", "set", "west", "--max-bytes", "200KB")
+    with w.standby_unreachable(), w.failed_over():
+        eventually(lambda: w.publish(count=20, padding=8000) or "federation_dropping/west" in ok(w.standby, "alarms", "list"), PATIENCE, pause=0.5)
+    assert w.settle()[STANDBY][1] and w.missing()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("node_count", (1, 3))
 @pytest.mark.parametrize("seed", SEEDS)
@@ -347,10 +411,10 @@ def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_compl
         w = World(stack, tmp_path, node_count, dice)
         w.publish(site=DIRECT)
         before = w.settle()
-        assert before == {"a": (0, []), "b": (0, []), DIRECT: (0, [])}
+        assert before == {"a": (0, []), "b": (0, []), STANDBY: (0, []), DIRECT: (0, [])}
         for run, disturbs, reason, victims in dice.sample(OPERATIONS, len(OPERATIONS)):
             w.victim = dice.choice(victims)
-            disturbed = {"": set(), "a": {w.victim}, "ab": set(before)}[disturbs]
+            disturbed = {"": set(), "a": {w.victim}, "as": {w.victim, STANDBY}, "ab": set(before)}[disturbs]
             print(now_ms(), run.__name__, w.victim)
             first, began_ms = len(w.ledger), now_ms()
             run(w)

@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.federation_peers import Site, accepting, client, send_all
+from support.nodes.plant_and_cloud import federation_of
 from support.servers.authority import Authority
 from support.servers.targets import HttpServer
 from support.waiting import eventually
@@ -13,6 +14,12 @@ from support.waiting import eventually
 PASSWORD = "Complete-until-7"
 SECURE = f'profile = secure\ndashboard.default_password = "{PASSWORD}"\n'
 ACTION = "http:lake"
+
+
+def await_backlog_at(standby, site):
+    """Waits until the standby has all that the site has acknowledged."""
+    moment_ms = time.time() * 1000
+    eventually(lambda: any(row["name"] == site and row["complete_until_ms"] > moment_ms for row in federation_of(standby)["sites"]), 60, pause=0.3)
 
 
 class Cloud(ExitStack):

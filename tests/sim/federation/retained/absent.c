@@ -65,6 +65,7 @@ void fed_progress_end_message(struct fed_session *s, enum lane lane, uint64_t se
 void fed_progress_report_gap(struct fed_session *s, enum lane lane, const struct lane_gap *gap) {}
 void fed_progress_note_incarnation(struct fed_session *s, const struct lanes_inbound *before) {}
 void fed_progress_note_restore(struct fed_session *s, int64_t restored_ms) {}
+void fed_progress_note_return(struct fed_session *s) {}
 void fed_progress_run(struct fed_session *s) {}
 void fleet_channel_start(struct fed_session *s) {}
 void fleet_channel_run(struct fed_session *s) {}
