@@ -200,6 +200,43 @@ def test_the_outputs_give_the_gateways_address_and_own_settings_of_release_0_3_k
     assert re.findall('fleet.server = "(.*)"', config)[-1] == "own.invalid:8883" and "azure_data_lake.messages" not in config
 
 
+def test_gateways_enrol_with_the_plants_own_name_and_the_certificate_has_it(template, tmp_path):
+    outputs = {**OUTPUTS, "siteHost": "mqtt.plant.invalid"}
+    assert template["parameters"]["siteDnsName"]["defaultValue"] == "" and "parameters('siteDnsName')" in template["outputs"]["siteHost"]["value"]
+    assert 'federation.fleet.server = "mqtt.plant.invalid:8883"' in chart_values(outputs)["config"]
+    certificate = base64.b64decode(render(outputs, tmp_path)["Secret", "mainspring-server-tls"]["data"]["tls.crt"]).decode()
+    names = re.findall(r"DNS:([^,\s]+)", run("openssl", "x509", "-noout", "-ext", "subjectAltName", input=certificate).stdout)
+    assert {"mqtt.plant.invalid", OUTPUTS["publicHost"], OUTPUTS["brokerHost"]} <= set(names)
+    assert chart_values(OUTPUTS)["tls"]["server"]["extraDnsNames"] == [OUTPUTS["brokerHost"], OUTPUTS["publicHost"]]
+
+
+def test_further_hosts_pass_the_firewall(template, tmp_path):
+    """Bicep evaluates the module's variables when they stand in a file of parameters."""
+    module = (AZURE / "modules/firewall.bicep").read_text()
+    variables = "".join(re.search(rf"^var {name} = .*?\n(?=var|\n)", module, re.S | re.M)[0] for name in ("furtherWebHosts", "tcpTargets", "tcpRules"))
+    (tmp_path / "t.bicep").write_text("param allowed array\noutput allowed array = allowed\n")
+    (tmp_path / "t.bicepparam").write_text(
+        "using 't.bicep'\nvar nodePrefix = 'nodes'\nvar kafkaHost = 'hubs'\nvar mqttHosts = ['iot']\n"
+        f"var furtherHosts = [{{ host: 'pager', port: 443 }}, {{ host: 'east', port: 8883 }}]\n{variables}param allowed = [furtherWebHosts, tcpRules]\n")
+    web, tcp = json.loads(bicep("build-params", tmp_path / "t.bicepparam")["parametersJson"])["parameters"]["allowed"]["value"]
+    assert web == ["pager"] and "concat(httpsHosts, furtherWebHosts" in module and "rules: tcpRules" in module
+    assert [(*rule["destinationFqdns"], *rule["destinationPorts"]) for rule in tcp] == [("hubs", "9093"), ("iot", "8883"), ("east", "8883")]
+    assert template["parameters"]["firewallHosts"]["defaultValue"] == []
+
+
+def test_operators_may_read_the_backups_and_no_other_container(template):
+    [role] = [role for role in resources(template, "Microsoft.Authorization/roleAssignments")
+              if role["properties"].get("principalType") == "Group" and "Storage" in role.get("scope", "")]
+    assert "Storage Blob Data Reader" in role["properties"]["roleDefinitionId"] and "variables('containerNames')[1]" in role["scope"]
+    assert "containerNames = ['plant', 'backups'" in (AZURE / "modules/lake.bicep").read_text()
+
+
+def test_a_backup_that_fails_hangs_or_never_starts_raises_an_alert(cloud, tmp_path):
+    assert re.findall(r"name: 'phase', operator: 'Include', values: \['(\w+)'", (AZURE / "modules/alerts.bicep").read_text()) == ["Failed", "Pending"]
+    job = render(OUTPUTS, tmp_path)["CronJob", "mainspring-backup"]["spec"]["jobTemplate"]["spec"]
+    assert job["template"]["spec"]["activeDeadlineSeconds"] < 86400 and "activeDeadlineSeconds" not in job    # which deletes the pod
+
+
 def test_the_federated_identity_and_the_scrape_fit_the_chart(cloud, tmp_path):
     objects = render(OUTPUTS, tmp_path, "--set", "metrics.serviceMonitor.enabled=true")
     pod = objects["StatefulSet", "mainspring"]["spec"]["template"]

@@ -1,6 +1,6 @@
 # Builds the image and deploys it, with the steps of the deploy script. This pipeline has not been run.
 # docs/azure/setup.md says what it needs: the service connection and the environment `mainspring`, and the variables
-# RESOURCE_GROUP, OPERATOR_GROUP_ID, OPERATOR_ADDRESSES, SITE_ADDRESSES and ALERT_EMAIL.
+# RESOURCE_GROUP, OPERATOR_GROUP_ID, OPERATOR_ADDRESSES, SITE_ADDRESSES, SITE_DNS_NAME and ALERT_EMAIL.
 trigger:
   batch: true
   branches:

@@ -50,6 +50,11 @@ def public_service(outputs: dict[str, Any]) -> dict[str, Any]:
                             "service.beta.kubernetes.io/azure-load-balancer-tcp-idle-timeout": "30"}}
 
 
+def server_names(outputs: dict[str, Any]) -> list[str]:
+    """The deployment's names stay beside the plant's own, for the gateways that have enrolled with them."""
+    return list(dict.fromkeys(outputs[name] for name in ("brokerHost", "publicHost", "siteHost") if outputs[name]))
+
+
 def chart_values(outputs: dict[str, Any], settings: str) -> dict[str, Any]:
     ports = ["mqtts"]
     api_clients: list[dict[str, Any]] = [    # managed Prometheus
@@ -67,7 +72,7 @@ def chart_values(outputs: dict[str, Any], settings: str) -> dict[str, Any]:
         "autoscaling": {"enabled": outputs["maxNodes"] > 3, "maxReplicas": outputs["maxNodes"]},
         "export": {"enabled": True, "keep": 2, "size": "32Gi", "azureBlobUrl": f"{outputs['lakeBlobUrl']}/backups/exports"},
         "networkPolicy": {"apiFrom": api_clients},
-        "tls": {"server": {"extraDnsNames": [host for host in (outputs["brokerHost"], outputs["publicHost"]) if host]},
+        "tls": {"server": {"extraDnsNames": server_names(outputs)},
                 "deviceCA": {"existingSecret": "mainspring-device-ca"}},
         "config": f"{default_settings(outputs, settings)}{settings}\n{service_settings(outputs)}",
     }

@@ -67,6 +67,12 @@ param firewall bool = false
 @description('The public IPv4 addresses or ranges of the sites that may connect to port 8883: of the firewall, or else of a public load balancer.')
 param siteAddresses string[] = []
 
+@description('Your own DNS name for the broker. Gateways store it when they enrol, so they can follow it to another region. Empty: a name of this deployment, which cannot move.')
+param siteDnsName string = ''
+
+@description('Further DNS names and TCP ports that the brokers may reach through the firewall, such as PagerDuty or a standby.')
+param firewallHosts { host: string, port: int }[] = []
+
 @description('Prepares the network and the chart for api-management.bicep.')
 param apiManagement bool = false
 
@@ -116,6 +122,7 @@ module egress 'modules/firewall.bicep' = if (firewall) {
     siteAddresses: siteAddresses
     registryName: uniqueName
     httpsHosts: [lake.outputs.blobHost, vault.outputs.host]
+    furtherHosts: firewallHosts
     kafkaHost: eventHubs.outputs.host
     mqttHosts: [iot.outputs.hubHost, iot.outputs.provisioningHost]
     workspaceId: logs.outputs.workspaceId
@@ -174,6 +181,7 @@ module lake 'modules/lake.bicep' = {
     location: location
     redundancy: lakeRedundancy
     archives: lakeArchive
+    operatorGroupId: operatorGroupId
     isPrivate: privateEndpoints
     brokerId: broker.properties.principalId
   }
@@ -273,6 +281,9 @@ module endpoints 'modules/private-endpoints.bicep' = if (privateEndpoints) {
   dependsOn: [aks] // a virtual network takes one change at a time
 }
 
+var publicHost = firewall ? egress!.outputs.publicHost : balancerHost
+var deploymentHost = empty(siteAddresses) ? network.outputs.brokerHost : publicHost
+
 // chart_values.py and the deploy script read these. An empty string stands for a part that is switched off.
 output clusterName string = aks.outputs.name
 output registry string = aks.outputs.registry
@@ -280,9 +291,9 @@ output brokerClientId string = broker.properties.clientId
 output brokerAddress string = network.outputs.brokerAddress
 output brokerHost string = network.outputs.brokerHost
 output publicAddress string = firewall ? egress!.outputs.publicAddress : ''
-output publicHost string = firewall ? egress!.outputs.publicHost : balancerHost
+output publicHost string = publicHost
 output publicSiteAddresses string[] = publicSiteAddresses
-output siteHost string = empty(siteAddresses) ? network.outputs.brokerHost : firewall ? egress!.outputs.publicHost : balancerHost
+output siteHost string = empty(siteDnsName) ? deploymentHost : siteDnsName
 output maxNodes int = maxNodes
 output vpnAddress string = vpn != null ? gateway!.outputs.address : ''
 output vaultId string = vault.outputs.id

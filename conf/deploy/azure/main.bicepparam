@@ -6,12 +6,14 @@ param operatorGroupId = readEnvironmentVariable('OPERATOR_GROUP_ID')
 param alertEmail = readEnvironmentVariable('ALERT_EMAIL')
 param operatorAddresses = split(readEnvironmentVariable('OPERATOR_ADDRESSES'), ',')
 param siteAddresses = filter(split(readEnvironmentVariable('SITE_ADDRESSES', ''), ','), address => !empty(address))
+param siteDnsName = readEnvironmentVariable('SITE_DNS_NAME', '')
 
 // Each of these is billed by the hour.
 param streamAnalytics = false
 param grafana = false
 param privateEndpoints = false
 param firewall = false
+// param firewallHosts = [{ host: 'events.pagerduty.com', port: 443 }, { host: 'east.example.com', port: 8883 }]
 param apiManagement = false
 // param vpn = { address: '203.0.113.10', prefixes: ['192.168.0.0/16'] }
 // param vpnSharedKey = readEnvironmentVariable('VPN_SHARED_KEY')

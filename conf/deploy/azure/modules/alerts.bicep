@@ -113,6 +113,21 @@ var serviceRules = [
     threshold: 0
     text: 'A Job of the broker has failed, such as the daily backup. Read its log, and then delete it.'
   }
+  // The metric has a sample a minute for each pod. A Job that never starts also keeps the next backups from starting.
+  {
+    name: 'backup-pending'
+    scope: clusterId
+    metric: 'kube_pod_status_phase'
+    dimensions: [
+      { name: 'namespace', operator: 'Include', values: ['mainspring'] }
+      { name: 'phase', operator: 'Include', values: ['Pending'] }
+      { name: 'pod', operator: 'Include', values: ['*'] }
+    ]
+    aggregation: 'Total'
+    operator: 'GreaterThan'
+    threshold: 12
+    text: 'A pod of the broker has not started for over 12 minutes, such as that of the daily backup. `kubectl describe pod` says why.'
+  }
   {
     name: 'iot-hub-quota'
     scope: hubId

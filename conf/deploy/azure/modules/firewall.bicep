@@ -1,4 +1,4 @@
-// Azure Firewall. The nodes reach what AKS needs and the deployment's own services, and listed sites reach port 8883.
+// Azure Firewall. The nodes reach what AKS needs, the deployment's own services and `furtherHosts`, and listed sites reach port 8883.
 
 param name string
 param location string
@@ -8,6 +8,7 @@ param brokerAddress string
 param siteAddresses string[]
 param registryName string
 param httpsHosts string[]
+param furtherHosts { host: string, port: int }[]
 param kafkaHost string
 param mqttHosts string[]
 param workspaceId string
@@ -27,13 +28,30 @@ resource policy 'Microsoft.Network/firewallPolicies@2023-09-01' = {
 }
 
 var registryHost = '${registryName}${environment().suffixes.acrLoginServer}'
-var webHosts = concat(httpsHosts, [
+var furtherWebHosts = map(filter(furtherHosts, target => target.port == 443), target => target.host)
+var webHosts = concat(httpsHosts, furtherWebHosts, [
   split(environment().authentication.loginEndpoint, '/')[2]
   registryHost
   '${registryName}.${location}.data${environment().suffixes.acrLoginServer}'
   '*.ingest.monitor.azure.com'
   '*.handler.control.monitor.azure.com'
 ])
+
+var tcpTargets = concat(
+  [{ name: 'event-hubs', hosts: [kafkaHost], port: 9093 }, { name: 'iot-hub', hosts: mqttHosts, port: 8883 }],
+  map(
+    filter(furtherHosts, target => target.port != 443),
+    (target, i) => { name: 'further-${i}', hosts: [target.host], port: target.port }
+  )
+)
+var tcpRules = map(tcpTargets, target => {
+  ruleType: 'NetworkRule'
+  name: target.name
+  ipProtocols: ['TCP']
+  sourceAddresses: [nodePrefix]
+  destinationFqdns: target.hosts
+  destinationPorts: [string(target.port)]
+})
 
 resource outbound 'Microsoft.Network/firewallPolicies/ruleCollectionGroups@2023-09-01' = {
   parent: policy
@@ -46,24 +64,7 @@ resource outbound 'Microsoft.Network/firewallPolicies/ruleCollectionGroups@2023-
         name: 'tcp'
         priority: 100
         action: { type: 'Allow' }
-        rules: [
-          {
-            ruleType: 'NetworkRule'
-            name: 'event-hubs'
-            ipProtocols: ['TCP']
-            sourceAddresses: [nodePrefix]
-            destinationFqdns: [kafkaHost]
-            destinationPorts: ['9093']
-          }
-          {
-            ruleType: 'NetworkRule'
-            name: 'iot-hub'
-            ipProtocols: ['TCP']
-            sourceAddresses: [nodePrefix]
-            destinationFqdns: mqttHosts
-            destinationPorts: ['8883']
-          }
-        ]
+        rules: tcpRules
       }
       {
         ruleCollectionType: 'FirewallPolicyFilterRuleCollection'

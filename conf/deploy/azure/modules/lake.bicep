@@ -9,6 +9,7 @@ param redundancy string
 param archives bool
 param isPrivate bool
 param brokerId string
+param operatorGroupId string
 
 var roles = loadJsonContent('roles.json')
 
@@ -86,6 +87,17 @@ resource brokerWrites 'Microsoft.Authorization/roleAssignments@2022-04-01' = [
     }
   }
 ]
+
+// An export has the key of the sites' authority. The operators administer the cluster, so they can read that key anyway.
+resource operatorsReadBackups 'Microsoft.Authorization/roleAssignments@2022-04-01' = {
+  scope: containers[1]
+  name: guid(containers[1].id, operatorGroupId, roles['Storage Blob Data Reader'])
+  properties: {
+    roleDefinitionId: subscriptionResourceId('Microsoft.Authorization/roleDefinitions', roles['Storage Blob Data Reader'])
+    principalId: operatorGroupId
+    principalType: 'Group'
+  }
+}
 
 output id string = account.id
 output name string = account.name

@@ -62,6 +62,8 @@ spec:
             azure.workload.identity/use: "true"
             {{- end }}
         spec:
+          # A pod that hangs would keep later exports from starting. A deadline of the Job would delete the pod, and so hide the failure.
+          activeDeadlineSeconds: 43200
           {{- if $export.azureBlobUrl }}
           serviceAccountName: {{ include "mainspring.fullname" . }}
           {{- end }}
