@@ -500,9 +500,11 @@ static void step_automatic_order(struct broker *b)
     json_t      *order = automatic_order_of(b, b->node_name);
     json_t      *cluster;
     struct conf *conf;
+    bool         is_overloaded;
 
     if (!order)
         return;
+    is_overloaded = auto_order_is_node_overloaded();
     cluster = inspect_nodes(b);
     conf = broker_conf(b);
     (void)pthread_mutex_lock(&rebalance.lock);
@@ -510,7 +512,7 @@ static void step_automatic_order(struct broker *b)
         (void)auto_order_end(&rebalance.automatic);
     if (rebalance.state == DISABLED) {
         uint64_t clients = (uint64_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT);
-        uint64_t may_go = auto_order_step(&rebalance.automatic, cluster, clients);
+        uint64_t may_go = auto_order_step(&rebalance.automatic, cluster, clients, is_overloaded);
 
         atomic_store(&rebalance.spared_from_ms, rebalance.automatic.since_unix_ms);
         atomic_store(&rebalance.may_go, (int)may_go);

@@ -5,9 +5,11 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/inspect/inspect.h"
+#include "broker/core/limits/memory_budget.h"
 #include "broker/core/node/health.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -102,10 +104,13 @@ void auto_order_accept(struct auto_order *order, struct broker *b, struct view v
 
     if (conf->cluster.auto_rebalance.enable && clock_unix_ms() < invited_ms + INVITATION_VALID_MS && clients > 0 &&
         strcmp(json_text_at(row, "node"), b->node_name) != 0) {
+        uint64_t initial_clients = order->newcomer ? order->initial_clients : clients;
+
         free(order->newcomer);
         *order = (struct auto_order){ .newcomer = mem_strdup(json_text_at(row, "node")),
                                       .since_unix_ms = clock_unix_ms(),
-                                      .initial_clients = clients,
+                                      .initial_clients = initial_clients,
+                                      .disconnected = order->disconnected,
                                       .rate = (clients + duration_s - 1) / duration_s };
         log_info(NULL, "rebalance_started process=rebalance newcomer=%s", order->newcomer);
     }
@@ -123,20 +128,41 @@ bool auto_order_end(struct auto_order *order)
     return true;
 }
 
-uint64_t auto_order_step(struct auto_order *order, const json_t *cluster, uint64_t clients)
+static void note_cpu_alarm(const struct alarm *a, void *is_active)
 {
+    *(bool *)is_active |= strcmp(a->name, "high_cpu_usage") == 0;
+}
+
+bool auto_order_is_node_overloaded(void)
+{
+    bool is_short_of_cpu = false;
+
+    alarms_each(true, note_cpu_alarm, &is_short_of_cpu);
+    return is_short_of_cpu || memory_pressure() != MEMORY_PLENTIFUL;
+}
+
+uint64_t auto_order_step(struct auto_order *order, const json_t *cluster, uint64_t clients, bool is_overloaded)
+{
+    uint64_t allowed, count;
+
     if (!order->newcomer)
         return 0;
     order->is_paused = !is_cluster_healthy(cluster);
     if (order->is_paused)
         return 0;
     order->goal = goal_for(cluster, order->newcomer);
-    if (order->goal == NO_GOAL || order->turns_offered >= order->initial_clients) {
+    if (!order->has_excess)
+        order->excess = order->initial_clients - min_u64(order->initial_clients, order->goal);
+    order->has_excess = true;
+    allowed = is_overloaded ? order->rate : order->excess - min_u64(order->excess, order->disconnected);
+    if (order->goal == NO_GOAL || order->turns_offered >= order->initial_clients || allowed == 0) {
         (void)auto_order_end(order);
         return 0;
     }
+    count = min_u64(min_u64(order->rate, allowed), clients - min_u64(clients, order->goal));
     order->turns_offered += order->rate;
-    return min_u64(order->rate, clients - min_u64(clients, order->goal));
+    order->disconnected += count;
+    return count;
 }
 
 /* ---- this node's invitation ---- */

@@ -70,6 +70,64 @@ def test_clients_move_until_the_nodes_are_even():
         assert min(fleet.count_on(one), fleet.count_on(two)) >= 5 and max(fleet.disconnections.values()) == 1
 
 
+def test_behind_a_round_robin_balancer_only_the_excess_is_disconnected():
+    """Three nodes grow to five, restart one after the other, and shrink to three. `-s` shows the disconnections."""
+    def balance_over(*some):
+        fleet.targets = itertools.cycle(some)
+
+    def settle(what):
+        """Returns the disconnections since the last call, once the new nodes have invited clients and all orders have ended."""
+        def count(node, event):
+            return node.log_text()[logged.get(node, 0):].count(event)
+
+        def has_ended():
+            fleet.count_on(None)
+            return any(count(n, "rebalance_stopped") for n in nodes) and not any(map(is_rebalancing, nodes))
+
+        logged = {node: len(node.log_text()) for node in nodes}
+        eventually(has_ended, PATIENCE)
+        eventually(lambda: fleet.stays_for_three_rounds(None), PATIENCE)
+        total = fleet.disconnections.total()
+        print(f"{what}: {total} disconnections; clients on the nodes: {[fleet.count_on(node) for node in nodes]}")
+        fleet.disconnections.clear()
+        return total
+
+    def stop(node):
+        """Its own clients reconnect to the others."""
+        own = fleet.count_on(node)
+        balance_over(*(other for other in serving if other is not node))
+        node.stop()
+        eventually(lambda: fleet.count_on(node) == 0)
+        assert fleet.disconnections.total() == own
+        print(f"a node stops with {own} clients")
+        fleet.disconnections.clear()
+
+    cluster = Cluster(5, "cluster.auto_rebalance { enable = true, wait = 4s, duration = 4s }, sysmon.os.cpu_check_interval = disabled",
+                      later=2, make=pod)
+    with cluster as nodes:
+        nodes = list(nodes)
+        serving = nodes[:3]
+        wait_until_ready(*serving)
+        fleet = Fleet(210, serving)
+        start(cluster, *nodes[3:])
+        serving = list(nodes)
+        balance_over(*serving)
+        assert 0 < settle("three to five") <= 3 * (70 - 42) + 6    # a node may count while others' clients are away
+        assert min(map(fleet.count_on, nodes)) >= 10
+
+        for node in nodes:
+            stop(node)
+            start(cluster, node)
+            balance_over(*serving)
+            excess = sum(max(fleet.count_on(other) - 42, 0) for other in nodes)
+            assert settle("a node returns") <= excess + 8
+
+        for node in nodes[:2:-1]:
+            stop(node)
+            serving.remove(node)
+        assert fleet.stays_for_three_rounds(None)
+
+
 def test_a_client_that_comes_back_to_its_node_is_neither_refused_nor_disconnected_again():
     cluster = Cluster(2, ON + STARTS_ALONE, later=1, make=pod)
     with cluster as (one, two):

@@ -69,15 +69,49 @@ static void test_an_order_pauses_while_any_node_is_unhealthy_and_keeps_its_turns
                                                  node_row("new", 0, cases[i].newcomer), cases[i].leaderless);
 
         for (int turn = 0; turn < 5; turn++) {
-            assert_int_equal(auto_order_step(&order, unhealthy, 150), 0);
+            assert_int_equal(auto_order_step(&order, unhealthy, 150, true), 0);
             assert_true(order.is_paused);
-            assert_int_equal(auto_order_step(&order, healthy, 150), 30);
+            assert_int_equal(auto_order_step(&order, healthy, 150, true), 30);
         }
-        assert_int_equal(auto_order_step(&order, healthy, 150), 0);
+        assert_int_equal(auto_order_step(&order, healthy, 150, true), 0);
         assert_null(order.newcomer);
         json_decref(unhealthy);
     }
     json_decref(healthy);
+}
+
+/* The node keeps its 150 clients, because they all come back to it. Its excess is 50. */
+static void test_only_an_overloaded_node_disconnects_more_than_its_initial_excess(void **state)
+{
+    static const struct { unsigned overloaded_steps; uint64_t total; } cases[] = { { 0, 50 }, { 1, 50 }, { 3, 90 }, { 99, 150 } };
+    json_t *cluster = cluster_of(node_row("a", 150, "{}"), node_row("b", 150, "{}"), node_row("new", 0, "{}"), 0);
+    (void)state;
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct auto_order order = { .newcomer = mem_strdup("new"), .initial_clients = 150, .rate = 30 };
+        uint64_t          total = 0;
+
+        for (unsigned step = 0; order.newcomer; step++)
+            total += auto_order_step(&order, cluster, 150, step < cases[i].overloaded_steps);
+        assert_int_equal(total, cases[i].total);
+    }
+    json_decref(cluster);
+}
+
+static void test_tight_memory_or_the_cpu_alarm_is_overload(void **state)
+{
+    (void)state;
+
+    memory_set_limit(300 * (uint64_t)MIB);
+    memory_set_usage(memory_tight_bytes() - MIB);
+    assert_true(alarm_activate("disk_low", NULL, "another alarm"));
+    assert_false(auto_order_is_node_overloaded());
+    assert_true(alarm_activate("high_cpu_usage", NULL, "busy"));
+    assert_true(auto_order_is_node_overloaded());
+    assert_true(alarm_deactivate("high_cpu_usage"));
+    memory_set_usage(memory_tight_bytes() + MIB);
+    assert_true(auto_order_is_node_overloaded());
+    alarms_fini();
 }
 
 static void test_a_failed_invitation_is_counted_and_tried_again(void **state)
@@ -97,6 +131,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_the_goal_counts_the_nodes_that_can_take_clients),
         cmocka_unit_test(test_an_order_pauses_while_any_node_is_unhealthy_and_keeps_its_turns),
+        cmocka_unit_test(test_only_an_overloaded_node_disconnects_more_than_its_initial_excess),
+        cmocka_unit_test(test_tight_memory_or_the_cpu_alarm_is_overload),
         cmocka_unit_test(test_a_failed_invitation_is_counted_and_tried_again),
     };
 
