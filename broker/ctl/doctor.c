@@ -14,6 +14,7 @@
 
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/os/device_writes.h"
+#include "broker/lib/base/os/state_memory.h"
 #include "storage/db/reserve_size.h"
 
 #define TMPFS_MAGIC 0x01021994
@@ -368,6 +369,18 @@ static void check_clock(json_t *findings)
         doctor_say(findings, HEALTH_OK, "clock", "", "kept in time, to %.0f ms", error_ms);
 }
 
+/* The placement is fixed at the first start, so a fleet must learn of this while it is small. */
+static void check_filters(json_t *findings)
+{
+    size_t count = state_memory_costly_filters();
+
+    if (count > 0)
+        doctor_say(findings, HEALTH_WARNING, "filters",
+                   STATE_COSTLY_FILTERS_ADVICE "; see docs/deploy/clustering.md#topics-and-shards",
+                   "%zu durable filters such as dev/ID/# are stored in every shard; all durable filters take %zu MiB",
+                   count, state_memory_bytes(STATE_DURABLE_FILTERS) / MIB);
+}
+
 json_t *doctor_examine(const struct doctor_patient *p)
 {
     json_t *findings = json_array();
@@ -380,6 +393,7 @@ json_t *doctor_examine(const struct doctor_patient *p)
         check_free_ports(findings, p->conf);
     check_disk(findings, p->conf);
     check_clock(findings);
+    check_filters(findings);
     doctor_certificates(findings, p->conf);
     (void)json_array_extend(findings, p->settings);
     return findings;

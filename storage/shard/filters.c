@@ -83,6 +83,17 @@ static size_t filter_bytes(const struct filter *f)
     return sizeof(*f) + f->text_len + SLOT_BYTES;
 }
 
+static bool is_wide_by_spreading(const struct filters *fs, const struct filter *f)
+{
+    struct placement unspread = CONTAINER_OF(fs, const struct shard, filters)->placement;
+    uint16_t         shard;
+
+    if (!f->wide || unspread.shards == 1)
+        return false;
+    unspread.is_spread = false;
+    return placement_filter(&unspread, filter_pattern(f), &shard);
+}
+
 static struct filter *add_sized(struct filters *fs, uint64_t fid, uint8_t kind, bool wide, struct view text,
                                 size_t size)
 {
@@ -94,6 +105,9 @@ static struct filter *add_sized(struct filters *fs, uint64_t fid, uint8_t kind, 
     f->text_len = (uint16_t)text.len;
     memcpy(f->text, text.p, text.len);
     state_memory_add(STATE_DURABLE_FILTERS, filter_bytes(f));
+    f->is_spread = is_wide_by_spreading(fs, f);
+    if (f->is_spread)
+        state_memory_count_spread_filters(1, fs->spread_count++ == 0 ? 1 : 0);
     fs->shared_count += kind == KIND_SHARED;
     filter_table_add(&fs->by_fid, hash_by_fid, f);
     match_add(&fs->match, f);
@@ -126,8 +140,10 @@ static void forget_collection(struct filters *fs, const struct filter *f)
     fs->collections[i] = fs->collections[--fs->collection_count];
 }
 
-static void free_filter(struct filter *f)
+static void free_filter(struct filters *fs, struct filter *f)
 {
+    if (f->is_spread)
+        state_memory_count_spread_filters(-1, --fs->spread_count == 0 ? -1 : 0);
     state_memory_remove(STATE_DURABLE_FILTERS, filter_bytes(f));
     if (f->want_count > 1)
         free(f->many);
@@ -399,7 +415,7 @@ void filter_remove(struct shard *s, struct filter *f)
     match_remove(&s->filters.match, f);
     filter_table_remove(&s->filters.by_fid, hash_by_fid, f);
     tell_removed(s, f);
-    free_filter(f);
+    free_filter(&s->filters, f);
 }
 
 /* Without w there is only the group's own row, and its dispatcher has gone before. */
@@ -543,7 +559,7 @@ void filters_fini(struct filters *fs)
     qos0_fini(fs);
     for (size_t i = 0; i < fs->by_fid.capacity; i++)
         if (fs->by_fid.slots[i])
-            free_filter(filter_table_at(&fs->by_fid, i));
+            free_filter(fs, filter_table_at(&fs->by_fid, i));
     filter_table_fini(&fs->by_fid);
     free(fs->touched);
     free(fs->collections);

@@ -58,6 +58,7 @@ struct filter {
     bool         touched : 1;     /* on the list of filters whose rows are older */
     bool         has_qos0 : 1;    /* marks in filters.qos0 */
     bool is_collection : 1; /* the index of a stream or queue: collection/collections.h */
+    bool is_spread : 1; /* wide only because the placement is spread */
     char         text[];
 };
 _Static_assert(offsetof(struct filter, text) <= 88, "with a filter of 8 bytes one size class of 96, with 24 of 112");
@@ -71,6 +72,7 @@ struct filters {
     struct table        qos0;          /* qos0.h */
     uint64_t            kept_bytes;    /* of all */
     size_t              shared_count;  /* of them, those of shared groups */
+    size_t              spread_count;  /* of them, those with is_spread */
     struct filter **collections; /* those with is_collection, in no order */
     size_t collection_count;
 };

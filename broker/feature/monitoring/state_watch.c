@@ -25,7 +25,8 @@ static void count_offline_sessions(void)
 static void update_alarm(enum state_kind kind, uint64_t now_ms)
 {
     size_t bytes = state_memory_bytes(kind), total = state_memory_total_bytes(), share = state_memory_share_bytes();
-    char   name[64], message[200];
+    char   name[64], message[400], cause[200] = "";
+    size_t costly = kind == STATE_DURABLE_FILTERS ? state_memory_costly_filters() : 0;
 
     (void)snprintf(name, sizeof(name), "state_memory_full/%s", state_kind_name(kind));
     if (state_memory_take_refusal(kind))
@@ -34,10 +35,14 @@ static void update_alarm(enum state_kind kind, uint64_t now_ms)
         (void)alarm_deactivate(name);
         return;
     }
+    if (costly > 0)
+        (void)snprintf(cause, sizeof(cause),
+                       " %zu filters such as dev/ID/# are stored in every shard; " STATE_COSTLY_FILTERS_ADVICE ".",
+                       costly);
     (void)snprintf(
         message, sizeof(message),
-        "Memory has no room for more state of the kind %s, which takes %zu MiB. All state takes %zu of %zu MiB.",
-        state_kind_name(kind), bytes / MIB, total / MIB, share / MIB);
+        "Memory has no room for more state of the kind %s, which takes %zu MiB. All state takes %zu of %zu MiB.%s",
+        state_kind_name(kind), bytes / MIB, total / MIB, share / MIB, cause);
     alarm_update(name,
                  json_pack("{s:I, s:I, s:I}", "bytes", (json_int_t)bytes, "total_bytes", (json_int_t)total, "share_bytes",
                            (json_int_t)share),

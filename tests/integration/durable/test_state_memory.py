@@ -1,5 +1,6 @@
 """Retained messages beyond their share of memory come from disk. State that must be in memory is refused where it grows."""
 import base64
+import json
 import re
 
 import pytest
@@ -8,6 +9,7 @@ from support.mqtt.mqtt_raw import PUBACK, SUBACK, Client, publish, subscribe
 from support.nodes.api import Api
 from support.nodes.broker import Broker, not_in_static_file
 from support.nodes.cluster import Cluster
+from support.nodes.ctl import ask
 from support.nodes.featured import BASE, client
 from support.nodes.federation_peers import Site, accepting
 from support.overload.scenes_retained import QUOTA_EXCEEDED, assert_records, record
@@ -189,3 +191,35 @@ def test_another_kind_gets_its_reserve_and_is_then_refused_with_an_alarm(full, k
     eventually(lambda: kind in full_kinds(api))
     with Client(full.port()) as newcomer:
         round_trip(newcomer, "newcomer")
+
+
+@pytest.mark.slow
+@pytest.mark.controls
+@pytest.mark.parametrize("levels", ["", "durable.shard_levels = 2"])
+def test_the_doctor_and_the_alarm_name_the_placement_that_multiplies_a_fleets_filters(levels):
+    def advice():
+        return [row["found"] for row in json.loads(ask(b, "doctor", "--json").stdout) if "durable.shard_levels" in row["advice"]]
+
+    def add(filters):
+        fleet.send_bytes(subscribe(1, [(name, 1) for name in filters], 5))
+        return fleet.wait_for(SUBACK).codes
+
+    with Cluster(1, BASE + "memory_guard.limit = 256MB, durable { shards = 16, replicas = 3 }\n" + levels) as (b,):
+        with client(b, "fleet", **DURABLE) as fleet:
+            assert set(add([f"dev/{n}/#" for n in range(999)] + ["+/wide/#", "dev/narrow/+"])) == {1}
+            assert advice() == []
+            add(["$share/g/dev/last/#"])
+        for _ in range(2):
+            assert [text[:20] for text in advice()] == ([] if levels else ["1000 durable filters"])
+            b.restart()
+        if levels:
+            return
+        with client(b, "fleet", **DURABLE) as fleet:
+            fleet.unsubscribe("dev/0/#")
+            eventually(lambda: b.advance_clock(30) or advice() == [], 120)    # in a cluster, a periodic audit removes the filter
+            for n in range(200):
+                if QUOTA_EXCEEDED in add([f"dev/{n}-{k}-{'x' * 4000}/#" for k in range(20)]):
+                    break
+        api = Api(b).login()
+        eventually(lambda: "durable_filters" in full_kinds(api))
+        assert "durable.shard_levels = 2" in api.get("/alarms", activated="true").text

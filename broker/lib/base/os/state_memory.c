@@ -1,11 +1,12 @@
 /* state_memory.c - see state_memory.h. */
 #include "broker/lib/base/os/state_memory.h"
 
-enum { SHARE_PARTS = 2, RESERVE_PARTS = 32, SET_STEP_BYTES = 4 * KIB };
+enum { SHARE_PARTS = 2, RESERVE_PARTS = 32, SET_STEP_BYTES = 4 * KIB, COSTLY_FILTERS_MIN = 1000 };
 
 static atomic_size_t      limit = SIZE_MAX;
 static atomic_size_t      used[STATE_KINDS];
 static atomic_bool        is_refused[STATE_KINDS];
+static atomic_long        spread_copies, spread_shards;
 static _Thread_local bool thread_was_refused;
 
 void state_memory_set_limit(uint64_t limit_bytes)
@@ -29,6 +30,20 @@ void state_memory_set(enum state_kind kind, size_t bytes)
 {
     if (bytes / SET_STEP_BYTES != state_memory_bytes(kind) / SET_STEP_BYTES)
         atomic_store_explicit(&used[kind], bytes, memory_order_relaxed);
+}
+
+void state_memory_count_spread_filters(int copies, int shards)
+{
+    atomic_fetch_add_explicit(&spread_copies, copies, memory_order_relaxed);
+    atomic_fetch_add_explicit(&spread_shards, shards, memory_order_relaxed);
+}
+
+size_t state_memory_costly_filters(void)
+{
+    long shards = atomic_load_explicit(&spread_shards, memory_order_relaxed);
+    long count = shards > 0 ? atomic_load_explicit(&spread_copies, memory_order_relaxed) / shards : 0;
+
+    return count >= COSTLY_FILTERS_MIN ? (size_t)count : 0;
 }
 
 size_t state_memory_bytes(enum state_kind kind)

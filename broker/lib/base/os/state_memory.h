@@ -42,6 +42,13 @@ bool state_memory_take_refusal(enum state_kind kind);
 /* status_text(), or the cause if `st` is the ST_LIMIT of this thread's last refusal. */
 const char *state_memory_explain(enum status st);
 
+/* Counts the durable filters that lie in every shard only because the placement is spread (storage/shard/placement.h): their
+ * copies on this node, and the shards that have any. */
+void state_memory_count_spread_filters(int copies, int shards);
+/* How many such filters there are, once they are enough to suggest a fleet; otherwise 0. */
+size_t state_memory_costly_filters(void);
+#define STATE_COSTLY_FILTERS_ADVICE "a new cluster with durable.shard_levels = 2 stores each of them once"
+
 size_t      state_memory_bytes(enum state_kind kind);
 size_t      state_memory_total_bytes(void);
 size_t      state_memory_share_bytes(void);
