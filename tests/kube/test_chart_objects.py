@@ -1,5 +1,6 @@
 """The objects that the chart renders, including those whose controllers the test cluster lacks."""
 import json
+import shutil
 
 import pytest
 import yaml
@@ -22,6 +23,19 @@ def render(values, *arguments):
 @pytest.mark.parametrize("values", ({}, EVERYTHING), ids=("defaults", "everything"))
 def test_helm_lint_accepts_the_chart(values):
     run("helm", "lint", CHART, "--values", "-", stdin=json.dumps(values))
+
+
+@pytest.mark.parametrize("enabled, target, memory, warns", [
+    (True, 10000, "512Mi", False), (True, 10737, "512Mi", False), (True, 10738, "512Mi", True), (True, 50000, "4Gi", False),
+    (True, 1000000, 2 ** 32, True), (True, 50000, 2 ** 32, False), (True, 0, "512Mi", False), (True, 50000, None, False), (False, 50000, "512Mi", False)])
+def test_the_notes_warn_of_a_connection_target_that_the_memory_cannot_hold(tmp_path, enabled, target, memory, warns):
+    """`helm template` omits the notes, so a copy of the chart renders them as an object."""
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "templates/NOTES.txt").rename(chart / "notes")
+    (chart / "templates/notes.yaml").write_text('notes: {{ tpl (.Files.Get "notes") . | toJson }}\n')
+    values = {"autoscaling": {"enabled": enabled, "connectionsPerPod": target}, "resources": {"limits": {"memory": memory}}}
+    notes = run("helm", "template", "m", chart, "--show-only", "templates/notes.yaml", "--values", "-", stdin=json.dumps(values))
+    assert ("WARNING: autoscaling.connectionsPerPod" in notes) == warns
 
 
 def test_a_restore_has_all_brokers_and_mounts_the_old_claim_in_one_other_pod():

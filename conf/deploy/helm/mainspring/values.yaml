@@ -164,6 +164,6 @@ autoscaling:
   maxReplicas: 9
   cpuPercent: 70
   memoryPercent: 0
-  connectionsPerPod: 0
+  connectionsPerPod: 0    # with TLS, at most one for each 50 kB of resources.limits.memory
   messagesPerSecondPerPod: 0
   behavior: {}    # of the HorizontalPodAutoscaler. By default: up by two pods a minute, down by one pod in ten minutes
