@@ -11,6 +11,7 @@
 #include "auth/changes.h"
 #include "auth/directory_name.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/arena.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/os/state_memory.h"
@@ -234,6 +235,49 @@ enum status acl_builtin_put(enum acl_for whom, struct view who, const json_t *ru
     free(text);
     buffer_fini(&b);
     return st;
+}
+
+/* Memory is admitted for a whole commit, which bounds how far the rules can exceed their share. */
+enum { ROWS_PER_COMMIT = 500 };
+
+static enum status put_some(enum acl_for whom, const json_t *rows, const char *name_key, size_t first, size_t count)
+{
+    struct view  *pairs = mem_alloc(2 * count * sizeof(*pairs));
+    struct buffer key = { 0 };
+    struct arena  arena;
+    size_t        stored;
+    enum status   st;
+
+    arena_init(&arena);
+    for (size_t i = 0; i < count; i++) {
+        const json_t *row = json_array_get(rows, first + i);
+        char         *text = json_dumps(json_object_get(row, "rules"), JSON_COMPACT);
+
+        buffer_clear(&key);
+        pairs[2 * i] =
+            arena_copy(&arena, key_of(whom, view_of(json_string_value(json_object_get(row, name_key))), &key));
+        pairs[2 * i + 1] = arena_copy(&arena, view_of(text));
+        free(text);
+    }
+    st = auth_tables_put_many(AUTH_TABLE_RULES, pairs, count, &stored);
+    arena_fini(&arena);
+    buffer_fini(&key);
+    free(pairs);
+    return st;
+}
+
+enum status acl_builtin_put_many(enum acl_for whom, const json_t *rows, const char *name_key)
+{
+    enum status st = ST_OK;
+
+    for (size_t first = 0; st == ST_OK && first < json_array_size(rows); first += ROWS_PER_COMMIT)
+        st = put_some(whom, rows, name_key, first, min_size(ROWS_PER_COMMIT, json_array_size(rows) - first));
+    return st;
+}
+
+enum status acl_builtin_remove_all(void)
+{
+    return auth_tables_remove_all(AUTH_TABLE_RULES, VIEW(""));
 }
 
 enum status acl_builtin_remove(enum acl_for whom, struct view who)

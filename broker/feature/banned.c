@@ -369,6 +369,11 @@ enum status banned_remove(struct broker *b, enum ban_as as, struct view who)
     return st;
 }
 
+enum status banned_remove_all(struct broker *b)
+{
+    return tables_delete_all_wait(b->state->tables, TABLES_BANNED, VIEW(""));
+}
+
 /* ---- asking ---- */
 
 static bool in_force(const struct entry *e, uint64_t now_s)

@@ -46,6 +46,7 @@ MUST_USE bool ban_as_parse(struct view name, enum ban_as *out);
 MUST_USE enum status banned_put(struct broker *b, const struct ban *ban);
 /* ST_NOT_FOUND: there is none. */
 MUST_USE enum status banned_remove(struct broker *b, enum ban_as as, struct view who);
+MUST_USE enum status banned_remove_all(struct broker *b);
 /* Those in force, in no order. fn copies what it wants and calls nothing here. */
 void banned_each(void (*fn)(void *arg, const struct ban *ban), void *arg);
 

@@ -393,3 +393,38 @@ enum status tables_barrier_wait(struct tables *t)
         st = tables_delete_wait(t, TABLES_CONFIG, VIEW("settled"));
     return st;
 }
+
+struct deletion {
+    struct tables_request *request;
+    enum tables_id         table;
+    size_t                 count;
+};
+
+static bool add_to_deletion(void *arg, struct view key, struct view value)
+{
+    struct deletion *d = arg;
+
+    (void)value;
+    if (!tables_request_has_room(d->request, key.len, 0))
+        return false;
+    tables_request_delete(d->request, d->table, TABLES_ALWAYS, key);
+    d->count++;
+    return true;
+}
+
+enum status tables_delete_all_wait(struct tables *t, enum tables_id table, struct view prefix)
+{
+    enum status st = ST_OK;
+
+    while (st == ST_OK) {
+        struct deletion d = { .request = tables_request_new(), .table = table };
+
+        tables_each(t, d.table, prefix, NULL, add_to_deletion, &d);
+        if (d.count == 0) {
+            tables_request_free(d.request);
+            break;
+        }
+        st = tables_commit_wait(t, d.request);
+    }
+    return st;
+}

@@ -88,6 +88,8 @@ void tables_delete(struct tables *t, enum tables_id table, struct view key, stru
  * state or consensus thread. */
 MUST_USE enum status tables_put_wait(struct tables *t, enum tables_id table, struct view key, struct view value);
 MUST_USE enum status tables_delete_wait(struct tables *t, enum tables_id table, struct view key);
+/* Deletes the rows whose keys start with `prefix`, in as few commits as possible. After an error some may be left. */
+MUST_USE enum status tables_delete_all_wait(struct tables *t, enum tables_id table, struct view prefix);
 /* ST_OK: this node has applied every change that was committed before the call. It survives a change of leader. Thread: as above. */
 MUST_USE enum status tables_barrier_wait(struct tables *t);
 

@@ -10,6 +10,7 @@
 #include "broker/feature/banned.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/state_memory.h"
 
 /* ---- banned ---- */
 
@@ -186,22 +187,12 @@ void api_banned_delete(struct call *c)
 
 void api_banned_clear(struct call *c)
 {
-    json_t *document = banned_document(c->broker);
-    size_t  i;
-    json_t *row;
+    enum status st = banned_remove_all(c->broker);
 
-    json_array_foreach(json_object_get(document, "data"), i, row) {
-        enum status st = banned_unsay(c->broker, json_string_value(json_object_get(row, "as")),
-                                      json_string_value(json_object_get(row, "who")));
-
-        if (st != ST_OK && st != ST_NOT_FOUND) {
-            json_decref(document);
-            reply_status(c, st, "ban");
-            return;
-        }
-    }
-    json_decref(document);
-    reply_nothing(c);
+    if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_status(c, st, "ban");
 }
 
 /* ---- rules of the built-in database ---- */
@@ -281,6 +272,7 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
 {
     size_t  i;
     json_t *row;
+    enum status st;
 
     json_array_foreach(c->body, i, row) {
         json_t *there = acl_builtin_get(whom, view_of(json_string_value(json_object_get(row, name))));
@@ -294,11 +286,13 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
         if (!are_valid_rules(c, json_object_get(row, "rules")))
             return;
     }
-    json_array_foreach(c->body, i, row) {
-        if (!put_rules(c, whom, view_of(json_string_value(json_object_get(row, name))), json_object_get(row, "rules")))
-            return;
-    }
-    reply_nothing(c);
+    st = acl_builtin_put_many(whom, c->body, name);
+    if (st == ST_OK)
+        reply_nothing(c);
+    else if (st == ST_LIMIT)
+        reply_error(c, 400, "BAD_REQUEST", "%s", state_memory_explain(st));
+    else
+        reply_status(c, st, "rules");
 }
 
 static void show_rules(struct call *c, enum acl_for whom, const char *name)
@@ -329,20 +323,13 @@ static void remove_rules(struct call *c, enum acl_for whom, struct view who)
         reply_status(c, st, "rules");
 }
 
-static void note_name(void *arg, struct view who, const json_t *rules)
-{
-    (void)rules;
-    (void)json_array_append_new(arg, json_text(who));
-}
-
 /* All rules of the database, which must not be in use. */
 void api_rules_purge(struct call *c)
 {
     const struct conf_authorization *a = &c->conf->authorization;
-    json_t                          *names, *name;
-    size_t                           i;
+    enum status                      st;
 
-    for (i = 0; i < a->sources_count; i++) {
+    for (size_t i = 0; i < a->sources_count; i++) {
         if (strcmp(a->sources[i].type, "built_in_database") != 0 || !a->sources[i].enable)
             continue;
         reply_error(c, 400, "BAD_REQUEST", "'built_in_database' type source must be disabled before purge.");
@@ -350,14 +337,11 @@ void api_rules_purge(struct call *c)
     }
     if (has_no_source(c))
         return;
-    for (enum acl_for whom = ACL_FOR_CLIENTID; whom <= ACL_FOR_USERNAME; whom++) {
-        names = json_array();
-        acl_builtin_each(whom, note_name, names);
-        json_array_foreach(names, i, name)
-            (void)!acl_builtin_remove(whom, view_of(json_string_value(name)));
-        json_decref(names);
-    }
-    remove_rules(c, ACL_FOR_ALL, VIEW(""));
+    st = acl_builtin_remove_all();
+    if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_status(c, st, "rules");
 }
 
 void api_rules_users(struct call *c)

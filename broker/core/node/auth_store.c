@@ -52,39 +52,9 @@ static enum status put_many(void *tables, enum auth_table table, const struct vi
     return ST_OK;
 }
 
-struct deletion {
-    struct tables_request *request;
-    enum tables_id         table;
-    size_t                 count;
-};
-
-static bool add_to_deletion(void *arg, struct view key, struct view value)
-{
-    struct deletion *d = arg;
-
-    (void)value;
-    if (!tables_request_has_room(d->request, key.len, 0))
-        return false;
-    tables_request_delete(d->request, d->table, TABLES_ALWAYS, key);
-    d->count++;
-    return true;
-}
-
 static enum status remove_all(void *tables, enum auth_table table, struct view prefix)
 {
-    enum status st = ST_OK;
-
-    while (st == ST_OK) {
-        struct deletion d = { .request = tables_request_new(), .table = id_of(table) };
-
-        tables_each(tables, d.table, prefix, NULL, add_to_deletion, &d);
-        if (d.count == 0) {
-            tables_request_free(d.request);
-            break;
-        }
-        st = tables_commit_wait(tables, d.request);
-    }
-    return st;
+    return tables_delete_all_wait(tables, id_of(table), prefix);
 }
 
 static const struct auth_tables_ops ops = { watch, put, take_out, put_many, remove_all, add };
