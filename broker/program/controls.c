@@ -14,6 +14,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/import/import.h"
+#include "broker/admin/queries/client_list.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/admin/settings/listener_check.h"
 #include "broker/admin/settings/settings.h"
@@ -173,7 +174,7 @@ static void make_admin(struct broker *b)
         .version = broker_version,
         .data_dir = b->data_dir,
         .started_ms = b->started_ms,
-        .clients = inspect_clients,
+        .clients = client_list,
         .subscriptions = inspect_subscriptions,
         .topics = inspect_topics,
         .exclusive = inspect_exclusive,

@@ -198,9 +198,9 @@ void api_client(struct call *c)
     enum session_place       place = ask_everywhere(c, &q->client, c->path[0], &away);
 
     if (place == PLACE_DISK)
-        q->row = client_row_away(c, away->first);
+        q->row = client_row_away(c->conf, away->first);
     if (is_here(place)) {
-        client_row_add_backlog(q->row, c);
+        client_row_add_backlog(q->row, c->broker->durable);
         reply_json(c, 200, client_row_json(c, q->row));
     } else {
         answer_from_elsewhere(c, place);

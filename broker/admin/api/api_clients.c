@@ -97,12 +97,17 @@ static json_t *wanted_fields(const struct call *c)
     return names;
 }
 
-static json_t *shown(const struct call *c, const struct client_row *r)
+enum { BACKLOG_ROWS_MAX = 1000 };    /* longer pages do not ask the log about each session */
+
+static json_t *shown(const struct call *c, struct client_row *r)
 {
-    json_t     *o = client_row_json(c, r), *names = wanted_fields(c), *value;
+    json_t     *o, *names = wanted_fields(c), *value;
     const char *name;
     void       *next;
 
+    if (r->backlog_unknown && call_query_number(c, "limit", 100) <= BACKLOG_ROWS_MAX)
+        client_row_add_backlog(r, c->broker->durable);
+    o = client_row_json(c, r);
     json_object_foreach_safe(names ? o : NULL, next, name, value)
     {
         if (!json_object_get(names, name))
@@ -167,7 +172,7 @@ static bool look_at_worker(struct clients_gather *g, struct standing *at, struct
     q->end = &q->rows;
     if (!question_ask(&q->question, g->call->broker, (int)at->source))
         return false;
-    for (const struct client_row *r = q->rows; r; r = r->next)
+    for (struct client_row *r = q->rows; r; r = r->next)
         (void)json_array_append_new(p->rows, shown(g->call, r));
     client_rows_free(q->rows);
     q->rows = NULL;
@@ -185,17 +190,12 @@ static bool takes_away(const void *filter, const struct listed_session *s, const
     return client_filter_takes_away(filter, s);
 }
 
-enum { BACKLOG_ROWS_MAX = 1000 };    /* longer pages do not ask the log about each session */
-
 static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
 {
-    struct client_row *r = client_row_away(c, s);
-    json_t            *o;
+    struct client_row *r = client_row_away(c->conf, s);
+    json_t            *o = shown(c, r);
 
     (void)sub;
-    if (call_query_number(c, "limit", 100) <= BACKLOG_ROWS_MAX)
-        client_row_add_backlog(r, c);
-    o = shown(c, r);
     client_rows_free(r);
     return o;
 }

@@ -27,17 +27,22 @@
 
 /* ---- copied ---- */
 
-static void put_text(struct client_row *r, unsigned i, struct view v)
+static void put_text(struct client_row *r, enum client_text i, struct view v)
 {
     buffer_append_view(&r->text, v);
     r->ends[i] = buffer_len(&r->text);
 }
 
-static struct view text_at(const struct client_row *r, unsigned i)
+static struct view text_at(const struct client_row *r, enum client_text i)
 {
     size_t begin = i ? r->ends[i - 1] : 0;
 
     return (struct view){ buffer_view(&r->text).p + begin, r->ends[i] - begin };
+}
+
+struct view client_row_id(const struct client_row *r)
+{
+    return text_at(r, CLIENT_TEXT_ID);
 }
 
 static void copy_connection(struct client_row *r, const struct connection *c)
@@ -86,6 +91,8 @@ static void copy_last_connection(struct client_row *r, struct last_connection la
 {
     struct view name, value;
 
+    r->backlog_unknown = r->durable && r->subscriptions > 0;
+    r->bridge |= last.is_bridge;
     r->authenticated = last.authenticated;
     r->keep_alive_s = last.keep_alive_s;
     r->port = last.port;
@@ -121,15 +128,15 @@ struct client_row *client_row_copy(const struct session *s)
     struct view               last_username = session_attributes_get(durable_last_attributes(s)).username;
 
     buffer_init(&r->text);
-    put_text(r, 0, session_client_id(s));
-    put_text(r, 1, ci && ci->has_username ? client_info_shown_name(ci) : last_username);
-    put_text(r, 2, session_mountpoint(s));
-    put_text(r, 3, ci && ci->listener ? view_of(ci->listener) : last.listener);
-    put_text(r, 4, ci && ci->tls ? ci->tls->sni : VIEW(""));
-    put_text(r, 5, ci && ci->tls ? ci->tls->issuer : VIEW(""));
+    put_text(r, CLIENT_TEXT_ID, session_client_id(s));
+    put_text(r, CLIENT_TEXT_USERNAME, ci && ci->has_username ? client_info_shown_name(ci) : last_username);
+    put_text(r, CLIENT_TEXT_MOUNTPOINT, session_mountpoint(s));
+    put_text(r, CLIENT_TEXT_LISTENER, ci && ci->listener ? view_of(ci->listener) : last.listener);
+    put_text(r, CLIENT_TEXT_SERVER_NAME, ci && ci->tls ? ci->tls->sni : VIEW(""));
+    put_text(r, CLIENT_TEXT_ISSUER, ci && ci->tls ? ci->tls->issuer : VIEW(""));
     if (s->will && s->will->topic.len > 0 && s->conf->edge.rest.enable) {    /* NanoMQ's API shows it, EMQX's does not */
-        put_text(r, 6, s->will->topic);
-        put_text(r, 7, s->will->payload);
+        put_text(r, CLIENT_TEXT_WILL_TOPIC, s->will->topic);
+        put_text(r, CLIENT_TEXT_WILL_PAYLOAD, s->will->payload);
     }
     r->clean_start = s->clean_start;
     r->bridge = s->bridge;
@@ -157,16 +164,15 @@ struct client_row *client_row_copy(const struct session *s)
         return r;
     }
     copy_last_connection(r, last);
+    r->clean_start |= session_attributes_get(durable_last_attributes(s)).clean_start; /* it may have been loaded */
     r->has_username = last_username.len > 0;
     r->disconnected_ms = clock_unix_ms() - (clock_monotonic_ms() - s->detached_ms);
     return r;
 }
 
-void client_row_add_backlog(struct client_row *r, const struct call *c)
+void client_row_add_backlog(struct client_row *r, struct durable *d)
 {
-    struct durable        *d = c->broker->durable;
-    bool                   is_owed = r->sid && r->subscriptions && !r->connected;
-    struct session_copy   *copy = is_owed ? session_copy_of(d, text_at(r, 0), r->sid) : NULL;
+    struct session_copy   *copy = r->backlog_unknown && r->sid ? session_copy_of(d, client_row_id(r), r->sid) : NULL;
     struct session_backlog backlog;
 
     if (copy && session_copy_backlog(copy, d, &backlog)) {
@@ -176,25 +182,26 @@ void client_row_add_backlog(struct client_row *r, const struct call *c)
         r->mqueue = (uint32_t)min_u64(r->mqueue + backlog.waiting - excess, UINT32_MAX);
         r->inflight = (uint32_t)max_u64(r->inflight, backlog.inflight);
         r->dropped += unreported;
+        r->backlog_unknown = false;
         r->drops[DROP_QUEUE_FULL] += r->queue_limit ? unreported : 0;
     }
     session_copy_free(copy);
 }
 
-struct client_row *client_row_away(const struct call *c, const struct listed_session *s)
+struct client_row *client_row_away(const struct conf *conf, const struct listed_session *s)
 {
-    const struct conf_mqtt *mqtt = &c->conf->mqtt;
+    const struct conf_zone *zone = durable_stored_zone(conf, s->attributes);
+    const struct conf_mqtt *mqtt = &zone->mqtt;
     struct client_row      *r = mem_zalloc(sizeof(*r));
     struct last_connection  last = last_connection_get(s->attributes);
     struct session_counters counters = session_counters_get(s->counters);
 
     buffer_init(&r->text);
-    put_text(r, 0, (struct view){ s->text, s->client_id_len });
-    put_text(r, 1, (struct view){ s->text + s->client_id_len, s->username_len });
-    put_text(r, 2, session_attributes_get(s->attributes).mountpoint);
-    put_text(r, 3, last.listener);
-    put_text(r, 4, VIEW(""));
-    copy_last_connection(r, last);
+    put_text(r, CLIENT_TEXT_ID, (struct view){ s->text, s->client_id_len });
+    put_text(r, CLIENT_TEXT_USERNAME, (struct view){ s->text + s->client_id_len, s->username_len });
+    put_text(r, CLIENT_TEXT_MOUNTPOINT, session_attributes_get(s->attributes).mountpoint);
+    put_text(r, CLIENT_TEXT_LISTENER, last.listener);
+    put_text(r, CLIENT_TEXT_SERVER_NAME, VIEW(""));
     r->has_username = s->username_len > 0;
     r->clean_start = s->clean_start;
     r->durable = true;
@@ -206,7 +213,8 @@ struct client_row *client_row_away(const struct call *c, const struct listed_ses
     r->awaiting_rel_max = mqtt->max_awaiting_rel;
     r->mqueue_max = mqtt->max_mqueue_len;
     r->sid = s->sid;
-    set_queue_limit(r, durable_stored_queue_limit(c->conf, s->attributes));
+    set_queue_limit(r, durable_max_queue_len(zone));
+    copy_last_connection(r, last);
     copy_counters(r, &counters);
     r->created_ms = s->created_ms;
     r->disconnected_ms = store_clock_to_unix_ms(s->detached_ms);
@@ -292,15 +300,15 @@ static void set_connection(json_t *o, const struct client_row *r)
 {
     set(o, "ip_address", json_string(r->host));
     set_number(o, "port", r->port);
-    set(o, "listener", json_text(text_at(r, 3)));
+    set(o, "listener", json_text(text_at(r, CLIENT_TEXT_LISTENER)));
     set_number(o, "keepalive", r->keep_alive_s);
     set(o, "connected_at", json_time(r->connected_ms ? r->connected_ms : r->created_ms));
     set(o, "enable_authn", json_boolean(r->authenticated));
     set(o, "client_attrs", r->attrs ? json_incref(r->attrs) : json_object());
     set(o, "auth_expire_at", r->auth_expires_ms ? json_integer((json_int_t)r->auth_expires_ms) : json_null());
-    set(o, "peersni", text_or_null(text_at(r, 4)));
+    set(o, "peersni", text_or_null(text_at(r, CLIENT_TEXT_SERVER_NAME)));
     if (r->connected) {
-        set(o, "cert_issuer", text_or_null(text_at(r, 5)));
+        set(o, "cert_issuer", text_or_null(text_at(r, CLIENT_TEXT_ISSUER)));
         set(o, "proved_by",
             json_pack("{s:s, s:s, s:s, s:s}", "address", proof_name(r->proved.address), "clientid",
                       proof_name(r->proved.client_id), "username", proof_name(r->proved.username), "certificate",
@@ -315,13 +323,13 @@ json_t *client_row_json(const struct call *c, const struct client_row *r)
 {
     json_t *o = json_object();
 
-    set(o, "clientid", json_text(text_at(r, 0)));
-    set(o, "username", r->has_username ? json_text(text_at(r, 1)) : json_null());
+    set(o, "clientid", json_text(text_at(r, CLIENT_TEXT_ID)));
+    set(o, "username", r->has_username ? json_text(text_at(r, CLIENT_TEXT_USERNAME)) : json_null());
     set(o, "node", json_string(c->broker->node_name));
     set(o, "connected", json_boolean(r->connected));
     set(o, "proto_name", json_string(r->version == 3 ? "MQIsdp" : "MQTT"));
     set_number(o, "proto_ver", r->version);
-    set(o, "mountpoint", text_or_null(text_at(r, 2)));
+    set(o, "mountpoint", text_or_null(text_at(r, CLIENT_TEXT_MOUNTPOINT)));
     set(o, "clean_start", json_boolean(r->clean_start));
     set_number(o, "expiry_interval", r->expiry_s);
     set(o, "created_at", json_time(r->created_ms));
@@ -341,9 +349,57 @@ json_t *client_row_json(const struct call *c, const struct client_row *r)
     set(o, "is_persistent", json_boolean(r->expiry_s > 0));
     set(o, "durable", json_boolean(r->durable));
     set(o, "is_expired", json_false());
-    if (r->ends[6] > 0) {
-        set(o, "will_topic", json_text(text_at(r, 6)));
-        set(o, "will_msg", json_text(text_at(r, 7)));
+    if (r->ends[CLIENT_TEXT_WILL_TOPIC] > 0) {
+        set(o, "will_topic", json_text(text_at(r, CLIENT_TEXT_WILL_TOPIC)));
+        set(o, "will_msg", json_text(text_at(r, CLIENT_TEXT_WILL_PAYLOAD)));
     }
+    if (r->backlog_unknown)
+        set(o, "backlog_unknown", json_true());
+    return o;
+}
+
+/* ---- for ctl ---- */
+
+static void set_ctl_drops(json_t *o, const struct client_row *r)
+{
+    static const char *const names[SESSION_DROPS] = {
+        [DROP_EXPIRED] = "send_msg.dropped.expired",     [DROP_QUEUE_FULL] = "send_msg.dropped.queue_full",
+        [DROP_TOO_LARGE] = "send_msg.dropped.too_large", [DROP_RETENTION] = "send_msg.dropped.retention",
+        [DROP_QUOTA] = "send_msg.dropped.quota",
+    };
+
+    set_number(o, "dropped_msgs", r->dropped);
+    for (unsigned i = 0; r->durable && i < SESSION_DROPS; i++) {
+        if (r->drops[i])
+            set_number(o, names[i], r->drops[i]);
+    }
+}
+
+json_t *client_row_ctl_json(const struct client_row *r)
+{
+    json_t *o = json_object();
+
+    set(o, "clientid", json_text(client_row_id(r)));
+    set(o, "username", r->has_username ? json_text(text_at(r, CLIENT_TEXT_USERNAME)) : json_string("undefined"));
+    if (r->connected)
+        set(o, "peername", json_sprintf(strchr(r->host, ':') ? "[%s]:%u" : "%s:%u", r->host, (unsigned)r->port));
+    set(o, "clean_start", json_boolean(r->clean_start));
+    if (r->connected)
+        set_number(o, "keepalive", r->keep_alive_s);
+    set_number(o, "session_expiry_interval", r->expiry_s);
+    set_number(o, "subscriptions", r->subscriptions);
+    set_number(o, "inflight", r->inflight);
+    set_number(o, "awaiting_rel", r->awaiting_rel);
+    set_number(o, "delivered_msgs", r->delivered);
+    set_number(o, "enqueued_msgs", r->mqueue);
+    set_ctl_drops(o, r);
+    set(o, "connected", json_boolean(r->connected));
+    set_number(o, "created_at", r->created_ms);
+    if (r->connected)
+        set_number(o, "connected_at", r->connected_ms);
+    else
+        set_number(o, "disconnected_at", r->disconnected_ms);
+    if (r->backlog_unknown)
+        set(o, "backlog_unknown", json_true());
     return o;
 }

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * client_row.h - a session as a list shows it: copied by whoever has it, made JSON of by who asked.
+ * client_row.h - a session as the REST API and `ctl` show it. Its owner copies it, and the thread that asked makes JSON of it.
  *
  * To copy one takes its worker a microsecond or so.
  *
@@ -11,8 +11,22 @@
 #include "broker/core/session/session.h"
 #include "broker/lib/base/buffer.h"
 
+struct durable;
 struct listed_session;
 struct traffic;
+
+/* In the order in which they are appended. */
+enum client_text {
+    CLIENT_TEXT_ID,
+    CLIENT_TEXT_USERNAME,
+    CLIENT_TEXT_MOUNTPOINT,
+    CLIENT_TEXT_LISTENER,
+    CLIENT_TEXT_SERVER_NAME,
+    CLIENT_TEXT_ISSUER,
+    CLIENT_TEXT_WILL_TOPIC,
+    CLIENT_TEXT_WILL_PAYLOAD,
+    CLIENT_TEXTS,
+};
 
 struct client_row {
     struct client_row *next;
@@ -21,6 +35,7 @@ struct client_row {
     bool               bridge;
     bool               durable;
     bool               has_username;
+    bool               backlog_unknown;    /* `mqueue`, `inflight` and `dropped` lack what the log holds for it */
     uint8_t            version;
     uint16_t           keep_alive_s;
     uint16_t           port;
@@ -49,17 +64,20 @@ struct client_row {
     uint64_t           auth_expires_ms;    /* 0: never */
     struct traffic    *traffic;            /* owned; NULL: nothing was published */
     char               host[64];
-    struct buffer      text;               /* client id, user name, mountpoint, listener, server name, issuer; the will */
-    size_t             ends[8];
+    struct buffer      text;
+    size_t             ends[CLIENT_TEXTS];
     struct client_proofs proved;
     json_t            *attrs;
 };
 
 struct client_row *client_row_copy(const struct session *s);
 /* One whose client is away: it is on disk, and what it is owed is not counted. */
-struct client_row *client_row_away(const struct call *c, const struct listed_session *s);
+struct client_row *client_row_away(const struct conf *conf, const struct listed_session *s);
 /* Counts what a durable session is owed whose client is away; does nothing for others. Asks the log, so it waits. */
-void               client_row_add_backlog(struct client_row *r, const struct call *c);
+void               client_row_add_backlog(struct client_row *r, struct durable *d);
 void               client_rows_free(struct client_row *first);
 
-json_t *client_row_json(const struct call *c, const struct client_row *r);
+struct view client_row_id(const struct client_row *r);
+json_t     *client_row_json(const struct call *c, const struct client_row *r);
+/* With the names and the order of EMQX's command line. */
+json_t *client_row_ctl_json(const struct client_row *r);

@@ -62,13 +62,18 @@ static uint32_t shortest_queue_len(const struct conf *conf)
     return shortest;
 }
 
-uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes)
+const struct conf_zone *durable_stored_zone(const struct conf *conf, struct view attributes)
 {
     char                   *name = mem_strndup(session_attributes_get(attributes).zone);
     const struct conf_zone *zone = conf_zone_find(conf, name);
 
     free(name);
-    return durable_max_queue_len(zone);
+    return zone;
+}
+
+uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes)
+{
+    return durable_max_queue_len(durable_stored_zone(conf, attributes));
 }
 
 enum session_drop durable_drop_of_trim(enum trim_reason why)

@@ -25,7 +25,8 @@ void durable_limits_trimmed(const struct durable *d, enum trim_reason why, uint6
 /* What may wait for a session, over all its subscriptions; 0: no limit. */
 struct conf_zone;
 uint32_t durable_max_queue_len(const struct conf_zone *zone);
-/* The same for a stored session, by the attributes of its row. */
-uint32_t durable_stored_queue_limit(const struct conf *conf, struct view attributes);
+/* The zone and the same limit of a stored session, by the attributes of its row. */
+const struct conf_zone *durable_stored_zone(const struct conf *conf, struct view attributes);
+uint32_t                durable_stored_queue_limit(const struct conf *conf, struct view attributes);
 /* What a trim of a filter is for each of its sessions. */
 enum session_drop durable_drop_of_trim(enum trim_reason why);

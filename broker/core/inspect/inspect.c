@@ -10,8 +10,6 @@
 #include "auth/auth.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/durable_import.h"
-#include "broker/core/durable/session/durable_session.h"
-#include "broker/core/durable/session/session_copy.h"
 #include "broker/core/inspect/explain.h"
 #include "broker/core/inspect/session_seek.h"
 #include "broker/core/inspect/share.h"
@@ -20,14 +18,12 @@
 #include "broker/core/routing/exclusive_rows.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/registry.h"
-#include "broker/core/session/suspension.h"
 #include "broker/core/stats.h"
 #include "broker/core/transport/departures.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
-#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/qsbr.h"
 
@@ -193,247 +189,11 @@ static json_t *ask_about(struct broker *b, struct view client_id, const struct a
     return answer;
 }
 
-static json_t *ask(struct broker *b, struct view client_id, void (*look)(struct session *s, struct rows *rows))
-{
-    return ask_about(b, client_id, NULL, NULL, look);
-}
-
-/* ---- clients ---- */
-
-static void set(json_t *row, const char *key, json_t *value) { (void)json_object_set_new(row, key, value); }
-static void set_number(json_t *row, const char *key, uint64_t n) { set(row, key, json_integer((json_int_t)n)); }
-
-/* EMQX's names where it has them. */
-static const char *const drop_names[SESSION_DROPS] = {
-    [DROP_EXPIRED] = "send_msg.dropped.expired",     [DROP_QUEUE_FULL] = "send_msg.dropped.queue_full",
-    [DROP_TOO_LARGE] = "send_msg.dropped.too_large", [DROP_RETENTION] = "send_msg.dropped.retention",
-    [DROP_QUOTA] = "send_msg.dropped.quota",
-};
-
-static void client_row(struct session *s, struct rows *rows)
-{
-    const struct connection  *c = s->connection;
-    const struct client_info *ci = c ? c->client : NULL;
-    const uint32_t           *drops = durable_drops(s);
-    json_t                   *row;
-
-    if (is_full(rows))
-        return;
-    row = json_object();
-    set(row, "clientid", text(session_client_id(s)));
-    set(row, "username", ci && ci->has_username ? text(client_info_shown_name(ci)) : json_string("undefined"));
-    if (ci) {
-        char peer[80];
-
-        (void)client_info_peer(ci, peer, sizeof(peer));
-        set(row, "peername", json_string(peer));
-    }
-    set(row, "clean_start", json_boolean(s->clean_start));
-    if (c)
-        set_number(row, "keepalive", c->keep_alive_s);
-    set_number(row, "session_expiry_interval", s->expiry_s);
-    set_number(row, "subscriptions", session_subscription_count(s));
-    set_number(row, "inflight", s->inflight.count);
-    set_number(row, "awaiting_rel", s->receipts ? s->receipts->count : 0);
-    set_number(row, "delivered_msgs", s->delivered);
-    set_number(row, "enqueued_msgs",
-               (s->mqueue ? s->mqueue->count : 0) + durable_queue_len(s) + suspension_queue_len(s));
-    set_number(row, "dropped_msgs", s->dropped);
-    for (unsigned i = 0; drops && i < SESSION_DROPS; i++) {
-        if (drops[i])
-            set_number(row, drop_names[i], drops[i]);
-    }
-    set(row, "connected", json_boolean(ci != NULL));
-    set_number(row, "created_at", s->created_unix_ms);
-    if (ci)
-        set_number(row, "connected_at", ci->connected_unix_ms);
-    else
-        set_number(row, "disconnected_at", clock_unix_ms() - (clock_monotonic_ms() - s->detached_ms));
-    add_row(rows, row);
-}
-
-/* list_one() replaces the "sid" of an offline durable session by its stored backlog. */
-static void single_client_row(struct session *s, struct rows *rows)
-{
-    client_row(s, rows);
-    if (s->durable && !s->connection)
-        set_number(json_array_get(rows->list, 0), "sid", durable_sid(s));
-}
-
-/* ---- ... who are rows on disk ---- */
-
-/* What the workers answered, to be completed. Those who left memory meanwhile are in it already. */
-struct completion {
-    json_t     *rows;
-    json_t     *seen;         /* ids of those without a connection */
-};
-
-static struct completion complete_begin(json_t *document)
-{
-    struct completion c = { .rows = json_object_get(document, "data"), .seen = json_object() };
-    size_t            i;
-    json_t           *row;
-
-    json_array_foreach(c.rows, i, row) {
-        if (!json_is_true(json_object_get(row, "connected")))
-            (void)json_object_set_new(c.seen, json_string_value(json_object_get(row, "clientid")), json_true());
-    }
-    return c;
-}
-
-static void complete_end(struct completion *c, json_t *document, const struct session_list *list)
-{
-    json_int_t left_off = json_integer_value(json_object_get(document, "left_off"));
-    json_int_t rest = (json_int_t)metric_get(METRIC_SESSIONS_COUNT) - (json_int_t)json_array_size(c->rows);
-
-    if (list && list->more)
-        left_off += rest > 1 ? rest : 1;
-    (void)json_object_set_new(document, "left_off", json_integer(left_off));
-    json_decref(c->seen);
-}
-
-static bool was_seen(const struct completion *c, const struct listed_session *s)
-{
-    char *id = mem_strndup((struct view){ s->text, s->client_id_len });
-    bool  seen = json_object_get(c->seen, id) != NULL;
-
-    free(id);
-    return seen;
-}
-
-static unsigned room_in(const json_t *document)
-{
-    size_t n = json_array_size(json_object_get(document, "data"));
-
-    return n < INSPECT_ROWS_MAX ? (unsigned)(INSPECT_ROWS_MAX - n) : 0;
-}
-
-/* How a list is made of sessions. */
-struct listing {
-    void (*in_memory)(struct session *s, struct rows *rows);
-    void (*away)(struct rows *rows, const struct listed_session *s);
-    bool subscriptions;    /* a row for each of them, not for each session */
-};
-
-static void complete(json_t *document, const struct listing *how, const struct session_list *away)
-{
-    struct completion c = complete_begin(document);
-
-    for (const struct listed_session *s = away ? away->first : NULL; s; s = s->next) {
-        if (!was_seen(&c, s))
-            how->away(&(struct rows){ .list = c.rows }, s);
-    }
-    complete_end(&c, document, away);
-}
-
-static json_t *list_all(struct broker *b, const struct listing *how)
-{
-    json_t              *document = ask(b, VIEW_NONE, how->in_memory);
-    struct session_list *away;
-
-    if (!document || !b->durable)
-        return document;
-    away = durable_list(b->durable,
-                        &(struct session_wish){ .subscriptions = how->subscriptions, .max = room_in(document) },
-                        INSPECT_WAIT_S);
-    complete(document, how, away);
-    session_list_free(away);
-    return document;
-}
-
-struct search {
-    struct broker        *broker;
-    struct view           client_id;
-    const struct listing *how;
-    json_t               *document;    /* of the last look */
-};
-
-static enum session_place look_in_memory(void *arg)
-{
-    struct search *q = arg;
-
-    json_decref(q->document);
-    q->document = ask(q->broker, q->client_id, q->how->in_memory);
-    if (!q->document)
-        return PLACE_UNKNOWN;
-    return json_array_size(json_object_get(q->document, "data")) ? PLACE_MEMORY : PLACE_NOWHERE;
-}
-
-static uint64_t number_at(const json_t *row, const char *key)
-{
-    return (uint64_t)json_integer_value(json_object_get(row, key));
-}
-
-/* It takes a request to each shard, so only the row of a single client has it. */
-static void add_stored_backlog(struct durable *d, struct view client_id, uint64_t sid, json_t *row)
-{
-    struct session_copy   *copy = sid ? session_copy_of(d, client_id, sid) : NULL;
-    struct session_backlog backlog;
-
-    if (copy && row && session_copy_backlog(copy, d, &backlog)) {
-        set_number(row, "enqueued_msgs", number_at(row, "enqueued_msgs") + backlog.waiting);
-        set_number(row, "inflight", max_u64(number_at(row, "inflight"), backlog.inflight));
-    }
-    session_copy_free(copy);
-}
-
-static json_t *list_one(struct broker *b, struct view client_id, const struct listing *how)
-{
-    struct search        q = { .broker = b, .client_id = client_id, .how = how };
-    struct session_wish  wish = { .client_id = client_id, .subscriptions = how->subscriptions, .max = INSPECT_ROWS_MAX };
-    struct session_list *away;
-    enum session_place   place = session_seek(b, &wish, INSPECT_WAIT_S, look_in_memory, &q, &away);
-    json_t *row;
-
-    if (place == PLACE_DISK)
-        complete(q.document, how, away);
-    row = json_array_get(json_object_get(q.document, "data"), 0);
-    if (number_at(row, "subscriptions") > 0)
-        add_stored_backlog(b->durable, client_id,
-                           place == PLACE_DISK && away && away->first ? away->first->sid : number_at(row, "sid"), row);
-    (void)json_object_del(row, "sid");
-    session_list_free(away);
-    if (place != PLACE_UNKNOWN)
-        return q.document;
-    json_decref(q.document);
-    return NULL;
-}
-
-static json_t *list_sessions(struct broker *b, struct view client_id, const struct listing *how)
-{
-    return client_id.p ? list_one(b, client_id, how) : list_all(b, how);
-}
-
-static void away_client(struct rows *rows, const struct listed_session *s)
-{
-    static const char *const in_memory_only[] = { "inflight", "awaiting_rel", "delivered_msgs", "enqueued_msgs",
-                                                  "dropped_msgs" };
-    json_t                  *row = json_object();
-
-    set(row, "clientid", text((struct view){ s->text, s->client_id_len }));
-    set(row, "username",
-        s->username_len ? text((struct view){ s->text + s->client_id_len, s->username_len }) : json_string("undefined"));
-    set(row, "clean_start", json_boolean(s->clean_start));
-    set_number(row, "session_expiry_interval", s->expiry_s);
-    set_number(row, "subscriptions", s->subscriptions);
-    for (size_t i = 0; i < ARRAY_LEN(in_memory_only); i++)
-        set_number(row, in_memory_only[i], 0);
-    set(row, "connected", json_false());
-    set_number(row, "created_at", s->created_ms);
-    set_number(row, "disconnected_at", store_clock_to_unix_ms(s->detached_ms));
-    add_row(rows, row);
-}
-
-json_t *inspect_clients(struct broker *b, struct view client_id)
-{
-    return list_sessions(b, client_id, &(struct listing){ .in_memory = client_id.p ? single_client_row : client_row, .away = away_client });
-}
-
 /* ---- subscriptions ---- */
 
-static void subscription_row(struct rows *rows, const struct session *s, json_t *topic, struct sub_options o)
+static void subscription_row(struct rows *rows, struct view client_id, json_t *topic, struct sub_options o)
 {
-    add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i, s:o*}", "clientid", text(session_client_id(s)), "topic", topic,
+    add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i, s:o*}", "clientid", text(client_id), "topic", topic,
                             "qos", (int)o.qos, "nl", (int)o.no_local, "rh", (int)o.retain_handling, "rap",
                             (int)o.retain_as_published, "suspended", o.state == SUBSCRIPTION_ACTIVE ? NULL : json_true()));
 }
@@ -443,7 +203,7 @@ static void plain_subscription(struct session *s, struct subscription *sub, void
     struct view filter = filter_entry_filter(sub->member.entry);
 
     if (!is_full(arg) && !durable_is_import(filter))    /* nobody asked for those */
-        subscription_row(arg, s, text(filter), subscription_options(sub));
+        subscription_row(arg, session_client_id(s), text(filter), subscription_options(sub));
 }
 
 static void subscription_rows(struct session *s, struct rows *rows)
@@ -454,31 +214,80 @@ static void subscription_rows(struct session *s, struct rows *rows)
 
         if (is_full(rows))
             continue;
-        subscription_row(rows, s,
+        subscription_row(rows, session_client_id(s),
                          g->queue ? json_sprintf("$queue/%.*s", VIEW_ARG(g->filter))
                                   : json_sprintf("$share/%.*s/%.*s", VIEW_ARG(g->name), VIEW_ARG(g->filter)),
                          m->options);
     }
 }
 
-static void away_subscriptions(struct rows *rows, const struct listed_session *s)
+static void away_subscriptions(json_t *rows, const struct listed_session *s)
 {
     for (const struct listed_subscription *sub = s->subs; sub; sub = sub->next) {
         struct sub_options o = sub_options_unpack(sub->options);
 
-        add_row(rows, json_pack("{s:o, s:o, s:i, s:i, s:i, s:i, s:o*}", "clientid",
-                                text((struct view){ s->text, s->client_id_len }), "topic",
-                                text((struct view){ sub->filter, sub->filter_len }), "qos", (int)o.qos, "nl",
-                                (int)o.no_local, "rh", (int)o.retain_handling, "rap", (int)o.retain_as_published,
-                                "suspended", sub->is_suspended ? json_true() : NULL));
+        o.state = sub->is_suspended ? SUBSCRIPTION_SUSPENDED : SUBSCRIPTION_ACTIVE;
+        subscription_row(&(struct rows){ .list = rows }, (struct view){ s->text, s->client_id_len },
+                         text((struct view){ sub->filter, sub->filter_len }), o);
     }
+}
+
+/* Sessions that have left memory meanwhile are in the document already. */
+static void add_away(json_t *document, const struct session_list *away)
+{
+    json_t    *rows = json_object_get(document, "data"), *seen = json_object(), *row;
+    json_int_t left_off = json_integer_value(json_object_get(document, "left_off")), rest;
+    size_t     i;
+
+    json_array_foreach(rows, i, row)
+        (void)json_object_set_new(seen, json_string_value(json_object_get(row, "clientid")), json_true());
+    for (const struct listed_session *s = away->first; s; s = s->next) {
+        if (!json_object_getn(seen, s->text, s->client_id_len))
+            away_subscriptions(rows, s);
+    }
+    json_decref(seen);
+    rest = (json_int_t)metric_get(METRIC_SESSIONS_COUNT) - (json_int_t)json_array_size(rows);
+    if (away->more)
+        (void)json_object_set_new(document, "left_off", json_integer(left_off + (rest > 1 ? rest : 1)));
+}
+
+struct search {
+    struct broker *broker;
+    struct view    client_id;
+    json_t        *document;    /* of the last look */
+};
+
+static enum session_place look_in_memory(void *arg)
+{
+    struct search *q = arg;
+
+    json_decref(q->document);
+    q->document = ask_about(q->broker, q->client_id, NULL, NULL, subscription_rows);
+    if (!q->document)
+        return PLACE_UNKNOWN;
+    return json_array_size(json_object_get(q->document, "data")) ? PLACE_MEMORY : PLACE_NOWHERE;
 }
 
 json_t *inspect_subscriptions(struct broker *b, struct view client_id)
 {
-    return list_sessions(
-        b, client_id,
-        &(struct listing){ .in_memory = subscription_rows, .away = away_subscriptions, .subscriptions = true });
+    struct search        q = { .broker = b, .client_id = client_id };
+    struct session_wish  wish = { .client_id = client_id, .subscriptions = true, .max = INSPECT_ROWS_MAX };
+    struct session_list *away = NULL;
+    enum session_place   place =
+        client_id.p ? session_seek(b, &wish, INSPECT_WAIT_S, look_in_memory, &q, &away) : look_in_memory(&q);
+
+    if (place == PLACE_UNKNOWN) {
+        json_decref(q.document);
+        return NULL;
+    }
+    if (!client_id.p && b->durable) {
+        wish.max -= (unsigned)min_size(json_array_size(json_object_get(q.document, "data")), wish.max);
+        away = durable_list(b->durable, &wish, INSPECT_WAIT_S);
+    }
+    if (away)
+        add_away(q.document, away);
+    session_list_free(away);
+    return q.document;
 }
 
 /* ---- access ---- */
@@ -540,6 +349,8 @@ json_t *inspect_exclusive(void)
 }
 
 /* ---- numbers ---- */
+
+static void set(json_t *row, const char *key, json_t *value) { (void)json_object_set_new(row, key, value); }
 
 json_t *inspect_stats(void)
 {

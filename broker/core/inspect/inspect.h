@@ -26,9 +26,7 @@ struct client_info;
 #define INSPECT_ROWS_MAX 20000u
 #define INSPECT_WAIT_S   5
 
-/* One row per session; only that of `client_id` when its p is not NULL. */
-MUST_USE json_t *inspect_clients(struct broker *b, struct view client_id);
-/* One row per subscription: clientid, topic, qos, nl, rh, rap. */
+/* One row per subscription: clientid, topic, qos, nl, rh, rap. Only those of `client_id` when its p is not NULL. */
 MUST_USE json_t *inspect_subscriptions(struct broker *b, struct view client_id);
 /* May this connected client do it, or else the described one? At most one row, of explain_on_worker(). */
 MUST_USE json_t *inspect_access(struct broker *b, struct view client_id, const struct client_info *described,

@@ -4,9 +4,10 @@ import json
 import pytest
 
 from support.mqtt.durable_steps import KEPT, all_messages, come
-from support.mqtt.mqtt_raw import Client
+from support.mqtt.mqtt_raw import CONNACK, Client, connect as connect_packet
 from support.nodes.api import Api
 from support.nodes.broker import Broker
+from support.nodes.ctl import ok
 from support.waiting import eventually
 
 CONF = """
@@ -150,3 +151,36 @@ def test_a_session_that_stays_in_memory_shows_its_last_connection_too(b):
         for row in (found, api.get("/clients/member").json):
             assert [row[k] for k in ("connected", "username", "ip_address", "keepalive", "listener", "client_attrs")] == [
                 False, "anna", "127.0.0.1", 77, "tcp:default", {"name": "member"}]
+
+
+def test_ctl_and_rest_show_the_same_backlog_and_the_limits_of_its_zone():
+    def check():
+        api = Api(b).login()
+        page = {row["clientid"]: row for row in api.get("/clients").json["data"]}
+        lines = {row["clientid"]: row for row in json.loads(ok(b, "clients", "list", "--json"))["data"]}
+        for name in "stored", "member":
+            for row in page[name], api.get(f"/clients/{name}").json:
+                assert {k: row[k] for k in expected} == expected and "backlog_unknown" not in row
+            for row in lines[name], json.loads(ok(b, "clients", "show", name, "--json"))["data"][0]:
+                assert list(row) == fields and (row["username"], row["enqueued_msgs"]) == ("anna", 10)
+        assert all(row["backlog_unknown"] for row in api.get("/clients", limit=1001).json["data"])
+
+    expected = {"mqueue_len": 10, "inflight_max": 5, "subscriptions_max": 6, "awaiting_rel_max": 7, "is_bridge": True}
+    fields = ["clientid", "username", "clean_start", "session_expiry_interval", "subscriptions", "inflight", "awaiting_rel",
+              "delivered_msgs", "enqueued_msgs", "dropped_msgs", "connected", "created_at", "disconnected_at"]
+    with Broker("zones.plant.mqtt { max_inflight = 5, max_subscriptions = 6, max_awaiting_rel = 7 }\n"
+                "listeners.tcp.default.zone = plant") as b:
+        for name, filters in ("stored", ["t"]), ("member", ["t", "$share/g/other"]):    # a member stays in memory
+            with Client(b.port("tcp:default"), 4) as c:
+                c.send_bytes(connect_packet(name, 4, clean=False, username="anna").replace(b"MQTT\x04", b"MQTT\x84"))
+                assert c.expect(CONNACK).code == 0
+                for topic_filter in filters:
+                    c.subscribe(topic_filter, 1)
+                c.disconnect()
+        b.barrier()
+        for n in range(10):
+            publish(Api(b).login(), "t", str(n))
+        check()
+        b.stop()
+        b.start()
+        check()

@@ -20,7 +20,8 @@ enum {
     LOGIN_ANONYMOUS_OK = 8,
     LOGIN_BUILT_IN_USER = 16,
     LOGIN_HAD_RULES = 32,
-    LOGIN_NAME_UNPROVED = 64, /* older releases ignore it */
+    LOGIN_NAME_UNPROVED = 64, /* older releases ignore this and the next */
+    LOGIN_BRIDGE = 128,
 };
 
 /* Returns false, and appends nothing, if the fields are too long. */
@@ -81,7 +82,7 @@ static void put_login(struct buffer *b, const struct connection *c, bool is_larg
            (is_whole ? LOGIN_WHOLE : 0u) | (ci->has_username ? LOGIN_HAS_USERNAME : 0u) |
                (ci->superuser ? LOGIN_SUPERUSER : 0u) | (ci->anonymous_ok ? LOGIN_ANONYMOUS_OK : 0u) |
                (ci->is_built_in_user ? LOGIN_BUILT_IN_USER : 0u) | (client_info_acl(ci) ? LOGIN_HAD_RULES : 0u) |
-               (client_info_name_is_unproved(ci) ? LOGIN_NAME_UNPROVED : 0u),
+               (client_info_name_is_unproved(ci) ? LOGIN_NAME_UNPROVED : 0u) | (ci->bridge ? LOGIN_BRIDGE : 0u),
            1);
     put_le(b, ci->version, 1);
     put_le(b, ci->local_port, 2);
@@ -165,9 +166,15 @@ static struct view take_last_part(struct view *attributes, uint8_t mark)
     return (struct view){ attributes->p + attributes->len, size };
 }
 
+static struct view login_part(struct view attributes)
+{
+    return take_last_part(&attributes, MARK).len > 0 ? take_last_part(&attributes, LOGIN_MARK) : VIEW("");
+}
+
 struct last_connection last_connection_get(struct view attributes)
 {
-    struct last_connection l = { 0 };
+    struct cursor          login = cursor_of(login_part(attributes));
+    struct last_connection l = { .is_bridge = (read_le(&login, 1) & LOGIN_BRIDGE) != 0 };
     struct cursor          c = cursor_of(take_last_part(&attributes, MARK));
 
     l.host = read_le_view(&c, 1);
@@ -190,11 +197,6 @@ bool last_connection_next_attr(struct view *client_attrs, struct view *name, str
     *value = read_le_view(&c, 2);
     *client_attrs = read_bytes(&c, cursor_left(&c));
     return !cursor_failed(&c);
-}
-
-static struct view login_part(struct view attributes)
-{
-    return take_last_part(&attributes, MARK).len > 0 ? take_last_part(&attributes, LOGIN_MARK) : VIEW("");
 }
 
 bool last_connection_is_complete(struct view attributes)

@@ -32,6 +32,7 @@ struct last_connection {
     uint16_t    port;
     uint16_t    keep_alive_s;
     bool        authenticated;
+    bool        is_bridge;
 };
 
 /* Appends the trailer, unless the attributes would grow beyond 64 KiB. Client attributes beyond 1 KiB and a

@@ -56,17 +56,16 @@ static void test_a_client_that_leaves_while_it_is_looked_for_is_found(void **sta
 {
     (void)state;
     is_silent = false;
-    assert_int_equal(rows(inspect_clients, 1), 1);
-    assert_int_equal(rows(inspect_clients, 2), 1);
+    assert_int_equal(rows(inspect_subscriptions, 1), 1);
     assert_int_equal(rows(inspect_subscriptions, 2), 1);
-    assert_int_equal(rows(inspect_clients, 0), 0);
+    assert_int_equal(rows(inspect_subscriptions, 0), 0);
 }
 
 static void test_a_disk_that_says_nothing_is_not_taken_for_an_empty_one(void **state)
 {
     (void)state;
     is_silent = true;
-    assert_int_equal(rows(inspect_clients, 0), -1);
+    assert_int_equal(rows(inspect_subscriptions, 0), -1);
 }
 
 int main(void)
