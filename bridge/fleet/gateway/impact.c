@@ -10,6 +10,7 @@
 #include "bridge/sql/sql.h"
 #include "broker/core/broker.h"
 #include "broker/core/protocol/topic_prefix.h"
+#include "broker/core/routing/message_limits.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/awaited.h"
 #include "broker/lib/base/clock.h"
@@ -211,12 +212,13 @@ static enum auth_review ask_rules(struct comparison *c, struct acl_policy *rules
 
 static bool is_within_limits(const struct conf_mqtt *limits, const struct auth_access *a, uint64_t payload_bytes)
 {
-    if (topic_levels(a->topic) > limits->max_topic_levels)
-        return false;
-    if (a->action == AUTH_SUBSCRIBE)
-        return limits->wildcard_subscription || !topic_has_wildcard(a->topic);
-    return a->qos <= limits->max_qos_allowed && (!a->retain || limits->retain_available) &&
-           a->topic.len + payload_bytes < limits->max_packet_size;
+    /* The packet is at least one byte longer than its topic and payload. */
+    struct message_facts facts = { a->topic.len + payload_bytes + 1, a->topic, (uint8_t)a->qos, a->retain };
+
+    if (a->action != AUTH_SUBSCRIBE)
+        return message_limits_check(limits, facts).code == RC_SUCCESS;
+    return topic_levels(a->topic) <= limits->max_topic_levels &&
+           (limits->wildcard_subscription || !topic_has_wildcard(a->topic));
 }
 
 /* Returns why only the new settings refuse it; NULL if they do not. */

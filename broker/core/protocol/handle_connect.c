@@ -20,6 +20,7 @@
 #include "broker/core/protocol/redirect.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/routing/admission.h"
+#include "broker/core/routing/message_limits.h"
 #include "broker/core/session/session_restore.h"
 #include "broker/core/transport/client_certificate.h"
 #include "broker/core/transport/listener.h"
@@ -141,17 +142,17 @@ static enum mqtt_reason check_client_id(const struct connection *c, const struct
     return RC_SUCCESS;
 }
 
+/* The code for RETAIN wins over that for the QoS, and that over the topic's. */
 static enum mqtt_reason check_will(const struct connection *c, const struct connect_will *w)
 {
+    const struct message_facts facts[] = { { .retain = w->retain }, { .qos = w->qos }, { .topic = w->topic } };
+    enum mqtt_reason           code = RC_SUCCESS;
+
     if (!w->present)
         return RC_SUCCESS;
-    if (w->retain && !c->zone->mqtt.retain_available)
-        return RC_RETAIN_NOT_SUPPORTED;    /* [MQTT-3.2.2-13] */
-    if (w->qos > c->zone->mqtt.max_qos_allowed)
-        return RC_QOS_NOT_SUPPORTED;       /* [MQTT-3.2.2-12] */
-    if (!topic_name_valid(w->topic) || topic_levels(w->topic) > c->zone->mqtt.max_topic_levels)
-        return RC_TOPIC_NAME_INVALID;
-    return RC_SUCCESS;
+    for (size_t i = 0; i < ARRAY_LEN(facts) && code == RC_SUCCESS; i++)
+        code = message_limits_check(&c->zone->mqtt, facts[i]).code;
+    return code != RC_SUCCESS || topic_name_valid(w->topic) ? code : RC_TOPIC_NAME_INVALID;
 }
 
 /* The listener has not verified such a client, so no name that it claims may be acted on. */

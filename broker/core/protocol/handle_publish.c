@@ -23,6 +23,7 @@
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/protocol/waiting_publish.h"
 #include "broker/core/receipts/id_request.h"
+#include "broker/core/routing/message_limits.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/screening.h"
 #include "broker/core/session/first_copy.h"
@@ -186,17 +187,6 @@ static enum mqtt_reason resolve_alias(struct connection *c, struct publish *p)
     return connection_alias_in(c, p->props.topic_alias, &p->topic) ? RC_SUCCESS : RC_PROTOCOL_ERROR;
 }
 
-static enum mqtt_reason check_capabilities(const struct connection *c, const struct publish *p)
-{
-    const struct conf_mqtt *m = &c->zone->mqtt;
-
-    if (p->qos > m->max_qos_allowed)
-        return RC_QOS_NOT_SUPPORTED;       /* [MQTT-3.2.2-11] */
-    if (p->retain && !m->retain_available)
-        return RC_RETAIN_NOT_SUPPORTED;    /* [MQTT-3.2.2-14] */
-    return RC_SUCCESS;
-}
-
 static enum mqtt_reason refuse_unauthorized(struct connection *c, const struct publish *p)
 {
     metric_inc(METRIC_PACKETS_PUBLISH_AUTH_ERROR);
@@ -320,13 +310,9 @@ static enum mqtt_reason carry_out_refusal(struct connection *c, const struct inc
     case REFUSED_TOO_MANY:
         metric_inc(METRIC_PACKETS_PUBLISH_DROPPED);
         return refuse_over_limit(c, p, DROPPED_RECEIVE_MAXIMUM, r.reason);
-    case REFUSED_CAPABILITY:
-        metric_inc(METRIC_PACKETS_PUBLISH_ERROR);
-        return refuse_over_limit(
-            c, p, r.reason == RC_QOS_NOT_SUPPORTED ? DROPPED_QOS_NOT_SUPPORTED : DROPPED_RETAIN_NOT_SUPPORTED,
-            r.reason);
-    case REFUSED_TOPIC_LEVELS:
-        return refuse_over_limit(c, p, DROPPED_TOO_MANY_LEVELS, r.reason);
+    case REFUSED_LIMIT:
+        metric_add(METRIC_PACKETS_PUBLISH_ERROR, r.drop != DROPPED_TOO_MANY_LEVELS);
+        return refuse_over_limit(c, p, r.drop, r.reason);
     case REFUSED_REPORTED:
         break;
     }
@@ -500,11 +486,12 @@ static inline enum mqtt_reason publish_by_qos(struct connection *c, const struct
 /* It may be published. */
 static inline enum mqtt_reason take(struct connection *c, struct incoming *in)
 {
-    enum mqtt_reason reason = check_capabilities(c, &in->p);
+    struct limit_verdict limit =
+        message_limits_check(&c->zone->mqtt, (struct message_facts){ .qos = in->p.qos, .retain = in->p.retain });
 
     hook_client_authorized(c, "publish", in->p.topic, true);
-    if (UNLIKELY(reason != RC_SUCCESS))
-        return refuse_for(c, in, REFUSED_CAPABILITY, reason);
+    if (UNLIKELY(limit.code != RC_SUCCESS))
+        return refuse(c, in, (struct refusal){ .cause = REFUSED_LIMIT, .reason = limit.code, .drop = limit.drop });
     if (UNLIKELY(overtakes_waiting(c, in)) && !in->taken && waiting_publishes_block(c, &in->p))
         return refuse(c, in, (struct refusal){ REFUSED_NO_ROOM, RC_QUOTA_EXCEEDED, NULL, waiting_publishes_cause(c), NULL });
     return publish_by_qos(c, in);
@@ -650,18 +637,13 @@ static bool awaits_receipts(struct connection *c, const struct incoming *in)
     return true;
 }
 
-/* A topic of n bytes has at most n + 1 levels. */
-static bool has_too_many_levels(struct view topic, uint32_t max_levels)
-{
-    return topic.len >= max_levels && topic_levels(topic) > max_levels;
-}
-
 static inline enum mqtt_reason admit(struct connection *c, struct incoming *in)
 {
     const struct publish *p = &in->p;
+    struct limit_verdict  limit = message_limits_check(&c->zone->mqtt, (struct message_facts){ .topic = p->topic });
 
-    if (UNLIKELY(has_too_many_levels(p->topic, c->zone->mqtt.max_topic_levels)))
-        return refuse_for(c, in, REFUSED_TOPIC_LEVELS, RC_TOPIC_NAME_INVALID);
+    if (UNLIKELY(limit.code != RC_SUCCESS))
+        return refuse(c, in, (struct refusal){ .cause = REFUSED_LIMIT, .reason = limit.code, .drop = limit.drop });
     if (UNLIKELY(!in->taken && !within_quota(c, in)))
         return refuse_for(c, in, REFUSED_RATE, RC_QUOTA_EXCEEDED);
     if (UNLIKELY(p->dup) && awaits_receipts(c, in))

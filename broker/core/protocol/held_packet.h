@@ -24,8 +24,7 @@ enum refusal_cause {
     REFUSED_UNAUTHORIZED,
     REFUSED_NO_ROOM,
     REFUSED_TOO_MANY,      /* QoS 2 messages wait for PUBREL */
-    REFUSED_CAPABILITY,
-    REFUSED_TOPIC_LEVELS,
+    REFUSED_LIMIT,         /* message_limits.h */
     REFUSED_REPORTED,      /* by a policy or a hook, which has logged it */
 };
 
@@ -34,7 +33,7 @@ struct refusal {
     enum refusal_cause cause;
     enum mqtt_reason   reason;
     const char        *disconnect;    /* as in publish_request */
-    enum drop_reason   drop;          /* REFUSED_REPORTED: how it is counted */
+    enum drop_reason   drop;          /* REFUSED_LIMIT, REFUSED_REPORTED: how it is counted */
     const struct drop_note *note;     /* ... and logged; NULL once the packet is held */
 };
 

@@ -5,7 +5,7 @@
 
 #include "auth/client_info.h"
 #include "broker/core/protocol/topic_prefix.h"
-#include "broker/core/routing/drop.h"
+#include "broker/core/routing/message_limits.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/topic_policy.h"
 #include "broker/core/session/session.h"
@@ -55,33 +55,26 @@ static bool remove_retain_flag(struct worker *w, struct publish_request *r, enum
 
 /* ---- limits ---- */
 
-struct limits {
-    uint64_t packet_bytes;
-    uint32_t topic_levels;
-    uint32_t qos;
-    bool     retain;
-    bool     control_characters;
-};
-
-static struct limits widest_limits(const struct conf *conf)
+/* Only the limits of a message are set. */
+static struct conf_mqtt widest_limits(const struct conf *conf)
 {
-    struct limits l = { 0 };
+    struct conf_mqtt l = { .strict_mode = true };
 
     for (size_t i = 0; i <= conf->zones_count; i++) {
         const struct conf_mqtt *m = i < conf->zones_count ? &conf->zones[i].mqtt : &conf->mqtt;
 
-        l.packet_bytes = max_u64(l.packet_bytes, m->max_packet_size);
-        l.topic_levels = max_u32(l.topic_levels, m->max_topic_levels);
-        l.qos = max_u32(l.qos, m->max_qos_allowed);
-        l.retain |= m->retain_available;
-        l.control_characters |= !m->strict_mode;
+        l.max_packet_size = max_u64(l.max_packet_size, m->max_packet_size);
+        l.max_topic_levels = max_u32(l.max_topic_levels, m->max_topic_levels);
+        l.max_qos_allowed = max_u32(l.max_qos_allowed, m->max_qos_allowed);
+        l.retain_available |= m->retain_available;
+        l.strict_mode &= m->strict_mode;
     }
     return l;
 }
 
 uint64_t admit_max_bytes(const struct conf *conf)
 {
-    return widest_limits(conf).packet_bytes;
+    return widest_limits(conf).max_packet_size;
 }
 
 static bool is_topic_name(struct view topic, bool strict)
@@ -104,7 +97,7 @@ static const char *find_malformed_property(struct view props, bool strict)
 
 const char *admit_find_malformation(const struct conf *conf, struct view topic, struct view props)
 {
-    bool strict = !widest_limits(conf).control_characters;
+    bool strict = widest_limits(conf).strict_mode;
 
     return is_topic_name(topic, strict) ? find_malformed_property(props, strict) : "topic_name_invalid";
 }
@@ -139,12 +132,12 @@ static bool was_decoded(const struct publish_request *r)
 
 struct admit_limit admit_limit_of(const struct conf *conf, enum drop_reason cause)
 {
-    struct limits l = widest_limits(conf);
+    struct conf_mqtt l = widest_limits(conf);
 
     switch (cause) {
-    case DROPPED_TOO_LARGE: return (struct admit_limit){ "mqtt.max_packet_size", l.packet_bytes };
-    case DROPPED_TOO_MANY_LEVELS: return (struct admit_limit){ "mqtt.max_topic_levels", l.topic_levels };
-    case DROPPED_QOS_NOT_SUPPORTED: return (struct admit_limit){ "mqtt.max_qos_allowed", l.qos };
+    case DROPPED_TOO_LARGE: return (struct admit_limit){ "mqtt.max_packet_size", l.max_packet_size };
+    case DROPPED_TOO_MANY_LEVELS: return (struct admit_limit){ "mqtt.max_topic_levels", l.max_topic_levels };
+    case DROPPED_QOS_NOT_SUPPORTED: return (struct admit_limit){ "mqtt.max_qos_allowed", l.max_qos_allowed };
     default: return (struct admit_limit){ NULL, 0 };
     }
 }
@@ -180,23 +173,22 @@ bool admit_rewritten(struct worker *w, struct publish_request *r)
 bool admit_limits(struct worker *w, struct publish_request *r)
 {
     const struct message_parts *p = &r->parts;
-    struct limits               limits = widest_limits(w->conf);
+    const struct conf_mqtt      limits = widest_limits(w->conf);
+    const struct message_facts  facts = { .size_bytes = p->topic.len + p->props.len + p->payload.len,
+                                          .topic = p->topic,
+                                          .qos = r->origin == ORIGIN_REST ? p->qos : 0,
+                                          .retain = p->flags & MESSAGE_RETAIN };
+    struct limit_verdict        limit = message_limits_check(&limits, facts);
+    bool                        needs_decoding = limit.drop != DROPPED_TOO_LARGE && !was_decoded(r);
 
-    if (p->topic.len + p->props.len + p->payload.len > limits.packet_bytes)
-        return refuse_for_limit(w, r, DROPPED_TOO_LARGE, RC_QUOTA_EXCEEDED);
-    if (!was_decoded(r) && !is_topic_name(p->topic, !limits.control_characters))
+    if (needs_decoding && !is_topic_name(p->topic, limits.strict_mode))
         return refuse_for_limit(w, r, DROPPED_MALFORMED, RC_TOPIC_NAME_INVALID);
-    if (!was_decoded(r) && find_malformed_property(p->props, !limits.control_characters))
+    if (needs_decoding && find_malformed_property(p->props, limits.strict_mode))
         return refuse_for_limit(w, r, DROPPED_MALFORMED, RC_MALFORMED_PACKET);
-    if (topic_levels(p->topic) > limits.topic_levels)
-        return refuse_for_limit(w, r, DROPPED_TOO_MANY_LEVELS, RC_TOPIC_NAME_INVALID);
-    if (p->qos > limits.qos && r->origin == ORIGIN_REST)
-        return refuse_for_limit(w, r, DROPPED_QOS_NOT_SUPPORTED, RC_QOS_NOT_SUPPORTED);
-    if (!(p->flags & MESSAGE_RETAIN) || limits.retain)
+    if (limit.drop == DROPPED_RETAIN_NOT_SUPPORTED && r->origin != ORIGIN_REST &&
+        remove_retain_flag(w, r, NOT_RETAINED_DISABLED))
         return true;
-    if (r->origin != ORIGIN_REST && remove_retain_flag(w, r, NOT_RETAINED_DISABLED))
-        return true;
-    return refuse_for_limit(w, r, DROPPED_RETAIN_NOT_SUPPORTED, RC_RETAIN_NOT_SUPPORTED);
+    return limit.code == RC_SUCCESS || refuse_for_limit(w, r, limit.drop, limit.code);
 }
 
 /* ---- reserved prefixes ---- */
