@@ -16,6 +16,7 @@ static bool read_ok(const struct cursor *c)
 /* ---- messages ---- */
 
 static const uint32_t has_sender = (uint32_t)1 << 31;    /* beside the length of the properties */
+static const uint32_t has_arrival = (uint32_t)1 << 30;
 static const uint64_t default_expiry_bit = (uint64_t)1 << 47;
 
 static inline uint8_t *copy_view(uint8_t *to, struct view v)
@@ -42,14 +43,22 @@ void stored_message_put(struct buffer *b, const struct stored_message *m)
     p = le_put(p, m->time_ms, 6);
     p = le_put(p, m->publisher, 8);
     p = le_put(p, m->topic.len, 2);
-    p = le_put(p, m->props.len | (m->sender.len ? has_sender : 0), 4);
+    p = le_put(p, m->props.len | (m->sender.len ? has_sender : 0) | (m->arrival ? has_arrival : 0), 4);
     p = le_put(p, m->payload.len, 4);
     p = copy_view(p, m->topic);
     p = copy_view(p, m->props);
     p = copy_view(p, m->payload);
     if (m->sender.len)
-        (void)copy_view(le_put(p, m->sender.len, 2), m->sender);
+        p = copy_view(le_put(p, m->sender.len, 2), m->sender);
+    if (m->arrival)
+        (void)le_put(p, m->arrival, STORED_ARRIVAL_LEN);
     buffer_commit(b, size);
+}
+
+void stored_message_restamp(char *end, uint64_t arrival)
+{
+    assert(arrival > 0);
+    (void)le_put((uint8_t *)end - STORED_ARRIVAL_LEN, arrival, STORED_ARRIVAL_LEN);
 }
 
 bool stored_message_get(struct cursor *c, struct stored_message *m)
@@ -74,10 +83,11 @@ bool stored_message_get(struct cursor *c, struct stored_message *m)
     props_len = (uint32_t)le_get(head + 23, 4);
     payload_len = (size_t)le_get(head + 27, 4);
     m->topic = read_bytes(c, topic_len);
-    m->props = read_bytes(c, props_len & ~has_sender);
+    m->props = read_bytes(c, props_len & ~(has_sender | has_arrival));
     m->payload = read_bytes(c, payload_len);
     m->sender = props_len & has_sender ? read_le_view(c, 2) : VIEW_NONE;
-    if ((m->flags & STORED_QOS) == STORED_QOS ||
+    m->arrival = props_len & has_arrival ? read_le(c, STORED_ARRIVAL_LEN) : 0;
+    if ((m->flags & STORED_QOS) == STORED_QOS || (props_len & has_arrival && m->arrival == 0) ||
         (m->flags & STORED_QOS && m->flags & STORED_SERVED && !(m->flags & STORED_ONLY_RETAINED)) || topic_len == 0 ||
         ((m->flags & STORED_BLOB) && payload_len != BLOB_REF_LEN && payload_len != BLOB_REF_MAX))
         return command_refuse(c);

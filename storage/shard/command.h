@@ -80,29 +80,38 @@ enum stored_flags {
 /*
  * A message in the log and in the state:
  *
- *   flags1  deadline6  time6  publisher8  tlen2  plen4  len4 | topic | v5 properties | payload [| slen2 sender]
+ *   flags1  deadline6  time6  publisher8  tlen2  plen4  len4 | topic | v5 properties | payload [| slen2 sender] [| arrival8]
  *
- * The highest bit of plen says that there is a sender: only while a rule or a plugin asks who publishes.
+ * The highest bit of plen says that there is a sender: only while a rule or a plugin asks who publishes. The next bit says
+ * that there is an arrival stamp, from cluster level 16 on.
+ *
+ * An arrival stamp is a store time in nanoseconds, raised as far as necessary to exceed that of the shard's previous message. It gives
+ * the messages of different indexes and shards one order.
  */
 struct stored_message {
     uint8_t     flags;           /* enum stored_flags */
     bool        has_default_expiry; /* mqtt/message.h; the highest bit of the deadline, from cluster level 15 on */
     uint64_t    deadline_ms;     /* UTC; 0: never expires */
     uint64_t    time_ms;         /* UTC, of its arrival */
+    uint64_t    arrival;         /* its arrival stamp; 0: it has none */
     uint64_t    publisher;       /* stable_hash() of the publisher's client id; 0: the broker */
     struct view topic;
     struct view props;           /* forwardable ones, encoded, without length (mqtt/message.h) */
     struct view payload;
     struct view sender;          /* "clientid\0username" (mqtt/message.h), or empty */
 };
-enum { STORED_MESSAGE_HEAD = 31 };
+enum { STORED_MESSAGE_HEAD = 31, STORED_ARRIVAL_LEN = 8 };
+#define STAMPS_PER_MS UINT64_C(1000000)
 
 static inline size_t stored_size(const struct stored_message *m)
 {
-    return STORED_MESSAGE_HEAD + m->topic.len + m->props.len + m->payload.len + (m->sender.len ? 2 + m->sender.len : 0);
+    return STORED_MESSAGE_HEAD + m->topic.len + m->props.len + m->payload.len +
+           (m->sender.len ? 2 + m->sender.len : 0) + (m->arrival ? STORED_ARRIVAL_LEN : 0);
 }
 
 void stored_message_put(struct buffer *b, const struct stored_message *m);
+/* Replaces the arrival stamp of the encoded message that ends at `end`, and has one. */
+void stored_message_restamp(char *end, uint64_t arrival);
 /* False: not a message; the cursor has failed. */
 MUST_USE bool stored_message_get(struct cursor *c, struct stored_message *m);
 

@@ -3,6 +3,7 @@
 
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/mqtt/message.h"
+#include "storage/shard/producers.h"
 #include "storage/shard/retained.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
@@ -59,6 +60,10 @@ static void fire_one(struct shard *s, const struct apply_context *at, const stru
     rows_delete(s->rows, state_key_view(key));
     count(s, -1);
     buffer_clear(&s->annex);
+    if (m.arrival) { /* it arrives when it is due */
+        m.arrival = producers_take_arrival(s, at, max_u64(key_due_ms(state_key_view(key)) * STAMPS_PER_MS, 1));
+        producers_save_arrival(s);
+    }
     (void)index_message(s, at, &m, VIEW_NONE);
     if (buffer_len(&s->annex) > 0) /* rules get the stamps that a replay will find */
         m.sender = buffer_view(&s->annex);

@@ -439,6 +439,7 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
     struct pub_item item;
     struct buffer   groups;
     uint64_t        number;
+    uint64_t        arrival = s->arrival;
     unsigned        count = 0;
     struct lane_appends appends;
 
@@ -454,6 +455,8 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
     for (; pub_next(body, &item); count++) {
         uint8_t result = PUB_STORED;
 
+        if (out->value == PUB_APPLIED && item.message.arrival)
+            item.message.arrival = producers_take_arrival(s, at, item.message.arrival);
         if (out->value == PUB_APPLIED)
             result = item.lanes.len ? apply_to_lanes(s, at, &item, &appends) : apply_replacing(s, at, &item);
         else if (item.fence && receipts_is_fenced(s, &item))    /* it may have been fenced the first time, too */
@@ -467,6 +470,8 @@ void index_pub(struct shard *s, const struct apply_context *at, struct cursor *b
             tell_groups(s, &item, count, &groups);
     }
     s->published += count;
+    if (s->arrival != arrival)
+        producers_save_arrival(s);
     lanes_appends_finish(s, &appends);
     if (out->more)
         buffer_append_view(out->more, buffer_view(&groups));

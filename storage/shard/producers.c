@@ -5,7 +5,7 @@
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
 
-enum { UNUSED_MS = 3600 * 1000 };
+enum { UNUSED_MS = 3600 * 1000, ARRIVAL_LEAD_MS = 1000 };
 
 struct producer_row {
     uint64_t last;
@@ -76,4 +76,33 @@ void producers_forget_unused(struct shard *s, uint64_t time_ms)
             rows_delete(s->rows, state_key_view(&key));
     }
     rows_iter_close(it);
+}
+
+/* A wrong clock must not leave the stamps of one shard ahead of the others for good. */
+uint64_t producers_take_arrival(struct shard *s, const struct apply_context *at, uint64_t proposed)
+{
+    uint64_t latest = (at->time_ms + ARRIVAL_LEAD_MS) * STAMPS_PER_MS;
+    bool     time_was_set_back = s->arrival > latest + ARRIVAL_LEAD_MS * STAMPS_PER_MS;
+
+    assert(proposed > 0);
+    s->arrival = max_u64(min_u64(proposed, latest), time_was_set_back ? 0 : s->arrival + 1);
+    return s->arrival;
+}
+
+void producers_save_arrival(struct shard *s)
+{
+    struct state_key key = key_p(s->t, 0, 0, PRODUCER_LINK);
+    struct buffer   *v = shard_value(s);
+
+    put_le(v, s->arrival, 8);
+    put_le(v, s->time_ms, 6);
+    shard_put(s, state_key_view(&key));
+}
+
+void producers_load_arrival(struct shard *s)
+{
+    struct state_key key = key_p(s->t, 0, 0, PRODUCER_LINK);
+    struct cursor    value;
+
+    s->arrival = shard_get(s, state_key_view(&key), &value) ? parse(&value).last : 0;
 }

@@ -15,3 +15,9 @@ unsigned producers_take(struct shard *s, const struct apply_context *at, const s
 void producers_forget_unused(struct shard *s, uint64_t time_ms);
 /* Whether a federation link's stream has reached this position before. If not, its high-water mark moves there. */
 MUST_USE bool producers_is_replay(struct shard *s, uint64_t stream, uint64_t position);
+
+/* Returns the arrival stamp for a message that was proposed with this one: it exceeds the shard's previous stamp. */
+uint64_t producers_take_arrival(struct shard *s, const struct apply_context *at, uint64_t proposed);
+/* The row of link stream 0 has the newest stamp, so that all replicas go on from the same one. */
+void producers_save_arrival(struct shard *s);
+void producers_load_arrival(struct shard *s);

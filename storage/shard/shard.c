@@ -255,6 +255,7 @@ bool shard_load(struct shard *s)
     if (!filters_load(s) || !runs_load(s) || !blobs_load(s) || !retained_tell_all(s) || !queues_load(s->queues))
         return false;
     delayed_load(s);
+    producers_load_arrival(s);
     return true;
 }
 
@@ -391,6 +392,11 @@ uint64_t *shard_fids(const struct shard *s, size_t *count)
 uint16_t shard_group(const struct shard *s)
 {
     return s->t;
+}
+
+uint64_t shard_arrival(const struct shard *s)
+{
+    return s->arrival;
 }
 
 uint64_t shard_time_ms(const struct shard *s)

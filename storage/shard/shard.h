@@ -120,6 +120,8 @@ uint64_t shard_published_count(const struct shard *s);
 
 /* Of the last entry: UTC. */
 uint64_t shard_time_ms(const struct shard *s);
+/* The newest arrival stamp that the shard has applied; 0: none. */
+uint64_t shard_arrival(const struct shard *s);
 
 /* A client shard wants a filter. */
 struct wanted_filter {

@@ -34,6 +34,7 @@ struct shard {
     bool                 partial;        /* a restore is under way, or was cut off: the rows are no state */
     size_t               restore_memory;
     uint64_t             time_ms;        /* of the last entry */
+    uint64_t             arrival;        /* the newest arrival stamp: producers.h */
     uint64_t             longest_pause_ms; /* between two entries that this process has applied */
     uint64_t             entry_index;    /* of the last message; how many messages that entry had: */
     uint32_t             entry_messages;

@@ -38,6 +38,7 @@ struct message *stored_message_new(const struct stored_message *m)
         .has_default_expiry = m->has_default_expiry,
         .publisher = m->publisher,
         .stored_ms = m->time_ms,
+        .arrival = m->arrival,
         .now_ms = clock_monotonic_ms(),
     });
 }
@@ -96,6 +97,7 @@ struct stored_message stored_form(const struct stored *s)
         .deadline_ms = s->deadline_ms,
         .has_default_expiry = s->message->has_default_expiry,
         .time_ms = s->time_ms,
+        .arrival = message_arrival(s->message),
         .publisher = s->message->publisher,
         .topic = message_topic(s->message),
         .props = message_props(s->message),

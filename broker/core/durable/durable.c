@@ -12,6 +12,7 @@
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/durable_start.h"
+#include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/durable/feed/log_upload.h"
@@ -87,6 +88,7 @@ void durable_worker_start(struct worker *w)
     list_init(&w->durable->ended);
     list_init(&w->durable->reading_later);
     list_init(&w->durable->withheld);
+    w->durable->horizon = NO_HORIZON;
     w->durable->streams = stream_worker_new(w);
 }
 
@@ -227,7 +229,7 @@ bool durable_is_full(struct worker *w)
            UNLIKELY(durable_store_is_full(d->disk) || atomic_load_explicit(&d->full_shards, memory_order_relaxed) != 0);
 }
 
-/* Sessions that wait for room for a big message, or for overdue reads. */
+/* Sessions that wait for room for a big message, for overdue reads, or for the horizon. */
 static void read_later(struct worker *w)
 {
     struct list sessions;
@@ -242,6 +244,17 @@ static void read_later(struct worker *w)
     }
 }
 
+void durable_set_horizon(struct worker *w, uint64_t horizon)
+{
+    struct durable_worker *dw = w->durable;
+
+    dw->horizon = horizon;
+    if (!dw->awaits_horizon)
+        return;
+    dw->awaits_horizon = false;
+    read_later(w);
+}
+
 void durable_tick(struct worker *w)
 {
     if (!w->durable)
@@ -250,6 +263,8 @@ void durable_tick(struct worker *w)
     durable_commit_progress(w);
     shed(w);
     read_later(w);
+    if (w->durable->awaits_horizon)    /* the state thread gives up on a late shard when it has a turn */
+        log_feed_tick(w->broker->durable->feed);
     cursors_withheld_tick(w);
     if (w->broker->durable->membership) {
         durable_claims_tick(w);
@@ -467,6 +482,7 @@ struct durable *durable_open(struct broker *b)
     d->incarnation = n->incarnation;
     d->membership = n->membership;
     d->rounds = d->membership ? NULL : commit_rounds_new(TOPIC_WORKERS_MAX);
+    d->arrivals = d->membership ? NULL : arrival_order_new();
     d->cluster = n->cluster;
     d->disk = n->disk;
     d->site = d->disk->node.site;
@@ -555,6 +571,7 @@ void durable_close(struct durable *d)
     trimmed_free(d->trimmed);
     will_order_free(d->wills);
     commit_rounds_free(d->rounds);
+    arrival_order_free(d->arrivals);
     pending_qos0_free(d->pending_qos0);
     feed_reader_free(d->retained_reader);
     interest_far_free(d->interest);    /* tells the desks of groups that go with it */

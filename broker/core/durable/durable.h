@@ -29,6 +29,7 @@ struct durable_store;
 struct durable_worker;
 struct far_asks;
 struct feed_reader;
+struct arrival_order;
 struct commit_rounds;
 struct compact_filters;
 struct group_desks;
@@ -71,6 +72,7 @@ struct durable {
     struct shard_moves    *moves;          /* shards that come, and what is left of those that went; else NULL */
     struct placement       placement;
     struct commit_rounds  *rounds;         /* of a single node; NULL in a cluster */
+    struct arrival_order  *arrivals;       /* likewise */
     struct pending_qos0   *pending_qos0;
     struct log_feed       *feed;
     struct far_asks       *far;            /* questions about shards that other nodes have */

@@ -60,6 +60,8 @@ struct durable_worker {
     unsigned             ended_reports; /* and how many reports are under way */
     unsigned             uploading;     /* how many of them are under way */
     struct list          reading_later; /* sessions whose reads wait for the next tick, by later */
+    uint64_t             horizon;       /* arrival_order.h, as of the last pushes */
+    bool                 awaits_horizon; /* a session of reading_later does */
     struct list          withheld;      /* durable_withheld.c: of cursors that wait until the time is known */
     size_t               fed_bytes;     /* pushed to cursors since their last PROG */
     struct letter       *retries;       /* requests that found no leader, newest first */
@@ -111,11 +113,13 @@ struct durable_session {
     uint64_t        unrecorded_ms;      /* UTC: the cutoff of qos0_cutoff.h; 0: none */
     uint64_t        resumed_ms;         /* UTC, when its client last resumed it; 0: never */
     uint32_t        attached_s;         /* when its client last came, as worker.now_s */
+    unsigned        cursor_count;       /* of all subscriptions */
     unsigned        catching_up;        /* how many of its cursors are */
     unsigned        unknown_heads;      /* how many of its cursors have awaits_head */
     bool            qos0_barrier;       /* qos0_order.c has one under way */
     bool            pumping;
     bool            heads_known;        /* since it was attached */
+    bool            has_unnoted;        /* it has sent QoS 1 messages whose state the log may not have */
     bool            receipts_known;     /* likewise: the log has no receipt of an earlier epoch but `stored_receipts` */
     bool            has_resent;         /* likewise: its client has sent a PUBLISH with DUP */
     struct receipts *stored_receipts;   /* NULL: none */
@@ -214,6 +218,8 @@ struct session_request *durable_put_retained(struct durable_session *ds, struct 
 bool durable_retained_untold(const struct durable_sub *sub);
 /* durable_pump() for a new message. That makes no room, so the walks are not asked to go on. */
 void durable_pump_cursors(struct session *s);
+/* Commits the progress of all its cursors, and a W row for each open message that has none. */
+void durable_note_window(struct durable_session *ds);
 /* The walks end: the session goes, or loses its connection; or the subscription goes. */
 void durable_stop_walks(struct durable_session *ds);
 void durable_stop_walk_of(const struct durable_sub *sub);

@@ -123,6 +123,7 @@ void logged_message_put(struct buffer *b, const struct message *m, uint64_t time
                               .deadline_ms = deadline_left(m),
                               .has_default_expiry = m->has_default_expiry,
                               .time_ms = time_ms,
+                              .arrival = message_arrival(m),
                               .publisher = m->publisher,
                               .topic = message_topic(m),
                               .props = message_props(m),

@@ -35,7 +35,8 @@ struct message *message_new(const struct message_parts *parts)
     size_t          time_at = frame_len + parts->props.len + parts->sender.len + stamp_len;
     uint64_t        time_ms = parts->stored_ms ? parts->stored_ms : parts->published_unix_ms;
     size_t          time_len = time_ms ? sizeof(time_ms) : 0;
-    struct message *m = mem_alloc(sizeof(*m) + MESSAGE_HEAD_ROOM + time_at + time_len);
+    size_t          arrival_len = parts->stored_ms && parts->arrival ? sizeof(parts->arrival) : 0;
+    struct message *m = mem_alloc(sizeof(*m) + MESSAGE_HEAD_ROOM + time_at + time_len + arrival_len);
     char           *body = m->data + MESSAGE_HEAD_ROOM;
 
     assert(parts->topic.len <= UINT16_MAX);
@@ -50,6 +51,7 @@ struct message *message_new(const struct message_parts *parts)
     m->sender_len = (uint16_t)(parts->sender.len + stamp_len);
     m->has_time = time_len > 0;
     m->has_store_time = parts->stored_ms != 0;
+    m->has_arrival = arrival_len > 0;
     m->sender_is_local = false;
     m->is_for_absent = m->absent_are_counted = m->is_forwarded = false;
     m->expiry_s = parts->expiry_s;
@@ -67,6 +69,7 @@ struct message *message_new(const struct message_parts *parts)
     put(body + frame_len + parts->props.len, parts->sender);
     put(body + time_at - stamp_len, (struct view){ stamp, stamp_len });
     put(body + time_at, (struct view){ (const char *)&time_ms, time_len });
+    put(body + time_at + time_len, (struct view){ (const char *)&parts->arrival, arrival_len });
     return m;
 }
 
@@ -77,6 +80,15 @@ static uint64_t time_of(const struct message *m)
     assert(m->has_time);
     memcpy(&time_ms, message_sender_bytes(m).p + m->sender_len, sizeof(time_ms));
     return time_ms;
+}
+
+uint64_t message_arrival(const struct message *m)
+{
+    uint64_t arrival = 0;
+
+    if (m->has_arrival)
+        memcpy(&arrival, message_props(m).p + m->props_len + m->sender_len + sizeof(uint64_t), sizeof(arrival));
+    return arrival;
 }
 
 static uint64_t age_ms_of(const struct message *m)

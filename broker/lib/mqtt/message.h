@@ -14,7 +14,7 @@
  * their order [MQTT-3.3.2-18]), encoded, without the length in front. Message
  * Expiry, Topic Alias and Subscription Identifiers are written per delivery. Behind them may lie who published it,
  * "clientid\0username", when somebody wants to know (broker/core/routing/publish.h), and behind that the time of its
- * publication, if the message comes from the log.
+ * publication and its arrival stamp, if the message comes from the log.
  *
  * Ownership  message_new() returns one reference; every queue holding the
  *            message owns one. message_unref(NULL) does nothing.
@@ -51,6 +51,7 @@ struct message {
     bool        absent_are_counted : 1; /* it is not stored for such sessions, and its publisher has counted their drops */
     bool        is_forwarded : 1;    /* another node has sent it */
     bool        has_default_expiry : 1; /* from mqtt.message_expiry_interval, so expiring is a loss. Set from level 15 on */
+    bool        has_arrival : 1;     /* message_arrival() */
     uint64_t    received_ms;    /* monotonic; expiry counts from here */
     uint64_t    topic_hash;     /* hash_view(topic), computed once */
     uint64_t    publisher;      /* who published it: session_publisher(); 0: the broker */
@@ -78,6 +79,7 @@ struct message_parts {
     uint64_t    now_ms;
     uint64_t    published_unix_ms; /* 0: at now_ms */
     uint64_t    stored_ms;         /* in its place, for a message from this node's store: the store time */
+    uint64_t    arrival;           /* with stored_ms: stored_message.arrival, or 0 */
     struct message_stamp stamp;
 };
 
@@ -136,6 +138,8 @@ static inline struct view message_sender(const struct message *m, struct view *u
 uint64_t message_published_unix_ms(const struct message *m);
 /* The same moment as a store time. */
 uint64_t message_stored_ms(const struct message *m);
+/* Its stored_message.arrival; 0: it has none. */
+uint64_t message_arrival(const struct message *m);
 /* Gives a copy the time of publication and the stamp of its original, as far as that has them. */
 void message_copy_time(const struct message *m, struct message_parts *copy);
 /* It may have expired while the broker was down, and must not be delivered until the time is known. */
@@ -150,7 +154,7 @@ static inline struct view message_frame_v3(const struct message *m)
 static inline size_t message_size(const struct message *m)
 {
     return sizeof(*m) + MESSAGE_HEAD_ROOM + 2u + m->topic_len + (size_t)m->payload_len + m->props_len + m->sender_len +
-           (m->has_time ? sizeof(uint64_t) : 0);
+           (m->has_time + m->has_arrival) * sizeof(uint64_t);
 }
 
 /* Seconds left, to be written into the outgoing PUBLISH [MQTT-3.3.2-6], at

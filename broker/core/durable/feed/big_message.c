@@ -117,6 +117,7 @@ static struct big_message *begin(struct big_messages *all, uint16_t shard, const
                                                       .has_default_expiry = stub->has_default_expiry,
                                                       .publisher = stub->publisher,
                                                       .stored_ms = message_stored_ms(stub),
+                                                      .arrival = message_arrival(stub),
                                                       .now_ms = stub->received_ms });
     all->bytes += ref.size;
     return b;

@@ -21,6 +21,7 @@ struct commit_delay {
 };
 
 struct commit_rounds {
+    pthread_mutex_t     proposing;     /* held from the beginning of a round until it is proposed; taken after `lock` */
     pthread_mutex_t     lock;          /* guards all below */
     uint64_t            began_ms;      /* the latest round, by the workers' clock */
     uint64_t            began_ns;
@@ -39,6 +40,7 @@ struct commit_rounds *commit_rounds_new(unsigned workers)
     struct commit_rounds *r = mem_zalloc(sizeof(*r) + workers * sizeof(r->participants[0]));
 
     (void)pthread_mutex_init(&r->lock, NULL);
+    (void)pthread_mutex_init(&r->proposing, NULL);
     r->workers = workers;
     r->delay.skip = r->delay.backoff = ROUND_BACKOFF_MIN;
     return r;
@@ -50,6 +52,7 @@ void commit_rounds_free(struct commit_rounds *r)
         return;
     assert(r->offering == 0);
     (void)pthread_mutex_destroy(&r->lock);
+    (void)pthread_mutex_destroy(&r->proposing);
     free(r);
 }
 
@@ -169,6 +172,7 @@ struct round_start commit_rounds_offer(struct commit_rounds *r, unsigned worker,
     assert(!r->participants[worker].offer.proposals);
     note_offer(r, worker, offer);
     if (round_is_due(r, now_ms, offer.made_ns)) {
+        (void)pthread_mutex_lock(&r->proposing);
         start.proposals = begin_round(r, now_ms, offer.made_ns);
     } else if (r->offering > 0 && r->unanswered == 0 && !r->delay.has_waited) {
         r->delay.has_waited = true;
@@ -176,4 +180,9 @@ struct round_start commit_rounds_offer(struct commit_rounds *r, unsigned worker,
     }
     (void)pthread_mutex_unlock(&r->lock);
     return start;
+}
+
+void commit_rounds_proposed(struct commit_rounds *r)
+{
+    (void)pthread_mutex_unlock(&r->proposing);
 }

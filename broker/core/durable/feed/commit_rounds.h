@@ -44,7 +44,7 @@ struct round_offer {
 };
 
 struct round_start {
-    struct proposal *proposals;    /* the next round, of all workers, for the caller to propose; or NULL */
+    struct proposal *proposals;    /* the next round, worker by worker, for the caller to propose; or NULL */
     uint64_t         delay_ns;     /* not 0: a commit delay begins, and the caller must offer again after it, if only nothing */
 };
 
@@ -57,3 +57,5 @@ MUST_USE struct proposal *commit_rounds_withdraw(struct commit_rounds *r, unsign
 /* The worker has no offer here. While its offer is held, the worker must offer again within about ROUND_OVERDUE_MS. */
 MUST_USE struct round_start commit_rounds_offer(struct commit_rounds *r, unsigned worker, struct round_offer offer,
                                                 uint64_t now_ms);
+/* The caller has proposed its round. No other begins before, so rounds reach the log in their order. */
+void commit_rounds_proposed(struct commit_rounds *r);

@@ -23,6 +23,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/disk_failure.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
 #include "storage/log/sync_latency.h"
@@ -242,10 +243,19 @@ void log_channel_set_under_way(struct log_channel *ch, struct batch *b, uint64_t
     ch->all->under_way++;
 }
 
-void log_channel_remove_oldest(struct log_channel *ch)
+void log_channel_take_back(struct log_channel *ch)
 {
-    ch->under_way = ch->under_way->next;
+    struct batch **newest = &ch->under_way;
+
+    while ((*newest)->next)
+        newest = &(*newest)->next;
+    (*newest)->next = ch->waiting;
+    ch->waiting = *newest;
+    *newest = NULL;
+    if (!ch->last)
+        ch->last = ch->waiting;
     ch->all->under_way--;
+    log_channel_mark_filled(ch);
 }
 
 void log_channel_mark_filled(struct log_channel *ch)
@@ -434,7 +444,8 @@ static void end_answered_batches(struct log_channel *ch)
     while ((b = ch->under_way) != NULL && b->is_answered) {
         if (UNLIKELY(is_refused(&b->request)) && recover_refused(ch, b))
             return;
-        log_channel_remove_oldest(ch);
+        ch->under_way = b->next;
+        ch->all->under_way--;
         ch->all->bytes -= b->bytes;
         end_batch(b);
     }
@@ -573,6 +584,22 @@ static struct batch *batch_with_room(struct log_channel *ch, size_t bytes)
     return ch->last;
 }
 
+/* For the item that was encoded last. */
+static void stamp_arrival(struct log_channels *all, struct buffer *commands, struct batch_item *entry)
+{
+    uint64_t now;
+
+    if (all->in_rounds) {
+        entry->number = (uint32_t)++all->last_arrival;
+        return;
+    }
+    now = store_clock_us() * 1000;
+    if (all->last_arrival < now || all->last_arrival > now + STAMPS_PER_MS)    /* the latter: the clock was set back */
+        all->last_arrival = now;
+    all->last_arrival++;
+    stored_message_restamp(commands->data + commands->end, all->last_arrival);
+}
+
 void log_channel_append(struct log_channel *ch, const struct pub_item *item, struct batch_item entry)
 {
     size_t        bytes = stored_size(&item->message) + item->lanes.len + item->lane_record.len;
@@ -580,6 +607,8 @@ void log_channel_append(struct log_channel *ch, const struct pub_item *item, str
     size_t        before = buffer_len(&b->request.commands);
 
     pub_add(&b->request.commands, item);
+    if (item->message.arrival && item->lanes.len == 0)
+        stamp_arrival(ch->all, &b->request.commands, &entry);
     entry.len = (uint32_t)(buffer_len(&b->request.commands) - before);
     b->bytes += entry.len;
     ch->all->bytes += entry.len;

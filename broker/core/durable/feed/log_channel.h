@@ -6,7 +6,7 @@
  *                                      (numbered, answered in order)
  *
  * Group commit: what arrives while a batch is being written is the next batch. On a single node the batches of all channels
- * also go to the log together (commit_rounds.h). In a cluster a batch follows the one before without waiting for its answer.
+ * also go to the log together (commit_rounds.h). Under load a batch follows the one before without waiting for its answer.
  *
  * Threads    the worker's.
  */
@@ -54,6 +54,7 @@ struct log_channels {
     struct list    delayed;        /* those whose batch waits to share a sync (sync_pace.h) */
     size_t         bytes;          /* not answered yet: publishers are held above a limit */
     unsigned       under_way;      /* batches that are proposed, or offered for a round */
+    uint64_t       last_arrival;   /* the newest stamp; in rounds, the highest number in the offer (arrival_order.h) */
     struct worker *in_rounds;      /* the worker, if it takes part in commit rounds; else NULL, and the rest is unused */
     struct event  *overdue;        /* wakes the worker while its offer is held */
     bool           has_offered;    /* an offer that a round may not have taken yet */

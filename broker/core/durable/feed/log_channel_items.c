@@ -285,6 +285,8 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
 
     if (UNLIKELY(pause_ms > 0))
         forward_throttle_mark(m->publisher, ch->worker->now_ms + pause_ms, SLOWED_BY_CHECKPOINT);
+    if ((m->flags & MESSAGE_STORED || p->due_ms) && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_0_7))
+        item.message.arrival = ARRIVAL_TO_BE_STAMPED;
     if (p->only_groups)
         item.flags |= PUB_ONLY_GROUPS;
     if (p->unretained && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))

@@ -11,6 +11,8 @@
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/feed/log_channel.h"
 
+enum { ARRIVAL_TO_BE_STAMPED = 1 };    /* as stored_message.arrival, until the item is in a batch */
+
 struct batch_item {
     struct pending_ack *ack;
     bool                matched;
@@ -20,6 +22,7 @@ struct batch_item {
     uint8_t             fence_slot; /* for retained_fence_leave() */
     bool                is_pending_qos0;    /* for pending_qos0_remove() */
     uint32_t            len;        /* in the command */
+    uint32_t            number;     /* in its worker's offer, for arrival_order.h; 0: it gets no stamp from there */
     struct message     *unrouted;   /* one reference: to be routed when it is new; NULL: has been */
     bool                asks;       /* ... and the log says to which shared groups not: PUB_ASKS_GROUPS */
     bool                to_groups;  /* ... to them alone: the others have it */
@@ -70,11 +73,12 @@ void log_channel_abandon_held(struct log_channel *ch);
 void log_channel_mark_filled(struct log_channel *ch);
 /* Removes and returns the oldest waiting batch, which must exist. */
 struct batch *log_channel_take_next(struct log_channel *ch);
-/* Appends to the batches under way, and removes the first of them. */
+/* Appends to the batches under way. */
 void log_channel_set_under_way(struct log_channel *ch, struct batch *b, uint64_t now_ns);
-void log_channel_remove_oldest(struct log_channel *ch);
+/* The newest batch under way, which was only offered, waits again. */
+void log_channel_take_back(struct log_channel *ch);
 
-/* Offers the next batch of each filled channel for a commit round. */
+/* Offers all waiting batches for a commit round, so that no message is proposed before an earlier one. */
 void log_channels_offer(struct log_channels *all);
 /* Batches that no round has taken go back to their channels, and can be filled further. */
 void log_channels_withdraw_offer(struct log_channels *all);

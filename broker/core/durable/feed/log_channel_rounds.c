@@ -6,31 +6,28 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/durable/feed/log_channel_parts.h"
 #include "broker/core/node/edge_disk.h"
 #include "broker/core/receipts/sync_pace.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/os/store_clock.h"
 
 void log_channels_withdraw_offer(struct log_channels *all)
 {
-    struct worker *w = all->in_rounds;
+    struct worker   *w = all->in_rounds;
+    struct proposal *offered;
 
     if (!all->has_offered)
         return;
     all->has_offered = false;
-    for (struct proposal *p = commit_rounds_withdraw(w->broker->durable->rounds, w->index); p; p = p->next) {
-        struct batch       *b = CONTAINER_OF(p, struct batch, request.proposal);
-        struct log_channel *ch = b->channel;
-
-        log_channel_remove_oldest(ch);
-        b->next = ch->waiting;
-        ch->waiting = b;
-        if (!ch->last)
-            ch->last = b;
-        log_channel_mark_filled(ch);
-    }
+    offered = commit_rounds_withdraw(w->broker->durable->rounds, w->index);
+    if (!offered)
+        all->last_arrival = 0;
+    for (; offered; offered = offered->next)
+        log_channel_take_back(CONTAINER_OF(offered, struct batch, request.proposal)->channel);
 }
 
 /* All batches go as soon as one is due, because they share its sync. A full batch is due. */
@@ -56,23 +53,36 @@ static struct round_offer make_offer(struct log_channels *all)
 {
     uint64_t           now_ns = clock_monotonic_ns();
     struct round_offer offer = { .is_unanswered = all->under_way > 0, .made_ns = now_ns };
+    struct proposal  **end = &offer.proposals;
     struct node       *n;
 
     while ((n = list_pop_front(&all->filled)) != NULL) {
         struct log_channel *ch = NODE_OWNER(n, struct log_channel, filled);
-        struct batch       *b;
 
-        if (ch->under_way || !ch->waiting)
-            continue;
-        b = log_channel_take_next(ch);
-        log_channel_set_under_way(ch, b, now_ns);
-        durable_prepare(ch->worker, &b->request);
-        b->request.proposal.next = offer.proposals;
-        offer.proposals = &b->request.proposal;
-        offer.bytes += b->bytes;
-        offer.messages += b->count;
+        while (ch->waiting) {
+            struct batch *b = log_channel_take_next(ch);
+
+            log_channel_set_under_way(ch, b, now_ns);
+            durable_prepare(ch->worker, &b->request);
+            *end = &b->request.proposal;
+            end = &b->request.proposal.next;
+            offer.bytes += b->bytes;
+            offer.messages += b->count;
+        }
     }
+    *end = NULL;
     return offer;
+}
+
+static void propose_round(struct log_channels *all, struct proposal *round)
+{
+    struct durable *d = all->in_rounds->broker->durable;
+
+    if (list_empty(&all->delayed))
+        all->last_arrival = 0;
+    arrival_order_stamp(d->arrivals, round, store_clock_us() * 1000);
+    durable_propose_prepared(d, round);
+    commit_rounds_proposed(d->rounds);
 }
 
 /* So that durable_drained() is false while a batch waits for a round. */
@@ -112,7 +122,7 @@ void log_channels_offer(struct log_channels *all)
     round = commit_rounds_offer(w->broker->durable->rounds, w->index, offer, w->now_ms);
     all->has_offered = offer.proposals && !round.proposals;
     if (round.proposals)
-        durable_propose_prepared(w->broker->durable, round.proposals);
+        propose_round(all, round.proposals);
     if (round.delay_ns)
         start_delay_timer(all, round.delay_ns);
     if (all->has_offered && !evtimer_pending(all->overdue, NULL))

@@ -4,7 +4,8 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
-#include "broker/core/durable/durable.h"
+#include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/feed/big_message.h"
 #include "broker/core/durable/feed/feed_chunks.h"
 #include "broker/core/durable/feed/feed_far.h"
@@ -18,18 +19,21 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/mqtt/message.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/placement.h"
 
-enum { PUSH_BATCH = 256 };
+enum { PUSH_BATCH_FIRST = 16, PUSH_BATCH = 256 };
 #define BIG_BYTES ((size_t)64 * MIB)    /* of big messages that clients have not taken; and four of the largest */
 
 struct push_item {
     uint64_t        fid;
     uint64_t        n;
     struct message *message;    /* one reference; NULL: n is the newest so far */
+    uint64_t        arrival;    /* the newest stamp of its shard at that time */
+    uint32_t        position;   /* in its batch */
     uint16_t        shard;
     bool            replaced;   /* the filter was, or is told of only now: who reads it here counts again */
     bool            counts;     /* that is all: n is not known */
@@ -37,8 +41,18 @@ struct push_item {
 
 struct push_batch {
     struct letter    letter;
+    uint64_t         horizon;
     unsigned         count;
-    struct push_item items[PUSH_BATCH];
+    unsigned         capacity;
+    bool             is_unsorted;
+    struct push_item items[];
+};
+
+/* What the state thread has for one worker at the end of its turn. */
+struct outgoing {
+    struct push_batch  *pushes;     /* NULL: none */
+    struct letter_chain answers;    /* of reads. They follow the pushes, which may announce earlier messages. */
+    uint64_t            horizon;    /* as the worker was last told */
 };
 
 /* Who watches a filter. */
@@ -54,7 +68,7 @@ struct watch {
 struct log_feed {
     struct durable     *durable;
     struct table        watches;      /* the state thread's, as all below */
-    struct push_batch **outgoing;     /* [worker], NULL when empty */
+    struct outgoing    *outgoing;     /* [worker] */
     struct big_messages *big;
     struct feed_reader  *reader;      /* any thread's */
     struct feed_chunks  *chunks;      /* the reader's thread's */
@@ -83,6 +97,8 @@ struct log_feed *log_feed_new(struct durable *d)
         return NULL;
     }
     f->outgoing = mem_zalloc(d->broker->worker_count * sizeof(*f->outgoing));
+    for (unsigned i = 0; i < d->broker->worker_count; i++)
+        f->outgoing[i].horizon = NO_HORIZON;
     f->chunks = feed_chunks_new();
     f->big = big_messages_new(d, BIG_BYTES + 4 * (size_t)d->broker->conf->mqtt.max_packet_size);
     if (d->membership) {
@@ -112,6 +128,8 @@ void log_feed_stop(struct log_feed *f)
     f->reader = NULL;
     while (mailbox_drain(cluster_state_mailbox(f->durable->cluster), NULL) > 0)    /* big messages it came upon */
         continue;
+    for (unsigned i = 0; i < f->durable->broker->worker_count; i++)
+        letter_chain_post(&f->outgoing[i].answers, &f->durable->broker->workers[i]->mailbox);
 }
 
 void log_feed_free(struct log_feed *f)
@@ -121,8 +139,8 @@ void log_feed_free(struct log_feed *f)
     feed_reader_free(f->reader);
     table_drain(&f->watches, free_watch);
     for (unsigned i = 0; i < f->durable->broker->worker_count; i++) {
-        if (f->outgoing[i])
-            free_batch(f->outgoing[i]);
+        if (f->outgoing[i].pushes)
+            free_batch(f->outgoing[i].pushes);
     }
     feed_chunks_free(f->chunks);
     feed_far_free(f->far);
@@ -144,50 +162,100 @@ struct feed_reader *log_feed_disk(struct log_feed *f)
 
 /* ---- pushes ---- */
 
+static int compare_pushes(const void *left, const void *right)
+{
+    const struct push_item *a = left, *b = right;
+
+    if (a->arrival != b->arrival)
+        return a->arrival < b->arrival ? -1 : 1;
+    return a->position < b->position ? -1 : 1;
+}
+
 static void open_push(struct letter *l, void *owner)
 {
-    struct push_batch *b = CONTAINER_OF(l, struct push_batch, letter);
+    struct push_batch     *b = CONTAINER_OF(l, struct push_batch, letter);
+    struct durable_worker *dw = ((struct worker *)owner)->durable;
+    uint64_t               old_horizon = dw ? dw->horizon : b->horizon;
 
-    for (unsigned i = 0; i < b->count; i++) {
+    if (b->is_unsorted)
+        qsort(b->items, b->count, sizeof(b->items[0]), compare_pushes);
+    for (unsigned i = 0; dw && i < b->count; i++) {
         struct push_item *it = &b->items[i];
 
+        dw->horizon = min_u64(b->horizon, max_u64(old_horizon, it->arrival + 1));    /* later pushes are still missing */
         if (UNLIKELY(it->replaced))
             durable_count_here(owner, it->shard, it->fid);
         if (LIKELY(!it->counts))
             durable_pushed(owner, it->shard, it->fid, it->n, it->message);
     }
+    if (b->horizon != old_horizon)
+        durable_set_horizon(owner, b->horizon);
     free_batch(b);
 }
 
-static void post(struct log_feed *f, unsigned worker)
+static struct push_batch *resize_batch(struct push_batch *b, unsigned capacity)
 {
-    struct push_batch *b = f->outgoing[worker];
+    struct push_batch *resized = mem_realloc(b, sizeof(*b) + capacity * sizeof(b->items[0]));
 
-    f->outgoing[worker] = NULL;
-    b->letter.open = open_push;
-    mailbox_post(&f->durable->broker->workers[worker]->mailbox, &b->letter);
+    if (!b)
+        *resized = (struct push_batch){ .letter.open = open_push };
+    resized->capacity = capacity;
+    return resized;
 }
 
+static void post(struct log_feed *f, unsigned worker, uint64_t horizon)
+{
+    struct outgoing *out = &f->outgoing[worker];
+
+    if (!out->pushes)
+        out->pushes = resize_batch(NULL, 0);
+    out->pushes->horizon = out->horizon = horizon;
+    mailbox_post(&f->durable->broker->workers[worker]->mailbox, &out->pushes->letter);
+    out->pushes = NULL;
+}
+
+/* On a single node a worker gets the pushes of a turn together, and sorts those of different shards by their arrival. */
 static void push(struct log_feed *f, unsigned worker, struct push_item item)
 {
-    if (!f->outgoing[worker]) {
-        f->outgoing[worker] = mem_alloc(sizeof(struct push_batch));
-        f->outgoing[worker]->count = 0;
+    const struct durable *d = f->durable;
+    struct push_batch    *b = f->outgoing[worker].pushes;
+
+    if (!b || b->count == b->capacity)
+        b = f->outgoing[worker].pushes = resize_batch(b, b ? 4 * b->capacity : PUSH_BATCH_FIRST);
+    if (d->arrivals && d->shards[item.shard]) {
+        item.arrival = shard_arrival(d->shards[item.shard]);
+        b->is_unsorted |= b->count > 0 && item.arrival < b->items[b->count - 1].arrival;
     }
-    f->outgoing[worker]->items[f->outgoing[worker]->count++] = item;
-    if (f->outgoing[worker]->count == PUSH_BATCH)
-        post(f, worker);
+    item.position = b->count;
+    b->items[b->count++] = item;
+    if (!d->arrivals && b->count == PUSH_BATCH)
+        post(f, worker, NO_HORIZON);
+}
+
+static uint64_t applied_stamp(const void *durable, uint16_t shard)
+{
+    return shard_arrival(((const struct durable *)durable)->shards[shard]);
 }
 
 void log_feed_turn_end(struct log_feed *f)
 {
+    const struct durable *d = f->durable;
+    uint64_t              horizon = NO_HORIZON;
+
     if (f->far) {
         feed_far_turn_end(f->far);
         feed_served_turn_end(f->served);
     }
-    for (unsigned i = 0; i < f->durable->broker->worker_count; i++) {
-        if (f->outgoing[i])
-            post(f, i);
+    if (d->arrivals)
+        horizon = arrival_order_horizon(d->arrivals, applied_stamp, d, store_clock_us() * 1000);
+    for (unsigned i = 0; i < d->broker->worker_count; i++) {
+        struct outgoing *out = &f->outgoing[i];
+        bool             may_wait = out->horizon != NO_HORIZON || out->answers.newest;
+
+        if (out->pushes || (may_wait && out->horizon != horizon))
+            post(f, i, horizon);
+        if (out->answers.newest)
+            letter_chain_post(&out->answers, &d->broker->workers[i]->mailbox);
     }
 }
 
@@ -425,8 +493,10 @@ static void open_tick(struct letter *l, void *owner)
     struct tick_letter *t = CONTAINER_OF(l, struct tick_letter, letter);
 
     (void)owner;
-    feed_far_tick(t->feed->far);
-    feed_served_tick(t->feed->served);
+    if (t->feed->far) {
+        feed_far_tick(t->feed->far);
+        feed_served_tick(t->feed->served);
+    }
     free(t);
 }
 
@@ -482,7 +552,7 @@ static void open_answer(struct letter *l, void *owner)
     r->done(r, owner);
 }
 
-static void answer(struct feed_read *r)
+static void answer(struct feed_read *r, bool on_state_thread)
 {
     message_unref(r->_stub);
     r->_stub = NULL;
@@ -491,7 +561,10 @@ static void answer(struct feed_read *r)
         return;
     }
     r->letter.open = open_answer;
-    mailbox_post(&r->worker->mailbox, &r->letter);
+    if (on_state_thread)
+        letter_chain_add(&r->feed->outgoing[r->worker->index].answers, &r->letter);
+    else
+        mailbox_post(&r->worker->mailbox, &r->letter);
 }
 
 /* Some of it at a time: whoever waits for an answer of this thread waits for one turn. */
@@ -511,17 +584,17 @@ static void open_put_together(struct letter *l, void *owner)
     }
     if (st == ST_OK)
         add_message(r, (struct feed_message){ r->_stub_n, whole, r->_stub_ms });
-    answer(r);
+    answer(r, true);
 }
 
-static void finish_read(struct feed_read *r)
+static void finish_read(struct feed_read *r, bool on_state_thread)
 {
     if (UNLIKELY(r->_stub && r->names_big)) {
         add_message(r, (struct feed_message){ r->_stub_n, r->_stub, r->_stub_ms });
         r->_stub = NULL;
     }
     if (LIKELY(!r->_stub)) {
-        answer(r);
+        answer(r, on_state_thread);
         return;
     }
     r->letter.open = open_put_together;
@@ -542,7 +615,7 @@ static void open_read_shard(struct letter *l, void *owner)
     r->next = shard_read_arrivals(r->_replica, r->fid, r->from, r->max_bytes, take, r);
     if (UNLIKELY(has_nothing(r) && r->next <= r->head && r->next <= r->first))
         r->big = FEED_BIG_LATER;    /* the disk did not answer: not in this turn again, and not in the next */
-    finish_read(r);
+    finish_read(r, true);
 }
 
 /* On the reader's thread: one read of a chunk is for all who stand in it. */
@@ -567,7 +640,7 @@ static void open_read_disk(struct letter *l, void *owner)
     (void)owner;
     read_disk(r);
     if (LIKELY(!has_nothing(r) || r->next > r->first)) {
-        finish_read(r);
+        finish_read(r, false);
         return;
     }
     l->open = open_read_shard;
@@ -620,5 +693,5 @@ void log_feed_answered(struct feed_read *r, const struct feed_message *named)
     r->_stub = named->message;
     r->_stub_n = named->n;
     r->_stub_ms = named->time_ms;
-    finish_read(r);
+    finish_read(r, false);
 }

@@ -92,7 +92,7 @@ static inline uint64_t feed_read_end(const struct feed_read *r)
 {
     return max_u64(max_u64(r->from, r->next), r->count ? r->messages[r->count - 1].n + 1 : 0);
 }
-/* Once a second, on the first worker; with other nodes. */
+/* Once a second, on the first worker; with other nodes. On a single node it only gives the state thread a turn. */
 void log_feed_tick(struct log_feed *f);
 
 /* ---- state thread ---- */

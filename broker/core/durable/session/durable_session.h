@@ -148,6 +148,8 @@ void durable_resume_retained(struct session *s);
 
 /* A push from the log: to all cursors of this filter on the worker. m NULL: n is the newest ordinal. Borrowed. */
 void durable_pushed(struct worker *w, uint16_t shard, uint64_t fid, uint64_t n, struct message *m);
+/* The worker has had all pushes below this stamp (arrival_order.h). */
+void durable_set_horizon(struct worker *w, uint64_t horizon);
 /* The filter's log_interest is a new one: it hears of the clients here that read it. */
 void durable_count_here(struct worker *w, uint16_t shard, uint64_t fid);
 /* Room in the window. */

@@ -158,11 +158,16 @@ void store_clock_set(const struct clock_history *h, int64_t base_us)
     atomic_store(&shared.is_set, true);
 }
 
-uint64_t store_clock_ms(void)
+uint64_t store_clock_us(void)
 {
     if (!atomic_load_explicit(&shared.is_set, memory_order_acquire))
-        return clock_unix_ms();
-    return (clock_monotonic_ns() / 1000 + (uint64_t)atomic_load_explicit(&shared.base_us, memory_order_relaxed)) / 1000;
+        return clock_unix_us();
+    return clock_monotonic_ns() / 1000 + (uint64_t)atomic_load_explicit(&shared.base_us, memory_order_relaxed);
+}
+
+uint64_t store_clock_ms(void)
+{
+    return store_clock_us() / 1000;
 }
 
 struct stamp_facts {

@@ -47,6 +47,7 @@ struct clock_history {
 /* ---- the clock of this process ---- */
 
 uint64_t store_clock_ms(void);
+uint64_t store_clock_us(void);
 /* The time of day less the store time, now. For deadlines, and for times that a reader compares with the present. */
 int64_t store_clock_offset_ms(void);
 

@@ -7,6 +7,7 @@
 #include <event2/event.h>
 
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/feed/commit_rounds.h"
 #include "broker/core/node/durable_store.h"
 #include "broker/core/node/node_state.h"
@@ -23,6 +24,8 @@ static struct proposals     in_log;    /* not answered yet */
 static unsigned             writes;
 static unsigned             messages_written;
 static uint64_t             last_number[WORKERS][SHARDS];
+static uint64_t             stamps[UINT8_MAX];    /* by the first byte of the payload */
+static uint64_t             applied[SHARDS];
 
 /* Also checks that each producer's batches come without a gap. */
 static unsigned messages_of(const struct proposal *p)
@@ -36,8 +39,8 @@ static unsigned messages_of(const struct proposal *p)
     assert_true(pub_get(&c, &who, &number));
     assert_int_equal(number, ++last_number[who.lane][p->group]);
     assert_ptr_equal(p->reply_to, &node->workers[who.lane]->mailbox);
-    while (pub_next(&c, &item))
-        count++;
+    for (; pub_next(&c, &item); count++)
+        stamps[(uint8_t)item.message.payload.p[0]] = item.message.arrival;
     return count;
 }
 
@@ -66,6 +69,7 @@ static int setup(void **state)
     node_start((const char *const[]){ "node.workers=2", NULL });
     durable = (struct durable){ .disk = &disk, .placement = { .shards = SHARDS, .levels = 1 } };
     durable.rounds = commit_rounds_new(WORKERS);
+    durable.arrivals = arrival_order_new();
     node->durable = &durable;
     node->state = &alone;
     in_log = (struct proposals){ 0 };
@@ -113,6 +117,7 @@ static int teardown(void **state)
     turn(0);
     assert_true(durable_drained(&durable));
     commit_rounds_free(durable.rounds);
+    arrival_order_free(durable.arrivals);
     node->durable = NULL;
     node->state = NULL;
     return node_teardown(state);
@@ -123,6 +128,7 @@ static void add(unsigned worker, uint16_t shard, const char *payload)
     struct worker  *w = on_worker(worker);
     struct message *m = node_message("a", payload, 1);
 
+    m->flags |= MESSAGE_STORED;
     log_channel_add(durable_shard_channel(w, shard), m, &(struct log_publish){ .matched = true });
     message_unref(m);
 }
@@ -211,6 +217,51 @@ static void test_a_shard_that_stalls_does_not_stop_the_others(void **state)
     assert_written(2, 2);
 }
 
+/* The round with "b" to "e" begins while the batch with "a" is under way. */
+static void begin_overdue_round(void)
+{
+    add(0, 0, "a");
+    turn(0);
+    add(1, 1, "d");
+    add(0, 0, "b");
+    add(1, 0, "e");
+    turn(1);
+    add(0, 1, "c");
+    node->workers[0]->now_ms += ROUND_OVERDUE_MS;
+    turn(0);
+    assert_written(2, 5);
+}
+
+static void test_stamps_rise_in_each_shard_and_for_each_worker(void **state)
+{
+    (void)state;
+    begin_overdue_round();
+    for (unsigned name = 'a'; name < 'e'; name++)
+        assert_true(stamps[name] > 0 && stamps[name] < stamps[name + 1]);
+}
+
+static uint64_t applied_stamp(UNUSED const void *arg, uint16_t shard)
+{
+    return applied[shard];
+}
+
+static uint64_t horizon_at(uint64_t now_ns)
+{
+    return arrival_order_horizon(durable.arrivals, applied_stamp, NULL, now_ns);
+}
+
+static void test_the_horizon_waits_for_a_late_shard_for_a_limited_time(void **state)
+{
+    (void)state;
+    begin_overdue_round();
+    applied[0] = stamps['a'];
+    applied[1] = stamps['d'];
+    assert_int_equal(horizon_at(stamps['e']), stamps['b']);
+    applied[0] = stamps['b'];
+    assert_int_equal(horizon_at(stamps['d'] + ARRIVAL_WAIT_MS * STAMPS_PER_MS - 1), stamps['d']);
+    assert_int_equal(horizon_at(stamps['d'] + ARRIVAL_WAIT_MS * STAMPS_PER_MS), NO_HORIZON);
+}
+
 /* Teardown checks that a stop leaves no offer behind. */
 static void test_an_offer_counts_as_not_stored(void **state)
 {
@@ -257,6 +308,8 @@ static void offer_for(struct simulation *s, unsigned index, bool has_message)
         offer.messages = 1;
     }
     start = commit_rounds_offer(s->rounds, index, offer, s->now_ns / 1000000);
+    if (start.proposals)
+        commit_rounds_proposed(s->rounds);
     if (start.delay_ns) {
         assert_true(start.delay_ns < WRITE_NS);
         s->timer_ns = s->now_ns + start.delay_ns;
@@ -333,6 +386,8 @@ int main(void)
         TEST(test_a_round_waits_for_the_answers_of_every_worker),
         TEST(test_a_full_round_does_not_wait),
         TEST(test_a_shard_that_stalls_does_not_stop_the_others),
+        TEST(test_stamps_rise_in_each_shard_and_for_each_worker),
+        TEST(test_the_horizon_waits_for_a_late_shard_for_a_limited_time),
         TEST(test_an_offer_counts_as_not_stored),
         cmocka_unit_test(test_publishers_that_send_again_at_once_share_their_writes),
         cmocka_unit_test(test_few_rounds_wait_for_publishers_that_come_too_late),
