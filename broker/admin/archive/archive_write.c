@@ -345,24 +345,35 @@ static void set_subscription_id(json_t *o, const struct copied_message *m)
     (void)json_object_set_new(o, "id", json_integer(id));
 }
 
+struct session_writer {
+    struct writer *writer;
+    struct view    client_id;
+};
+
+static bool write_message(void *session_writer, const struct copied_message *m)
+{
+    const struct session_writer *to = session_writer;
+    struct writer               *w = to->writer;
+    json_t                      *o = message_fields(m->message, m->qos);
+
+    if (!o)
+        return true;
+    (void)json_object_set_new(o, "clientid", json_text(to->client_id));
+    (void)json_object_set_new(o, "retain", json_boolean(m->retain));
+    set_subscription_id(o, m);
+    if (m->packet_id && m->qos > 0 && !log_channel_splits(m->message))
+        (void)json_object_set_new(o, "packet_id", json_integer(m->packet_id));
+    else if (m->packet_id && m->qos == 2)
+        w->counts->omitted[OMITTED_PACKET_IDS]++;
+    put_line(w, json_pack("{s:o}", "message", o));
+    w->counts->messages++;
+    return goes_on(w);
+}
+
 static void write_messages(struct writer *w, struct session_copy *c)
 {
-    for (size_t i = 0; i < c->message_count; i++) {
-        const struct copied_message *m = &c->messages[i];
-        json_t                      *o = message_fields(m->message, m->qos);
-
-        if (!o)
-            continue;
-        (void)json_object_set_new(o, "clientid", json_text(c->client_id));
-        (void)json_object_set_new(o, "retain", json_boolean(m->retain));
-        set_subscription_id(o, m);
-        if (m->packet_id && m->qos > 0 && !log_channel_splits(m->message))
-            (void)json_object_set_new(o, "packet_id", json_integer(m->packet_id));
-        else if (m->packet_id && m->qos == 2)
-            w->counts->omitted[OMITTED_PACKET_IDS]++;
-        put_line(w, json_pack("{s:o}", "message", o));
-        w->counts->messages++;
-    }
+    for (size_t i = 0; i < c->message_count; i++)
+        (void)write_message(&(struct session_writer){ w, c->client_id }, &c->messages[i]);
     session_copy_free_messages(c);
 }
 
@@ -483,15 +494,13 @@ static void write_session(struct writer *w, struct session_copy *c)
 static void write_stored(struct writer *w, struct session_copy *c)
 {
     struct durable *d = w->broker->durable;
-    enum status     st = session_copy_open(c, d) ? ST_OK : ST_AGAIN;
+    bool            is_read = session_copy_open(c, d);
 
-    if (st == ST_OK)
+    if (is_read)
         write_session(w, c);
-    while (st == ST_OK && c->expiry_s > 0 && goes_on(w)) {
-        st = session_copy_read(c, d);
-        write_messages(w, c);
-    }
-    w->is_incomplete |= st == ST_AGAIN;
+    if (is_read && c->expiry_s > 0 && goes_on(w))
+        is_read = session_copy_list_all(c, d, write_message, &(struct session_writer){ w, c->client_id });
+    w->is_incomplete |= !is_read;
 }
 
 /* Those that live on disk, here or on other nodes, a shard at a time. */

@@ -5,7 +5,7 @@
  * One that lives in memory alone is copied on its worker; one that lives on disk is read there, whether or not its
  * client is connected, and on whichever node its rows and its messages are:
  *
- *   session_copies_stored() ──► each: session_copy_open() ──► session_copy_read(), until there is no more
+ *   session_copies_stored() ──► each: session_copy_open() ──► session_copy_list_all()
  *   some of a shard's, by name        subscriptions           its messages, a megabyte at a time
  *
  * What was acknowledged within the last second may be in it: progress is recorded once a second.
@@ -112,3 +112,5 @@ MUST_USE bool session_copy_list(struct session_copy *c, struct durable *d, bool 
 
 void session_copy_free_messages(struct session_copy *c);
 void session_copy_free(struct session_copy *c);    /* this one, not the list */
+/* The same for both kinds, for an export: it also waits for a disk or a node that may recover. */
+MUST_USE bool session_copy_list_all(struct session_copy *c, struct durable *d, session_copy_list_fn *fn, void *arg);

@@ -9,7 +9,9 @@
 #include "broker/core/durable/session/session_copy_builder.h"
 #include "broker/lib/base/awaited.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/min_heap.h"
 #include "broker/lib/base/shutdown.h"
+#include "storage/shard/command.h"
 
 enum {
     READ_AT_ONCE = 1024 * 1024,    /* bytes, */
@@ -123,18 +125,25 @@ static enum status read_some(struct session_copy *c, struct copied_cursor *from,
     return st;
 }
 
+static enum status read_patiently(struct session_copy *c, struct copied_cursor *from, struct durable *d, unsigned max_count)
+{
+    enum status st = read_some(c, from, d, max_count);
+
+    for (unsigned tries = 0; st == ST_BUSY && tries < TRIES_MAX && !shutdown_is_asked(); tries++) {
+        (void)sleep(1);
+        st = read_some(c, from, d, max_count);
+    }
+    return st == ST_BUSY ? ST_AGAIN : st;
+}
+
 enum status session_copy_read(struct session_copy *c, struct durable *d)
 {
     while (c->_cursor_count > 0) {
         struct copied_cursor *from = &c->_cursors[c->_cursor_count - 1];
-        enum status           st = read_some(c, from, d, READ_MESSAGES);
+        enum status           st = read_patiently(c, from, d, READ_MESSAGES);
 
-        for (unsigned tries = 0; st == ST_BUSY && tries < TRIES_MAX && !shutdown_is_asked(); tries++) {
-            (void)sleep(1);
-            st = read_some(c, from, d, READ_MESSAGES);
-        }
         if (st != ST_NOT_FOUND)
-            return st == ST_BUSY ? ST_AGAIN : st;
+            return st;
         free(from->done);
         c->_cursor_count--;
     }
@@ -235,34 +244,58 @@ struct session_copy *session_copy_of_cursors(const struct session *s)
     return c;
 }
 
+enum listed { LISTS_WAITING, LISTS_INFLIGHT, LISTS_ALL };
+
 /* What has been read of one index and is not listed yet. */
 struct front {
     struct copied_message *messages;
     size_t                 count, next;
-    uint64_t               last;    /* no ordinal behind this one is of interest */
+    uint64_t               last;     /* no ordinal behind this one is of interest */
     size_t                 bytes;
-    bool                   is_put_back;  /* its messages are to be read again; */
-    uint64_t               first_ms;     /*   the time of the first */
+    uint32_t               place;    /* in merge.by_age, also while its messages are to be read again */
 };
 
-static void front_clear(struct front *f)
+struct merge {
+    struct session_copy *copy;
+    struct durable      *durable;
+    enum listed          listed;
+    struct front        *fronts;    /* one for each cursor, and one for the messages in the session's rows */
+    struct min_heap      by_age;
+    size_t               bytes;     /* of all fronts */
+};
+
+static void front_clear(struct merge *m, struct front *f)
 {
     for (size_t i = 0; i < f->count; i++)
         message_unref(f->messages[i].message);
     free(f->messages);
-    *f = (struct front){ .last = f->last };
+    m->bytes -= f->bytes;
+    *f = (struct front){ .last = f->last, .place = f->place };
+}
+
+/* Messages without a stamp follow the order of the cursors within a millisecond, so that each page of a list gets the same. */
+static uint64_t front_rank(const struct merge *m, const struct front *f)
+{
+    const struct message *next = f->messages[f->next].message;
+
+    return next->has_arrival ? message_arrival(next) : message_stored_ms(next) * STAMPS_PER_MS + (uint64_t)(f - m->fronts);
 }
 
 /* Reads until the front has a message or the index has ended. False: there was no answer in time. */
-static bool front_fill(struct front *f, struct session_copy *c, struct copied_cursor *from, struct durable *d)
+static bool front_fill(struct merge *m, struct front *f)
 {
-    while (f->next == f->count && from->from <= f->last) {
+    struct session_copy  *c = m->copy;
+    struct copied_cursor *from = f->last > 0 ? &c->_cursors[f - m->fronts] : NULL;
+
+    while (f->next == f->count && from && from->from <= f->last) {
         enum status st;
 
-        front_clear(f);
-        st = read_some(c, from, d, MERGED_AT_ONCE);
+        front_clear(m, f);
+        st = m->listed == LISTS_ALL ? read_patiently(c, from, m->durable, MERGED_AT_ONCE)
+                                    : read_some(c, from, m->durable, MERGED_AT_ONCE);
         for (size_t i = 0; i < c->message_count; i++)
             f->bytes += message_size(c->messages[i].message);
+        m->bytes += f->bytes;
         f->messages = c->messages;
         f->count = c->message_count;
         c->messages = NULL;
@@ -271,6 +304,22 @@ static bool front_fill(struct front *f, struct session_copy *c, struct copied_cu
             f->last = 0;
         else if (st != ST_OK)
             return false;
+    }
+    if (f->next < f->count)
+        min_heap_set(&m->by_age, &f->place, front_rank(m, f));
+    else
+        min_heap_remove(&m->by_age, &f->place);
+    return true;
+}
+
+/* Beyond the budget, a front gives its messages back and keeps only its place. */
+static bool front_advance(struct merge *m, struct front *f)
+{
+    if (!front_fill(m, f))
+        return false;
+    if (f->next < f->count && f->last > 0 && m->bytes - f->bytes > MERGED_BYTES) {
+        m->copy->_cursors[f - m->fronts].from = f->messages[f->next].n;
+        front_clear(m, f);
     }
     return true;
 }
@@ -285,22 +334,6 @@ static uint64_t last_in_flight(const struct session_copy *c, const struct copied
     return last;
 }
 
-static uint64_t front_time_ms(const struct front *f)
-{
-    return f->is_put_back ? f->first_ms : message_stored_ms(f->messages[f->next].message);
-}
-
-/* Frees the messages that are not listed yet, and keeps only the time that the merge needs. */
-static void front_put_back(struct front *f, struct copied_cursor *from)
-{
-    uint64_t first_ms = front_time_ms(f);
-
-    from->from = f->messages[f->next].n;
-    front_clear(f);
-    f->is_put_back = true;
-    f->first_ms = first_ms;
-}
-
 static int compare_cursors(const void *left, const void *right)
 {
     const struct copied_cursor *a = left, *b = right;
@@ -310,48 +343,50 @@ static int compare_cursors(const void *left, const void *right)
     return a->shard - b->shard;
 }
 
-bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg)
+static bool list_merged(struct merge *m, session_copy_list_fn *fn, void *arg)
 {
-    size_t        count = c->_cursor_count;
-    struct front *fronts = mem_zalloc((count + 1) * sizeof(*fronts));    /* the last has those stored in its rows */
-    bool          ok = true, wants_more = true;
+    struct session_copy *c = m->copy;
+    size_t               count = c->_cursor_count;
+    bool                 ok = true, wants_more = true;
 
-    /* Messages of one millisecond follow the order of the cursors. Each page needs the same one, from memory or from disk. */
     if (count > 1)
         qsort(c->_cursors, count, sizeof(*c->_cursors), compare_cursors);
-    fronts[count] = (struct front){ .messages = c->messages, .count = c->message_count };
+    m->fronts = mem_zalloc((count + 1) * sizeof(*m->fronts));
+    m->fronts[count] = (struct front){ .messages = c->messages, .count = c->message_count };
     c->messages = NULL;
     c->message_count = 0;
     for (size_t i = 0; i < count; i++)
-        fronts[i].last = inflight ? last_in_flight(c, &c->_cursors[i]) : UINT64_MAX;
-    while (wants_more) {
-        struct front *oldest = NULL;
-        size_t        bytes = 0;
+        m->fronts[i].last = m->listed == LISTS_INFLIGHT ? last_in_flight(c, &c->_cursors[i]) : UINT64_MAX;
+    for (size_t i = 0; ok && i <= count; i++)
+        ok = front_advance(m, &m->fronts[i]);
+    while (ok && wants_more && m->by_age.count > 0) {
+        struct front                *oldest = CONTAINER_OF(m->by_age.slots[0].place, struct front, place);
+        const struct copied_message *next;
 
-        for (size_t i = 0; ok && i <= count; i++) {
-            struct front *f = &fronts[i];
-
-            ok = i == count || f->is_put_back || front_fill(f, c, &c->_cursors[i], d);
-            if (i < count && f->next < f->count && bytes > MERGED_BYTES)
-                front_put_back(f, &c->_cursors[i]);
-            bytes += f->bytes;
-            if ((f->is_put_back || f->next < f->count) && (!oldest || front_time_ms(f) < front_time_ms(oldest)))
-                oldest = f;
-        }
-        if (ok && oldest && oldest->is_put_back) {
-            oldest->is_put_back = false;
-            ok = front_fill(oldest, c, &c->_cursors[oldest - fronts], d);
-        }
-        if (!ok || !oldest)
-            break;
-        if (oldest->next == oldest->count)    /* they have been delivered meanwhile */
+        if (oldest->next == oldest->count) {
+            ok = front_fill(m, oldest);
             continue;
-        if ((oldest->messages[oldest->next].packet_id != 0) == inflight)
-            wants_more = fn(arg, &oldest->messages[oldest->next]);
-        oldest->next++;
+        }
+        next = &oldest->messages[oldest->next++];
+        if (m->listed == LISTS_ALL || (next->packet_id != 0) == (m->listed == LISTS_INFLIGHT))
+            wants_more = fn(arg, next);
+        ok = !wants_more || front_advance(m, oldest);
     }
-    for (size_t i = 0; i <= count; i++)
-        front_clear(&fronts[i]);
-    free(fronts);
+    for (size_t i = 0; i <= count; i++) {
+        min_heap_remove(&m->by_age, &m->fronts[i].place);
+        front_clear(m, &m->fronts[i]);
+    }
+    min_heap_fini(&m->by_age);
+    free(m->fronts);
     return ok;
+}
+
+bool session_copy_list(struct session_copy *c, struct durable *d, bool inflight, session_copy_list_fn *fn, void *arg)
+{
+    return list_merged(&(struct merge){ .copy = c, .durable = d, .listed = inflight ? LISTS_INFLIGHT : LISTS_WAITING }, fn, arg);
+}
+
+bool session_copy_list_all(struct session_copy *c, struct durable *d, session_copy_list_fn *fn, void *arg)
+{
+    return list_merged(&(struct merge){ .copy = c, .durable = d, .listed = LISTS_ALL }, fn, arg);
 }
