@@ -2,16 +2,23 @@
 #include "broker/core/durable/session/cursor_schedule.h"
 
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/session/cursor_stragglers.h"
 #include "broker/core/durable/session/durable_queue.h"
 #include "broker/core/durable/session/qos0_order.h"
+#include "broker/core/durable/session/retained_gate.h"
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/worker.h"
+#include "conf/settings/conf.h"
+#include "storage/shard/command.h"
 
 enum {
     READS_MAX = 64,     /* under way for one session */
     READ_OVERDUE_S = 2, /* a shard that does not answer must not keep the others from being read */
+    ORDER_WAIT_S = 3,   /* nor from being sent; counted in whole ticks */
 };
+
+#define NOT_IMPORTED (UINT64_C(1) << 63)
 
 /* ---- the lists ---- */
 
@@ -20,6 +27,13 @@ void cursor_schedule_init(struct cursor_schedule *schedule)
     *schedule = (struct cursor_schedule){ .read_bytes = BLOB_PART_MAX };
     for (unsigned i = 0; i < CURSOR_IDLE; i++)
         list_init(&schedule->waiting[i]);
+}
+
+void cursor_schedule_fini(struct cursor_schedule *schedule)
+{
+    assert(schedule->waiting_count == 0);
+    for (unsigned room = 0; room < CURSOR_ROOMS; room++)
+        min_heap_fini(&schedule->by_age[room]);
 }
 
 static struct durable_cursor *first_waiting(const struct durable_session *ds, enum cursor_wait wait)
@@ -37,29 +51,82 @@ static void pump_at_next_tick(struct durable_session *ds)
 
 static void move_to_end(struct durable_cursor *c, enum cursor_wait wait)
 {
+    struct cursor_schedule *schedule = &c->sub->owner->schedule;
+
+    if (c->wait == CURSOR_STALLED && wait == CURSOR_HOLDING)
+        schedule->pass_at_s = 0;
+    schedule->waiting_count += (uint32_t)(c->wait == CURSOR_IDLE) - (uint32_t)(wait == CURSOR_IDLE);
     list_remove(&c->scheduled);
     c->wait = (uint8_t)wait;
     if (wait != CURSOR_IDLE)
-        list_push_back(&c->sub->owner->schedule.waiting[wait], &c->scheduled);
+        list_push_back(&schedule->waiting[wait], &c->scheduled);
     if (wait == CURSOR_FOR_TICK || wait == CURSOR_FOR_BIG_ACK)
         pump_at_next_tick(c->sub->owner);
 }
 
 static enum cursor_wait wait_of(const struct durable_cursor *c)
 {
-    bool waits_for_room = c->wait == CURSOR_FOR_WINDOW || c->wait == CURSOR_FOR_SOCKET;
-
     if (!c->filter || (c->held_count == 0 && c->next > c->head))
         return CURSOR_IDLE;
     if (!cursor_in_reach(c, c->next))
         return CURSOR_STALLED;
     if (c->held_count > 0)
-        return waits_for_room ? (enum cursor_wait)c->wait : CURSOR_DUE;
+        return CURSOR_HOLDING;
     if (c->reading)
         return CURSOR_STALLED;
+    if (c->is_released)
+        return CURSOR_RELEASED;
     if (c->big == FEED_BIG_NEXT)
         return CURSOR_FOR_BIG_ACK;
     return c->big == FEED_BIG_LATER ? CURSOR_FOR_TICK : CURSOR_FOR_READ;
+}
+
+uint64_t cursor_rank(const struct durable_cursor *c, const struct feed_message *fm)
+{
+    uint64_t arrival = fm->message->has_arrival ? message_arrival(fm->message) : cursor_stored_ms(fm) * STAMPS_PER_MS;
+
+    return c->sub->is_import ? arrival : arrival | NOT_IMPORTED;
+}
+
+static void update_heap(struct cursor_schedule *schedule, struct durable_cursor *c)
+{
+    const struct feed_message *next;
+    enum cursor_room           room;
+
+    if (c->wait != CURSOR_HOLDING) {
+        if (!c->is_released)
+            min_heap_remove(&schedule->by_age[c->room], &c->heap_place);
+        return;
+    }
+    next = &c->held[c->held_first];
+    room = cursor_qos(c->sub->owner->session, next->message, subscription_options(c->sub->sub).qos) > 0 ? ROOM_IN_WINDOW : ROOM_IN_SOCKET;
+    if (room != c->room)
+        min_heap_remove(&schedule->by_age[c->room], &c->heap_place);
+    c->room = (uint8_t)room;
+    min_heap_set(&schedule->by_age[room], &c->heap_place, cursor_rank(c, next));
+}
+
+/* A wait for the client is like a full window, and ends when its open message becomes a straggler. */
+static enum cursor_block block_of(const struct durable_cursor *c)
+{
+    if (c->wait == CURSOR_IDLE || c->wait == CURSOR_HOLDING || c->is_passed || c->is_released)
+        return BLOCKS_NOTHING;
+    if (c->wait == CURSOR_FOR_BIG_ACK)
+        return BLOCKS_FOR_CLIENT;
+    if (c->next <= c->base + LOOK_AHEAD)
+        return cursor_waits_for_retained(c, c->next) ? BLOCKS_NOTHING : BLOCKS_FOR_LOG;
+    if (c->withheld)
+        return BLOCKS_NOTHING;
+    return c->done ? BLOCKS_FOR_LOG : BLOCKS_FOR_CLIENT;
+}
+
+static void update_block(struct cursor_schedule *schedule, struct durable_cursor *c)
+{
+    if (c->wait == CURSOR_IDLE || c->wait == CURSOR_HOLDING)
+        c->is_passed = false;
+    schedule->blocking[c->block]--;
+    c->block = (uint8_t)block_of(c);
+    schedule->blocking[c->block]++;
 }
 
 void cursor_reschedule(struct durable_cursor *c)
@@ -72,6 +139,8 @@ void cursor_reschedule(struct durable_cursor *c)
         if (c->next > c->base + LOOK_AHEAD)
             pump_at_next_tick(ds);
     }
+    if (UNLIKELY(c->is_released) && (!c->filter || c->held_count > 0 || c->next > c->head || !cursor_in_reach(c, c->next)))
+        c->is_released = false;
     if (UNLIKELY(ds->queue != NULL))
         durable_queue_update(c);
     if (UNLIKELY(c->qos0_until != 0))
@@ -80,6 +149,8 @@ void cursor_reschedule(struct durable_cursor *c)
     wait = wait_of(c);
     if (wait != c->wait)
         move_to_end(c, wait);
+    update_heap(&ds->schedule, c);
+    update_block(&ds->schedule, c);
     for (unsigned why = 0; wait == CURSOR_IDLE && why < CURSOR_NEEDS; why++) {
         if (ds->schedule.needed[why] == c)
             ds->schedule.needed[why] = NULL;
@@ -112,8 +183,7 @@ void cursor_keep_budget(struct durable_cursor *c)
 {
     const struct cursor_schedule *schedule = &c->sub->owner->schedule;
     size_t                        limit = memory_client_budget() / 2;
-    bool                          is_needed =
-        schedule->needed[NEEDED_TO_SEND] == c || schedule->needed[NEEDED_TO_DROP] == c || c->sub->is_import;
+    bool                          is_needed = schedule->needed[NEEDED_TO_SEND] == c || schedule->needed[NEEDED_TO_DROP] == c;
 
     if (!is_needed && schedule->held_bytes > limit && schedule->held_bytes - cursor_held_bytes(c) > limit)
         cursor_release_held(c);
@@ -191,51 +261,6 @@ size_t durable_held_bytes(const struct session *s)
     return s->durable->schedule.held_bytes + qos0_order_bytes(s->durable);
 }
 
-/* ---- sending ---- */
-
-static enum cursor_wait room_wanted_by(const struct durable_cursor *c)
-{
-    uint8_t granted = subscription_options(c->sub->sub).qos;
-
-    return cursor_qos(c->sub->owner->session, c->held[c->held_first].message, granted) > 0 ? CURSOR_FOR_WINDOW
-                                                                                           : CURSOR_FOR_SOCKET;
-}
-
-/* A cursor that has sent something goes behind the others. False: nothing has changed. */
-static bool take_turn(struct durable_cursor *c)
-{
-    uint64_t next = c->next;
-    uint8_t  wait = c->wait;
-
-    do
-        cursor_send_held(c);
-    while (UNLIKELY(c->done != NULL) && cursor_pass_stragglers(c, c->next));
-    if (c->held_count > 0 && (c->next != next || room_wanted_by(c) != wait))
-        move_to_end(c, room_wanted_by(c));
-    cursor_reschedule(c);
-    assert(c->wait != CURSOR_DUE);
-    return c->next != next || c->wait != wait;
-}
-
-void cursors_send(struct durable_session *ds)
-{
-    struct durable_cursor *c;
-
-    while ((c = first_waiting(ds, CURSOR_FOR_WINDOW)) != NULL && session_window_is_open(ds->session) && take_turn(c))
-        continue;
-    while ((c = first_waiting(ds, CURSOR_FOR_SOCKET)) != NULL && session_socket_has_room(ds->session) && take_turn(c))
-        continue;
-    while ((c = first_waiting(ds, CURSOR_DUE)) != NULL)
-        (void)take_turn(c);
-}
-
-void cursor_pump(struct durable_cursor *c)
-{
-    (void)take_turn(c);
-    if (c->held_count == 0 && c->next <= c->head && cursor_may_read(c))
-        cursor_read_more(c);
-}
-
 /* ---- reading ---- */
 
 uint16_t cursors_read_began(struct durable_session *ds)
@@ -253,7 +278,7 @@ void cursors_read_ended(struct durable_session *ds, uint16_t generation, size_t 
         schedule->reads--;
     schedule->read_active_s = ds->worker->now_s;
     if (bytes > 0)
-        schedule->read_bytes = max_u32((uint32_t)max_size(bytes, READ_BYTES), schedule->read_bytes / 2);
+        schedule->read_bytes = max_u32((uint32_t)max_size(bytes, cursors_read_size(ds)), schedule->read_bytes / 2);
 }
 
 /* One read always fits. */
@@ -271,58 +296,112 @@ static bool another_read_fits(struct durable_session *ds, size_t room)
     return false;
 }
 
-bool cursors_may_start_read(struct durable_session *ds)
+size_t cursors_read_size(const struct durable_session *ds)
 {
-    return another_read_fits(ds, memory_client_budget() / 4);
+    return min_size(READ_BYTES, memory_client_budget() / 4 / max_u32(ds->schedule.waiting_count, 1) + 1);
 }
 
-void cursor_read_needed(struct durable_cursor *c, enum cursor_need why)
+bool cursor_provide(struct durable_cursor *c, enum cursor_need why)
 {
     struct durable_cursor **needed = &c->sub->owner->schedule.needed[why], *previous = *needed;
 
-    assert(c->held_count == 0 && c->wait != CURSOR_IDLE);
+    if (LIKELY(c->held_count > 0))
+        return true;
     *needed = c;
-    if (previous)
+    if (previous && previous != c)
         cursor_keep_budget(previous);
     if (cursor_may_read(c))
         cursor_read_more(c);
+    return false;
 }
 
-static struct durable_cursor *next_to_read(const struct durable_session *ds)
+/* A cursor whose next message is not known reads beyond the budget too, and is then released. */
+static void read_ahead(struct durable_session *ds)
 {
-    static const enum cursor_wait lists[] = { CURSOR_FOR_BIG_ACK, CURSOR_FOR_READ };
+    static const enum cursor_wait lists[] = { CURSOR_FOR_BIG_ACK, CURSOR_FOR_READ, CURSOR_RELEASED };
 
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
-        struct durable_cursor *c = first_waiting(ds, lists[i]);
+        struct durable_cursor *c;
 
-        if (c && cursor_may_read(c))
-            return c;
-    }
-    return NULL;
-}
+        while ((c = first_waiting(ds, lists[i])) != NULL && cursor_may_read(c)) {
+            size_t room = c->is_released ? read_ahead_room(ds) : memory_client_budget() / 4;
 
-/* The client has room, but the budget is taken by messages that cannot be sent. */
-static bool is_starved(const struct durable_session *ds)
-{
-    return !first_waiting(ds, CURSOR_DUE) && !first_waiting(ds, CURSOR_FOR_WINDOW) &&
-           !first_waiting(ds, CURSOR_FOR_SOCKET) && session_window_is_open(ds->session);
-}
-
-void cursors_read_ahead(struct durable_session *ds)
-{
-    struct durable_cursor *c;
-
-    while ((c = next_to_read(ds)) != NULL) {
-        size_t room = read_ahead_room(ds);
-
-        if ((room == 0 && !is_starved(ds)) || !another_read_fits(ds, room))
-            return;
-        if (room == 0)
-            cursor_read_needed(c, NEEDED_TO_SEND);
-        else
+            if (room == 0 || !another_read_fits(ds, room))
+                return;
             cursor_read_more(c);
+        }
     }
 }
+
+/* ---- sending ---- */
+
+bool cursors_are_known(const struct durable_session *ds)
+{
+    return ds->heads_known && ds->schedule.blocking[BLOCKS_FOR_LOG] == 0 && ds->schedule.blocking[BLOCKS_FOR_CLIENT] == 0;
+}
+
+uint64_t cursors_last_rank(struct durable_session *ds, uint64_t wanted)
+{
+    struct durable_worker *dw = ds->worker->durable;
+    uint64_t               last;
+
+    if (LIKELY(!dw || dw->horizon == NO_HORIZON) || ds->cursor_count == 1)
+        return UINT64_MAX;
+    last = (dw->horizon - 1) | NOT_IMPORTED;
+    if (wanted > last) {
+        dw->awaits_horizon = true;
+        pump_at_next_tick(ds);
+    }
+    return last;
+}
+
+/* False: it waits for a cursor. */
+static bool send_by_age(struct durable_session *ds)
+{
+    const struct min_heap *heaps = ds->schedule.by_age;
+    bool                   has_room[CURSOR_ROOMS] = { true, true };
+
+    while (cursors_are_known(ds)) {
+        uint64_t               window_rank = has_room[ROOM_IN_WINDOW] ? min_heap_key(&heaps[ROOM_IN_WINDOW], 1) : UINT64_MAX;
+        uint64_t               socket_rank = has_room[ROOM_IN_SOCKET] ? min_heap_key(&heaps[ROOM_IN_SOCKET], 1) : UINT64_MAX;
+        enum cursor_room       room = socket_rank < window_rank ? ROOM_IN_SOCKET : ROOM_IN_WINDOW;
+        uint64_t               rank = min_u64(window_rank, socket_rank), until;
+        struct durable_cursor *c;
+        bool                   had_room;
+
+        if (rank == UINT64_MAX || rank > (until = cursors_last_rank(ds, rank)))
+            return true;
+        c = CONTAINER_OF(heaps[room].slots[0].place, struct durable_cursor, heap_place);
+        if (!cursor_provide(c, NEEDED_TO_SEND))
+            return false;
+        until = min_u64(until, min_u64(min_heap_second_key(&heaps[room]), min_heap_key(&heaps[!room], 1)));
+        had_room = cursor_send_held(c, max_u64(until, rank));
+        cursor_reschedule(c);
+        has_room[c->room] &= had_room;
+    }
+    return false;
+}
+
+void cursors_pump(struct durable_session *ds)
+{
+    struct cursor_schedule *schedule = &ds->schedule;
+    bool                    has_priorities = ds->session->zone->mqtt.mqueue_priorities.count > 0;
+    bool                    are_all_fed = !ds->settling || ds->settled >= ds->subs.bucket_count;
+    bool                    is_done;
+
+    ds->heads_known |= are_all_fed && ds->unknown_heads == 0;
+    is_done = durable_queue_prepare(ds) && (has_priorities ? durable_queue_send_by_priority(ds) : send_by_age(ds));
+    if (is_done || schedule->blocking[BLOCKS_FOR_CLIENT] > 0) {
+        schedule->pass_at_s = 0;
+    } else {
+        if (schedule->pass_at_s == 0)
+            schedule->pass_at_s = ds->worker->now_s + ORDER_WAIT_S;
+        pump_at_next_tick(ds);
+    }
+    read_ahead(ds);
+}
+
+/* ---- at a tick ---- */
 
 /* An open message becomes a straggler by its age alone. */
 static void retry_behind_open_messages(struct durable_session *ds)
@@ -340,14 +419,48 @@ static void retry_behind_open_messages(struct durable_session *ds)
     }
 }
 
+void cursors_forget_released(struct durable_session *ds)
+{
+    struct durable_cursor *c;
+
+    while ((c = first_waiting(ds, CURSOR_RELEASED)) != NULL) {
+        c->is_released = false;
+        cursor_reschedule(c);
+    }
+}
+
+/* Released cursors then read together, so that those of the same shard are passed together. */
+static void pass_blocking_cursors(struct durable_session *ds)
+{
+    for (unsigned wait = CURSOR_FOR_READ; wait < CURSOR_IDLE; wait++) {
+        LIST_FOREACH(n, &ds->schedule.waiting[wait]) {
+            struct durable_cursor *c = NODE_OWNER(n, struct durable_cursor, scheduled);
+
+            c->is_released = false;
+            c->is_passed = true;
+            cursor_reschedule(c);
+        }
+    }
+    cursors_forget_released(ds);
+    ds->heads_known = true;
+    ds->schedule.pass_at_s = 0;
+}
+
 void cursors_retry_reads(struct durable_session *ds)
 {
     struct durable_cursor *c;
 
+    if (ds->schedule.pass_at_s != 0 && ds->worker->now_s >= ds->schedule.pass_at_s)
+        pass_blocking_cursors(ds);
     uncount_largest_straggler(ds);
     retry_behind_open_messages(ds);
     while ((c = first_waiting(ds, CURSOR_FOR_TICK)) != NULL) {
         c->big = FEED_BIG_NONE;
         cursor_reschedule(c);
     }
+}
+
+void cursor_pump(struct durable_cursor *c)
+{
+    cursors_pump(c->sub->owner);
 }

@@ -273,6 +273,7 @@ static void drop_held(struct durable_cursor *c)
 
 void cursor_release_held(struct durable_cursor *c)
 {
+    c->is_released |= c->wait == CURSOR_HOLDING;
     drop_held(c);
     cursor_reschedule(c);
 }
@@ -282,6 +283,7 @@ void cursor_rewind(struct durable_cursor *c)
     drop_held(c);
     c->noted_until = max_u64(c->noted_until, c->head); /* what is in flight is not sent twice */
     c->next = c->base + 1;
+    c->is_released = false;
     c->gaps = 0;
     c->big = FEED_BIG_NONE;
     cursor_reschedule(c);
@@ -344,7 +346,7 @@ static uint64_t expected(const struct durable_cursor *c)
     return c->held_count ? c->held[c->held_first + c->held_count - 1].n + 1 : c->next;
 }
 
-/* Without room in the budget, an idle cursor takes the message only to send it at once or to summarize it (durable_queue.h). */
+/* Without room in the budget, an idle cursor takes the message only to send it at once or to get its rank. */
 static void take_push(struct durable_cursor *c, uint64_t n, struct message *m)
 {
     const struct durable_session *ds = c->sub->owner;
@@ -422,39 +424,21 @@ struct window_row cursor_window_row(const struct durable_cursor *c, uint16_t pac
     return row;
 }
 
-/* After a crash the window is sent again before the cursor goes on. So the QoS 1 messages ahead of a QoS 2 one must be
- * in the window or done, or they would come after it. */
-static void put_earlier_qos1(struct buffer *command, struct durable_cursor *c)
-{
-    struct origins *origins = &c->sub->owner->origins;
-
-    for (uint32_t i = 0; i < origins->capacity; i++) {
-        struct origin *o = &origins->slots[i];
-
-        if (o->packet_id == 0 || o->noted || o->cursor != c)
-            continue;
-        progress_add(command,
-                     &(struct progress_item){ .kind = PROGRESS_WINDOW_PUT,
-                                              .window = cursor_window_row(c, o->packet_id, WINDOW_QOS1, 1, o->n) });
-        o->noted = true;
-    }
-    durable_put_cursor(command, c);
-    c->has_unnoted = false;
-}
-
-/* ‖ before PUBLISH: the identifier stands for this message whatever happens to us (H3). */
+/* ‖ before PUBLISH: the identifier stands for this message whatever happens to us (H3). After a crash the window is sent again
+ * before the cursors go on. So the QoS 1 messages ahead of this one must be in the window or done, or they would come after it. */
 static void commit_identifier(struct durable_cursor *c, struct origin *o)
 {
     struct durable_session *ds = c->sub->owner;
-    struct session_request *r = session_request_new(ds, durable_identifier_stored);
     struct session_ref      ref = durable_ref(ds);
     struct window_row       row = cursor_window_row(c, o->packet_id, WINDOW_QOS2_SENT, 2, o->n);
+    struct session_request *r;
 
     o->noted = true;
+    if (ds->has_unnoted)
+        durable_note_window(ds);
+    r = session_request_new(ds, durable_identifier_stored);
     r->packet_id = o->packet_id;
     wput_put(durable_command(&r->request), &ref, &row);
-    if (c->has_unnoted)
-        put_earlier_qos1(&r->request.commands, c);
     session_request_send(r);
 }
 
@@ -543,7 +527,7 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
     if (d.qos == 2)
         commit_identifier(c, origin);
     else
-        c->has_unnoted = true;
+        ds->has_unnoted = true;
     return true;
 }
 
@@ -630,18 +614,21 @@ void cursor_discard_at(struct durable_cursor *c, uint32_t at)
     message_unref(m);
 }
 
-void cursor_send_held(struct durable_cursor *c)
+bool cursor_send_held(struct durable_cursor *c, uint64_t until)
 {
-    while (c->held_count) {
+    while (c->held_count && (until == UINT64_MAX || cursor_rank(c, &c->held[c->held_first]) <= until)) {
         uint64_t n = c->held[c->held_first].n;
 
         cursor_skip_to(c, n);
         if (n < c->next || cursor_is_done(c, n) ||
             cursor_is_in_window(c, n)) /* acknowledged, or sent, before a restart */
             cursor_discard_at(c, 0);
-        else if (!cursor_in_reach(c, n) || !cursor_send_at(c, 0))
-            return;
+        else if (!cursor_in_reach(c, n))
+            break;
+        else if (!cursor_send_at(c, 0))
+            return false;
     }
+    return true;
 }
 
 static void read_done(struct feed_read *read, struct worker *w);
@@ -687,7 +674,7 @@ void cursor_read_more(struct durable_cursor *c)
                                   .shard = c->shard,
                                   .fid = c->fid,
                                   .from = c->next,
-                                  .max_bytes = READ_BYTES,
+                                  .max_bytes = cursors_read_size(ds),
                                   .max_count = READ_COUNT,
                                   .no_big = has_big(ds),
                                   .done = read_done };
@@ -700,7 +687,7 @@ void cursor_read_more(struct durable_cursor *c)
 
 void cursor_read_done(struct durable_cursor *c, struct feed_read *r)
 {
-    c->reading = false;
+    c->reading = c->is_released = false;
     c->big = (uint8_t)r->big;
     c->trimmed_by = (uint8_t)r->trimmed_by;
     c->is_outdated = r->is_outdated;

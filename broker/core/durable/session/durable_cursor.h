@@ -51,9 +51,14 @@ struct durable_cursor {
     uint32_t              held_first;
     uint32_t              held_count;
     uint32_t              held_capacity;
+    uint32_t              heap_place;    /* in cursor_schedule.by_age[room] */
     uint16_t              shard;
     uint16_t              place;
     uint8_t               wait;          /* enum cursor_wait */
+    uint8_t               room;          /* enum cursor_room */
+    uint8_t               block;         /* enum cursor_block */
+    bool                  is_released : 1; /* it has given its messages back, and keeps its rank */
+    bool                  is_passed : 1;   /* it has blocked for too long, and cannot send yet */
     bool                  awaits_head;   /* it is fed, and its filter's newest ordinal has not been told */
     bool                  reading;
     uint8_t               trimmed_by;    /* enum trim_reason, of the last read */
@@ -61,7 +66,6 @@ struct durable_cursor {
     bool                  is_untrimmed;  /* of the last read: no limit had removed anything from its range */
     uint8_t               big;           /* enum feed_big: a big message is next, and waits */
     bool                  catching_up;   /* its client still counts as away, so that QoS 0 queues behind its backlog */
-    bool                  has_unnoted;   /* it may have QoS 1 messages in flight that no W row names */
     bool                  dirty;         /* has moved since its last PROG */
 };
 
@@ -147,8 +151,9 @@ struct window_row cursor_window_row(const struct durable_cursor *c, uint16_t pac
                                     uint64_t n);
 /* False: no room now. */
 MUST_USE bool cursor_send(struct durable_cursor *c, const struct feed_message *fm);
-/* These three leave cursor_reschedule() to the caller. `at` counts from the first held message. */
-void          cursor_send_held(struct durable_cursor *c);
+/* These three leave cursor_reschedule() to the caller. False: no room now. `until` is the highest cursor_rank() to
+ * send, and `at` counts from the first held message. */
+MUST_USE bool cursor_send_held(struct durable_cursor *c, uint64_t until);
 MUST_USE bool cursor_send_at(struct durable_cursor *c, uint32_t at);
 void          cursor_discard_at(struct durable_cursor *c, uint32_t at);
 /* The cursor will read its held messages again. */

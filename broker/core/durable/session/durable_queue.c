@@ -17,44 +17,36 @@
 
 enum { PRIORITIES = 256 };
 
-#define NOT_IN_HEAP UINT32_MAX
-#define NOT_QOS0    (UINT64_C(1) << 63) /* QoS 0 is dropped first, as in EMQX */
+#define NOT_QOS0 (UINT64_C(1) << 63) /* QoS 0 is dropped first, as in EMQX */
 
 /* The cursors that have a message of one priority. */
 struct level {
-    struct level *lower;
-    struct list   entries;
-    unsigned      credits; /* as in mqueue.c: how many may still go before lower priorities have their turn */
-    uint8_t       priority;
+    struct level   *lower;
+    struct min_heap entries; /* of level_entry.place, by the rank of the cursor's first such message */
+    unsigned        credits; /* as in mqueue.c: how many may still go before lower priorities have their turn */
+    uint8_t         priority;
 };
 
 struct level_entry {
-    struct node            link; /* level.entries */
     struct level_entry    *next; /* of the same cursor */
     struct durable_cursor *cursor;
-    uint8_t                priority;
+    struct level          *level;
+    uint32_t               place;
 };
 
 struct cursor_summary {
-    struct node            to_read; /* durable_queue.to_read */
     struct durable_cursor *cursor;
     struct level_entry    *entries;
     uint64_t               length;
-    uint64_t               made_at;    /* the cursor's `next` then; 0: it describes no messages */
-    uint64_t               drop_order; /* of the message that the cursor would lose first */
-    uint32_t               heap_index;
-    bool                   is_unknown; /* the cursor has to read first */
+    uint32_t               place; /* in durable_queue.to_drop */
 };
 
 struct durable_queue {
-    struct list             to_read; /* unknown summaries without a read under way */
-    struct level           *levels;  /* the highest first */
-    struct cursor_summary **heap;    /* the lowest drop_order first */
-    uint32_t                heap_count, heap_capacity;
-    uint32_t                unknown;
-    uint64_t                length;
-    bool                    has_limit, has_priorities;
-    bool                    has_fitted; /* it has been within its limit since the client connected */
+    struct level   *levels;  /* the highest first */
+    struct min_heap to_drop; /* by the message that each cursor would lose first */
+    uint64_t        length;
+    bool            has_limit, has_priorities;
+    bool            has_fitted; /* it has been within its limit since the client connected */
 };
 
 static const struct feed_message *held_at(const struct durable_cursor *c, uint32_t at)
@@ -98,56 +90,12 @@ static uint32_t first_to_drop(const struct durable_cursor *c, uint64_t *order)
         const struct feed_message *fm = held_at(c, i);
 
         if (cursor_qos(c->sub->owner->session, fm->message, granted) == 0 && !cursor_is_done(c, fm->n)) {
-            *order = cursor_stored_ms(fm);
+            *order = cursor_rank(c, fm) & ~NOT_QOS0;
             return i;
         }
     }
-    *order = NOT_QOS0 | cursor_stored_ms(held_at(c, 0));
+    *order = NOT_QOS0 | cursor_rank(c, held_at(c, 0));
     return 0;
-}
-
-/* ---- the heap ---- */
-
-static void heap_put(struct durable_queue *q, uint32_t at, struct cursor_summary *s)
-{
-    q->heap[at] = s;
-    s->heap_index = at;
-}
-
-/* Fills the hole at `at` with s, and restores the order. */
-static void heap_sift(struct durable_queue *q, uint32_t at, struct cursor_summary *s)
-{
-    for (; at > 0 && s->drop_order < q->heap[(at - 1) / 2]->drop_order; at = (at - 1) / 2)
-        heap_put(q, at, q->heap[(at - 1) / 2]);
-    for (uint32_t child; (child = 2 * at + 1) < q->heap_count; at = child) {
-        if (child + 1 < q->heap_count && q->heap[child + 1]->drop_order < q->heap[child]->drop_order)
-            child++;
-        if (q->heap[child]->drop_order >= s->drop_order)
-            break;
-        heap_put(q, at, q->heap[child]);
-    }
-    heap_put(q, at, s);
-}
-
-static void heap_update(struct durable_queue *q, struct cursor_summary *s)
-{
-    if (q->heap_count == q->heap_capacity) {
-        q->heap_capacity = max_u32(2 * q->heap_capacity, 4);
-        q->heap = mem_realloc(q->heap, q->heap_capacity * sizeof(struct cursor_summary *));
-    }
-    if (s->heap_index == NOT_IN_HEAP)
-        s->heap_index = q->heap_count++;
-    heap_sift(q, s->heap_index, s);
-}
-
-static void heap_remove(struct durable_queue *q, struct cursor_summary *s)
-{
-    if (s->heap_index == NOT_IN_HEAP)
-        return;
-    q->heap_count--;
-    if (s->heap_index < q->heap_count)
-        heap_sift(q, s->heap_index, q->heap[q->heap_count]);
-    s->heap_index = NOT_IN_HEAP;
 }
 
 /* ---- levels ---- */
@@ -167,36 +115,35 @@ static struct level *level_of(struct durable_queue *q, uint8_t priority)
         return *at;
     level = mem_alloc(sizeof(*level));
     *level = (struct level){ .lower = *at, .priority = priority };
-    list_init(&level->entries);
     renew_credits(level);
     *at = level;
     return level;
 }
 
-static void enter_level(struct durable_queue *q, struct cursor_summary *s, uint8_t priority)
+static void enter_level(struct durable_queue *q, struct cursor_summary *s, uint8_t priority, uint64_t rank)
 {
-    struct level_entry *e;
+    struct level_entry *e = s->entries;
 
-    for (e = s->entries; e; e = e->next) {
-        if (e->priority == priority)
-            return;
+    while (e && e->level->priority != priority)
+        e = e->next;
+    if (!e) {
+        e = mem_alloc(sizeof(*e));
+        *e = (struct level_entry){ .next = s->entries, .cursor = s->cursor, .level = level_of(q, priority) };
+        s->entries = e;
     }
-    e = mem_alloc(sizeof(*e));
-    *e = (struct level_entry){ .next = s->entries, .cursor = s->cursor, .priority = priority };
-    s->entries = e;
-    list_push_back(&level_of(q, priority)->entries, &e->link);
+    min_heap_set(&e->level->entries, &e->place, rank);
 }
 
 /* `stays` is indexed by priority; NULL leaves all levels. */
 static void leave_levels(struct cursor_summary *s, const bool *stays)
 {
     for (struct level_entry **at = &s->entries, *e; (e = *at) != NULL;) {
-        if (stays && stays[e->priority]) {
+        if (stays && stays[e->level->priority]) {
             at = &e->next;
             continue;
         }
         *at = e->next;
-        list_remove(&e->link);
+        min_heap_remove(&e->level->entries, &e->place);
         free(e);
     }
 }
@@ -210,23 +157,13 @@ static void update_levels(struct durable_queue *q, struct cursor_summary *s)
         uint8_t priority = session_priority(c->sub->owner->session, held_at(c, i)->message);
 
         if (!has[priority])
-            enter_level(q, s, priority);
+            enter_level(q, s, priority, cursor_rank(c, held_at(c, i)));
         has[priority] = true;
     }
     leave_levels(s, has);
 }
 
 /* ---- summaries ---- */
-
-static void set_unknown(struct durable_queue *q, struct cursor_summary *s, bool is_unknown)
-{
-    q->unknown += (uint32_t)is_unknown - (uint32_t)s->is_unknown;
-    s->is_unknown = is_unknown;
-    if (!is_unknown || s->cursor->reading)
-        list_remove(&s->to_read);
-    else if (!node_linked(&s->to_read))
-        list_push_back(&q->to_read, &s->to_read);
-}
 
 static void set_length(struct durable_queue *q, struct cursor_summary *s, uint64_t length)
 {
@@ -236,30 +173,20 @@ static void set_length(struct durable_queue *q, struct cursor_summary *s, uint64
 
 static void forget_messages(struct durable_queue *q, struct cursor_summary *s)
 {
-    heap_remove(q, s);
+    min_heap_remove(&q->to_drop, &s->place);
     leave_levels(s, NULL);
-    s->made_at = 0;
 }
 
 static void summarize_messages(struct durable_queue *q, struct cursor_summary *s)
 {
-    s->made_at = s->cursor->next;
+    uint64_t order;
+
     if (q->has_priorities)
         update_levels(q, s);
     if (q->has_limit) {
-        (void)first_to_drop(s->cursor, &s->drop_order);
-        heap_update(q, s);
+        (void)first_to_drop(s->cursor, &order);
+        min_heap_set(&q->to_drop, &s->place, order);
     }
-}
-
-static struct cursor_summary *summary_of(struct durable_cursor *c)
-{
-    if (!c->summary) {
-        c->summary = mem_alloc(sizeof(*c->summary));
-        *c->summary = (struct cursor_summary){ .cursor = c, .heap_index = NOT_IN_HEAP };
-        node_init(&c->summary->to_read);
-    }
-    return c->summary;
 }
 
 static void end_summary(struct durable_cursor *c, void *queue)
@@ -267,7 +194,6 @@ static void end_summary(struct durable_cursor *c, void *queue)
     if (!c->summary)
         return;
     forget_messages(queue, c->summary);
-    set_unknown(queue, c->summary, false);
     set_length(queue, c->summary, 0);
     free(c->summary);
     c->summary = NULL;
@@ -275,19 +201,19 @@ static void end_summary(struct durable_cursor *c, void *queue)
 
 static void update_summary(struct durable_cursor *c, void *queue)
 {
-    struct durable_queue  *q = queue;
-    struct cursor_summary *s = summary_of(c);
-    bool                   is_in_reach;
+    struct durable_queue *q = queue;
 
+    if (!c->summary) {
+        c->summary = mem_alloc(sizeof(*c->summary));
+        *c->summary = (struct cursor_summary){ .cursor = c };
+    }
     if (c->held_count > 0)
         cursor_skip_to(c, held_at(c, 0)->n);
-    is_in_reach = cursor_in_reach(c, c->next);
-    if (is_in_reach && c->held_count > 0)
-        summarize_messages(q, s);
-    else if (!is_in_reach || s->made_at != c->next)
-        forget_messages(q, s);
-    set_unknown(q, s, is_in_reach && s->made_at == 0);
-    set_length(q, s, q->has_limit ? waiting(c) : 0);
+    if (c->held_count > 0 && cursor_in_reach(c, c->next))
+        summarize_messages(q, c->summary);
+    else if (!c->is_released)
+        forget_messages(q, c->summary);
+    set_length(q, c->summary, q->has_limit ? waiting(c) : 0);
 }
 
 void durable_queue_update(struct durable_cursor *c)
@@ -298,21 +224,6 @@ void durable_queue_update(struct durable_cursor *c)
         update_summary(c, ds->queue);
     else
         end_summary(c, ds->queue);
-}
-
-/* False: some cursor's next messages are not known yet. */
-static bool read_unknown(struct durable_session *ds)
-{
-    struct node *n;
-
-    while ((n = list_first(&ds->queue->to_read)) != NULL) {
-        struct durable_cursor *c = NODE_OWNER(n, struct cursor_summary, to_read)->cursor;
-
-        if (!cursor_may_read(c) || !cursors_may_start_read(ds))
-            break;
-        cursor_read_more(c);
-    }
-    return ds->queue->unknown == 0;
 }
 
 /* ---- dropping ---- */
@@ -355,15 +266,16 @@ static bool keep_length(struct durable_session *ds, uint32_t limit)
     struct durable_queue *q = ds->queue;
 
     while (q->length > limit) {
-        if (!read_unknown(ds))
+        struct durable_cursor *c;
+
+        if (!cursors_are_known(ds))
             return false;
-        if (q->heap_count == 0) /* every cursor waits for acknowledgements */
+        if (q->to_drop.count == 0) /* no cursor can go on */
             return true;
-        if (q->heap[0]->cursor->held_count == 0) {
-            cursor_read_needed(q->heap[0]->cursor, NEEDED_TO_DROP);
+        c = CONTAINER_OF(q->to_drop.slots[0].place, struct cursor_summary, place)->cursor;
+        if (!cursor_provide(c, NEEDED_TO_DROP))
             return q->has_fitted; /* a steady overflow must not stop the delivery */
-        }
-        drop_one(q->heap[0]->cursor);
+        drop_one(c);
     }
     q->has_fitted = true;
     return true;
@@ -377,7 +289,7 @@ static struct level *next_level(const struct durable_queue *q)
     struct level *highest = NULL;
 
     for (struct level *level = q->levels; level; level = level->lower) {
-        if (list_empty(&level->entries))
+        if (level->entries.count == 0)
             continue;
         if (level->credits > 0)
             return level;
@@ -416,21 +328,23 @@ static bool send_first_of_level(struct durable_cursor *c, struct level *level)
     return true;
 }
 
-void durable_queue_send_by_priority(struct durable_session *ds)
+bool durable_queue_send_by_priority(struct durable_session *ds)
 {
-    struct level *level;
-
     assert(ds->queue && ds->queue->has_priorities);
-    while (read_unknown(ds) && (level = next_level(ds->queue)) != NULL) {
-        struct durable_cursor *c = NODE_OWNER(level->entries.head.next, struct level_entry, link)->cursor;
+    while (cursors_are_known(ds)) {
+        struct level          *level = next_level(ds->queue);
+        uint64_t               rank = level ? min_heap_key(&level->entries, 1) : 0;
+        struct durable_cursor *c;
 
-        if (c->held_count == 0) {
-            cursor_read_needed(c, NEEDED_TO_SEND);
-            return;
-        }
+        if (!level || rank > cursors_last_rank(ds, rank))
+            return true;
+        c = CONTAINER_OF(level->entries.slots[0].place, struct level_entry, place)->cursor;
+        if (!cursor_provide(c, NEEDED_TO_SEND))
+            return false;
         if (!send_first_of_level(c, level))
-            return;
+            return true;
     }
+    return false;
 }
 
 /* ---- settings ---- */
@@ -439,12 +353,13 @@ void durable_queue_free(struct durable_queue *q)
 {
     if (!q)
         return;
-    assert(q->heap_count == 0 && q->unknown == 0 && q->length == 0);
+    assert(q->length == 0);
     for (struct level *level = q->levels, *lower; level; level = lower) {
         lower = level->lower;
+        min_heap_fini(&level->entries);
         free(level);
     }
-    free(q->heap);
+    min_heap_fini(&q->to_drop);
     free(q);
 }
 
@@ -459,8 +374,8 @@ static void apply_settings(struct durable_session *ds, bool has_limit, bool has_
         return;
     ds->queue = mem_alloc(sizeof(*ds->queue));
     *ds->queue = (struct durable_queue){ .has_limit = has_limit, .has_priorities = has_priorities };
-    list_init(&ds->queue->to_read);
     cursors_each_waiting(ds, update_summary, ds->queue);
+    cursors_forget_released(ds);
 }
 
 bool durable_queue_prepare(struct durable_session *ds)
@@ -471,11 +386,6 @@ bool durable_queue_prepare(struct durable_session *ds)
     apply_settings(ds, limit > 0, zone->mqtt.mqueue_priorities.count > 0);
     if (LIKELY(!ds->queue))
         return true;
-    if (!ds->heads_known) {
-        bool are_all_fed = !ds->settling || ds->settled >= ds->subs.bucket_count;
-
-        ds->heads_known = are_all_fed && ds->unknown_heads == 0;
-        ds->queue->has_fitted = false;
-    }
+    ds->queue->has_fitted &= ds->heads_known;
     return ds->heads_known && (limit == 0 || keep_length(ds, limit));
 }

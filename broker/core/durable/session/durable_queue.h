@@ -15,11 +15,11 @@ struct durable_cursor;
 struct durable_queue;
 struct durable_session;
 
-/* Applies the settings of the session's zone, and drops the oldest messages beyond the length. False: nothing may be sent yet,
- * and the session is pumped again. */
+/* Applies the settings of the session's zone, and drops the oldest messages beyond the length. False: it waits for a cursor,
+ * and nothing may be sent yet. */
 MUST_USE bool durable_queue_prepare(struct durable_session *ds);
-/* After durable_queue_prepare(), in a zone with priorities. */
-void durable_queue_send_by_priority(struct durable_session *ds);
+/* After durable_queue_prepare(), in a zone with priorities. False: it waits for a cursor. */
+MUST_USE bool durable_queue_send_by_priority(struct durable_session *ds);
 /* For cursor_reschedule(). It may move the cursor past messages that a limit has removed from the log. */
 void durable_queue_update(struct durable_cursor *c);
 /* No cursor is fed any more. NULL does nothing. */

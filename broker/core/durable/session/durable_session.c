@@ -175,6 +175,7 @@ void durable_session_idle(struct durable_session *ds)
     }
     if (!ds->session && !ds->settling) {
         durable_queue_free(ds->queue);
+        cursor_schedule_fini(&ds->schedule);
         free(ds);
     } else if (!claim && ds->session && may_rest(ds)) {
         rest(ds);
@@ -230,6 +231,7 @@ void durable_attach(struct session *s, const struct claim *claim)
     ds->resumed_ms = claim->present ? clock_unix_ms() : 0;
     ds->attached_s = s->worker->now_s;
     ds->heads_known = false;
+    ds->schedule.pass_at_s = 0;
     ds->receipts_known = !claim->present;
     ds->has_resent = false;
     receipts_free(ds->stored_receipts);
@@ -352,19 +354,6 @@ static void pump_walks(struct durable_session *ds)
     }
 }
 
-static void pump_cursors(struct durable_session *ds)
-{
-    if (!durable_queue_prepare(ds) || (UNLIKELY(ds->import) && !durable_import_pump(ds)))
-        return;
-    if (UNLIKELY(ds->session->zone->mqtt.mqueue_priorities.count > 0))
-        durable_queue_send_by_priority(ds);
-    else
-        cursors_send(ds);
-    cursors_read_ahead(ds);
-    if (UNLIKELY(ds->qos0 != NULL))
-        qos0_order_pump(ds);
-}
-
 static void pump(struct session *s, bool with_walks)
 {
     struct durable_session *ds = s->durable;
@@ -374,7 +363,9 @@ static void pump(struct session *s, bool with_walks)
     ds->pumping = true;
     if (with_walks)
         pump_walks(ds);
-    pump_cursors(ds);
+    cursors_pump(ds);
+    if (UNLIKELY(ds->qos0 != NULL))
+        qos0_order_pump(ds);
     ds->pumping = false;
 }
 
@@ -410,6 +401,12 @@ static struct session_request *put_windows(struct durable_session *ds, struct se
         r = durable_progress_next(r);
     }
     return r;
+}
+
+void durable_note_window(struct durable_session *ds)
+{
+    ds->has_unnoted = false;
+    session_request_send(put_windows(ds, put_progress(ds, durable_progress_begin(ds))));
 }
 
 static void detach_done(struct session_request *r, struct worker *w)
@@ -461,7 +458,7 @@ void durable_detached(struct session *s)
     qos0_order_clear(ds);
     durable_subs_settle(ds);
     if (ds->origins.count || buffer_len(&ds->window_changes) || node_linked(&ds->dirty))
-        session_request_send(put_windows(ds, put_progress(ds, durable_progress_begin(ds))));
+        durable_note_window(ds);
     propose_detach(ds, s->expiry_s, s->will || ds->will_leaves);
 }
 

@@ -51,6 +51,7 @@ struct durable_sub *durable_sub_new(struct durable_session *ds, struct view filt
     sub->owner = ds;
     node_init(&sub->changed);
     sub->cursor_count = cursors;
+    ds->cursor_count += cursors;
     sub->cursors = mem_zalloc(max_size(cursors, 1) * sizeof(*sub->cursors));
     sub->filter_len = filter.len;
     memcpy(sub->filter, filter.p, filter.len);
@@ -65,6 +66,7 @@ void durable_sub_free(struct durable_sub *sub)
     struct origins *o = &sub->owner->origins;
 
     table_remove(&sub->owner->subs, &sub->item);
+    sub->owner->cursor_count -= sub->cursor_count;
     list_remove(&sub->changed);
     durable_stop_walk_of(sub);
     durable_owe_retained(sub, 0);
