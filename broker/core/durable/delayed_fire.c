@@ -223,8 +223,10 @@ static void report_dropped(const struct conf *conf, const struct delayed_check *
 
     leftover_report_delayed(check->sender, check->topic);
     if (grant.client && grant.access.qos > 0 && delayed_sender_has_access(conf, check->sender) &&
-        hook_sender_has_access(conf, grant.client))
-        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .reason = "access_withdrawn", .topic = check->topic));
+        hook_sender_has_access(conf, grant.client)) {
+        message_loss_warn(check->topic, "access_withdrawn", 1);
+        metric_inc(METRIC_DELIVERY_LOST);
+    }
     client_info_free(grant.client);
 }
 

@@ -10,7 +10,6 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/routing/shared_sub.h"
-#include "broker/core/session/expiry_alarm.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
@@ -20,6 +19,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "storage/shard/placement.h"
@@ -250,8 +250,8 @@ void session_end(struct session *s, enum session_end_reason why)
         group_member_ended(s);
     if (s->reads_streams)
         stream_subscriptions_free(stream_subscriptions_take(s));
-    if (why == SESSION_EXPIRED && s->mqueue)
-        expiry_alarm_note(session_client_id(s), s->mqueue->count);
+    if (why == SESSION_EXPIRED && s->mqueue && s->mqueue->count > 0)
+        message_loss_warn(session_client_id(s), "session_expired", s->mqueue->count);
     durable_ended(s, why != SESSION_STOPPED && why != SESSION_MOVED, why == SESSION_EXPIRED);
     timer_stop(&s->worker->wheel, &s->timer);
     if (why == SESSION_STOPPED)

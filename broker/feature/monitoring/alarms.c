@@ -16,7 +16,9 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/absent_losses.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/loss_replicas.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/feature/feature.h"
@@ -50,7 +52,8 @@ static struct {
 /* Nothing would raise such an alarm again, so only an operator clears it. */
 static bool records_loss(const char *name)
 {
-    return strcmp(name, MESSAGE_LOSS_ALARM) == 0 || view_starts_with(view_of(name), VIEW("source_session_lost/"));
+    return strcmp(name, MESSAGE_LOSS_ALARM) == 0 || strcmp(name, ABSENT_LOSS_ALARM) == 0 ||
+           view_starts_with(view_of(name), VIEW("source_session_lost/"));
 }
 
 /* ---- under $SYS ---- */
@@ -130,7 +133,7 @@ static void on_alarm(const struct alarm *a)
                     a->deactivated_us ? "alarm_is_deactivated" : "alarm_is_activated", a->name, a->message);
     if (records_loss(a->name))
         atomic_store(&alarms.must_save, true);
-    if (a->deactivated_us && strcmp(a->name, MESSAGE_LOSS_ALARM) == 0)
+    if (a->deactivated_us && records_loss(a->name))
         loss_journal_note_cleared_alarm();
     post_news(a, publish);
 }
@@ -161,6 +164,12 @@ static void save(void)
     alarms.age_s = 0;
 }
 
+/* Before release 0.7.0, session_expired ended after an hour, and did not list its losses. */
+static bool is_of_older_release(const struct alarm *a)
+{
+    return strcmp(a->name, ABSENT_LOSS_ALARM) == 0 && !json_object_get(a->details, "losses");
+}
+
 static void load(void)
 {
     json_t *list = json_load_file(alarms.path, 0, NULL);    /* NULL: none yet */
@@ -178,7 +187,7 @@ static void load(void)
             continue;
         a.activated_us = (uint64_t)json_integer_value(json_object_get(o, "activate_at"));
         a.deactivated_us = (uint64_t)json_integer_value(json_object_get(o, "deactivate_at"));
-        if (a.deactivated_us == 0 && !records_loss(name))
+        if (a.deactivated_us == 0 && (!records_loss(name) || is_of_older_release(&a)))
             a.deactivated_us = clock_unix_us();
         has_loss |= a.deactivated_us == 0 && strcmp(name, MESSAGE_LOSS_ALARM) == 0;
         alarms_remember(&a);
@@ -190,9 +199,9 @@ static void load(void)
 
 static void on_node_tick(struct broker *b)
 {
-    (void)b;
     alarms.was_up = true;
     alarms.journal_length = loss_journal_length();
+    loss_replicas_tick(b); /* first, so that a new loss does not replace the copy of an alarm that this volume lacks */
     alarms.has_unsaved_losses |= message_loss_update_alarm();
     alarms.age_s++;
     if (atomic_exchange(&alarms.must_save, false) || (alarms.age_s >= SAVE_LOSSES_S && alarms.has_unsaved_losses) ||
@@ -251,6 +260,7 @@ void alarms_start(struct broker *b)
     if (asprintf(&alarms.path, "%s/alarms.json", b->data_dir) < 0)
         abort();
     configure(&b->conf->alarm);
+    absent_losses_start(b);
     load();
     alarm_set_listener(on_alarm);
     hook_add_conf_changed(on_conf_changed);
@@ -262,7 +272,8 @@ void alarms_start(struct broker *b)
 void alarms_stop(struct broker *b)
 {
     (void)b;
-    alarms.journal_length = loss_journal_length();
+    alarms.journal_length =
+        absent_losses_are_unsaved() ? 0 : loss_journal_length(); /* the next start reads them again */
     alarms.has_unsaved_losses |= message_loss_update_alarm();
     if (alarms.has_unsaved_losses || atomic_load(&alarms.must_save) ||
         (alarms.was_up && alarms_version() != alarms.saved_version))

@@ -2,8 +2,8 @@
 /*
  * loss_journal.h - names the losses that alarms.json does not have yet, so that a crash cannot hide them.
  *
- * <data>/unsaved_losses.jsonl has a line for each receiver and reason, as many as the alarm lists. It has no counts, because a loss
- * may be reported again after the crash. Only the line that will raise the alarm is synced.
+ * <data>/unsaved_losses.jsonl has a line for each receiver and reason, as many as the alarms list. It has no counts, because a loss
+ * may be reported again after the crash. Only the line that will raise an alarm is synced.
  *
  * Threads    any, after the start.
  */

@@ -10,6 +10,7 @@
 #include "broker/lib/base/text/unicode.h"
 
 enum { NAMED_IN_MESSAGE = 3, RECEIVER_BYTES = 128, REASON_BYTES = 40 };
+enum { ANNOUNCED_MAX = 10000, RENEWAL_GAP_MS = 60000 };
 
 struct loss {
     char     receiver[RECEIVER_BYTES], reason[REASON_BYTES];
@@ -20,11 +21,19 @@ struct losses {
     struct loss listed[MESSAGE_LOSS_LISTED_MAX]; /* the latest one last */
     unsigned    count;
     uint64_t    unlisted_messages;
+    uint64_t    expired_sessions;
 };
 
 static pthread_mutex_t       lock = PTHREAD_MUTEX_INITIALIZER;
-static struct losses pending GUARDED_BY(lock);
+static struct losses pending GUARDED_BY(lock), pending_warnings GUARDED_BY(lock);
 static message_loss_listener_fn *_Atomic listener;
+
+/* For the new activation of messages_lost. It belongs to the thread that updates the alarm. */
+static struct {
+    json_t  *receivers; /* that the active alarm has named, also those that no longer fit its list */
+    uint64_t not_before_ms; /* monotonic: a fleet that returns must not page for each device */
+    bool     is_due;
+} renewal;
 
 static struct loss loss_of(struct view receiver, const char *reason, uint64_t count)
 {
@@ -73,6 +82,21 @@ void message_loss_announce(struct view receiver, const char *reason, uint64_t co
         notify(loss.receiver, loss.reason);
 }
 
+void message_loss_warn(struct view receiver, const char *reason, uint64_t count)
+{
+    struct loss loss = loss_of(receiver, reason, count);
+
+    (void)pthread_mutex_lock(&lock);
+    add_loss(&pending_warnings, loss);
+    pending_warnings.expired_sessions += count > 0 && strcmp(loss.reason, "session_expired") == 0;
+    (void)pthread_mutex_unlock(&lock);
+}
+
+json_t *message_loss_receiver_json(struct view receiver)
+{
+    return json_string(loss_of(receiver, NULL, 0).receiver);
+}
+
 void message_loss_set_listener(message_loss_listener_fn *fn)
 {
     atomic_store(&listener, fn);
@@ -87,14 +111,12 @@ void message_loss_count(const struct refusal_facts *facts)
     metric_add(METRIC_DELIVERY_LOST, (long long)count);
 }
 
-static void read_alarm(const struct alarm *a, void *arg)
+static void add_details(struct losses *all, const json_t *details)
 {
-    struct losses *all = arg;
-    const json_t  *rows = strcmp(a->name, MESSAGE_LOSS_ALARM) == 0 ? json_object_get(a->details, "losses") : NULL;
+    const json_t *rows = json_object_get(details, "losses");
 
-    if (!rows)
-        return;
-    all->unlisted_messages += (uint64_t)json_integer_value(json_object_get(a->details, "unlisted_messages"));
+    all->unlisted_messages += (uint64_t)json_integer_value(json_object_get(details, "unlisted_messages"));
+    all->expired_sessions += (uint64_t)json_integer_value(json_object_get(details, "sessions"));
     for (size_t i = json_array_size(rows); i-- > 0;) {
         const json_t *row = json_array_get(rows, i);
 
@@ -102,6 +124,19 @@ static void read_alarm(const struct alarm *a, void *arg)
                               json_string_value(json_object_get(row, "reason")),
                               (uint64_t)json_integer_value(json_object_get(row, "messages"))));
     }
+}
+
+struct alarm_search {
+    const char   *name;
+    struct losses found;
+};
+
+static void read_alarm(const struct alarm *a, void *arg)
+{
+    struct alarm_search *search = arg;
+
+    if (strcmp(a->name, search->name) == 0)
+        add_details(&search->found, a->details);
 }
 
 static void describe_loss(const struct loss *loss, const char *before, struct buffer *out)
@@ -113,41 +148,109 @@ static void describe_loss(const struct loss *loss, const char *before, struct bu
     buffer_printf(out, " for %s (%s)", loss->receiver, loss->reason);
 }
 
-static void write_alarm(const struct losses *all)
+/* "clientid" is the listed client whose session has expired with the most messages. */
+static void add_expiry_totals(const struct losses *all, json_t *details)
 {
-    struct buffer message = { 0 };
-    json_t       *rows = json_array();
+    const struct loss *largest = NULL;
+    uint64_t           messages = all->unlisted_messages;
 
+    for (const struct loss *loss = all->listed; loss < all->listed + all->count; loss++) {
+        messages += loss->count;
+        if (strcmp(loss->reason, "session_expired") == 0 && (!largest || loss->count > largest->count))
+            largest = loss;
+    }
+    (void)json_object_update_new(details, json_pack("{s:I, s:I, s:s?}", "sessions", (json_int_t)all->expired_sessions, "messages",
+                                                    (json_int_t)messages, "clientid", largest ? largest->receiver : NULL));
+}
+
+static void write_alarm(const char *name, const struct losses *all)
+{
+    bool          is_warning = strcmp(name, ABSENT_LOSS_ALARM) == 0;
+    struct buffer message = { 0 };
+    json_t       *rows = json_array(), *details;
+
+    buffer_printf(&message, "%s",
+                  is_warning ? "messages of absent receivers were dropped: " : "stored messages were lost: ");
     for (unsigned i = 0; i < all->count; i++) {
         const struct loss *loss = &all->listed[all->count - 1 - i];
 
         if (i < NAMED_IN_MESSAGE)
-            describe_loss(loss, i == 0 ? "stored messages were lost: " : ", ", &message);
+            describe_loss(loss, i == 0 ? "" : ", ", &message);
         (void)json_array_append_new(rows, json_pack("{s:s, s:s, s:o*}", "receiver", loss->receiver, "reason", loss->reason, "messages",
                                                     loss->count ? json_integer((json_int_t)loss->count) : NULL));
     }
     buffer_printf(&message, "%s%c", all->count > NAMED_IN_MESSAGE ? ", and more" : "", '\0');
-    alarm_update(MESSAGE_LOSS_ALARM,
-                 json_pack("{s:o, s:I, s:I}", "losses", rows, "unlisted_messages", (json_int_t)all->unlisted_messages,
-                           "last_loss_at", (json_int_t)clock_unix_ms()),
-                 buffer_view(&message).p);
+    details = json_pack("{s:o, s:I, s:I}", "losses", rows, "unlisted_messages", (json_int_t)all->unlisted_messages,
+                        "last_loss_at", (json_int_t)clock_unix_ms());
+    if (is_warning)
+        add_expiry_totals(all, details);
+    alarm_update(name, details, buffer_view(&message).p);
     buffer_fini(&message);
+}
+
+/* True: one of them is new. */
+static bool note_receivers(const struct losses *all)
+{
+    size_t known = json_object_size(renewal.receivers);
+
+    for (unsigned i = 0; i < all->count; i++)
+        (void)json_object_set_new(renewal.receivers, all->listed[i].receiver, json_true());
+    return json_object_size(renewal.receivers) > known;
+}
+
+/* True: the alarm has ended, so that the next update activates it anew. */
+static bool end_for_renewal(const struct losses *shown, const struct losses *latest)
+{
+    if (shown->count == 0 || !renewal.receivers || json_object_size(renewal.receivers) > ANNOUNCED_MAX) {
+        json_decref(renewal.receivers);
+        renewal.receivers = json_object();
+    }
+    (void)note_receivers(shown);
+    renewal.is_due = (note_receivers(latest) || renewal.is_due) && shown->count > 0;
+    if (!renewal.is_due || clock_monotonic_ms() < renewal.not_before_ms)
+        return false;
+    renewal.is_due = false;
+    renewal.not_before_ms = clock_monotonic_ms() + RENEWAL_GAP_MS;
+    return alarm_deactivate(MESSAGE_LOSS_ALARM);
+}
+
+static bool add_to_alarm(const char *name, const struct losses *latest)
+{
+    struct alarm_search search = { .name = name };
+    bool                is_critical = strcmp(name, MESSAGE_LOSS_ALARM) == 0, has_ended;
+
+    if (latest->count == 0 && !(is_critical && renewal.is_due))
+        return false;
+    alarms_each(true, read_alarm, &search);
+    has_ended = is_critical && end_for_renewal(&search.found, latest);
+    if (latest->count == 0 && !has_ended)
+        return false;
+    search.found.unlisted_messages += latest->unlisted_messages;
+    search.found.expired_sessions += latest->expired_sessions;
+    for (unsigned i = 0; i < latest->count; i++)
+        add_loss(&search.found, latest->listed[i]);
+    write_alarm(name, &search.found);
+    return true;
 }
 
 bool message_loss_update_alarm(void)
 {
-    struct losses latest, all = { .count = 0 };
+    struct losses latest, warnings;
+    bool          has_warned;
 
     (void)pthread_mutex_lock(&lock);
     latest = pending;
-    pending = all;
+    warnings = pending_warnings;
+    pending = pending_warnings = (struct losses){ .count = 0 };
     (void)pthread_mutex_unlock(&lock);
-    if (latest.count == 0)
-        return false;
-    all.unlisted_messages = latest.unlisted_messages;
-    alarms_each(true, read_alarm, &all);
-    for (unsigned i = 0; i < latest.count; i++)
-        add_loss(&all, latest.listed[i]);
-    write_alarm(&all);
-    return true;
+    has_warned = add_to_alarm(ABSENT_LOSS_ALARM, &warnings);
+    return add_to_alarm(MESSAGE_LOSS_ALARM, &latest) || has_warned;
+}
+
+void message_loss_merge(const char *name, const json_t *details)
+{
+    struct losses other = { .count = 0 };
+
+    add_details(&other, details);
+    (void)add_to_alarm(name, &other);
 }

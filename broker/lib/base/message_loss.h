@@ -6,16 +6,20 @@
  *               "messages_dropped reason=retention count=%u", n);
  *
  * A loss counts in delivery.lost, and raises the alarm messages_lost with the next tick. The alarm lists receivers and reasons. It
- * outlasts restarts, and only an operator clears it. In a cluster, one node reports each loss.
+ * outlasts restarts, and only an operator clears it. A loss for a further receiver activates it anew. In a cluster, one node reports
+ * each loss. The loss of a receiver that is absent goes through broker/core/durable/drops/absent_losses.h instead.
  *
- * No losses are: what a client or an operator has asked for, such as Message Expiry, its own Session Expiry, Clean Start or a kick;
+ * No losses are: what a client or an operator has asked for, such as Message Expiry, Clean Start or a kick;
  * the ordinary trimming of a stream; and messages or subscriptions of QoS 0.
  *
  * Threads    any.
  */
+#include <jansson.h>
+
 #include "broker/lib/base/text/log_refusals.h"
 
 #define MESSAGE_LOSS_ALARM "messages_lost"
+#define ABSENT_LOSS_ALARM "session_expired"
 
 enum { MESSAGE_LOSS_LISTED_MAX = 16 };
 
@@ -34,8 +38,14 @@ enum { MESSAGE_LOSS_LISTED_MAX = 16 };
 void message_loss_count(const struct refusal_facts *facts);
 /* Only adds to the alarm, for a loss that cannot be counted now. A count of 0 stands for an unknown number. */
 void message_loss_announce(struct view receiver, const char *reason, uint64_t count);
-/* Adds the latest losses to the alarm. False: there were none. Thread: one at a time. */
+/* The same for the warning session_expired, which lasts as long. */
+void message_loss_warn(struct view receiver, const char *reason, uint64_t count);
+/* The receiver as the alarms name it. The caller owns the value. */
+json_t *message_loss_receiver_json(struct view receiver);
+/* Adds the latest losses to the alarms. False: there were none. Thread: one at a time, also with the next. */
 bool message_loss_update_alarm(void);
-/* It is called for each loss, on the thread that reports it. */
+/* Adds the details that one of the two alarms had on another node or volume. */
+void message_loss_merge(const char *name, const json_t *details);
+/* It is called for each loss of messages_lost, on the thread that reports it. */
 typedef void message_loss_listener_fn(const char *receiver, const char *reason);
 void message_loss_set_listener(message_loss_listener_fn *fn);

@@ -415,7 +415,7 @@ def test_a_denied_delayed_message_is_a_loss_unless_its_sender_is_banned(b):
     set_rules(DENY, b)
     b.advance_clock(601)
     b.hurry_until(lambda: metrics(b).get("messages.dropped.access_withdrawn") == 3)
-    assert "1 for plant/scada (access_withdrawn)" in b.hurry_until(lambda: alarms(b).get("messages_lost"))
+    assert "1 for plant/scada (access_withdrawn)" in b.hurry_until(lambda: alarms(b).get("session_expired"))
     assert metrics(b)["delivery.lost"] == 1
 
 

@@ -31,14 +31,24 @@ def alarms(b):
     return {row["name"]: row for row in get(b, "/alarms?activated=true")["data"]}
 
 
-def losses(b):
+def listed(b, name):
     """The sum of all nodes, each of which reports for the shards that it leads. None: a count is unknown."""
     counts = {}
     for alarm in get(b, "/alarms?activated=true")["data"]:
-        if alarm["name"] == "messages_lost":
+        if alarm["name"] == name:
             for row in alarm["details"]["losses"]:
                 counts.setdefault((row["receiver"], row["reason"]), []).append(row.get("messages"))
     return {key: None if None in parts else sum(parts) for key, parts in counts.items()}
+
+
+def losses(b):
+    """Of both alarms. test_returning_receivers.py shows which of them a loss raises."""
+    return listed(b, "session_expired") | listed(b, "messages_lost")
+
+
+def clear_losses(b):
+    for name in {"session_expired", "messages_lost"} & alarms(b).keys():
+        ok(b, "alarms", "deactivate", name)
 
 
 def unreachable_action(topic_filter):
@@ -104,7 +114,7 @@ def test_a_weekend_is_announced_for_every_kind_of_reader_until_an_operator_clear
         crash(b)
         b.advance_clock(3 * DAY)
         assert lost.keys() & losses(b).keys()
-        ok(b, "alarms", "deactivate", "messages_lost")
+        clear_losses(b)
         b.restart()
         assert not losses(b)
 
@@ -236,7 +246,7 @@ def test_a_limit_deletes_only_when_all_connected_nodes_have_it():
         reload_with(nodes[2], lower)
         nodes[0].hurry_until(lambda: total("delivery.lost") == 22)
         nodes[0].hurry_until(lambda: losses(nodes[1]) == {("historian", "retention"): 12, ("http:a", "queue_full"): 10})
-        ok(nodes[1], "alarms", "deactivate", "messages_lost")
+        clear_losses(nodes[1])
         assert not losses(nodes[0])
 
 
@@ -253,7 +263,7 @@ def test_the_limits_of_actions_apply_on_nodes_that_differ_for_ever():
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_it(size):
+def test_the_end_of_a_session_or_group_is_a_loss_if_it_expires_and_is_counted_if_the_broker_has_imposed_that(size):
     conf = SECURE + "mqtt.max_session_expiry_interval = 2h\n"
     with Cluster(size, conf) if size > 1 else Broker(conf) as started:
         nodes = started if size > 1 else [started]
@@ -270,8 +280,10 @@ def test_the_end_of_a_session_or_group_is_a_loss_only_if_the_broker_has_imposed_
         b.advance_clock(HOUR)
         advance_until(b, lambda: sum(metrics(node)["delivery.dropped.no_member"] for node in nodes) >= 11 and "session_expired" in alarms(b))
         b.advance_clock(HOUR)
-        advance_until(b, lambda: len(losses(b)) >= 2)
-        assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3}
+        advance_until(b, lambda: len(losses(b)) >= 5)
+        assert losses(b) == {("capped", "session_expired"): 3, ("$share/capped/t", "no_member"): 3,
+                             ("own", "session_expired"): 3, ("$share/own/t", "no_member"): 3, ("leaves", "session_expired"): 3}
+        assert sum(metrics(node)["delivery.lost"] for node in nodes) == 6 and "messages_lost" not in alarms(b)
 
 
 @pytest.mark.slow
@@ -312,7 +324,7 @@ def test_a_session_that_its_own_client_finds_expired_is_a_loss():
         b.barrier()
         b.control("jump-clock", 3 * HOUR * 1000)
         come(b, "historian", properties=FOR_EVER, present=False).close()
-        assert eventually(lambda: losses(b)) == {("historian", "session_expired"): 3}
+        assert eventually(lambda: listed(b, "messages_lost")) == {("historian", "session_expired"): 3}
 
 
 @pytest.mark.controls
@@ -372,7 +384,7 @@ def test_a_crash_right_after_losses_does_not_hide_them():
             crash(b)
             eventually(lambda: set(losses(b)) == {(name, "session_expired") for name in names})
             b.restart()    # which waits for a repeated report
-            ok(b, "alarms", "deactivate", "messages_lost")
+            clear_losses(b)
         b.restart()
         b.barrier()
         assert not losses(b)
@@ -394,7 +406,10 @@ def test_dropped_messages_of_qos_0_or_past_their_expiry_are_no_loss(limit):
         b.advance_clock(DAY)
         b.hurry_until(lambda: metrics(b)["delivery.dropped"] == 6 + 6 + 2)
         let_limits_act(b, 35)
-        assert not losses(b)
+        come(b, "old", 4, clean=False, present=False).disconnect()
+        let_limits_act(b, 2)
+        assert losses(b).keys() == {("old", "session_expired")} and "messages_lost" not in alarms(b)
+        clear_losses(b)
 
         send(b, "t", [b"x"], properties=[("message_expiry_interval", 7 * DAY)])
         b.advance_clock(2 * DAY)

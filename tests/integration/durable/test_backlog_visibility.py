@@ -56,4 +56,4 @@ def test_a_session_that_expires_with_messages_raises_an_alarm(is_durable):
         b.advance_clock(12)
         alarm = eventually(lambda: next((row for row in api.get("/alarms", activated="true").json["data"]
                                          if row["name"] == "session_expired"), None))
-        assert alarm["details"] == {"sessions": 1, "messages": 5, "clientid": "historian"}
+        assert alarm["details"].items() >= {"sessions": 1, "messages": 5, "clientid": "historian"}.items()

@@ -77,7 +77,7 @@ def test_among_many_subscribers_only_one_that_is_behind_raises_an_alarm():
         pass_time(b, 13 * HOUR)
         assert not alarm(b, "backlog_old")
         pass_time(b, 12 * HOUR, surveys=40)
-        assert not alarm(b, "messages_lost") and metrics(b)["delivery.lost"] == 0
+        assert not alarm(b, "messages_lost") and not alarm(b, "session_expired") and metrics(b)["delivery.lost"] == 0
 
         readers.pop().disconnect()
         send(b, "t", [b"unread"])
@@ -85,4 +85,4 @@ def test_among_many_subscribers_only_one_that_is_behind_raises_an_alarm():
         pass_time(b, 13 * HOUR)
         assert b.hurry_until(lambda: alarm(b, "backlog_old"))["clientid"] == "panel16"
         pass_time(b, 12 * HOUR)
-        assert [loss["receiver"] for loss in b.hurry_until(lambda: alarm(b, "messages_lost"))["losses"]] == ["panel16"]
+        assert [loss["receiver"] for loss in b.hurry_until(lambda: alarm(b, "session_expired"))["losses"]] == ["panel16"]

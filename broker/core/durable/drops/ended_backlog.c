@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/absent_losses.h"
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/loss_notes.h"
@@ -15,11 +16,9 @@
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/session/session_rows.h"
 #include "broker/core/hook.h"
-#include "broker/core/session/expiry_alarm.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/table.h"
 #include "broker/lib/base/text/log_refusals.h"
@@ -77,7 +76,7 @@ static bool wants_events(const struct report *r)
 
 static bool looks_for_loss(const struct report *r)
 {
-    return r->is_imposed && !r->has_loss && r->cursors.all[r->next_cursor].qos > 0;
+    return r->has_expired && !r->has_loss && r->cursors.all[r->next_cursor].qos > 0;
 }
 
 /* Takes over the message. */
@@ -129,10 +128,12 @@ static void finish_report(struct report *r)
                 "messages_dropped reason=session_ended count=%llu clientid=\"%.*s\"",
                     (unsigned long long)r->count, (int)r->client_id_len, r->client_id);
     }
-    if (r->is_imposed && r->acknowledged > 0)
-        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = r->acknowledged, .reason = "session_expired", .client_id = { r->client_id, r->client_id_len }));
-    if (r->has_expired)
-        expiry_alarm_note((struct view){ r->client_id, r->client_id_len }, r->count);
+    if (r->has_expired && r->count > 0)
+        absent_losses_report((struct absent_loss){ .receiver = { r->client_id, r->client_id_len },
+                                                   .reason = "session_expired",
+                                                   .count = r->acknowledged,
+                                                   .harmless = r->count - r->acknowledged,
+                                                   .is_counted = r->is_imposed });
     if (w->durable)
         durable_sweep(w, r->shard, r->sid);
     release_report(r);
@@ -182,9 +183,13 @@ static void count_index(struct report *r, const struct stored_cursor *c, const s
     r->head = read->head;
     r->count += kept - gaps;
     r->acknowledged += c->qos > 0 ? kept - gaps : 0;
+    if (c->qos > 0 && trimmed > gaps && !harmless_trims_cover(c->name.t, c->name.fid, read->from, first - 1))
+        absent_losses_report((struct absent_loss){ .receiver = { r->client_id, r->client_id_len },
+                                                   .reason = session_drop_name(why),
+                                                   .count = trimmed,
+                                                   .is_counted = true });
     if (trimmed > 0)
-        log_drop(c->qos > 0 && trimmed > gaps && !harmless_trims_cover(c->name.t, c->name.fid, read->from, first - 1),
-                 REFUSAL_AT(DELIVERY, session_drop_counter(why), .count = trimmed, .reason = session_drop_name(why),
+        log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter(why), .count = trimmed, .reason = session_drop_name(why),
                             .client_id = { r->client_id, r->client_id_len }),
                  "messages_dropped reason=%s count=%llu clientid=\"%.*s\"", session_drop_name(why),
                  (unsigned long long)trimmed, (int)r->client_id_len, r->client_id);
@@ -244,8 +249,8 @@ static void on_rows(struct far_question *q, struct worker *w)
     while (session_rows_next(&rows, &item) && item.kind == SESSION_HAS_SUBSCRIPTION) {
         struct topic_filter f;
 
-        if (r->is_imposed && topic_filter_parse(item.subscription.filter, &f))
-            has_new_eviction |= group_backlog_note_eviction(&f);
+        if (r->has_expired && topic_filter_parse(item.subscription.filter, &f))
+            has_new_eviction |= group_backlog_note_expiry(&f, r->is_imposed);
         stored_cursors_add(&r->cursors, &item.subscription);
     }
     if (has_new_eviction)

@@ -27,7 +27,7 @@ void ended_backlog_report_expiry(struct worker *w, uint16_t shard, uint64_t sid,
 void ended_backlog_report_as_leader(struct worker *w, uint16_t shard, uint64_t sid, struct view client_id,
                                     bool is_imposed);
 void ended_backlog_sweep_ended(uint64_t sid);
-/* The settings have chosen the interval, not the client. Only then is the backlog a loss. */
+/* The settings have chosen the interval, not the client. Only then does the backlog count in delivery.lost. */
 bool ended_backlog_expiry_is_imposed(const struct conf_zone *zone, uint8_t version, uint32_t expiry_s);
 /* The worker stops: sessions that wait for their turn are left to the next start. */
 void ended_backlog_stop(struct worker *w);

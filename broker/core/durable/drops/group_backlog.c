@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/absent_losses.h"
 #include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable.h"
@@ -31,7 +32,7 @@ enum { EVENTS_MAX = 1000, EVENT_BYTES_MAX = MIB, ABANDONED_MS = 60000, KEY_BYTES
 enum { EVICTION_MS = 3600000 }; /* a cluster ends a group only after two rounds of durable_audit.c */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-/* { hash of the group: { "until_ms": monotonic time, and a key for each reported index } }; lives as long as the process */
+/* { hash of the group: { "until_ms": monotonic time, "is_own_expiry", and a key for each reported index } }; lives as long as the process */
 static json_t *evictions GUARDED_BY(lock);
 static atomic_bool has_change;
 
@@ -98,7 +99,7 @@ static bool is_recent(const json_t *eviction)
     return (json_int_t)clock_monotonic_ms() < json_integer_value(json_object_get(eviction, "until_ms"));
 }
 
-bool group_backlog_note_eviction(const struct topic_filter *f)
+bool group_backlog_note_expiry(const struct topic_filter *f, bool is_imposed)
 {
     char key[KEY_BYTES];
     bool is_first;
@@ -111,9 +112,31 @@ bool group_backlog_note_eviction(const struct topic_filter *f)
     if (is_first)
         (void)json_object_set_new(evictions, key, json_object());
     renew_eviction(json_object_get(evictions, key));
+    if (is_first || is_imposed)
+        (void)json_object_set_new(json_object_get(evictions, key), "is_own_expiry", json_boolean(!is_imposed));
     (void)pthread_mutex_unlock(&lock);
     atomic_store(&has_change, true);
     return is_first;
+}
+
+bool group_backlog_note_eviction(const struct topic_filter *f)
+{
+    return group_backlog_note_expiry(f, true);
+}
+
+static void report_loss_without_members(const struct durable *d, struct view text, const char *reason, uint64_t count)
+{
+    struct absent_loss  loss = { .receiver = text, .reason = reason, .count = count, .is_counted = true };
+    struct topic_filter f;
+    char                key[KEY_BYTES];
+
+    if (!d->broker->state->partial && topic_filter_parse(text, &f)) {
+        print_group_key(key, &f);
+        (void)pthread_mutex_lock(&lock);
+        loss.is_counted = !json_is_true(json_object_get(json_object_get(evictions, key), "is_own_expiry"));
+        (void)pthread_mutex_unlock(&lock);
+    }
+    absent_losses_report(loss);
 }
 
 /* True once for each index, because a restart may replay the end of the group. */
@@ -222,9 +245,12 @@ void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_
     if ((!is_leader && !owns_loss) || !shard_group_state(s, fid, &state))
         return;
     count = count_open(s, fid, &state, from, to);
-    if (count > 0 && owns_loss && !harmless_trims_cover(shard_group(s), fid, from, to))
+    owns_loss = count > 0 && owns_loss && !harmless_trims_cover(shard_group(s), fid, from, to);
+    if (owns_loss && wants & WANTS_QOS12)
         message_loss_count(
             REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = session_drop_name(drop), .topic = name.text));
+    else if (owns_loss)
+        report_loss_without_members(d, name.text, session_drop_name(drop), count);
     if (count > 0 && is_leader)
         log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter(drop), .count = count, .reason = session_drop_name(drop),
                                .topic = name.text),
@@ -245,7 +271,7 @@ void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid)
         return;
     count = count_open(s, fid, &state, floor + 1, head);
     if (count > 0 && reports_loss(d, s, fid, name.text) && !harmless_range(s, fid, floor + 1, head))
-        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = "no_member", .topic = name.text));
+        report_loss_without_members(d, name.text, "no_member", count);
     if (count == 0 || !serves_as_leader(d, s))
         return;
     log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_NO_MEMBER, .count = count, .reason = "no_member",

@@ -18,6 +18,8 @@ struct topic_filter;
 /* The broker is about to end a subscription unasked. If its group ends with it, the backlog is a loss. Thread: any.
  * True: it is the first one of that group. */
 bool group_backlog_note_eviction(const struct topic_filter *f);
+/* The same for a member whose session has expired. The loss counts in delivery.lost only if the expiry was imposed. */
+bool group_backlog_note_expiry(const struct topic_filter *f, bool is_imposed);
 void group_backlog_report(struct durable *d, struct shard *s, uint64_t fid);
 /* On each replica: a limit is about to drop these ordinals of a group's index. */
 void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_t fid, uint64_t from, uint64_t to,

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/absent_losses.h"
 #include "broker/core/durable/drops/harmless_trims.h"
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/drops/trimmed.h"
@@ -17,7 +18,6 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "cluster/consensus/cluster.h"
@@ -406,9 +406,10 @@ static void report_loss(struct worker *w, const struct loss *loss)
         if (loss->counts[why] == 0)
             continue;
         if (loss->losses[why] > 0)
-            message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = loss->losses[why],
-                                          .reason = session_drop_name((enum session_drop)why),
-                                          .client_id = buffer_view(&loss->client_id)));
+            absent_losses_report((struct absent_loss){ .receiver = buffer_view(&loss->client_id),
+                                                       .reason = session_drop_name((enum session_drop)why),
+                                                       .count = loss->losses[why],
+                                                       .is_counted = true });
         log_refusal(REFUSAL_AT(DELIVERY, session_drop_counter((enum session_drop)why), .count = loss->counts[why],
                                .reason = session_drop_name((enum session_drop)why),
                                .client_id = buffer_view(&loss->client_id)),

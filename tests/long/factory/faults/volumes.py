@@ -141,4 +141,4 @@ def fill_site(run, fault):
     free(run, site, [site], stored)
     run.record.announced_drops[f"{site.name}/{site.boots}"] = max(drops_for_room(site))
     restart(run, [site])
-    run.retry(lambda: site.ctl("alarms", "deactivate", "messages_lost"), f"the alarm messages_lost of {site.name} has not outlasted its restart")
+    run.retry(lambda: site.ctl("alarms", "deactivate", "session_expired"), f"the alarm session_expired of {site.name} has not outlasted its restart")

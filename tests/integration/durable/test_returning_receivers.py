@@ -1,0 +1,152 @@
+"""What an absent receiver loses is a lasting warning. It becomes the critical messages_lost when that receiver returns."""
+import json
+import shutil
+
+import pytest
+
+from support.mqtt.durable_steps import come, crash, numbered, send
+from support.nodes.broker import SECURE, Broker
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok
+from support.nodes.login import metrics
+from support.waiting import eventually
+
+pytestmark = pytest.mark.controls
+
+SMALL = SECURE + "node.workers = 1\ndurable.shards = 1\nmqtt.session_expiry_interval = 1h\n"
+WARNING, CRITICAL = "session_expired", "messages_lost"
+HOUR, DAY = 3600, 86400
+
+
+def rows(b, name, activated="true"):
+    return [row for row in json.loads(b._ask_locally(f"GET /api/v5/alarms?activated={activated}".encode())[1])["data"] if row["name"] == name]
+
+
+def listed(b, name):
+    return sorted((loss["receiver"], loss.get("messages")) for row in rows(b, name) for loss in row["details"]["losses"])
+
+
+def leave(b, name, topic_filter="t", version=4, expiry_s=HOUR):
+    with come(b, name, version, properties=[("session_expiry_interval", expiry_s)]) as c:
+        assert c.subscribe(topic_filter, 1).codes == [1]
+        c.disconnect()
+
+
+def tick(b, count=3):
+    for _ in range(count):
+        b.advance_clock(1)
+
+
+def lose(b, *names):
+    for name in names:
+        leave(b, name)
+    send(b, "t", numbered(3))
+    b.advance_clock(HOUR + 1)
+    b.hurry_until(lambda: len(listed(b, WARNING)) == len(names))
+
+
+@pytest.mark.parametrize("name, topic_filter, version, expiry_s, counted", [
+    ("historian", "t", 4, HOUR, 3), ("historian", "t", 5, HOUR, 0), ("historian", "t", 5, 9 * DAY, 3),
+    ("$share/g/t", "$share/g/t", 4, HOUR, 3), ("$share/g/t", "$share/g/t", 5, HOUR, 0)])
+def test_a_loss_is_a_warning_until_its_receiver_returns(name, topic_filter, version, expiry_s, counted):
+    with Broker(SMALL) as b:
+        leave(b, "historian", topic_filter, version, expiry_s)
+        send(b, "t", numbered(3))
+        b.advance_clock(min(expiry_s, DAY + HOUR) + 1)
+        assert b.hurry_until(lambda: listed(b, WARNING)) == [(name, 3)]
+        assert metrics(b)["delivery.lost"] == counted
+        b.advance_clock(2 * HOUR)
+        b.restart()
+        leave(b, "another", "$share/other/t")
+        tick(b)
+        assert listed(b, WARNING) == [(name, 3)] and not rows(b, CRITICAL)
+
+        leave(b, "historian" if name == "historian" else "new member", topic_filter, version)
+        assert b.hurry_until(lambda: listed(b, CRITICAL)) == [(name, 3)]
+        ok(b, "alarms", "deactivate", CRITICAL)
+        tick(b)
+        b.restart()
+        leave(b, "historian", topic_filter, version)
+        tick(b)
+        assert not rows(b, CRITICAL) and metrics(b)["delivery.lost"] == 0
+
+
+def test_a_clean_start_and_a_ban_raise_nothing_critical():
+    with Broker(SMALL) as b:
+        lose(b, "fresh", "stolen")
+        ok(b, "banned", "add", "clientid", "stolen")
+        come(b, "fresh", 4, clean=True).disconnect()
+        leave(b, "fresh")
+        tick(b)
+        assert not rows(b, CRITICAL)
+
+
+def test_a_crash_does_not_forget_who_has_lost_messages():
+    with Broker(SMALL) as b:
+        leave(b, "historian")
+        send(b, "t", numbered(3))
+        b.control("jump-clock", b._add_clock_offset(HOUR + 1))
+        eventually(lambda: metrics(b)["delivery.lost"], pause=0.01)
+        crash(b)
+        b.hurry_until(lambda: rows(b, WARNING))
+        leave(b, "historian")
+        assert [name for name, _ in b.hurry_until(lambda: listed(b, CRITICAL))] == ["historian"]
+
+
+def test_a_further_receiver_activates_the_alarm_anew_at_most_once_a_minute():
+    def activations():
+        return len(rows(b, CRITICAL)) + len(rows(b, CRITICAL, "false"))
+
+    with Broker(SMALL) as b:
+        lose(b, "first", "second", "third")
+        for count, name in enumerate(("first", "second"), 1):
+            leave(b, name)
+            b.hurry_until(lambda: len(listed(b, CRITICAL)) == count)
+            assert activations() == count
+        leave(b, "third")
+        eventually(lambda: len(listed(b, CRITICAL)) == 3)
+        assert activations() == 2
+        b.advance_clock(60)
+        b.hurry_until(lambda: activations() == 3)
+
+        send(b, "t", numbered(2))
+        b.advance_clock(HOUR + 1)
+        b.hurry_until(lambda: ("first", 5) in listed(b, WARNING))
+        leave(b, "first")
+        b.hurry_until(lambda: ("first", 5) in listed(b, CRITICAL))
+        assert activations() == 3
+
+
+def test_below_level_16_a_node_remembers_only_in_memory():
+    with Broker(SMALL + "cluster.link.feature_level = 15") as b:
+        lose(b, "early", "late")
+        leave(b, "early")
+        assert b.hurry_until(lambda: listed(b, CRITICAL)) == [("early", 3)]
+        b.stop()
+        assert not any(b"absent_loss" in file.read_bytes() for file in (b.data_dir / "store" / "log").glob("*.log"))
+
+
+@pytest.mark.parametrize("fate", ["stops", "loses its volume"])
+def test_the_alarm_outlasts_its_node_in_a_cluster(fate):
+    def await_alarm(node):
+        eventually(lambda: node.advance_clock(1) or listed(node, CRITICAL) == [("historian", 3)], 90)
+
+    cluster = Cluster(3, SMALL, timeout_scale=3)
+    with cluster as nodes:
+        lose(nodes[0], "historian")
+        owner, other = sorted(nodes, key=lambda node: f'name="{WARNING}"' in node.log_text())[:2]
+        tick(owner)
+        leave(owner, "historian")
+        await_alarm(other)
+        tick(owner)
+        owner.stop()
+        if fate == "stops":
+            await_alarm(other)
+        else:
+            shutil.rmtree(owner.data_dir)
+        cluster.start(owner)
+        tick(owner, 8)
+        await_alarm(other)
+        ok(other, "alarms", "deactivate", CRITICAL)
+        tick(other, 8)
+        assert not rows(other, CRITICAL) and listed(other, WARNING) == [("historian", 3)]
