@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/offline_watch.h"
 #include "broker/core/node/durable_store.h"
@@ -14,6 +15,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
+#include "broker/lib/mqtt/topic.h"
 #include "cluster/consensus/cluster.h"
 #include "storage/shard/backlog_scan.h"
 #include "storage/shard/client/client_shard.h"
@@ -35,12 +37,12 @@ enum {
 struct backlog {
     char    *filter;
     uint64_t bytes, messages, oldest_ms;
-    uint64_t fid; /* of its part in `shard` */
+    uint64_t fid, part_bytes; /* of its largest part, which is in `shard` */
     uint16_t shard;
     bool     is_collection, is_read_here, is_qos0;
-    char    *client_id; /* of a reader, an offline one if there is one; NULL: none was found */
-    bool     is_connected;
-    unsigned offline_readers; /* that the bounded search has found */
+    char    *client_id; /* of the holder that is furthest behind, an offline one if there is one; NULL: unknown */
+    uint64_t position; /* of that holder */
+    unsigned offline_holders, connected_holders; /* that the bounded search has found */
     uint64_t searched_ms; /* monotonic; 0: never */
 };
 
@@ -85,46 +87,69 @@ void backlogs_free(struct backlogs *b)
 
 /* ---- whose it is ---- */
 
+/* A holder has not read the older half of the backlog. A reader that keeps up is none, although its stored cursor lags a little. */
 struct owner_search {
     struct backlog      *backlog;
     struct client_shard *clients;
-    bool                 is_reader;
+    uint64_t             middle;    /* ordinal */
+    uint64_t             position;  /* of the current session's cursor; UINT64_MAX: it has none */
+    bool                 is_member; /* of the shared group whose backlog it is */
 };
 
 static void compare_subscription(void *search, struct subscription_row *row)
 {
-    struct owner_search *s = search;
+    struct owner_search  *s = search;
+    struct stored_cursors cursors = { 0 };
+    struct topic_filter   f;
 
-    s->is_reader |= view_eq_str(row->filter, s->backlog->filter);
+    if (!view_eq_str(row->filter, s->backlog->filter))
+        return;
+    s->is_member = topic_filter_parse(row->filter, &f) && topic_filter_is_shared(&f);
+    stored_cursors_add(&cursors, row);
+    for (const struct stored_cursor *c = cursors.all; c && c < cursors.all + cursors.count; c++) {
+        if (c->name.t == s->backlog->shard && c->name.fid == s->backlog->fid)
+            s->position = c->base;
+    }
+    stored_cursors_fini(&cursors);
 }
 
+/* The members of a group hold its backlog together, so none of them is named. */
 static void compare_session(void *search, struct view client_id, const struct session_row *row)
 {
     struct owner_search     *s = search;
     struct backlog          *x = s->backlog;
     struct subscription_mark at = { 0 };
+    bool                     is_away = session_row_is_away(row), is_first_offline = is_away && x->offline_holders == 0;
 
-    if (x->client_id && !session_row_is_away(row))
+    if (!is_away && x->client_id && x->offline_holders > 0)
         return;
-    s->is_reader = false;
+    s->position = UINT64_MAX;
+    s->is_member = false;
     (void)client_some_subscriptions(s->clients, row->sid, &at, OWNER_SUBSCRIPTIONS_MAX, compare_subscription, s);
-    if (!s->is_reader || (session_row_is_away(row) && ++x->offline_readers > 1))
+    if (!s->is_member && s->position >= s->middle)
+        return;
+    x->offline_holders += is_away;
+    x->connected_holders += !is_away;
+    if (s->is_member || (x->client_id && !is_first_offline && s->position >= x->position))
         return;
     free(x->client_id);
     x->client_id = mem_strndup(client_id);
-    x->is_connected = !session_row_is_away(row);
+    x->position = s->position;
 }
 
 static void find_owner(const struct durable *d, struct backlog *x)
 {
+    uint64_t floor, head;
     uint16_t c;
 
     free(x->client_id);
     x->client_id = NULL;
-    x->offline_readers = 0;
+    x->offline_holders = x->connected_holders = 0;
     x->searched_ms = clock_monotonic_ms();
+    if (!shard_bounds(d->shards[x->shard], x->fid, &floor, &head))
+        return;
     for (unsigned i = 0; i < OWNER_SHARDS_MAX && backlog_reader_shard(d->shards[x->shard], x->fid, i, &c); i++) {
-        struct owner_search search = { .backlog = x };
+        struct owner_search search = { .backlog = x, .middle = floor + (head - floor + 1) / 2 };
         struct session_mark at = { 0 };
 
         if (c >= d->placement.shards || !durable_has(d, c))
@@ -183,8 +208,11 @@ static void add_largest(struct backlogs *b, uint16_t t)
         x->bytes += part.bytes;
         x->messages += part.messages;
         x->oldest_ms = min_u64(x->oldest_ms, part.oldest_ms);
-        x->fid = fid;
-        x->shard = t;
+        if (part.bytes >= x->part_bytes) {
+            x->part_bytes = part.bytes;
+            x->fid = fid;
+            x->shard = t;
+        }
         x->is_collection = part.is_collection;
         x->is_qos0 = part.is_qos0;
         x->is_read_here |= part.is_read_here;
@@ -299,7 +327,7 @@ void backlogs_survey(struct backlogs *b, uint64_t retention_ms)
 
     (void)pthread_mutex_lock(&b->lock);
     for (struct backlog *x = b->listed; x < b->listed + b->count; x++) {
-        x->bytes = x->messages = 0;
+        x->bytes = x->part_bytes = x->messages = 0;
         x->oldest_ms = UINT64_MAX;
         x->is_read_here = false;
     }
@@ -340,9 +368,9 @@ json_t *backlogs_list(struct broker *broker)
                                 "messages", (json_int_t)x->messages, "age_s", (json_int_t)age_s(x->oldest_ms));
 
         if (x->client_id && json_object_set_new(row, "clientid", json_string(x->client_id)) == 0)
-            (void)json_object_set_new(row, "connected", json_boolean(x->is_connected));
-        if (x->offline_readers > 1)
-            (void)json_object_set_new(row, "other_offline_clients", json_integer(x->offline_readers - 1));
+            (void)json_object_set_new(row, "connected", json_boolean(x->offline_holders == 0));
+        if (x->client_id && x->offline_holders > 1)
+            (void)json_object_set_new(row, "other_offline_clients", json_integer(x->offline_holders - 1));
         (void)json_array_append_new(list, row);
     }
     (void)pthread_mutex_unlock(&b->lock);
@@ -367,7 +395,11 @@ static uint64_t bytes_to_drop(const struct backlogs *b)
 
 static bool is_offline(const struct backlog *x)
 {
-    return !x->is_collection && (x->client_id ? !x->is_connected : !x->is_read_here);
+    if (x->is_collection)
+        return false;
+    if (x->offline_holders + x->connected_holders == 0)
+        return !x->is_read_here;
+    return x->client_id ? x->offline_holders > 0 : x->connected_holders == 0;
 }
 
 /* Backlogs can share messages, so the sum may be too high. */
@@ -389,9 +421,10 @@ static void raise_backlog_alarm(const struct backlogs *b)
         x++;
     assert(x < b->listed + b->count);
     (void)snprintf(message, sizeof(message),
-                   "offline sessions fill the disk, so QoS 0 is no longer stored for them. Largest backlog: %.80s of "
-                   "client %.80s (%llu MB)",
-                   x->filter, x->client_id ? x->client_id : "unknown", (unsigned long long)(x->bytes / MIB));
+                   "offline sessions fill the disk, so QoS 0 is no longer stored for them. Largest backlog: "
+                   "%.80s%s%.80s (%llu MB)",
+                   x->filter, x->client_id ? " of client " : "", x->client_id ? x->client_id : "",
+                   (unsigned long long)(x->bytes / MIB));
     alarm_update("offline_backlog", json_pack("{s:s?, s:s?}", "filter", x->filter, "clientid", x->client_id), message);
 }
 
@@ -481,8 +514,8 @@ void backlogs_make_room(struct backlogs *b, void (*fn)(void *arg, uint16_t shard
     b->made_room_ms = now_ms;
     (void)alarm_activate("disk_dropping", json_pack("{s:s?, s:s?}", "filter", x->filter, "clientid", x->client_id),
                          "the disk is nearly full, and the oldest messages of offline sessions are dropped, first "
-                         "those of %.80s of client %.80s",
-                         x->filter, x->client_id ? x->client_id : "unknown");
+                         "those of %.80s%s%.80s",
+                         x->filter, x->client_id ? " of client " : "", x->client_id ? x->client_id : "");
     for (uint16_t t = 0; t < d->placement.shards; t++) {
         for (unsigned i = 0; durable_has(d, t) && i < BACKLOG_SCAN_KEPT; i++) {
             uint64_t              fid = b->scans[t].largest[i];

@@ -86,3 +86,21 @@ def test_among_many_subscribers_only_one_that_is_behind_raises_an_alarm():
         assert b.hurry_until(lambda: alarm(b, "backlog_old"))["clientid"] == "panel16"
         pass_time(b, 12 * HOUR)
         assert [loss["receiver"] for loss in b.hurry_until(lambda: alarm(b, "session_expired"))["losses"]] == ["panel16"]
+
+
+@pytest.mark.controls
+@pytest.mark.parametrize("culprit", ["offline", "connected", "group"])
+def test_backlog_old_names_only_a_reader_that_is_behind(culprit):
+    with Broker(SMALL) as b, ExitStack() as stack:
+        topic = "$share/g/t" if culprit == "group" else "t"
+        readers = [stack.enter_context(subscriber(b, f"historian{n}", 5, expiry_s=9 * DAY)) for n in range(6)]
+        stalled = stack.enter_context(subscriber(b, "stalled", 5, topic, expiry_s=9 * DAY))
+        if culprit != "connected":
+            stalled.disconnect()
+        send(b, "t", [b"first", b"second", b"third"])
+        for c in readers:
+            assert len([c.message() for _ in range(3)]) == 3
+        readers.pop().disconnect()    # offline, but up to date
+        pass_time(b, 13 * HOUR)
+        details = b.hurry_until(lambda: alarm(b, "backlog_old"))
+        assert (details["filter"], details["clientid"]) == (topic, None if culprit == "group" else "stalled")
