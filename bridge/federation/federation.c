@@ -49,7 +49,7 @@ static void on_tick(struct worker *w)
     fed_withheld_tick(w);
     fed_rollback_tick(w);
     fed_kept_parts_tick(w);
-    fed_outage_alarms_tick();
+    fed_outage_alarms_tick(w->broker);
     fed_queue_alarms_tick(w);
     fed_site_status_tick(w);
     fed_progress_tick(w);

@@ -5,6 +5,7 @@
 
 #include "bridge/federation/peer.h"
 #include "bridge/fleet/cloud/standby.h"
+#include "broker/core/node/health.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 
@@ -31,19 +32,22 @@ static void set_alarm(struct fed_peer *p, const struct fed_report *report, bool 
         (void)alarm_deactivate(name);
 }
 
-void fed_outage_alarms_tick(void)
+void fed_outage_alarms_tick(const struct broker *b)
 {
     uint64_t now_ms = clock_monotonic_ms();
+    bool     is_withdrawn = health_is_withdrawn(b);
 
     FED_EACH_PEER(p)
     {
         struct fed_report report = fed_peer_report(p);
         bool              is_down = !fed_report_is_live(&report) && fed_peer_is_expected(p, &report) && !fleet_site_is_at_primary(p);
 
-        if (!is_down)
+        if (is_withdrawn && p->has_outage_alarm)
+            continue;
+        if (!is_down || is_withdrawn)
             p->down_since_ms = 0;
         else if (p->down_since_ms == 0)
             p->down_since_ms = now_ms;
-        set_alarm(p, &report, is_down && now_ms - p->down_since_ms >= DOWN_MS);
+        set_alarm(p, &report, p->down_since_ms != 0 && now_ms - p->down_since_ms >= DOWN_MS);
     }
 }

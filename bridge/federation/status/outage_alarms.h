@@ -7,6 +7,7 @@
  *
  * Threads    worker 0.
  */
+struct broker;
 
-/* Once a second. */
-void fed_outage_alarms_tick(void);
+/* Once a second. A node that has withdrawn from its cluster hears nothing of the peers, and leaves its alarms as they are. */
+void fed_outage_alarms_tick(const struct broker *b);
