@@ -20,9 +20,9 @@ NAMED = (
      "{{ $labels.instance }}: an action delivers none of its waiting records"),
     ("MainspringActionQueueOld", "action_queue_old", "0m",
      "{{ $labels.instance }}: records have waited too long in an action's queue"),
-    ("MainspringActionQueueFull", "action_queue_full", "0m",
+    ("MainspringActionQueueFull", "action_queue_full", "30s",
      "{{ $labels.instance }}: an action's queue is full"),
-    ("MainspringActionDropsRecords", "action_dropping", "0m",
+    ("MainspringActionDropsRecords", "action_dropping", "30s",
      "{{ $labels.instance }}: an action drops records"),
     ("MainspringDeadLetters", "action_dead_letters", "0m",
      "{{ $labels.instance }}: an action has dead letters"),
@@ -42,7 +42,7 @@ NAMED = (
      "{{ $labels.instance }}: a rule leaves messages out of its windows"),
     ("MainspringFederationQueueFilling", "federation_queue_filling", "0m",
      "{{ $labels.instance }}: the queue of a link or a site is filling"),
-    ("MainspringFederationQueueFull", "federation_queue_full federation_dropping", "0m",
+    ("MainspringFederationQueueFull", "federation_queue_full federation_dropping", "30s",
      "{{ $labels.instance }} has the alarm {{ $labels.name }}"),
 )
 OTHER = ("MainspringAlarm", "", "1m", "{{ $labels.instance }} has the alarm {{ $labels.name }}")
@@ -52,6 +52,12 @@ WITHOUT_NODE_ALERT = ("conn_congestion", "federation_site_down", "federation_lin
 # This equals [^/]+. A class that has both cases of every letter costs Debian 13's Prometheus milliseconds in each evaluation of a rule.
 SITE_NAME = "([^/A]|(A))+"
 BEHIND_LINKS = f"(federation_site_alarms/{SITE_NAME}/)*"
+# Critical alarms whose alerts do not fire while a cause is active. bridge/azure/incidents.c does the same for PagerDuty.
+NO_QUORUM, NO_QUORUM_OR_DISK = "cluster_no_quorum", "cluster_no_quorum|disk_reserve"
+CAUSES = {"action_stalled": NO_QUORUM,
+          **dict.fromkeys(("cluster_node_down", "action_queue_full", "federation_queue_full", "file_transfer_full", "action_dropping",
+                           "federation_dropping", "cluster_tables_stale"), NO_QUORUM_OR_DISK)}
+OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping"}    # by five minutes
 
 
 def kinds_of(names):
@@ -62,6 +68,15 @@ def plain_text(markdown):
     return re.sub(r"\[(.*?)\]\((\.\./)?(.*?)\)", lambda m: f"{m[1]} (manual: {'' if m[2] else 'reference/'}{m[3]})", markdown)
 
 
+def unless_caused(kinds: list[str], is_of_site: bool) -> str:
+    if kinds[0] not in CAUSES:
+        return ""
+    causes = f'emqx_federation_site_alarm{{alarm=~"{CAUSES[kinds[0]]}"}}' if is_of_site else f'emqx_alarms_active{{name=~"{CAUSES[kinds[0]]}"}}'
+    if OUTLAST_THEIR_CAUSE & set(kinds):
+        causes = f"max_over_time({causes}[6m])"
+    return f" unless on ({'site' if is_of_site else 'job, cluster, namespace'}) {causes} > 0"
+
+
 def rule(alert, operator, kinds, severity, action):
     """The label `kind` keeps the rules of one alert name apart."""
     name, _, delay, summary = alert
@@ -69,6 +84,8 @@ def rule(alert, operator, kinds, severity, action):
     expression = f'emqx_alarms_active{{name{operator}"{pattern}"}} > 0'
     if alert is OF_SITE:
         expression = f'max by (site, alarm) (emqx_federation_site_alarm{{alarm{operator}"{BEHIND_LINKS}{pattern}"}}) > 0'
+    if operator == "=~":
+        expression += unless_caused(kinds, alert is OF_SITE)
     labels = f"{{ severity: {severity}, kind: {kinds[0] if operator == '=~' else 'unknown'} }}"
     return (f"      - {{ alert: {name}, for: {delay}, labels: {labels}, expr: '{expression}',\n"
             f"          annotations: {{ summary: {json.dumps(summary)}, action: {json.dumps(action)} }} }}\n")

@@ -2,16 +2,19 @@
 #include "bridge/azure/alarm_feed.h"
 
 #include <errno.h>
-#include <fnmatch.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "bridge/azure/incidents.h"
 #include "bridge/azure/node_feed.h"
+#include "bridge/queue/handover.h"
 #include "bridge/queue/replication.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
+#include "broker/core/node/node_state.h"
+#include "broker/core/peers/node_ask.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
@@ -19,11 +22,12 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
-#include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
+#include "cluster/membership/membership.h"
 
 /* After a start, an alarm whose cause has lasted needs time to be raised again; until then its incident stays open. */
 enum { GRACE_MS = 120000 };
+enum { ASK_EVERY_MS = 3000, ASK_TIMEOUT_MS = 1000 };
 
 enum handover { IDLE, AT_WORKER, STORED, NOT_STORED };
 
@@ -32,8 +36,12 @@ static struct {
     bool            worker_is_up;    /* under lock */
     atomic_int      handover;        /* enum handover */
     /* The following are the tick's; while AT_WORKER, the worker reads `changes`. */
-    json_t         *incidents;       /* { action: { alarm: true if this process has queued the trigger } } */
-    json_t         *changes;         /* [[action, record]] */
+    json_t         *incidents;       /* { action: { ID: activated_at if this process has queued the trigger, else false } } */
+    json_t         *changes;         /* [[action, record, ID]] */
+    json_t         *waits;           /* { action: what incidents_wanted() keeps } */
+    json_t         *peer_names;      /* incidents_names() of the other nodes, by their last answers */
+    bool            needs_peers;
+    uint64_t        next_ask_ms;
     char           *path;
     uint64_t        started_ms;      /* monotonic */
     uint64_t        started_store_ms;
@@ -86,12 +94,7 @@ static void on_worker_stopped(struct worker *w)
     set_worker_up(w, false);
 }
 
-/* ---- the comparison ---- */
-
-struct comparison {
-    const char *node;
-    json_t     *active;    /* { name: record }; NULL until an action needs it */
-};
+/* ---- the alarms of this node and of the others ---- */
 
 static json_t *new_record(const char *event, const char *node, const char *name, const char *message)
 {
@@ -99,35 +102,83 @@ static json_t *new_record(const char *event, const char *node, const char *name,
                      node_feed_text(view_of(name)), "message", node_feed_text(view_of(message)));
 }
 
-static void add_active_alarm(const struct alarm *a, void *comparison)
+static void add_active_alarm(const struct alarm *a, void *active)
 {
-    struct comparison *c = comparison;
-    json_t            *record = new_record("alarm.activated", c->node, a->name, a->message);
+    json_t *record = new_record("alarm.activated", sinks_broker()->node_name, a->name, a->message);
 
     (void)json_object_set_new(record, "details", json_deep_copy(a->details));
     (void)json_object_set_new(record, "activated_at", json_integer((json_int_t)a->activated_us));
-    (void)json_object_set_new(c->active, json_string_value(json_object_get(record, "name")), record);
+    (void)json_object_set_new(active, json_text_at(record, "name"), record);
 }
 
-/* `patterns` is a list, or one text with commas. */
-static bool is_wanted(const struct conf_value *patterns, const char *name)
+/* { name: record } */
+static json_t *active_alarms(void)
 {
-    bool found = false;
+    json_t *active = json_object();
 
-    for (uint32_t i = 0; patterns->type == CONF_V_ARRAY && i < patterns->count && !found; i++)
-        found = is_wanted(patterns->items[i], name);
-    for (struct view rest = view_of(conf_value_is_scalar(patterns) ? patterns->text : ""); rest.len > 0 && !found;) {
-        size_t comma = view_find(rest, ',');
-        char  *pattern = mem_strndup(text_trim((struct view){ rest.p, comma }));
-
-        /* federation_site_alarms/SITE stands for all alarms of that site. */
-        found = fnmatch(pattern, name,
-                        view_starts_with(view_of(name), VIEW("federation_site_alarms/")) ? FNM_LEADING_DIR : 0) == 0;
-        free(pattern);
-        rest = view_skip(rest, min_size(comma + 1, rest.len));
-    }
-    return found;
+    alarms_each(true, add_active_alarm, active);
+    return active;
 }
+
+/* Thread: links. */
+static void answer_peer(void *broker, uint64_t from, uint64_t number, struct view question)
+{
+    json_t *active = active_alarms(), *names = incidents_names(active, clock_unix_ms() / 1000);
+    char   *text = json_dumps(names, JSON_COMPACT);
+
+    (void)question;
+    node_answer(((struct broker *)broker)->record_asks, from, number, view_of(text ? text : ""));
+    free(text);
+    json_decref(names);
+    json_decref(active);
+}
+
+struct peer_questions {
+    struct node_question *items;
+    size_t                count;
+};
+
+static void add_peer(void *questions, const struct member_node *node)
+{
+    static const char      request = INTAKE_ALARMS;
+    struct peer_questions *q = questions;
+
+    if (node->is_self || !node->up)
+        return;
+    q->items = mem_realloc(q->items, (q->count + 1) * sizeof(*q->items));
+    q->items[q->count++] = (struct node_question){ .site = node->site, .bytes = { &request, 1 } };
+}
+
+/* Replaces feed.peer_names. False: a connected node did not answer. */
+static bool ask_peers(struct broker *b)
+{
+    struct peer_questions q = { 0 };
+    bool                  have_answered = true;
+
+    membership_each(b->state->membership, add_peer, &q);
+    if (q.count > 0)
+        node_ask(b->record_asks, q.items, q.count, ASK_TIMEOUT_MS);
+    (void)json_object_clear(feed.peer_names);
+    for (size_t i = 0; i < q.count; i++) {
+        struct view answer = buffer_view(&q.items[i].answer);
+        json_t     *names = answer.len > 0 ? json_loadb(answer.p, answer.len, 0, NULL) : NULL;
+
+        have_answered &= q.items[i].answered || q.items[i].gone;
+        (void)json_object_update(feed.peer_names, names);
+        json_decref(names);
+        buffer_fini(&q.items[i].answer);
+    }
+    free(q.items);
+    return have_answered;
+}
+
+/* ---- the comparison ---- */
+
+struct comparison {
+    struct incident_input input;          /* `alarms` is NULL until an action needs them */
+    bool                  knows_peers;    /* all have answered in this tick */
+    bool                  needs_peers;
+};
 
 /* Release 0.6.0 and a drained node put triggers into the replicated queue. A resolve must not overtake those. */
 static bool has_older_replicated_records(struct sink *sink)
@@ -137,30 +188,91 @@ static bool has_older_replicated_records(struct sink *sink)
     return q && atomic_load(&q->waiting) > 0 && atomic_load(&q->oldest_ms) <= feed.started_store_ms;
 }
 
+/* Without a trigger, the change is a resolve. */
+static void add_change(const struct sink *sink, const char *id, json_t *trigger)
+{
+    json_t *record = trigger ? json_copy(trigger)
+                             : new_record("alarm.deactivated", sinks_broker()->node_name, incident_name(id), "ended");
+
+    if (incident_is_shared(id))
+        (void)json_object_set_new(record, "incident_scope", json_string("cluster"));
+    (void)json_array_append_new(feed.changes, json_pack("[s, o, s]", sink->id, record, id));
+}
+
+/* `state` is the incident's value in feed.incidents, or NULL. */
+static void trigger_if_new(const struct sink *sink, const char *id, json_t *trigger, const json_t *state)
+{
+    bool is_open = json_is_integer(state);
+    /* A loss for a further receiver activates the alarm again, and PagerDuty pages only for a new incident. */
+    bool is_further_loss = is_open && strcmp(incident_name(id), "messages_lost") == 0 &&
+                           !json_equal(state, json_object_get(trigger, "activated_at"));
+
+    if (is_further_loss)
+        add_change(sink, id, NULL);
+    if (!is_open || is_further_loss)
+        add_change(sink, id, trigger);
+}
+
+static void resolve_if_over(struct comparison *c, struct sink *sink, const char *id, const json_t *state)
+{
+    bool may_come_back = !json_is_integer(state) && c->input.now_ms - feed.started_ms < GRACE_MS;
+    bool asks_peers = incident_is_shared(id) && c->input.is_shared;
+
+    if (may_come_back || has_older_replicated_records(sink))
+        return;
+    if (asks_peers && (!c->knows_peers || json_object_get(feed.peer_names, incident_name(id))))
+        c->needs_peers = true;
+    else
+        add_change(sink, id, NULL);
+}
+
 static void compare_action(void *comparison, struct sink *sink, const struct conf_value *patterns)
 {
     struct comparison *c = comparison;
-    json_t            *open = json_object_get(feed.incidents, sink->id), *value;
-    const char        *name;
+    json_t            *open = json_object_get(feed.incidents, sink->id), *wanted, *value;
+    const char        *id;
 
-    if (!c->active) {
-        c->active = json_object();
-        alarms_each(true, add_active_alarm, c);
-    }
-    if (!own_records_fit(sink, OWN_ALARM))    /* it must not hold up the other actions; the difference is found again */
+    if (!own_records_fit(sink, OWN_ALARM)) /* it must not hold up the other actions; the difference is found again */
         return;
-    json_object_foreach(c->active, name, value) {
-        if (!json_is_true(json_object_get(open, name)) && is_wanted(patterns, name))
-            (void)json_array_append_new(feed.changes, json_pack("[s, O]", sink->id, value));
+    if (!c->input.alarms)
+        c->input.alarms = active_alarms();
+    if (!json_object_get(feed.waits, sink->id))
+        (void)json_object_set_new(feed.waits, sink->id, json_object());
+    c->input.patterns = patterns;
+    wanted = incidents_wanted(&c->input, json_object_get(feed.waits, sink->id));
+    json_object_foreach(wanted, id, value) {
+        if (json_is_null(value))
+            c->needs_peers = true;
+        else
+            trigger_if_new(sink, id, value, json_object_get(open, id));
     }
-    json_object_foreach(open, name, value) {
-        bool has_ended = !json_object_get(c->active, name) || !is_wanted(patterns, name);
+    json_object_foreach(open, id, value) {
+        if (!json_object_get(wanted, id))
+            resolve_if_over(c, sink, id, value);
+    }
+    json_decref(wanted);
+}
 
-        if (has_ended && !has_older_replicated_records(sink) &&
-            (json_is_true(value) || clock_monotonic_ms() - feed.started_ms >= GRACE_MS))
-            (void)json_array_append_new(
-                feed.changes, json_pack("[s, o]", sink->id, new_record("alarm.deactivated", c->node, name, "ended")));
+/* Fills feed.changes. The other nodes are asked only while their alarms can decide something. */
+static void compare_actions(struct broker *b)
+{
+    struct conf      *conf = broker_conf(b);
+    struct comparison c = { .input = { .peer_names = feed.peer_names,
+                                       .actions = conf->actions,
+                                       .is_shared = b->record_asks && node_state_all_know(b->state, LINK_FEATURE_0_7),
+                                       .now_ms = clock_monotonic_ms(),
+                                       .unix_s = clock_unix_ms() / 1000 } };
+
+    if (!feed.needs_peers || !c.input.is_shared) {
+        (void)json_object_clear(feed.peer_names);
+    } else if (c.input.now_ms >= feed.next_ask_ms) {
+        c.knows_peers = ask_peers(b);
+        feed.next_ask_ms = c.input.now_ms + ASK_EVERY_MS;
     }
+    node_feed_each_action(conf, "pagerduty", "alarms", compare_action, &c);
+    feed.needs_peers = c.needs_peers;
+    json_decref(c.input.alarms);
+    conf_unref(conf);
 }
 
 /* ---- the file ---- */
@@ -194,15 +306,16 @@ static void note_changes(bool are_stored)
     for (size_t i = 0; i < json_array_size(feed.changes); i++) {
         const json_t *change = json_array_get(feed.changes, i), *record = json_array_get(change, 1);
         const char   *action = json_string_value(json_array_get(change, 0));
-        const char   *name = json_string_value(json_object_get(record, "name"));
-        bool          triggers = json_object_get(record, "activated_at") != NULL;
+        const char   *id = json_string_value(json_array_get(change, 2));
+        json_t       *activated_at = json_object_get(record, "activated_at");
 
         if (!json_object_get(feed.incidents, action))
             (void)json_object_set_new(feed.incidents, action, json_object());
-        if (triggers)
-            (void)json_object_set_new(json_object_get(feed.incidents, action), name, json_boolean(are_stored));
+        if (activated_at)
+            (void)json_object_set(json_object_get(feed.incidents, action), id,
+                                  are_stored ? activated_at : json_false());
         else if (are_stored)
-            (void)json_object_del(json_object_get(feed.incidents, action), name);
+            (void)json_object_del(json_object_get(feed.incidents, action), id);
     }
     save_incidents();
 }
@@ -211,9 +324,7 @@ static void note_changes(bool are_stored)
 
 static void on_node_tick(struct broker *b)
 {
-    int               handover = atomic_load(&feed.handover);
-    struct comparison c = { .node = b->node_name };
-    struct conf      *conf;
+    int handover = atomic_load(&feed.handover);
 
     if (feed.started_store_ms == 0)
         feed.started_store_ms = store_clock_ms();
@@ -223,10 +334,7 @@ static void on_node_tick(struct broker *b)
         note_changes(true);
     atomic_store(&feed.handover, IDLE);
     (void)json_array_clear(feed.changes);
-    conf = broker_conf(b);
-    node_feed_each_action(conf, "pagerduty", "alarms", compare_action, &c);
-    conf_unref(conf);
-    json_decref(c.active);
+    compare_actions(b);
     if (json_array_size(feed.changes) == 0)
         return;
     note_changes(false);
@@ -253,6 +361,9 @@ void alarm_feed_start(struct broker *b)
     load_incidents();
     feed.started_ms = clock_monotonic_ms();
     feed.changes = json_array();
+    feed.waits = json_object();
+    feed.peer_names = json_object();
+    intake_set_alarms_server(answer_peer);
     hook_add_worker_started(on_worker_started);
     hook_add_worker_stopped(on_worker_stopped);
     hook_add_node_tick(on_node_tick);
@@ -262,7 +373,9 @@ void alarm_feed_stop(void)
 {
     json_decref(feed.incidents);
     json_decref(feed.changes);
+    json_decref(feed.waits);
+    json_decref(feed.peer_names);
     free(feed.path);
-    feed.incidents = feed.changes = NULL;
+    feed.incidents = feed.changes = feed.waits = feed.peer_names = NULL;
     feed.path = NULL;
 }

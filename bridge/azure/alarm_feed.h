@@ -6,6 +6,8 @@
  * <data>/incidents.json lists those incidents before their trigger is queued, and until their resolve is on disk. So an
  * incident is also resolved when its alarm ended with the process.
  *
+ * incidents.h decides which incidents should be open. One that the nodes share is resolved when no connected node has its alarm.
+ *
  * Threads    start and stop: main. The comparison and the file: the thread of hook node_tick. The queues: worker 0.
  */
 struct broker;

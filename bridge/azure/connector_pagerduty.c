@@ -26,7 +26,7 @@ CONF_SECTION(pagerduty_server, SERVER)
 #define ACTION(F)                                                                                                    \
     F(STRINGS, alarms, "",           NULL, "Alarms of the node that trigger and resolve incidents, without a rule; * matches any text.") \
     F(STRING,  event_action, "",     IS(.one_of = "trigger acknowledge resolve", .or_placeholder = true), "trigger, acknowledge or resolve. Empty: resolve for an alarm that has ended, else trigger.") \
-    F(STRING,  dedup_key, "",        NULL, "Events with equal keys are one incident. Empty: NODE/ALARM for an alarm, CLUSTER/ALARM for one about a site or a rollout, else one for each record.") \
+    F(STRING,  dedup_key, "",        NULL, "Events with equal keys are one incident. Empty: NODE/ALARM for an alarm, CLUSTER/ALARM for one that several nodes raise for one fault, else one for each record.") \
     F(STRING,  summary, "",          NULL, "Title, cut to 1,024 bytes. Empty: the alarm's node and message, else the record.") \
     F(STRING,  severity, "",         IS(.one_of = "critical error warning info", .or_placeholder = true), "critical, error, warning or info. Empty: an alarm's own severity, else error.") \
     F(STRING,  source, "",           NULL, "The affected system. Empty: the node.")                                  \
@@ -45,6 +45,7 @@ struct pagerduty_link {
     struct https_service  service;           /* first */
     struct text_template *fields[FIELDS];    /* NULL: the default applies */
     struct text_template *alarm_defaults[FIELDS], *event_name, *alarm_name, *record, *details;
+    struct text_template *incident_scope, *incident_severity; /* of alarm_feed.h */
 };
 
 static bool is_one_of(struct view word, const char *const *words)
@@ -88,6 +89,14 @@ static json_t *advice_of(const struct pagerduty_link *l, struct batch *d, const 
     return advice;
 }
 
+static bool has_member(struct batch *d, const struct delivery_item *item, const struct text_template *member,
+                       const char *text)
+{
+    struct value v;
+
+    return delivery_value(d, item, member, 0, &v) && v.type == VALUE_STRING && view_eq_str(v.string, text);
+}
+
 static void write_default(const struct pagerduty_link *l, struct batch *d, const struct delivery_item *item,
                           enum field which, struct buffer *out)
 {
@@ -100,13 +109,17 @@ static void write_default(const struct pagerduty_link *l, struct batch *d, const
     if (which == EVENT_ACTION) {
         buffer_printf(out, "%s", has_ended ? "resolve" : "trigger");
     } else if (is_alarm && which == DEDUP_KEY && delivery_value(d, item, l->alarm_name, 0, &name) &&
-               name.type == VALUE_STRING && is_about_cluster(l->service.place->conf, name.string)) {
+               name.type == VALUE_STRING &&
+               (has_member(d, item, l->incident_scope, "cluster") ||
+                is_about_cluster(l->service.place->conf, name.string))) {
         buffer_printf(out, "%s/%.*s", l->service.place->conf->cluster.name, VIEW_ARG(name.string));
     } else if (is_alarm && l->alarm_defaults[which]) {
         delivery_text(d, item, l->alarm_defaults[which], out);
     } else if (which == DEDUP_KEY) {
         delivery_identity(l->service.place, item, identity, sizeof(identity));
         buffer_printf(out, "%s", identity);
+    } else if (which == SEVERITY && is_alarm && has_member(d, item, l->incident_severity, "critical")) {
+        buffer_printf(out, "critical");
     } else if (which == SEVERITY) {
         json_t *advice = advice_of(l, d, item);
 
@@ -322,6 +335,8 @@ static void read_action(struct pagerduty_link *l, const struct pagerduty_action 
     l->alarm_defaults[SOURCE] = template_new(VIEW("${node}"));
     l->event_name = template_new(VIEW("${event}"));
     l->alarm_name = template_new(VIEW("${name}"));
+    l->incident_scope = template_new(VIEW("${incident_scope}"));
+    l->incident_severity = template_new(VIEW("${incident_severity}"));
     l->record = template_new(VIEW("${.}"));
     l->details = template_new(view_of(*a->custom_details ? a->custom_details : "{}"));
 }
@@ -337,6 +352,8 @@ static void close_link(void *link)
     }
     template_free(l->event_name);
     template_free(l->alarm_name);
+    template_free(l->incident_scope);
+    template_free(l->incident_severity);
     template_free(l->record);
     template_free(l->details);
     free(l);

@@ -12,7 +12,7 @@
  *
  * Threads    start, stop: main, while the workers run. The rest: any.
  */
-#include "broker/lib/base/base.h"
+#include "broker/core/peers/node_ask.h"
 #include "cluster/raft/proposal.h"
 
 struct broker;
@@ -34,10 +34,13 @@ bool handover_is_on(void);
  *                          HELLO     nothing: is there somebody?
  *                          READ      a request of queue_export.c, which has its own answer
  *                          COUNT     nothing; local_records.h has the answer. From LINK_FEATURE_0_6 on
+ *                          ALARMS    nothing; bridge/azure/alarm_feed.c answers with JSON. From LINK_FEATURE_0_7 on
  * answer:   a byte, enum intake_answer; an empty one: nobody yet, or no longer
  */
-enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ, INTAKE_COUNT };
+enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ, INTAKE_COUNT, INTAKE_ALARMS };
 enum intake_answer { INTAKE_NOBODY, INTAKE_TAKEN, INTAKE_FULL };
 
+/* `serve` answers INTAKE_ALARMS; its context is the broker. Thread: main, before intake_start(). */
+void intake_set_alarms_server(node_serve_fn *serve);
 void intake_start(struct broker *b);
 void intake_stop(struct broker *b);

@@ -24,6 +24,8 @@ struct intake {
     char           bytes[];
 };
 
+static node_serve_fn *serve_alarms;
+
 static void answer(struct intake *i, enum intake_answer a)
 {
     const char byte = (char)a;
@@ -103,6 +105,10 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
         local_records_serve(b, from, number);
         return;
     }
+    if (what == INTAKE_ALARMS && serve_alarms) {
+        serve_alarms(b, from, number, view_skip(bytes, 1));
+        return;
+    }
     i = mem_alloc(sizeof(*i) + bytes.len);
     *i = (struct intake){ .letter.open = open_on_worker, .broker = b, .from = from, .number = number, .len = bytes.len };
     memcpy(i->bytes, bytes.p, bytes.len);
@@ -114,6 +120,11 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
         log_limited(LOG_WARN, NULL, "handover_not_understood site=%016llx what=%u", (unsigned long long)from, what);
         answer(i, INTAKE_NOBODY);
     }
+}
+
+void intake_set_alarms_server(node_serve_fn *serve)
+{
+    serve_alarms = serve;
 }
 
 void intake_start(struct broker *b)

@@ -1,14 +1,17 @@
 # Alerts for Mainspring. docs/operate/monitoring.md has the prometheus.yml that goes with them.
 #
 # `promtool test rules mainspring.test.yml` shows the first group at work. Rates and shares are starting points.
+#
+# The consequences of a lost majority or a full disk do not fire while their cause does, and alertmanager.yml makes one page of
+# the rest. If you watch several clusters, or gateways, give each its own value of the label `cluster` or `namespace`.
 groups:
   - name: mainspring
     rules:
       # --- the node and its clients
       - alert: MainspringDown
-        expr: up{job="mainspring"} == 0
+        expr: up{job="mainspring"} == 0 unless on (job, cluster, namespace) emqx_alarms_active{name="cluster_no_quorum"} > 0
         for: 1m
-        labels: { severity: critical }
+        labels: { severity: critical, kind: cluster_node_down }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: "`kubectl describe pod` or `systemctl status mainspring` says why"
@@ -80,7 +83,7 @@ groups:
       # --- disk
       - alert: MainspringDiskFull
         expr: emqx_durable_disk_full == 1
-        labels: { severity: critical }
+        labels: { severity: critical, kind: disk_reserve }
         annotations:
           summary: "{{ $labels.instance }} refuses durable messages: the volume is full up to durable.disk_reserve"
           action: "enlarge the volume, or remove the largest backlog"
@@ -129,7 +132,9 @@ groups:
           action: "GET /api/v5/rules/ID/metrics has reasons and examples; correct the rule or the device"
       # --- federation; every node reports every site
       - alert: MainspringSiteDisconnected
-        expr: max by (site) (emqx_federation_site_connected) == 0
+        expr: >-
+          max by (site) (emqx_federation_site_connected
+          unless on (job, cluster, namespace) emqx_alarms_active{name="cluster_no_quorum"} > 0) == 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -178,7 +183,9 @@ groups:
           summary: "site {{ $labels.site }} dropped messages: {{ $labels.reason }}"
           action: "the gap records on $SYS/sites/SITE/gap say which"
       - alert: MainspringSiteRejectsPublishes
-        expr: max by (site, direction) (increase(emqx_federation_site_rejected[15m])) > 0
+        expr: >-
+          max by (site, direction) (increase(emqx_federation_site_rejected[15m])) > 0
+          unless on (site) max_over_time(emqx_federation_site_alarm{alarm="disk_reserve"}[16m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "site {{ $labels.site }}: a full queue refuses publishes"
@@ -212,7 +219,7 @@ groups:
     rules:
       - { alert: MainspringQuorumLost, for: 30s, labels: { severity: critical, kind: cluster_no_quorum }, expr: 'emqx_alarms_active{name=~"(cluster_no_quorum)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: Raft groups have no leader, so durable messages and sessions wait", action: "`ctl cluster nodes` names the groups and their voters. Start the stopped nodes with their volumes. If a majority of the volumes is lost, run `ctl cluster recover`, or import an export." } }
-      - { alert: MainspringAlarm, for: 1m, labels: { severity: critical, kind: cluster_node_down }, expr: 'emqx_alarms_active{name=~"(cluster_node_down)([/:].*)?"} > 0',
+      - { alert: MainspringAlarm, for: 1m, labels: { severity: critical, kind: cluster_node_down }, expr: 'emqx_alarms_active{name=~"(cluster_node_down)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "Repair the fault that the alarm names, or find out why the node does not run; on Kubernetes, with `kubectl describe pod`. If it is lost, run `ctl cluster force-leave NODE`." } }
       - { alert: MainspringTooFewVoters, for: 1m, labels: { severity: warning, kind: cluster_too_few_voters }, expr: 'emqx_alarms_active{name=~"(cluster_too_few_voters)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: Raft groups have too few up-to-date voters", action: "Start the missing node, or wait for the copies; `cluster.link.catch_up_rate` limits them. Stop no node unless `ctl cluster can-stop` agrees." } }
@@ -220,7 +227,7 @@ groups:
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The node is catching up, or its disk is too slow. Restart no other node until the alarm clears." } }
       - { alert: MainspringAlarm, for: 1m, labels: { severity: warning, kind: cluster_node_unhealthy }, expr: 'emqx_alarms_active{name=~"(cluster_node_unhealthy)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The message names the fault (manual: deploy/clustering.md#node-health). Check that node's volume, network, clock or listener; it returns by itself." } }
-      - { alert: MainspringAlarm, for: 1m, labels: { severity: critical, kind: cluster_tables_stale }, expr: 'emqx_alarms_active{name=~"(cluster_tables_stale)([/:].*)?"} > 0',
+      - { alert: MainspringAlarm, for: 1m, labels: { severity: critical, kind: cluster_tables_stale }, expr: 'emqx_alarms_active{name=~"(cluster_tables_stale)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The node has reached no majority for `cluster.max_tables_age`, and refuses logins. Restore its network, or the quorum." } }
       - { alert: MainspringAlarm, for: 1m, labels: { severity: critical, kind: disk_stalled }, expr: 'emqx_alarms_active{name=~"(disk_stalled)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "Messages that need the disk are refused. Writes to the volume do not return. Check the disk and its attachment." } }
@@ -330,7 +337,7 @@ groups:
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The device may refuse connections once the certificate has expired. Renew the certificate that the alarm names, and trust the new one on the other side." } }
       - { alert: MainspringFederationQueueFilling, for: 0m, labels: { severity: warning, kind: federation_queue_filling }, expr: 'emqx_alarms_active{name=~"(federation_queue_filling)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: the queue of a link or a site is filling", action: "Restore the line within the time that the alarm gives, or raise `max_bytes` or the volume. A full queue refuses publishes or makes gaps." } }
-      - { alert: MainspringFederationQueueFull, for: 0m, labels: { severity: critical, kind: federation_queue_full }, expr: 'emqx_alarms_active{name=~"(federation_queue_full)([/:].*)?"} > 0',
+      - { alert: MainspringFederationQueueFull, for: 30s, labels: { severity: critical, kind: federation_queue_full }, expr: 'emqx_alarms_active{name=~"(federation_queue_full)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "Restore the line within the time that the alarm gives, or raise `max_bytes` or the volume. A full queue refuses publishes or makes gaps." } }
       - { alert: MainspringAlarm, for: 1m, labels: { severity: warning, kind: federation_site_refused }, expr: 'emqx_alarms_active{name=~"(federation_site_refused)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "`ctl sites refused` lists the gateway. Admit it (manual: deploy/fleet.md#restore-the-cloud) if it is the site's." } }
@@ -350,7 +357,7 @@ groups:
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The message gives the reason. Check the cloud's EST server if it has one, and the gateway's disk." } }
       - { alert: MainspringAlarm, for: 1m, labels: { severity: warning, kind: federation_clock_offset }, expr: 'emqx_alarms_active{name=~"(federation_clock_offset)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "Set the gateway's clock. Until then, its messages have wrong times." } }
-      - { alert: MainspringFederationQueueFull, for: 0m, labels: { severity: critical, kind: federation_dropping }, expr: 'emqx_alarms_active{name=~"(federation_dropping)([/:].*)?"} > 0',
+      - { alert: MainspringFederationQueueFull, for: 30s, labels: { severity: critical, kind: federation_dropping }, expr: 'emqx_alarms_active{name=~"(federation_dropping)([/:].*)?"} > 0 unless on (job, cluster, namespace) max_over_time(emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"}[6m]) > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "The receiver's gap events (manual: deploy/federation.md#limits-and-gaps) give the reason and the missing time span." } }
       - { alert: MainspringAlarm, for: 1m, labels: { severity: warning, kind: federation_completeness_withheld }, expr: 'emqx_alarms_active{name=~"(federation_completeness_withheld)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "Jobs and alerts that read the completeness of actions have no input. Finish the upgrade: remove `cluster.link.feature_level` and restart, or run `ctl cluster raise-level`." } }
@@ -360,13 +367,13 @@ groups:
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "An MQTT source may have missed the messages of the period that the alarm names. Find out why the other broker ended the session: a restart, its expiry or a limit. Then clear this alarm and `messages_lost` with `ctl alarms deactivate`." } }
       - { alert: MainspringConnectorDown, for: 1m, labels: { severity: critical, kind: connector }, expr: 'emqx_alarms_active{name=~"(connector|action|source)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.name }} on {{ $labels.instance }} is down", action: "The server is unreachable or the settings are wrong; the alarm says which. Correct that. An action's records wait on disk." } }
-      - { alert: MainspringActionStalled, for: 0m, labels: { severity: critical, kind: action_stalled }, expr: 'emqx_alarms_active{name=~"(action_stalled)([/:].*)?"} > 0',
+      - { alert: MainspringActionStalled, for: 0m, labels: { severity: critical, kind: action_stalled }, expr: 'emqx_alarms_active{name=~"(action_stalled)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum"} > 0',
           annotations: { summary: "{{ $labels.instance }}: an action delivers none of its waiting records", action: "Read the last error of the action in the dashboard, and repair or speed up its target." } }
       - { alert: MainspringActionQueueOld, for: 0m, labels: { severity: warning, kind: action_queue_old }, expr: 'emqx_alarms_active{name=~"(action_queue_old)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: records have waited too long in an action's queue", action: "Read the last error of the action in the dashboard, and repair or speed up its target." } }
-      - { alert: MainspringActionQueueFull, for: 0m, labels: { severity: critical, kind: action_queue_full }, expr: 'emqx_alarms_active{name=~"(action_queue_full)([/:].*)?"} > 0',
+      - { alert: MainspringActionQueueFull, for: 30s, labels: { severity: critical, kind: action_queue_full }, expr: 'emqx_alarms_active{name=~"(action_queue_full)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "{{ $labels.instance }}: an action's queue is full", action: "Restore the target, or raise the queue's limits. The action's `dropped.*` metrics give the reason." } }
-      - { alert: MainspringActionDropsRecords, for: 0m, labels: { severity: critical, kind: action_dropping }, expr: 'emqx_alarms_active{name=~"(action_dropping)([/:].*)?"} > 0',
+      - { alert: MainspringActionDropsRecords, for: 30s, labels: { severity: critical, kind: action_dropping }, expr: 'emqx_alarms_active{name=~"(action_dropping)([/:].*)?"} > 0 unless on (job, cluster, namespace) max_over_time(emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"}[6m]) > 0',
           annotations: { summary: "{{ $labels.instance }}: an action drops records", action: "Restore the target, or raise the queue's limits. The action's `dropped.*` metrics give the reason." } }
       - { alert: MainspringOrphanedQueue, for: 0m, labels: { severity: warning, kind: action_queue_orphaned }, expr: 'emqx_alarms_active{name=~"(action_queue_orphaned)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: a queue has records and no action", action: "Create the action again, or move or purge its queue (manual: process/rules.md#deleting-or-renaming-an-action)." } }
@@ -390,7 +397,7 @@ groups:
           annotations: { summary: "{{ $labels.instance }} has the alarm {{ $labels.name }}", action: "A consumer has held a job for longer than `ack_timeout`. Restart the consumer, or raise the timeout." } }
       - { alert: MainspringFileTransfer, for: 5m, labels: { severity: warning, kind: file_export_failing }, expr: 'emqx_alarms_active{name=~"(file_export_failing)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: files are not exported, accepted or replicated ({{ $labels.name }})", action: "Finished files wait on disk. Repair the target that the alarm names, or discard the file." } }
-      - { alert: MainspringFileTransfer, for: 5m, labels: { severity: critical, kind: file_transfer_full }, expr: 'emqx_alarms_active{name=~"(file_transfer_full)([/:].*)?"} > 0',
+      - { alert: MainspringFileTransfer, for: 5m, labels: { severity: critical, kind: file_transfer_full }, expr: 'emqx_alarms_active{name=~"(file_transfer_full)([/:].*)?"} > 0 unless on (job, cluster, namespace) emqx_alarms_active{name=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "{{ $labels.instance }}: files are not exported, accepted or replicated ({{ $labels.name }})", action: "Uploads are refused. Restore the target of the files, or free disk space." } }
       - { alert: MainspringFileTransfer, for: 5m, labels: { severity: warning, kind: file_copies_missing }, expr: 'emqx_alarms_active{name=~"(file_copies_missing)([/:].*)?"} > 0',
           annotations: { summary: "{{ $labels.instance }}: files are not exported, accepted or replicated ({{ $labels.name }})", action: "This node cannot copy parts of uploaded files. Start the other nodes, or free disk space." } }
@@ -424,7 +431,7 @@ groups:
     rules:
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: cluster_no_quorum }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_no_quorum)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: `ctl cluster nodes` names the groups and their voters. Start the stopped nodes with their volumes. If a majority of the volumes is lost, run `ctl cluster recover`, or import an export." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: cluster_node_down }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_node_down)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: cluster_node_down }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_node_down)([/:].*)?"}) > 0 unless on (site) emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Repair the fault that the alarm names, or find out why the node does not run; on Kubernetes, with `kubectl describe pod`. If it is lost, run `ctl cluster force-leave NODE`." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: cluster_too_few_voters }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_too_few_voters)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Start the missing node, or wait for the copies; `cluster.link.catch_up_rate` limits them. Stop no node unless `ctl cluster can-stop` agrees." } }
@@ -432,7 +439,7 @@ groups:
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The node is catching up, or its disk is too slow. Restart no other node until the alarm clears." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: cluster_node_unhealthy }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_node_unhealthy)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The message names the fault (manual: deploy/clustering.md#node-health). Check that node's volume, network, clock or listener; it returns by itself." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: cluster_tables_stale }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_tables_stale)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: cluster_tables_stale }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(cluster_tables_stale)([/:].*)?"}) > 0 unless on (site) emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The node has reached no majority for `cluster.max_tables_age`, and refuses logins. Restore its network, or the quorum." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: disk_stalled }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(disk_stalled)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Messages that need the disk are refused. Writes to the volume do not return. Check the disk and its attachment." } }
@@ -546,7 +553,7 @@ groups:
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: `ctl federation` gives the reason. Restore the line or the other side; messages wait on disk meanwhile." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: federation_queue_filling }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_queue_filling)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Restore the line within the time that the alarm gives, or raise `max_bytes` or the volume. A full queue refuses publishes or makes gaps." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: federation_queue_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_queue_full)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: federation_queue_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_queue_full)([/:].*)?"}) > 0 unless on (site) emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Restore the line within the time that the alarm gives, or raise `max_bytes` or the volume. A full queue refuses publishes or makes gaps." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: federation_site_refused }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_site_refused)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: `ctl sites refused` lists the gateway. Admit it (manual: deploy/fleet.md#restore-the-cloud) if it is the site's." } }
@@ -566,7 +573,7 @@ groups:
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The message gives the reason. Check the cloud's EST server if it has one, and the gateway's disk." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: federation_clock_offset }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_clock_offset)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Set the gateway's clock. Until then, its messages have wrong times." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: federation_dropping }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_dropping)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: federation_dropping }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_dropping)([/:].*)?"}) > 0 unless on (site) max_over_time(emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"}[6m]) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The receiver's gap events (manual: deploy/federation.md#limits-and-gaps) give the reason and the missing time span." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: federation_completeness_withheld }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(federation_completeness_withheld)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Jobs and alerts that read the completeness of actions have no input. Finish the upgrade: remove `cluster.link.feature_level` and restart, or run `ctl cluster raise-level`." } }
@@ -576,11 +583,11 @@ groups:
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: An MQTT source may have missed the messages of the period that the alarm names. Find out why the other broker ended the session: a restart, its expiry or a limit. Then clear this alarm and `messages_lost` with `ctl alarms deactivate`." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: connector }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(connector|action|source)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: The server is unreachable or the settings are wrong; the alarm says which. Correct that. An action's records wait on disk." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: action_stalled }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_stalled)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: action_stalled }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_stalled)([/:].*)?"}) > 0 unless on (site) emqx_federation_site_alarm{alarm=~"cluster_no_quorum"} > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Read the last error of the action in the dashboard, and repair or speed up its target." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: action_queue_old }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_queue_old)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Read the last error of the action in the dashboard, and repair or speed up its target." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: action_queue_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_queue_full|action_dropping)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: action_queue_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_queue_full|action_dropping)([/:].*)?"}) > 0 unless on (site) max_over_time(emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"}[6m]) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Restore the target, or raise the queue's limits. The action's `dropped.*` metrics give the reason." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: action_queue_orphaned }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(action_queue_orphaned)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Create the action again, or move or purge its queue (manual: process/rules.md#deleting-or-renaming-an-action)." } }
@@ -602,7 +609,7 @@ groups:
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: A consumer has held a job for longer than `ack_timeout`. Restart the consumer, or raise the timeout." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: file_export_failing }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(file_export_failing)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Finished files wait on disk. Repair the target that the alarm names, or discard the file." } }
-      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: file_transfer_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(file_transfer_full)([/:].*)?"}) > 0',
+      - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: critical, kind: file_transfer_full }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(file_transfer_full)([/:].*)?"}) > 0 unless on (site) emqx_federation_site_alarm{alarm=~"cluster_no_quorum|disk_reserve"} > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: Uploads are refused. Restore the target of the files, or free disk space." } }
       - { alert: MainspringSiteAlarm, for: 1m, labels: { severity: warning, kind: file_copies_missing }, expr: 'max by (site, alarm) (emqx_federation_site_alarm{alarm=~"(federation_site_alarms/([^/A]|(A))+/)*(file_copies_missing)([/:].*)?"}) > 0',
           annotations: { summary: "site {{ $labels.site }} has the alarm {{ $labels.alarm }}", action: "At the site: This node cannot copy parts of uploaded files. Start the other nodes, or free disk space." } }

@@ -130,7 +130,7 @@ tests:
       - eval_time: 4m
         alertname: MainspringDown
         exp_alerts:
-          - exp_labels: { severity: critical, job: mainspring, instance: a }
+          - exp_labels: { severity: critical, kind: cluster_node_down, job: mainspring, instance: a }
             exp_annotations:
               summary: "a does not answer"
               action: "`kubectl describe pod` or `systemctl status mainspring` says why"
@@ -217,7 +217,7 @@ tests:
       - eval_time: 7m
         alertname: MainspringDiskFull
         exp_alerts:
-          - exp_labels: { severity: critical, instance: a }
+          - exp_labels: { severity: critical, kind: disk_reserve, instance: a }
             exp_annotations:
               summary: "a refuses durable messages: the volume is full up to durable.disk_reserve"
               action: "enlarge the volume, or remove the largest backlog"
@@ -271,3 +271,22 @@ tests:
             exp_annotations:
               summary: "stuck: 3.1k messages wait for subscribers"
               action: "`mainspring ctl data backlogs`, or mqueue_len in GET /api/v5/clients; speed those clients up, or share their subscription"
+  # A consequence fires when it outlasts its cause, or belongs to another cluster.
+  - interval: 1m
+    input_series:
+      - { series: 'emqx_alarms_active{cluster="west", instance="a", name="disk_reserve"}', values: "1x5 0x20" }
+      - { series: 'emqx_alarms_active{cluster="west", instance="b", name="action_queue_full"}', values: "1x26" }
+      - { series: 'emqx_alarms_active{cluster="west", instance="b", name="action_dropping"}', values: "1x10 0x15" }
+      - { series: 'emqx_alarms_active{cluster="east", instance="c", name="action_dropping"}', values: "1x3 0x22" }
+      - { series: 'emqx_federation_site_alarm{site="basel", alarm="disk_reserve"}', values: "1x5 0x20" }
+      - { series: 'emqx_federation_site_alarm{site="basel", alarm="federation_queue_full/cloud"}', values: "1x5 0x20" }
+    promql_expr_test:
+      - expr: count by (instance, site, kind) (max_over_time(ALERTS{alertstate="firing"}[5m]))
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{instance="a", kind="disk_reserve"}', value: 1 }
+          - { labels: '{instance="c", kind="action_dropping"}', value: 1 }
+          - { labels: '{site="basel", kind="disk_reserve"}', value: 1 }
+      - expr: count by (instance, site, kind) (max_over_time(ALERTS{alertstate="firing"}[13m]))
+        eval_time: 20m
+        exp_samples: [{ labels: '{instance="b", kind="action_queue_full"}', value: 1 }]

@@ -23,7 +23,9 @@ def test_each_alarm_fires_one_alert_with_its_severity_and_remedy(tmp_path):
     rows = re.findall(r'^ALARM\("(.*?)", (\w+), .*\n +"[`\[]?([\w ]*)', (ROOT / "broker/lib/base/alarms.def").read_text(), re.M)
     alarms = {name: (severity.lower(), remedy) for names, severity, remedy in rows for name in names.split()} | {"newer/x": ("warning", "")}
     of_nodes = {name.split("/")[0]: advice for name, advice in alarms.items() if not re.match("conn_cong|federation_(site_alarms|.*_down)", name)}
-    series = [f'emqx_alarms_active{{name="{name.split("/")[0]}"}}' for name in alarms] + [f'emqx_federation_site_alarm{{site="a",alarm="{name}"}}' for name in alarms]
+    # Each has a cluster or a site of its own, so that none holds back another.
+    series = [f'emqx_alarms_active{{cluster="{name}",name="{name.split("/")[0]}"}}' for name in alarms]
+    series += [f'emqx_federation_site_alarm{{site="{name}",alarm="{name}"}}' for name in alarms]
     checks = [{"expr": f'count by ({label}, severity) (ALERTS{{alertstate="firing",{label}!=""}})', "eval_time": "6m",
                "exp_samples": [{"labels": f'{{{label}="{name}",severity="{severity}"}}', "value": 1} for name, (severity, _) in expected.items()]}
               for label, expected in (("name", of_nodes), ("alarm", alarms))]

@@ -1,0 +1,41 @@
+#pragma once
+/*
+ * incidents.h - decides which PagerDuty incidents an action should have open, so that one fault pages once.
+ *
+ * An incident's ID is the name of its alarm. If all nodes of a cluster share the incident, a slash stands before that name.
+ * An alarm that can be the consequence of another one opens an incident only when it has lasted 45 s without that cause.
+ * conf/deploy/prometheus/alertmanager.yml does the same for Prometheus.
+ *
+ * Threads    any; the functions have no state of their own.
+ */
+#include <jansson.h>
+
+#include "broker/lib/base/base.h"
+
+struct conf_value;
+
+struct incident_input {
+    json_t                  *alarms;        /* { name: record } of this node's active alarms */
+    json_t                  *peer_names;    /* incidents_names() of the other nodes; NULL: none */
+    const struct conf_value *patterns;      /* the action's setting `alarms` */
+    const struct conf_value *actions;       /* the settings of all actions */
+    bool                     is_shared;     /* the nodes of this cluster can share incidents */
+    uint64_t                 now_ms;        /* monotonic */
+    uint64_t                 unix_s;
+};
+
+/* Returns { ID: record that triggers it }. The record of a consequence that has to wait is JSON's null.
+ * `waits` is an object that the caller keeps for each action from one call to the next. */
+MUST_USE json_t *incidents_wanted(const struct incident_input *in, json_t *waits);
+/* Returns { name: true } for these alarms, and for the incidents that they can open. */
+MUST_USE json_t *incidents_names(json_t *alarms, uint64_t unix_s);
+
+static inline bool incident_is_shared(const char *id)
+{
+    return id[0] == '/';
+}
+
+static inline const char *incident_name(const char *id)
+{
+    return incident_is_shared(id) ? id + 1 : id;
+}
