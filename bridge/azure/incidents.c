@@ -24,15 +24,16 @@ static const char shared_kinds[] = "cluster_no_quorum cluster_node_down cluster_
 
 static const struct consequence {
     const char *kinds, *causes;
-    unsigned    outlasts_ms;
+    unsigned    precedes_ms, outlasts_ms; /* its cause, at most */
 } consequences[] = {
-    { "cluster_node_down federation_site_down rule_stalled", "cluster_no_quorum", 0 },
-    { "action_stalled action_queue_old", "cluster_no_quorum", 0 },
+    { "federation_site_down rule_stalled action_stalled action_queue_old", "cluster_no_quorum", 0, WAIT_MS },
+    { "cluster_node_down", "cluster_no_quorum", WAIT_MS, WAIT_MS },
     { "cluster_too_few_voters cluster_leaders_uneven file_copies_missing",
-      "cluster_no_quorum cluster_node_down disk_reserve", 0 },
-    { "action_queue_full federation_queue_full file_transfer_full cluster_tables_stale", "cluster_no_quorum disk_reserve", 0 },
-    { "action_dropping federation_dropping", "cluster_no_quorum disk_reserve", DROPPING_MS },
-    { "action", "", 0 }, /* only has_dead_target() explains it */
+      "cluster_no_quorum cluster_node_down disk_reserve", WAIT_MS, WAIT_MS },
+    { "action_queue_full federation_queue_full file_transfer_full cluster_tables_stale",
+      "cluster_no_quorum disk_reserve", WAIT_MS, WAIT_MS },
+    { "action_dropping federation_dropping", "cluster_no_quorum disk_reserve", WAIT_MS, DROPPING_MS + WAIT_MS },
+    { "action", "", WAIT_MS, WAIT_MS }, /* only has_dead_target() explains it */
 };
 
 /* federation_site_alarms/basel/action_stalled/http:x has the site "federation_site_alarms/basel/" and the subject "http:x". */
@@ -195,15 +196,17 @@ static bool has_to_wait(const struct incident_input *in, json_t *own_names, cons
 {
     struct alarm_name         n = split_name(name);
     const struct consequence *c = find_consequence(n.kind);
-    uint64_t                  until_ms = in->now_ms + WAIT_MS;
+    uint64_t                  until_ms;
 
     if (!c)
         return false;
     if (has_cause(in, own_names, n.site, c->causes) || has_cause(in, in->peer_names, n.site, c->causes) ||
         has_dead_target(in, n))
-        until_ms += c->outlasts_ms;
+        until_ms = in->now_ms + c->outlasts_ms;
     else if (json_object_get(waits, name))
         until_ms = (uint64_t)json_integer_value(json_object_get(waits, name));
+    else
+        until_ms = in->now_ms + c->precedes_ms;
     (void)json_object_set_new(waits, name, json_integer((json_int_t)until_ms));
     return in->now_ms < until_ms;
 }

@@ -3,7 +3,7 @@
  * incidents.h - decides which PagerDuty incidents an action should have open, so that one fault pages once.
  *
  * An incident's ID is the name of its alarm. If all nodes of a cluster share the incident, a slash stands before that name.
- * An alarm that can be the consequence of another one opens an incident only when it has lasted 45 s without that cause.
+ * An alarm that can be the consequence of another one opens no incident while that cause pages, or may be about to.
  * conf/deploy/prometheus/alertmanager.yml does the same for Prometheus.
  *
  * Threads    any; the functions have no state of their own.

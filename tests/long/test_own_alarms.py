@@ -108,3 +108,22 @@ def test_alarms_that_0_6_0_has_queued_go_out_before_their_ends(services):
         assert {event["dedup_key"] for event in events_of(services.pagerduty, "oncall") if event["event_action"] == "trigger"} == {
             f"n{n}@127.0.0.1/connector:http:plant" for n in (1, 2, 3)}
         eventually(lambda: services.pagerduty.incidents("oncall") == [])
+
+
+def test_a_shared_incident_stays_open_until_the_last_node_has_recovered(services):
+    with small_volume(256) as second, small_volume(256) as third, \
+            Cluster(3, services.conf + "cluster.name = plant", make=lambda i, conf: Node(conf, disk=[None, second, third][i])) as nodes:
+        def reports():
+            return [(event["event_action"], event["payload"]["source"]) for event in events_of(services.pagerduty, "oncall")
+                    if event["dedup_key"] == "plant/disk_reserve"]
+
+        neighbours = [leave_free(volume, 48) for volume in (second, third)]
+        eventually(lambda: {("trigger", "n2@127.0.0.1"), ("trigger", "n3@127.0.0.1")} <= set(reports()))
+        neighbours[0].unlink()
+        eventually(lambda: 'alarm_is_deactivated name="disk_reserve"' in nodes[1].log_text())
+        for _ in range(3):
+            nodes[1].advance_clock(5)
+        eventually(lambda: metrics(nodes[1], "pagerduty:oncall")["queuing"] == 0)
+        assert {action for action, _ in reports()} == {"trigger"}
+        neighbours[1].unlink()
+        eventually(lambda: not services.is_open("disk_reserve"))

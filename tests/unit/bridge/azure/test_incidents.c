@@ -133,6 +133,7 @@ static void test_a_consequence_waits_for_its_cause_each_time(void **state)
     assert_triggers(down, WAIT_S, "/cluster_node_down/n2");
     assert_triggers((struct scene){ "", "", "*", true }, 100, "");
     assert_triggers(down, 101, "");
+    assert_triggers((struct scene){ "action_stalled/a", "", "*", true }, 102, "/action_stalled/a"); /* its cause comes first */
 }
 
 static void test_a_consequence_that_outlasts_its_cause_pages(void **state)
