@@ -55,6 +55,7 @@ struct writer {
     struct session_copy   *groups;           /* ... and their backlogs, written after the sessions */
     const char            *path;
     FILE                  *wills;            /* lines, likewise; NULL: none yet */
+    FILE                  *delayed;          /* the same */
     struct archive_selection selection;
     struct disk_reserve   *account;          /* NULL: the file is on another volume than the store */
     off_t                  unchecked_from;
@@ -71,13 +72,13 @@ static bool goes_on(struct writer *w)
 }
 
 /* The first MiB is not checked, so that settings can be exported from a full node. */
-static void check_room(struct writer *w)
+static void check_room(struct writer *w, FILE *file, off_t *unchecked_from)
 {
-    off_t at = w->account ? ftello(w->file) : 0;
+    off_t at = w->account ? ftello(file) : 0;
 
-    if (at - w->unchecked_from < MIB)
+    if (at - *unchecked_from < MIB)
         return;
-    w->unchecked_from = at;
+    *unchecked_from = at;
     w->lacks_room |= !disk_reserve_fits(w->account, DISK_COPY_OPTIONAL, MIB);
     w->failed |= w->lacks_room;
 }
@@ -85,7 +86,7 @@ static void check_room(struct writer *w)
 /* Takes the line over. */
 static void put_line(struct writer *w, json_t *line)
 {
-    check_room(w);
+    check_room(w, w->file, &w->unchecked_from);
     w->failed |= w->lacks_room || !line || json_dumpf(line, w->file, JSON_COMPACT) != 0 || fputc('\n', w->file) == EOF;
     json_decref(line);
 }
@@ -419,6 +420,16 @@ static FILE *open_scratch_file(const char *archive_path)
     return fd >= 0 ? fdopen(fd, "w+") : NULL;
 }
 
+/* Keeps an item, which is taken, for write_put_aside(). False: the export has failed. */
+static bool put_aside(struct writer *w, FILE **scratch, json_t *item)
+{
+    if (!*scratch)
+        *scratch = open_scratch_file(w->path);
+    w->failed |= !*scratch || json_dumpf(item, *scratch, JSON_COMPACT) != 0;
+    json_decref(item);
+    return !w->failed;
+}
+
 static void note_will(struct writer *w, const struct session_copy *c, uint32_t left_s)
 {
     json_t *o;
@@ -429,11 +440,8 @@ static void note_will(struct writer *w, const struct session_copy *c, uint32_t l
     o = pending_fields(c->will, c->will->expiry_s);
     set_session_fields(o, c, left_s);
     (void)json_object_set_new(o, "delay", json_integer(c->will_delay_s));
-    if (!w->wills)
-        w->wills = open_scratch_file(w->path);
-    w->failed |= !w->wills || json_dumpf(o, w->wills, JSON_COMPACT) != 0;
+    (void)put_aside(w, &w->wills, o);
     w->counts->wills++;
-    json_decref(o);
 }
 
 static void note_group(struct writer *w, const struct copied_subscription *member)
@@ -614,10 +622,15 @@ static void write_groups(struct writer *w)
     }
 }
 
-static void write_delayed(struct writer *w)
+/*
+ * Comes before all that a delayed message can turn into: a backlog, a retained message, a record. One that falls due during
+ * the export is then in the archive at least once. In the other order it would be in neither place.
+ */
+static void note_delayed(struct writer *w)
 {
     struct delayed_scan          *scan;
     const struct delayed_message *m;
+    off_t                         unchecked_from = 0;
 
     if (!w->broker->durable) {    /* they are in the workers' memory */
         w->counts->omitted[OMITTED_DELAYED] = (unsigned long)metric_get(METRIC_DELAYED_COUNT);
@@ -628,20 +641,22 @@ static void write_delayed(struct writer *w)
         json_t *o = pending_fields(m->message, m->expiry_s);
 
         (void)json_object_set_new(o, "due_at", json_integer((json_int_t)m->key.due_ms + store_clock_offset_ms()));
-        put_line(w, json_pack("{s:o}", "delayed", o));
+        if (put_aside(w, &w->delayed, o))
+            check_room(w, w->delayed, &unchecked_from);
         w->counts->delayed++;
     }
     w->is_incomplete |= !delayed_scan_close(scan);
 }
 
-static void write_wills(struct writer *w)
+/* Closes `scratch`, which may be NULL. */
+static void write_put_aside(struct writer *w, FILE *scratch, const char *kind, unsigned long count)
 {
-    if (!w->wills)
+    if (!scratch)
         return;
-    w->failed |= fseeko(w->wills, 0, SEEK_SET) != 0;
-    for (unsigned long i = 0; i < w->counts->wills && goes_on(w); i++)
-        put_line(w, json_pack("{s:o}", "will", json_loadf(w->wills, JSON_DISABLE_EOF_CHECK, NULL)));
-    (void)fclose(w->wills);
+    w->failed |= fseeko(scratch, 0, SEEK_SET) != 0;
+    for (unsigned long i = 0; i < count && goes_on(w); i++)
+        put_line(w, json_pack("{s:o}", kind, json_loadf(scratch, JSON_DISABLE_EOF_CHECK, NULL)));
+    (void)fclose(scratch);
 }
 
 static bool put_line_and_go_on(void *writer, json_t *line)
@@ -748,8 +763,10 @@ static enum status write_all(struct writer *w)
     if (!w->broker->state->partial)    /* without a majority, the archive has what this node knows */
         (void)!node_settle(w->broker->state);
     w->group_names = json_object();
-    if (with_sessions)
+    if (with_sessions) {
+        note_delayed(w);
         write_federation(w, format);
+    }
     if (w->selection.root_keys)
         write_selected_settings(w);
     else
@@ -767,9 +784,8 @@ static enum status write_all(struct writer *w)
     if (with_sessions && goes_on(w))
         answered = write_sessions(w);
     write_groups(w);
-    if (with_sessions)
-        write_delayed(w);
-    write_wills(w);
+    write_put_aside(w, w->delayed, "delayed", w->counts->delayed);
+    write_put_aside(w, w->wills, "will", w->counts->wills);
     json_decref(w->group_names);
     w->is_incomplete |= format != w->broker->state->disk->format; /* the first line would name too old a format */
     if (with_sessions)

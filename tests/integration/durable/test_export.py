@@ -1,4 +1,9 @@
 """`ctl data export` and `import`: an archive carries pending work, and counts what it cannot carry."""
+import base64
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from support.mqtt.durable_steps import KEPT, come, send, subscribed
@@ -62,3 +67,36 @@ def test_a_long_backlog_is_exported_with_each_message_once(tmp_path):
         ok(b, "data", "import", archive)
         with come(b, "reader", present=True) as c:
             assert [int(c.message().payload) for _ in range(1100)] == list(range(1100))
+
+
+@pytest.mark.slow
+def test_a_delayed_message_that_falls_due_during_an_export_is_in_it(tmp_path):
+    """Messages fall due once a second, and exports follow each other without a pause."""
+    def publish_until_stopped(c):
+        while not stops.wait(0.02):
+            assert c.publish("$delayed/1/t", str(len(acknowledged)), 1).code < 0x80
+            acknowledged.append(str(len(acknowledged)).encode())
+
+    def payloads_for(reader, archive):
+        items = [item for line in archive.open() if '"topic":"t"' in line for kind, item in json.loads(line).items() if kind in ("message", "delayed")]
+        return {base64.b64decode(item["payload"]) for item in items if item.get("clientid", reader) == reader}
+
+    acknowledged, stops, exports, readers = [], threading.Event(), {}, [f"reader{n}" for n in range(20)]
+    with Broker() as b, come(b, "plc", keepalive=0) as plc, ThreadPoolExecutor() as pool:
+        for name in readers:
+            with come(b, name) as reader:
+                for topic in ("t", "bulk"):
+                    reader.subscribe(topic, 1)
+        assert Api(b).login().post("/publish/bulk", [{"topic": "bulk", "payload": "x", "qos": 1}] * 900).status == 200
+        publisher = pool.submit(publish_until_stopped, plc)
+        try:
+            while len(acknowledged) < 200 and not publisher.done():
+                archive = tmp_path / str(len(exports))
+                exports[archive] = set(acknowledged)
+                ok(b, "data", "export", archive)
+        finally:
+            stops.set()
+        publisher.result()
+    for archive, promised in exports.items():
+        for reader in readers[::5]:
+            assert promised - payloads_for(reader, archive) == set()
