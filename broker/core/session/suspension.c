@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/durable/group/group_member.h"
+#include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/limits/memory_budget.h"
@@ -105,6 +106,15 @@ bool suspension_denies(const struct session *s, const struct message *m, const s
     unsigned states = matching_states(s, m, group, SUBSCRIPTION_ACTIVE);
 
     return states != 0 && !(states & 1u << SUBSCRIPTION_ACTIVE);
+}
+
+bool suspension_state_for(const struct session *s, const struct message *m, enum subscription_state *out)
+{
+    unsigned states = matching_states(s, m, NULL, SUBSCRIPTION_ACTIVE);
+
+    if (states != 0)
+        *out = (enum subscription_state)__builtin_ctz(states);
+    return states != 0;
 }
 
 static bool is_abandoned(const struct session *s, const struct message *m, const struct shared_group *group)
@@ -283,6 +293,7 @@ void suspension_set(struct session *s, const struct topic_filter *f, enum subscr
     if (to == SUBSCRIPTION_ACTIVE) {
         sift_queue(s, &suspension_of(s)->_queue, f, requeue_if_allowed);
         session_resend_withheld(s);
+        durable_import_rewind(s);
     } else {
         sift_queue(s, &s->mqueue, f, hold_if_denied);
     }
@@ -302,6 +313,7 @@ void suspension_unsubscribed(struct session *s, const struct topic_filter *f, en
     assert(was != SUBSCRIPTION_ACTIVE);
     suspension_of(s)->counts[was]--;
     drop_abandoned(s, f);
+    durable_import_rewind(s);
 }
 
 /* ---- the length of the backlog ---- */

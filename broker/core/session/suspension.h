@@ -51,6 +51,8 @@ void suspension_unsubscribed(struct session *s, const struct topic_filter *f, en
 
 /* `group` is the one that the message came through, or NULL. Looks at all subscriptions of the session. */
 MUST_USE bool suspension_denies(const struct session *s, const struct message *m, const struct shared_group *group);
+/* The state of the most permissive subscription that matches the message. False: none matches. Needs no has_suspension. */
+MUST_USE bool suspension_state_for(const struct session *s, const struct message *m, enum subscription_state *out);
 /* Keeps or drops a delivery for a suspended subscription. Takes over its reference. */
 void suspension_hold(struct session *s, const struct delivery *d);
 

@@ -5,6 +5,7 @@
 
 #include "broker/core/broker.h"
 #include "broker/core/durable/drops/group_backlog.h"
+#include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
@@ -148,6 +149,7 @@ static void expire_measured(struct session *s)
             expire_subscription(s, all.mounted);
     }
     subscription_review_fini(&all);
+    durable_import_rewind(s);
     if (s->connection)
         session_pump(s);
 }

@@ -4,12 +4,12 @@ import threading
 
 import pytest
 
-from support.mqtt.mqtt_raw import Client, connect
+from support.mqtt.mqtt_raw import PUBACK, Client, connect, publish
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok
-from support.nodes.login import NOT_AUTHORIZED
+from support.nodes.login import NOT_AUTHORIZED, metrics
 from support.nodes.plant_access import ALLOW, CONF, DENY, expect_only_marker, login, prepared, send, set_rules, subscribed, take
 from support.servers.http_auth import HttpAuth
 from support.waiting import eventually
@@ -216,3 +216,41 @@ def test_a_session_outside_the_mountpoint_is_refused(kind):
         at_tenant("outside", "spare", NOT_AUTHORIZED).close()
         with at_tenant("inside", "spare") as c:
             assert c.connack.session_present
+
+
+@pytest.mark.parametrize("count, outcome", [(20, "corrected"), (20, "ended"), (20, "expired"), (20, "unsubscribed"),
+                                            (1200, "corrected")])    # beyond a cursor's reach
+def test_an_imported_backlog_waits_while_its_subscription_is_denied(count, outcome, tmp_path):
+    conf, archive = CONF + "durable_sessions.message_retention_period = 7d, mqtt.max_mqueue_len = infinity\n", str(tmp_path / "export.tar.gz")
+    with prepared(Broker(conf)) as old:
+        subscribed(login(old, "c"), "plant/#", "open").disconnect()
+        send(old, "plant/a", [0])
+        send(old, "open", [-2])
+        with login(old, "", "root", "clean") as writer:
+            for first in range(1, count, 19):
+                numbers = range(first, min(first + 19, count))
+                writer.send_bytes(*(publish("plant/a", str(n), 1, packet_id=n, version=5) for n in numbers))
+                assert all(writer.expect(PUBACK).code == 0 for _ in numbers)
+        ok(old, "data", "export", archive)
+    with prepared(Broker(conf), DENY) as b:
+        ok(b, "data", "import", archive)
+        with login(b, "c") as c:
+            assert take(c, 1) == [-2]
+            expect_only_marker(b, c)
+            c.disconnect()
+        b.restart()
+        with login(b, "c") as c:
+            expect_only_marker(b, c)
+            if outcome == "corrected":
+                send(b, "plant/a", [count])
+                set_rules(ALLOW, b)
+                assert take(c, count + 1) == list(range(count + 1))
+                return
+            if outcome == "ended":
+                ok(b, "subscriptions", "end-suspended", "--client", "c")
+            elif outcome == "unsubscribed":
+                c.unsubscribe("plant/#")
+            else:
+                b.advance_clock(24 * 3600 + 1)
+            b.hurry_until(lambda: metrics(b).get("delivery.dropped.access_withdrawn") == count)
+            expect_only_marker(b, c)

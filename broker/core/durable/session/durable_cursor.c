@@ -498,6 +498,8 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
         cursor_mark(c, fm->n);
         return true;
     }
+    if (UNLIKELY(c->sub->is_import) && durable_import_denies(c, fm))
+        return true;
     if (UNLIKELY(c->withheld || (m->flags & MESSAGE_EXPIRES)) && cursor_withholds(c, m)) {
         message_unref(m);
         return true;

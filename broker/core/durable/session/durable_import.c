@@ -7,7 +7,10 @@
 #include <sys/random.h>
 
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/subscription_review.h"
+#include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
@@ -129,21 +132,46 @@ struct message *durable_import_unwrap(struct message *m)
     return own;
 }
 
-bool durable_import_pump(struct durable_session *ds)
+/* A message that no subscription matches any more needs the consent of the node's own rules. */
+static enum subscription_state state_for(struct session *s, const struct message *m)
+{
+    enum subscription_state state = SUBSCRIPTION_ACTIVE;
+    struct auth_access      access;
+
+    if (!s->worker->conf->authorization.recheck_sessions || suspension_state_for(s, m, &state))
+        return state;
+    if (subscription_review_access(s->worker, s->connection->client, message_topic(m), m->qos, &access) &&
+        auth_review_locally(s->connection->client, &access) != REVIEW_ALLOWED)
+        return SUBSCRIPTION_EXPIRED;
+    return SUBSCRIPTION_ACTIVE;
+}
+
+bool durable_import_denies(struct durable_cursor *c, const struct feed_message *fm)
+{
+    struct session         *s = c->sub->owner->session;
+    enum subscription_state state = state_for(s, fm->message);
+
+    if (state == SUBSCRIPTION_ACTIVE)
+        return false;
+    if (state == SUBSCRIPTION_SUSPENDED) {
+        cursor_withhold_denied(c);
+    } else {
+        session_report_drop(s, fm->message, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
+        cursor_mark(c, fm->n);
+    }
+    message_unref(fm->message);
+    return true;
+}
+
+void durable_import_rewind(struct session *s)
 {
     char                text[FILTER_MAX];
-    struct durable_sub *sub = durable_sub_find(ds, filter_of(ds->import, text).filter);
-    bool                all_sent = true;
+    struct durable_sub *sub = s->durable && s->durable->import
+                                  ? durable_sub_find(s->durable, filter_of(s->durable->import, text).filter)
+                                  : NULL;
 
-    for (unsigned i = 0; sub && i < sub->cursor_count; i++) {
-        struct durable_cursor *c = &sub->cursors[i];
-
-        if (!c->filter)
-            continue;
-        cursor_pump(c);
-        all_sent &= c->filter->known && c->next > c->head;
-    }
-    return all_sent;
+    for (unsigned i = 0; sub && i < sub->cursor_count; i++)
+        cursor_end_withholding(&sub->cursors[i]);
 }
 
 void durable_import_end(struct durable_session *ds)

@@ -8,11 +8,16 @@
  *   $import/NAME/#                             until it has had them all
  *   $import/NAME/QOS RETAIN IDENTIFIER/TOPIC   each; 1017/a/b: QoS 1, not retained, subscription identifier 17, a/b
  *
+ * The access rules do not judge that subscription, but the session's others. An imported message waits while only suspended
+ * subscriptions match it, and is dropped when they expire or end.
+ *
  * Threads    the session's worker; unwrap: any.
  */
 #include "broker/lib/base/view.h"
 
+struct durable_cursor;
 struct durable_session;
+struct feed_message;
 struct message;
 struct queued;
 struct session;
@@ -26,8 +31,12 @@ void durable_import(struct session *s, const struct queued *item);
 void durable_import_inflight(struct session *s, const struct queued *item, uint16_t packet_id);
 /* The message as its publisher made it. Takes over the reference, returns one. */
 struct message *durable_import_unwrap(struct message *m);
-/* Sends imported messages, which go ahead of those published since. True when none is left to send. */
-MUST_USE bool durable_import_pump(struct durable_session *ds);
+/* For an unwrapped message that the cursor is about to send. True: it was withheld or dropped, and its reference is released. */
+MUST_USE bool durable_import_denies(struct durable_cursor *c, const struct feed_message *fm);
+/* A denied subscription has become active, or has gone: the withheld messages are judged again. */
+void durable_import_rewind(struct session *s);
+/* Withholds a message until durable_import_rewind(). In durable_withheld.c. */
+void cursor_withhold_denied(struct durable_cursor *c);
 /* The subscription goes when its client has had them all. */
 void durable_import_end(struct durable_session *ds);
 

@@ -3,19 +3,21 @@
  *
  * Later messages of the same topics are withheld too, which keeps each topic in order. Other topics go on, as far as the
  * cursor reaches. The cursor is rewound when the time is known, or when a withheld message has certainly expired.
+ * Imported messages that the access rules deny are withheld in the same way (durable_import.h).
  *
  * Threads    the session's worker.
  */
 #include <stdlib.h>
 
 #include "broker/core/durable/durable_parts.h"
+#include "broker/core/durable/session/durable_import.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/message.h"
 
 struct withheld {
-    struct node            link; /* durable_worker.withheld */
+    struct node            link; /* durable_worker.withheld, if an expiry is unknown */
     struct durable_cursor *cursor;
     uint64_t               stored_ms;  /* of one of the messages */
     uint64_t               expires_ms; /* monotonic; of the first to expire */
@@ -32,6 +34,21 @@ static bool has_topic(const struct withheld *h, const struct message *m)
     return false;
 }
 
+static struct withheld *begin_withholding(struct durable_cursor *c)
+{
+    if (!c->withheld) {
+        c->withheld = mem_alloc(sizeof(*c->withheld));
+        *c->withheld = (struct withheld){ .cursor = c, .expires_ms = UINT64_MAX };
+        node_init(&c->withheld->link);
+    }
+    return c->withheld;
+}
+
+void cursor_withhold_denied(struct durable_cursor *c)
+{
+    (void)begin_withholding(c);
+}
+
 bool cursor_withholds(struct durable_cursor *c, const struct message *m)
 {
     struct worker   *w = c->sub->owner->worker;
@@ -39,10 +56,9 @@ bool cursor_withholds(struct durable_cursor *c, const struct message *m)
 
     if (!message_expiry_is_unknown(m, w->now_ms))
         return has_topic(h, m);
-    if (!h) {
-        h = c->withheld = mem_alloc(sizeof(*h));
-        *h = (struct withheld){ .cursor = c, .stored_ms = message_stored_ms(m), .expires_ms = UINT64_MAX };
-        node_init(&h->link);
+    h = begin_withholding(c);
+    if (!node_linked(&h->link)) {
+        h->stored_ms = message_stored_ms(m);
         list_push_back(&w->durable->withheld, &h->link);
     }
     h->expires_ms = min_u64(h->expires_ms, m->received_ms + (uint64_t)m->expiry_s * 1000);
