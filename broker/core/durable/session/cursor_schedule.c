@@ -459,8 +459,3 @@ void cursors_retry_reads(struct durable_session *ds)
         cursor_reschedule(c);
     }
 }
-
-void cursor_pump(struct durable_cursor *c)
-{
-    cursors_pump(c->sub->owner);
-}

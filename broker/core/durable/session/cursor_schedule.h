@@ -94,4 +94,3 @@ uint16_t cursors_read_began(struct durable_session *ds);
 void     cursors_read_ended(struct durable_session *ds, uint16_t generation, size_t bytes);
 /* Releases the cursor's messages if the other cursors have used up the budget. */
 void cursor_keep_budget(struct durable_cursor *c);
-void cursor_pump(struct durable_cursor *c);
