@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/drops/absent_losses.h"
 #include "broker/core/durable/drops/group_backlog.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
@@ -16,9 +17,9 @@
 #include "broker/core/session/subscription_review.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
-#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/store_clock.h"
+#include "broker/lib/base/text/log_refusals.h"
 
 static bool is_past_grace_period(const struct suspension *x)
 {
@@ -71,9 +72,18 @@ bool suspension_lift(struct session *s, const struct topic_filter *f)
     if (has_expired && !regain_topic(s, *f))
         return false;
     suspension_set(s, f, SUBSCRIPTION_ACTIVE);
-    if (has_expired && !reads_collection(s, f))
+    if (has_expired && !reads_collection(s, f)) {
         store_subscription(s, *f);
+        absent_losses_note_subscription(s, f);
+    }
     return true;
+}
+
+/* The denial may be intended, so the loss is a warning until access returns. */
+static void report_loss(const struct session *s, const struct topic_filter *f, uint8_t qos, uint64_t count)
+{
+    if (count > 0 && qos > 0 && session_is_persistent(s))
+        absent_losses_report((struct absent_loss){ .receiver = session_client_id(s), .filter = f->filter, .reason = "access_withdrawn", .count = count, .is_counted = true });
 }
 
 static void report_expiry(struct session *s, const struct topic_filter *f, uint8_t qos)
@@ -84,11 +94,11 @@ static void report_expiry(struct session *s, const struct topic_filter *f, uint8
     metric_inc(METRIC_AUTHORIZATION_SUBSCRIPTIONS_ENDED);
     log_limited(LOG_WARN, &ctx, "subscription_ended reason=not_authorized filter=\"%.*s\"", VIEW_ARG(f->filter));
     s->dropped += (uint32_t)lost;
+    report_loss(s, f, qos, lost);
     if (lost > 0)
-        log_drop(qos > 0,
-                 REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN, .count = lost, .ctx = &ctx,
-                            .client_id = ctx.client_id, .reason = "access_withdrawn", .topic = f->filter),
-                 "messages_dropped reason=access_withdrawn count=%llu", (unsigned long long)lost);
+        log_refusal(REFUSAL_AT(DELIVERY, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN, .count = lost, .ctx = &ctx,
+                               .client_id = ctx.client_id, .reason = "access_withdrawn", .topic = f->filter),
+                    "messages_dropped reason=access_withdrawn count=%llu", (unsigned long long)lost);
 }
 
 void suspension_end(struct session *s, const struct topic_filter *mounted, durable_subscribed_fn *stored, void *arg)
@@ -115,9 +125,8 @@ static void remove_with_messages(struct session *s, const struct topic_filter *f
 
     group_backlog_note_eviction(f);
     durable_unsubscribe(s, f, NULL, NULL);
-    if (session_unsubscribe(s, f) == ST_OK && s->dropped != dropped && qos > 0 && session_is_persistent(s))
-        message_loss_count(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = s->dropped - dropped, .reason = "access_withdrawn",
-                                      .client_id = session_client_id(s)));
+    if (session_unsubscribe(s, f) == ST_OK)
+        report_loss(s, f, qos, s->dropped - dropped);
 }
 
 static void expire_subscription(struct session *s, struct topic_filter f)

@@ -253,4 +253,5 @@ def test_an_imported_backlog_waits_while_its_subscription_is_denied(count, outco
             else:
                 b.advance_clock(24 * 3600 + 1)
             b.hurry_until(lambda: metrics(b).get("delivery.dropped.access_withdrawn") == count)
+            assert metrics(b).get("delivery.lost", 0) == (count if outcome == "expired" else 0)
             expect_only_marker(b, c)

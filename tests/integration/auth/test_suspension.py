@@ -181,7 +181,7 @@ def test_after_the_grace_period_the_backlog_goes_and_no_client_stays_deaf(b, top
         expect_only_marker(b, c)
         assert take(clean, 1) == [-1]
         c.disconnect()
-    eventually(lambda: "messages_lost" in alarms(b))
+    assert "messages_lost" not in b.hurry_until(lambda: "session_expired" in alarms(b) and alarms(b))
     eventually(lambda: metrics(b).get("delivery.dropped") == 10)
     send(b, "plant/a", [5])
     send(b, "open", [6])
@@ -189,7 +189,10 @@ def test_after_the_grace_period_the_backlog_goes_and_no_client_stays_deaf(b, top
     with login(b, "offline") as offline, login(b, "c") as c:
         assert offline.connack.session_present and take(c, 1) == [6]
         eventually(lambda: ALARM in alarms(b))    # the subscription still delivers nothing
+        b.advance_clock(2)
+        assert "messages_lost" not in alarms(b)
         set_rules(ALLOW, b)
+        b.hurry_until(lambda: "messages_lost" in alarms(b))
         eventually(lambda: ALARM not in alarms(b))
         c.subscribe("#", 0), c.unsubscribe("#")    # these commits follow those of the restored subscription
         c.disconnect()

@@ -13,6 +13,7 @@
 #include "broker/core/session/suspension.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
@@ -158,6 +159,10 @@ bool durable_import_denies(struct durable_cursor *c, const struct feed_message *
     } else {
         session_report_drop(s, fm->message, METRIC_DELIVERY_DROPPED_ACCESS_WITHDRAWN);
         cursor_mark(c, fm->n);
+        if (fm->message->qos > 0 && suspension_state_for(s, fm->message, &state)) { /* nobody has asked for its end */
+            message_loss_warn(session_client_id(s), "access_withdrawn", 1);
+            metric_inc(METRIC_DELIVERY_LOST);
+        }
     }
     message_unref(fm->message);
     return true;
