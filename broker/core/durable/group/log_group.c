@@ -283,6 +283,7 @@ static struct group_entry *next_to_give(struct worker *w, struct shared_group *g
     size_t            passed = 0, passed_bytes = 0;
 
     lg->keeps_member = shared_keeps_member(w, g);
+    lg->is_passing = false;
     if (!shared_has_room(g))
         return NULL;
     LIST_FOREACH(link, &lg->waiting) {
@@ -290,6 +291,7 @@ static struct group_entry *next_to_give(struct worker *w, struct shared_group *g
 
         if (!lg->keeps_member || shared_pick_kept(w, g, e->message))
             return e;
+        lg->is_passing = true;
         passed_bytes += message_size(e->message);
         if (++passed == WAITING_MAX || passed_bytes >= WAITING_BYTES)
             break;
@@ -390,7 +392,7 @@ void log_group_pump(struct worker *w, struct shared_group *g)
 
     if (lg->kind == GROUP_SERVED)    /* its desk sees to it */
         return;
-    if (w == lg->home)
+    if (w == lg->home && !lg->is_passing) /* one search of the waiting messages serves many acknowledgements */
         pump_here(w, g);
     else
         log_group_pump_soon(g);

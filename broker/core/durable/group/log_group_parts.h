@@ -51,6 +51,7 @@ struct log_group {
     _Atomic uint64_t    desk;            /* GROUP_SERVED: the site that asked last who is here; 0: none has */
     uint64_t            desk_term;       /*   and the term in which it leads: who asks with an older one is no desk any more */
     bool                keeps_member;    /* shared_keeps_member(), as of the last attempt to give */
+    bool                is_passing;      /* `home`'s: that attempt has passed over waiting messages */
     bool                closed;
     bool                for_good;
     bool is_binding; /* this and the next two: stream/queue_group.c */
