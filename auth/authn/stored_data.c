@@ -4,8 +4,6 @@
 #include "auth/auth_tables.h"
 #include "broker/lib/base/log.h"
 
-#define RULES_OWNER "authorization/built_in_database"
-
 static void each_owner_in_chain(const char *chain, const struct conf_authenticator *rows, size_t count,
                                 auth_owner_fn *fn, void *arg)
 {
@@ -31,7 +29,7 @@ void auth_owners_each(const struct conf *conf, auth_owner_fn *fn, void *arg)
     }
     for (size_t i = 0; i < conf->authorization.sources_count; i++) {
         if (strcmp(conf->authorization.sources[i].type, "built_in_database") == 0)
-            fn(arg, RULES_OWNER, NULL);
+            fn(arg, AUTH_RULES_OWNER, NULL);
     }
 }
 
@@ -72,15 +70,15 @@ void auth_owner_section(const char *owner, char section[static AUTH_OWNER_BYTES]
         conf_listener_key(&l, section, AUTH_OWNER_BYTES);
     } else {
         (void)snprintf(section, AUTH_OWNER_BYTES, "%s",
-                       strcmp(owner, RULES_OWNER) == 0 ? "authorization" : "authentication");
+                       strcmp(owner, AUTH_RULES_OWNER) == 0 ? "authorization" : "authentication");
     }
 }
 
 enum status auth_owner_delete_data(const char *owner)
 {
     /* As a prefix, the name also covers the tombstones and the records of hash algorithms. */
-    enum status st = strcmp(owner, RULES_OWNER) == 0 ? auth_tables_remove_all(AUTH_TABLE_RULES, VIEW(""))
-                                                     : auth_tables_remove_all(AUTH_TABLE_USERS, view_of(owner));
+    enum status st = strcmp(owner, AUTH_RULES_OWNER) == 0 ? auth_tables_remove_all(AUTH_TABLE_RULES, VIEW(""))
+                                                          : auth_tables_remove_all(AUTH_TABLE_USERS, view_of(owner));
 
     if (st != ST_OK)
         log_error(NULL, "auth_data_not_deleted of=%s reason=\"%s\"", owner, status_text(st));

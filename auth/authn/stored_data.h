@@ -9,6 +9,8 @@
  */
 #include "conf/settings/conf.h"
 
+#define AUTH_RULES_OWNER "authorization/built_in_database"
+
 enum { AUTH_OWNER_BYTES = 400 };
 
 /* `authenticator` is NULL for the source. */

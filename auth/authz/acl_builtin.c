@@ -31,7 +31,7 @@ static struct {
     struct table     table;      /* under lock */
     atomic_ullong    version;
     atomic_uint      max_rules;  /* of one client, user or all */
-    bool             watching;   /* main's */
+    atomic_bool      watching;   /* main sets it. False: memory has no copy of the rows */
 } db = { .lock = PTHREAD_RWLOCK_INITIALIZER, .max_rules = 100 };
 
 /* ---- keys ---- */
@@ -292,7 +292,7 @@ enum status acl_builtin_remove(enum acl_for whom, struct view who)
     (void)pthread_rwlock_rdlock(&db.lock);
     there = find(key) != NULL;
     (void)pthread_rwlock_unlock(&db.lock);
-    if (there)
+    if (there || !db.watching)
         st = auth_tables_remove(AUTH_TABLE_RULES, key);
     buffer_fini(&b);
     return st;

@@ -440,6 +440,7 @@ static const struct ctl_command commands[] = {
     { "authn users",        "<id>",        "List the users of a built-in database",     1, 1, false, ctl_authn_users },
     { "authn add-user",     "<id> <user> <password>","Add an MQTT user",                          3, 3, false, ctl_authn_add_user },
     { "authn delete-user",  "<id> <user>", "Delete an MQTT user",                       2, 2, false, ctl_authn_delete_user },
+    { "authn delete-unused", "<id>", "Delete the stored users of a built-in database that authentication no longer has", 1, 1, false, ctl_authn_delete_unused },
     { "authz list",         "",            "List authorization sources in order", 0, 0, false, ctl_authz_list },
     { "authz status",       "<type>",      "Show a source's allow, deny and no-match counters", 1, 1, false, ctl_authz_status },
     { "authz cache-clean", "all|<clientid>", "Clear cached authorization decisions", 1, 2, false, ctl_authz_forget },

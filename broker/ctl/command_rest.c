@@ -360,6 +360,20 @@ void ctl_authn_delete_user(const struct ctl_request *r, struct ctl_reply *reply)
     free(user);
 }
 
+void ctl_authn_delete_unused(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char   *id = ctl_escaped(r->args[0]);
+    json_t *path = json_sprintf("/authentication/%s", id), *authenticator = NULL;
+
+    if (r->node->rest("GET", json_string_value(path), NULL, &authenticator) != 404)
+        ctl_fail(reply, "Error: authentication has this authenticator, so its users are not unused.");
+    else if (ctl_rest(r, reply, NULL, "DELETE", NULL, "%s", json_string_value(path)))
+        buffer_printf(&reply->text, "ok\n");
+    json_decref(authenticator);
+    json_decref(path);
+    free(id);
+}
+
 static void line_source(struct buffer *out, json_t *row)
 {
     buffer_printf(out, "Source(type=%s, enable=%s)\n", json_string_value(json_object_get(row, "type")),

@@ -164,6 +164,7 @@ void ctl_explain_not_found(const char *const *words, size_t count, struct buffer
         { "api_keys", "API key", "api_keys list" },
         { "admitted", "admitted client", "admitted list" },
         { "authn delete-user", "authenticator and user", "authn list` and `authn users ID" },
+        { "authn delete-unused", "removed authenticator with stored users", "authn list" },
         { "authn", "authenticator", "authn list" },
         { "authz cache-clean", "session", "clients list" },
         { "authz", "authorization source", "authz list" },

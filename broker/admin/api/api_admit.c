@@ -14,12 +14,14 @@
 #include "broker/admin/api/access_check.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
 #include "conf/settings/conf.h"
 #include "storage/shard/placement.h"
 
-#define DATABASE     "/authentication/password_based:built_in_database"
+#define DATABASE_ID  "password_based:built_in_database"
+#define DATABASE     "/authentication/" DATABASE_ID
 #define TLS_LISTENER "ssl:default"
 #define OWN_LISTENER "ssl:certificates"
 #define BY_FILE                                                                                            \
@@ -230,11 +232,29 @@ static void add_user_and_role(struct call *c, const struct admitted *a, bool kee
         reply_admitted(c, 201, a, given ? NULL : made, checked);
 }
 
+/* A new built-in database would get the users of a removed one. True after an answer. */
+static bool would_revive_users(struct call *c)
+{
+    size_t count = auth_data_count_unused(c->broker, c->conf, "mqtt:global/" DATABASE_ID);
+
+    if (count > 0)
+        reply_error(c, 409, "ALREADY_EXISTS",
+                    "authentication has no built-in database, but %zu of its users %s still stored, and could log in "
+                    "again. To keep them, first add { mechanism = password_based, backend = built_in_database } to "
+                    "authentication. To delete them, run `ctl authn delete-unused " DATABASE_ID
+                    "`, or send DELETE " DATABASE,
+                    count, count == 1 ? "is" : "are");
+    return count > 0;
+}
+
 static void admit_by_password(struct call *c, const struct admitted *a, bool keeps_role)
 {
     bool    has_database = request(c, "GET", DATABASE, NULL, NULL) != 404;
-    json_t *open_before = has_database ? NULL : access_check_open_listeners(c);
+    json_t *open_before;
 
+    if (would_revive_users(c))
+        return;
+    open_before = has_database ? NULL : access_check_open_listeners(c);
     if (has_database ||
         take_step(c, "POST", "/authentication",
                   json_pack("{s:s, s:s}", "mechanism", "password_based", "backend", "built_in_database")))
@@ -602,11 +622,21 @@ static void change_admitted(struct call *c, struct admitted *a)
         reply_admitted(c, 200, a, makes_password ? made : NULL, check_access(c, a, makes_password ? made : password));
 }
 
+/* Also one that waits, unused, for its authenticator. False after an answer. */
+static bool remove_user(struct call *c, const char *name)
+{
+    enum status st = auth_data_delete_unused_user(c->broker, c->conf, "mqtt:global/" DATABASE_ID, view_of(name));
+
+    if (st == ST_OK || st == ST_NOT_FOUND)
+        return !has_user(c, name) || take_step(c, "DELETE", user_path_of(name).text, NULL);
+    reply_status(c, st, "user");
+    return false;
+}
+
 /* The login goes first, so that a request that fails half way can be repeated. */
 static void remove_admitted(struct call *c, struct admitted *a)
 {
-    if ((!a->by_password || !has_user(c, a->name) || take_step(c, "DELETE", user_path_of(a->name).text, NULL)) &&
-        remove_role(c, a))
+    if ((!a->by_password || remove_user(c, a->name)) && remove_role(c, a))
         reply_nothing(c);
 }
 

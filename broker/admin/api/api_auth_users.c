@@ -146,7 +146,7 @@ void api_auth_user_delete(struct call *c)
     struct chain ch;
     enum status  st;
 
-    if (!chain_of(c, &ch))
+    if (chain_delete_unused(c, true) || !chain_of(c, &ch))
         return;
     st = auth_user_delete(ch.name, c->path[ch.next].p, c->path[ch.next + 1]);
     if (st == ST_OK)

@@ -1,6 +1,7 @@
 /* api_authentication.c - chains of authenticators, the node's and those of listeners. Users: api_auth_users.c. */
 #include <stdio.h>
 
+#include "auth/authn/stored_data.h"
 #include "auth/authn/users.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/chain_path.h"
@@ -8,10 +9,34 @@
 #include "broker/admin/api/ordered.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/queries/together.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/core/broker.h"
 
 /* ---- which chain ---- */
+
+static bool is_of_listener(const struct call *c)
+{
+    return view_starts_with(view_of(c->route->path), VIEW("/listeners/"));
+}
+
+bool chain_delete_unused(struct call *c, bool is_user)
+{
+    unsigned    id = is_of_listener(c) ? 1 : 0;
+    char        owner[AUTH_OWNER_BYTES];
+    enum status st;
+
+    (void)snprintf(owner, sizeof(owner), "%s/%s", id ? c->path[0].p : "mqtt:global", c->path[id].p);
+    if (strcmp(owner, AUTH_RULES_OWNER) == 0)
+        return false;
+    st = is_user ? auth_data_delete_unused_user(c->broker, c->conf, owner, c->path[id + 1])
+                 : auth_data_delete_unused(c->broker, c->conf, owner);
+    if (st == ST_OK)
+        reply_nothing(c);
+    else if (st != ST_NOT_FOUND)
+        reply_status(c, st, "users");
+    return st != ST_NOT_FOUND;
+}
 
 bool chain_of(struct call *c, struct chain *out)
 {
@@ -20,7 +45,7 @@ bool chain_of(struct call *c, struct chain *out)
     enum conf_listener_type type;
 
     *out = (struct chain){ .name = "mqtt:global", .place = { VIEW("authentication") }, .depth = 1 };
-    if (strncmp(c->route->path, "/listeners/", 11) != 0)
+    if (!is_of_listener(c))
         return true;
     for (type = 0; type < CONF_LISTENER_TYPES && colon < id.len; type++) {
         if (view_eq_str((struct view){ id.p, colon }, conf_listener_type_name(type)) &&
@@ -328,9 +353,14 @@ static void arrange(struct call *c)
 
 void api_authenticators_add(struct call *c) { settings_change(c, add); }
 void api_authenticator_change(struct call *c) { settings_update(c, api_authenticator, change); }
-void api_authenticator_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authenticator_move(struct call *c) { settings_change(c, move); }
 void api_authenticators_order(struct call *c) { settings_change(c, arrange); }
+
+void api_authenticator_delete(struct call *c)
+{
+    if (!chain_delete_unused(c, false))
+        settings_change(c, remove_one);
+}
 
 /* ---- what all share ---- */
 

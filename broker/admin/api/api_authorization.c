@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "auth/auth.h"
+#include "auth/authn/stored_data.h"
 #include "auth/authz/acl_file.h"
 #include "auth/changes.h"
 #include "broker/admin/api/api.h"
@@ -12,6 +13,7 @@
 #include "broker/admin/api/ordered.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/queries/together.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/lib/base/file_io.h"
 #include "conf/settings/hocon/edit.h"
@@ -312,7 +314,6 @@ static void arrange(struct call *c)
 }
 
 void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
-void api_authorization_source_delete(struct call *c) { settings_change(c, remove_one); }
 void api_authorization_source_move(struct call *c) { settings_change(c, move); }
 void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }
 
@@ -357,4 +358,19 @@ void api_authorization_cache_clear(struct call *c)
 {
     settings_change(c, forget_decisions);
     elsewhere_too(c);
+}
+
+/* It also reaches the rules of a built-in database that the settings no longer have. */
+void api_authorization_source_delete(struct call *c)
+{
+    enum status st = view_eq_str(c->path[0], "built_in_database")
+                         ? auth_data_delete_unused(c->broker, c->conf, AUTH_RULES_OWNER)
+                         : ST_NOT_FOUND;
+
+    if (st == ST_NOT_FOUND)
+        settings_change(c, remove_one);
+    else if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_status(c, st, "rules");
 }

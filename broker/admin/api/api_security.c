@@ -1,11 +1,13 @@
 /* api_security.c - who may not connect, and the rules an operator makes for topics. */
 #include <stdlib.h>
 
+#include "auth/authn/stored_data.h"
 #include "auth/authz/acl_builtin.h"
 #include "auth/client_acl.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/routing/page_rows.h"
+#include "broker/admin/settings/auth_data.h"
 #include "broker/core/broker.h"
 #include "broker/feature/banned.h"
 #include "broker/lib/base/clock.h"
@@ -210,6 +212,12 @@ static bool has_no_source(struct call *c)
     return true;
 }
 
+/* DELETE also reaches the rules of a source that has left the settings. True after an answer. */
+static bool has_nothing_to_delete(struct call *c)
+{
+    return auth_data_count_unused(c->broker, c->conf, AUTH_RULES_OWNER) == 0 && has_no_source(c);
+}
+
 struct rules_walk {
     const char *name;    /* of the field that says whose they are */
     struct view like;
@@ -335,7 +343,7 @@ void api_rules_purge(struct call *c)
         reply_error(c, 400, "BAD_REQUEST", "'built_in_database' type source must be disabled before purge.");
         return;
     }
-    if (has_no_source(c))
+    if (has_nothing_to_delete(c))
         return;
     st = acl_builtin_remove_all();
     if (st == ST_OK)
@@ -370,7 +378,7 @@ void api_rules_user_put(struct call *c)
 
 void api_rules_user_delete(struct call *c)
 {
-    if (!has_no_source(c))
+    if (!has_nothing_to_delete(c))
         remove_rules(c, ACL_FOR_USERNAME, c->path[0]);
 }
 
@@ -400,7 +408,7 @@ void api_rules_client_put(struct call *c)
 
 void api_rules_client_delete(struct call *c)
 {
-    if (!has_no_source(c))
+    if (!has_nothing_to_delete(c))
         remove_rules(c, ACL_FOR_CLIENTID, c->path[0]);
 }
 
@@ -422,6 +430,6 @@ void api_rules_all_put(struct call *c)
 
 void api_rules_all_delete(struct call *c)
 {
-    if (!has_no_source(c))
+    if (!has_nothing_to_delete(c))
         remove_rules(c, ACL_FOR_ALL, VIEW(""));
 }

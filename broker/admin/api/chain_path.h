@@ -9,5 +9,9 @@ struct chain {
     unsigned    next;        /* the path parameter behind the listener's */
 };
 
+/* DELETE of an authenticator or, with `is_user`, of one of its users, where the settings lack the authenticator or its listener
+ * but its users are still stored. True after an answer. */
+MUST_USE bool chain_delete_unused(struct call *c, bool is_user);
+
 /* False after an answer: there is no such listener. */
 MUST_USE bool chain_of(struct call *c, struct chain *out);

@@ -132,7 +132,59 @@ enum status auth_data_follow_change(struct broker *b, const struct conf *before,
     return c.status;
 }
 
-/* ---- the end of the grace period ---- */
+/* ---- unused rows ---- */
+
+/* The table of users also has pre-shared keys, tombstones and records of hash algorithms. */
+static bool is_user_store(struct view name)
+{
+    struct view suffix = VIEW(":built_in_database");
+
+    return name.len > suffix.len && name.len < AUTH_OWNER_BYTES &&
+           view_eq(view_skip(name, name.len - suffix.len), suffix);
+}
+
+static bool count_row(void *count, UNUSED struct view key, UNUSED struct view value)
+{
+    ++*(size_t *)count;
+    return true;
+}
+
+size_t auth_data_count_unused(const struct broker *b, const struct conf *conf, const char *owner)
+{
+    size_t count = 0;
+
+    if (auth_owner_find(conf, owner, NULL))
+        return 0;
+    if (strcmp(owner, AUTH_RULES_OWNER) == 0)
+        return tables_count(b->state->tables, TABLES_AUTH_RULES);
+    if (is_user_store(view_of(owner)))
+        tables_each(b->state->tables, TABLES_AUTH_USERS, (struct view){ owner, strlen(owner) + 1 }, NULL, count_row, &count);
+    return count;
+}
+
+enum status auth_data_delete_unused(struct broker *b, const struct conf *conf, const char *owner)
+{
+    enum status st = auth_data_count_unused(b, conf, owner) > 0 ? auth_owner_delete_data(owner) : ST_NOT_FOUND;
+
+    return st == ST_OK ? record_removal(b->state->tables, owner, false) : st;
+}
+
+enum status auth_data_delete_unused_user(struct broker *b, const struct conf *conf, const char *owner, struct view user)
+{
+    struct buffer key = { 0 }, row = { 0 };
+    enum status   st = ST_NOT_FOUND;
+
+    buffer_append(&key, owner, strlen(owner) + 1);
+    buffer_append_view(&key, user);
+    if (is_user_store(view_of(owner)) && !auth_owner_find(conf, owner, NULL) &&
+        tables_get(b->state->tables, TABLES_AUTH_USERS, buffer_view(&key), &row))
+        st = tables_delete_wait(b->state->tables, TABLES_AUTH_USERS, buffer_view(&key));
+    buffer_fini(&key);
+    buffer_fini(&row);
+    return st;
+}
+
+/* ---- the start and the end of the grace period ---- */
 
 static struct {
     struct job     job;
@@ -168,6 +220,46 @@ static void review_removal(struct broker *b, const struct conf *conf, const char
     }
 }
 
+/* Another node may still use the rows, so the period begins only when all nodes agree. */
+static void begin_period(struct broker *b, const struct conf *conf, const json_t *removals, const char *owner)
+{
+    char section[AUTH_OWNER_BYTES];
+
+    if (json_object_get(removals, owner) || auth_data_count_unused(b, conf, owner) == 0)
+        return;
+    auth_owner_section(owner, section);
+    if (deletion_is_agreed(b, conf, section) && record_removal(b->state->tables, owner, true) == ST_OK)
+        log_warn(NULL, "auth_data_unused of=%s", owner);
+}
+
+static bool take_store_name(void *name, struct view key, UNUSED struct view value)
+{
+    buffer_append(name, key.p, view_find(key, '\0'));
+    buffer_append(name, "", 1);
+    return false;
+}
+
+/* Reads one row of each user store. A key is the store's name, NUL and the user, so the name and a 1 lie behind all of them. */
+static void begin_periods(struct broker *b, const struct conf *conf, const json_t *removals)
+{
+    struct buffer name = { 0 }, passed = { 0 };
+
+    begin_period(b, conf, removals, AUTH_RULES_OWNER);
+    tables_each(b->state->tables, TABLES_AUTH_USERS, VIEW(""), NULL, take_store_name, &name);
+    while (buffer_len(&name) > 0) {
+        struct view after;
+
+        begin_period(b, conf, removals, buffer_view(&name).p);
+        buffer_clear(&passed);
+        buffer_printf(&passed, "%s\1", buffer_view(&name).p);
+        buffer_clear(&name);
+        after = buffer_view(&passed);
+        tables_each(b->state->tables, TABLES_AUTH_USERS, VIEW(""), &after, take_store_name, &name);
+    }
+    buffer_fini(&name);
+    buffer_fini(&passed);
+}
+
 static void run_sweep(UNUSED struct job *job)
 {
     json_t      *removals = json_object(), *since_ms;
@@ -178,6 +270,7 @@ static void run_sweep(UNUSED struct job *job)
     conf = broker_conf(sweep.broker); /* after the records, so that it is not older */
     json_object_foreach(removals, owner, since_ms)
         review_removal(sweep.broker, conf, owner, (uint64_t)json_integer_value(since_ms));
+    begin_periods(sweep.broker, conf, removals);
     auth_owners_each(conf, record_hash, NULL);
     conf_unref(conf);
     json_decref(removals);

@@ -2,15 +2,15 @@
 /*
  * auth_data.h - what a change of the settings does to stored users and access rules.
  *
- * When a run-time change removes a built-in authenticator or source, nothing consults its rows any more. They stay for
+ * When the settings lack a built-in authenticator or source, nothing consults its rows. These unused rows stay for
  * durable.deletion_grace_period, so that restoring the settings restores them. A row of TABLES_FEATURES records the removal:
  *
  *   "removed_auth" NUL owner  ->  store_clock_ms(), 8 bytes, little-endian          (owners: auth/authn/stored_data.h)
  *
- * Earlier releases keep and ignore that record, so it needs no feature level. Rows without one stay: after an edit of a file, and
- * after an import without settings.
+ * Earlier releases keep and ignore that record, so it needs no feature level. A run-time change writes it at once. After an
+ * edit of a file or an import without settings, the periodic job writes it when all nodes lack the owner.
  *
- * Threads    auth_data_due: the admin thread. The rest: main.
+ * Threads    auth_data_due: the admin thread. The functions for unused rows: any that may wait. The rest: main.
  */
 #include "conf/settings/cluster_file.h"
 
@@ -21,5 +21,12 @@ struct job;
 void auth_data_check(const struct broker *b, const struct conf *candidate, conf_error_fn *error, void *arg);
 /* For the node that has changed `before` into b->conf. An explicit deletion has no grace period. An error is one of the tables. */
 MUST_USE enum status auth_data_follow_change(struct broker *b, const struct conf *before, bool is_deletion);
+/* How many users, or lists of rules, the owner has stored while `conf` lacks it; 0 if `conf` has it. */
+MUST_USE size_t auth_data_count_unused(const struct broker *b, const struct conf *conf, const char *owner);
+/* Deletes all unused rows of the owner. ST_NOT_FOUND: it has none. */
+MUST_USE enum status auth_data_delete_unused(struct broker *b, const struct conf *conf, const char *owner);
+/* Deletes one unused user. ST_NOT_FOUND: there is no such user, or `conf` has the owner. */
+MUST_USE enum status auth_data_delete_unused_user(struct broker *b, const struct conf *conf, const char *owner,
+                                                  struct view user);
 /* The periodic job that deletes rows whose grace period has ended; NULL: it is not due. */
 struct job *auth_data_due(struct broker *b);

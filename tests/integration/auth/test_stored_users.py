@@ -1,13 +1,14 @@
 """Stored users and rules outlive changes of the settings that use them."""
 import hashlib
 import json
+import re
 
 import pytest
 
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
-from support.nodes.ctl import ok
+from support.nodes.ctl import ok, refused
 from support.nodes.login import code, may_publish
 
 SECURE = 'profile = secure\ndashboard.default_password = "first-Hour-1"\n'
@@ -139,6 +140,63 @@ def test_users_and_rules_wait_for_the_grace_period_and_grant_nothing(level):
         await_deletion([b], "mqtt:global")
         replace(b, DATABASE, True)
         assert code(b, "u", "pw") != 0
+
+
+def test_admit_revives_no_user_and_both_ways_on_work():
+    with Broker(SECURE) as b:
+        add_user_and_rule(b)
+        ok(b, "admit", "plc7", "--password", "pw")
+        assert admin(b).put("/configs/authentication", [JWT]).status == 200
+        ok(b, "admitted", "remove", "plc7")
+        refusal = refused(b, "admit", "plc8")
+        assert "1 of its users is still stored" in refusal and code(b, "u", "pw") != 0 and "plc8" not in ok(b, "admitted", "list")
+        assert admin(b).post("/authentication", DATABASE).status == 200
+        assert code(b, "u", "pw") == 0 and code(b, "plc7", "pw") != 0
+        deletion = re.search(r"`ctl (.*?)`", refusal)[1].split()
+        assert "not unused" in refused(b, *deletion) and code(b, "u", "pw") == 0
+
+        replace(b, JWT, True)
+        ok(b, *deletion)
+        ok(b, "admit", "plc8", "--password", "pw")
+        assert code(b, "plc8", "pw") == 0 and code(b, "u", "pw") != 0
+
+
+@pytest.mark.parametrize("ending", ["", "/rules", "/rules/all"])
+def test_delete_reaches_unused_users_and_rules(ending):
+    listener, source = "/listeners/tcp:extra", "/authorization/sources/built_in_database"
+    extra = f'listeners.tcp.extra {{ bind = "127.0.0.1:0", authentication = [{json.dumps(DATABASE)}] }}'
+    with Broker(SECURE + extra) as b:
+        add_user_and_rule(b)
+        for chain in "", listener:
+            assert admin(b).post(chain + PATH + "/users", {"user_id": "v", "password": "pw"}).status == 201
+        assert admin(b).put(source + "/rules/users/v", {"rules": [{"permission": "allow", "action": "all", "topic": "v"}]}).status == 204
+        replace(b, JWT, False)
+        b.change(extra, "")
+        b.restart()
+        api = admin(b)
+        assert api.delete(source + "/rules/users/v").status == 204
+        for path in PATH + "/users/v", listener + PATH, source + ending:
+            assert [api.delete(path).status for _ in range(2)] == [204, 404], path
+        replace(b, DATABASE, True)
+        assert code(b, "v", "pw") != 0 and code(b, "u", "pw") == 0 and not may_publish(b, "t", "u", "pw")
+
+
+@pytest.mark.parametrize("hours", [23, 25])
+def test_the_grace_period_also_runs_after_an_edit_of_the_file(hours):
+    settings = f"authentication = [{json.dumps(DATABASE)}]\nauthorization.sources = [{{ type = built_in_database }}]"
+    rules = {"rules": [{"permission": "allow", "action": "all", "topic": "t"}]}
+    with Broker(SECURE + "authorization.no_match = deny\n" + settings) as b:
+        assert admin(b).post(PATH + "/users", {"user_id": "u", "password": "pw"}).status == 201
+        assert admin(b).post("/authorization/sources/built_in_database/rules/all", rules).status == 204
+        b.change(settings, "# removed")
+        b.hurry_until(lambda: b.log_text().count("auth_data_unused") == 2)
+        b.advance_clock(hours * HOUR)
+        if hours > 24:
+            await_deletion([b], "mqtt:global")
+            await_deletion([b], "authorization")
+        b.change("# removed", settings)
+        ok(b, "conf", "reload")
+        assert code(b, "u", "pw") != 0 if hours > 24 else may_publish(b, "t", "u", "pw")
 
 
 def test_users_stay_while_another_node_has_their_authenticator():
