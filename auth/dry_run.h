@@ -22,6 +22,10 @@ MUST_USE bool auth_dry_user_entry(const struct conf *conf, const struct conf_lis
  * No server is asked. Thread: a worker. */
 void auth_dry_list_grants(const struct client_info *client, struct buffer *out);
 
+/* True: authorization.no_match is deny, but a file or the built-in database has a rule that allows everybody everything. Appends a
+ * sentence that names the rule. Thread: any that may read a file. */
+MUST_USE bool auth_dry_find_allow_all(const struct conf *conf, struct buffer *out);
+
 /* Compiles the access rules. A source that cannot be used allows nothing. Thread: main. */
 struct acl_policy *auth_dry_rules_new(struct conf *conf);
 /* NULL does nothing. Thread: any. */

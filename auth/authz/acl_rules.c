@@ -479,6 +479,25 @@ size_t acl_rules_count(const struct acl_rules *r)
     return r->count;
 }
 
+static bool is_about_everything(const struct acl_rule *rule)
+{
+    bool has_all_topics = rule->any_topic;
+
+    for (const struct acl_topic *t = rule->topics; t; t = t->next)
+        has_all_topics |= !t->exact && view_eq_str(t->text, "#");
+    return has_all_topics && (!rule->who || rule->who->kind == ACL_WHO_ALL) && rule->qos == ACL_QOS_ALL &&
+           rule->retain == ACL_RETAIN_ALL && rule->actions == (1u << AUTH_PUBLISH | 1u << AUTH_SUBSCRIBE);
+}
+
+const struct acl_rule *acl_rules_find_allow_all(const struct acl_rules *r)
+{
+    for (size_t i = 0; i < r->count; i++) {
+        if (is_about_everything(&r->rules[i]))
+            return r->rules[i].allow ? &r->rules[i] : NULL;
+    }
+    return NULL;
+}
+
 uint64_t acl_rules_digest(const struct acl_rules *rules, uint64_t seed)
 {
     for (size_t i = 0; i < rules->count; i++)

@@ -139,5 +139,8 @@ bool acl_topic_matches(const struct acl_question *q, struct view text, bool exac
 /* Appends the topics of an allowing rule to q->grants, if the rule is for the client. */
 void acl_rule_list_grants(const struct acl_rule *rule, const struct acl_question *q);
 
+/* The first rule that allows everybody every action on # or on any topic, unless an earlier one denies all that; or NULL. */
+const struct acl_rule *acl_rules_find_allow_all(const struct acl_rules *r);
+
 /* A hash of the rules as they were written. */
 uint64_t acl_rules_digest(const struct acl_rules *rules, uint64_t seed);

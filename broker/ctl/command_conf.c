@@ -205,10 +205,14 @@ static bool change(const struct ctl_request *r, struct ctl_reply *reply, const s
     return st == ST_OK;
 }
 
-static void print_rule_warnings(const struct ctl_request *r, struct ctl_reply *reply)
+static void print_warnings(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    struct conf *conf = r->node->conf(r->node->broker);
+    struct conf  *conf = r->node->conf(r->node->broker);
+    struct buffer allow_all = { 0 };
 
+    if (r->node->find_allow_all && r->node->find_allow_all(conf, &allow_all))
+        buffer_printf(&reply->text, "Warning: authorization.no_match: %.*s\n", VIEW_ARG(buffer_view(&allow_all)));
+    buffer_fini(&allow_all);
     for (size_t i = 0; r->node->rule_warnings && i < conf->rule_engine.rules_count; i++) {
         const struct conf_rule *rule = &conf->rule_engine.rules[i];
         json_t                 *warnings = rule->enable ? r->node->rule_warnings(conf, rule->sql, rule->actions) : NULL;
@@ -239,7 +243,7 @@ void ctl_conf_load(const struct ctl_request *r, struct ctl_reply *reply)
     } else if (change(r, reply, &(struct conf_change){ .text = buffer_view(&text), .by_root = strcmp(mode, "--replace") == 0, .is_document = true, .notes = &notes })) {
         print_roots(buffer_view(&text), reply);
         buffer_append_view(&reply->text, buffer_view(&notes));
-        print_rule_warnings(r, reply);
+        print_warnings(r, reply);
     }
     buffer_fini(&notes);
     buffer_fini(&text);
@@ -340,7 +344,7 @@ static bool reload(const struct ctl_request *r, struct ctl_reply *reply)
     if (st == ST_OK) {
         buffer_printf(&reply->text, hides_more ? "Reloaded, but one setting hides another.\n" : "ok\n");
         (void)conf_diff(before, after, name_restart_key, &reply->text);
-        print_rule_warnings(r, reply);
+        print_warnings(r, reply);
         alarms_each(true, print_reload_warning, &reply->text);
     } else {
         buffer_printf(&reply->text, "Error: %s; the previous configuration stays in force.\n", status_text(st));

@@ -32,6 +32,13 @@ static void add_findings(json_t *findings, json_t *more)
     json_decref(more);
 }
 
+static void add_allow_all(json_t *findings, struct view text)
+{
+    doctor_say(findings, HEALTH_WARNING, "access",
+               "remove that rule or its source, or set authorization.no_match = allow", "authorization.no_match: %.*s",
+               VIEW_ARG(text));
+}
+
 /* A fault of the node itself is an error. Another critical alarm, such as a target that is down, is a warning. */
 static void add_alarm(const struct alarm *a, void *findings)
 {
@@ -46,6 +53,9 @@ static void add_alarm(const struct alarm *a, void *findings)
     else if (strcmp(a->name, "federation_completeness_withheld") == 0)
         doctor_say(findings, HEALTH_WARNING, "federation", "finish the upgrade by raising the feature level", "%s",
                    a->message);
+    else if (strcmp(a->name, "federation_listener_open") == 0)
+        doctor_say(findings, HEALTH_WARNING, "access", "require a login, or bind the listener to 127.0.0.1", "%s",
+                   a->message);
     else if (strcmp(a->name, "store_damaged") == 0 || strcmp(a->name, "disk_failed") == 0)
         doctor_say(findings, HEALTH_ERROR, "disk", "see docs/reference/alarms.md", "%s: %s", a->name, a->message);
     else if (alarm_is_critical(a->name))
@@ -56,6 +66,7 @@ void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
 {
     struct mains_part m = { .node = r->node };
     struct conf      *conf;
+    struct buffer     allow_all = { 0 };
     json_t           *findings, *nodes, *level = NULL, *azure = NULL;
 
     if (r->arg_count > 0 && strcmp(r->args[0], "--azure") != 0) {
@@ -70,6 +81,9 @@ void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
     conf = r->node->conf(r->node->broker);
     findings = doctor_examine(&(struct doctor_patient){
         .conf = conf, .settings = m.settings, .listeners = json_object_get(m.listeners, "data") });
+    if (r->node->find_allow_all && r->node->find_allow_all(conf, &allow_all))
+        add_allow_all(findings, buffer_view(&allow_all));
+    buffer_fini(&allow_all);
     alarms_each(true, add_alarm, findings);
     nodes = r->node->nodes(r->node->broker);
     doctor_cluster(findings, nodes);
@@ -89,7 +103,7 @@ void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
     conf_unref(conf);
 }
 
-/* Last, because the process has no network afterwards. Warnings are left to `check`: most are findings already. */
+/* Last, because the process has no network afterwards. Other warnings are left to `check`: most are findings already. */
 static void add_dry_run_errors(json_t *findings, struct conf *conf, ctl_dry_run_fn *dry_run)
 {
     struct conf_report report;
@@ -100,6 +114,8 @@ static void add_dry_run_errors(json_t *findings, struct conf *conf, ctl_dry_run_
         if (report.items[i].severity == CONF_ERROR)
             doctor_say(findings, HEALTH_ERROR, "configuration", "`mainspring check` names the file and line", "%s: %s",
                        report.items[i].key, report.items[i].message);
+        else if (view_starts_with(view_of(report.items[i].message), VIEW("deny never applies")))
+            add_allow_all(findings, view_of(report.items[i].message));
     }
     conf_report_fini(&report);
 }

@@ -81,6 +81,8 @@ struct ctl_node {
     enum status (*rotate_key)(struct broker *b, unsigned *newest);
     /* bridge_unfilled_placeholders(); may be NULL */
     json_t *(*rule_warnings)(const struct conf *conf, const char *sql, const struct conf_value *actions);
+    /* auth_dry_find_allow_all(); may be NULL */
+    bool (*find_allow_all)(const struct conf *conf, struct buffer *out);
     json_t *(*backlogs)(struct broker *b);    /* an array, the caller's */
     /* Sessions, retained messages and tables; appends how many there were. */
     enum status (*export_data)(struct broker *b, const char *path, struct buffer *counts);

@@ -87,7 +87,8 @@ def test_a_wider_grant_needs_the_bundle_of_the_manual_which_also_locks_anonymous
     assert fleet.site("basel")["filters"]["up"] == ["plant/basel/#", "energy/basel/#"]
     with Client(edge.port()) as anonymous, mqtt(fleet.cloud.port(), "reader", "energy/#") as reader:
         assert anonymous.connect("stranger").code >= 0x80
-        mqtt(edge.port(), "oven", username="oven", password="s3cret").publish("energy/basel/meter", b"7", 1)
+        oven = mqtt(edge.port(), "oven", username="oven", password="s3cret")
+        assert [oven.publish(f"energy/basel/{device}/meter", b"7", 1).code < 0x80 for device in ("press", "oven")] == [False, True]
         assert reader.message().payload == b"7"
 
 

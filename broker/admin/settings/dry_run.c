@@ -10,11 +10,13 @@
 #include "auth/auth.h"
 #include "auth/auth_tables.h"
 #include "auth/authn/psk.h"
+#include "auth/dry_run.h"
 #include "auth/x509/revocation.h"
 #include "bridge/bridge.h"
 #include "bridge/devices/service/devices.h"
 #include "broker/admin/access/api_key_file.h"
 #include "broker/admin/admin.h"
+#include "broker/admin/settings/open_gateway.h"
 #include "broker/admin/signon/signon.h"
 #include "broker/core/durable/stream/collection.h"
 #include "broker/core/node/durable_store.h"
@@ -384,6 +386,15 @@ static void check_rewrite(const struct conf *conf, struct conf_report *report)
                        "release 0.3.0");
 }
 
+static void check_no_match(const struct conf *conf, struct conf_report *report)
+{
+    struct buffer text = { 0 };
+
+    if (auth_dry_find_allow_all(conf, &text))
+        conf_report_at(report, conf, CONF_WARNING, "authorization.no_match", "%.*s", VIEW_ARG(buffer_view(&text)));
+    buffer_fini(&text);
+}
+
 void dry_run(struct conf *conf, struct conf_report *report)
 {
     bool   is_offline = offline_begin();
@@ -403,5 +414,7 @@ void dry_run(struct conf *conf, struct conf_report *report)
     inventory_check(conf, report); /* of the certificates that the steps have loaded */
     conf_report_make_strict(report);
     log_set_copy(LOG_OFF, NULL);
+    check_no_match(conf, report); /* it reads files again, whose faults have been reported */
+    open_gateway_check(conf, report);
     auth_stop();
 }

@@ -129,10 +129,19 @@ bool dry_run_refuses_all_clients(const struct conf *conf)
     return serves && conf->profile == CONF_PROFILE_SECURE;
 }
 
+/* NanoMQ's allow_anonymous = false without a list of passwords. */
+static bool accepts_any_password(const struct conf *conf, const struct conf_listener *l)
+{
+    const struct conf_authenticator *first = l->authentication_count ? l->authentication : conf->authentication;
+
+    return l->authentication_count + conf->authentication_count > 0 && first->enable &&
+           first->backend == CONF_BACKEND_STATIC && !first->users && !first->deny_only;
+}
+
 bool dry_run_admits_anonymous(const struct conf *conf, const struct conf_listener *l)
 {
-    bool admits_without_login =
-        l->enable_authn == CONF_AUTHN_OFF || (conf->profile != CONF_PROFILE_SECURE && !has_authenticator(conf, l));
+    bool admits_without_login = l->enable_authn == CONF_AUTHN_OFF || accepts_any_password(conf, l) ||
+                                (conf->profile != CONF_PROFILE_SECURE && !has_authenticator(conf, l));
 
     return admits_without_login && !requires_certificate(l) && serves_other_hosts(conf, l);
 }
