@@ -99,6 +99,30 @@ def test_without_sites_the_time_of_an_unreachable_standby_stops_only_at_a_restar
         cloud.settle("standby")
 
 
+@pytest.mark.slow
 def test_the_standby_has_no_row_below_its_feature_level(tmp_path):
     with Regions(tmp_path, "cluster.link.feature_level = 15") as cloud:
         assert "standby, state=connected" in ok(cloud.broker, "federation") and list(cloud.rows()) == ["a"]
+
+
+@pytest.mark.slow
+def test_a_standby_with_disabled_rules_is_quiet_and_its_repairs_replace_a_lost_primary(tmp_path):
+    cloud, disabled = Regions(tmp_path, ""), "rule_engine.rules.r.enable = false\n"
+    standby = cloud.standby
+    standby.write_conf(f'{standby.conf_file.read_text()}\n{REPAIR}connectors.http.c.url = "{cloud.server.url}"\nactions.http.lake.connector = c\n'
+                       + rule("r", SQL % 1, ACTION) + disabled)
+    with cloud:
+        eventually(lambda: "repair_stream_ready" in standby.log_text())
+        cloud.publish("a", {"n": 1})
+        cloud.await_arrival()
+        await_backlog_at(standby, "west")
+        cloud.broker.kill9()
+        cloud.sites["a"].gate.target = standby.port("ssl:sites")
+        cloud.publish("a", {"n": 2})
+        await_backlog_at(standby, "a")
+        assert "action_" not in ok(standby, "alarms", "list")
+        standby.write_conf(standby.conf_file.read_text().replace(disabled, ""))
+        ok(standby, "conf", "reload")
+        for source, repaired in (("a", {2}), ("west", {1, 2})):
+            ok(standby, "federation", "repair", source, ACTION, "earliest")
+            eventually(lambda repaired=repaired: {record["n"] for record in cloud.records()} == repaired, 60, pause=0.3)
