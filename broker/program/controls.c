@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "auth/dry_run.h"
 #include "bridge/azure/diagnosis.h"
 #include "bridge/bridge.h"
 #include "bridge/devices/service/devices.h"
@@ -204,7 +203,7 @@ static void make_admin(struct broker *b)
         .ban = banned_say,
         .unban = banned_unsay,
         .rule_warnings = bridge_unfilled_placeholders,
-        .find_allow_all = auth_dry_find_allow_all,
+        .find_allow_all = dry_run_find_allow_all,
         .backlogs = backlogs_list,
         .backup = broker_backup,
         .backup_to_blob = bridge_backup_to_blob,

@@ -386,6 +386,11 @@ static void check_rewrite(const struct conf *conf, struct conf_report *report)
                        "release 0.3.0");
 }
 
+bool dry_run_find_allow_all(const struct conf *conf, struct buffer *out)
+{
+    return auth_dry_find_allow_all(conf, out);
+}
+
 static void check_no_match(const struct conf *conf, struct conf_report *report)
 {
     struct buffer text = { 0 };

@@ -11,6 +11,8 @@
 
 void dry_run(struct conf *conf, struct conf_report *report);
 
+/* auth_dry_find_allow_all(), for `ctl` of a running node. Thread: any that may read a file. */
+bool dry_run_find_allow_all(const struct conf *conf, struct buffer *out);
 /* The secure profile refuses every client of every listener. It only reads the snapshot. */
 bool dry_run_refuses_all_clients(const struct conf *conf);
 /* Clients of other hosts need neither a login nor a certificate on this listener. It only reads the snapshot. */
