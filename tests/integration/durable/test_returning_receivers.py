@@ -1,10 +1,12 @@
 """What an absent receiver loses is a lasting warning. It becomes the critical messages_lost when that receiver returns."""
 import json
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.mqtt.durable_steps import come, crash, numbered, send
+from support.nodes import plant_access as plant
 from support.nodes.broker import SECURE, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
@@ -79,6 +81,44 @@ def test_a_clean_start_and_a_ban_raise_nothing_critical():
         leave(b, "fresh")
         tick(b)
         assert not rows(b, CRITICAL)
+
+
+@pytest.mark.parametrize("backlog_age_s", [0, 5 * HOUR], ids=["ends with the grace period", "ends with its retention"])
+def test_a_narrowed_role_is_critical_only_when_it_is_undone(backlog_age_s):
+    with plant.prepared(Broker(plant.CONF)) as b:
+        plant.subscribed(plant.login(b, "historian"), "plant/#").disconnect()
+        plant.send(b, "plant/a", range(3))
+        b.advance_clock(backlog_age_s + 1)
+        plant.set_rules(plant.DENY, b)
+        b.hurry_until(lambda: rows(b, "subscriptions_suspended"))
+        if backlog_age_s:
+            b.advance_clock(DAY - HOUR)
+            b.hurry_until(lambda: rows(b, WARNING))
+        b.advance_clock(DAY)
+        b.hurry_until(lambda: metrics(b).get("authorization.subscriptions_ended") and rows(b, WARNING))
+        with plant.login(b, "historian"):
+            tick(b)
+            assert not rows(b, CRITICAL)
+            plant.set_rules(plant.ALLOW, b)
+            assert b.hurry_until(lambda: listed(b, CRITICAL)) == [("historian", 3)]
+
+
+@pytest.mark.slow
+def test_only_the_last_10000_absent_receivers_are_remembered():
+    with Broker(SMALL) as b:
+        lose(b, "oldest")
+        leave(b, "second")
+        send(b, "t", [b"x"])
+        b.advance_clock(HOUR + 1)
+        b.hurry_until(lambda: len(listed(b, WARNING)) == 2)
+        with ThreadPoolExecutor(8) as threads:
+            list(threads.map(lambda n: leave(b, f"app{n}"), range(9999)))
+        send(b, "t", [b"x"])
+        b.advance_clock(HOUR + 1)
+        b.hurry_until(lambda: [row["details"]["sessions"] for row in rows(b, WARNING)] == [10001])
+        leave(b, "oldest")
+        leave(b, "second")
+        assert b.hurry_until(lambda: listed(b, CRITICAL)) == [("second", 1)]
 
 
 def test_a_crash_does_not_forget_who_has_lost_messages():

@@ -81,7 +81,7 @@ static void announce_if_unread(struct shard *s, const struct trim *t)
     if (passed >= t->to || !shard_find_filter(s, t->fid, &wants, &name))
         return;
     (void)snprintf(receiver, sizeof(receiver), "a subscriber of %.*s", (int)min_size(name.text.len, 100), name.text.p);
-    message_loss_announce(view_of(receiver), session_drop_name(durable_drop_of_trim(t->why)), t->to - passed);
+    message_loss_warn(view_of(receiver), session_drop_name(durable_drop_of_trim(t->why)), t->to - passed);
 }
 
 void unread_trims_tick(const struct durable *d)

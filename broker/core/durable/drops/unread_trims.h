@@ -4,7 +4,8 @@
  *
  * A session reports trimmed messages when its cursor passes them. A connected client that acknowledges nothing never gets there, and
  * offline_drops.h does not see every session. So the shard's leader notes each trim. If a cursor is still behind it half a minute
- * later, the alarm messages_lost names the topic filter. The trim alone proves no loss, because shards learn of progress late.
+ * later, the warning session_expired names the topic filter, and messages_lost follows if that session reads on. The trim alone proves
+ * no loss, because shards learn of progress late.
  *
  * Threads    the state thread.
  */
