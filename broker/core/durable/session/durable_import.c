@@ -112,6 +112,7 @@ struct message *durable_import_unwrap(struct message *m)
                                    .expiry_s = m->expiry_s,
                                    .has_default_expiry = m->has_default_expiry,
                                    .stored_ms = message_stored_ms(m),
+                                   .arrival = message_arrival(m),
                                    .now_ms = m->received_ms };
     struct message      *own;
     struct buffer        props;
