@@ -86,6 +86,7 @@ void session_attach(struct session *s, struct connection *c)
     s->connection = c;
     c->session = s;
     s->quiet_packets = 1;    /* CONNECT */
+    s->delivered = 0;
     if (s->traffic)
         *s->traffic = (struct traffic){ 0 };
     s->version = c->version & 0xfu;
