@@ -41,6 +41,8 @@ def change_message(step, change):
 
 class Target(ExitStack):
     is_cluster = False
+    is_durable = obeys_receive_maximum = True
+    orders_qos2 = True    # it passes a QoS 2 message on at once, and not at its PUBREL
     conf = ""
     root = wildcard_root = ""    # the first levels of every topic, and of every filter with a wildcard
     histories = 120    # on one set of brokers
@@ -95,6 +97,13 @@ class Target(ExitStack):
 class Single(Target):
     def make_nodes(self):
         return [with_default_profile(Broker(self.conf))]
+
+
+class InMemory(Single):
+    is_durable = False
+
+    def make_nodes(self):
+        return [with_default_profile(Broker(self.conf + "\ndurable_sessions.enable = false"))]
 
 
 class Gateway(Target):
@@ -182,10 +191,11 @@ class Linked(Target):
 
 class Mosquitto(Target):
     """An independent broker, which checks the model."""
+    is_durable = obeys_receive_maximum = orders_qos2 = False
     absent_expiry = 0    # it leaves the property out in the last second
 
     def make_nodes(self):
-        return [Upstream("allow_duplicate_messages true\nset_tcp_nodelay true")]    # one copy for each subscription, also with MQTT 3
+        return [Upstream("allow_duplicate_messages true\nset_tcp_nodelay true\n" + self.conf)]    # one copy for each subscription, also with MQTT 3
 
     def port(self, node):
         return self.nodes[node].port
