@@ -1,34 +1,60 @@
-"""A pytest plugin for the tests of the last release on the new programs: those in released_failures.txt may fail."""
+"""A pytest plugin for the tests of the last release on the new programs.
+
+A test in released_failures.txt must fail, and with the message that stands there. Tests that await their own release's feature level
+or store format get the new numbers, so that they keep all their other checks.
+"""
 import re
-import sys
 from pathlib import Path
 
 import pytest
 
 LIST = Path(__file__).with_name("released_failures.txt")
-HELPER = "support.nodes.releases"
 RELEASES = Path(__file__).parent / "support/nodes/releases.py"    # read as text, because `support` is the last release's package
-NAMES_ITS_LEVEL = "test_rolling_upgrade.py"    # it raises a cluster to the last release's level, and so to that release's format
+BEFORE_LEVEL = r'THIS_LEVEL = |cluster_feature_level level=|The feature level is |level_file\.write_text\("'
+BEFORE_FORMAT = r'THIS_FORMAT = |startswith\("mainspring-backup '
 
 
 def allowed_failures():
-    rows = (line for line in LIST.read_text().splitlines() if line and not line.startswith("#"))
-    return dict(row.split(" | ") for row in rows)
+    """{test: (reason, a part of its failure message)}"""
+    rows = (line.split(" | ", 2) for line in LIST.read_text().splitlines() if line and not line.startswith("#"))
+    return {test: (reason, message) for test, reason, message in rows}
 
 
-def expect_newest_format(items):
-    """Upgrade tests end by awaiting their own release's store format. With the new number, they keep all their other checks."""
-    newest = int(re.search(r"^THIS_FORMAT = (\d+)", RELEASES.read_text(), re.M)[1])
-    for module in {sys.modules[HELPER], *(item.module for item in items if item.path.name != NAMES_ITS_LEVEL)}:
-        if hasattr(module, "THIS_FORMAT"):
-            module.THIS_FORMAT = newest
+def supply_newest_numbers(release):
+    """Changes the unpacked copy of the release."""
+    level, store_format = (int(re.search(rf"^{name} = (\d+)", RELEASES.read_text(), re.M)[1]) for name in ("THIS_LEVEL", "THIS_FORMAT"))
+    for file in (*release.glob("tests/**/*.py"), release / "docs/operate/upgrade.md"):
+        old = file.read_text()
+        new = re.sub(rf"({BEFORE_LEVEL}){level - 1}\b", rf"\g<1>{level}", old)
+        new = re.sub(rf"({BEFORE_FORMAT}){store_format - 1}\b", rf"\g<1>{store_format}", new)
+        if new != old:
+            file.write_text(new)
 
 
-def pytest_collection_modifyitems(items):
-    if HELPER in sys.modules:
-        expect_newest_format(items)
-    reasons = allowed_failures()
-    for item in items:
-        for name in {item.name, item.originalname}:
-            if reason := reasons.get(f"{item.path.parent.name}/{item.path.name}::{name}"):
-                item.add_marker(pytest.mark.xfail(reason=reason))
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config):
+    for argument in early_config.known_args_namespace.file_or_dir[:1]:
+        for folder in Path(argument).resolve().parents:
+            if (folder / "unpacked").exists():
+                supply_newest_numbers(folder)
+
+
+def excuse_of(item):
+    excuses, file = allowed_failures(), f"{item.path.parent.name}/{item.path.name}"
+    return excuses.get(f"{file}::{item.name}") or excuses.get(f"{file}::{item.originalname}")
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    report = (yield).get_result()
+    reason, message = excuse_of(item) or (None, None)
+    if reason and report.failed and message in failure_message(report):
+        report.outcome, report.wasxfail = "skipped", reason
+    elif reason and report.passed and report.when == "call":
+        report.outcome, report.longrepr = "failed", f"this test passes, so {LIST.name} must not list it"
+
+
+def failure_message(report):
+    """Without the source lines of the traceback, which may contain any text."""
+    crash = getattr(report.longrepr, "reprcrash", None)
+    return crash.message if crash else str(report.longrepr)

@@ -186,7 +186,7 @@ test_guarantees() {
         "tests/long/test_overload_table.py::test_an_overloaded_node_serves_clients_and_loses_nothing_durable[queue-large-gateway]"
 }
 
-# run_released NAME PRESET ARGUMENTS...: tests of the last release on a new program. Only those in released_failures.txt may fail.
+# run_released NAME PRESET ARGUMENTS...: tests of the last release on a new program. Exactly those in released_failures.txt fail.
 run_released() {
     run_pytest "released-$1" "build/$2/mainspring" -p tests.released_plugin "${@:3}"
 }
@@ -208,13 +208,14 @@ test_released_tests() {
     done
 }
 
-# The guides run with the last release's own pages and tests. Its upgrade guide is left out, because that prints the release's own
-# feature level.
+# The guides run with the last release's own pages and tests. Its upgrade guide begins with the release before, so this
+# release's takes its place.
 test_last_release() {
     local old=$MAINSPRING_RELEASES/${RELEASES[-1]} version
 
     version=$(sed -nE 's/^project\(mainspring VERSION ([0-9.]+).*/\1/p' "$old/CMakeLists.txt")
-    run_pytest upgrades build/release/mainspring tests/long/test_{upgrade_stored_data,rolling_upgrade,feature_levels}.py -k "$version" -n "$(nproc)"
+    run_pytest upgrades build/release/mainspring tests/long/test_{upgrade_stored_data,rolling_upgrade,feature_levels}.py \
+        tests/long/test_slow_guides.py::test_upgrade_guide -k "$version or upgrade_guide" -n "$(nproc)"
     run_released guides release "$old"/tests/integration/*/test_*guide*.py
     run_released slow-guides release "$old/tests/long/test_slow_guides.py" -k "not upgrade_guide" -n 3
 }

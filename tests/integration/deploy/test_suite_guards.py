@@ -6,6 +6,7 @@ import sys
 
 import released_plugin
 from support.nodes.broker import ROOT
+from support.nodes.releases import THIS_FORMAT, THIS_LEVEL
 
 
 def test_ci_runs_a_case_of_each_long_test_that_the_guarantees_cite():
@@ -16,14 +17,29 @@ def test_ci_runs_a_case_of_each_long_test_that_the_guarantees_cite():
     assert cited and [file for file in cited if file not in commands] == []
 
 
-def test_each_allowed_failure_has_one_of_the_two_reasons():
-    assert [test for test, reason in released_plugin.allowed_failures().items() if not re.match("(corrected|internal): .", reason)] == []
+def test_each_allowed_failure_has_a_known_kind_of_reason_and_a_message():
+    assert [test for test, (reason, message) in released_plugin.allowed_failures().items()
+            if not re.match("(corrected|accepted loss|internal): .", reason) or not message.strip()] == []
 
 
-def test_only_a_listed_test_of_the_last_release_may_fail(tmp_path):
+def test_the_last_release_gets_the_new_level_and_format(tmp_path):
+    (tmp_path / "docs/operate").mkdir(parents=True)
+    (tmp_path / "tests").mkdir()
+    guide, test = tmp_path / "docs/operate/upgrade.md", tmp_path / "tests/test_old.py"
+    guide.write_text(f"The feature level is {THIS_LEVEL - 1}.")
+    test.write_text(f"THIS_FORMAT = {THIS_FORMAT - 1}\nHELD = 'feature_level = {THIS_LEVEL - 1}'")
+    released_plugin.supply_newest_numbers(tmp_path)
+    assert guide.read_text() == f"The feature level is {THIS_LEVEL}."
+    assert test.read_text() == f"THIS_FORMAT = {THIS_FORMAT}\nHELD = 'feature_level = {THIS_LEVEL - 1}'"
+
+
+def test_a_listed_test_of_the_last_release_must_fail_with_its_message(tmp_path):
     (tmp_path / "area").mkdir()
-    (tmp_path / "area/test_old.py").write_text("def test_listed(): assert False\ndef test_other(): assert False\ndef test_good(): pass\n")
-    (tmp_path / "released_failures.txt").write_text("area/test_old.py::test_listed | internal: a detail\n")
+    (tmp_path / "area/test_old.py").write_text("def test_excused(): assert False, 'was 7'\n"
+                                               "def test_otherwise(): assert False, 'crashed'    # was 7\n"
+                                               "def test_passes(): pass\ndef test_unlisted(): assert False\ndef test_good(): pass\n")
+    (tmp_path / "released_failures.txt").write_text("".join(f"area/test_old.py::test_{name} | internal: a detail | was 7\n"
+                                                            for name in ("excused", "otherwise", "passes")))
     (tmp_path / "released_plugin.py").write_text((ROOT / "tests/released_plugin.py").read_text())
 
     def counted(report):
@@ -32,5 +48,5 @@ def test_only_a_listed_test_of_the_last_release_may_fail(tmp_path):
         return subprocess.run([sys.executable, ROOT / "tests/count_results.py", tmp_path / report], capture_output=True, text=True,
                               timeout=120).stdout.splitlines()[-1]
 
-    assert counted("released-area") == "1 passed, 1 failed"
-    assert counted("integration") == "1 passed, 2 failed"
+    assert counted("released-area") == "1 passed, 3 failed"
+    assert counted("integration") == "1 passed, 4 failed"

@@ -13,6 +13,7 @@ from support.nodes.broker import Broker, BrokerFailed, binary
 from support.nodes.cluster import Cluster
 from support.mqtt.mqtt_raw import PUBACK, Client, publish
 from support.nodes.ctl import ctl, ok, refused
+from support.nodes.releases import THIS_FORMAT
 
 STAYS = [("session_expiry_interval", 3600)]
 PATIENCE = 60.0
@@ -211,7 +212,7 @@ def test_files_that_do_not_change_are_hard_links(node, tmp_path):
     path = node.folder / "backup"    # the volume of the data
     ok(node, "data", "backup", str(path))
     assert [p for p in path.rglob("*.sst") if p.stat().st_nlink > 1]
-    assert (path / "manifest").read_text().startswith("mainspring-backup 5\n")
+    assert (path / "manifest").read_text().startswith(f"mainspring-backup {THIS_FORMAT}\n")
 
 
 def test_a_backup_is_refused_with_its_reason(node, tmp_path, monkeypatch):
