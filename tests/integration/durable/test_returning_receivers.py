@@ -2,6 +2,7 @@
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
@@ -190,3 +191,23 @@ def test_the_alarm_outlasts_its_node_in_a_cluster(fate):
         ok(other, "alarms", "deactivate", CRITICAL)
         tick(other, 8)
         assert not rows(other, CRITICAL) and listed(other, WARNING) == [("historian", 3)]
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.slow)])
+def test_a_group_whose_members_are_offline_is_absent_until_one_connects(count):
+    with Cluster(3, SMALL) if count > 1 else Broker(SMALL) as started:
+        nodes = started if count > 1 else [started]
+        for number, node in enumerate(nodes):    # some return on a node that does not dispatch their group
+            leave(node, f"member{number}", f"$share/g{number}/t", 5, 9 * DAY)
+        send(nodes[0], "t", numbered(3))
+        nodes[0].advance_clock(DAY + HOUR)
+        lost = [(f"$share/g{number}/t", 3) for number in range(count)]
+        eventually(lambda: tick(nodes[0], 1) or listed(nodes[0], WARNING) == lost)
+        tick(nodes[0], 6)
+        assert not rows(nodes[0], CRITICAL)
+        with ExitStack() as members:
+            for number, node in enumerate(nodes):
+                members.enter_context(come(node, f"member{number}", clean=False, present=True))
+            eventually(lambda: tick(nodes[0], 1) or listed(nodes[0], CRITICAL) == lost)
+            tick(nodes[0], 6)
+            assert listed(nodes[0], CRITICAL) == lost

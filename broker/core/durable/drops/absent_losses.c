@@ -11,6 +11,8 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
+#include "broker/core/durable/group/group_desk.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/protocol/connection.h"
@@ -29,7 +31,7 @@
 
 #define ROW_PREFIX "absent_loss\0"
 
-enum { HASH_CHARS = 16, ARRIVAL_SLOTS = 1024, ARRIVAL_COUNTS_S = 10 };
+enum { HASH_CHARS = 16, ARRIVAL_SLOTS = 1024, ARRIVAL_COUNTS_S = 10, GROUP_RETURN_TICKS = 4 };
 
 struct receiver_key {
     char text[HASH_CHARS + 1];
@@ -41,6 +43,7 @@ static json_t *receivers GUARDED_BY(lock); /* { hash: { row name: { receiver, re
 static json_t *unsaved GUARDED_BY(lock);   /* the names of the rows that the next write has */
 static json_t *writing GUARDED_BY(lock);   /* the same for the write under way; or NULL */
 static json_t *unchecked GUARDED_BY(lock); /* { hash: row } with a new loss: its receiver may have returned before that was known here */
+static json_t *groups GUARDED_BY(lock);    /* { hash: { text, ticks with a connected member } }; only the tick uses the values */
 /* Clients that have just asked for their session and found none: half of a hash, and the monotonic second until which that counts. */
 static _Atomic uint64_t arrivals[ARRIVAL_SLOTS];
 static atomic_bool has_receivers, has_tables;
@@ -69,6 +72,8 @@ static void put_row(const char *name, json_t *row)
     if (!rows_of(name))
         (void)json_object_setn_new(receivers, name, HASH_CHARS, json_object());
     (void)json_object_setn(unchecked, name, HASH_CHARS, row);
+    if (view_starts_with(json_view_at(row, "receiver"), VIEW("$share/")) && !json_object_getn(groups, name, HASH_CHARS))
+        (void)json_object_setn_new(groups, name, HASH_CHARS, json_pack("{s:s}", "text", json_text_at(row, "receiver")));
     (void)json_object_set_new(rows_of(name), name, row);
     atomic_store(&has_receivers, true);
 }
@@ -213,6 +218,32 @@ static void find_returned_clients(void)
     json_decref(candidates);
 }
 
+/* A subscription on another node ends the absence there, and that takes a tick or two to be known here. */
+static void find_returned_groups(void)
+{
+    json_t     *candidates, *group;
+    const char *hash;
+    void       *next;
+
+    (void)pthread_mutex_lock(&lock);
+    json_object_foreach_safe(groups, next, hash, group)
+    {
+        if (!rows_of(hash))
+            (void)json_object_del(groups, hash);
+    }
+    candidates = json_copy(groups);
+    (void)pthread_mutex_unlock(&lock);
+    json_object_foreach(candidates, hash, group) {
+        bool       is_back = group_desks_has_connected_member(broker->durable->desks, json_view_at(group, "text"));
+        json_int_t ticks = is_back ? json_integer_value(json_object_get(group, "ticks")) + 1 : 0;
+
+        (void)json_object_set_new(group, "ticks", json_integer(ticks));
+        if (ticks >= GROUP_RETURN_TICKS)
+            end_absence(hash, true);
+    }
+    json_decref(candidates);
+}
+
 /* ---- the tables ---- */
 
 static void apply_row(const char *name, const struct view *value)
@@ -301,6 +332,8 @@ bool absent_losses_are_unsaved(void)
 static void on_node_tick(struct broker *b)
 {
     find_returned_clients();
+    if (b->durable)
+        find_returned_groups();
     atomic_store(&has_tables, node_state_all_know(b->state, LINK_FEATURE_0_7));
     if (atomic_load(&has_tables))
         write_unsaved();
@@ -324,6 +357,7 @@ void absent_losses_start(struct broker *b)
         receivers = json_object();
         unsaved = json_object();
         unchecked = json_object();
+        groups = json_object();
     }
     (void)pthread_mutex_unlock(&lock);
     broker = b;

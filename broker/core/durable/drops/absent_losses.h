@@ -4,7 +4,7 @@
  *
  *   receiver                    has returned when
  *   a client                    it connects without Clean Start; with Clean Start, the loss is forgotten
- *   a shared group              a client subscribes to it
+ *   a shared group              a client subscribes to it, or a member is connected
  *   a client's subscription     it is allowed again
  *
  * The return raises messages_lost, on whichever node it happens. From feature level 16, the losses are rows of TABLES_FEATURES. Below

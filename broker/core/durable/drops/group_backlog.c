@@ -11,6 +11,7 @@
 #include "broker/core/durable/drops/trimmed.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/durable_limits.h"
+#include "broker/core/durable/group/group_desk.h"
 #include "broker/core/hook.h"
 #include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
@@ -24,6 +25,7 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
 #include "cluster/consensus/cluster.h"
+#include "cluster/link/links.h"
 #include "storage/shard/backlog_scan.h"
 #include "storage/shard/placement.h"
 #include "storage/shard/shard.h"
@@ -229,6 +231,17 @@ static bool reports_trim_without_members(const struct durable *d, struct shard *
     return has_evicted;
 }
 
+/* If a member is connected after all, the node that dispatches the group learns of the loss through the tables, and makes it critical. */
+static bool may_be_absent(const struct durable *d, struct view text)
+{
+    json_t *stored = message_loss_receiver_json(text);
+    bool    is_whole = view_eq_str(text, json_string_value(stored)); /* else the group could not be looked up */
+
+    json_decref(stored);
+    return is_whole && view_starts_with(text, VIEW("$share/")) && !group_desks_has_connected_member(d->desks, text) &&
+           (!d->desks || node_state_all_know(d->broker->state, LINK_FEATURE_0_7));
+}
+
 void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_t fid, uint64_t from, uint64_t to,
                                enum trim_reason why)
 {
@@ -246,7 +259,10 @@ void group_backlog_report_trim(const struct durable *d, struct shard *s, uint64_
         return;
     count = count_open(s, fid, &state, from, to);
     owns_loss = count > 0 && owns_loss && !harmless_trims_cover(shard_group(s), fid, from, to);
-    if (owns_loss && wants & WANTS_QOS12)
+    if (owns_loss && wants & WANTS_QOS12 && may_be_absent(d, name.text))
+        absent_losses_report((struct absent_loss){
+            .receiver = name.text, .reason = session_drop_name(drop), .count = count, .is_counted = true });
+    else if (owns_loss && wants & WANTS_QOS12)
         message_loss_count(
             REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = session_drop_name(drop), .topic = name.text));
     else if (owns_loss)

@@ -94,6 +94,29 @@ static uint16_t shard_of(const struct group_desks *ds, uint64_t name)
     return (uint16_t)(name % ds->durable->placement.shards);
 }
 
+bool group_desks_has_connected_member(struct group_desks *ds, struct view text)
+{
+    struct shared_group *g = ds ? NULL : shared_group_named(stable_hash(text));
+    bool                 is_found = false;
+
+    if (ds) {
+        struct desk *k;
+
+        (void)pthread_mutex_lock(&ds->lock);
+        k = is_closed(ds) ? NULL : find_desk(ds, stable_hash(text));
+        g = k && k->group ? shared_group_ref(k->group) : NULL;
+        (void)pthread_mutex_unlock(&ds->lock);
+    }
+    if (!g)
+        return false;
+    (void)pthread_mutex_lock(&g->lock);
+    for (uint32_t i = 0; i < g->count && !is_found; i++)
+        is_found = shared_is_here(g->members[i]);
+    (void)pthread_mutex_unlock(&g->lock);
+    shared_group_unref(g);
+    return is_found;
+}
+
 /* ---- opening ---- */
 
 static void open_if_known(struct worker *w, struct desk *k)

@@ -36,5 +36,7 @@ void group_desks_removed(struct group_desks *ds, uint16_t shard, uint64_t fid, u
 void group_desks_released(struct group_desks *ds, uint16_t shard, uint64_t fid, struct view text);
 /* First worker, once a second. */
 void group_desks_tick(struct group_desks *ds, struct worker *w);
+/* Any thread: this node dispatches the group $share/GROUP/FILTER, and one of its members is connected. `ds` may be NULL. */
+bool group_desks_has_connected_member(struct group_desks *ds, struct view text);
 /* Any worker: a node says something of its members. */
 void group_desks_hear(struct worker *w, uint64_t from, const struct group_word *word);
