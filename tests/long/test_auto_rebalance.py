@@ -102,7 +102,7 @@ def test_behind_a_round_robin_balancer_only_the_excess_is_disconnected():
         print(f"a node stops with {own} clients")
         fleet.disconnections.clear()
 
-    cluster = Cluster(5, "cluster.auto_rebalance { enable = true, wait = 4s, duration = 4s }, sysmon.os.cpu_check_interval = disabled",
+    cluster = Cluster(5, "cluster.auto_rebalance { enable = true, wait = 4s, duration = 30s }, sysmon.os.cpu_check_interval = disabled",
                       later=2, make=pod)
     with cluster as nodes:
         nodes = list(nodes)
@@ -112,7 +112,7 @@ def test_behind_a_round_robin_balancer_only_the_excess_is_disconnected():
         start(cluster, *nodes[3:])
         serving = list(nodes)
         balance_over(*serving)
-        assert 0 < settle("three to five") <= 3 * (70 - 42) + 6    # a node may count while others' clients are away
+        assert 0 < settle("three to five") <= 3 * (70 - 42) + 9    # the average drops while disconnected clients are away
         assert min(map(fleet.count_on, nodes)) >= 10
 
         for node in nodes:
