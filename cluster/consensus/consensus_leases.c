@@ -114,12 +114,6 @@ void consensus_ask_leases(struct consensus *c, uint64_t now_ms)
     if (now_ms - c->leases_ms < LEASE_ASK_MS || c->stopping)
         return;
     c->leases_ms = now_ms;
-    EACH_GROUP(c, i) {
-        const struct peer_up *leader = peers_find(c, group_leader(c->members[i].group));
-
-        if (leader && leader->feature < LINK_FEATURE_LEASES && !is_own_group(c, i))
-            leases_are_none(c->leases, i);
-    }
     leases_ask(c->leases, clock_boottime_ms());
     note_served(c, clock_boottime_ms());
     if (c->config.beat)

@@ -262,9 +262,8 @@ static void gain_peer(struct consensus *c, const struct peer_news *n)
     c->up[c->up_count++] = (struct peer_up){ n->site, n->connection, n->feature };
     confirmed_peer_up(c, &c->up[c->up_count - 1]);
     rosters_peer_up(c, &c->up[c->up_count - 1]);
-    holdings_peer_up(c->holdings, n->site, n->feature >= LINK_FEATURE_HOLDINGS);
-    if (n->feature >= LINK_FEATURE_REPLICANTS)
-        whereabouts_peer(c->whereabouts, n->site, true);
+    holdings_peer_up(c->holdings, n->site);
+    whereabouts_peer(c->whereabouts, n->site, true);
 }
 
 static void open_news(struct letter *l, void *owner)
@@ -473,16 +472,11 @@ void peers_end(struct consensus *c)
  * and still claim the group. */
 static uint64_t live_leader(const struct consensus *c, uint16_t group)
 {
-    const struct group   *g = c->members[group].group;
-    uint64_t              claimed = whereabouts_of(c->whereabouts, group).leader;
-    const struct peer_up *peer;
+    const struct group *g = c->members[group].group;
 
-    if (!is_served(c, group))
-        return claimed;
-    if (group_is_voter(g) || group_leader(g) == c->config.site)
+    if (is_served(c, group) && (group_is_voter(g) || group_leader(g) == c->config.site))
         return group_leader(g);
-    peer = peers_find(c, group_leader(g));
-    return peer && peer->feature < LINK_FEATURE_REPLICANTS ? peer->site : claimed;
+    return whereabouts_of(c->whereabouts, group).leader;
 }
 
 static void note_state(struct consensus *c)

@@ -10,7 +10,6 @@
 
 struct holder_site {
     uint64_t site;
-    bool     says;
     bool     told;     /* what runs here */
     uint8_t *runs;     /* bits; NULL: not heard yet */
 };
@@ -40,10 +39,9 @@ static struct holder_site *find(const struct holdings *h, uint64_t site)
 
 static void tell_again(struct holdings *h)
 {
-    for (size_t i = 0; i < h->site_count; i++) {
-        h->sites[i].told = !h->sites[i].says;
-        h->any_untold |= h->sites[i].says;
-    }
+    for (size_t i = 0; i < h->site_count; i++)
+        h->sites[i].told = false;
+    h->any_untold = true;
 }
 
 void holdings_remove(struct holdings *h, uint16_t group)
@@ -75,12 +73,12 @@ void holdings_peer_down(struct holdings *h, uint64_t site)
     *s = h->sites[--h->site_count];
 }
 
-void holdings_peer_up(struct holdings *h, uint64_t site, bool says)
+void holdings_peer_up(struct holdings *h, uint64_t site)
 {
     holdings_peer_down(h, site);
     h->sites = mem_realloc(h->sites, (h->site_count + 1) * sizeof(*h->sites));
-    h->sites[h->site_count++] = (struct holder_site){ .site = site, .says = says, .told = !says };
-    h->any_untold |= says;
+    h->sites[h->site_count++] = (struct holder_site){ .site = site };
+    h->any_untold = true;
 }
 
 void holdings_receive(struct holdings *h, uint64_t from, struct view message)
@@ -103,10 +101,8 @@ enum holding holdings_of(const struct holdings *h, uint64_t site, uint16_t group
 {
     const struct holder_site *s = find(h, site);
 
-    if (!s || (s->says && !s->runs))
+    if (!s || !s->runs)
         return HOLDS_UNKNOWN;
-    if (!s->says)
-        return HOLDS;
     return !has_bit(s->runs, group) ? HOLDS_NOT : has_bit(s->runs + h->bytes, group) ? HOLDS_MUTE : HOLDS;
 }
 

@@ -10,8 +10,7 @@
  * A group that is added while the node runs is mute until it has all that the node has heard of it from others: it has the log, but
  * what the node reads it still reads elsewhere. So it is to get no vote yet, nor to lead, and its lease is that of a mirror.
  *
- * What a node has is not known before it has said so, nor after it is gone: then nothing is done about it. Builds that do
- * not say it run every group.
+ * What a node has is not known before it has said so, nor after it is gone: then nothing is done about it.
  *
  * Ownership  the context outlives it.
  * Threads    one: consensus. No clock, no thread.
@@ -36,8 +35,7 @@ void holdings_free(struct holdings *h);    /* NULL does nothing */
 /* This node runs the group. Again, without mute: it serves it now. */
 void holdings_add(struct holdings *h, uint16_t group, bool mute);
 void holdings_remove(struct holdings *h, uint16_t group);
-/* A node has come; `says`: its build says what it runs, and wants to hear it. */
-void holdings_peer_up(struct holdings *h, uint64_t site, bool says);
+void holdings_peer_up(struct holdings *h, uint64_t site);
 void holdings_peer_down(struct holdings *h, uint64_t site);
 void holdings_receive(struct holdings *h, uint64_t from, struct view message);
 enum holding holdings_of(const struct holdings *h, uint64_t site, uint16_t group);

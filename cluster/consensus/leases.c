@@ -438,11 +438,6 @@ static void tell(struct leases *l, struct lease *x, uint64_t known, enum status 
     x->lowest = lowest;
 }
 
-void leases_are_none(struct leases *l, uint16_t group)
-{
-    tell(l, &l->groups[group], UINT64_MAX, ST_OK);
-}
-
 void leases_drain(struct leases *l)
 {
     for (unsigned i = 0; i < l->config.groups; i++)

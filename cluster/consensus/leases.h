@@ -89,8 +89,6 @@ void leases_peer_lost(struct leases *l, uint64_t site);
 void leases_ask(struct leases *l, uint64_t now_ms);
 /* After all of these, and when something was applied: sends what there is to say. */
 void leases_run(struct leases *l, uint64_t now_ms);
-/* The group's leader is of a build without leases: nobody uses any, and there is nothing to wait for. */
-void leases_are_none(struct leases *l, uint16_t group);
 /* Everybody who waits is told ST_CLOSED. */
 void leases_drain(struct leases *l);
 

@@ -114,26 +114,12 @@ void snapshots_forget(struct snapshots *s, uint16_t group, uint64_t times)
 
 /* ---- the beginning ---- */
 
-struct peer_question {
-    uint64_t site;
-    bool     compares;
-};
-
-static void look_at_peer(void *context, const struct link_peer *peer)
-{
-    struct peer_question *q = context;
-
-    q->compares |= peer->site == q->site && peer->feature >= LINK_FEATURE_DELTAS;
-}
-
 /* Besides what is fetched, the rows here lie in a file then. */
 static bool is_worth_comparing(struct snapshots *s, const struct fetching *f)
 {
-    struct peer_question q = { .site = f->from };
     struct disk_reserve *reserve = s->config.db->reserve;
 
-    (void)links_each_up(s->links, look_at_peer, &q);
-    return q.compares && f->blocks > 1 &&
+    return links_is_up(s->links, f->from) && f->blocks > 1 &&
            (!reserve || disk_reserve_account(reserve).room_bytes / 4 > (uint64_t)f->blocks * SPOOL_BLOCK);
 }
 

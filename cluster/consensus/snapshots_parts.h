@@ -15,7 +15,7 @@ enum {
     DIGESTED_BLOCKS = 16,     /* answered at once; on the wire: never change it */
 };
 
-/* On the wire. Those behind GONE are of LINK_FEATURE_DELTAS. */
+/* On the wire. */
 enum snapshots_word {
     SNAPSHOTS_READ = 1,       /* a block; behind the last one: keep them, there is more to do here first */
     SNAPSHOTS_ROWS,

@@ -49,7 +49,7 @@ static void open_sites(struct letter *l, void *owner)
     uint16_t            groups = (uint16_t)(c->config.groups - c->config.own_groups);
 
     free(c->voters);
-    c->voters = s->level >= LINK_FEATURE_VOTERS ? mem_zalloc((groups + 1u) * sizeof(c->voters[0])) : NULL;
+    c->voters = s->level >= LINK_FEATURE_0_1 ? mem_zalloc((groups + 1u) * sizeof(c->voters[0])) : NULL;
     if (c->voters)
         voters_place_for_replicas(s->sites, s->count, groups, c->config.wide_groups, c->config.replicas, s->level,
                                   c->voters);

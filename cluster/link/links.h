@@ -131,11 +131,12 @@ struct links_config {
  * cluster.link.feature_level takes (conf/schema/cluster.def). */
 enum {
     LINK_FEATURE = 16,
-    LINK_FEATURE_OLDEST = 1,
+    LINK_FEATURE_OLDEST = 1,  /* every known level meets it; a node that is starting has level 0 */
     LINK_FEATURE_0_7 = 16,    /* every frame and command that release 0.7.0 adds */
     LINK_FEATURE_0_6 = 15,    /* every frame and command that release 0.6.0 adds */
     LINK_FEATURE_0_5 = 14,    /* every frame and command that release 0.5.0 adds */
     LINK_FEATURE_0_4 = 13,    /* every frame and command that release 0.4.0 adds */
+    LINK_FEATURE_0_1 = 10,    /* release 0.1.0. Releases up to 0.6.0 advertise less if their setting says so */
     LINK_FEATURE_LOGINS = 12,
     LINK_FEATURE_SIGNON = 12,
     LINK_FEATURE_SCOPES = 12,
@@ -143,20 +144,6 @@ enum {
     LINK_FEATURE_NOTICES = 12,
     LINK_FEATURE_LEVEL_NOTICES = 12,
     LINK_FEATURE_AWAY_DETAILS = 11,
-    LINK_FEATURE_LEASES = 3,
-    LINK_FEATURE_YIELDS = 4,
-    LINK_FEATURE_GROUPS = 5,
-    LINK_FEATURE_CONDITIONS = 6,
-    LINK_FEATURE_RETAINED_ENDS = 7,
-    LINK_FEATURE_SENDERS = 8,
-    LINK_FEATURE_VOTERS = 9,
-    LINK_FEATURE_MEMBERS = 10,
-    LINK_FEATURE_GIVEN_ONCE = 10,
-    LINK_FEATURE_UNRETAINED = 10,
-    LINK_FEATURE_REPLICANTS = 10,
-    LINK_FEATURE_TELLS_GROUPS = 10,
-    LINK_FEATURE_HOLDINGS = 10,
-    LINK_FEATURE_DELTAS = 10,
     LINK_FEATURE_ABSENCES = 11,
     LINK_FEATURE_FEDERATION = 11,
     LINK_FEATURE_LANE_TIMELINES = 12,

@@ -50,7 +50,7 @@ uint16_t feature_level_to_register(struct membership *m)
             level = min_u32(level, m->sites[i].feature);
     }
     level = max_u32(level, max_u32(allowed_level(m), links_level(m->links)));
-    return (uint16_t)min_u32(level, LINK_FEATURE);
+    return (uint16_t)min_u32(max_u32(level, LINK_FEATURE_0_1), LINK_FEATURE);
 }
 
 /* ---- raising ---- */

@@ -423,7 +423,7 @@ static void look_for_cluster(struct membership *m, const struct crowd *c)
 void founding_step(struct membership *m)
 {
     unsigned     expected;
-    struct crowd c = { .membership = m, .oldest = m->file.replicant ? LINK_FEATURE_REPLICANTS : 0 };
+    struct crowd c = { .membership = m, .oldest = m->file.replicant ? LINK_FEATURE_0_1 : 0 };
 
     if (!m->began_ms)
         m->began_ms = clock_monotonic_ms();
@@ -689,7 +689,7 @@ static void hear_join(struct membership *m, uint64_t from, struct cursor *in)
     }
     if (!atomic_load_explicit(&m->running, memory_order_acquire))
         return;    /* it asks again */
-    if (row.replicant && membership_level(m) < LINK_FEATURE_REPLICANTS) {    /* they would bring it into every group */
+    if (row.replicant && membership_level(m) < LINK_FEATURE_0_1) {    /* they would bring it into every group */
         if (membership_level(m))    /* else it is not known yet, and it asks again */
             say_no(m, from, "some nodes are of an older build: replicants join when all know them");
         return;

@@ -3,7 +3,7 @@
  * site_rows.h - rows of the table SITES, and the file <store>/cluster. Private to membership*.c.
  *
  *   row:  site8 -> layout1 leaves1  nlen2 name  alen2 address  feature2  zlen2 zone  replicant1     little-endian
- *         the first builds had no feature, those before LINK_FEATURE_VOTERS no zone, before LINK_FEATURE_REPLICANTS no more
+ *         builds before 0.1.0 ended the row before the feature, the zone or the last byte
  *         site8 'a' -> layout1 absence1 planned1     from LINK_FEATURE_ABSENCES on; a row of its own, so that its writers never
  *         overwrite `leaves`. 0.2.0 ignores `planned`, and does not write it
  *   file: mainspring-cluster 1

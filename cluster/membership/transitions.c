@@ -40,7 +40,7 @@ static struct cluster_view view_take(struct membership *m, uint64_t subject)
 
     v.sites = membership_cluster_sites(m, &v.site_count);
     v.placed = mem_zalloc(v.groups * sizeof(*v.placed));
-    if (membership_level(m) >= LINK_FEATURE_VOTERS)
+    if (membership_level(m) >= LINK_FEATURE_0_1)
         voters_place_for_replicas(v.sites, v.site_count, v.groups, 1, m->config.conf->durable.replicas,
                                   membership_level(m), v.placed);
     return v;

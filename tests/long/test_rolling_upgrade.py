@@ -111,3 +111,23 @@ def test_nodes_with_new_volumes_keep_the_level_until_the_file_of_the_chart_raise
 
         level_file.write_text(str(THIS_LEVEL))
         eventually(lambda: all(store_format(node) == THIS_FORMAT for node in nodes))
+
+
+@pytest.mark.parametrize("release", list(COMMITS)[-1:])
+@pytest.mark.parametrize("level", [1, 5])
+def test_a_cluster_that_was_held_below_level_10_arrives_at_level_10(release, level):
+    cluster = Cluster(3, f"cluster.link.feature_level = {level}", timeout_scale=1)
+    for node in cluster.nodes:
+        node.program = program_of(release)
+    with cluster as nodes:
+        subscribed(nodes[0], "roamer", "plant/#", 2)
+        for number, node in enumerate(nodes):
+            replace(cluster, node, None)
+            for publisher in nodes:
+                send(publisher, "plant/a", numbered(5, 5 * number), 2)
+            with come(node, "roamer", present=True) as c:
+                assert [c.message().payload for _ in range(15)] == numbered(5, 5 * number) * 3
+                c.disconnect()
+            assert Api(node).login().get("/banned").status == 200
+        assert eventually(lambda: all("cluster_feature_level level=10" in node.log_text() for node in nodes))
+        assert [store_format(node) for node in nodes] == [1, 1, 1]

@@ -30,7 +30,7 @@ enum current_tables current_tables_wait(const struct broker *b)
     uint64_t                 began_ms = clock_boottime_ms();
     unsigned                 polls[OUTCOMES] = { 0 };
 
-    if (!node->membership || !node_state_all_know(node, LINK_FEATURE_LEASES))
+    if (!node->membership || !node_state_all_know(node, LINK_FEATURE_OLDEST))
         return CURRENT_TABLES_YES;
     while (!health_is_removed(b)) { /* a removed node gets no lease */
         uint16_t            group = node->disk->node.shards;

@@ -170,9 +170,9 @@ enum certainty durable_certainty(const struct worker *w, uint16_t shard)
 {
     const struct durable *d = w->broker->durable;
 
-    if (cluster_lease_lapsed_ms(d->cluster, shard) ==
-        0) /* a node of an older build does not wait for us to know its filters */
-        return node_state_all_know(w->broker->state, LINK_FEATURE_LEASES) ? CERTAIN : UNSURE;
+    /* An earlier release that is held at a low level may not wait for this node to know its filters. */
+    if (cluster_lease_lapsed_ms(d->cluster, shard) == 0)
+        return node_state_all_know(w->broker->state, LINK_FEATURE_0_1) ? CERTAIN : UNSURE;
     return w->conf->durable_sessions.unsure == CONF_UNSURE_ACCEPT && durable_is_cut_off(d, shard) ? UNSURE_ACCEPTED
                                                                                                   : UNSURE;
 }

@@ -2,12 +2,10 @@
 #include "broker/core/durable/stored.h"
 
 #include "broker/core/broker.h"
-#include "broker/core/node/node_state.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/mqtt/message.h"
-#include "cluster/link/links.h"
 #include "storage/shard/stored.h"
 
 static uint64_t deadline_of(const struct worker *w, const struct message *m, uint64_t now_unix_ms)
@@ -20,24 +18,23 @@ static uint64_t deadline_of(const struct worker *w, const struct message *m, uin
     return now_unix_ms + interval_ms - min_u64(since_ms, interval_ms);
 }
 
-static uint8_t flags_of(const struct worker *w, const struct message *m)
+static uint8_t flags_of(const struct message *m)
 {
     uint8_t flags = (uint8_t)(m->qos | (m->flags & MESSAGE_RETAIN ? STORED_RETAIN : 0) |
                               (m->flags & MESSAGE_WILL ? STORED_WILL : 0));
 
     if (m->qos > 0)
         return flags;
-    return (uint8_t)(flags | (m->flags & MESSAGE_STORED ? STORED_KEPT : 0) |
-                     (node_state_all_know(w->broker->state, LINK_FEATURE_YIELDS) ? STORED_YIELDS : 0));
+    return (uint8_t)(flags | (m->flags & MESSAGE_STORED ? STORED_KEPT : 0) | STORED_YIELDS);
 }
 
-struct view sender_told(const struct worker *w, const struct message *m)
+struct view sender_told(const struct message *m)
 {
     struct view username, client_id = message_sender(m, &username);
 
     if (m->sender_is_local && !(m->flags & MESSAGE_STORED))    /* the queue of an offline session can be listed */
         return VIEW_NONE;
-    if (m->sender_len == 0 || !node_state_all_know(w->broker->state, LINK_FEATURE_SENDERS))
+    if (m->sender_len == 0)
         return VIEW_NONE;
     return (struct view){ client_id.p, m->sender_len };
 }
@@ -46,7 +43,7 @@ struct stored_message stored_of(const struct worker *w, const struct message *m)
 {
     uint64_t now_unix_ms = store_clock_ms();
 
-    return (struct stored_message){ .flags = flags_of(w, m),
+    return (struct stored_message){ .flags = flags_of(m),
                                     .deadline_ms = deadline_of(w, m, now_unix_ms),
                                     .has_default_expiry = m->has_default_expiry,
                                     .time_ms = now_unix_ms,
@@ -54,7 +51,7 @@ struct stored_message stored_of(const struct worker *w, const struct message *m)
                                     .topic = message_topic(m),
                                     .props = message_props(m),
                                     .payload = message_payload(m),
-                                    .sender = sender_told(w, m) };
+                                    .sender = sender_told(m) };
 }
 
 uint64_t instant_of(uint64_t unix_ms)

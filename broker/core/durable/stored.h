@@ -12,8 +12,8 @@ struct cursor;
 struct message;
 struct worker;
 
-/* Who published it, "clientid\0username", for the log and for other nodes: empty as long as one of them could not read it. */
-struct view sender_told(const struct worker *w, const struct message *m);
+/* Who published it, "clientid\0username", for the log and for other nodes: empty if they do not need it. */
+struct view sender_told(const struct message *m);
 /* Views into m. */
 struct stored_message stored_of(const struct worker *w, const struct message *m);
 /* The monotonic instant of a time in UTC; 0 when that was before this machine started. */

@@ -99,9 +99,9 @@ static void send_words(struct nodes *n, struct nodes_worker *own, unsigned i)
     post_box(n, i, &own->words[i], links_send_owed);
 }
 
-static void put_parts(const struct worker *w, struct buffer *b, const struct message *m, uint32_t left_s)
+static void put_parts(struct buffer *b, const struct message *m, uint32_t left_s)
 {
-    struct view sender = sender_told(w, m);
+    struct view sender = sender_told(m);
 
     put_le(b, m->qos, 1);
     put_le(b, (m->flags & CARRIED_FLAGS) | (sender.len ? HAS_SENDER : 0) | (burst_room_is_delayed(m) ? IS_DELAYED : 0),
@@ -127,7 +127,7 @@ static bool put_message(const struct worker *w, struct buffer *b, const struct m
         put_le(b, group, 8);
     if (what == FOR_GROUP_BY || what == PLAIN_BY)
         put_le(b, m->publisher, 8);
-    put_parts(w, b, m, left_s);
+    put_parts(b, m, left_s);
     return true;
 }
 
@@ -198,9 +198,7 @@ unsigned nodes_publish(struct worker *w, struct message *m)
 
 void nodes_send_to_group(struct worker *w, struct message *m, unsigned node, uint64_t name)
 {
-    bool counts = atomic_load_explicit(&w->broker->nodes->counts_members, memory_order_relaxed);
-
-    put_into_boxes(w, m, UINT64_C(1) << node, counts ? FOR_GROUP_BY : FOR_GROUP, name);
+    put_into_boxes(w, m, UINT64_C(1) << node, FOR_GROUP_BY, name);
 }
 
 void nodes_resend_to_group(struct worker *w, struct message *m, unsigned node, uint64_t name)
@@ -261,7 +259,7 @@ void nodes_tell_of_group(struct worker *w, uint64_t site, struct view word, cons
     put_le(box, m ? GIVEN : OF_GROUP, 1);
     put_le_view(box, word, 2);
     if (m)
-        put_parts(w, box, m, left_s);
+        put_parts(box, m, left_s);
     own->worded |= UINT64_C(1) << i;
     if (buffer_len(box) >= BOX_BYTES)
         send_words(n, own, i);

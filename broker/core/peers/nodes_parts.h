@@ -68,7 +68,6 @@ struct nodes {
     _Atomic uint64_t     up;                  /* a bit for each that is connected */
     atomic_uint          version;             /* moves when somebody wants something else */
     struct table         groups;              /* struct remote_group_item; of the thread "links" */
-    atomic_bool          counts_members;      /* every node understands it: LINK_FEATURE_MEMBERS */
 
     atomic_bool          changed;             /* there is something in `changes` */
     pthread_mutex_t      lock;                /* taken before that of the links */
@@ -102,5 +101,5 @@ void     routes_fini(struct nodes *n);
 void     routes_flush(struct nodes *n);
 /* Sends a record of LINK_ROUTES behind all changes so far, or not at all. */
 void     routes_send_after_changes(struct nodes *n, unsigned i, struct view record);
-void     routes_see_level(struct nodes *n);    /* tells of groups again when all nodes understand more */
+void     routes_see_level(struct nodes *n);    /* begins to send shapes when all nodes understand them */
 uint64_t routes_wanting(struct nodes *n, struct nodes_worker *own, const struct message *m);

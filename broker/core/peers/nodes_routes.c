@@ -18,8 +18,8 @@
  *   RESET                     forget what I said
  *   DEPTHS depths8            some keys have these depths
  *   ADD key4    DEL key4
- *   GROUP name8 len2 filter   a shared group has members here    NO_GROUP name8
- *   MEMBERS name8 len2 filter members4 len2 group    the same, and how many, since LINK_FEATURE_MEMBERS
+ *   MEMBERS name8 len2 filter members4 len2 group    a shared group has so many members here    NO_GROUP name8
+ *   GROUP name8 len2 filter   the same without the number; releases up to 0.6.0 send it below level 10, and at their start
  *   SHAPE shape4              some keys have this shape, since LINK_FEATURE_ROUTE_SHAPES
  *   FENCE, FENCE_ANSWER       retained_fence.c, since LINK_FEATURE_0_4
  */
@@ -37,15 +37,11 @@ struct own_group {
 
 /* ---- what this node wants; under the lock ---- */
 
-static void put_group(const struct nodes *n, struct buffer *b, const struct own_group *g)
+static void put_group(struct buffer *b, const struct own_group *g)
 {
-    bool counts = atomic_load_explicit(&n->counts_members, memory_order_relaxed);
-
-    put_le(b, counts ? MEMBERS : GROUP, 1);
+    put_le(b, MEMBERS, 1);
     put_le(b, g->name, 8);
     put_le_view(b, (struct view){ g->text, g->filter_len }, 2);
-    if (!counts)
-        return;
     put_le(b, g->members, 4);
     put_le_view(b, (struct view){ g->text + g->filter_len, g->group_len }, 2);
 }
@@ -65,7 +61,7 @@ static bool send_groups(struct nodes *n, unsigned i, struct buffer *b)
 
     for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
         for (const struct table_item *it = n->own_groups.buckets[k]; it && sent; it = it->next) {
-            put_group(n, b, CONTAINER_OF(it, const struct own_group, item));
+            put_group(b, CONTAINER_OF(it, const struct own_group, item));
             if (buffer_len(b) >= FRAME_BYTES)
                 sent = send_to(n, i, b);
         }
@@ -155,7 +151,7 @@ static void announce_all(struct nodes *n, struct key_counts *counts, int by)
 }
 
 /* The new keys come before the old ones go, so no message is kept from this node in between. */
-static void begin_shapes_if_known(struct nodes *n)
+void routes_see_level(struct nodes *n)
 {
     if (n->tells_shapes || !node_state_all_know(n->broker->state, LINK_FEATURE_ROUTE_SHAPES))
         return;
@@ -178,7 +174,7 @@ void nodes_subscribed(struct worker *w, struct view filter, bool durable, int by
     bool          has_shape;
 
     if (shape)
-        begin_shapes_if_known(n);
+        routes_see_level(n);
     (void)pthread_mutex_lock(&n->lock);
     has_shape = shape && announce_shape(n, shape);
     if (has_shape && n->tells_shapes) {
@@ -228,37 +224,11 @@ void nodes_group(struct worker *w, const struct shared_group *from, uint32_t mem
         put_le(&n->changes, g->name, 8);
         table_remove(&n->own_groups, &g->item);
         free(g);
-        note_change(n);
-    } else if (g->members == 0 || atomic_load_explicit(&n->counts_members, memory_order_relaxed)) {
-        g->members = members;
-        put_group(n, &n->changes, g);
-        note_change(n);
     } else {
-        g->members = members;    /* said when all nodes understand it */
+        g->members = members;
+        put_group(&n->changes, g);
     }
-    (void)pthread_mutex_unlock(&n->lock);
-}
-
-/* Nothing else: what others know of topics is not forgotten for a moment, in which they would keep messages from us. */
-static void tell_groups_again(struct nodes *n)
-{
-    for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
-        for (const struct table_item *it = n->own_groups.buckets[k]; it; it = it->next)
-            put_group(n, &n->changes, CONTAINER_OF(it, const struct own_group, item));
-    }
-    if (n->own_groups.count > 0)
-        note_change(n);
-}
-
-void routes_see_level(struct nodes *n)
-{
-    begin_shapes_if_known(n);
-    if (atomic_load_explicit(&n->counts_members, memory_order_relaxed) ||
-        !node_state_all_know(n->broker->state, LINK_FEATURE_MEMBERS))
-        return;
-    (void)pthread_mutex_lock(&n->lock);
-    atomic_store_explicit(&n->counts_members, true, memory_order_relaxed);
-    tell_groups_again(n);
+    note_change(n);
     (void)pthread_mutex_unlock(&n->lock);
 }
 

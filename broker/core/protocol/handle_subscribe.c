@@ -13,7 +13,6 @@
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/hook.h"
-#include "broker/core/node/node_state.h"
 #include "broker/core/protocol/asked_filter.h"
 #include "broker/core/protocol/awaited_collections.h"
 #include "broker/core/protocol/connection.h"
@@ -34,7 +33,6 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/state_memory.h"
 #include "broker/lib/base/text/log_refusals.h"
-#include "cluster/link/links.h"
 #include "storage/shard/collection/collection_command.h"
 #include <stdlib.h>
 
@@ -227,7 +225,7 @@ static enum mqtt_reason refuse_filter(const struct session *s, const struct want
     return code;
 }
 
-static uint8_t check_capabilities(const struct session *s, const struct conf_zone *zone, const struct wanted *w)
+static uint8_t check_capabilities(const struct conf_zone *zone, const struct wanted *w)
 {
     const struct conf_mqtt *m = &zone->mqtt;
 
@@ -237,12 +235,6 @@ static uint8_t check_capabilities(const struct session *s, const struct conf_zon
         return RC_WILDCARD_SUBSCRIPTIONS_NOT_SUPPORTED;
     if (w->filter.kind == FILTER_EXCLUSIVE && !m->exclusive_subscription)
         return RC_TOPIC_FILTER_INVALID;
-    if (topic_filter_is_shared(&w->filter) && s->durable &&
-        !node_state_all_know(s->worker->broker->state, LINK_FEATURE_GROUPS))
-        return RC_SHARED_SUBSCRIPTIONS_NOT_SUPPORTED;    /* its members may be on several nodes, of which one cannot do that yet */
-    if (w->filter.conditions.len && s->durable &&
-        !node_state_all_know(s->worker->broker->state, LINK_FEATURE_CONDITIONS))
-        return RC_TOPIC_FILTER_INVALID;    /* replicas of an older build would read its row differently */
     if (UNLIKELY(durable_is_import(w->filter.filter)))    /* another session's */
         return RC_TOPIC_FILTER_INVALID;
     return RC_SUCCESS;
@@ -279,7 +271,7 @@ static uint8_t screen_filter(struct session *s, const struct conf_zone *zone, co
         if (!w->collection.kept.full.p) /* the rules are asked about the name */
             return RC_SUCCESS;
     }
-    code = check_capabilities(s, zone, w);
+    code = check_capabilities(zone, w);
     if (code == RC_SUCCESS && w->is_collection &&
         subscription_name_is_denied(s->worker, ci, &w->mounted, w->options.qos))
         code = RC_NOT_AUTHORIZED;

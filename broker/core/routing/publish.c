@@ -356,8 +356,7 @@ static void wait_for_log(struct worker *w, struct publish_request *r, struct log
  * would be gone with the node of the one that has it. */
 static bool may_miss_groups(const struct worker *w, const struct message *m)
 {
-    return m->qos > 0 && m->flags & MESSAGE_STORED && certainty(w, m) == UNSURE &&
-           node_state_all_know(w->broker->state, LINK_FEATURE_TELLS_GROUPS);
+    return m->qos > 0 && m->flags & MESSAGE_STORED && certainty(w, m) == UNSURE;
 }
 
 static unsigned publish_to_all(struct worker *w, struct message *m, bool *groups_wait)

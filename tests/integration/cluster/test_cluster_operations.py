@@ -303,8 +303,8 @@ def levels_reached(node):
 
 @pytest.mark.slow
 def test_certificates_and_builds_are_exchanged_while_clients_go_on(tmp_path):
-    """New certificates of a new authority; then one node after the other starts with a build that can do more: shared groups
-    of durable sessions, and conditions on User Properties."""
+    """New certificates of a new authority; then one node after the other starts with a build that can do more. A feature level
+    below 10 counts as 10, which has shared groups of durable sessions, and conditions on User Properties."""
     first, second = Authority(tmp_path, "first"), Authority(tmp_path, "second")
     (tmp_path / "both.pem").write_text(first.pem.read_text() + second.pem.read_text())
     node_certificate(first, tmp_path)
@@ -321,20 +321,20 @@ def test_certificates_and_builds_are_exchanged_while_clients_go_on(tmp_path):
     with cluster as nodes:
         with roaming.Roaming(ledgers, seed) as field:
             field.subscribe(nodes)
-            assert join_group(nodes[0]) == [0x9E, 0x8F]
+            assert join_group(nodes[0]) == [1, 1]
             assert eventually(lambda: "certificate_expiry/cluster" in ctl(nodes[0], "alarms", "list")), "it lasts two days"
             node_certificate(second, tmp_path)
             roaming.load_until(field, nodes, lambda: all("cluster_certificates_read" in n.log_text() for n in nodes))
             logs = "".join(n.log_text() for n in nodes)
             assert "cluster_peer_lost" not in logs or 'reason="silent"' in logs    # this machine may have stood still
             for node in nodes:
-                assert eventually(lambda: levels_reached(node) == [1])    # as long as one node cannot do more
+                assert eventually(lambda: levels_reached(node) == [10])    # as long as one node cannot do more
                 node.conf_file.write_text(node.conf_file.read_text().replace("feature_level = 1", "feature_level = 0"))    # all it can
                 roaming.load_while(field, nodes, cluster.threads.submit(node.restart))
 
             def newest_build():
                 return max(row["feature"] for row in json.loads(ctl(nodes[0], "cluster", "nodes", "--json"))["data"])
-            assert eventually(lambda: newest_build() > 1)
+            assert eventually(lambda: newest_build() > 10)
             newest = newest_build()
             roaming.load_until(field, nodes, lambda: all(newest in levels_reached(n) for n in nodes))
             assert join_group(nodes[0]) == [1, 1]

@@ -29,7 +29,6 @@ struct side {
 
 static struct state_db *db;
 static struct side      leader, behind;
-static uint16_t         leader_feature;                   /* 0: the newest */
 static void (*write_copy)(struct spool *rows);            /* of what the one behind has; NULL: nothing */
 
 static void on_peer(void *context, const struct link_peer *peer, bool up)
@@ -105,8 +104,7 @@ static void open_side(struct side *s, unsigned site, const char *folder_name, ui
                                                                    .name = "n@127.0.0.1",
                                                                    .host = "127.0.0.1",
                                                                    .plain = true,
-                                                                   .silent_ms = PATIENCE_MS,
-                                                                   .feature = s == &leader ? leader_feature : 0 }),
+                                                                   .silent_ms = PATIENCE_MS }),
                      ST_OK);
 }
 

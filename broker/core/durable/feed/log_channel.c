@@ -157,7 +157,7 @@ static void route_new(struct batch *b, unsigned i, enum pub_result result)
 
     if (!item->unrouted || !b->channel || (result != PUB_STORED && result != PUB_NOBODY))
         return;
-    item->matched |= (item->asks ? route_logged(b, i) : router_publish(b->channel->worker, item->unrouted)) > 0;
+    item->matched |= route_logged(b, i) > 0;
     (void)durable_take_served(b->channel->worker);    /* too late to say */
     if (!item->matched && !item->to_groups)
         drop_message(b->channel->worker, NULL, item->unrouted, DROPPED_NO_SUBSCRIBERS);

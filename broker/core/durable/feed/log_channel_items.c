@@ -289,12 +289,12 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
         item.message.arrival = ARRIVAL_TO_BE_STAMPED;
     if (p->only_groups)
         item.flags |= PUB_ONLY_GROUPS;
-    if (p->unretained && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))
+    if (p->unretained)
         item.message.flags |= STORED_UNRETAINED;
     if (m->qos > 0 && (m->flags & (MESSAGE_STORED | MESSAGE_RETAINED)) == MESSAGE_RETAINED &&
         node_state_all_know(ch->worker->broker->state, LINK_FEATURE_0_4))
         item.message.flags |= only_retained_flags(ch);
-    if (p->replaces && node_state_all_know(ch->worker->broker->state, LINK_FEATURE_UNRETAINED))
+    if (p->replaces)
         item.flags |= PUB_REPLACES;
     item.message.publisher = p->session ? stable_hash(session_client_id(p->session)) : p->publisher;
     if (p->due_ms > item.message.time_ms && item.message.deadline_ms)
@@ -321,8 +321,7 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
     if (p->route_after || p->groups_after) {
         entry.unrouted = message_ref(m);
         entry.to_groups = p->groups_after;
-        entry.asks = node_state_all_know(ch->worker->broker->state, LINK_FEATURE_TELLS_GROUPS);
-        item.flags |= entry.asks ? PUB_ASKS_GROUPS : 0;
+        item.flags |= PUB_ASKS_GROUPS;
     }
     entry.fence_slot = p->fence_slot;
     entry.is_pending_qos0 = p->is_pending_qos0;

@@ -24,7 +24,6 @@ struct batch_item {
     uint32_t            len;        /* in the command */
     uint32_t            number;     /* in its worker's offer, for arrival_order.h; 0: it gets no stamp from there */
     struct message     *unrouted;   /* one reference: to be routed when it is new; NULL: has been */
-    bool                asks;       /* ... and the log says to which shared groups not: PUB_ASKS_GROUPS */
     bool                to_groups;  /* ... to them alone: the others have it */
     struct message     *retained;   /* one reference: hook_retained_logged() is told; or NULL */
     struct id_request  *id_request; /* NULL: there is none, or it was told */

@@ -137,7 +137,7 @@ void retained_ended_tick(struct worker *w)
 {
     struct buffer due;
 
-    if (w->broker->durable && !node_state_all_know(w->broker->state, LINK_FEATURE_RETAINED_ENDS))
+    if (w->broker->durable && !node_state_all_know(w->broker->state, LINK_FEATURE_OLDEST))
         return;
     if (others_may_keep_longer(life_of(&w->conf->retainer)))
         return;

@@ -12,7 +12,6 @@
 #include "broker/core/durable/session/session_far.h"
 #include "broker/core/durable/stored.h"
 #include "broker/core/durable/stream/queue_group.h"
-#include "broker/core/node/node_state.h"
 #include "broker/core/routing/member_turns.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/mqueue.h"
@@ -24,7 +23,6 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
-#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/shard.h"
 
@@ -285,12 +283,6 @@ static void gassign_answered(struct durable_request *request, struct worker *w)
     assignment_end(a, w);
 }
 
-/* Older nodes do not understand it. */
-static uint16_t said_identifier(const struct worker *w, uint16_t packet_id)
-{
-    return node_state_all_know(w->broker->state, LINK_FEATURE_GIVEN_ONCE) ? packet_id : 0;
-}
-
 static void propose_gassign(struct worker *w, struct assignment *a,
                             void (*done)(struct durable_request *r, struct worker *w))
 {
@@ -345,7 +337,7 @@ static void assign(struct session *s, struct shared_group *g, const struct group
     a->ds = s->durable;
     a->wish.sid = s->durable ? durable_sid(s) : transient_sid(s->worker, s->serial);
     a->packet_id = packet_id;
-    a->wish.packet_id = said_identifier(s->worker, packet_id);
+    a->wish.packet_id = packet_id;
     a->wish.stays = a->ds && log_channel_splits(e->message);
     if (!a->ds) {
         propose_gassign(s->worker, a, gassign_answered);
@@ -385,11 +377,9 @@ void group_member_ask_again(struct session *s, uint16_t packet_id, bool stays)
 
     r->packet_id = packet_id;
     r->request.proposal.group = o->shard;
-    gassign_put(durable_command(&r->request), &(struct gassign){ .fid = o->fid,
-                                                                 .n = o->n,
-                                                                 .sid = durable_sid(s),
-                                                                 .packet_id = said_identifier(s->worker, packet_id),
-                                                                 .stays = stays });
+    gassign_put(
+        durable_command(&r->request),
+        &(struct gassign){ .fid = o->fid, .n = o->n, .sid = durable_sid(s), .packet_id = packet_id, .stays = stays });
     session_request_send(r);
 }
 

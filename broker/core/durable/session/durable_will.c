@@ -10,7 +10,6 @@
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/session/last_connection.h"
 #include "broker/core/durable/session/will_order.h"
-#include "broker/core/node/node_state.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
 #include "broker/core/routing/publish.h"
@@ -20,7 +19,6 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/packet.h"
 #include "broker/lib/mqtt/topic.h"
-#include "cluster/link/links.h"
 #include "storage/shard/client/client_shard.h"
 
 void will_put_stored(struct buffer *b, struct connection *c, struct view attributes)
@@ -28,8 +26,7 @@ void will_put_stored(struct buffer *b, struct connection *c, struct view attribu
     const struct connect_will *from = &connect_packet(c)->will;
     struct buffer props = { 0 }, sender = { 0 };
 
-    if ((c->client->is_partial || delayed_sender_exceeds(c, attributes)) &&
-        node_state_all_know(c->worker->broker->state, LINK_FEATURE_SENDERS))
+    if (c->client->is_partial || delayed_sender_exceeds(c, attributes))
         (void)!will_put_sender(&sender, c); /* will_sender_fits() has passed */
     props_forwardable(from->props.raw, &props);
     stored_message_put(

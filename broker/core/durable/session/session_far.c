@@ -99,7 +99,7 @@ static void tell_owner(struct durable *d, enum link_kind kind, struct view clien
 void session_far_taken(struct durable *d, struct view client_id, const struct session_row *before)
 {
     if (cluster_leads(d->cluster, placement_client(&d->placement, client_id)) &&
-        node_state_all_know(d->broker->state, LINK_FEATURE_REPLICANTS))
+        node_state_all_know(d->broker->state, LINK_FEATURE_OLDEST))
         tell_owner(d, LINK_SESSION_TAKEN, client_id, before);
 }
 

@@ -88,7 +88,6 @@ static int open_db(void **state)
 {
     db = state_db_open_memory((struct value_cipher){ 0 });
     write_copy = NULL;
-    leader_feature = 0;
     return folder_setup(state);
 }
 
@@ -235,28 +234,9 @@ static void test_what_came_before_is_not_fetched_again(void **state)
     check_that_half_came_once(restart);
 }
 
-static void test_who_knows_no_digests_sends_all(void **state)
-{
-    struct buffer descriptor = { 0 };
-    long long     before = travelled();
-    (void)state;
-
-    write_copy = write_older;
-    leader_feature = LINK_FEATURE_DELTAS - 1;
-    open_both(0);
-    offer_theirs(5, &descriptor);
-    assert_true(snapshots_fetch(behind.snapshots, 1, GROUP, buffer_view(&descriptor), VIEW("new")));
-    wait_for_frame("new");
-    check_fetched(5);
-    assert_int_equal(travelled() - before, ROWS * 16);
-    buffer_fini(&descriptor);
-    close_both();
-}
-
 static int begin_apart(void **state)
 {
     write_copy = NULL;
-    leader_feature = 0;
     return folder_setup(state);
 }
 
@@ -268,7 +248,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_large_copies_have_large_parts, open_db, close_db),
         cmocka_unit_test_setup_teardown(test_only_what_differs_travels, begin_apart, folder_teardown),
         cmocka_unit_test_setup_teardown(test_what_came_before_is_not_fetched_again, begin_apart, folder_teardown),
-        cmocka_unit_test_setup_teardown(test_who_knows_no_digests_sends_all, begin_apart, folder_teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -7,7 +7,7 @@
 
 #include "cluster/consensus/holdings.h"
 
-enum { LEADER = 1, HOLDER = 2, OLD = 3, GROUPS = 17 };
+enum { LEADER = 1, HOLDER = 2, GROUPS = 17 };
 
 static struct holdings *nodes[3];
 static bool             link_is_full;
@@ -41,8 +41,8 @@ static int end(void **state)
 
 static void connect_both(void)
 {
-    holdings_peer_up(nodes[LEADER], HOLDER, true);
-    holdings_peer_up(nodes[HOLDER], LEADER, true);
+    holdings_peer_up(nodes[LEADER], HOLDER);
+    holdings_peer_up(nodes[HOLDER], LEADER);
 }
 
 static void test_nothing_is_assumed_before_a_node_has_said_it(void **state)
@@ -75,14 +75,6 @@ static void test_what_is_added_later_is_told_at_once(void **state)
     assert_int_equal(holdings_of(nodes[LEADER], HOLDER, 3), HOLDS);
 }
 
-static void test_builds_that_do_not_say_it_run_everything(void **state)
-{
-    (void)state;
-    holdings_peer_up(nodes[LEADER], OLD, false);
-    holdings_run(nodes[LEADER]);    /* and are told nothing */
-    assert_int_equal(holdings_of(nodes[LEADER], OLD, 5), HOLDS);
-}
-
 static void test_what_cannot_be_read_says_nothing(void **state)
 {
     (void)state;
@@ -96,7 +88,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_nothing_is_assumed_before_a_node_has_said_it, begin, end),
         cmocka_unit_test_setup_teardown(test_what_is_added_later_is_told_at_once, begin, end),
-        cmocka_unit_test_setup_teardown(test_builds_that_do_not_say_it_run_everything, begin, end),
         cmocka_unit_test_setup_teardown(test_what_cannot_be_read_says_nothing, begin, end),
     };
 

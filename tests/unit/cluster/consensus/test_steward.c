@@ -97,6 +97,13 @@ static void look_for(struct consensus *c, unsigned minutes)
     }
 }
 
+/* The site says that it runs group 0, and that the group is not mute there. */
+static void connect_holder(struct consensus *c, uint64_t site)
+{
+    holdings_peer_up(c->holdings, site);
+    holdings_receive(c->holdings, site, VIEW("\1\0"));
+}
+
 static void test_one_that_does_not_catch_up_keeps_nobody_here_for_ever(void **state)
 {
     struct cluster_site sites[] = { { .site = SELF }, { .site = STAYS }, { .site = LEAVES, .leaves = true }, { .site = SLOW } };
@@ -106,7 +113,7 @@ static void test_one_that_does_not_catch_up_keeps_nobody_here_for_ever(void **st
 
     c.holdings = holdings_new(&(struct holdings_config){ .groups = 1 });
     for (size_t i = 1; i < 4; i++)
-        holdings_peer_up(c.holdings, sites[i].site, false);
+        connect_holder(&c, sites[i].site);
     c.steward_ms = 100 * MINUTE_MS;    /* the node has been up for a while */
     for (size_t i = 0; i < 4; i++)
         members[i] = (struct group_member){ sites[i].site, i < 3 ? GROUP_ROLE_VOTER : GROUP_ROLE_STANDBY };
@@ -136,7 +143,7 @@ static void test_hundreds_of_members_are_seen_to_like_a_few(void **state)
     for (unsigned i = 0; i < MANY; i++) {
         sites[i] = (struct cluster_site){ .site = i + 1, .leaves = i + 1 == LEAVES };
         members[i] = (struct group_member){ i + 1, i < 4 ? GROUP_ROLE_VOTER : GROUP_ROLE_STANDBY };
-        holdings_peer_up(c.holdings, i + 1, false);
+        connect_holder(&c, i + 1);
     }
     member_count = MANY;
     look_for(&c, 1);

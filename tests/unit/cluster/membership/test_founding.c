@@ -241,7 +241,7 @@ static void test_a_replicant_joins_when_all_nodes_know_what_it_is(void **state)
     replicant.config.conf = member.config.conf = conf;
     buffer_init(&sent);
     buffer_init(&join);
-    peers[0] = (struct link_peer){ .site = MEMBER, .cluster = 1, .feature = LINK_FEATURE_REPLICANTS - 1 };
+    peers[0] = (struct link_peer){ .site = MEMBER, .cluster = 1, .feature = LINK_FEATURE_0_1 - 1 };
     peer_count = 1;
     sent_to = 0;
     founding_step(&replicant);
@@ -252,7 +252,7 @@ static void test_a_replicant_joins_when_all_nodes_know_what_it_is(void **state)
     buffer_append_view(&join, buffer_view(&sent));
 
     written = (struct site_row){ 0 };
-    member.level = LINK_FEATURE_REPLICANTS - 1;    /* another member has */
+    member.level = LINK_FEATURE_0_1 - 1;    /* another member has */
     founding_take(&member, REPLICANT, buffer_view(&join));
     assert_int_equal(written.site, 0);
     member.level = LINK_FEATURE;

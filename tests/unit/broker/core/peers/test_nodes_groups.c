@@ -21,19 +21,16 @@ static links_message_fn *hear_routes;
 static uint64_t          self;
 static unsigned          got[SITES];    /* messages, by site */
 static uint64_t          last;          /* who got the last one */
-static char              said;          /* the first word of what was last said about who wants what */
 
 bool __wrap_links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message);
 void __wrap_links_on(struct links *l, enum link_kind kind, links_message_fn *fn, void *context);
 
 bool __wrap_links_send(struct links *l, uint64_t site, enum link_lane lane, enum link_kind kind, struct view message)
 {
-    (void)l, (void)lane;
+    (void)l, (void)lane, (void)message;
     if (kind == LINK_PUBLISH) {
         got[site]++;
         last = site;
-    } else {
-        said = message.p[0];
     }
     return true;
 }
@@ -56,7 +53,6 @@ static void begin(const char *strategy, uint64_t site)
     links = links_new();
     node->nodes = nodes_new(node, links);
     node->nodes->site = site;
-    node->nodes->counts_members = true;
     memset(got, 0, sizeof(got));
 }
 
@@ -213,25 +209,6 @@ static void test_without_a_member_here_it_goes_elsewhere_and_nowhere_when_all_ha
     end();
 }
 
-static void test_others_forget_nothing_when_all_nodes_understand_more(void **state)
-{
-    struct node_state new_build = { .membership = NULL };
-
-    (void)state;
-    begin("round_robin", HERE);
-    node->nodes->counts_members = false;
-    members_at(EAST, 1);
-    (void)member_here(VIEW("a"));
-    nodes_turn_end(this_worker);
-    assert_int_equal(said, 5);    /* GROUP */
-    node->state = &new_build;
-    nodes_tick(this_worker);
-    node->state = NULL;
-    nodes_turn_end(this_worker);
-    assert_int_equal(said, 7);    /* MEMBERS, and no RESET before it */
-    end();
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -240,7 +217,6 @@ int main(void)
         cmocka_unit_test(test_who_gets_it_is_the_same_wherever_it_is_published),
         cmocka_unit_test(test_who_is_stuck_stays_when_others_join),
         cmocka_unit_test(test_without_a_member_here_it_goes_elsewhere_and_nowhere_when_all_have_left),
-        cmocka_unit_test(test_others_forget_nothing_when_all_nodes_understand_more),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
