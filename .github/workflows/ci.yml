@@ -16,6 +16,7 @@ jobs:
       fail-fast: false
       matrix:
         debian: [12, 13]
+        job: [1, 2, 3]
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
@@ -27,7 +28,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.job }}
 
   dist:
     if: github.ref_type == 'tag'

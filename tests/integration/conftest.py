@@ -82,9 +82,6 @@ def pytest_collection_modifyitems(items):
                 item.add_marker(pytest.mark.xdist_group(name))
         if several_files and not _group_of(item) and _uses_module_fixture(item):
             item.add_marker(pytest.mark.xdist_group(item.path.stem))
-    if several_files:    # the largest groups start first, and single tests fill the end of the run
-        sizes = collections.Counter(filter(None, map(_group_of, items)))
-        items.sort(key=lambda item: -sizes[_group_of(item)])
 
 
 def pytest_collection_finish():

@@ -6,12 +6,18 @@ no_aslr() {
     if setarch -R true 2>/dev/null; then setarch -R "$@"; else "$@"; fi
 }
 
-# stage TITLE BUDGET COMMAND...: prints the time beside the budget in seconds. Time never fails a test.
+# The CPU time of all programs that ./dev has started and waited for, with their children.
+cpu_seconds() {
+    awk -v ticks="$(getconf CLK_TCK)" '{ sub(/.*\) /, ""); print int(($14 + $15) / ticks) }' "/proc/$$/stat"    # cutime and cstime
+}
+
+# stage TITLE BUDGET COMMAND...: prints the time beside the budget in seconds, and the CPU time. Time never fails a test.
 stage() {
-    local title=$1 budget=$2 began=$SECONDS
+    local title=$1 budget=$2 began=$SECONDS cpu_before
     shift 2
+    cpu_before=$(cpu_seconds)
     "$@"
-    STAGE_TIMES+=$(printf '%-24s %4d s of %4d s' "$title" $((SECONDS - began)) "$budget")$'\n'
+    STAGE_TIMES+=$(printf '%-24s %4d s of %4d s, CPU %4d s' "$title" $((SECONDS - began)) "$budget" $(($(cpu_seconds) - cpu_before)))$'\n'
 }
 
 begin_results() {
@@ -20,9 +26,16 @@ begin_results() {
     mkdir -p "$RESULTS"
 }
 
+begin_with_dev_build() {
+    need_for_tests
+    begin_results
+    stage build 360 build_preset dev
+}
+
 end_results() {
     say "stages"
-    printf '%s\n' "$STAGE_TIMES" | tee "$RESULTS/stages.txt"
+    printf '%sCPU time in all: %d s\n\n' "$STAGE_TIMES" "$(cpu_seconds)" | tee "$RESULTS/stages.txt"
+    "$PYTHON" -B tests/durations.py "$RESULTS" || failed=1
     "$PYTHON" tests/count_results.py "$RESULTS" || failed=1
     exit "$failed"
 }
@@ -80,12 +93,23 @@ run_pytest() {
     MAINSPRING_BIN="$PWD/$binary" MAINSPRING_BUILD="$PWD/$tools" PYTHONHASHSEED=1 \
         TSAN_OPTIONS="halt_on_error=0:exitcode=66:suppressions=$PWD/tests/tsan.supp" \
         UBSAN_OPTIONS=print_stacktrace=1 \
-        no_aslr "${AS_USER[@]}" "${DISTURBER[@]}" "${CACHED_PYTHON[@]}" -m pytest -q -p no:cacheprovider \
+        no_aslr "${AS_USER[@]}" "${DISTURBER[@]}" "${CACHED_PYTHON[@]}" -m pytest -q -p no:cacheprovider -p tests.durations_plugin \
             ${MAINSPRING_ROOT_TESTS:+-p tests.root_plugin} -n $(($(nproc) * 3)) --dist loadgroup \
             --durations=10 --junitxml="$RESULTS/$name.xml" "$@" </dev/null || failed=1
 }
 
 # ---- stages of the tests; nothing compiles while tests run ----
+
+# test_suite USER PART: either may be empty. The C tests and the checks belong to the last part.
+test_suite() {
+    local user=$1 part=$2
+
+    [ -z "$user" ] || begin_as_user "$user"
+    [ "${part%/*}" != "${part#*/}" ] || stage check 120 run_ctest check dev -LE long
+    stage conformance 20 run_pytest conformance build/dev/mainspring ${part:+"--part=$part"} tests/conformance
+    stage integration 460 run_pytest integration build/dev/mainspring ${part:+"--part=$part"} -m "not bulk and not slow" tests/integration
+    [ -z "$user" ] || stage "as root" 30 test_as_root
+}
 
 # test_area AREA: a folder of tests/integration, or conformance.
 test_area() {
@@ -95,7 +119,7 @@ test_area() {
     esac
 }
 
-# These tests may use only the broker, PACKAGES_BUILD and PACKAGES_QUICK. The long ones come first, so that short ones fill the end.
+# These tests may use only the broker, PACKAGES_BUILD and PACKAGES_QUICK.
 QUICK_TESTS=(
     tests/integration/durable/test_durable.py::test_{fifteen_kills_at_random_instants,eight_power_cuts}_lose_nothing
     tests/integration/cluster/test_cluster.py::test_acknowledged_messages_survive_the_death_of_each_node_in_turn

@@ -11,7 +11,7 @@ from support.nodes.releases import THIS_FORMAT, THIS_LEVEL
 
 def test_ci_runs_a_case_of_each_long_test_that_the_guarantees_cite():
     stages = (ROOT / "conf/deploy/dev/stages.sh").read_text()
-    in_ci = re.search(r"test-long (.*)", (ROOT / ".ci/run").read_text())[1].replace("-", "_").split()
+    in_ci = " ".join(re.findall(r"^stages_\d=\((.*)\)", (ROOT / ".ci/run").read_text(), re.M)).replace("-", "_").split()
     commands = "".join(body for name, body in re.findall(r"^test_(\w+)\(\) \{(.*?)^\}", stages, re.M | re.S) if name in in_ci)
     cited = re.findall(r"tests/long/\w+\.py", (ROOT / "docs/evaluate/guarantees.md").read_text())
     assert cited and [file for file in cited if file not in commands] == []
