@@ -1,4 +1,4 @@
-"""Three nodes and an enrolled gateway with the shipped defaults, whose clocks move together. test_400_days.py uses them."""
+"""Three nodes and an enrolled gateway with the shipped defaults, whose clocks move together. test_400_days.py and test_month_on_call.py use them."""
 import json
 import re
 import ssl
@@ -60,7 +60,8 @@ class Consumer:
 
 
 class Plant(ExitStack):
-    def __init__(self, folder):
+    def __init__(self, folder, make=None):
+        """make: as for Cluster."""
         super().__init__()
         self.folder, self.now_s, self.sent, self.ends_s = folder, 0, 0, {}
         self.ca, self.line = Authority(folder, "plant", days=3650), Gate(None)
@@ -72,8 +73,9 @@ class Plant(ExitStack):
             cluster.link.ssl_options {{ enable = true, {self._files("node")} }}
             listeners.ssl.default {{ enable = true, bind = "127.0.0.1:0", ssl_options {{ {self._files("listener")} }} }}
             listeners.ssl.plant {{ bind = "127.0.0.1:0", ssl_options {{ {self._files("listener")}
-                verify = verify_peer, fail_if_no_peer_cert = true, enable_crl_check = true }} }}"""), timeout_scale=1)
+                verify = verify_peer, fail_if_no_peer_cert = true, enable_crl_check = true }} }}"""), make=make, timeout_scale=1)
         self.nodes, self.gateway = self.cluster.nodes, Edge(LOOPBACK)
+        self.withdrawn = []    # nodes that run, but take no part
         self.brokers = [*self.nodes, self.gateway]
         for b in self.brokers:
             b.env |= {"LD_PRELOAD": str(shim("library_time")), "CLOCK_ADVANCE_FILE": str(b.clock_file),
@@ -97,9 +99,9 @@ class Plant(ExitStack):
         for consumer in self.consumers:
             consumer.connect()
 
-    def renew(self, what):
+    def renew(self, what, end_s=None):
         """Replaces the file, as a PKI's agent does. Nobody reloads a broker."""
-        self.ends_s[what] = end_s = self.now_s + LIFETIME_DAYS[what] * DAY
+        self.ends_s[what] = end_s = end_s or self.now_s + LIFETIME_DAYS[what] * DAY
         if what == "crl":
             content = self.ca.crl(end_s)
         else:
@@ -129,11 +131,11 @@ class Plant(ExitStack):
         steps = [(b, b._add_clock_offset(seconds)) for b in self.brokers]
         for b, ms in steps:
             if b.running:
-                b.control(control, ms)
+                b.control("jump-clock" if b in self.withdrawn else control, ms)
 
     def _await_links(self):
         """A step of the clocks times the nodes' links out. They need real time to reconnect, which the ticks must not outrun."""
-        if all(node.running for node in self.nodes):
+        if all(node.running and node not in self.withdrawn for node in self.nodes):
             eventually(lambda: all(self.get("/cluster/quorum", node)["groups_with_too_few_voters"] == 0 for node in self.nodes))
 
     def tick(self, count=1):
