@@ -115,7 +115,7 @@ static void remember_loss(const struct absent_loss *loss)
                    broker->node_name);
     (void)pthread_mutex_lock(&lock);
     put_row(name, json_pack("{s:o, s:s, s:I}", "receiver", message_loss_receiver_json(loss->receiver), "reason", loss->reason,
-                            "messages", (json_int_t)(loss->count + messages_of(json_object_get(rows_of(name), name)))));
+                            "messages", (json_int_t)loss->count + (json_int_t)messages_of(json_object_get(rows_of(name), name))));
     mark_unsaved(name, true);
     if (json_object_size(receivers) > ABSENT_RECEIVERS_MAX)
         json_decref(take_receiver(json_object_iter_key(json_object_iter(receivers))));
