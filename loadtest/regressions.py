@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Pairs this build with an earlier release on what users feel, and marks what got worse. It takes about five minutes.
 
-The groups are local (response on a gateway), cluster, tail, cpu, counts, memory and flash. The last needs root, and is left
+The groups are local (response on a gateway), cluster, tail, cpu, sessions, counts, memory and flash. The last needs root, and is left
 out without it.
 The exit status is 1 if a row is worse or a run has failed. METHODS.md says how a row is judged.
 """
@@ -24,6 +24,7 @@ from threading import Event
 from typing import Any
 
 import counted
+import session_cost
 from brokers import ROOT, RunFailed, load
 from rows import flash
 from rows.cloud import milliseconds, paced
@@ -178,6 +179,14 @@ def cpu_per_message(build: Build) -> Figures:
         yield f"CPU: 100→100 {what}", CPU, result["broker_cpu_s"] * 1e6 / result["measured_received"]
 
 
+def cpu_of_sessions(build: Build) -> Figures:
+    for filters in (1, 100, 5000):
+        with running(build.broker, Broker(disk=IN_MEMORY)) as broker:
+            live, at_return = session_cost.measure(broker, filters)
+        yield f"CPU: a session with {filters:,} filters, live", CPU, live
+        yield f"CPU: a session with {filters:,} filters, at its return", CPU, at_return
+
+
 def memory_per_connection(build: Build) -> Figures:
     with running(build.broker, Broker(disk=IN_MEMORY)) as broker:
         time.sleep(3)    # as in bench.py: what the first periodic jobs allocate is no cost of a connection
@@ -246,7 +255,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--previous", type=program, required=True, help="the release build of an earlier release")
     parser.add_argument("--this-edge", type=program, help="this static file [the release builds act as gateways]")
     parser.add_argument("--previous-edge", type=program, help="the earlier static file")
-    parser.add_argument("--group", action="append", choices=["local", "cluster", "tail", "cpu", "counts", "memory", "flash"],
+    parser.add_argument("--group", action="append", choices=["local", "cluster", "tail", "cpu", "sessions", "counts", "memory", "flash"],
                         help="only this group; repeatable")
     parser.add_argument("--rounds", type=int, choices=range(1, 100), default=3, metavar="N", help="of all groups but counts and flash [3]")
     parser.add_argument("--disk", type=Path, default=ROOT / "build", metavar="DIR", help="where the tail and flash rows keep their data [build]")
@@ -263,7 +272,8 @@ def main() -> int:
     builds = Build("this", args.this, args.this_edge or args.this), Build("previous", args.previous, args.previous_edge or args.previous)
     groups: dict[str, Callable[[Build], Figures]] = {
         "local": local_response, "cluster": three_nodes, "tail": partial(tails, args.disk.resolve()), "cpu": cpu_per_message,
-        "counts": counts_per_message, "memory": memory_per_connection, "flash": partial(flash_writes, args.disk.resolve())}
+        "sessions": cpu_of_sessions, "counts": counts_per_message, "memory": memory_per_connection,
+        "flash": partial(flash_writes, args.disk.resolve())}
     began, is_fine = time.monotonic(), True
     print_row("", "", "this build", "previous", "")
     print_row(*[""] * 5, fill="-")
