@@ -67,6 +67,7 @@ stands_in(broker/core/durable/durable_events durable_post_state cluster_propose 
 stands_in(broker/core/durable/durable_ack durable_propose connection_send_ack)
 stands_in(broker/core/durable/log_channel durable_propose durable_certainty)
 stands_in(broker/core/durable/commit_rounds cluster_propose_together)
+stands_in(broker/core/durable/cursor_schedule log_feed_read)
 stands_in(broker/core/routing/topic_index mem_pages_alloc mem_pages_free)
 stands_in(broker/core/routing/topic_index_collisions mem_pages_alloc mem_pages_free)
 stands_in(storage/db/db_staged rocksdb_ingest_external_file_cf db_format_record)
