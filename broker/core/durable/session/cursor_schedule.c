@@ -99,7 +99,9 @@ static void update_heap(struct cursor_schedule *schedule, struct durable_cursor 
         return;
     }
     next = &c->held[c->held_first];
-    room = cursor_qos(c->sub->owner->session, next->message, subscription_options(c->sub->sub).qos) > 0 ? ROOM_IN_WINDOW : ROOM_IN_SOCKET;
+    room = cursor_qos(c->sub->owner->session, next->message, subscription_options(c->sub->sub).qos) > 0
+               ? ROOM_IN_WINDOW
+               : ROOM_IN_SOCKET;
     if (room != c->room)
         min_heap_remove(&schedule->by_age[c->room], &c->heap_place);
     c->room = (uint8_t)room;
@@ -139,7 +141,8 @@ void cursor_reschedule(struct durable_cursor *c)
         if (c->next > c->base + LOOK_AHEAD)
             pump_at_next_tick(ds);
     }
-    if (UNLIKELY(c->is_released) && (!c->filter || c->held_count > 0 || c->next > c->head || !cursor_in_reach(c, c->next)))
+    if (UNLIKELY(c->is_released) &&
+        (!c->filter || c->held_count > 0 || c->next > c->head || !cursor_in_reach(c, c->next)))
         c->is_released = false;
     if (UNLIKELY(ds->queue != NULL))
         durable_queue_update(c);
@@ -337,7 +340,8 @@ static void read_ahead(struct durable_session *ds)
 
 bool cursors_are_known(const struct durable_session *ds)
 {
-    return ds->heads_known && ds->schedule.blocking[BLOCKS_FOR_LOG] == 0 && ds->schedule.blocking[BLOCKS_FOR_CLIENT] == 0;
+    return ds->heads_known && ds->schedule.blocking[BLOCKS_FOR_LOG] == 0 &&
+           ds->schedule.blocking[BLOCKS_FOR_CLIENT] == 0;
 }
 
 uint64_t cursors_last_rank(struct durable_session *ds, uint64_t wanted)

@@ -125,7 +125,8 @@ static enum status read_some(struct session_copy *c, struct copied_cursor *from,
     return st;
 }
 
-static enum status read_patiently(struct session_copy *c, struct copied_cursor *from, struct durable *d, unsigned max_count)
+static enum status read_patiently(struct session_copy *c, struct copied_cursor *from, struct durable *d,
+                                  unsigned max_count)
 {
     enum status st = read_some(c, from, d, max_count);
 
@@ -278,7 +279,8 @@ static uint64_t front_rank(const struct merge *m, const struct front *f)
 {
     const struct message *next = f->messages[f->next].message;
 
-    return next->has_arrival ? message_arrival(next) : message_stored_ms(next) * STAMPS_PER_MS + (uint64_t)(f - m->fronts);
+    return next->has_arrival ? message_arrival(next)
+                             : message_stored_ms(next) * STAMPS_PER_MS + (uint64_t)(f - m->fronts);
 }
 
 /* Reads until the front has a message or the index has ended. False: there was no answer in time. */

@@ -22,7 +22,8 @@ uint64_t queue_order_note(struct group_place *p, const struct message *m)
     if (p->group->is_queue)
         return p->read_us = annex_of_message(m).origin_us;
     /* A group only compares these, so it takes the finer unit of arrival stamps. */
-    return p->read_us = max_u64(p->read_us + 1, m->has_arrival ? message_arrival(m) : message_stored_ms(m) * STAMPS_PER_MS);
+    return p->read_us =
+               max_u64(p->read_us + 1, m->has_arrival ? message_arrival(m) : message_stored_ms(m) * STAMPS_PER_MS);
 }
 
 bool queue_order_waits_for(const struct shared_group *g, struct group_place *p, const struct group_entry *next)

@@ -42,7 +42,8 @@ static void test_the_first_two_keys_are_the_lowest_after_any_change(void **state
             min_heap_set(&h, &it->place, it->key);
         assert_int_equal(min_heap_key(&h, 1), lowest_key_but(items, NULL));
         if (h.count > 0)
-            assert_int_equal(min_heap_second_key(&h), lowest_key_but(items, CONTAINER_OF(h.slots[0].place, struct item, place)));
+            assert_int_equal(min_heap_second_key(&h),
+                             lowest_key_but(items, CONTAINER_OF(h.slots[0].place, struct item, place)));
     }
     for (unsigned i = 0; i < ITEMS; i++)
         min_heap_remove(&h, &items[i].place);
