@@ -70,6 +70,11 @@ class OnCall:
                     opened.append(key.removeprefix("plant/"))
         return sorted(opened)
 
+    def _pages(self, until_s=None):
+        """Those of Alertmanager. An action that is down may also be reported as stalled; that timer restarts with each new sender."""
+        pages = self.scrapes.pages(until_s)
+        return [page for page in pages if page != "action_stalled" or "action:http:plant" not in pages]
+
     def describe_alarms(self):
         return "\n".join(f"{row['node']}: {row['name']}: {row['message']}" for row in self.plant.alarm_rows())
 
@@ -81,7 +86,7 @@ class OnCall:
         self.scrapes.scrape(self.plant.nodes)
         yield
         self.watch(PAGE_WITHIN_S)
-        assert (self._critical_incidents(), self.scrapes.pages()) == self.expected, self.describe_alarms()
+        assert (self._critical_incidents(), self._pages()) == self.expected, self.describe_alarms()
         eventually(lambda: not {f"plant/{name}" for name in incidents} & set(self.pagerduty.incidents("oncall")))
         self.seen_events = len(self._sent_events())
 
@@ -89,7 +94,7 @@ class OnCall:
         """The fault has just begun, and lasts."""
         self.watch(PAGE_WITHIN_S)
         assert self._critical_incidents() == self.expected[0], self.describe_alarms()
-        assert len(self.scrapes.pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
+        assert len(self._pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
 
     def pass_time(self, seconds):
         self.plant.pass_time(seconds)
@@ -230,10 +235,11 @@ def full_disk(on_call):
 
 
 def dead_target(on_call):
-    with on_call.episode(["connector:http:plant"], ["action:http:plant", "action_stalled", "connector:http:plant"]):
+    with on_call.episode(["connector:http:plant"], ["action:http:plant", "connector:http:plant"]):
         on_call.target.close()
         on_call.work()
         on_call.expect_pages()
+        assert on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] > 0
         on_call.target.open()
 
 
