@@ -4,9 +4,10 @@ import threading
 import pytest
 from support.mqtt import mqtt_raw as mqtt
 from support.mqtt.mqtt_raw import Client
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, let_run
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
+from support.waiting import eventually
 
 SEVERAL_WORKERS = "node.workers = 4\n"
 LINES = [f"plant/line{n}/cmd" for n in range(24)]    # in many shards
@@ -19,6 +20,12 @@ def come(node, filters=(), window=None):
     for topic_filter in filters:
         assert c.subscribe(topic_filter, 2).codes == [2]
     return c
+
+
+def resumed(node):
+    """None while the node refuses clients."""
+    c = come(node)
+    return c if c.connack.code == 0 else c.close()
 
 
 def burst(node, name, topics, count, padding=lambda n: 0):
@@ -139,3 +146,17 @@ def test_publishers_on_three_nodes_keep_their_order_within_a_shard():
         check_each_publishers_order(take(c, 1200), 300)
         for thread in publishers:
             thread.join()
+
+
+def test_a_node_that_wakes_from_a_stall_sends_the_backlog_in_order():
+    with Cluster(3, timeout_scale=1) as nodes:
+        come(nodes[0], LINES).disconnect()
+        nodes[2].stand_still()
+        let_run(nodes[:2], 1.5)    # its leases lapse
+        with Client(nodes[0].port(), 4) as operator:
+            operator.connect("operator")
+            for n in range(200):
+                operator.publish(LINES[n % len(LINES)], b"%d" % n, 1)
+        nodes[2].go_on()
+        with eventually(lambda: resumed(nodes[2])) as press:
+            assert take(press, 200) == [b"%d" % n for n in range(200)]

@@ -1,6 +1,7 @@
 /* cursor_schedule.c - see cursor_schedule.h. */
 #include "broker/core/durable/session/cursor_schedule.h"
 
+#include "broker/core/broker.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/arrival_order.h"
 #include "broker/core/durable/session/cursor_stragglers.h"
@@ -9,6 +10,7 @@
 #include "broker/core/durable/session/retained_gate.h"
 #include "broker/core/limits/memory_budget.h"
 #include "broker/core/worker.h"
+#include "cluster/consensus/cluster.h"
 #include "conf/settings/conf.h"
 #include "storage/shard/command.h"
 
@@ -338,6 +340,14 @@ static void read_ahead(struct durable_session *ds)
 
 /* ---- sending ---- */
 
+void cursor_await_lease(const struct durable_cursor *c)
+{
+    struct durable_session *ds = c->sub->owner;
+
+    if (!ds->heads_known && ds->cursor_count > 1)
+        ds->schedule.awaits_leases |= cluster_lease_lapsed_ms(ds->worker->broker->durable->cluster, c->shard) > 0;
+}
+
 bool cursors_are_known(const struct durable_session *ds)
 {
     return ds->heads_known && ds->schedule.blocking[BLOCKS_FOR_LOG] == 0 &&
@@ -393,7 +403,7 @@ void cursors_pump(struct durable_session *ds)
     bool                    are_all_fed = !ds->settling || ds->settled >= ds->subs.bucket_count;
     bool                    is_done;
 
-    ds->heads_known |= are_all_fed && ds->unknown_heads == 0;
+    ds->heads_known |= are_all_fed && ds->unknown_heads == 0 && !schedule->awaits_leases;
     is_done = durable_queue_prepare(ds) && (has_priorities ? durable_queue_send_by_priority(ds) : send_by_age(ds));
     if (is_done || schedule->blocking[BLOCKS_FOR_CLIENT] > 0) {
         schedule->pass_at_s = 0;
@@ -450,10 +460,21 @@ static void pass_blocking_cursors(struct durable_session *ds)
     ds->schedule.pass_at_s = 0;
 }
 
+static bool has_all_leases(const struct durable *d)
+{
+    for (uint16_t shard = 0; shard < d->placement.shards; shard++) {
+        if (cluster_lease_lapsed_ms(d->cluster, shard) > 0)
+            return false;
+    }
+    return true;
+}
+
 void cursors_retry_reads(struct durable_session *ds)
 {
     struct durable_cursor *c;
 
+    if (ds->schedule.awaits_leases)
+        ds->schedule.awaits_leases = !ds->heads_known && !has_all_leases(ds->worker->broker->durable);
     if (ds->schedule.pass_at_s != 0 && ds->worker->now_s >= ds->schedule.pass_at_s)
         pass_blocking_cursors(ds);
     uncount_largest_straggler(ds);

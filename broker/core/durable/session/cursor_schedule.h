@@ -59,6 +59,7 @@ struct cursor_schedule {
     uint16_t               reads;         /* under way, of this generation */
     uint16_t               read_generation;
     uint16_t               uncounted_id;  /* packet identifier of the straggler that the window's budget leaves out; or 0 */
+    bool                   awaits_leases; /* it was resumed while a replica of its shards may have been behind */
 };
 
 void cursor_schedule_init(struct cursor_schedule *schedule);
@@ -66,6 +67,8 @@ void cursor_schedule_init(struct cursor_schedule *schedule);
 void cursor_schedule_fini(struct cursor_schedule *schedule);
 /* Puts the cursor on the right list. Call it after any change of its position, its messages or its read. */
 void cursor_reschedule(struct durable_cursor *c);
+/* For a cursor that is resumed: without a lease of its shard, the head that this node knows may be an old one. */
+void cursor_await_lease(const struct durable_cursor *c);
 /* Calls fn, which must not reschedule, for each cursor with waiting messages. */
 void cursors_each_waiting(const struct durable_session *ds, void (*fn)(struct durable_cursor *c, void *arg), void *arg);
 

@@ -249,6 +249,7 @@ void cursor_resume(struct durable_cursor *c)
 {
     if (!c->filter && c->sub->owner->session->zone->mqtt.mqueue_store_qos0)
         set_catching_up(c, true);
+    cursor_await_lease(c);
     cursor_feed(c);
 }
 

@@ -230,7 +230,7 @@ void durable_attach(struct session *s, const struct claim *claim)
     ds->unrecorded_ms = max_u64(ds->unrecorded_ms, claim->unrecorded_ms);
     ds->resumed_ms = claim->present ? clock_unix_ms() : 0;
     ds->attached_s = s->worker->now_s;
-    ds->heads_known = false;
+    ds->heads_known = ds->schedule.awaits_leases = false;
     ds->schedule.pass_at_s = 0;
     ds->receipts_known = !claim->present;
     ds->has_resent = false;
