@@ -18,6 +18,7 @@
 #include "broker/core/protocol/output.h"
 #include "broker/core/protocol/pending_connect.h"
 #include "broker/core/protocol/redirect.h"
+#include "broker/core/session/last_user.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/session_restore.h"
@@ -157,6 +158,7 @@ void connection_free(struct connection *c)
 static void part_with_session(struct connection *c)
 {
     struct session *s;
+    uint32_t        expiry_s;
 
     if (c->state == CONN_CLAIMING) {
         session_access_cancel(c->claim);
@@ -181,7 +183,10 @@ static void part_with_session(struct connection *c)
     durable_keep_client(s, c);
     if (c->extra && c->extra->waits)
         ack_queue_doubt_receipts(&c->extra->waits->acks, s->receipts, s->durable != NULL);
-    session_detach(s, connect_expiry_at_close_s(c, s->expiry_s));
+    expiry_s = connect_expiry_at_close_s(c, s->expiry_s);
+    if (expiry_s > 0)
+        last_user_keep(s, c->client);
+    session_detach(s, expiry_s);
 }
 
 static void begin_closing(struct connection *c, enum mqtt_reason reason, const char *why)

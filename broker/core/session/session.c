@@ -10,6 +10,7 @@
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/traffic.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/last_user.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/suspension.h"
 #include "broker/core/session/takeover.h"
@@ -83,6 +84,7 @@ void session_attach(struct session *s, struct connection *c)
 {
     assert(!s->connection && !s->dead);
     timer_stop(&s->worker->wheel, &s->timer);
+    last_user_forget(s);
     s->connection = c;
     c->session = s;
     s->quiet_packets = 1;    /* CONNECT */
@@ -191,6 +193,7 @@ void session_free(struct session *s)
     timer_stop(&s->worker->wheel, &s->timer);
     session_table_remove(&s->worker->sessions, s->place);
     takeover_forget(s);
+    last_user_forget(s);
     suspension_free(suspension_take(s));
     will_free(s->will);
     receipts_free(s->receipts);

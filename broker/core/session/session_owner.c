@@ -52,7 +52,7 @@ struct session_identity session_identity_of(const struct connection *c)
     if (UNLIKELY(listener_is_inside(c->listener))) {    /* an import, which passes the owner as the password */
         struct cursor password = cursor_of(connect_packet(c)->password);
 
-        return (struct session_identity){ .owner = read_le(&password, 8) };
+        return (struct session_identity){ .owner = read_le(&password, 8), .username = session_user_of(c->client) };
     }
     if (rule == CONF_OWNER_ANY)
         return (struct session_identity){ 0 };

@@ -180,6 +180,25 @@ def test_an_imported_session_is_not_for_everybody(kind, tmp_path):
             assert take(c, 20) == list(range(20))
 
 
+@pytest.mark.parametrize("kind, is_connected, new_conf", [("durable", False, ""), ("memory", False, ""), ("memory", True, ""),
+                                                          ("memory", False, "durable_sessions.enable = false")])
+def test_the_last_user_gets_an_imported_session_although_it_has_lost_a_right(kind, is_connected, new_conf, tmp_path):
+    archive = str(tmp_path / "export.tar.gz")
+    with prepared(Broker(CONF)) as old:
+        subscribed(login(old, "c", "spare", kind), "plant/#", "open").disconnect()
+        with login(old, "c", kind=kind) as c:
+            if not is_connected:
+                c.disconnect()
+                old.barrier()
+            ok(old, "data", "export", archive)
+    with prepared(Broker(CONF + new_conf), DENY) as b:
+        ok(b, "data", "import", archive)
+        with login(b, "c") as c:
+            assert c.connack.session_present
+            send(b, "plant/a", [0])
+            expect_only_marker(b, c)
+
+
 @pytest.mark.parametrize("kind", ["durable", "memory"])
 def test_a_new_account_needs_no_right_that_the_former_one_has_lost(kind):
     with prepared(Broker(CONF)) as b:

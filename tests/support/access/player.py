@@ -48,7 +48,6 @@ class Session:
     subscriptions: dict = field(default_factory=dict)    # by filter
     client: Client = None
     is_persistent: bool = False
-    is_user_known: bool = True    # an export lacks the user of a session in memory, so its owner is checked like a stranger
     seen: set = field(default_factory=set)
 
 
@@ -186,7 +185,7 @@ class Player:
         kind, old = KINDS[client_id], self.sessions.get(client_id)
         user = old.user if old and self.rng.random() < 0.5 else self.rng.choice(USERS)
         is_clean, version = kind == "clean" or self.rng.random() < 0.15, self.rng.choice([4, 5])
-        is_foreign = old is not None and (user != old.user or not old.is_user_known)
+        is_foreign = old is not None and user != old.user
         c = self.login(client_id, user, kind, version, clean=is_clean)
         self.note("takeover" if is_foreign else "connect", f"{client_id} as {user}, version {version}, clean {is_clean}: {c.connack.code}")
         closed = [sub for sub in old.subscriptions.values() if not self.table.may_read(user, client_id, sub.area)] if is_foreign else []
@@ -233,7 +232,6 @@ class Player:
         self.note(how, "the plant")
         self.site.start_again(how)
         for client_id, s in self.sessions.items():
-            s.is_user_known &= KINDS[client_id] != "memory" or how != "import"
             for sub in s.subscriptions.values():    # a session in memory ends, unless an import has stored it
                 sub.is_owed &= KINDS[client_id] != "memory" or how == "import"
         self.watch()

@@ -10,6 +10,7 @@
 #include "broker/core/node/node_state.h"
 #include "broker/core/routing/filter_entry.h"
 #include "broker/core/routing/shared_sub.h"
+#include "broker/core/session/last_user.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/will.h"
 #include "broker/core/worker.h"
@@ -88,6 +89,8 @@ struct session_copy *session_copy_new(struct session *s)
 
     assert_on_worker(s->worker);
     c->client_id = copy(session_client_id(s));
+    if (!s->durable && last_user_name(s).len > 0)
+        c->username = copy(last_user_name(s));
     c->version = s->version;
     c->expiry_s = s->expiry_s;
     c->away_ms = s->connection ? 0 : s->worker->now_ms - s->detached_ms;

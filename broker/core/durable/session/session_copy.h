@@ -41,7 +41,7 @@ struct copied_window;
 struct session_copy {
     struct session_copy        *next;         /* of a list, its holder's */
     struct view                 client_id;    /* owned */
-    struct view                 username;     /* owned; empty unless it is stored and was proved */
+    struct view                 username;     /* owned; empty unless it was proved */
     uint8_t                     version;
     uint32_t                    expiry_s;
     uint64_t                    away_ms;      /* 0: connected */
