@@ -25,6 +25,7 @@ struct fleet_audit {
 struct fleet_host {
     bool (*on_main)(void (*fn)(void *arg), void *arg);
     enum status (*reload)(struct broker *b); /* on main */
+    void (*gateway_opened)(const struct broker *b); /* on main: it admits clients again (gateway/closure.h) */
     void (*serve_main)(void);                /* on main: runs what on_main() waits for */
     /* `words` of `ctl`, each ended by a NUL. `usage` is written if they are no command. */
     bool (*command_only_reads)(struct view words, struct buffer *usage);
@@ -38,6 +39,8 @@ struct fleet_host {
 /* The node serves, and `host` can be used until fleet_close(). */
 void fleet_open(const struct fleet_host *host);
 void fleet_close(void);
+/* Whether this gateway admits no client until it has its bundles (gateway/closure.h). Thread: any. */
+bool fleet_is_closed(void);
 
 /* ---- the process of a gateway (gateway/launch.c) ---- */
 

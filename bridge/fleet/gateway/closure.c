@@ -6,6 +6,7 @@
 #include "bridge/fleet/gateway/guards.h"
 #include "bridge/fleet/gateway/spare.h"
 #include "bridge/fleet/gateway/stack.h"
+#include "bridge/fleet/service.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/protocol/connection.h"
@@ -148,6 +149,9 @@ void fleet_closure_without_offers(UNUSED void *unused)
 
 void fleet_closure_end(void)
 {
-    if (atomic_exchange(&is_closed, false))
-        (void)alarm_deactivate("federation_bundles_awaited");
+    if (!atomic_exchange(&is_closed, false))
+        return;
+    (void)alarm_deactivate("federation_bundles_awaited");
+    if (fleet_host()->gateway_opened) /* not before fleet_open() */
+        fleet_host()->gateway_opened(fed.broker);
 }

@@ -10,6 +10,7 @@
  *
  * Threads    as each function says.
  */
+#include "bridge/fleet/fleet.h"
 #include "bridge/fleet/message.h"
 
 struct conf;
@@ -24,7 +25,5 @@ bool fleet_closure_awaits_offers(const json_t *state);
 void fleet_closure_without_offers(void *unused);
 /* Closes or opens the gateway as bundle.conf says. Closing disconnects its clients. Thread: main. */
 void fleet_closure_follow_file(const struct conf *conf, bool is_managed);
-/* The bundles are committed. Thread: any. */
+/* The bundles are committed. Thread: main. */
 void fleet_closure_end(void);
-/* Thread: any. */
-bool fleet_is_closed(void);

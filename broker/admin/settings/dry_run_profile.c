@@ -138,12 +138,34 @@ static bool accepts_any_password(const struct conf *conf, const struct conf_list
            first->backend == CONF_BACKEND_STATIC && !first->users && !first->deny_only;
 }
 
+static bool is_within_loopback(const struct peer_network *network)
+{
+    return peer_is_loopback(&network->address) && network->bits >= (network->address.ss_family == AF_INET ? 8 : 128);
+}
+
+/* Whether access_rules reach "deny all" without allowing an address of another host. */
+static bool refuses_other_hosts(const struct conf_listener *l)
+{
+    for (size_t i = 0; i < l->access_rules.count; i++) {
+        const char         *rule = l->access_rules.items[i], *address = rule + strcspn(rule, " ");
+        bool                allows = view_starts_with(view_of(rule), VIEW("allow"));
+        struct peer_network network;
+
+        if (!peer_network_parse(view_of(address + strspn(address, " ")), &network) ||
+            (allows && !is_within_loopback(&network)))
+            return false;
+        if (network.address.ss_family == AF_UNSPEC)
+            return true;
+    }
+    return false;
+}
+
 bool dry_run_admits_anonymous(const struct conf *conf, const struct conf_listener *l)
 {
     bool admits_without_login = l->enable_authn == CONF_AUTHN_OFF || accepts_any_password(conf, l) ||
                                 (conf->profile != CONF_PROFILE_SECURE && !has_authenticator(conf, l));
 
-    return admits_without_login && !requires_certificate(l) && serves_other_hosts(conf, l);
+    return admits_without_login && !requires_certificate(l) && serves_other_hosts(conf, l) && !refuses_other_hosts(l);
 }
 
 void dry_run_profile(const struct conf *conf, struct conf_report *report)

@@ -1,6 +1,7 @@
 /* open_gateway.c - see open_gateway.h. */
 #include "broker/admin/settings/open_gateway.h"
 
+#include "bridge/fleet/fleet.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/alarm.h"
@@ -48,7 +49,7 @@ void open_gateway_update_alarm(const struct broker *b)
         if (l->enable_authn != CONF_AUTHN_OFF && dry_run_admits_anonymous(b->conf, l))
             buffer_printf(&text, "%s%s:%s", buffer_len(&text) ? ", " : "", conf_listener_type_name(l->type), l->name);
     }
-    if (buffer_len(&text) > 0 && !has_written_allow_anonymous(b->source.nanomq)) {
+    if (buffer_len(&text) > 0 && !fleet_is_closed() && !has_written_allow_anonymous(b->source.nanomq)) {
         buffer_printf(&text, ": the gateway " DANGER "%c", '\0');
         alarm_update(ALARM, NULL, buffer_view(&text).p);
     } else {

@@ -13,5 +13,5 @@ struct broker;
 
 /* Adds a warning for each such listener. */
 void open_gateway_check(const struct conf *conf, struct conf_report *report);
-/* Raises or ends the alarm, by the settings in force. */
+/* Raises or ends the alarm, by the settings in force. A gateway that awaits its bundles admits nobody, and has none. */
 void open_gateway_update_alarm(const struct broker *b);
