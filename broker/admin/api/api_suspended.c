@@ -18,6 +18,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/mqtt/topic.h"
 
 enum { ENDED_PER_TURN = 1000, LISTED_AT_ONCE = 1000, STORED_MS = 10000, OTHER_NODES_MS = 60000, POLL_MS = 1 };
 
@@ -215,6 +216,10 @@ void api_suspended_end(struct call *c)
 
     if (!has_selection(c)) {
         reply_error(c, 400, "INVALID_PARAMETER", "expected the parameter topic, clientid, or both, and no empty one");
+        return;
+    }
+    if (call_query(c, "topic").p && !topic_filter_valid(call_query(c, "topic"))) {
+        reply_error(c, 400, "INVALID_PARAMETER", "the topic is not a valid topic filter");
         return;
     }
     e = mem_zalloc(sizeof(*e));

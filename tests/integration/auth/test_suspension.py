@@ -494,7 +494,7 @@ def test_one_command_ends_an_intended_denial(b, has_expired):
 
 def test_the_command_needs_a_selection(b):
     api = Api(b).login()
-    for query in ("", "?topic=", "?topic=&clientid=c"):
+    for query in ("", "?topic=", "?topic=&clientid=c", "?topic=a%2F%23%2Fb"):
         assert api.delete("/subscriptions/suspended" + query).status == 400
     for words in ([], ["--topic", ""], ["--all", "x"], ["--topic", "a", "--client"], ["--topic", "a", "--topic", "b"]):
         assert ctl(b, "subscriptions", "end-suspended", *words).returncode != 0
