@@ -17,6 +17,11 @@ static void add(struct acl_builder *b, const struct client_acl_rule *from)
     };
 
     topic->exact |= from->exact;
+    /* No topic filter covers all $ topics [MQTT-4.7.2-1]. Releases before 0.7.0 read this as a topic name. */
+    if (!from->allow && !topic->exact && view_eq_str(from->topic, "$*")) {
+        rule.any_dollar_topic = true;
+        rule.topics = NULL;
+    }
     rule.written = arena_printf(acl_builder_arena(b), "%s %s %s%.*s", from->allow ? "allow" : "deny",
                                 from->publish && from->subscribe ? "all"
                                 : from->publish                  ? "publish"

@@ -274,6 +274,8 @@ static bool topics_match(const struct acl_rule *rule, const struct acl_question 
 {
     if (rule->any_topic)
         return rule->allow || !q->name.p;
+    if (rule->any_dollar_topic) /* but not the name of a stream or queue, whose topics decide */
+        return !q->name.p && view_starts_with(q->access->topic, VIEW("$"));
     for (const struct acl_topic *t = rule->topics; t; t = t->next)
         if (acl_topic_matches(q, t->text, t->exact, t->has_template, rule->allow))
             return true;

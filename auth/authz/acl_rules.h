@@ -58,8 +58,9 @@ struct acl_rule {
     unsigned          line;           /* in its file; 0: it has none */
     struct view       written;        /* as its author wrote it, for explanations */
     struct acl_who   *who;            /* NULL: everybody */
-    struct acl_topic *topics;         /* NULL: no topic, unless any_topic */
+    struct acl_topic *topics;         /* NULL: no topic, unless one of the next two is set */
     bool              any_topic;
+    bool              any_dollar_topic; /* every topic that starts with $ */
 };
 
 /* ---- building ---- */

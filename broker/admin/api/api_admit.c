@@ -68,7 +68,8 @@ static bool take_step(struct call *c, const char *method, const char *path, json
 
 static json_t *settings_with_role(const struct admitted *a)
 {
-    static const char *const rest[] = { "#", "$SYS/#", "$events/#", "$event/#" };
+    /* $* includes the three before it, but not on a node of 0.6.0 or earlier. */
+    static const char *const rest[] = { "#", "$SYS/#", "$events/#", "$event/#", "$*" };
     json_t *rules = json_array(), *topic;
     size_t  i;
 
@@ -613,6 +614,12 @@ static void change_admitted(struct call *c, struct admitted *a)
     random_text(made, PASSWORD_BYTES);
     if (makes_password && !a->by_password) {
         reply_error(c, 400, "BAD_REQUEST", "A client with a certificate has no password");
+        return;
+    }
+    if ((password || makes_password) && a->by_password && !has_user(c, a->name)) {
+        reply_error(c, 400, "BAD_REQUEST",
+                    "%s has a role, but no login. `ctl admit %s` gives it a new one, and keeps its topics", a->name,
+                    a->name);
         return;
     }
     if (!read_rights(c, a) || (names_rights(c) && !take_step(c, "PUT", "/configs?mode=merge", settings_with_role(a))))

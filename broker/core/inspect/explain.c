@@ -170,6 +170,18 @@ static const struct conf_listener *listener_of(const struct wish *w, const struc
     return w->listener && conf_listener_parse(w->listener, &type, &name) ? conf_listener_find(conf, type, name) : NULL;
 }
 
+/* Without --listener, a client of this machine that has no certificate is taken to use tcp:default. */
+static bool uses_loopback_listener(const struct wish *w, const struct conf *conf)
+{
+    const struct conf_listener *l = listener_of(w, conf);
+    struct sockaddr_storage     address;
+    bool is_local = !w->ip || (peer_parse_host(view_of(w->ip), 0, &address) && peer_is_loopback(&address));
+
+    if (!w->listener && is_local && !w->cert && !w->common_name && !w->subject)
+        l = conf_listener_find(conf, CONF_TCP, "default");
+    return l && peer_parse_host(view_of(l->bind.host), l->bind.port, &address) && peer_is_loopback(&address);
+}
+
 static struct client_info *describe(const struct wish *w, struct conf *conf, struct buffer *out)
 {
     const struct conf_listener *l = listener_of(w, conf);
@@ -177,7 +189,6 @@ static struct client_info *describe(const struct wish *w, struct conf *conf, str
     struct transport_peer       peer = { .cert_common_name = view_of(w->common_name), .cert_subject = view_of(w->subject) };
     struct client_info         *ci = NULL;
     struct arena                arena;
-    struct sockaddr_storage     bound;
     const char                 *ip = w->ip ? w->ip : "127.0.0.1";
     struct view                 mountpoint;
     char                        text[80];
@@ -192,8 +203,7 @@ static struct client_info *describe(const struct wish *w, struct conf *conf, str
     }
     ci->listener = w->listener ? w->listener : "tcp:default";
     ci->zone = w->zone ? w->zone : zone->name;
-    ci->anonymous_ok = conf->profile == CONF_PROFILE_LEGACY ||
-                       (l && peer_parse_host(view_of(l->bind.host), l->bind.port, &bound) && peer_is_loopback(&bound));
+    ci->anonymous_ok = conf->profile == CONF_PROFILE_LEGACY || uses_loopback_listener(w, conf);
     (void)snprintf(text, sizeof(text), "%s%s", strchr(ip, ':') ? "" : "::ffff:", ip);
     if (inet_pton(AF_INET6, text, &ci->peer_host) != 1) {
         (void)complain(out, "no address: ", ip);

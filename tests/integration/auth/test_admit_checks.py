@@ -65,6 +65,36 @@ def test_admit_grants_what_it_prints_also_through_loopback(conf):
         assert "reloaded" not in b.log_text().replace("[info] reloaded", "")
 
 
+@pytest.mark.parametrize("conf", [SECURE, 'authorization.sources = [{ type = file, rules = "{allow, all}." }]'], ids=["loopback listener", "allow all"])
+def test_a_limited_client_gets_only_the_dollar_topics_that_were_named(conf):
+    topics = ["$aws/own/t", "$aws/other/t", "$SETOPTS/keepalive-bulk", "$file/x"]
+    with Broker(conf) as b, Client(b.port()) as c:
+        ok(b, "admit", "plc7", "--topic", "plant/#", "--topic", "$aws/own/#", "--password", "pw")
+        assert c.connect("plc7", username="plc7", password="pw").code == 0
+        assert [c.publish(topic, b"[]", 1).code < 0x80 for topic in topics] == [True, False, False, False]
+        assert [c.subscribe(topic).codes[0] for topic in topics] == [0, 0x87, 0x87, 0x87]
+        assert [c.publish(f"$delayed/600/{topic}", b"", 1).code < 0x80 for topic in ("plant/t", "$aws/other/t")] == [True, False]
+        assert c.subscribe("$share/g/$aws/other/t").codes == [0x87]
+
+
+def test_explain_knows_the_loopback_exception_of_the_listener_that_it_assumes():
+    def verdict(*words):
+        return run("ctl", "--data", b.data_dir, "acl", "explain", "--username", "plc7", *words, "publish", "other").stdout.split()[-1]
+
+    with Broker(SECURE) as b:
+        ok(b, "admit", "plc7", "--password", "pw")
+        assert may_publish(b, "other", "plc7", "pw")
+        assert [verdict(), verdict("--ip", "127.0.0.1"), verdict("--ip", "192.0.2.7"), verdict("--cn", "plc7")] == ["allow", "allow", "deny", "deny"]
+
+
+def test_a_new_password_for_a_deleted_login_names_the_way_on():
+    with Broker(CLOSED) as b:
+        ok(b, "admit", "plc7", "--topic", "line/#")
+        ok(b, "authn", "delete-user", "password_based:built_in_database", "plc7")
+        assert "`ctl admit plc7`" in refused(b, "admitted", "set", "plc7", "--new-password", "--topic", "other/#")
+        assert "line/#" in ok(b, "admit", "plc7", "--password", "pw") and may_publish(b, "line/t", "plc7", "pw")
+
+
 def test_a_limited_client_can_read_streams_and_queues_of_its_topics():
     with Broker(SECURE + PACKAGED + "streams.enable = true, mq.enable = true") as b, Client(b.port()) as c:
         ok(b, "admit", "reader", "--topic", "plant/#", "--password", "pw")
