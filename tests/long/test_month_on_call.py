@@ -239,7 +239,8 @@ def dead_target(on_call):
         on_call.target.close()
         on_call.work()
         on_call.expect_pages()
-        assert on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] > 0
+        # The shard's leader counts the queue, and steps of the clock cause elections.
+        on_call.plant.wait_for(lambda: on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] == 1)
         on_call.target.open()
 
 
