@@ -160,3 +160,20 @@ def test_a_node_that_wakes_from_a_stall_sends_the_backlog_in_order():
         nodes[2].go_on()
         with eventually(lambda: resumed(nodes[2])) as press:
             assert take(press, 200) == [b"%d" % n for n in range(200)]
+
+
+def test_newer_qos_0_does_not_pass_imported_qos_0_at_a_full_window(tmp_path):
+    def publish(node, *messages):
+        with Client(node.port(), 4) as operator:
+            operator.connect("operator")
+            for topic, payload, qos in messages:
+                operator.publish(topic, payload, qos)
+
+    with Broker() as old, Broker() as new:
+        come(old, ["plant/#"]).disconnect()
+        publish(old, ("plant/a", "1", 1), ("plant/a", "2", 1), ("plant/b", "old", 0), ("plant/b", "3", 1))
+        ok(old, "data", "export", tmp_path / "export.jsonl")
+        ok(new, "data", "import", tmp_path / "export.jsonl")
+        publish(new, ("plant/b", "new", 0), ("plant/b", "4", 1))
+        with come(new, window=1) as press:
+            assert take(press, 6) == [b"1", b"2", b"old", b"3", b"new", b"4"]

@@ -392,6 +392,8 @@ static bool send_by_age(struct durable_session *ds)
         had_room = cursor_send_held(c, max_u64(until, rank));
         cursor_reschedule(c);
         has_room[c->room] &= had_room;
+        if (!had_room && c->sub->is_import) /* newer messages of QoS 0 must not pass the imported ones behind this one */
+            return true;
     }
     return false;
 }
