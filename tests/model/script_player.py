@@ -131,7 +131,10 @@ class ScriptPlayer(ExitStack):
 
     def move(self, step):
         while self.publishers:
-            self.publishers.popitem()[1].disconnect()
+            publisher = self.publishers.popitem()[1]
+            for receiver in self.receivers:    # nothing else tells that its messages of QoS 0 are stored
+                publisher.publish(f"marker/{receiver.name}", b"offline", 1)
+            publisher.disconnect()
         if not self.target.is_durable:
             return
         if step.restart:
