@@ -49,3 +49,16 @@ def test_one_fault_is_one_incident(tmp_path, fault, reports, summaries):
         [_] = {event["dedup_key"] for event in events_of(pagerduty, "oncall")}
         payload = events_of(pagerduty, "oncall")[0]["payload"]
         assert payload["severity"] == "critical" and any(summary in payload["summary"] for summary in summaries)
+
+
+def test_the_page_for_a_dead_node_names_that_node(tmp_path):
+    reports = [("MainspringAlarm", "n1", "n1 has the alarm cluster_node_down"), ("MainspringDown", "n2", "n2 does not answer"),
+               ("MainspringAlarm", "n3", "n3 has the alarm cluster_node_down")]
+    with Cloud(isolated=False) as cloud:
+        pagerduty = start_pagerduty(cloud)
+        with alertmanager(tmp_path, pagerduty, certificates().ca, "oncall") as manager:
+            fetch(manager, "/api/v2/alerts", [
+                {"labels": {"alertname": name, "job": "mainspring", "instance": node, "severity": "critical", "kind": "cluster_node_down"},
+                 "annotations": {"summary": summary}} for name, node, summary in reports])
+            [event] = eventually(lambda: events_of(pagerduty, "oncall"), 120)
+            assert event["payload"]["summary"] == "n2 does not answer"

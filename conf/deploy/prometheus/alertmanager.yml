@@ -20,5 +20,8 @@ receivers:
     pagerduty_configs:
       - routing_key: INTEGRATION_KEY    # of a PagerDuty service with the Events API v2
         severity: critical
-        description: '{{ (index .Alerts 0).Annotations.summary }}'
+        # Only MainspringDown names a dead node. The other alerts of its page name the nodes that miss it.
+        description: >-
+          {{ $title := index .Alerts 0 }}{{ range .Alerts }}{{ if eq .Labels.alertname "MainspringDown" }}{{ $title = . }}{{ end }}{{ end -}}
+          {{ $title.Annotations.summary }}
   - name: warnings    # add your e-mail or chat here
