@@ -199,17 +199,28 @@ static void add_change(const struct sink *sink, const char *id, json_t *trigger)
     (void)json_array_append_new(feed.changes, json_pack("[s, o, s]", sink->id, record, id));
 }
 
-/* `state` is the incident's value in feed.incidents, or NULL. */
-static void trigger_if_new(const struct sink *sink, const char *id, json_t *trigger, const json_t *state)
+/* A loss for a further receiver activates this node's alarm again, or for the first time while another node has it. */
+static bool is_further_loss(struct comparison *c, const char *id, const json_t *trigger, const json_t *state)
 {
-    bool is_open = json_is_integer(state);
-    /* A loss for a further receiver activates the alarm again, and PagerDuty pages only for a new incident. */
-    bool is_further_loss = is_open && strcmp(incident_name(id), "messages_lost") == 0 &&
-                           !json_equal(state, json_object_get(trigger, "activated_at"));
+    if (strcmp(incident_name(id), "messages_lost") != 0)
+        return false;
+    if (json_is_integer(state))
+        return !json_equal(state, json_object_get(trigger, "activated_at"));
+    if (state || !incident_is_shared(id))
+        return false;
+    c->knows_peers = ask_peers(sinks_broker());
+    return incidents_is_further_loss(trigger, feed.peer_names);
+}
 
-    if (is_further_loss)
+/* `state` is the incident's value in feed.incidents, or NULL. */
+static void trigger_if_new(struct comparison *c, const struct sink *sink, const char *id, json_t *trigger,
+                           const json_t *state)
+{
+    bool pages_again = is_further_loss(c, id, trigger, state);
+
+    if (pages_again) /* PagerDuty pages only for a new incident */
         add_change(sink, id, NULL);
-    if (!is_open || is_further_loss)
+    if (pages_again || !json_is_integer(state))
         add_change(sink, id, trigger);
 }
 
@@ -244,7 +255,7 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
         if (json_is_null(value))
             c->needs_peers = true;
         else
-            trigger_if_new(sink, id, value, json_object_get(open, id));
+            trigger_if_new(c, sink, id, value, json_object_get(open, id));
     }
     json_object_foreach(open, id, value) {
         if (!json_object_get(wanted, id))

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/conf.h"
@@ -125,9 +126,40 @@ static json_t *new_trigger(const json_t *alarms, const char *name, bool wants_di
     return record;
 }
 
+/* Returns { messages_lost/RECEIVER: true } for a record of that alarm, which may be NULL. */
+static json_t *new_receiver_names(const json_t *record)
+{
+    const json_t *losses = json_object_get(json_object_get(record, "details"), "losses");
+    json_t       *names = json_object();
+
+    for (size_t i = 0; i < json_array_size(losses); i++) {
+        json_t *name = json_sprintf(MESSAGE_LOSS_ALARM "/%s", json_text_at(json_array_get(losses, i), "receiver"));
+
+        (void)json_object_set_new(names, json_string_value(name), json_true());
+        json_decref(name);
+    }
+    return names;
+}
+
+bool incidents_is_further_loss(const json_t *record, const json_t *peer_names)
+{
+    bool        has_new_receiver = false;
+    json_t     *names, *unused;
+    const char *name;
+
+    if (!json_object_get(peer_names, MESSAGE_LOSS_ALARM) ||
+        json_object_get(json_object_get(record, "details"), "taken_over"))
+        return false;
+    names = new_receiver_names(record);
+    json_object_foreach(names, name, unused)
+        has_new_receiver |= !json_object_get(peer_names, name);
+    json_decref(names);
+    return has_new_receiver;
+}
+
 json_t *incidents_names(json_t *alarms, uint64_t unix_s)
 {
-    json_t     *names = json_object(), *record;
+    json_t     *names = new_receiver_names(json_object_get(alarms, MESSAGE_LOSS_ALARM)), *record;
     const char *name;
 
     json_object_foreach(alarms, name, record) {

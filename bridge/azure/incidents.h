@@ -27,8 +27,10 @@ struct incident_input {
 /* Returns { ID: record that triggers it }. The record of a consequence that has to wait is JSON's null.
  * `waits` is an object that the caller keeps for each action from one call to the next. */
 MUST_USE json_t *incidents_wanted(const struct incident_input *in, json_t *waits);
-/* Returns { name: true } for these alarms, and for the incidents that they can open. */
+/* Returns { name: true } for these alarms, for the incidents that they can open, and for messages_lost/RECEIVER. */
 MUST_USE json_t *incidents_names(json_t *alarms, uint64_t unix_s);
+/* `record` is this node's new messages_lost. True: other nodes have that alarm too, but not for all of its receivers. */
+bool incidents_is_further_loss(const json_t *record, const json_t *peer_names);
 
 static inline bool incident_is_shared(const char *id)
 {

@@ -4,6 +4,7 @@ import pytest
 from support.azure.cloud import Cloud
 from support.azure.services import events_of, monitor_action, pagerduty_action, rows_of, start_monitor, start_pagerduty
 from support.faults.volume import leave_free, small_volume
+from support.mqtt.durable_steps import come, send
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
@@ -127,3 +128,25 @@ def test_a_shared_incident_stays_open_until_the_last_node_has_recovered(services
         assert {action for action, _ in reports()} == {"trigger"}
         neighbours[1].unlink()
         eventually(lambda: not services.is_open("disk_reserve"))
+
+
+def test_a_receiver_that_returns_on_another_node_pages_again(services):
+    def reports():
+        return [event["event_action"] for event in events_of(services.pagerduty, "oncall") if event["dedup_key"] == "plant/messages_lost"]
+
+    def visit(node, name):
+        with come(node, name, 5, properties=[("session_expiry_interval", 3600)]) as c:
+            assert c.subscribe("t", 1).codes == [1]
+            c.disconnect()
+
+    with Cluster(3, services.conf + "cluster.name = plant", timeout_scale=1) as nodes:
+        for name in "archive", "billing":
+            visit(nodes[0], name)
+        send(nodes[0], "t", [b"1"])
+        nodes[0].advance_clock(3601)
+        nodes[0].hurry_until(lambda: all(f"for {name} " in ok(nodes[0], "alarms", "list") for name in ("archive", "billing")))
+        visit(nodes[0], "archive")
+        eventually(lambda: reports() == ["trigger"])
+        visit(nodes[1], "billing")
+        eventually(lambda: reports().count("trigger") == 2)
+        assert reports() == ["trigger", "resolve", "trigger"]

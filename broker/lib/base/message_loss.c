@@ -163,7 +163,7 @@ static void add_expiry_totals(const struct losses *all, json_t *details)
                                                     (json_int_t)messages, "clientid", largest ? largest->receiver : NULL));
 }
 
-static void write_alarm(const char *name, const struct losses *all)
+static void write_alarm(const char *name, const struct losses *all, bool is_taken_over)
 {
     bool          is_warning = strcmp(name, ABSENT_LOSS_ALARM) == 0;
     struct buffer message = { 0 };
@@ -184,6 +184,8 @@ static void write_alarm(const char *name, const struct losses *all)
                         "last_loss_at", (json_int_t)clock_unix_ms());
     if (is_warning)
         add_expiry_totals(all, details);
+    else if (is_taken_over) /* all its losses have paged already */
+        (void)json_object_set_new(details, "taken_over", json_true());
     alarm_update(name, details, buffer_view(&message).p);
     buffer_fini(&message);
 }
@@ -214,14 +216,15 @@ static bool end_for_renewal(const struct losses *shown, const struct losses *lat
     return alarm_deactivate(MESSAGE_LOSS_ALARM);
 }
 
-static bool add_to_alarm(const char *name, const struct losses *latest)
+static bool add_to_alarm(const char *name, const struct losses *latest, bool is_merge)
 {
     struct alarm_search search = { .name = name };
-    bool                is_critical = strcmp(name, MESSAGE_LOSS_ALARM) == 0, has_ended;
+    bool                is_critical = strcmp(name, MESSAGE_LOSS_ALARM) == 0, has_ended, is_taken_over;
 
     if (latest->count == 0 && !(is_critical && renewal.is_due))
         return false;
     alarms_each(true, read_alarm, &search);
+    is_taken_over = is_merge && search.found.count == 0;
     has_ended = is_critical && end_for_renewal(&search.found, latest);
     if (latest->count == 0 && !has_ended)
         return false;
@@ -229,7 +232,7 @@ static bool add_to_alarm(const char *name, const struct losses *latest)
     search.found.expired_sessions += latest->expired_sessions;
     for (unsigned i = 0; i < latest->count; i++)
         add_loss(&search.found, latest->listed[i]);
-    write_alarm(name, &search.found);
+    write_alarm(name, &search.found, is_taken_over);
     return true;
 }
 
@@ -243,8 +246,8 @@ bool message_loss_update_alarm(void)
     warnings = pending_warnings;
     pending = pending_warnings = (struct losses){ .count = 0 };
     (void)pthread_mutex_unlock(&lock);
-    has_warned = add_to_alarm(ABSENT_LOSS_ALARM, &warnings);
-    return add_to_alarm(MESSAGE_LOSS_ALARM, &latest) || has_warned;
+    has_warned = add_to_alarm(ABSENT_LOSS_ALARM, &warnings, false);
+    return add_to_alarm(MESSAGE_LOSS_ALARM, &latest, false) || has_warned;
 }
 
 void message_loss_merge(const char *name, const json_t *details)
@@ -252,5 +255,5 @@ void message_loss_merge(const char *name, const json_t *details)
     struct losses other = { .count = 0 };
 
     add_details(&other, details);
-    (void)add_to_alarm(name, &other);
+    (void)add_to_alarm(name, &other, true);
 }

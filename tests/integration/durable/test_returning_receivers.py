@@ -179,6 +179,7 @@ def test_the_alarm_outlasts_its_node_in_a_cluster(fate):
         tick(owner)
         leave(owner, "historian")
         await_alarm(other)
+        assert "taken_over" not in rows(other, CRITICAL)[0]["details"]
         tick(owner)
         owner.stop()
         if fate == "stops":
@@ -188,6 +189,7 @@ def test_the_alarm_outlasts_its_node_in_a_cluster(fate):
         cluster.start(owner)
         tick(owner, 8)
         await_alarm(other)
+        assert rows(other, CRITICAL)[0]["details"]["taken_over"]    # so it opens no second incident
         ok(other, "alarms", "deactivate", CRITICAL)
         tick(other, 8)
         assert not rows(other, CRITICAL) and listed(other, WARNING) == [("historian", 3)]

@@ -148,12 +148,35 @@ static void test_a_consequence_that_outlasts_its_cause_pages(void **state)
     assert_triggers(after, 300 + WAIT_S, "action_queue_full/a action_dropping/a");
 }
 
+static json_t *loss_of(const char *receiver)
+{
+    return json_pack("{s:s, s:{s:[{s:s}]}}", "name", "messages_lost", "details", "losses", "receiver", receiver);
+}
+
+static void test_only_a_receiver_that_no_other_node_names_is_a_further_loss(void **state)
+{
+    json_t *same = loss_of("archive"), *other = loss_of("billing"), *peers = json_pack("{s:O}", "messages_lost", same);
+    json_t *names = incidents_names(peers, NOW_S);
+
+    (void)state;
+    assert_true(incidents_is_further_loss(other, names));
+    assert_false(incidents_is_further_loss(same, names));
+    assert_false(incidents_is_further_loss(other, NULL));
+    (void)json_object_set_new(json_object_get(other, "details"), "taken_over", json_true());
+    assert_false(incidents_is_further_loss(other, names));
+    json_decref(names);
+    json_decref(peers);
+    json_decref(other);
+    json_decref(same);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_a_lasting_fault_is_one_incident, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_consequence_waits_for_its_cause_each_time, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_consequence_that_outlasts_its_cause_pages, set_up, tear_down),
+        cmocka_unit_test(test_only_a_receiver_that_no_other_node_names_is_a_further_loss),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
