@@ -107,7 +107,7 @@ void suspension_end(struct session *s, const struct topic_filter *mounted, durab
     uint8_t             qos = suspension_read_subscription(s, &f).qos;
     struct buffer       text = { 0 };
 
-    assert(suspension_state(s, mounted) != SUBSCRIPTION_ACTIVE);
+    assert(s->has_suspension);
     durable_unsubscribe(s, mounted, stored, arg);
     (void)!session_unsubscribe(s, mounted);
     if (s->mountpoint && view_starts_with(f.filter, session_mountpoint(s)))

@@ -392,7 +392,7 @@ static bool send_by_age(struct durable_session *ds)
         had_room = cursor_send_held(c, max_u64(until, rank));
         cursor_reschedule(c);
         has_room[c->room] &= had_room;
-        if (!had_room && c->sub->is_import) /* newer messages of QoS 0 must not pass the imported ones behind this one */
+        if (!had_room && c->sub->is_import) /* newer QoS 0 must not pass imported QoS 0 */
             return true;
     }
     return false;

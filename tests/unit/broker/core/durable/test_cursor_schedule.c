@@ -45,7 +45,7 @@ static int setup(void **state)
     ds = durable_session_new(s, 1, 1, 0);
     sub = durable_sub_new(ds, VIEW("#"), SHARDS);
     sub->sub = session_find_subscription(s, VIEW("#"));
-    for (uint16_t shard = 0; shard < SHARDS; shard++) {
+    for (uint16_t shard = 0; shard < (uint16_t)SHARDS; shard++) {
         cursor_init(&sub->cursors[shard], sub, shard, shard, FID, 0);
         sub->cursors[shard].filter = &filters[shard];
     }
@@ -61,7 +61,7 @@ static int teardown(void **state)
 {
     struct session *s = ds->session;
 
-    for (uint16_t shard = 0; shard < SHARDS; shard++) {
+    for (uint16_t shard = 0; shard < (uint16_t)SHARDS; shard++) {
         cursor_in(shard)->filter = NULL;
         cursor_release_held(cursor_in(shard));
     }
