@@ -83,6 +83,18 @@ void connection_extra_trim(struct connection *c)
     c->extra = NULL;
 }
 
+/* The client's PINGREQ lies unread during a pause, so a long one is divided, and each part ends with a PINGRESP. */
+static void wait_in_parts(struct connection *c, uint64_t ms)
+{
+    uint64_t part_ms = (uint64_t)c->keep_alive_s * 1000 / 2;
+
+    if (part_ms > 0 && ms > part_ms) {
+        c->extra->limits->pause_left_ms = ms - part_ms;
+        ms = part_ms;
+    }
+    connection_resume_later(c, ms);
+}
+
 static void on_resume(evutil_socket_t fd, short events, void *arg)
 {
     struct connection *c = arg;
@@ -92,10 +104,17 @@ static void on_resume(evutil_socket_t fd, short events, void *arg)
     worker_awake(c->worker);
     if (c->flags & CONN_GONE)
         return;
-    bool was_paused = (c->flags & CONN_PAUSED) != 0;
+    bool     was_paused = (c->flags & CONN_PAUSED) != 0;
+    uint64_t left_ms = c->extra->limits->pause_left_ms;
 
+    c->extra->limits->pause_left_ms = 0;
     if (was_paused)
         c->last_rx_s = c->worker->now_s;
+    if (was_paused && left_ms > 0 && c->state == CONN_CONNECTED) {
+        wait_in_parts(c, left_ms);
+        connection_send_pingresp(c);
+        return;
+    }
     connection_resume(c);
     if (was_paused && c->extra->waits && c->extra->waits->publishes)
         waiting_publishes_retry(c->worker);
@@ -123,7 +142,7 @@ void connection_pause_for(struct connection *c, uint64_t ms)
     if (x->limits->resume && !(c->flags & CONN_PAUSED)) /* a wait for the delivery rate, which on_resume() renews */
         (void)evtimer_del(x->limits->resume);
     connection_pause(c);
-    connection_resume_later(c, ms);
+    wait_in_parts(c, ms);
 }
 
 static void index_grow(struct connection_extra *x)

@@ -51,6 +51,7 @@ struct client_limits {
     struct bucket delivery_messages;
     struct bucket delivery_bytes;
     struct event *resume;    /* libevent timer: goes on when tokens are back; NULL until needed */
+    uint64_t      pause_left_ms;    /* of a long pause, after `resume` has fired */
 };
 
 struct connection_extra {

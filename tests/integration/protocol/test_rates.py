@@ -5,7 +5,7 @@ import pytest
 
 from support.waiting import eventually
 from support.nodes.featured import client, messages, silent, started, sys_value
-from support.mqtt.mqtt_raw import Client, Closed, connect, publish
+from support.mqtt.mqtt_raw import PINGRESP, Client, Closed, connect, publish
 from support.servers.http_auth import HttpAuth
 
 
@@ -221,3 +221,11 @@ def test_what_is_too_large_for_a_client_is_counted():
         pub.publish("a", bytes(200), qos=1)
         silent(sub)
         assert sys_value(b, "metrics/delivery/dropped/too_large") == 1
+
+
+def test_mqtt_3_gets_ping_responses_while_it_pays_for_a_large_message():
+    with started('listeners.tcp.default.bytes_rate = "1KB/s"') as b, Client(b.port(), 4) as camera:
+        camera.connect("camera", keepalive=4)
+        camera.publish("picture", bytes(500_000), 1)
+        camera.send_bytes(publish("picture", b"next", 1, 2))
+        assert [camera.recv_packet().type for _ in range(2)] == [PINGRESP, PINGRESP]
