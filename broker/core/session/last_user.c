@@ -7,13 +7,16 @@
 #include "auth/client_info.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
+#include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
+#include "conf/settings/conf.h"
 
 struct last_user {
     struct table_item     item;    /* first */
     const struct session *session;
+    uint64_t              login;
     size_t                name_len;
     char                  name[];
 };
@@ -46,17 +49,32 @@ static struct view proved_name(const struct client_info *client)
     return client && client->has_username && !client_info_name_is_unproved(client) ? client->username : VIEW_NONE;
 }
 
+uint64_t unproved_login_digest(const struct client_info *client)
+{
+    uint64_t digest;
+
+    if (proved_name(client).len > 0 || client->is_partial || client_info_attrs(client) || client_info_acl(client))
+        return 0;
+    digest = hash_bytes_seeded(&client->peer_host, sizeof(client->peer_host), hash_seed + client->superuser);
+    digest = hash_bytes_seeded(client->listener, strlen(client->listener), digest);
+    return hash_bytes_seeded(client->username.len ? client->username.p : "", client->username.len, digest) | 1;
+}
+
 void last_user_keep(const struct session *s, const struct client_info *client)
 {
     struct view       name = proved_name(client);
+    bool              is_checked = client && s->worker->conf->authorization.recheck_sessions;
+    uint64_t          login = is_checked && !s->durable ? unproved_login_digest(client) : 0;
     struct last_user *user;
 
-    if (s->durable || name.len == 0)
+    if (s->durable || (name.len == 0 && login == 0))
         return;
     user = mem_alloc(sizeof(*user) + name.len);
     user->session = s;
     user->name_len = name.len;
-    memcpy(user->name, name.p, name.len);
+    user->login = login;
+    if (name.len > 0)
+        memcpy(user->name, name.p, name.len);
     (void)pthread_mutex_lock(&users_lock);
     assert(!find_user(s));
     table_add(&users, &user->item, hash_of_session(s));
@@ -90,4 +108,16 @@ struct view last_user_name(const struct session *s)
     user = find_user(s);
     (void)pthread_mutex_unlock(&users_lock);
     return user ? (struct view){ user->name, user->name_len } : VIEW_NONE;
+}
+
+uint64_t last_user_login(const struct session *s)
+{
+    const struct last_user *user;
+
+    if (s->connection)
+        return unproved_login_digest(s->connection->client);
+    (void)pthread_mutex_lock(&users_lock);
+    user = find_user(s);
+    (void)pthread_mutex_unlock(&users_lock);
+    return user ? user->login : 0;
 }

@@ -1,8 +1,9 @@
 #pragma once
 /*
- * last_user.h - the proved user name of the last client of an offline session that is only in memory.
+ * last_user.h - who was the last client of an offline session that is only in memory.
  *
- * The registry has only a digest of that name, and an export needs the name. A durable session has it in its attributes.
+ * An export needs its proved user name, of which the registry has only a digest. A client without one is recognised by a digest of
+ * its login. A durable session has both in its attributes.
  * The names are kept beside the sessions, so that a connected client pays no memory for them.
  *
  * Threads    the worker of the session.
@@ -12,9 +13,14 @@
 struct client_info;
 struct session;
 
-/* `client` is leaving the session, which will be parked. Does nothing for a durable session or an unproved name. */
+/* `client` is leaving the session, which will be parked. Does nothing for a durable session. */
 void last_user_keep(const struct session *s, const struct client_info *client);
 /* Before the session gets a client, or is freed. */
 void last_user_forget(const struct session *s);
 /* The name of the connected client, or the kept one; empty if there is none. Valid until the worker's next event. */
 struct view last_user_name(const struct session *s);
+/* The unproved_login_digest() of the connected client, or the kept one; 0 if there is none. */
+uint64_t last_user_login(const struct session *s);
+/* Equal for two logins without a proved user name in which the access rules see the same facts. 0: the client has proved a name, or
+ * has attributes or rules of its own. */
+uint64_t unproved_login_digest(const struct client_info *client);

@@ -138,25 +138,26 @@ bool subscription_review_step(struct subscription_review *r)
     return true;
 }
 
-static void copy_in_state(struct subscription_review *from, enum subscription_state state, bool keeps_origin,
-                          struct subscription_review *to)
+static void copy_in_state(struct subscription_review *from, enum subscription_state state, bool has_other_user,
+                          bool keeps_origin, struct subscription_review *to)
 {
     from->rest = buffer_view(&from->all);
     while (subscription_review_step(from)) {
         struct sub_options o = { .qos = from->access.qos, .origin = keeps_origin ? from->origin : 0 };
+        bool               is_guard = has_other_user || from->origin != FILTER_ORIGIN_REWRITE;
 
-        if (from->state == state && !durable_is_import(from->mounted.filter))
+        if (is_guard && from->state == state && !durable_is_import(from->mounted.filter))
             subscription_review_add(to, &from->mounted, &o);
     }
 }
 
-void subscription_review_keep_guards(struct subscription_review *r, bool suspended_guard, bool keeps_origin)
+void subscription_review_keep_guards(struct subscription_review *r, bool has_other_user, bool keeps_origin)
 {
     struct subscription_review guards = { 0 };
 
-    copy_in_state(r, SUBSCRIPTION_ACTIVE, keeps_origin, &guards);
-    if (guards.rest.len == 0 && suspended_guard)
-        copy_in_state(r, SUBSCRIPTION_SUSPENDED, keeps_origin, &guards);
+    copy_in_state(r, SUBSCRIPTION_ACTIVE, has_other_user, keeps_origin, &guards);
+    if (guards.rest.len == 0 && has_other_user)
+        copy_in_state(r, SUBSCRIPTION_SUSPENDED, has_other_user, keeps_origin, &guards);
     subscription_review_fini(r);
     *r = guards;
 }
@@ -192,7 +193,7 @@ enum auth_review subscription_review_weigh(struct subscription_review *r, struct
 
         buffer_clear(&r->sources);
         is_complete = rewrite_sources_find(w, ci, unmounted(ci, r->mounted.filter), &r->sources);
-        if (!is_complete && r->origin == FILTER_ORIGIN_REWRITE && !r->is_takeover)
+        if (!is_complete && !r->is_takeover)
             return REVIEW_ALLOWED; /* the request was allowed, and cannot be reconstructed */
         r->untried = buffer_view(&r->sources);
     }

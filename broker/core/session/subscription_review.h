@@ -34,8 +34,9 @@ void subscription_review_fini(struct subscription_review *r);
 void subscription_review_add(struct subscription_review *r, const struct topic_filter *mounted,
                              const struct sub_options *o);
 /* Before the first step. Keeps the subscriptions that another client must be allowed in order to take the session: the active ones.
- * Without any, the suspended ones guard their messages, if `suspended_guard`. Without `keeps_origin`, 0.6.0 can read `all`. */
-void subscription_review_keep_guards(struct subscription_review *r, bool suspended_guard, bool keeps_origin);
+ * Rewritten ones count only if the session `has_other_user`, and then, without active ones, the suspended ones guard their messages.
+ * Without `keeps_origin`, 0.6.0 can read `all`. */
+void subscription_review_keep_guards(struct subscription_review *r, bool has_other_user, bool keeps_origin);
 /* Moves to the next question, and sets `mounted` and access.qos. False: there is none. */
 MUST_USE bool subscription_review_step(struct subscription_review *r);
 /* Sets `access`. REVIEW_ASKING: the access rules decide about the current subscription. Anything else is the answer. */

@@ -87,3 +87,14 @@ def test_a_server_is_asked_about_the_filter_before_rewriting():
         login(b, "c", "vendor", code=NOT_AUTHORIZED).close()
         with login(b, "c", "spare") as c:
             assert take(c, 1) == [0]
+
+
+def test_an_old_row_that_a_rule_which_discards_a_level_may_have_made_stays():
+    conf = CONF + rewrite(expression="^old/[^/]+/(.*)$") + "cluster.link.feature_level = 15"
+    with prepared(Broker(conf), only("old/hall/a")) as b:
+        subscribed(login(b, "c"), "old/hall/a").disconnect()
+        b.restart()
+        send(b, "plant/a", [0])
+        login(b, "c", "vendor", code=NOT_AUTHORIZED).close()
+        with login(b, "c") as c:
+            assert take(c, 1) == [0] and suspended(b) == []

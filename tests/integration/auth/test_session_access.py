@@ -274,3 +274,35 @@ def test_an_imported_backlog_waits_while_its_subscription_is_denied(count, outco
             b.hurry_until(lambda: metrics(b).get("delivery.dropped.access_withdrawn") == count)
             assert metrics(b).get("delivery.lost", 0) == (count if outcome == "expired" else 0)
             expect_only_marker(b, c)
+
+
+def test_a_client_without_a_user_returns_to_memory_after_its_rights_were_narrowed():
+    with prepared(Broker(CONF + ANONYMOUS + "listeners.tcp.anonymous.zone = memory")) as b:
+        subscribed(anonymous(b), "plant/#", "open").disconnect()
+        set_rules('{deny, all, subscribe, ["plant/#"]}. ' + ALLOW, b)
+        send(b, "plant/a", [0])
+        with anonymous(b) as c:
+            expect_only_marker(b, c)
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_a_client_without_a_user_returns_to_a_subscription_whose_request_cannot_be_reconstructed(nodes):
+    conf = CONF + ANONYMOUS + """listeners.tcp.anonymous.zone = memory
+        mqtt.client_attrs_init = [{ expression = "clientid", set_as_attr = name }]
+        rewrite = [{ action = subscribe, source_topic = "old/#", re = "^old/[^/]+/(.*)$", dest_topic = "plant/$1" }]\n"""
+    rules = '{allow, all, subscribe, ["old/${clientid}/#"]}. {deny, all, subscribe, ["#"]}. '
+    with Cluster(nodes, conf, make=lambda _, text: prepared(Node(text), rules)) as cluster:
+        subscribed(anonymous(cluster[0]), "old/c/a").disconnect()
+        anonymous(cluster[-1]).close()
+
+
+def test_an_irreversible_rule_opens_no_imported_session_of_an_unknown_user(tmp_path):
+    conf = CONF + ANONYMOUS + """cluster.link.feature_level = 15
+        rewrite = [{ action = subscribe, source_topic = "old/#", re = "^old/[^/]+/(.*)$", dest_topic = "plant/$1" }]"""
+    with prepared(Broker(conf)) as old:
+        subscribed(anonymous(old), "plant/#").disconnect()
+        old.restart()    # its row does not say whether it was rewritten
+        ok(old, "data", "export", tmp_path / "export.jsonl")
+    with prepared(Broker(conf), '{deny, all, subscribe, ["#"]}.') as b:
+        ok(b, "data", "import", tmp_path / "export.jsonl")
+        anonymous(b, NOT_AUTHORIZED).close()

@@ -11,6 +11,7 @@
 #include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
+#include "broker/core/session/last_user.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/subscription_review.h"
 #include "broker/core/worker.h"
@@ -25,6 +26,7 @@ struct access_check {
     struct auth_question      *question;
     struct client_info        *former;      /* the session's last client, if it is recorded */
     uint64_t                   former_user; /* session_user_of() it */
+    uint64_t                   former_login; /* unproved_login_digest() of it */
     struct far_question        rows; /* of a stored session, as the next two */
     uint64_t                   sid;
     uint16_t                   shard;
@@ -112,17 +114,6 @@ void session_access_cancel(struct claim *claim)
 
 /* ---- which claims need a check ---- */
 
-/* Whether the access rules see the same facts in two logins without a proved user name. */
-static bool is_same_login(const struct client_info *former, const struct client_info *now)
-{
-    bool has_own_facts =
-        former->is_partial || client_info_attrs(former) || client_info_attrs(now) || client_info_acl(now);
-
-    return !has_own_facts && former->superuser == now->superuser && view_eq(former->username, now->username) &&
-           strcmp(former->listener, now->listener) == 0 &&
-           memcmp(&former->peer_host, &now->peer_host, sizeof(now->peer_host)) == 0;
-}
-
 /* The session is the claimant's own, or that of a user who cannot return. Thread: the claimant's worker. */
 static bool is_rightful(const struct access_check *k)
 {
@@ -132,7 +123,7 @@ static bool is_rightful(const struct access_check *k)
     if (k->former && auth_user_was_deleted(k->former, &is_superuser))
         return true;
     return k->former_user == 0 && (now->proved.client_id != PROOF_NONE ||
-                                   (k->former && k->claim->identity.username == 0 && is_same_login(k->former, now)));
+                                   (k->former_login != 0 && k->former_login == unproved_login_digest(now)));
 }
 
 /* Empty `attributes`: only `user` is known of the session's last client. NULL: it was the claimant's user. */
@@ -150,16 +141,25 @@ static struct access_check *check_new(struct claim *claim, struct view attribute
     }
     k = mem_alloc(sizeof(*k));
     *k = (struct access_check){ .claim = claim, .done = done, .former = former, .former_user = user };
+    k->former_login = former ? unproved_login_digest(former) : 0;
     return k;
+}
+
+/* False for an imported session, whose last client was the import. */
+static bool has_same_listener(const struct access_check *k)
+{
+    return k->former && k->claim->connection &&
+           strcmp(k->former->listener, k->claim->connection->client->listener) == 0;
 }
 
 /* The review has all subscriptions of the session. */
 static void begin_check(struct worker *w, void *check)
 {
     struct access_check *k = check;
+    bool                 has_other_user = k->former_user != k->claim->identity.username;
 
-    subscription_review_keep_guards(&k->review, k->former_user != k->claim->identity.username, true);
-    k->review.is_takeover = true;
+    subscription_review_keep_guards(&k->review, has_other_user, true);
+    k->review.is_takeover = has_other_user || !has_same_listener(k);
     if (k->claim->connection && is_rightful(k))
         k->review.rest = VIEW_NONE;
     run_check(w, k);
@@ -175,6 +175,8 @@ bool session_access_check(struct claim *claim, struct session *s, session_access
     k = check_new(claim, durable_last_attributes(s), registry_session_user(claim->entry), done);
     if (!k)
         return false;
+    if (!s->durable)
+        k->former_login = last_user_login(s);
     subscription_review_init(&k->review, s);
     worker_call(claim->worker, begin_check, k);
     return true;
