@@ -145,7 +145,7 @@ static inline bool is_intercepted(struct worker *w, struct publish_request *r, s
 static bool some_zone_keeps_qos0(const struct conf *conf)
 {
     for (size_t i = 0; i < conf->zones_count; i++) {
-        if (conf->zones[i].mqtt.mqueue_store_qos0)
+        if (conf->zones[i].mqtt.mqueue_store_qos0 || conf->zones[i].mqtt.upgrade_qos)
             return true;
     }
     return false;

@@ -177,3 +177,14 @@ def test_newer_qos_0_does_not_pass_imported_qos_0_at_a_full_window(tmp_path):
         publish(new, ("plant/b", "new", 0), ("plant/b", "4", 1))
         with come(new, window=1) as press:
             assert take(press, 6) == [b"1", b"2", b"old", b"3", b"new", b"4"]
+
+
+def test_an_upgraded_message_waits_although_qos_0_is_not_stored():
+    with Broker("mqtt { upgrade_qos = true, mqueue_store_qos0 = false }") as b, Client(b.port(), 4) as operator:
+        come(b, ["plant/#"]).disconnect()
+        b.barrier()
+        operator.connect("operator")
+        operator.publish("plant/a", "upgraded", 0)
+        operator.publish("plant/a", "last", 1)
+        with come(b) as press:
+            assert take(press, 2) == [b"upgraded", b"last"]
