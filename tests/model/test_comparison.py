@@ -148,6 +148,8 @@ def differing_fields(apis, player, settings):
         left_out = MOMENTARY_FIELDS | (set() if receiver.connection else CONNECTION_FIELDS)
         left_out |= DROP_FIELDS if drops_qos0 or "max_mqueue_len" in settings else set()
         left_out |= {"mqueue_len"} if drops_qos0 else set()
+        # The limit may fall between the copies of a message, which differ in QoS. Their sum, send_msg, is compared.
+        left_out |= {"send_msg.qos1", "send_msg.qos2"} if "max_mqueue_len" in settings else set()
         found += [f"{receiver.name}: {name} is {durable.get(name)!r}, and {in_memory.get(name)!r} in memory"
                   for name in (in_memory.keys() | durable.keys()) - left_out if in_memory.get(name) != durable.get(name)]
     return found
