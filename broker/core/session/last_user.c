@@ -49,6 +49,11 @@ static struct view proved_name(const struct client_info *client)
     return client && client->has_username && !client_info_name_is_unproved(client) ? client->username : VIEW_NONE;
 }
 
+static uint64_t add_to_digest(uint64_t digest, struct view text)
+{
+    return hash_bytes_seeded(text.len > 0 ? text.p : "", text.len, digest);
+}
+
 uint64_t unproved_login_digest(const struct client_info *client)
 {
     uint64_t digest;
@@ -56,8 +61,7 @@ uint64_t unproved_login_digest(const struct client_info *client)
     if (proved_name(client).len > 0 || client->is_partial || client_info_attrs(client) || client_info_acl(client))
         return 0;
     digest = hash_bytes_seeded(&client->peer_host, sizeof(client->peer_host), hash_seed + client->superuser);
-    digest = hash_bytes_seeded(client->listener, strlen(client->listener), digest);
-    return hash_bytes_seeded(client->username.len ? client->username.p : "", client->username.len, digest) | 1;
+    return add_to_digest(add_to_digest(digest, view_of(client->listener)), client->username) | 1;
 }
 
 void last_user_keep(const struct session *s, const struct client_info *client)
