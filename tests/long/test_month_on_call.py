@@ -37,6 +37,9 @@ class OnCall:
 
     def _second(self):
         if sum(node.running for node in self.plant.nodes) > 1:
+            # An election needs real time, which counts for the alarms too. Steps of the clock must not outrun it.
+            voters = [node for node in self.plant.nodes if node.running and node not in self.plant.withdrawn]
+            eventually(lambda: all(self.plant.get("/cluster/quorum", node)["quorum"] for node in voters))
             self.plant.tick()
         else:    # the control needs a quorum, so the timers run by themselves
             self.plant._move_clocks(0.5, "jump-clock")
