@@ -70,6 +70,7 @@ def test_a_long_backlog_is_exported_with_each_message_once(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_a_delayed_message_that_falls_due_during_an_export_is_in_it(tmp_path):
     """Messages fall due once a second, and exports follow each other without a pause."""
     def publish_until_stopped(c):

@@ -58,6 +58,7 @@ def test_a_step_needs_the_one_before_it_and_a_dry_run_changes_nothing(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_status_is_a_summary_with_details_on_request(tmp_path):
     with brokers(tmp_path) as (old, _, step):
         for count, hidden in ((10, ""), (12, "2 more lines")):
@@ -70,6 +71,7 @@ def test_status_is_a_summary_with_details_on_request(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_the_bridge_can_be_removed_when_emqx_is_gone(tmp_path):
     with brokers(tmp_path) as (old, new, step):
         prepare(step)
@@ -87,6 +89,7 @@ def test_the_bridge_can_be_removed_when_emqx_is_gone(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_the_line_that_lets_the_bridge_subscribe_is_named(tmp_path):
     rules = tmp_path / "acl.conf"
     rules.write_text('{deny, all, subscribe, [{eq, "#"}]}.\n{allow, all}.\n')
