@@ -9,6 +9,7 @@
 #include "broker/core/peers/nodes_parts.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/protocol/handle.h"
+#include "broker/core/session/last_user.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/subscription_review.h"
@@ -45,6 +46,9 @@ struct session_answer {
 struct pending_answer {
     struct buffer bytes;
     uint64_t to;
+    uint64_t login; /* session_unproved_login_of() the claimant */
+    bool has_proved_id; /* the claimant has proved its client ID */
+    bool has_user; /* the session has one */
     bool has_other_user; /* false: neither the session nor the claimant has one */
     size_t client_id_len;
     char client_id[];
@@ -150,6 +154,10 @@ static void send_query(struct worker *w, struct session_query *q, uint64_t numbe
     put_le_view(&bytes, registry_client_id(q->claim->entry), 2);
     if (checks_access(q->claim))
         put_le(&bytes, q->claim->identity.username, 8);
+    if (checks_access(q->claim) && node_state_all_know(w->broker->state, LINK_FEATURE_0_7)) {
+        put_le(&bytes, session_unproved_login_of(q->claim->connection->client), 8);
+        put_le(&bytes, q->claim->connection->client->proved.client_id != PROOF_NONE, 1);
+    }
     for (uint64_t left = atomic_load_explicit(&n->up, memory_order_acquire); left; left &= left - 1) {
         unsigned i = (unsigned)__builtin_ctzll(left);
         uint64_t site = atomic_load_explicit(&n->remotes[i].site, memory_order_relaxed);
@@ -204,6 +212,14 @@ void session_queries_tick(struct worker *w)
     }
 }
 
+/* The session is the claimant's own, or that of a user who cannot return. */
+static bool is_rightful(const struct pending_answer *p, const struct session *s)
+{
+    bool is_same_login = p->login != 0 && p->login == last_user_login(s);
+
+    return p->has_user ? last_user_was_deleted(s) : p->has_proved_id || is_same_login;
+}
+
 static void answer_with_subscriptions(struct worker *w, void *arg)
 {
     struct pending_answer *p = arg;
@@ -215,7 +231,7 @@ static void answer_with_subscriptions(struct worker *w, void *arg)
         struct session *s = registry_session_on(w->broker->registry, client_id, w);
         bool is_incomplete = !s && registry_knows(w->broker->registry, client_id); /* it is being claimed */
 
-        if (s && !s->durable && session_is_persistent(s) && !session_is_expired(s))
+        if (s && !s->durable && session_is_persistent(s) && !session_is_expired(s) && !is_rightful(p, s))
             subscription_review_init(&review, s);
         subscription_review_keep_guards(&review, p->has_other_user,
                                         node_state_all_know(w->broker->state, LINK_FEATURE_0_7));
@@ -256,6 +272,9 @@ static void on_query(void *nodes, uint64_t from, struct view message)
         struct pending_answer *p = mem_alloc(sizeof(*p) + client_id.len);
 
         *p = (struct pending_answer){ .bytes = answer, .to = from, .has_other_user = user != session.user, .client_id_len = client_id.len };
+        p->has_user = session.user != 0;
+        p->login = read_le(&c, 8); /* this and the next are 0 below feature level 16 */
+        p->has_proved_id = read_le(&c, 1) != 0;
         memcpy(p->client_id, client_id.p, client_id.len);
         worker_call(n->broker->workers[session.worker], answer_with_subscriptions, p);
         return;

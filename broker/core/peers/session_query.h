@@ -6,7 +6,7 @@
  * its session with that ID. It refuses the client if a session has another owner. It discards its own session if the
  * client has connected elsewhere since, which this node has missed if it was cut off then.
  *
- *      LINK_SESSION_QUERY    worker1 number8 len2 client_id [user8]
+ *      LINK_SESSION_QUERY    worker1 number8 len2 client_id [user8 [unproved_login8 has_proved_id1]]
  *      LINK_SESSION_ANSWER   worker1 number8 owner8 age4 [incomplete1 subscriptions]
  *
  * The age is the seconds since the latest CONNECT; FFFFFFFF: no session. If the query names a user and the session is another

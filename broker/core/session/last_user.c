@@ -4,9 +4,11 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "auth/changes.h"
 #include "auth/client_info.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_owner.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
@@ -18,7 +20,7 @@ struct last_user {
     const struct session *session;
     uint64_t              login;
     size_t                name_len;
-    char                  name[];
+    char                  name[];    /* and then the ID of a built-in user's listener, or else only its NUL */
 };
 
 /* One table for all workers, because a session can move between them. */
@@ -49,31 +51,18 @@ static struct view proved_name(const struct client_info *client)
     return client && client->has_username && !client_info_name_is_unproved(client) ? client->username : VIEW_NONE;
 }
 
-static uint64_t add_to_digest(uint64_t digest, struct view text)
-{
-    return hash_bytes_seeded(text.len > 0 ? text.p : "", text.len, digest);
-}
-
-uint64_t unproved_login_digest(const struct client_info *client)
-{
-    uint64_t digest;
-
-    if (proved_name(client).len > 0 || client->is_partial || client_info_attrs(client) || client_info_acl(client))
-        return 0;
-    digest = hash_bytes_seeded(&client->peer_host, sizeof(client->peer_host), hash_seed + client->superuser);
-    return add_to_digest(add_to_digest(digest, view_of(client->listener)), client->username) | 1;
-}
-
 void last_user_keep(const struct session *s, const struct client_info *client)
 {
     struct view       name = proved_name(client);
     bool              is_checked = client && s->worker->conf->authorization.recheck_sessions;
-    uint64_t          login = is_checked && !s->durable ? unproved_login_digest(client) : 0;
+    uint64_t          login = is_checked && !s->durable ? session_unproved_login_of(client) : 0;
+    const char       *listener = is_checked && client->is_built_in_user ? client->listener : "";
     struct last_user *user;
 
     if (s->durable || (name.len == 0 && login == 0))
         return;
-    user = mem_alloc(sizeof(*user) + name.len);
+    user = mem_alloc(sizeof(*user) + name.len + strlen(listener) + 1);
+    memcpy(user->name + name.len, listener, strlen(listener) + 1);
     user->session = s;
     user->name_len = name.len;
     user->login = login;
@@ -102,15 +91,24 @@ void last_user_forget(const struct session *s)
     free(user);
 }
 
+/* Only the session's worker frees it. */
+static const struct last_user *kept_user(const struct session *s)
+{
+    const struct last_user *user;
+
+    (void)pthread_mutex_lock(&users_lock);
+    user = find_user(s);
+    (void)pthread_mutex_unlock(&users_lock);
+    return user;
+}
+
 struct view last_user_name(const struct session *s)
 {
     const struct last_user *user;
 
     if (s->connection)
         return proved_name(s->connection->client);
-    (void)pthread_mutex_lock(&users_lock);
-    user = find_user(s);
-    (void)pthread_mutex_unlock(&users_lock);
+    user = kept_user(s);
     return user ? (struct view){ user->name, user->name_len } : VIEW_NONE;
 }
 
@@ -119,9 +117,22 @@ uint64_t last_user_login(const struct session *s)
     const struct last_user *user;
 
     if (s->connection)
-        return unproved_login_digest(s->connection->client);
-    (void)pthread_mutex_lock(&users_lock);
-    user = find_user(s);
-    (void)pthread_mutex_unlock(&users_lock);
+        return session_unproved_login_of(s->connection->client);
+    user = kept_user(s);
     return user ? user->login : 0;
+}
+
+bool last_user_was_deleted(const struct session *s)
+{
+    const struct last_user *user = s->connection ? NULL : kept_user(s);
+    bool                    is_superuser;
+
+    if (!user || user->name_len == 0 || user->name[user->name_len] == '\0')
+        return false;
+    return auth_user_was_deleted(&(struct client_info){ .client_id = session_client_id(s),
+                                                        .username = { user->name, user->name_len },
+                                                        .listener = user->name + user->name_len,
+                                                        .has_username = true,
+                                                        .is_built_in_user = true },
+                                 &is_superuser);
 }

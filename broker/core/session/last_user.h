@@ -19,8 +19,7 @@ void last_user_keep(const struct session *s, const struct client_info *client);
 void last_user_forget(const struct session *s);
 /* The name of the connected client, or the kept one; empty if there is none. Valid until the worker's next event. */
 struct view last_user_name(const struct session *s);
-/* The unproved_login_digest() of the connected client, or the kept one; 0 if there is none. */
+/* The session_unproved_login_of() the connected client, or the kept one; 0 if there is none. */
 uint64_t last_user_login(const struct session *s);
-/* Equal for two logins without a proved user name in which the access rules see the same facts. 0: the client has proved a name, or
- * has attributes or rules of its own. */
-uint64_t unproved_login_digest(const struct client_info *client);
+/* The session is offline, and its user has been deleted from the built-in database. */
+MUST_USE bool last_user_was_deleted(const struct session *s);

@@ -44,6 +44,24 @@ uint64_t session_user_of(const struct client_info *ci)
     return client_info_name_is_unproved(ci) ? 0 : digest_of(ci->username, BY_USERNAME);
 }
 
+uint64_t session_unproved_login_of(const struct client_info *ci)
+{
+    bool          has_proved_name = ci->username.len > 0 && !client_info_name_is_unproved(ci);
+    struct buffer facts = { 0 };
+    uint64_t      digest;
+
+    if (has_proved_name || ci->is_partial || client_info_attrs(ci) || client_info_acl(ci))
+        return 0;
+    buffer_append(&facts, &ci->peer_host, sizeof(ci->peer_host));
+    put_le(&facts, ci->superuser, 1);
+    put_le_view(&facts, view_of(ci->listener), 2);
+    put_le_view(&facts, ci->username, 2);
+    buffer_append_view(&facts, certificate_name(ci->tls));
+    digest = digest_of(buffer_view(&facts), BY_USERNAME);
+    buffer_fini(&facts);
+    return digest;
+}
+
 struct session_identity session_identity_of(const struct connection *c)
 {
     enum conf_session_owner rule = c->zone->mqtt.session_owner;

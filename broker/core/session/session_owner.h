@@ -30,4 +30,7 @@ struct session_identity {
 struct session_identity session_identity_of(const struct connection *c);
 /* The digest of its user name; 0 if it has none, or has not proved it. */
 uint64_t session_user_of(const struct client_info *ci);
+/* Equal, also on two nodes, for logins without a proved user name in which the access rules see the same facts. 0: the client has
+ * proved a name, or has attributes or rules of its own. */
+uint64_t session_unproved_login_of(const struct client_info *ci);
 MUST_USE bool session_owner_admits(uint64_t owner, const struct session_identity *who);

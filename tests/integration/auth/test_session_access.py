@@ -211,14 +211,29 @@ def test_a_new_account_needs_no_right_that_the_former_one_has_lost(kind):
         login(b, "only", "vendor", kind, code=NOT_AUTHORIZED).close()    # its backlog still waits for a correction
 
 
+@pytest.mark.parametrize("kind", ["durable", "memory"])
 @pytest.mark.parametrize("clean", [True, False])
-def test_the_session_of_a_deleted_user_locks_nobody_out(clean):
+def test_the_session_of_a_deleted_user_locks_nobody_out(clean, kind):
     with prepared(Broker(CONF)) as b:
-        subscribed(login(b, "c"), "plant/#").disconnect()
+        subscribed(login(b, "c", kind=kind), "plant/#").disconnect()
         send(b, "plant/a", [0])
         assert Api(b).login().delete("/authentication/password_based:built_in_database/users/scada").status == 204
-        with subscribed(login(b, "c", "vendor", clean=clean), "open") as c:
+        with subscribed(login(b, "c", "vendor", kind, clean=clean), "open") as c:
             expect_only_marker(b, c)
+
+
+def test_the_memory_of_another_node_locks_no_rightful_client_out():
+    conf = CONF + ANONYMOUS + "listeners.tcp.anonymous.zone = memory\n"
+    with Cluster(2, conf, make=lambda _, text: prepared(Node(text))) as (home, other):
+        subscribed(login(home, "deleted", kind="memory"), "plant/#").disconnect()
+        subscribed(anonymous(home), "plant/#", "open").disconnect()
+        send(home, "plant/a", [0])
+        login(other, "deleted", "vendor", "memory", code=NOT_AUTHORIZED).close()
+        assert Api(home).login().delete("/authentication/password_based:built_in_database/users/scada").status == 204
+        login(other, "deleted", "vendor", "memory").close()
+        set_rules('{deny, all, subscribe, ["plant/#"]}. ' + ALLOW, home, other)
+        login(other, "c", "vendor", "memory", code=NOT_AUTHORIZED).close()
+        anonymous(other).close()
 
 
 @pytest.mark.parametrize("kind", ["durable", "memory"])

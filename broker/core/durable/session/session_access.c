@@ -26,7 +26,7 @@ struct access_check {
     struct auth_question      *question;
     struct client_info        *former;      /* the session's last client, if it is recorded */
     uint64_t                   former_user; /* session_user_of() it */
-    uint64_t                   former_login; /* unproved_login_digest() of it */
+    uint64_t                   former_login; /* session_unproved_login_of() it */
     struct far_question        rows; /* of a stored session, as the next two */
     uint64_t                   sid;
     uint16_t                   shard;
@@ -123,7 +123,7 @@ static bool is_rightful(const struct access_check *k)
     if (k->former && auth_user_was_deleted(k->former, &is_superuser))
         return true;
     return k->former_user == 0 && (now->proved.client_id != PROOF_NONE ||
-                                   (k->former_login != 0 && k->former_login == unproved_login_digest(now)));
+                                   (k->former_login != 0 && k->former_login == session_unproved_login_of(now)));
 }
 
 /* Empty `attributes`: only `user` is known of the session's last client. NULL: it was the claimant's user. */
@@ -141,7 +141,7 @@ static struct access_check *check_new(struct claim *claim, struct view attribute
     }
     k = mem_alloc(sizeof(*k));
     *k = (struct access_check){ .claim = claim, .done = done, .former = former, .former_user = user };
-    k->former_login = former ? unproved_login_digest(former) : 0;
+    k->former_login = former ? session_unproved_login_of(former) : 0;
     return k;
 }
 
@@ -170,7 +170,7 @@ bool session_access_check(struct claim *claim, struct session *s, session_access
     struct access_check *k;
 
     if (!claim->identity.needs_access || !session_is_persistent(s) || session_is_expired(s) ||
-        registry_session_owner(claim->entry) != 0)
+        registry_session_owner(claim->entry) != 0 || (!s->durable && last_user_was_deleted(s)))
         return false;
     k = check_new(claim, durable_last_attributes(s), registry_session_user(claim->entry), done);
     if (!k)
