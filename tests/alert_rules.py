@@ -16,6 +16,7 @@ NAMED = (
      "{{ $labels.instance }}: Raft groups have too few up-to-date voters"),
     ("MainspringConnectorDown", "connector action source", "1m",
      "{{ $labels.name }} on {{ $labels.instance }} is down"),
+    ("MainspringAlarm", "messages_lost", "0m", "{{ $labels.instance }} has the alarm {{ $labels.name }}"),
     ("MainspringActionStalled", "action_stalled", "0m",
      "{{ $labels.instance }}: an action delivers none of its waiting records"),
     ("MainspringActionQueueOld", "action_queue_old", "0m",
@@ -58,6 +59,8 @@ CAUSES = {"action_stalled": NO_QUORUM,
           **dict.fromkeys(("cluster_node_down", "action_queue_full", "federation_queue_full", "file_transfer_full", "action_dropping",
                            "federation_dropping", "cluster_tables_stale"), NO_QUORUM_OR_DISK)}
 OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping"}    # by five minutes
+FOLLOW_A_DEAD_TARGET = {"action", "action_stalled"}    # the node knows which connector an action uses
+LOSS_RAISED = 'count_values without () ("raised_at", emqx_messages_lost_raised_timestamp_seconds)'
 
 
 def kinds_of(names):
@@ -86,6 +89,11 @@ def rule(alert, operator, kinds, severity, action):
         expression = f'max by (site, alarm) (emqx_federation_site_alarm{{alarm{operator}"{BEHIND_LINKS}{pattern}"}}) > 0'
     if operator == "=~":
         expression += unless_caused(kinds, alert is OF_SITE)
+    is_of_node = operator == "=~" and alert is not OF_SITE
+    if is_of_node and FOLLOW_A_DEAD_TARGET & set(kinds):
+        expression += " unless emqx_alarms_active <= max_over_time(emqx_alarms_of_dead_targets[1m])"
+    if is_of_node and kinds == ["messages_lost"]:    # a further receiver changes the label, which makes a new page
+        expression = f"({expression}) * ignoring (name, raised_at) group_left (raised_at) {LOSS_RAISED} or ignoring (raised_at) {expression}"
     labels = f"{{ severity: {severity}, kind: {kinds[0] if operator == '=~' else 'unknown'} }}"
     return (f"      - {{ alert: {name}, for: {delay}, labels: {labels}, expr: '{expression}',\n"
             f"          annotations: {{ summary: {json.dumps(summary)}, action: {json.dumps(action)} }} }}\n")

@@ -191,7 +191,7 @@ static bool has_cause(const struct incident_input *in, json_t *names, struct vie
 
 static bool pages(const struct incident_input *in, const char *name)
 {
-    return json_object_get(in->alarms, name) && is_wanted(in->patterns, name);
+    return json_object_get(in->alarms, name) && (!in->patterns || is_wanted(in->patterns, name));
 }
 
 /* The alarm is about an action whose connector is down, or about the records of an action that is down. */
@@ -212,6 +212,11 @@ static bool has_dead_target(const struct incident_input *in, struct alarm_name n
         return false;
     (void)snprintf(cause, sizeof(cause), "connector:%.*s:%s", VIEW_ARG(type), connector->text);
     return pages(in, cause);
+}
+
+bool incidents_follows_dead_target(json_t *alarms, const struct conf_value *actions, const char *name)
+{
+    return has_dead_target(&(struct incident_input){ .alarms = alarms, .actions = actions }, split_name(name));
 }
 
 static const struct consequence *find_consequence(struct view kind)

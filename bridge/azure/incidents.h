@@ -17,7 +17,7 @@ struct conf_value;
 struct incident_input {
     json_t                  *alarms;        /* { name: record } of this node's active alarms */
     json_t                  *peer_names;    /* incidents_names() of the other nodes; NULL: none */
-    const struct conf_value *patterns;      /* the action's setting `alarms` */
+    const struct conf_value *patterns;      /* the action's setting `alarms`; NULL: all */
     const struct conf_value *actions;       /* the settings of all actions */
     bool                     is_shared;     /* the nodes of this cluster can share incidents */
     uint64_t                 now_ms;        /* monotonic */
@@ -31,6 +31,8 @@ MUST_USE json_t *incidents_wanted(const struct incident_input *in, json_t *waits
 MUST_USE json_t *incidents_names(json_t *alarms, uint64_t unix_s);
 /* `record` is this node's new messages_lost. True: other nodes have that alarm too, but not for all of its receivers. */
 bool incidents_is_further_loss(const json_t *record, const json_t *peer_names);
+/* The alarm `name` is about an action, and another of the `alarms` says that its target is down. */
+bool incidents_follows_dead_target(json_t *alarms, const struct conf_value *actions, const char *name);
 
 static inline bool incident_is_shared(const char *id)
 {

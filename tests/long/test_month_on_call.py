@@ -37,10 +37,13 @@ class OnCall:
 
     def _second(self):
         if sum(node.running for node in self.plant.nodes) > 1:
-            # An election needs real time, which counts for the alarms too. Steps of the clock must not outrun it.
+            # A whole second would be an election timeout. Replication needs real time, and the steps must not outrun it.
             voters = [node for node in self.plant.nodes if node.running and node not in self.plant.withdrawn]
-            eventually(lambda: all(self.plant.get("/cluster/quorum", node)["quorum"] for node in voters))
-            self.plant.tick()
+            for control in "jump-clock", "advance-clock":
+                eventually(lambda: all(self.plant.get("/cluster/quorum", node)["quorum"] for node in voters))
+                for node in voters:
+                    node.control("catch-up")
+                self.plant._move_clocks(0.5, control)
         else:    # the control needs a quorum, so the timers run by themselves
             self.plant._move_clocks(0.5, "jump-clock")
             let_run([b for b in self.plant.brokers if b.running], 0.5)
@@ -73,11 +76,6 @@ class OnCall:
                     opened.append(key.removeprefix("plant/"))
         return sorted(opened)
 
-    def _pages(self, until_s=None):
-        """Those of Alertmanager. An action that is down may also be reported as stalled; that timer restarts with each new sender."""
-        pages = self.scrapes.pages(until_s)
-        return [page for page in pages if page != "action_stalled" or "action:http:plant" not in pages]
-
     def describe_alarms(self):
         return "\n".join(f"{row['node']}: {row['name']}: {row['message']}" for row in self.plant.alarm_rows())
 
@@ -89,7 +87,7 @@ class OnCall:
         self.scrapes.scrape(self.plant.nodes)
         yield
         self.watch(PAGE_WITHIN_S)
-        assert (self._critical_incidents(), self._pages()) == self.expected, self.describe_alarms()
+        assert (self._critical_incidents(), self.scrapes.pages()) == self.expected, self.describe_alarms()
         eventually(lambda: not {f"plant/{name}" for name in incidents} & set(self.pagerduty.incidents("oncall")))
         self.seen_events = len(self._sent_events())
 
@@ -97,7 +95,7 @@ class OnCall:
         """The fault has just begun, and lasts."""
         self.watch(PAGE_WITHIN_S)
         assert self._critical_incidents() == self.expected[0], self.describe_alarms()
-        assert len(self._pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
+        assert len(self.scrapes.pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
 
     def pass_time(self, seconds):
         self.plant.pass_time(seconds)
@@ -238,7 +236,7 @@ def full_disk(on_call):
 
 
 def dead_target(on_call):
-    with on_call.episode(["connector:http:plant"], ["action:http:plant", "connector:http:plant"]):
+    with on_call.episode(["connector:http:plant"]):
         on_call.target.close()
         on_call.work()
         on_call.expect_pages()
@@ -265,11 +263,11 @@ def consumer_that_has_lost_messages(on_call):
     for consumer in consumers:
         leave_for_good(consumer)
     ordinary_days(on_call)
-    with on_call.episode(["messages_lost"] * 2, ["messages_lost"]):
+    with on_call.episode(["messages_lost"] * 2):
         for count, consumer in enumerate(consumers, 1):
             consumer.connect()
             plant.enter_context(consumer.client)
-            on_call.expected = ["messages_lost"] * count, ["messages_lost"]
+            on_call.expected = ["messages_lost"] * count, ["messages_lost"] * count
             on_call.expect_pages()
             assert consumer.name in str([event for event in events_of(on_call.pagerduty, "oncall") if event["dedup_key"] == "plant/messages_lost"][-1])
         ok(plant.nodes[0], "alarms", "deactivate", "messages_lost")

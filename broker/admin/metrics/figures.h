@@ -38,7 +38,7 @@ void figures_underscores(const char *dotted, char *out, size_t size);
 /* Listeners, workers, certificates, memory. False: it was not to be had in time, and is left out. */
 bool figures_put_node(struct figures *f, struct call *c);
 /* Active alarms by name: figures_watch.c. */
-void figures_put_alarms(struct figures *f);
+void figures_put_alarms(struct figures *f, const struct conf *conf);
 /* Sites and links, of the whole cluster: prometheus_federation.c. */
 void figures_put_federation(struct figures *f, struct call *c);
 /* Of this node's replicas: prometheus_backlogs.c. */

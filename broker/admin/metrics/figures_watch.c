@@ -1,12 +1,15 @@
 /* figures_watch.c - alarms by name, and the messages of single topics, for Prometheus. */
 #include <stdlib.h>
 
+#include "bridge/azure/incidents.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/metrics/figures.h"
 #include "broker/feature/monitoring/topic_metrics.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/alarm_kinds.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/message_loss.h"
+#include "conf/settings/conf.h"
 
 /* ---- alarms ---- */
 
@@ -15,28 +18,59 @@ static void start_count(struct view kind, void *counts)
     (void)json_object_setn_new(counts, kind.p, kind.len, json_integer(0));
 }
 
-/* By what stands before the first slash: those of single clients are one series. */
-static void count_alarm(const struct alarm *a, void *counts)
+static void list_alarm(const struct alarm *a, void *active)
 {
-    size_t len = strcspn(a->name, "/");
+    json_int_t raised_ms = json_integer_value(json_object_get(a->details, "raised_at"));
 
-    (void)json_object_setn_new(counts, a->name, len,
-                               json_integer(json_integer_value(json_object_getn(counts, a->name, len)) + 1));
+    (void)json_object_set_new_nocheck(active, a->name, json_integer(raised_ms));
 }
 
-/* Each kind has a series while it is not active, too, so that the series does not end. */
-void figures_put_alarms(struct figures *f)
+/* By what stands before the first slash: those of single clients are one series. */
+static void count_alarm(json_t *counts, const char *name)
 {
-    json_t     *counts = json_object(), *count;
+    size_t len = strcspn(name, "/");
+
+    (void)json_object_setn_new(counts, name, len,
+                               json_integer(json_integer_value(json_object_getn(counts, name, len)) + 1));
+}
+
+static void put_counts(struct figures *f, json_t *counts)
+{
     const char *name;
+    json_t     *count;
     char        label[640];
 
-    alarm_kinds_each(start_count, counts);
-    alarms_each(true, count_alarm, counts);
-    figures_family(f, "alarms_active", "gauge", "Active alarms by name.");
     json_object_foreach(counts, name, count)
         figures_sample(f, figures_label(label, sizeof(label), "name", name), (double)json_integer_value(count));
     json_decref(counts);
+}
+
+/* Each kind has a series while it is not active, too, so that the series does not end. */
+void figures_put_alarms(struct figures *f, const struct conf *conf)
+{
+    json_t     *active = json_object(), *counts = json_object(), *consequences = json_object(), *unused;
+    json_int_t  loss_raised_s;
+    const char *name;
+
+    alarm_kinds_each(start_count, counts);
+    alarms_each(true, list_alarm, active);
+    json_object_foreach(active, name, unused) {
+        count_alarm(counts, name);
+        if (incidents_follows_dead_target(active, conf->actions, name))
+            count_alarm(consequences, name);
+    }
+    loss_raised_s = json_integer_value(json_object_get(active, MESSAGE_LOSS_ALARM)) / 1000;
+    json_decref(active);
+
+    figures_family(f, "alarms_active", "gauge", "Active alarms by name.");
+    put_counts(f, counts);
+    figures_family(f, "alarms_of_dead_targets", "gauge",
+                   "Active alarms of actions, by name, whose connector or action is down too.");
+    put_counts(f, consequences);
+    figures_family(f, "messages_lost_raised_timestamp_seconds", "gauge",
+                   "When the active alarm messages_lost was last raised for a new receiver.");
+    if (loss_raised_s > 0)
+        figures_sample(f, "", (double)loss_raised_s);
 }
 
 /* ---- topics ---- */

@@ -154,7 +154,7 @@ void api_prometheus_stats(struct call *c)
 
     put_stats(&f);
     put_metrics(&f);
-    figures_put_alarms(&f);
+    figures_put_alarms(&f, c->conf);
     put_process(&f, c->broker);
     put_members(&f, c->broker);
     shared_settings_state(&settings);

@@ -22,6 +22,7 @@ struct losses {
     unsigned    count;
     uint64_t    unlisted_messages;
     uint64_t    expired_sessions;
+    uint64_t    raised_ms; /* UTC: when a node last activated messages_lost for a new receiver */
 };
 
 static pthread_mutex_t       lock = PTHREAD_MUTEX_INITIALIZER;
@@ -117,6 +118,7 @@ static void add_details(struct losses *all, const json_t *details)
 
     all->unlisted_messages += (uint64_t)json_integer_value(json_object_get(details, "unlisted_messages"));
     all->expired_sessions += (uint64_t)json_integer_value(json_object_get(details, "sessions"));
+    all->raised_ms = max_u64(all->raised_ms, (uint64_t)json_integer_value(json_object_get(details, "raised_at")));
     for (size_t i = json_array_size(rows); i-- > 0;) {
         const json_t *row = json_array_get(rows, i);
 
@@ -184,7 +186,9 @@ static void write_alarm(const char *name, const struct losses *all, bool is_take
                         "last_loss_at", (json_int_t)clock_unix_ms());
     if (is_warning)
         add_expiry_totals(all, details);
-    else if (is_taken_over) /* all its losses have paged already */
+    else
+        (void)json_object_set_new(details, "raised_at", json_integer((json_int_t)all->raised_ms));
+    if (!is_warning && is_taken_over) /* all its losses have paged already */
         (void)json_object_set_new(details, "taken_over", json_true());
     alarm_update(name, details, buffer_view(&message).p);
     buffer_fini(&message);
@@ -201,14 +205,17 @@ static bool note_receivers(const struct losses *all)
 }
 
 /* True: the alarm has ended, so that the next update activates it anew. */
-static bool end_for_renewal(const struct losses *shown, const struct losses *latest)
+static bool end_for_renewal(const struct losses *shown, const struct losses *latest, bool has_paged)
 {
+    bool has_new_receiver;
+
     if (shown->count == 0 || !renewal.receivers || json_object_size(renewal.receivers) > ANNOUNCED_MAX) {
         json_decref(renewal.receivers);
         renewal.receivers = json_object();
     }
     (void)note_receivers(shown);
-    renewal.is_due = (note_receivers(latest) || renewal.is_due) && shown->count > 0;
+    has_new_receiver = note_receivers(latest) && !has_paged;
+    renewal.is_due = (has_new_receiver || renewal.is_due) && shown->count > 0;
     if (!renewal.is_due || clock_monotonic_ms() < renewal.not_before_ms)
         return false;
     renewal.is_due = false;
@@ -225,9 +232,12 @@ static bool add_to_alarm(const char *name, const struct losses *latest, bool is_
         return false;
     alarms_each(true, read_alarm, &search);
     is_taken_over = is_merge && search.found.count == 0;
-    has_ended = is_critical && end_for_renewal(&search.found, latest);
+    has_ended = is_critical && end_for_renewal(&search.found, latest, is_merge);
     if (latest->count == 0 && !has_ended)
         return false;
+    search.found.raised_ms = max_u64(search.found.raised_ms, latest->raised_ms);
+    if (has_ended || search.found.raised_ms == 0)
+        search.found.raised_ms = clock_unix_ms();
     search.found.unlisted_messages += latest->unlisted_messages;
     search.found.expired_sessions += latest->expired_sessions;
     for (unsigned i = 0; i < latest->count; i++)

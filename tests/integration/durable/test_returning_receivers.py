@@ -1,5 +1,6 @@
 """What an absent receiver loses is a lasting warning. It becomes the critical messages_lost when that receiver returns."""
 import json
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -140,10 +141,14 @@ def test_a_further_receiver_activates_the_alarm_anew_at_most_once_a_minute():
 
     with Broker(SMALL) as b:
         lose(b, "first", "second", "third")
+        raised = []
         for count, name in enumerate(("first", "second"), 1):
             leave(b, name)
             b.hurry_until(lambda: len(listed(b, CRITICAL)) == count)
             assert activations() == count
+            raised.append(rows(b, CRITICAL)[0]["details"]["raised_at"])
+        metric = re.search(rb"^emqx_messages_lost_raised_timestamp_seconds (\d+)$", b._ask_locally(b"GET /api/v5/prometheus/stats")[1], re.M)
+        assert raised[0] < raised[1] and int(metric[1]) == raised[1] // 1000
         leave(b, "third")
         eventually(lambda: len(listed(b, CRITICAL)) == 3)
         assert activations() == 2
@@ -165,6 +170,15 @@ def test_below_level_16_a_node_remembers_only_in_memory():
         assert b.hurry_until(lambda: listed(b, CRITICAL)) == [("early", 3)]
         b.stop()
         assert not any(b"absent_loss" in file.read_bytes() for file in (b.data_dir / "store" / "log").glob("*.log"))
+
+
+def test_below_level_16_a_cluster_does_not_wait_for_a_return_that_it_could_miss():
+    with Cluster(2, SMALL + "cluster.link.feature_level = 15") as (one, two):
+        leave(one, "historian")
+        send(one, "t", numbered(3))
+        for node in one, two:
+            node.control("jump-clock", node._add_clock_offset(HOUR + 1))
+        assert eventually(lambda: listed(one, CRITICAL)) == [("historian", 3)]
 
 
 @pytest.mark.parametrize("fate", ["stops", "loses its volume"])

@@ -47,6 +47,8 @@ static json_t *groups GUARDED_BY(lock);    /* { hash: { text, ticks with a conne
 /* Clients that have just asked for their session and found none: half of a hash, and the monotonic second until which that counts. */
 static _Atomic uint64_t arrivals[ARRIVAL_SLOTS];
 static atomic_bool has_receivers, has_tables;
+static atomic_bool
+    misses_returns; /* a cluster below feature level 16: the receiver may return to a node that knows nothing */
 static struct broker *broker;
 static void (*notify)(const struct absent_loss *loss);
 
@@ -127,7 +129,9 @@ void absent_losses_report(struct absent_loss loss)
     message_loss_warn(loss.receiver, loss.reason, loss.count + loss.harmless);
     if (loss.count == 0 && loss.harmless > 0)
         return;
-    if (broker && loss.receiver.len > 0)
+    if (loss.is_counted && atomic_load(&misses_returns))
+        message_loss_announce(loss.receiver, loss.reason, loss.count);
+    else if (broker && loss.receiver.len > 0)
         remember_loss(&loss);
     if (notify)
         notify(&loss);
@@ -329,19 +333,27 @@ bool absent_losses_are_unsaved(void)
     return are_unsaved;
 }
 
+static void read_feature_level(const struct broker *b)
+{
+    bool is_level_16 = node_state_all_know(b->state, LINK_FEATURE_0_7);
+
+    atomic_store(&has_tables, is_level_16);
+    atomic_store(&misses_returns, !is_level_16 && b->nodes);
+}
+
 static void on_node_tick(struct broker *b)
 {
     find_returned_clients();
     if (b->durable)
         find_returned_groups();
-    atomic_store(&has_tables, node_state_all_know(b->state, LINK_FEATURE_0_7));
+    read_feature_level(b);
     if (atomic_load(&has_tables))
         write_unsaved();
 }
 
 static void on_store_ready(struct broker *b)
 {
-    atomic_store(&has_tables, node_state_all_know(b->state, LINK_FEATURE_0_7));
+    read_feature_level(b);
     tables_watch(b->state->tables, TABLES_FEATURES, on_row, NULL);
 }
 

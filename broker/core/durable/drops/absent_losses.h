@@ -8,7 +8,8 @@
  *   a client's subscription     it is allowed again
  *
  * The return raises messages_lost, on whichever node it happens. From feature level 16, the losses are rows of TABLES_FEATURES. Below
- * it, only the node that has reported a loss knows it, until it stops. Beyond ABSENT_RECEIVERS_MAX, the oldest receiver is forgotten.
+ * it, a single node knows a loss until it stops, and a cluster raises messages_lost at once. Beyond ABSENT_RECEIVERS_MAX, the oldest
+ * receiver is forgotten.
  *
  * Threads    any, unless a function says otherwise.
  */
