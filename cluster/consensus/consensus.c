@@ -204,6 +204,13 @@ void op_leading(void *context, uint16_t group, bool leads)
         c->config.leading(c->config.context, group, leads);
 }
 
+static void op_woken(void *context, uint16_t group)
+{
+    struct consensus *c = context;
+
+    group_set_add(&c->awake, group);
+}
+
 static void op_changed(void *context, uint16_t group, enum status st)
 {
     (void)context;
@@ -239,6 +246,7 @@ static const struct group_ops ops = { .now_ms = op_now_ms,
                                       .checkpoint = op_checkpoint,
                                       .save = op_save,
                                       .restore = op_restore,
+                                      .woken = op_woken,
                                       .leading = op_leading,
                                       .changed = op_changed,
                                       .compares = op_compares,
@@ -357,15 +365,19 @@ static void keep_within_memory(struct consensus *c)
     size_t         log = 0;
     size_t         total = 0;
 
+    for (uint16_t i = c->config.groups - c->config.own_groups; i < c->config.groups; i++) {
+        struct member *m = &c->members[i];
+
+        if (m->group && !m->checkpoint_wanted && m->memory > QUEUED_MEMORY)
+            want_checkpoint(c, m);
+    }
+    if (c->log_bytes <= c->config.log_memory && c->held_bytes <= 2 * c->config.log_memory)
+        return;
     EACH_GROUP(c, i) {
         struct member *m = &c->members[i];
 
         if (m->checkpoint_wanted)
             continue;
-        if (is_own_group(c, (uint16_t)i) && m->memory > QUEUED_MEMORY) {
-            want_checkpoint(c, m);
-            continue;
-        }
         log += group_log_bytes(m->group);
         total += held_by(m);
         if (!largest || held_by(m) > held_by(largest))
@@ -382,6 +394,10 @@ static void share_log_memory(struct consensus *c)
     size_t total = 0, share = c->log_total_max / c->config.groups / 4;
     bool   is_short, leads = false;
 
+    if (!c->shares_log_memory && !log_pressure_applies(c->log_bytes, c->log_total_max)) {
+        log_pressure_set(0, c->log_total_max, false);
+        return;
+    }
     EACH_GROUP(c, i) {
         const struct group *g = c->members[i].group;
         bool awaits_leader = c->members[i].checkpoint_wanted && !group_is_checkpointing(g) && !group_is_leader(g);
@@ -452,15 +468,30 @@ static void look_at_age(struct consensus *c, struct member *m, uint16_t group, u
 
 /* ---- the thread ---- */
 
+static bool is_in_ordinary_state(const struct consensus *c, uint16_t number)
+{
+    const struct member *m = &c->members[number];
+
+    return !m->mute && !m->saving && !m->fetched &&
+           (!c->courier || consensus_leader(c, number) == group_leader(m->group));
+}
+
 /* Messages drive replication, so load alone needs no fast tick. Elections, retries and moves of replicas do. */
 bool consensus_is_calm(const struct consensus *c)
 {
-    EACH_GROUP(c, i) {
-        const struct member *m = &c->members[i];
+    uint64_t now_ms = clock_monotonic_ms();
 
-        if (!group_is_calm(m->group) || m->mute || m->saving || m->fetched ||
-            (c->courier && consensus_leader(c, i) != group_leader(m->group)))
+    GROUP_SET_FOREACH(&c->awake, i) {
+        const struct group *g = c->members[i].group;
+
+        if (g && (now_ms >= group_calm_until_ms(g) || !is_in_ordinary_state(c, i)))
             return false;
+    }
+    if (now_ms >= c->asleep_calm_until_ms) {
+        EACH_GROUP(c, i) {
+            if (now_ms >= group_calm_until_ms(c->members[i].group))
+                return false;
+        }
     }
     return !c->stopping && (!c->courier || courier_is_calm(c->courier));
 }
@@ -487,6 +518,7 @@ static void tick(struct consensus *c)
     uint64_t now_ms = clock_monotonic_ms(), log_bytes = 0;
 
     c->tick_is_due = false;
+    c->asleep_calm_until_ms = UINT64_MAX; /* group_tick() wakes all groups */
     if (c->courier) {
         links_cork(c->config.links);    /* until the turn that follows */
         links_add_pings(c->config.links);
@@ -551,17 +583,56 @@ static void wake_in_next_ms(struct consensus *c)
     (void)timerfd_settime(event_get_fd(&c->pace_event), 0, &after, NULL);
 }
 
+static void count_bytes(struct consensus *c, struct member *m)
+{
+    size_t log = m->group ? group_log_bytes(m->group) : 0, held = m->group ? held_by(m) : 0;
+
+    c->log_bytes += log - m->counted_log;
+    c->held_bytes += held - m->counted_held;
+    m->counted_log = log;
+    m->counted_held = held;
+}
+
+static void visit_group(struct consensus *c, uint16_t number)
+{
+    struct member *m = &c->members[number];
+
+    if (m->group)
+        group_run(m->group);
+    count_bytes(c, m);
+    if (!m->group) {
+        group_set_remove(&c->awake, number);
+    } else if (group_is_paced(m->group)) {
+        wake_in_next_ms(c);
+    } else if (group_is_idle(m->group) && is_in_ordinary_state(c, number)) {
+        group_set_remove(&c->awake, number);
+        c->asleep_calm_until_ms = min_u64(c->asleep_calm_until_ms, group_calm_until_ms(m->group));
+    }
+}
+
+static void check_sleeping_groups(UNUSED struct consensus *c)
+{
+#ifndef NDEBUG
+    EACH_GROUP(c, i) {
+        const struct member *m = &c->members[i];
+
+        if (group_set_next(&c->awake, i) == i)
+            continue;
+        assert(group_is_idle(m->group) && is_in_ordinary_state(c, i) && m->counted_held == held_by(m));
+        group_run(m->group); /* asserts that it has no work */
+    }
+#endif
+}
+
 bool consensus_run_groups(struct consensus *c)
 {
     bool more = false;
 
     if (c->courier)
         (void)courier_run(c->courier);    /* what is proposed here goes into this turn's entries */
-    EACH_GROUP(c, i) {
-        group_run(c->members[i].group);
-        if (group_is_paced(c->members[i].group))
-            wake_in_next_ms(c);
-    }
+    GROUP_SET_FOREACH(&c->awake, i)
+        visit_group(c, i);
+    check_sleeping_groups(c);
     keep_within_memory(c);
     share_log_memory(c);
     apply_or_flush(c);
@@ -719,6 +790,7 @@ void consensus_make_group(struct consensus *c, uint16_t number, bool joins)
     m->checkpoint_ms = m->entry_ms = clock_monotonic_ms();
     m->group = group_new(&config);
     c->here++;
+    group_set_add(&c->awake, number);
 }
 
 static void close_groups(struct consensus *c)
@@ -747,6 +819,7 @@ void consensus_prepare(struct consensus *c, const struct consensus_config *confi
     c->config = *config;
     c->start_offset_ms = unix_offset_ms();
     c->members = mem_zalloc(config->groups * sizeof(c->members[0]));
+    c->awake = group_set_new(config->groups);
     (void)event_add(&c->mailbox_event, NULL);
     (void)event_add(&c->pace_event, NULL);
     for (uint16_t i = 0; i < config->groups; i++) {
@@ -817,6 +890,7 @@ void consensus_free(struct consensus *c)
     leases_free(c->leases);
     whereabouts_free(c->whereabouts);
     holdings_free(c->holdings);
+    group_set_fini(&c->awake);
     free(c->members);
     free(c);
 }

@@ -9,6 +9,7 @@
 
 #include "broker/lib/base/buffer.h"
 #include "cluster/consensus/consensus.h"
+#include "cluster/consensus/group_set.h"
 #include "cluster/consensus/holdings.h"
 #include "cluster/consensus/keeping.h"
 #include "cluster/consensus/replies.h"
@@ -44,6 +45,8 @@ struct member {
     uint64_t          fetched_times;        /* that we heard of such rows */
     bool              checkpoint_wanted;    /* asked for, and not made yet */
     size_t            memory;               /* of its machine, which a checkpoint frees */
+    size_t            counted_log;          /* its part of consensus.log_bytes, */
+    size_t            counted_held;         /*   and of consensus.held_bytes */
     bool              last_image;           /* it was asked for at the end */
     uint64_t          checkpoint_ms;        /* when the last one was made */
     uint64_t          entry_ms;             /* when the last entry was committed */
@@ -92,6 +95,10 @@ struct consensus {
     pthread_t               thread;
     struct member          *members;        /* [config.groups] */
     unsigned                here;           /* of them, those run on this node */
+    struct group_set        awake;          /* those that a round visits; the others are idle and in their ordinary state */
+    uint64_t                asleep_calm_until_ms;    /* all the others are calm at least until then */
+    size_t                  log_bytes;      /* of all groups, as of their last visit; as the next */
+    size_t                  held_bytes;     /* with the memory of their machines */
     struct replies          replies;
     struct letter_chain     entries;        /* on their way to the state thread */
     size_t                  entry_bytes;    /* of them */

@@ -122,8 +122,8 @@ static bool may_open_here(const struct consensus *c)
         if (bytes > OPEN_HERE_MAX || !is_routine(c, m))
             return false;
     }
-    EACH_GROUP(c, i) {
-        if (group_has_deferred_work(c->members[i].group))
+    GROUP_SET_FOREACH(&c->awake, i) {
+        if (c->members[i].group && group_has_deferred_work(c->members[i].group))
             return false;
     }
     return !mailbox_pending(&c->mailbox);    /* earlier mail goes first */

@@ -58,6 +58,7 @@ static void open_mute(struct letter *l, void *owner)
         return;
     m = &c->members[group];
     m->mute = m->is_leaving = true;
+    group_set_add(&c->awake, group);
     if (m->handed > atomic_load_explicit(&m->seen, memory_order_relaxed))
         atomic_store_explicit(&m->seen, m->handed, memory_order_release);
     holdings_add(c->holdings, group, true);

@@ -144,6 +144,7 @@ static void open_fetched(struct letter *l, void *owner)
     if (c->courier && !atomic_load_explicit(&c->ended, memory_order_relaxed)) {
         m->fetched = m->group != NULL;    /* snapshots_tick() forgets them, if this comes to nothing */
         m->fetched_times++;
+        group_set_add(&c->awake, f->group);
         if (!m->group)    /* given up meanwhile */
             snapshots_forget(c->config.snapshots, f->group, m->fetched_times);
         else if (receiving_group(c, f->group) && group_takes_snapshot(m->group))

@@ -7,6 +7,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "cluster/consensus/group_set.h"
 
 /*
  * LINK_PROPOSAL: records of     number8 group2 term8 count2 len4 commands
@@ -39,6 +40,7 @@ struct outbox {
 struct courier {
     struct courier_config config;
     struct lane          *lanes;         /* [groups] */
+    struct group_set      busy;          /* the lanes that have proposals, or are held */
     uint64_t              numbers;
     struct outbox        *outboxes;
     size_t                outbox_count;
@@ -200,6 +202,7 @@ static bool read_guest(struct courier *c, uint64_t from, struct cursor *in)
                                      .reply_to = c->config.home,
                                      .answered = open_guest_answered };
     c->guests++;
+    group_set_add(&c->busy, group);
     if (c->draining || !c->config.group[group])
         refuse(c, &g->proposal, ST_AGAIN);
     else
@@ -250,6 +253,7 @@ static void give_back(struct courier *c, struct lane *l, struct proposal *p, enu
         else
             proposals_push(&l->returned, p);
         l->held = true;
+        group_set_add(&c->busy, (uint16_t)(l - c->lanes));
     } else {
         refuse(c, p, why);
     }
@@ -494,21 +498,34 @@ static void pass_on(struct courier *c, struct lane *l, const struct group *group
     }
 }
 
+static bool run_lane(struct courier *c, uint16_t g)
+{
+    struct lane     *l = &c->lanes[g];
+    struct proposal *p;
+    bool             proposed;
+
+    if (c->config.group[g]) {
+        proposed = move(c, g);
+        pass_on(c, l, c->config.group[g]);
+        return proposed;
+    }
+    refuse_all(c, &l->guests, ST_AGAIN);    /* the replica has just been given up */
+    move_far(c, g);
+    while ((p = pop(&l->committed)) != NULL)
+        c->config.answered(c->config.context, p);
+    return false;
+}
+
 bool courier_run(struct courier *c)
 {
-    bool             proposed = false;
-    struct proposal *p;
+    bool proposed = false;
 
-    for (uint16_t g = 0; g < c->config.groups; g++) {
-        if (c->config.group[g]) {
-            proposed = move(c, g) || proposed;
-            pass_on(c, &c->lanes[g], c->config.group[g]);
-            continue;
-        }
-        refuse_all(c, &c->lanes[g].guests, ST_AGAIN);    /* the replica has just been given up */
-        move_far(c, g);
-        while ((p = pop(&c->lanes[g].committed)) != NULL)
-            c->config.answered(c->config.context, p);
+    GROUP_SET_FOREACH(&c->busy, g) {
+        const struct lane *l = &c->lanes[g];
+
+        proposed = run_lane(c, g) || proposed;
+        if (!has_proposals_to_move(l) && !l->committed.first && !l->held)
+            group_set_remove(&c->busy, g);
     }
     for (size_t i = 0; i < c->outbox_count; i++)
         send_outbox(c, &c->outboxes[i]);
@@ -529,8 +546,8 @@ void courier_tick(struct courier *c)
 
 bool courier_is_calm(const struct courier *c)
 {
-    for (const struct lane *l = c->lanes; l < c->lanes + c->config.groups; l++) {
-        if (l->held || l->stalled_ticks > 1)
+    GROUP_SET_FOREACH(&c->busy, g) {
+        if (c->lanes[g].held || c->lanes[g].stalled_ticks > 1)
             return false;
     }
     return true;
@@ -540,6 +557,7 @@ bool courier_is_calm(const struct courier *c)
 
 void courier_propose(struct courier *c, struct proposal *p)
 {
+    group_set_add(&c->busy, p->group);
     if (c->draining)
         refuse(c, p, ST_CLOSED);
     else
@@ -570,6 +588,7 @@ struct courier *courier_new(const struct courier_config *config)
 
     c->config = *config;
     c->lanes = mem_zalloc(config->groups * sizeof(c->lanes[0]));
+    c->busy = group_set_new(config->groups);
     return c;
 }
 
@@ -597,5 +616,6 @@ void courier_free(struct courier *c)
         buffer_fini(&c->outboxes[i].bytes);
     free(c->outboxes);
     free(c->lanes);
+    group_set_fini(&c->busy);
     free(c);
 }

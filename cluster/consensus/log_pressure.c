@@ -42,9 +42,19 @@ void log_pressure_note_report(uint16_t ms, uint64_t now_ms)
     atomic_store(&reported_until_ms, now_ms + REPORT_VALID_MS);
 }
 
+static uint64_t begin_of(size_t limit_bytes)
+{
+    return (uint64_t)limit_bytes / 8 * 3;
+}
+
+bool log_pressure_applies(size_t bytes, size_t limit_bytes)
+{
+    return bytes > begin_of(limit_bytes);
+}
+
 void log_pressure_set(size_t bytes, size_t limit_bytes, bool leads)
 {
-    uint64_t begin = (uint64_t)limit_bytes / 8 * 3, range = limit_bytes - begin;
+    uint64_t begin = begin_of(limit_bytes), range = limit_bytes - begin;
     uint64_t percent;
     unsigned ms;
 

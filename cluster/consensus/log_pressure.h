@@ -13,6 +13,8 @@
 
 /* The entries of all groups that await a checkpoint, and their limit. */
 void log_pressure_set(size_t bytes, size_t limit_bytes, bool leads);
+/* Whether so many bytes cause pauses. */
+MUST_USE bool log_pressure_applies(size_t bytes, size_t limit_bytes);
 /* `report` sends a number to log_pressure_note_report() of the other nodes. `context` outlives the consensus thread. */
 void log_pressure_set_reporter(void (*report)(void *context, uint16_t ms), void *context);
 void log_pressure_note_report(uint16_t ms, uint64_t now_ms);

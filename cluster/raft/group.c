@@ -528,8 +528,7 @@ static bool run_steps(struct group *g)
     return any;
 }
 
-/* Each round calls this for all groups, though most rounds concern only one. Builds with assertions
- * check that no work is skipped. */
+/* Builds with assertions check that an idle group skips no work. */
 void group_run(struct group *g)
 {
     if (g->is_idle) {
@@ -554,9 +553,19 @@ bool group_is_paced(const struct group *g)
     return g->is_paced;
 }
 
+bool group_is_idle(const struct group *g)
+{
+    return g->is_idle;
+}
+
+uint64_t group_calm_until_ms(const struct group *g)
+{
+    return g->is_idle ? g->idle_calm_until_ms : calm_until_ms(g);
+}
+
 bool group_is_calm(const struct group *g)
 {
-    uint64_t until_ms = g->is_idle ? g->idle_calm_until_ms : calm_until_ms(g);
+    uint64_t until_ms = group_calm_until_ms(g);
 
     return until_ms == UINT64_MAX || g->config.ops->now_ms(g->config.context) < until_ms;
 }
@@ -568,14 +577,14 @@ bool group_has_deferred_work(const struct group *g)
 
 void group_tick(struct group *g)
 {
-    g->is_idle = false;
+    group_wake(g);
     if (!g->restart)
         raft_io_tick(&g->io);
 }
 
 void group_receive(struct group *g, uint64_t from, struct view frame)
 {
-    g->is_idle = false;
+    group_wake(g);
     g->guard.hold_snapshots = g->oldest != NULL || g->checkpointing;
     if (!group_history_admit(g, from, frame))
         return;
@@ -587,7 +596,7 @@ void group_receive(struct group *g, uint64_t from, struct view frame)
 void group_propose(struct group *g, struct proposal *p)
 {
     assert(p->count > 0);
-    g->is_idle = false;
+    group_wake(g);
     proposals_push(p->commands.len > PROPOSAL_MAX ? &g->oversized : &g->waiting, p);
 }
 
@@ -599,7 +608,7 @@ void group_return_waiting(struct group *g)
 
 void group_drain(struct group *g)
 {
-    g->is_idle = false;
+    group_wake(g);
     g->draining = true;
 }
 
@@ -645,14 +654,14 @@ enum status group_transfer(struct group *g, uint64_t site)
 
     if (!group_is_leader(g) || g->changing || g->change_wanted || g->raft.transfer)
         return ST_AGAIN;
-    g->is_idle = false;
+    group_wake(g);
     rv = guard_transfer(&g->guard, site);
     return rv == 0 ? ST_OK : rv == RAFT_NOTLEADER ? ST_AGAIN : ST_NOT_FOUND;
 }
 
 void group_peer_lost(struct group *g, uint64_t site, unsigned rank)
 {
-    g->is_idle = false;
+    group_wake(g);
     guard_leader_lost(&g->guard, site, rank * FAST_ELECTION_STEP_MS);
 }
 

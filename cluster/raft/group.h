@@ -84,6 +84,8 @@ struct group_ops {
      * before were applied. `rows` is valid until the answer. One at a time, never during a checkpoint. */
     void (*restore)(void *context, uint16_t group, uint64_t index, struct view rows);
 
+    /* The group was idle (group_is_idle()), and needs group_run() again. Optional. */
+    void (*woken)(void *context, uint16_t group);
     /* Whether this node leads and may be proposed to has changed. Optional. */
     void (*leading)(void *context, uint16_t group, bool leading);
     /* How a group_change() ended: ST_OK committed, ST_IN_DOUBT unknown, ST_BUSY not caught up in time. */
@@ -129,10 +131,14 @@ void group_close(struct group *g);
 bool group_quiet(const struct group *g);
 
 void group_run(struct group *g);
+/* group_run() has nothing to do until ops->woken. */
+MUST_USE bool group_is_idle(const struct group *g);
 /* Proposals wait only for the next millisecond, in which group_run() is to be called again. */
 MUST_USE bool group_is_paced(const struct group *g);
 /* The group has a leader that was heard lately, and nothing waits for a timer but the next heartbeat. */
 MUST_USE bool group_is_calm(const struct group *g);
+/* The monotonic time at which that ends, unless a message comes. 0: it is not calm. */
+uint64_t group_calm_until_ms(const struct group *g);
 /* A held message or a restart waits, so group_run() may use the disk itself: to write a term or vote, or to load the log. */
 MUST_USE bool group_has_deferred_work(const struct group *g);
 /* The resolution of its timers: to be called every few milliseconds, or with each heartbeat while it is calm. */

@@ -53,7 +53,7 @@ enum status group_change(struct group *g, enum group_step step, uint64_t site)
 {
     if (!group_is_leader(g) || g->changing || g->change_wanted || g->raft.transfer)
         return ST_AGAIN;
-    g->is_idle = false;
+    group_wake(g);
     g->change_wanted = true;
     g->step = step;
     g->step_site = site;

@@ -22,12 +22,11 @@ struct unfinished_entry {
 };
 
 struct group {
-    /* Each round reads these of every group, so they share a cache line. */
-    bool     is_idle;               /* group_run() has nothing to do; every call that can give it work clears this */
+    bool     is_idle;               /* group_run() has nothing to do; every call that can give it work calls group_wake() */
     bool     is_paced;              /* group_is_paced() */
     size_t   log_bytes;             /* of entries committed since the last finished snapshot */
     uint64_t idle_leader;           /* group_leader() while is_idle */
-    uint64_t idle_calm_until_ms;    /* likewise, for group_is_calm() */
+    uint64_t idle_calm_until_ms;    /* likewise, for group_calm_until_ms() */
 
     struct group_config config;
     struct raft         raft;
@@ -75,6 +74,13 @@ struct group {
     enum group_step     step;
     uint64_t            step_site;
 };
+
+static inline void group_wake(struct group *g)
+{
+    if (g->is_idle && g->config.ops->woken)
+        g->config.ops->woken(g->config.context, g->config.number);
+    g->is_idle = false;
+}
 
 /* ---- group_snapshots.c ---- */
 

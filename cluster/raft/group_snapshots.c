@@ -176,7 +176,7 @@ void group_hold_log(struct group *g, bool hold)
         g->held_from = g->raft.log.snapshot.last_index;
         g->held_bytes = 0;
     }
-    g->is_idle = false;
+    group_wake(g);
     g->holding = hold;
 }
 
@@ -202,7 +202,7 @@ bool group_see_to_snapshot(struct group *g)
 
 void group_checkpoint(struct group *g)
 {
-    g->is_idle = false;
+    group_wake(g);
     g->want_snapshot = true;
 }
 
