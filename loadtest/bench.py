@@ -268,6 +268,18 @@ def subscribed(rate):
     return command
 
 
+def secure_clients(quick: bool) -> list[str]:
+    """As a factory has them: each has a certificate, and a persistent session with one subscription."""
+    return ["sub", "-c", str(count("handshakes", quick)), "-t", "cmd/%i", "-q", "1", "-R", "1000", "--duration", "3" if quick else "12",
+            "-k", "300", *durable.KEPT]
+
+
+def connect_us(r: dict) -> float:
+    """From the first connection to the last SUBACK."""
+    points = r["points"]
+    return (points["subscribed"]["broker_cpu_s"] - points["before"]["broker_cpu_s"]) * 1e6 / r["counters"]["connected"]
+
+
 def finish_start(*_):
     """A broker listens before its periodic jobs have first run. What they allocate is no cost of a connection."""
     time.sleep(3)
@@ -304,6 +316,8 @@ SHARED = saturated("shared", 1, 64, "--pubs", "100", "--subs", "4")
 OPEN_WINDOW = "mqtt.max_inflight = 65535"
 # The members' windows together are as large as the publishers'.
 SHARED_FITTING = saturated("shared", 1, 4, "--pubs", "100", "--subs", "4")
+# The publishers have twice as much in flight as the members can take, so the group has a backlog.
+SHARED_WAITING = saturated("shared", 1, 8, "--pubs", "100", "--subs", "4")
 
 US = "us/msg"
 ROWS = [
@@ -325,6 +339,10 @@ ROWS = [
         cpu_per_delivery, flashmq=0.8, extra="mqtt.max_inflight = 100"),
     Row("shared-100-p99", "the same: p99", "us", SHARED_FITTING, percentile("p99"), flashmq=1.0, extra="mqtt.max_inflight = 100",
         run="shared-100"),
+    Row("shared-waiting-p99", "the same with 8 in flight from each publisher: p99", "us", SHARED_WAITING, percentile("p99"), flashmq=1.0,
+        extra="mqtt.max_inflight = 100", run="shared-waiting"),
+    Row("shared-waiting-time", "the same: time per message, the inverse of the rate", US, SHARED_WAITING,
+        lambda r: 1e6 * r["measured_s"] / r["measured_received"], flashmq=1.0, extra="mqtt.max_inflight = 100", run="shared-waiting"),
     Row("filters-cpu", "{filters:,} filters of 100 subscribers: CPU", US, filters(100), cpu_per_delivery, at_most=0.30, run="filters",
         timeout=300),
     Row("filters-bytes", "{filters:,} filters: memory", "B/filter", filters(100),
@@ -358,6 +376,14 @@ ROWS = [
         limit=16384, prepare=finish_start),
     Row("memory-mtls", "the same with client certificate", "B", subscribed(1000), connection_bytes, kind="mtls",
         limit=20480, prepare=finish_start),
+    Row("secure-memory", "client with a certificate and a persistent session, Mainspring's on disk: memory", "B", secure_clients,
+        connection_bytes, kind="mtls", on_disk=True, prepare=finish_start, run="secure-clients"),
+    Row("secure-connect", "the same: CPU to connect and subscribe", "us/conn", secure_clients, connect_us, kind="mtls", on_disk=True,
+        run="secure-clients"),
+    Row("secure-qos1", "the same: CPU for 100→100 QoS 1, saturated", US, saturated("p2p", 1, 64, "--pubs", "100", "--subs", "100", *durable.KEPT),
+        cpu_per_delivery, kind="mtls", on_disk=True),
+    Row("secure-paced", "the same at 10,000 msg/s", US, lambda quick: [*paced(1)(quick), *durable.KEPT], cpu_per_delivery, kind="mtls",
+        on_disk=True),
     Row("memory-ws", "connection with one subscription, WebSocket", "B", subscribed(2000), connection_bytes, kind="ws",
         limit=4096, prepare=finish_start),
     Row("idle", "{idle:,} idle connections, keep-alive 60 s", "% of a core", idle, idle_percent, paired=True, timeout=240,
@@ -382,7 +408,7 @@ GROUPS = {"flashmq": [r.key for r in ROWS if r.flashmq] + ["tail-qos0-p50", "tai
           "cpu": ["pairs-qos0", "pairs-qos2", "fanout-qos0", "fanout-qos1", "fanin-qos0", "fanin-qos1", "shared-qos1", "filters-cpu",
                   "filters-bytes", "retained-cpu", "retained-bytes", "handshake", "tls-qos1"],
           "headline": [*(key for qos in (0, 1, 2) for key in (f"pairs-qos{qos}", f"latency-qos{qos}-p50", f"paced-qos{qos}")),
-                       "tls-qos1", "fanout-qos1", "memory-tcp"]}
+                       "tls-qos1", "fanout-qos1", "memory-tcp", "secure-memory", "secure-connect", "secure-qos1", "secure-paced"]}
 
 # Rows in tables of their own: how their names begin -> what the table is about, and they.
 TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RUNS), "bridge": ("bridges", bridge.RUNS),

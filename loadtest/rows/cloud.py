@@ -5,6 +5,7 @@ waits for. Messages have 256 bytes, and their durable subscribers are on another
 """
 import json
 import os
+import statistics
 import struct
 import time
 from collections.abc import Callable, Iterator
@@ -44,7 +45,7 @@ SMALL = Site("5 ms syncs, 500 operations and 25 MB a second", sync_ms=5, limits=
 
 
 @contextmanager
-def cluster_at(o: Options, site: Site, syncs: SyncTimer | None = None) -> Iterator[Cluster]:
+def cluster_at(o: Options, site: Site, syncs: SyncTimer | None = None, settings: str = "") -> Iterator[Cluster]:
     def make_node(number: int, conf: str) -> Node:
         if site.rtt_s:
             conf += f'\ncluster.link.bind = "127.0.0.1:{bound[number]}"\ncluster.link.advertise = "{addresses[number]}"'
@@ -67,7 +68,7 @@ def cluster_at(o: Options, site: Site, syncs: SyncTimer | None = None) -> Iterat
                 relay.shape(rtt_s=site.rtt_s)
             ports = [relay.port for relay in relays]
         addresses = [f"127.0.0.1:{port}" for port in ports]
-        cluster = Cluster(3, "\n".join(SETTINGS + Mainspring.more_settings), make=make_node, addresses=addresses, timeout_scale=1)
+        cluster = Cluster(3, "\n".join([*SETTINGS, *Mainspring.more_settings, settings]), make=make_node, addresses=addresses, timeout_scale=1)
         stack.enter_context(cluster)
         yield cluster
 
@@ -165,6 +166,19 @@ def quiet(rate: int, most_wakeups: int, o: Options) -> list[Line]:
                  f"≤ {most_wakeups} wake-ups", (rates[0] or 0) / rate <= most_wakeups)]
 
 
+def many_shards(o: Options) -> list[Line]:
+    """The two clusters take turns for three rounds. Each message has a log entry of its own, and the figures include all heartbeats."""
+    def cpu_with(shards: int) -> float:
+        with cluster_at(o, LOCAL, settings=f"durable.shards = {shards}") as c:
+            return cpu_us(load(together(c.nodes), paced(100, 1, "paced", o.duration_s(8, 3))))
+
+    rounds = [(cpu_with(16), cpu_with(256)) for _ in range(3)]
+    few, many = (statistics.median(figures) for figures in zip(*rounds))
+    ratio = statistics.median(many / few for few, many in rounds)
+    return [Line(f"{LOCAL.name}, QoS 1, 100/s: CPU per message of all nodes with 16 / 256 shards; ratio",
+                 f"{few:.0f} / {many:.0f} us; {ratio:.2f}", "≤ 1.3", ratio <= 1.3)]
+
+
 WORK: dict[str, Callable[[Options], list[Line]]] = {
     "slow-2000": partial(acknowledgement, SLOW, 2000, (11, 15)),
     "slow-spread": partial(acknowledgement, SLOW, 2000, (11, 15), is_spread=True),
@@ -179,5 +193,6 @@ WORK: dict[str, Callable[[Options], list[Line]]] = {
     "small-offline": partial(small_disk, True),
     "quiet-100": partial(quiet, 100, 32),
     "quiet-2000": partial(quiet, 2000, 20),
+    "quiet-shards": many_shards,
 }
 RUNS = {f"cloud-{name}": beside_the_disk(work) for name, work in WORK.items()}
