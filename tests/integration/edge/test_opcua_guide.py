@@ -6,6 +6,14 @@ from support.opcua.plc import PASSWORD, USERNAME, Plc, require_driver
 
 
 @pytest.mark.slow
+def test_opcua_guide(own_network, tmp_path):
+    require_driver()
+    with Plc() as plc:
+        plc.add("Line.Speed", "Int16", 2950)
+        run_guide("connect/opcua.md: Example", tmp_path, {"PORT": str(plc.port), "PLC_CERTIFICATE": str(plc.certfile), "PLC_PASSWORD": PASSWORD})
+
+
+@pytest.mark.slow
 def test_s7_1500_guide(own_network, tmp_path):
     require_driver()
     with Plc() as plc:

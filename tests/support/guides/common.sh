@@ -9,6 +9,18 @@ prints() { "${@:2}" 2>&1 | grep -E "$1" > /dev/null; }    # prints PATTERN COMMA
 api() { curl -sf --unix-socket "$MAINSPRING_NODE__DATA_DIR/ctl.sock" "http://node/api/v5$1"; }
 use_local_paths() { sed -i "s|/etc/mainspring|$PWD|g" "$@"; }
 
+# The program takes the commands of the static file when it has that file's name. A gateway has the data folder `edge`, and runs in the background.
+# `join` prints the address and the folder that the pages show.
+mainspring-edge() {
+    local -x NANOMQ_CONF_PATH=$PWD/nanomq.conf
+    ln -sf "$(type -P mainspring)" mainspring-edge
+    case $1 in
+    start) ./mainspring-edge "$@" --data edge >> edge.log 2>&1 & retry mainspring ping --data edge > /dev/null 2>&1 ;;
+    join) ./mainspring-edge "$@" --data edge | sed 's/localhost/mqtt.example.com/; s|folder is edge|folder is /var/lib/mainspring-edge|' ;;
+    *) ./mainspring-edge "$@" ;;
+    esac
+}
+
 only_tcp_on() {
     echo "listeners { tcp.default.bind = \"$1:1883\", ssl.default.enable = false, ws.default.enable = false, wss.default.enable = false }"
 }
@@ -24,6 +36,19 @@ start_broker() {
     mainspring check -c mainspring.conf
     mainspring -c mainspring.conf >> broker.log 2>&1 &
     retry mainspring ping
+}
+
+# Only a device's first reading has `gap`. So that a slow subscriber gets that one, the reload with device.conf waits for the subscription.
+# shellcheck disable=SC2317
+reload_after_subscription() {
+    mainspring() { [ "$*" = 'ctl conf reload' ] || command mainspring "$@"; }
+    mosquitto_sub() {
+        command mosquitto_sub "$@" &
+        retry prints plant/ mainspring ctl subscriptions list
+        cat device.conf >> mainspring.conf
+        command mainspring ctl conf reload
+        wait $!
+    }
 }
 
 # Three nodes, at $NETWORK.1 to $NETWORK.3.

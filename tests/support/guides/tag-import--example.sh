@@ -1,0 +1,3 @@
+# shellcheck shell=bash
+#append press.csv Tag Name
+#run mainspring ctl devices import
