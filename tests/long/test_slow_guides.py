@@ -4,7 +4,7 @@ from support.azure.cloud import Cloud
 from support.azure.lake import Lake
 from support.faults.network import Network
 from support.nodes.broker import certificates
-from support.nodes.guide import run_guide
+from support.nodes.guide import DOCS, run_guide
 from support.nodes.releases import previous_program
 
 
@@ -39,3 +39,5 @@ def test_plant_to_lake_guide(tmp_path):
     assert len(files) > len(tables) and [tuple(row.values()) for row in rows] == [
         ("basel", "press", "parts", "9007199254740993", "good"), ("basel", "press", "running", "true", "good"),
         ("basel", "oven", "temperature", "180.5", "good"), ("basel", "oven", "temperature", None, "bad")]
+    table = "".join(f"| {' | '.join(value or 'null' for value in row.values())} |\n" for row in rows)
+    assert table in (DOCS / "start/plant-to-lake.md").read_text()

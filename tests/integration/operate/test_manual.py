@@ -123,5 +123,6 @@ def test_a_client_example_works_and_reports_a_wrong_password(language, tmp_path)
 
         done = run(password)
         assert (done.returncode, done.stdout) == (0, "plant/oven/temperature 21.5\n"), done.stderr
+        assert f"```text\n{done.stdout}```" in (ROOT / "docs/connect/clients.md").read_text()
         refused = run("wrong")
         assert refused.returncode == 1 and "refused" in refused.stderr
