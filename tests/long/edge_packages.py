@@ -78,7 +78,7 @@ def test_the_guides_enrol_a_gateway_read_a_serial_device_and_restore_it_on_a_new
         with machine_with_meter(debian, old) as shell:
             (old / "etc/nanomq.conf").write_text('listeners.tcp.bind = "127.0.0.1:1883"\nmainspring.' + meter_settings())
             shell("dpkg -i /edge.deb", GIVE_PORT_TO_DIALOUT)
-            shell(printed("deploy/fleet.md", r"^gateway\$ (mainspring-edge join .*)")[0].replace("ms1_…", fleet.invite("flow")))
+            shell(printed("deploy/fleet.md", r"^mainspring-edge join .*")[0].replace("$TOKEN", fleet.invite("flow")))
             shell(*printed("deploy/edge.md", r"`(systemctl enable --now .*?)`"))
             await_reading()
             shell("mainspring-edge pub -t recipe -m kept -q 1 -r")

@@ -1,5 +1,6 @@
 """The single-node guides work as printed."""
 import json
+import os
 import re
 import shlex
 
@@ -9,7 +10,7 @@ import yaml
 from support.mqtt.mqtt_raw import Client
 from support.nodes import ctl
 from support.nodes.api import Api
-from support.nodes.broker import ROOT, Broker, certificates, not_in_static_file
+from support.nodes.broker import ROOT, Broker, binary, certificates, not_in_static_file
 from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_lines, run_guide, script_of
 from support.servers import modbus
 from support.servers.databases import Ldap, Postgres
@@ -75,6 +76,30 @@ def test_devices_guide(own_network, tmp_path):
     """It runs pymodbus."""
     with modbus.server(5020, [2950]):
         run_guide("connect/devices.md: Example", tmp_path)
+
+
+def test_mqtt_guide(own_network, tmp_path):
+    run_guide("connect/mqtt.md: Example", tmp_path)
+
+
+def test_sparkplug_guide(own_network, tmp_path):
+    run_guide("connect/sparkplug.md: Example", tmp_path)
+
+
+def test_edge_guide(own_network, tmp_path):
+    run_guide("deploy/edge.md: Example", tmp_path)
+
+
+def test_fleet_guide(own_network, tmp_path):
+    run_guide("deploy/fleet.md: Enrol a site", tmp_path)
+
+
+def test_spare_gateway_guide(own_network, tmp_path):
+    run_guide("deploy/replace-gateway.md: Replace a gateway", tmp_path)
+
+
+def test_load_testing_guide(own_network, tmp_path):
+    run_guide("operate/load-testing.md: Example", tmp_path, {"TOOLS": os.environ.get("MAINSPRING_BUILD") or str(binary().parent)})
 
 
 def test_file_transfer_guide(own_network, tmp_path):

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-echo 'file_transfer.enable = true' > mainspring.conf
+#append mainspring.conf file_transfer.enable
 printf 'x,y\n1,2\n' > run-17.csv
 start_broker
 #run mainspring ctl admit

@@ -1,0 +1,4 @@
+# shellcheck shell=bash
+start_broker
+#run mainspring ctl admit
+mainspring stop
