@@ -1,4 +1,5 @@
 """Ledger clients that reach a release through its Service, and a rule whose target is down until the end."""
+import collections
 import json
 import socket
 import time
@@ -6,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kube.release import PATIENCE
 from support.mqtt.ledger import judge
-from support.mqtt.mqtt_raw import Client
+from support.mqtt.mqtt_raw import DISCONNECT, Client, Closed
 from support.mqtt.roaming import Roaming
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
@@ -78,6 +79,44 @@ class ServiceClients(Roaming):
         verdict = judge(self.folder)
         assert verdict.clean and verdict.promised and not any(w.out for w in self.writers), verdict
         assert_64_durable_clients_connect(self.loop.host)
+
+
+class Fleet:
+    """Idle devices that connect again through the Service. `moved` counts the disconnections by a rebalance, and `dropped` the others."""
+
+    def __init__(self, address, size):
+        self.address, self.size, self.clients, self.connections = address, size, {}, collections.Counter()
+        self.moved = self.dropped = 0
+
+    def _has_left(self, client):
+        if client.is_open():
+            return False
+        is_moved = any(packet.type == DISCONNECT and packet.code == USE_ANOTHER_SERVER for packet in client.inbox)
+        self.moved += is_moved
+        self.dropped += not is_moved
+        client.close()
+        return True
+
+    def _connect(self, number):
+        """The Service may still name a pod that is stopping."""
+        try:
+            client = Client(1883, host=self.address, timeout=60)
+            if client.connect(f"idle-{number}", keepalive=0).code == 0:
+                return client
+            client.close()
+        except (ConnectionError, Closed):
+            pass
+        return None
+
+    def reconnect(self):
+        for number in range(self.size):
+            if number not in self.clients or self._has_left(self.clients[number]):
+                self.clients[number] = eventually(lambda number=number: self._connect(number), pause=0.1)
+                self.connections[number] += 1
+
+    def close(self):
+        for client in self.clients.values():
+            client.close()
 
 
 def assert_64_durable_clients_connect(address):

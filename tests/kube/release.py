@@ -180,6 +180,9 @@ class Release:
     def ctl(self, *words, ordinal=0):
         return self.namespace.kubectl("exec", f"{self.name}-{ordinal}", "--", "emqx", "ctl", *words)
 
+    def clients_of_pods(self):
+        return [row["clients"] for row in json.loads(self.ctl("cluster", "nodes", "--json"))["data"] if row["running"]]
+
     def secret(self, suffix):
         return {key: base64.b64decode(value) for key, value in self.namespace.get("secrets", f"{self.name}-{suffix}")["data"].items()}
 

@@ -1,36 +1,14 @@
 """The cluster's own autoscaler scales a release on each of the four targets, and clients follow to the new pods."""
-import collections
-import json
-
 import pytest
 
-from kube.load import ServiceClients
+from kube.load import Fleet, ServiceClients
 from kube.metrics_api import MetricsApi
 from kube.release import OPEN_TO_ALL, PATIENCE, SMALL, Release
-from support.mqtt.mqtt_raw import Client
 from support.waiting import eventually
 
 FLEET = 100
 FAR_ABOVE_THE_LOAD = {"cpuPercent": 100000, "memoryPercent": 1000, "connectionsPerPod": 100000, "messagesPerSecondPerPod": 100000}
 AT_ONCE = {"stabilizationWindowSeconds": 0, "policies": [{"type": "Pods", "value": 2, "periodSeconds": 1}]}
-
-
-class Fleet:
-    """Idle devices that connect again through the Service."""
-
-    def __init__(self, address):
-        self.address, self.clients, self.connections = address, {}, collections.Counter()
-
-    def reconnect(self):
-        for number in range(FLEET):
-            if number not in self.clients or not self.clients[number].is_open():
-                self.clients[number] = Client(1883, host=self.address, timeout=60)
-                assert self.clients[number].connect(f"idle-{number}", keepalive=0).code == 0
-                self.connections[number] += 1
-
-    def close(self):
-        for client in self.clients.values():
-            client.close()
 
 
 def test_autoscaling(namespace, tmp_path):
@@ -43,9 +21,6 @@ def test_autoscaling(namespace, tmp_path):
                                for e in namespace.get("events")["items"]), pause=1)
         release.await_ready()
 
-    def clients_of_pods():
-        return [row["clients"] for row in json.loads(release.ctl("cluster", "nodes", "--json"))["data"] if row["running"]]
-
     def switch_on():
         before = release.pod_ids()
         targets()
@@ -54,11 +29,11 @@ def test_autoscaling(namespace, tmp_path):
         assert release.pod_ids() == before
 
     def scale_on_connections():
-        fleet = Fleet(release.address)
+        fleet = Fleet(release.address, FLEET)
         fleet.reconnect()
         targets(connectionsPerPod=19, maxReplicas=6)
         await_replicas(6, "emqx_connections_count")
-        eventually(lambda: fleet.reconnect() or sum(sorted(clients_of_pods())[:3]) >= 5, PATIENCE, pause=1)
+        eventually(lambda: fleet.reconnect() or sum(sorted(release.clients_of_pods())[:3]) >= 5, PATIENCE, pause=1)
         assert max(fleet.connections.values()) <= 3    # the first, and one for each new pod
         before = release.pod_ids()
         release.upgrade()
