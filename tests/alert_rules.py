@@ -59,8 +59,10 @@ CAUSES = {"action_stalled": NO_QUORUM,
           **dict.fromkeys(("cluster_node_down", "action_queue_full", "federation_queue_full", "file_transfer_full", "action_dropping",
                            "federation_dropping", "cluster_tables_stale"), NO_QUORUM_OR_DISK)}
 OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping"}    # by five minutes
-FOLLOW_A_DEAD_TARGET = {"action", "action_stalled"}    # the node knows which connector an action uses
-LOSS_RAISED = 'count_values without () ("raised_at", emqx_messages_lost_raised_timestamp_seconds)'
+FOLLOW_A_DEAD_TARGET = {"action", "action_stalled"}
+# The node knows which connector an action uses. A target that comes and goes may never page, so it excuses only two minutes.
+UNLESS_DEAD_TARGET = (" unless (emqx_alarms_active <= max_over_time(emqx_alarms_of_dead_targets[1m]) unless (emqx_alarms_active offset 2m > 0"
+                      ' unless on (job, instance) max_over_time(ALERTS{alertname="MainspringConnectorDown",alertstate="firing"}[1m])))')
 
 
 def kinds_of(names):
@@ -91,9 +93,9 @@ def rule(alert, operator, kinds, severity, action):
         expression += unless_caused(kinds, alert is OF_SITE)
     is_of_node = operator == "=~" and alert is not OF_SITE
     if is_of_node and FOLLOW_A_DEAD_TARGET & set(kinds):
-        expression += " unless emqx_alarms_active <= max_over_time(emqx_alarms_of_dead_targets[1m])"
+        expression += UNLESS_DEAD_TARGET
     if is_of_node and kinds == ["messages_lost"]:    # a further receiver changes the label, which makes a new page
-        expression = f"({expression}) * ignoring (name, raised_at) group_left (raised_at) {LOSS_RAISED} or ignoring (raised_at) {expression}"
+        expression = f"emqx_messages_lost_receiver * ignoring (name, digest) group_left (name) ({expression}) or ignoring (digest) {expression}"
     labels = f"{{ severity: {severity}, kind: {kinds[0] if operator == '=~' else 'unknown'} }}"
     return (f"      - {{ alert: {name}, for: {delay}, labels: {labels}, expr: '{expression}',\n"
             f"          annotations: {{ summary: {json.dumps(summary)}, action: {json.dumps(action)} }} }}\n")

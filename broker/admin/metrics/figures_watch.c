@@ -1,4 +1,5 @@
 /* figures_watch.c - alarms by name, and the messages of single topics, for Prometheus. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "bridge/azure/incidents.h"
@@ -9,7 +10,9 @@
 #include "broker/lib/base/alarm_kinds.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/message_loss.h"
+#include "broker/lib/expr/json_text.h"
 #include "conf/settings/conf.h"
+#include "storage/shard/placement.h"
 
 /* ---- alarms ---- */
 
@@ -20,9 +23,9 @@ static void start_count(struct view kind, void *counts)
 
 static void list_alarm(const struct alarm *a, void *active)
 {
-    json_int_t raised_ms = json_integer_value(json_object_get(a->details, "raised_at"));
+    const char *receiver = json_string_value(json_object_get(a->details, "raised_for"));
 
-    (void)json_object_set_new_nocheck(active, a->name, json_integer(raised_ms));
+    (void)json_object_set_new_nocheck(active, a->name, json_string(receiver ? receiver : ""));
 }
 
 /* By what stands before the first slash: those of single clients are one series. */
@@ -45,11 +48,22 @@ static void put_counts(struct figures *f, json_t *counts)
     json_decref(counts);
 }
 
+/* A scrape needs no login, so it has no client ID. The digest is the same on all nodes. */
+static void put_loss_receiver(struct figures *f, struct view receiver)
+{
+    char label[40];
+
+    figures_family(f, "messages_lost_receiver", "gauge",
+                   "1, with a digest of the receiver for which the active alarm messages_lost was last raised.");
+    (void)snprintf(label, sizeof(label), "digest=\"%016llx\"", (unsigned long long)stable_hash(receiver));
+    if (receiver.len > 0)
+        figures_sample(f, label, 1);
+}
+
 /* Each kind has a series while it is not active, too, so that the series does not end. */
 void figures_put_alarms(struct figures *f, const struct conf *conf)
 {
     json_t     *active = json_object(), *counts = json_object(), *consequences = json_object(), *unused;
-    json_int_t  loss_raised_s;
     const char *name;
 
     alarm_kinds_each(start_count, counts);
@@ -59,18 +73,14 @@ void figures_put_alarms(struct figures *f, const struct conf *conf)
         if (incidents_follows_dead_target(active, conf->actions, name))
             count_alarm(consequences, name);
     }
-    loss_raised_s = json_integer_value(json_object_get(active, MESSAGE_LOSS_ALARM)) / 1000;
-    json_decref(active);
 
     figures_family(f, "alarms_active", "gauge", "Active alarms by name.");
     put_counts(f, counts);
     figures_family(f, "alarms_of_dead_targets", "gauge",
                    "Active alarms of actions, by name, whose connector or action is down too.");
     put_counts(f, consequences);
-    figures_family(f, "messages_lost_raised_timestamp_seconds", "gauge",
-                   "When the active alarm messages_lost was last raised for a new receiver.");
-    if (loss_raised_s > 0)
-        figures_sample(f, "", (double)loss_raised_s);
+    put_loss_receiver(f, json_view_at(active, MESSAGE_LOSS_ALARM));
+    json_decref(active);
 }
 
 /* ---- topics ---- */

@@ -22,7 +22,7 @@ struct losses {
     unsigned    count;
     uint64_t    unlisted_messages;
     uint64_t    expired_sessions;
-    uint64_t    raised_ms; /* UTC: when a node last activated messages_lost for a new receiver */
+    char        raised_for[RECEIVER_BYTES]; /* the receiver for which messages_lost was last activated */
 };
 
 static pthread_mutex_t       lock = PTHREAD_MUTEX_INITIALIZER;
@@ -34,6 +34,7 @@ static struct {
     json_t  *receivers; /* that the active alarm has named, also those that no longer fit its list */
     uint64_t not_before_ms; /* monotonic: a fleet that returns must not page for each device */
     bool     is_due;
+    char     newest[RECEIVER_BYTES]; /* of the receivers that have not paged */
 } renewal;
 
 static struct loss loss_of(struct view receiver, const char *reason, uint64_t count)
@@ -115,10 +116,12 @@ void message_loss_count(const struct refusal_facts *facts)
 static void add_details(struct losses *all, const json_t *details)
 {
     const json_t *rows = json_object_get(details, "losses");
+    const char   *raised_for = json_string_value(json_object_get(details, "raised_for"));
 
     all->unlisted_messages += (uint64_t)json_integer_value(json_object_get(details, "unlisted_messages"));
     all->expired_sessions += (uint64_t)json_integer_value(json_object_get(details, "sessions"));
-    all->raised_ms = max_u64(all->raised_ms, (uint64_t)json_integer_value(json_object_get(details, "raised_at")));
+    if (raised_for)
+        memcpy(all->raised_for, loss_of(view_of(raised_for), NULL, 0).receiver, RECEIVER_BYTES);
     for (size_t i = json_array_size(rows); i-- > 0;) {
         const json_t *row = json_array_get(rows, i);
 
@@ -187,35 +190,42 @@ static void write_alarm(const char *name, const struct losses *all, bool is_take
     if (is_warning)
         add_expiry_totals(all, details);
     else
-        (void)json_object_set_new(details, "raised_at", json_integer((json_int_t)all->raised_ms));
+        (void)json_object_set_new(details, "raised_for", json_string(all->raised_for));
     if (!is_warning && is_taken_over) /* all its losses have paged already */
         (void)json_object_set_new(details, "taken_over", json_true());
     alarm_update(name, details, buffer_view(&message).p);
     buffer_fini(&message);
 }
 
-/* True: one of them is new. */
-static bool note_receivers(const struct losses *all)
+/* Returns the last of them that is new, or NULL. */
+static const char *note_receivers(const struct losses *all)
 {
-    size_t known = json_object_size(renewal.receivers);
+    const char *newest = NULL;
 
-    for (unsigned i = 0; i < all->count; i++)
+    for (unsigned i = 0; i < all->count; i++) {
+        if (!json_object_get(renewal.receivers, all->listed[i].receiver))
+            newest = all->listed[i].receiver;
         (void)json_object_set_new(renewal.receivers, all->listed[i].receiver, json_true());
-    return json_object_size(renewal.receivers) > known;
+    }
+    return newest;
 }
 
 /* True: the alarm has ended, so that the next update activates it anew. */
 static bool end_for_renewal(const struct losses *shown, const struct losses *latest, bool has_paged)
 {
-    bool has_new_receiver;
+    const char *newest;
 
     if (shown->count == 0 || !renewal.receivers || json_object_size(renewal.receivers) > ANNOUNCED_MAX) {
         json_decref(renewal.receivers);
         renewal.receivers = json_object();
     }
     (void)note_receivers(shown);
-    has_new_receiver = note_receivers(latest) && !has_paged;
-    renewal.is_due = (has_new_receiver || renewal.is_due) && shown->count > 0;
+    newest = note_receivers(latest);
+    if (newest && !has_paged) {
+        memcpy(renewal.newest, newest, RECEIVER_BYTES);
+        renewal.is_due = true;
+    }
+    renewal.is_due = renewal.is_due && shown->count > 0;
     if (!renewal.is_due || clock_monotonic_ms() < renewal.not_before_ms)
         return false;
     renewal.is_due = false;
@@ -235,9 +245,10 @@ static bool add_to_alarm(const char *name, const struct losses *latest, bool is_
     has_ended = is_critical && end_for_renewal(&search.found, latest, is_merge);
     if (latest->count == 0 && !has_ended)
         return false;
-    search.found.raised_ms = max_u64(search.found.raised_ms, latest->raised_ms);
-    if (has_ended || search.found.raised_ms == 0)
-        search.found.raised_ms = clock_unix_ms();
+    if (is_taken_over)
+        memcpy(search.found.raised_for, latest->raised_for, RECEIVER_BYTES);
+    else if (is_critical && (has_ended || search.found.count == 0))
+        memcpy(search.found.raised_for, renewal.newest, RECEIVER_BYTES);
     search.found.unlisted_messages += latest->unlisted_messages;
     search.found.expired_sessions += latest->expired_sessions;
     for (unsigned i = 0; i < latest->count; i++)

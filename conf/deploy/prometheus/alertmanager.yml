@@ -7,7 +7,7 @@ route:
     - matchers: ['alertname =~ "Mainspring.*"', 'severity = "critical"']
       receiver: on-call
       # Without `instance`, so that the nodes share a page.
-      group_by: [cluster, namespace, alertname, kind, name, site, alarm, link, id, listener_type, listener_name, raised_at]
+      group_by: [cluster, namespace, alertname, kind, name, site, alarm, link, id, listener_type, listener_name, digest]
       group_wait: 15s
       group_interval: 1m
       routes:

@@ -174,7 +174,8 @@ tests:
   - interval: 1m
     input_series:
       - { series: 'emqx_alarms_active{instance="a",name="messages_lost"}', values: "1x20" }
-      - { series: 'emqx_messages_lost_raised_timestamp_seconds{instance="a"}', values: "7x9 600x10" }
+      - { series: 'emqx_messages_lost_receiver{instance="a",digest="7"}', values: "1x9 stale" }
+      - { series: 'emqx_messages_lost_receiver{instance="a",digest="600"}', values: "_x10 1x10" }
       - { series: 'emqx_alarms_active{instance="a",name="connector:http:c"}', values: "1x20" }
       - { series: 'emqx_alarms_active{instance="a",name="action:http:x"}', values: "1x20" }
       - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action:http:x"}', values: "1x20" }
@@ -182,12 +183,22 @@ tests:
       - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action_stalled"}', values: "1x20" }
     promql_expr_test:
       - eval_time: 5m
-        expr: count by (name, raised_at) (ALERTS{severity="critical",alertstate="firing"})
-        exp_samples: [{ labels: '{name="messages_lost",raised_at="7"}', value: 1 }, { labels: '{name="connector:http:c"}', value: 1 }]
+        expr: count by (name, digest) (ALERTS{severity="critical",alertstate="firing"})
+        exp_samples: [{ labels: '{name="messages_lost",digest="7"}', value: 1 }, { labels: '{name="connector:http:c"}', value: 1 }]
       - eval_time: 15m
-        expr: count by (name, raised_at) (ALERTS{severity="critical",alertstate="firing"})
-        exp_samples: [{ labels: '{name="messages_lost",raised_at="600"}', value: 1 }, { labels: '{name="connector:http:c"}', value: 1 },
+        expr: count by (name, digest) (ALERTS{severity="critical",alertstate="firing"})
+        exp_samples: [{ labels: '{name="messages_lost",digest="600"}', value: 1 }, { labels: '{name="connector:http:c"}', value: 1 },
                       { labels: '{name="action_stalled"}', value: 1 }]
+  # A target that comes and goes does not hide its stalled action.
+  - interval: 1m
+    input_series:
+      - { series: 'emqx_alarms_active{instance="a",name="connector:http:c"}', values: "1 0 1 0 1 0" }
+      - { series: 'emqx_alarms_active{instance="a",name="action_stalled"}', values: "1x5" }
+      - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action_stalled"}', values: "1x5" }
+    promql_expr_test:
+      - eval_time: 4m
+        expr: count by (name) (ALERTS{severity="critical",alertstate="firing"})
+        exp_samples: [{ labels: '{name="action_stalled"}', value: 1 }]
   - interval: 1m
     input_series:
       - { series: 'emqx_delivery_dropped_queue_full{instance="a"}', values: "0+120x20" }

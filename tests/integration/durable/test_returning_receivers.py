@@ -141,19 +141,21 @@ def test_a_further_receiver_activates_the_alarm_anew_at_most_once_a_minute():
 
     with Broker(SMALL) as b:
         lose(b, "first", "second", "third")
-        raised = []
+        digests = set()
         for count, name in enumerate(("first", "second"), 1):
             leave(b, name)
             b.hurry_until(lambda: len(listed(b, CRITICAL)) == count)
             assert activations() == count
-            raised.append(rows(b, CRITICAL)[0]["details"]["raised_at"])
-        metric = re.search(rb"^emqx_messages_lost_raised_timestamp_seconds (\d+)$", b._ask_locally(b"GET /api/v5/prometheus/stats")[1], re.M)
-        assert raised[0] < raised[1] and int(metric[1]) == raised[1] // 1000
+            assert rows(b, CRITICAL)[0]["details"]["raised_for"] == name
+            [digest] = re.findall(rb'^emqx_messages_lost_receiver{digest="(\w+)"} 1$', b._ask_locally(b"GET /api/v5/prometheus/stats")[1], re.M)
+            digests.add(digest)
+        assert len(digests) == 2
         leave(b, "third")
         eventually(lambda: len(listed(b, CRITICAL)) == 3)
         assert activations() == 2
         b.advance_clock(60)
         b.hurry_until(lambda: activations() == 3)
+        assert b.hurry_until(lambda: rows(b, CRITICAL))[0]["details"]["raised_for"] == "third"
 
         send(b, "t", numbered(2))
         b.advance_clock(HOUR + 1)
