@@ -22,6 +22,17 @@ static json_int_t groups_led(const struct node_state *n, uint64_t site)
     return led;
 }
 
+/* Without durable sessions the shards do not run, and need no leader. */
+static json_int_t groups_without_leader(const struct node_state *n)
+{
+    json_int_t             count = 0;
+    struct cluster_replica unused;
+
+    for (uint16_t g = 0; g <= n->disk->node.shards; g++)
+        count += cluster_leader(n->cluster, g) == 0 && (!n->membership || cluster_replica(n->cluster, g, &unused));
+    return count;
+}
+
 static json_int_t groups_voted_in(const struct node_state *n, uint64_t site)
 {
     json_int_t votes = 0;
@@ -108,7 +119,7 @@ static json_t *nodes_document(const struct list_of_nodes *list, unsigned short_o
 {
     struct membership *m = list->state->membership;
     json_t            *document = json_pack("{s:o, s:i, s:I, s:I}", "data", list->rows, "left_off", 0, "leaderless",
-                                            groups_led(list->state, 0), "short_of_voters", (json_int_t)short_of_voters);
+                                            groups_without_leader(list->state), "short_of_voters", (json_int_t)short_of_voters);
     struct buffer      problem;
 
     buffer_init(&problem);

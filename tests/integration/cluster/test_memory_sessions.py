@@ -6,6 +6,7 @@ import pytest
 
 from support.mqtt.durable_steps import come
 from support.mqtt.mqtt_raw import Client
+from support.nodes.api import Api
 from support.nodes.broker import let_run
 from support.nodes.cluster import Cluster, Node
 from support.nodes.login import NOT_AUTHORIZED, ctl
@@ -104,3 +105,11 @@ def test_a_connect_stops_waiting_for_nodes_whose_links_go_down():
             gate.unbearable = b"device"    # the query ends the link
         assert new.connect("device", clean=False).session_present
         old.expect_close()
+
+
+@pytest.mark.feature
+def test_shards_that_do_not_run_are_not_without_a_leader():
+    with Cluster(2, "durable_sessions.enable = false") as (one, _):
+        api = Api(one).login()
+        assert eventually(lambda: api.get("/cluster/quorum").json["quorum"])
+        assert "emqx_cluster_groups_without_leader 0\n" in api.get("/prometheus/stats").text
