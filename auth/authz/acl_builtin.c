@@ -240,12 +240,12 @@ enum status acl_builtin_put(enum acl_for whom, struct view who, const json_t *ru
 /* Memory is admitted for a whole commit, which bounds how far the rules can exceed their share. */
 enum { ROWS_PER_COMMIT = 500 };
 
-static enum status put_some(enum acl_for whom, const json_t *rows, const char *name_key, size_t first, size_t count)
+static enum status put_some(enum acl_for whom, const json_t *rows, const char *name_key, size_t first, size_t count,
+                            size_t *stored)
 {
     struct view  *pairs = mem_alloc(2 * count * sizeof(*pairs));
     struct buffer key = { 0 };
     struct arena  arena;
-    size_t        stored;
     enum status   st;
 
     arena_init(&arena);
@@ -259,19 +259,24 @@ static enum status put_some(enum acl_for whom, const json_t *rows, const char *n
         pairs[2 * i + 1] = arena_copy(&arena, view_of(text));
         free(text);
     }
-    st = auth_tables_put_many(AUTH_TABLE_RULES, pairs, count, &stored);
+    st = auth_tables_put_many(AUTH_TABLE_RULES, pairs, count, stored);
     arena_fini(&arena);
     buffer_fini(&key);
     free(pairs);
     return st;
 }
 
-enum status acl_builtin_put_many(enum acl_for whom, const json_t *rows, const char *name_key)
+enum status acl_builtin_put_many(enum acl_for whom, const json_t *rows, const char *name_key, size_t *stored)
 {
     enum status st = ST_OK;
 
-    for (size_t first = 0; st == ST_OK && first < json_array_size(rows); first += ROWS_PER_COMMIT)
-        st = put_some(whom, rows, name_key, first, min_size(ROWS_PER_COMMIT, json_array_size(rows) - first));
+    *stored = 0;
+    for (size_t first = 0; st == ST_OK && first < json_array_size(rows); first += ROWS_PER_COMMIT) {
+        size_t count;
+
+        st = put_some(whom, rows, name_key, first, min_size(ROWS_PER_COMMIT, json_array_size(rows) - first), &count);
+        *stored += count;
+    }
     return st;
 }
 

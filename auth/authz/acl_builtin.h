@@ -25,8 +25,8 @@ MUST_USE enum status acl_builtin_check(const json_t *rules, char *error, size_t 
 MUST_USE enum status acl_builtin_put(enum acl_for whom, struct view who, const json_t *rules, char *error,
                                      size_t error_size);
 /* Stores [{ NAME_KEY: who, "rules": [...] }] in a few commits. The rules have passed acl_builtin_check() and max_rules. After an error,
- * which is one of auth_tables_put_many(), a first part of the rows may be stored. */
-MUST_USE enum status acl_builtin_put_many(enum acl_for whom, const json_t *rows, const char *name_key);
+ * which is one of auth_tables_put_many(), the first *stored rows are stored. */
+MUST_USE enum status acl_builtin_put_many(enum acl_for whom, const json_t *rows, const char *name_key, size_t *stored);
 MUST_USE enum status acl_builtin_remove(enum acl_for whom, struct view who);    /* ST_NOT_FOUND */
 MUST_USE enum status acl_builtin_remove_all(void);
 /* The rules as they were put, or NULL. */

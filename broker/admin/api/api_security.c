@@ -257,19 +257,20 @@ static bool put_rules(struct call *c, enum acl_for whom, struct view who, const 
 }
 
 /* What put_rules() would refuse. False after an answer. */
-static bool are_valid_rules(struct call *c, const json_t *rules)
+static bool are_valid_rules(struct call *c, const json_t *rules, size_t row_number)
 {
     const struct conf_authorization *a = &c->conf->authorization;
     char                             error[256];
 
     for (size_t i = 0; i < a->sources_count; i++) {
         if (strcmp(a->sources[i].type, "built_in_database") == 0 && json_array_size(rules) > a->sources[i].max_rules) {
-            reply_error(c, 400, "BAD_REQUEST", "more than %u rules (max_rules)", a->sources[i].max_rules);
+            reply_error(c, 400, "BAD_REQUEST", "more than %u rules (max_rules), in row %zu", a->sources[i].max_rules,
+                        row_number);
             return false;
         }
     }
     if (acl_builtin_check(rules, error, sizeof(error)) != ST_OK) {
-        reply_error(c, 400, "BAD_REQUEST", "%s", error);
+        reply_error(c, 400, "BAD_REQUEST", "%s, in row %zu", error, row_number);
         return false;
     }
     return true;
@@ -278,7 +279,7 @@ static bool are_valid_rules(struct call *c, const json_t *rules)
 /* [{ username, rules }]: none of them may be there. */
 static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
 {
-    size_t  i;
+    size_t  i, stored;
     json_t *row;
     enum status st;
 
@@ -291,12 +292,14 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
                         json_string_value(json_object_get(row, name)));
             return;
         }
-        if (!are_valid_rules(c, json_object_get(row, "rules")))
+        if (!are_valid_rules(c, json_object_get(row, "rules"), i + 1))
             return;
     }
-    st = acl_builtin_put_many(whom, c->body, name);
+    st = acl_builtin_put_many(whom, c->body, name, &stored);
     if (st == ST_OK)
         reply_nothing(c);
+    else if (st == ST_LIMIT && stored > 0)
+        reply_error(c, 400, "BAD_REQUEST", "%s. The first %zu rows are stored", state_memory_explain(st), stored);
     else if (st == ST_LIMIT)
         reply_error(c, 400, "BAD_REQUEST", "%s", state_memory_explain(st));
     else
