@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kube.release import PATIENCE
 from support.mqtt.ledger import judge
-from support.mqtt.mqtt_raw import DISCONNECT, Client, Closed
+from support.mqtt.mqtt_raw import Client, Closed
 from support.mqtt.roaming import Roaming
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
@@ -82,20 +82,10 @@ class ServiceClients(Roaming):
 
 
 class Fleet:
-    """Idle devices that connect again through the Service. `moved` counts the disconnections by a rebalance, and `dropped` the others."""
+    """Idle devices that connect again through the Service."""
 
     def __init__(self, address, size):
         self.address, self.size, self.clients, self.connections = address, size, {}, collections.Counter()
-        self.moved = self.dropped = 0
-
-    def _has_left(self, client):
-        if client.is_open():
-            return False
-        is_moved = any(packet.type == DISCONNECT and packet.code == USE_ANOTHER_SERVER for packet in client.inbox)
-        self.moved += is_moved
-        self.dropped += not is_moved
-        client.close()
-        return True
 
     def _connect(self, number):
         """The Service may still name a pod that is stopping."""
@@ -109,10 +99,14 @@ class Fleet:
         return None
 
     def reconnect(self):
-        for number in range(self.size):
-            if number not in self.clients or self._has_left(self.clients[number]):
-                self.clients[number] = eventually(lambda number=number: self._connect(number), pause=0.1)
-                self.connections[number] += 1
+        """Returns how many had been disconnected."""
+        left = [number for number, client in self.clients.items() if not client.is_open()]
+        for number in left:
+            self.clients.pop(number).close()
+        for number in set(range(self.size)) - set(self.clients):
+            self.clients[number] = eventually(lambda number=number: self._connect(number), pause=0.1)
+            self.connections[number] += 1
+        return len(left)
 
     def close(self):
         for client in self.clients.values():

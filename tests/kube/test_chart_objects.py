@@ -27,6 +27,7 @@ def test_helm_lint_accepts_the_chart(values):
 
 @pytest.mark.parametrize("enabled, target, memory, warns", [
     (True, 10000, "512Mi", False), (True, 10737, "512Mi", False), (True, 10738, "512Mi", True), (True, 50000, "4Gi", False),
+    (True, 10000, "1e9", False), (True, 30000, "1e9", True),
     (True, 1000000, 2 ** 32, True), (True, 50000, 2 ** 32, False), (True, 0, "512Mi", False), (True, 50000, None, False), (False, 50000, "512Mi", False)])
 def test_the_notes_warn_of_a_connection_target_that_the_memory_cannot_hold(tmp_path, enabled, target, memory, warns):
     """`helm template` omits the notes, so a copy of the chart renders them as an object."""

@@ -14,6 +14,7 @@ PUBLISHERS, MESSAGES, PAYLOAD = 8, 1024, b"x" * (64 << 10)    # twice the limit
 STUCK_READERS = 40
 CONFIG = """
 authorization { sources = [], no_match = allow }
+cluster.auto_rebalance.enable = false    # half a minute after the start, it would disconnect publishers of the fullest pod
 connectors.http.down.url = "http://127.0.0.1:1"
 actions.http.down.connector = down
 rule_engine.rules.some { sql = "SELECT payload FROM \\"plant/0\\", \\"plant/1\\"", actions = ["http:down"] }

@@ -44,7 +44,7 @@ conflicts. serverSide: Helm applies on the server, and may then omit a field tha
 {{/* A quantity such as 10Gi, in bytes. */}}
 {{- define "mainspring.bytes" -}}
 {{- $units := dict "m" 0.001 "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 -}}
-{{ mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[A-Za-z]+$" .) | default 1) | int64 }}
+{{ mulf (regexFind "^[0-9.]+(e[0-9]+)?" .) (get $units (regexFind "[A-Za-z]+$" .) | default 1) | int64 }}
 {{- end }}
 
 {{/* The names of the bound data claims that are smaller than persistence.size, as a JSON list. */}}
