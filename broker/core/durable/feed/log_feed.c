@@ -541,7 +541,7 @@ static bool take(void *arg, uint64_t n, struct message *m, uint64_t time_ms)
         take_big(r, n, m, time_ms);
         return false;
     }
-    add_message(r, (struct feed_message){ n, message_ref(m), time_ms });
+    add_message(r, (struct feed_message){ .n = n, .message = message_ref(m), .time_ms = time_ms });
     return r->count < r->max_count;
 }
 
@@ -583,14 +583,14 @@ static void open_put_together(struct letter *l, void *owner)
         r->next = r->_stub_n + 1;
     }
     if (st == ST_OK)
-        add_message(r, (struct feed_message){ r->_stub_n, whole, r->_stub_ms });
+        add_message(r, (struct feed_message){ .n = r->_stub_n, .message = whole, .time_ms = r->_stub_ms });
     answer(r, true);
 }
 
 static void finish_read(struct feed_read *r, bool on_state_thread)
 {
     if (UNLIKELY(r->_stub && r->names_big)) {
-        add_message(r, (struct feed_message){ r->_stub_n, r->_stub, r->_stub_ms });
+        add_message(r, (struct feed_message){ .n = r->_stub_n, .message = r->_stub, .time_ms = r->_stub_ms });
         r->_stub = NULL;
     }
     if (LIKELY(!r->_stub)) {

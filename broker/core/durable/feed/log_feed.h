@@ -44,6 +44,9 @@ struct feed_message {
     uint64_t        n;
     struct message *message;    /* one reference */
     uint64_t        time_ms;    /* of its arrival, UTC; 0: a moment ago */
+    /* A cursor sets these when it holds the message. Its merge looks far ahead, where the message is not in the cache. */
+    uint64_t arrival;    /* its stamp, or one made from its time */
+    uint8_t  qos;
 };
 
 /* Why a read ended before a big message, or without any. */

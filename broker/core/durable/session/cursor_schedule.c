@@ -18,6 +18,7 @@ enum {
     READS_MAX = 64,     /* under way for one session */
     READ_OVERDUE_S = 2, /* a shard that does not answer must not keep the others from being read */
     ORDER_WAIT_S = 3,   /* nor from being sent; counted in whole ticks */
+    SENT_BEFORE_EARLY_READ = 4, /* after fewer messages, reading one of them twice would cost too much */
 };
 
 #define NOT_IMPORTED (UINT64_C(1) << 63)
@@ -85,15 +86,14 @@ static enum cursor_wait wait_of(const struct durable_cursor *c)
 
 uint64_t cursor_rank(const struct durable_cursor *c, const struct feed_message *fm)
 {
-    uint64_t arrival = fm->message->has_arrival ? message_arrival(fm->message) : cursor_stored_ms(fm) * STAMPS_PER_MS;
-
-    return c->sub->is_import ? arrival : arrival | NOT_IMPORTED;
+    return c->sub->is_import ? fm->arrival : fm->arrival | NOT_IMPORTED;
 }
 
 static void update_heap(struct cursor_schedule *schedule, struct durable_cursor *c)
 {
     const struct feed_message *next;
     enum cursor_room           room;
+    bool                       needs_window;
 
     if (c->wait != CURSOR_HOLDING) {
         if (!c->is_released)
@@ -101,9 +101,9 @@ static void update_heap(struct cursor_schedule *schedule, struct durable_cursor 
         return;
     }
     next = &c->held[c->held_first];
-    room = cursor_qos(c->sub->owner->session, next->message, subscription_options(c->sub->sub).qos) > 0
-               ? ROOM_IN_WINDOW
-               : ROOM_IN_SOCKET;
+    needs_window =
+        subscription_options(c->sub->sub).qos > 0 && (next->qos > 0 || c->sub->owner->session->zone->mqtt.upgrade_qos);
+    room = needs_window ? ROOM_IN_WINDOW : ROOM_IN_SOCKET;
     if (room != c->room)
         min_heap_remove(&schedule->by_age[c->room], &c->heap_place);
     c->room = (uint8_t)room;
@@ -369,6 +369,19 @@ uint64_t cursors_last_rank(struct durable_session *ds, uint64_t wanted)
     return last;
 }
 
+/*
+ * A cursor that runs empty blocks the others until its read is done, and cursors with equal traffic run empty one after the other.
+ * So it gives its last message up, which keeps its rank, and reads on while the others send. That message is read twice.
+ */
+static void read_before_empty(struct durable_cursor *c)
+{
+    bool has_more = c->held_count == 1 && c->held[c->held_first].n < c->head && c->big == FEED_BIG_NONE;
+
+    if (has_more && c->held_first >= SENT_BEFORE_EARLY_READ && c->wait == CURSOR_HOLDING &&
+        c->sub->owner->schedule.waiting_count > 1)
+        cursor_release_held(c);
+}
+
 /* False: it waits for a cursor. */
 static bool send_by_age(struct durable_session *ds)
 {
@@ -392,6 +405,7 @@ static bool send_by_age(struct durable_session *ds)
         had_room = cursor_send_held(c, max_u64(until, rank));
         cursor_reschedule(c);
         has_room[c->room] &= had_room;
+        read_before_empty(c);
         if (!had_room && c->sub->is_import) /* newer QoS 0 must not pass imported QoS 0 */
             return true;
     }

@@ -9,7 +9,7 @@
  * A cursor with waiting messages is also on the list of what it waits for:
  *
  *   IDLE ──push──► HOLDING ──all sent──► IDLE or FOR_READ
- *     │             ▲   └──over the budget──► RELEASED (it stays in the heap, and reads again)
+ *     │             ▲   └──over the budget, or nearly empty──► RELEASED (it stays in the heap, and reads again)
  *     └─► FOR_READ ─┴─ STALLED (its read is under way, or it may not go further ahead)
  *                         └─► FOR_BIG_ACK, FOR_TICK (the read stopped at a big message)
  *

@@ -29,6 +29,7 @@
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message.h"
+#include "storage/shard/command.h"
 #include "storage/shard/placement.h"
 
 enum { HELD_FIRST_CAPACITY = 4 };
@@ -326,6 +327,8 @@ static void hold(struct durable_cursor *c, struct feed_message fm)
 {
     if (UNLIKELY(c->sub->is_import))
         fm.message = durable_import_unwrap(fm.message);
+    fm.arrival = fm.message->has_arrival ? message_arrival(fm.message) : cursor_stored_ms(&fm) * STAMPS_PER_MS;
+    fm.qos = fm.message->qos;
     if (c->held_count == 0)
         c->held_first = 0;
     if (c->held_first + c->held_count == c->held_capacity) {

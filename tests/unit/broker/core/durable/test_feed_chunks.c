@@ -33,7 +33,7 @@ static void keep(uint64_t fid, uint64_t first, uint64_t last)
 
     r.messages = mem_alloc(r.count * sizeof(*r.messages));
     for (unsigned i = 0; i < r.count; i++)
-        r.messages[i] = (struct feed_message){ first + i, message_new(&(struct message_parts){ .topic = VIEW("a") }), 7 };
+        r.messages[i] = (struct feed_message){ .n = first + i, .message = message_new(&(struct message_parts){ .topic = VIEW("a") }), .time_ms = 7 };
     feed_chunks_keep(chunks, &r);
     for (unsigned i = 0; i < r.count; i++)
         message_unref(r.messages[i].message);
