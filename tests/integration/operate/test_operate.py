@@ -147,6 +147,7 @@ def test_dashboards_and_alerts_ask_for_figures_there_are():
             text = "".join(Api(b).get(f"/prometheus/{part}").text for part in ("stats", "auth", "data_integration"))
             labelled = Api(b).get("/prometheus/stats", mode="all_nodes_unaggregated").text
     names = set(re.findall(r"^(emqx_\w+)[ {]", text, re.M))
+    names |= set(re.findall(r"^# TYPE (emqx_alarms_of_dead_targets|emqx_messages_lost_receiver) ", text, re.M))    # samples need an alarm
     for panel, wanted in EMQX_PANELS.items():
         assert {"emqx_" + w for w in wanted} <= names, panel
     for file in (DEPLOY / "grafana/mainspring.json", DEPLOY / "prometheus/mainspring.rules.yml"):

@@ -9,7 +9,7 @@ mainspring() { command mainspring "$@" | tee token; }
 unset -f mainspring
 TOKEN=$(cat token)
 #run mainspring-edge join
-retry prints '=connected' mainspring ctl sites list
+retry prints 'alarm_count=' mainspring ctl sites list
 #run mainspring ctl sites list
 mainspring stop --data edge
 mainspring stop

@@ -16,7 +16,8 @@ static bool has_deferred_work;
 #include "cluster/consensus/consensus_peers.c" /* NOLINT(bugprone-suspicious-include) */
 
 static struct member    members[2] = { { .group = (struct group *)members } };
-static struct consensus node = { .config.groups = 2, .members = members, .open = true, .knows_time = true };
+static uint64_t         both_awake = 3;
+static struct consensus node = { .config.groups = 2, .members = members, .awake = { &both_awake, 1 }, .open = true, .knows_time = true };
 
 static void receive(enum link_kind kind, char type, char group, char term, size_t len)
 {

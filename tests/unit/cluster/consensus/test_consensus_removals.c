@@ -67,6 +67,7 @@ static int setup(void **state)
     keeping_wish(&member.keeping, false);
     node = (struct consensus){ .config = { .site = SELF, .groups = 1, .replicas = 3, .far = true, .departs = on_departs },
                                .members = &member,
+                               .awake = group_set_new(1),
                                .groups = answers_of,
                                .here = 1,
                                .courier = (struct courier *)(void *)&unused,
@@ -79,6 +80,7 @@ static int teardown(void **state)
     (void)state;
     mailbox_fini(&node.mailbox);
     holdings_free(node.holdings);
+    group_set_fini(&node.awake);
     return 0;
 }
 
