@@ -388,7 +388,7 @@ static bool send_by_age(struct durable_session *ds)
     const struct min_heap *heaps = ds->schedule.by_age;
     bool                   has_room[CURSOR_ROOMS] = { true, true };
 
-    while (cursors_are_known(ds)) {
+    while (ds->schedule.waiting_count > 0 && cursors_are_known(ds)) {
         uint64_t               window_rank = has_room[ROOM_IN_WINDOW] ? min_heap_key(&heaps[ROOM_IN_WINDOW], 1) : UINT64_MAX;
         uint64_t               socket_rank = has_room[ROOM_IN_SOCKET] ? min_heap_key(&heaps[ROOM_IN_SOCKET], 1) : UINT64_MAX;
         enum cursor_room       room = socket_rank < window_rank ? ROOM_IN_SOCKET : ROOM_IN_WINDOW;
@@ -409,7 +409,7 @@ static bool send_by_age(struct durable_session *ds)
         if (!had_room && c->sub->is_import) /* newer QoS 0 must not pass imported QoS 0 */
             return true;
     }
-    return false;
+    return cursors_are_known(ds);
 }
 
 void cursors_pump(struct durable_session *ds)
@@ -428,7 +428,8 @@ void cursors_pump(struct durable_session *ds)
             schedule->pass_at_s = ds->worker->now_s + ORDER_WAIT_S;
         pump_at_next_tick(ds);
     }
-    read_ahead(ds);
+    if (schedule->waiting_count > 0)
+        read_ahead(ds);
 }
 
 /* ---- at a tick ---- */
