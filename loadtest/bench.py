@@ -15,7 +15,7 @@ as BENCH_PORT, BENCH_TRANSPORT, BENCH_FOLDER and BENCH_CERTS. The rows cluster-a
 -light, -saturated and -idle start it three times, with {node} and {cluster_ports}. "--only flashmq" selects
 the rows with a target relative to the peer of that name, and memory per filter;
 "--only cpu" selects the other rows that measure CPU at saturation, and "--only headline"
-those of the first table in docs/evaluate/performance.md.
+those of the first two tables in docs/evaluate/performance.md.
 
 Rows that begin with "durable" measure what is on disk, in a table of their own
 (durable.py); "--only durable" is all of them, in twenty minutes. So do
