@@ -170,7 +170,7 @@ def many_shards(o: Options) -> list[Line]:
     """The two clusters take turns for three rounds. Each message has a log entry of its own, and the figures include all heartbeats."""
     def cpu_with(shards: int) -> float:
         with cluster_at(o, LOCAL, settings=f"durable.shards = {shards}") as c:
-            return cpu_us(load(together(c.nodes), paced(100, 1, "paced", o.duration_s(8, 3))))
+            return float(cpu_us(load(together(c.nodes), paced(100, 1, "paced", o.duration_s(8, 3)))))
 
     rounds = [(cpu_with(16), cpu_with(256)) for _ in range(3)]
     few, many = (statistics.median(figures) for figures in zip(*rounds))
