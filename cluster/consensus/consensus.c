@@ -14,16 +14,13 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/container.h"
-#include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/os/thread.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/random.h"
-#include "cluster/consensus/catch_up_budget.h"
 #include "cluster/consensus/consensus_parts.h"
 #include "cluster/consensus/courier.h"
 #include "cluster/consensus/leases.h"
-#include "cluster/consensus/log_pressure.h"
 #include "cluster/raft/wire.h"
 #include "storage/db/disk_reserve.h"
 
@@ -32,18 +29,9 @@ enum {
     TICK_CALM_MS =
         LEASE_ASK_MS + 10,   /* each such tick sends the heartbeats and lease requests of all groups together */
     TICK_ALONE_MS = 250,         /* nobody to hear from */
-    CHECKPOINT_WORTH = 4096,     /* bytes: less than that is replayed faster than a checkpoint is made */
-    REST_MS = 1000,              /* a group without entries for so long gives its memory back, */
-    REST_WORTH = 128 * KIB,      /* if it is that much, and a start has nothing to apply */
-    SHORT_OF_SPACE_MS = 2000,    /* between the checkpoints of a group */
-    CATCH_UP_REVIEW_MS = 60000,  /* likewise, while it keeps entries for a member */
-    TABLES_SAVED_MS = 10000,     /* likewise, for the tables of a single broker */
-    QUEUED_MEMORY =
-        2 * MIB, /* a backlog above it is going to disk anyway, and a checkpoint holds several copies of it */
     LOG_TOTAL_PARTS = 8,         /* of the node's memory, one is for the entries that await checkpoints */
     APPLY_HERE_MAX = 32 * KIB,   /* applied sooner than another thread is awake */
     ROUNDS_MAX = 16,             /* before timers get their turn */
-    LAST_IMAGES_MS = 3000,       /* of an orderly stop; what is not written by then is in the log */
     TRAILING = 64,               /* entries behind a snapshot: a follower seldom needs more, and then all rows */
 };
 
@@ -327,145 +315,6 @@ static void open_stop(struct letter *l, void *owner)
         group_drain(c->members[i].group);
 }
 
-/* ---- checkpoints and silence ---- */
-
-/* Each group may keep what the others leave of the budget. */
-static void share_catch_up_budget(struct consensus *c)
-{
-    size_t budget = min_size(catch_up_budget_bytes(), c->config.trailing_bytes ? c->config.trailing_bytes : SIZE_MAX);
-    size_t kept = 0;
-
-    EACH_GROUP(c, i)
-        kept += group_catch_up_bytes(c->members[i].group);
-    EACH_GROUP(c, i) {
-        struct group *g = c->members[i].group;
-
-        group_set_catch_up_limit(g, budget - min_size(budget, kept - group_catch_up_bytes(g)));
-    }
-}
-
-static void want_checkpoint(struct consensus *c, struct member *m)
-{
-    share_catch_up_budget(c);
-    m->checkpoint_wanted = true;
-    group_checkpoint(m->group);
-    group_run(m->group);
-}
-
-static size_t held_by(const struct member *m)
-{
-    return group_log_bytes(m->group) + m->memory;
-}
-
-/* The largest of those not asked yet, when they hold more than is allowed all together. A small command may change many
- * rows: what a start has to apply is bounded by both. */
-static void keep_within_memory(struct consensus *c)
-{
-    struct member *largest = NULL;
-    size_t         log = 0;
-    size_t         total = 0;
-
-    for (uint16_t i = c->config.groups - c->config.own_groups; i < c->config.groups; i++) {
-        struct member *m = &c->members[i];
-
-        if (m->group && !m->checkpoint_wanted && m->memory > QUEUED_MEMORY)
-            want_checkpoint(c, m);
-    }
-    if (c->log_bytes <= c->config.log_memory && c->held_bytes <= 2 * c->config.log_memory)
-        return;
-    EACH_GROUP(c, i) {
-        struct member *m = &c->members[i];
-
-        if (m->checkpoint_wanted)
-            continue;
-        log += group_log_bytes(m->group);
-        total += held_by(m);
-        if (!largest || held_by(m) > held_by(largest))
-            largest = m;
-    }
-    if (largest && (log > c->config.log_memory || total > 2 * c->config.log_memory))
-        want_checkpoint(c, largest);
-}
-
-/* Checkpoints are written one at a time. When they lag, the groups' own limits together would exceed the node's memory, so each
- * group then gets an equal share. A group that writes little does not reach its share, and does not wait. */
-static void share_log_memory(struct consensus *c)
-{
-    size_t total = 0, share = c->log_total_max / c->config.groups / 4;
-    bool   is_short, leads = false;
-
-    if (!c->shares_log_memory && !log_pressure_applies(c->log_bytes, c->log_total_max)) {
-        log_pressure_set(0, c->log_total_max, false);
-        return;
-    }
-    EACH_GROUP(c, i) {
-        const struct group *g = c->members[i].group;
-        bool awaits_leader = c->members[i].checkpoint_wanted && !group_is_checkpointing(g) && !group_is_leader(g);
-
-        if (awaits_leader) /* a follower's checkpoint begins with the next entry, so a pause would not help */
-            continue;
-        total += group_log_bytes(g);
-        leads |= group_log_bytes(g) > share && group_is_leader(g) && !is_own_group(c, (uint16_t)i);
-    }
-    log_pressure_set(disk_has_failed() ? 0 : total, c->log_total_max, leads);
-    is_short = total > c->log_total_max && share < c->config.log_ahead;
-    if (!is_short && !c->shares_log_memory)
-        return;
-    c->shares_log_memory = is_short;
-    EACH_GROUP(c, i) {
-        struct member *m = &c->members[i];
-
-        group_set_log_ahead(m->group, is_short ? share : c->config.log_ahead);
-        if (is_short && !m->checkpoint_wanted && group_log_bytes(m->group) > 2 * share)
-            want_checkpoint(c, m);
-    }
-}
-
-static bool is_old(const struct consensus *c, const struct member *m, uint64_t now_ms)
-{
-    return group_log_bytes(m->group) >= CHECKPOINT_WORTH &&
-           now_ms - m->checkpoint_ms >= c->config.checkpoint_age_s * UINT64_C(1000);
-}
-
-static bool rests(const struct member *m, uint64_t now_ms)
-{
-    return now_ms - m->entry_ms >= FAILURE_TIMEOUT_MS(REST_MS) && held_by(m) >= REST_WORTH &&
-           group_log_bytes(m->group) >= CHECKPOINT_WORTH;
-}
-
-/* Only a checkpoint deletes files, and the smallest entry may have ended a whole backlog. */
-static bool may_free_space(const struct consensus *c, const struct member *m, uint64_t now_ms)
-{
-    return group_log_bytes(m->group) > 0 && now_ms - m->checkpoint_ms >= SHORT_OF_SPACE_MS &&
-           disk_reserve_is_short(c->config.reserve);
-}
-
-/* A single broker goes on after damage to its log. A ban or a user must therefore not stay in the log alone, however small it is. */
-static bool has_unsaved_tables(const struct consensus *c, const struct member *m, uint16_t group, uint64_t now_ms)
-{
-    return !c->courier && !is_own_group(c, group) &&
-           group + c->config.own_groups + c->config.wide_groups >= c->config.groups && group_log_bytes(m->group) > 0 &&
-           now_ms - m->checkpoint_ms >= TABLES_SAVED_MS;
-}
-
-static bool may_release_entries(const struct member *m, uint64_t now_ms)
-{
-    return group_catch_up_bytes(m->group) > 0 && group_log_bytes(m->group) > 0 &&
-           now_ms - m->checkpoint_ms >= CATCH_UP_REVIEW_MS;
-}
-
-static void look_at_age(struct consensus *c, struct member *m, uint16_t group, uint64_t now_ms)
-{
-    if (!m->checkpoint_wanted && (is_old(c, m, now_ms) || rests(m, now_ms) || may_free_space(c, m, now_ms) ||
-                                  has_unsaved_tables(c, m, group, now_ms) || may_release_entries(m, now_ms)))
-        want_checkpoint(c, m);
-    if (c->config.silent && !m->mute && group_is_leader(m->group) &&
-        now_ms - m->entry_ms >= c->config.silence_s * UINT64_C(1000)) {
-        m->entry_ms = now_ms;
-        c->config.silent(c->config.context, group);
-    }
-}
-
 /* ---- the thread ---- */
 
 static bool is_in_ordinary_state(const struct consensus *c, uint16_t number)
@@ -513,6 +362,17 @@ static bool is_peer_up(const void *consensus, uint64_t site)
     return peers_is_up(consensus, site);
 }
 
+static void report_silence(struct consensus *c, uint16_t group, uint64_t now_ms)
+{
+    struct member *m = &c->members[group];
+
+    if (c->config.silent && !m->mute && group_is_leader(m->group) &&
+        now_ms - m->entry_ms >= c->config.silence_s * UINT64_C(1000)) {
+        m->entry_ms = now_ms;
+        c->config.silent(c->config.context, group);
+    }
+}
+
 static void tick(struct consensus *c)
 {
     uint64_t now_ms = clock_monotonic_ms(), log_bytes = 0;
@@ -522,12 +382,13 @@ static void tick(struct consensus *c)
     if (c->courier) {
         links_cork(c->config.links);    /* until the turn that follows */
         links_add_pings(c->config.links);
-        share_catch_up_budget(c); /* a group whose log is full begins a checkpoint by itself */
+        checkpoints_share_catch_up_budget(c); /* a group whose log is full begins a checkpoint by itself */
     }
     EACH_GROUP(c, i) {
         group_skip_absent(c->members[i].group, is_peer_up);
         group_tick(c->members[i].group);
-        look_at_age(c, &c->members[i], i, now_ms);
+        checkpoints_tick(c, i, now_ms);
+        report_silence(c, i, now_ms);
         log_bytes += group_log_bytes(c->members[i].group);
     }
     disk_reserve_set_owed(c->config.reserve, log_bytes);
@@ -583,23 +444,13 @@ static void wake_in_next_ms(struct consensus *c)
     (void)timerfd_settime(event_get_fd(&c->pace_event), 0, &after, NULL);
 }
 
-static void count_bytes(struct consensus *c, struct member *m)
-{
-    size_t log = m->group ? group_log_bytes(m->group) : 0, held = m->group ? held_by(m) : 0;
-
-    c->log_bytes += log - m->counted_log;
-    c->held_bytes += held - m->counted_held;
-    m->counted_log = log;
-    m->counted_held = held;
-}
-
 static void visit_group(struct consensus *c, uint16_t number)
 {
     struct member *m = &c->members[number];
 
     if (m->group)
         group_run(m->group);
-    count_bytes(c, m);
+    checkpoints_count_bytes(c, m);
     if (!m->group) {
         group_set_remove(&c->awake, number);
     } else if (group_is_paced(m->group)) {
@@ -618,7 +469,7 @@ static void check_sleeping_groups(UNUSED struct consensus *c)
 
         if (group_set_next(&c->awake, i) == i)
             continue;
-        assert(group_is_idle(m->group) && is_in_ordinary_state(c, i) && m->counted_held == held_by(m));
+        assert(group_is_idle(m->group) && is_in_ordinary_state(c, i) && m->counted_held == member_held_bytes(m));
         group_run(m->group); /* asserts that it has no work */
     }
 #endif
@@ -633,8 +484,7 @@ bool consensus_run_groups(struct consensus *c)
     GROUP_SET_FOREACH(&c->awake, i)
         visit_group(c, i);
     check_sleeping_groups(c);
-    keep_within_memory(c);
-    share_log_memory(c);
+    checkpoints_bound_memory(c);
     apply_or_flush(c);
     if (c->courier) {
         more = courier_run(c->courier);    /* a group has begun to lead, or answers may go on */
@@ -682,31 +532,14 @@ static bool all_quiet(const struct consensus *c)
     return true;
 }
 
-/* So that the next start has next to nothing to apply. One group after the other, the largest first: what was begun is
- * finished, and a stop must end. */
+/* So that the next start has next to nothing to apply. */
 static bool makes_last_images(struct consensus *c)
 {
-    struct member *largest = NULL;
+    enum last_checkpoint step = checkpoints_before_stop(c);
 
-    if (clock_monotonic_ms() - c->stopping_ms >= LAST_IMAGES_MS)
-        return false;
-    EACH_GROUP(c, i) {
-        struct member *m = &c->members[i];
-
-        if (!group_is_leader(m->group))    /* it would wait for an entry of its leader's */
-            continue;
-        if (m->checkpoint_wanted)
-            return true;
-        if (!m->last_image && group_log_bytes(m->group) >= CHECKPOINT_WORTH &&
-            (!largest || group_log_bytes(m->group) > group_log_bytes(largest->group)))
-            largest = m;
-    }
-    if (!largest)
-        return false;
-    largest->last_image = true;
-    want_checkpoint(c, largest);
-    turn(c);
-    return true;
+    if (step == LAST_CHECKPOINT_BEGUN)
+        turn(c);
+    return step != LAST_CHECKPOINT_NONE;
 }
 
 /* Large entries behind the snapshots of all groups take at most a quarter of the node's memory, and their part of the disk. */

@@ -191,6 +191,25 @@ bool consensus_run_groups(struct consensus *c);
 /* No election, retry, move of a replica or stop is under way. */
 bool consensus_is_calm(const struct consensus *c);
 
+/* ---- consensus_checkpoints.c ---- */
+
+enum last_checkpoint { LAST_CHECKPOINT_NONE, LAST_CHECKPOINT_AWAITED, LAST_CHECKPOINT_BEGUN };
+
+/* What a checkpoint of the group frees. */
+static inline size_t member_held_bytes(const struct member *m)
+{
+    return group_log_bytes(m->group) + m->memory;
+}
+
+/* A round counts each group that it visits, and then bounds the sum. */
+void checkpoints_count_bytes(struct consensus *c, struct member *m);
+void checkpoints_bound_memory(struct consensus *c);
+/* Each group may keep what the others leave of the budget. */
+void checkpoints_share_catch_up_budget(struct consensus *c);
+void checkpoints_tick(struct consensus *c, uint16_t group, uint64_t now_ms);
+/* A stopping node calls it until the answer is LAST_CHECKPOINT_NONE. */
+enum last_checkpoint checkpoints_before_stop(struct consensus *c);
+
 /* ---- consensus_stand_in.c ---- */
 
 /* The consensus thread, before and after it sleeps. Forbidding waits for a stand-in to end. */
