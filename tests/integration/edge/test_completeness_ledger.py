@@ -27,6 +27,7 @@ from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 PATIENCE = 180
+KEPT_GAPS = 8
 DIRECT, STANDBY = "$direct", "standby"
 SEEDS = [int(seed) for seed in os.environ.get("COMPLETENESS_SEEDS", "1").split()]
 SQL = 'SELECT payload.n AS n, 1 div payload.divisor AS checked FROM "plant/+/%s"'
@@ -207,7 +208,10 @@ OPERATIONS = []
 def operation(disturbs="", reason=None, victims=("a", DIRECT)):
     """disturbs: "a" if the victim may get a gap or a new period, "as" if the standby may too, "ab" if all may.
     reason: of the gap that the victim must get."""
-    return lambda run: OPERATIONS.append((run, disturbs, reason, victims))
+    def register(run):
+        OPERATIONS.append((run, disturbs, reason, victims))
+        return run
+    return register
 
 
 @operation("ab", victims=[DIRECT])
@@ -402,6 +406,21 @@ def overflow_the_standbys_queue(w):
     assert w.settle()[STANDBY][1] and w.missing()
 
 
+def spans(period):
+    start_ms, gaps = period
+    return start_ms, sorted((gap["from_ms"], gap["to_ms"], sorted(gap["reasons"])) for gap in gaps)
+
+
+def spans_after_a_closed_gap(period):
+    """An action keeps eight gaps of a site, besides those of the link. A ninth joins the two oldest, also if it is closed later."""
+    start_ms, gaps = spans(period)
+    of_action = [gap for gap in gaps if gap[2] != ["queue_full"]]
+    if len(of_action) >= KEPT_GAPS:
+        first, second = of_action[:2]
+        gaps = sorted([gap for gap in gaps if gap not in (first, second)] + [(first[0], second[1], sorted({*first[2], *second[2]}))])
+    return start_ms, gaps
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("node_count", (1, 3))
 @pytest.mark.parametrize("seed", SEEDS)
@@ -422,6 +441,7 @@ def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_compl
             after = w.settle()
             assert {sent.site for sent in w.missing() if sent.n >= first} <= disturbed
             for site in set(before) - disturbed:
-                assert after[site] == before[site]
+                had_a_gap = run is retry_dead_letters_while_the_target_is_down and site == w.victim
+                assert after[site] == before[site] or (had_a_gap and spans(after[site]) == spans_after_a_closed_gap(before[site]))
             assert not reason or any(reason in gap["reasons"] and gap["to_ms"] >= began_ms for gap in after[w.victim][1]), after
             before = after
