@@ -85,14 +85,25 @@ static void announce_message(uint16_t shard)
     assert_non_null(unanswered);
 }
 
+/* The log has `unread` further messages. */
+static void answer_read_with(struct feed_read *r, const uint64_t *arrivals, uint32_t count, uint32_t unread)
+{
+    r->messages = mem_alloc(count * sizeof(*r->messages));
+    for (uint32_t i = 0; i < count; i++) {
+        const struct message_parts parts = { .topic = VIEW("t"), .qos = 1, .stored_ms = 1, .arrival = arrivals[i] };
+
+        r->messages[i] = (struct feed_message){ .n = r->from + i };
+        r->messages[i].message = message_new(&parts);
+    }
+    r->count = count;
+    r->first = r->from;
+    r->head = r->from + count - 1 + unread;
+    r->done(r, this_worker);
+}
+
 static void answer_read(struct feed_read *r, uint64_t arrival)
 {
-    r->messages = mem_alloc(sizeof(*r->messages));
-    r->messages[0] = (struct feed_message){ .n = r->from };
-    r->messages[0].message = message_new(&(struct message_parts){ .topic = VIEW("t"), .qos = 1, .stored_ms = 1, .arrival = arrival });
-    r->count = 1;
-    r->first = r->head = r->from;
-    r->done(r, this_worker);
+    answer_read_with(r, &arrival, 1, 0);
 }
 
 static struct feed_read *take_read(void)
@@ -172,6 +183,40 @@ static void test_nothing_at_or_above_the_horizon_is_sent(void **state)
     assert_int_equal(arrival_of_sent(1), 20);
 }
 
+static void test_a_cursor_that_has_sent_four_messages_reads_on_before_its_last(void **state)
+{
+    struct feed_read *first_read;
+    uint64_t          first;
+
+    (void)state;
+    cursor_in(0)->head += 5;
+    first_read = stall_first_shard(20);
+    first = first_read->from;
+    answer_read_with(first_read, (const uint64_t[]){ 10, 11, 12, 13, 30 }, 5, 1);
+    assert_int_equal(node_sent_count(client), 5);
+    assert_int_equal(arrival_of_sent(4), 20);
+    assert_int_equal(unanswered->from, first + 4);
+    answer_read_with(take_read(), (const uint64_t[]){ 30, 40 }, 2, 0);
+    assert_int_equal(node_sent_count(client), 7);
+    assert_int_equal(arrival_of_sent(5), 30);
+}
+
+static void test_a_cursor_that_has_sent_three_messages_reads_none_twice(void **state)
+{
+    struct feed_read *first_read;
+    uint64_t          first;
+
+    (void)state;
+    cursor_in(0)->head += 4;
+    first_read = stall_first_shard(20);
+    first = first_read->from;
+    answer_read_with(first_read, (const uint64_t[]){ 10, 11, 12, 30 }, 4, 1);
+    assert_int_equal(arrival_of_sent(4), 30);
+    assert_int_equal(unanswered->from, first + 4);
+    answer_read(take_read(), 40);
+    assert_int_equal(node_sent_count(client), 6);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +225,8 @@ int main(void)
         TEST(test_a_shard_that_does_not_answer_holds_the_others_up_once),
         TEST(test_a_shard_that_does_not_tell_its_head_holds_the_others_up_once),
         TEST(test_nothing_at_or_above_the_horizon_is_sent),
+        TEST(test_a_cursor_that_has_sent_four_messages_reads_on_before_its_last),
+        TEST(test_a_cursor_that_has_sent_three_messages_reads_none_twice),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
