@@ -5,6 +5,7 @@
 #include "auth/client_info.h"
 #include "broker/core/routing/denial_alarm.h"
 #include "broker/core/routing/publish.h"
+#include "broker/core/routing/stamping.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text/log_fields.h"
@@ -177,6 +178,7 @@ void drop_request(struct worker *w, const struct publish_request *r, enum drop_r
     if (!hook_message_dropped_is_watched())
         return;
     named = *r;
+    stamp_if_wanted(w, &named.parts);
     publish_name_sender(w, &named);
     if (r->mountpoint.len + r->parts.topic.len <= TOPIC_MAX_BYTES)
         named.parts.topic = publish_mounted(w, r->mountpoint, r->parts.topic);

@@ -1,5 +1,6 @@
 """A message has the same ID wherever it is shown."""
 import json
+import time
 
 import pytest
 
@@ -46,6 +47,16 @@ def test_equal_messages_of_a_client_have_different_ids():
         send_all(plc, [(TOPIC, b"1")] * 20)
         ids = [one for _, one in seen(watcher, 40)]
         assert ids[:20] == ids[20:] and len(set(ids)) == 20    # dropped, and published
+
+
+def test_equal_refused_messages_have_different_ids_that_begin_with_the_time():
+    refusing = f"""schema_validation.validations = [{{ name = never, topics = "{TOPIC}", strategy = all_pass, failure_action = drop,
+        checks = [{{ type = sql, sql = "SELECT * WHERE payload = 'valid'" }}] }}]\n"""
+    with Broker(refusing + RULES) as broker, client(broker, "", "seen") as watcher, client(broker, "plc", version=4) as plc:
+        before_s = int(time.time())
+        send_all(plc, [(TOPIC, b"1")] * 20)
+        ids = {one for _, one in seen(watcher, 20)}
+        assert len(ids) == 20 and all(before_s <= int(one[:16], 16) / 1e6 <= time.time() for one in ids)
 
 
 @pytest.mark.slow
