@@ -16,7 +16,7 @@ echo 127.0.0.1 localhost > /etc/hosts
 export DEBIAN_FRONTEND=noninteractive
 apt-get -qq update
 apt-get -qq install -y --no-install-recommends systemd mosquitto-clients binutils
-apt-get -qq install -y --download-only /root/mainspring_*.deb
+apt-get -qq install -y --download-only /root/mainspring_*.deb /root/mainspring-tools_*.deb
 """
 AWAIT_BROKER = "until mainspring ping >&2; do sleep 0.2; done"
 # Nothing listens on port 1. A client that reports the refusal has loaded its library and run within the limits of the unit.
@@ -52,8 +52,12 @@ def shell(enter):
 
     yield run
     print(run("journalctl -u mainspring -o cat -n 40"))
-    run("dpkg --purge mainspring-dbgsym mainspring; systemctl reset-failed; rm -rf /var/lib/mainspring /var/lib/private/mainspring /etc/mainspring")
+    run("dpkg --purge mainspring-dbgsym mainspring-tools mainspring; systemctl reset-failed; rm -rf /var/lib/mainspring /var/lib/private/mainspring /etc/mainspring")
     assert run("systemctl is-active mainspring || true") == "inactive\n"
+
+
+def test_installation_guide(enter, shell, tmp_path):
+    run_guide("start/install.md: Install", tmp_path, enter=enter)
 
 
 def test_first_client_guide(enter, shell, tmp_path):

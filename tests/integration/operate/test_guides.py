@@ -15,6 +15,7 @@ from support.nodes.guide import DOCS, FIXTURES, fixture_of, guides_of, missing_l
 from support.servers import modbus
 from support.servers.databases import Ldap, Postgres
 from support.servers.http_auth import HttpAuth
+from support.servers.oidc import Provider
 from support.servers.targets import HttpServer, KafkaServer
 
 
@@ -35,7 +36,8 @@ def test_load_balancer_guide(own_network, tmp_path):
 
 
 def test_the_compose_file_s_environment_serves_the_dashboard_and_its_volumes_are_the_image_s(own_network):
-    service = yaml.safe_load(re.search(r"```yaml\n(.*?)```", (DOCS / "start/docker.md").read_text(), re.S)[1])["services"]["broker"]
+    page = (DOCS / "start/docker.md").read_text()
+    service = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.S)[1])["services"]["broker"]
     volumes = json.loads(re.search(r"^VOLUME (.*)", (ROOT / "conf/deploy/container/Dockerfile").read_text(), re.M)[1])
     assert [volume.partition(":")[2] for volume in service["volumes"]] == volumes
     broker = Broker("profile = secure")
@@ -43,6 +45,8 @@ def test_the_compose_file_s_environment_serves_the_dashboard_and_its_volumes_are
     with broker as b:
         password = (b.data_dir / "initial_admin_password").read_text().strip()
         assert b.api_port() == 18083 and Api(b).post("/login", {"username": "admin", "password": password}).status == 200
+        printed = ctl.ok(b, *re.search(r"^docker compose exec broker mainspring ctl (.*)", page, re.M)[1].split())
+        assert missing_lines(re.search(r"```text\n(.*?)```", page, re.S)[1].splitlines(), printed) == []
 
 
 def test_the_settings_and_commands_of_the_common_questions_work(own_network):
@@ -126,6 +130,10 @@ def test_rule_events_guide(own_network, tmp_path):
     run_guide("reference/rule-fields.md: Events", tmp_path)
 
 
+def test_each_event_guide(own_network, tmp_path):
+    run_guide("reference/rule-fields.md: An example of each event", tmp_path)
+
+
 def test_kafka_guide(own_network, tmp_path):
     """It runs kcat."""
     not_in_static_file("Kafka")
@@ -156,6 +164,17 @@ def test_ldap_login_guide(own_network, tmp_path):
     with Ldap([f"dn: uid=plc7,{Ldap.base}\nobjectClass: inetOrgPerson\nuid: plc7\ncn: plc7\nsn: plc7\nuserPassword: change-me"]) as directory:
         run_guide("secure/external-logins.md: LDAP", tmp_path,
                   {"LDAP": f"127.0.0.1:{directory.tls_port}", "LDAP_CA": str(certificates().ca), "LDAP_PASSWORD": directory.password})
+
+
+@pytest.mark.slow
+def test_sign_on_guide(own_network, tmp_path):
+    """npm's oidc-provider stands for Entra ID."""
+    with Provider("https://mqtt.example.com") as provider:
+        run_guide("secure/sign-on.md: Single sign-on with Entra ID", tmp_path, {"ISSUER": provider.issuer})
+
+
+def test_scopes_guide(own_network, tmp_path):
+    run_guide("secure/sign-on.md: Scopes", tmp_path)
 
 
 def test_device_certificates_guide(own_network, tmp_path):

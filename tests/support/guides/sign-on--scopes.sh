@@ -1,0 +1,4 @@
+# shellcheck shell=bash
+start_broker
+#run key=
+mainspring stop
