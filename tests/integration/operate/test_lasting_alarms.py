@@ -81,7 +81,8 @@ def test_a_full_file_store_is_an_alarm_until_it_has_room():
 @pytest.mark.slow
 def test_the_alarms_of_a_leader_outlast_its_leadership_and_a_silent_node():
     def advance_until(check):
-        eventually(lambda: check() or nodes[0].advance_clock(10), seconds=180)
+        """A step can cause an election, after which the two minutes of a difference begin again. So one step spans them."""
+        eventually(lambda: check() or nodes[0].advance_clock(130), seconds=180)
 
     names = "cluster_nodes_differ", "file_export_failing"
     exporter = "file_transfer.storage.local.exporter.azure_blob { connector = lake, container = files }"
