@@ -7,6 +7,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from support.faults import network
+from support.nodes.guide import DOCS, missing_lines
+
+TIME_OR_NODE = re.compile(r"\d\d:\d\d:\d\d|Node \d")
 
 
 def test_the_demo_passes_without_a_network_and_takes_commands():
@@ -21,3 +24,5 @@ def test_the_demo_passes_without_a_network_and_takes_commands():
     steps = ["The dashboard is on each node", "Starting", "enrols", "PASSED", "DuckDB", "A wrong rule", "the day is whole", "The link is cut", "Node 2 is killed", "A node is stopped already", "Node 2 is running"]
     assert re.search(r"measurements has ([\d,]+) of the \1 readings of line 9", said) and "has the result ok" in said, said
     assert sorted(steps, key=said.index) == steps
+    shown = re.search(r"```text\n(.*?)```", (DOCS / "start/demo.md").read_text(), re.S)[1]
+    assert missing_lines(TIME_OR_NODE.sub("", shown).splitlines(), TIME_OR_NODE.sub("", said)) == []
