@@ -39,9 +39,33 @@ static enum status allow_level(struct membership *m, uint16_t level)
     return tables_put_wait(m->tables, TABLES_SITES, ALLOWED_KEY, (struct view){ (const char *)value, sizeof(value) });
 }
 
+struct founders {
+    const struct cluster_file *file;
+    uint32_t                   lowest_level;
+};
+
+static void note_founder(void *context, const struct link_peer *peer)
+{
+    struct founders *founders = context;
+
+    for (size_t i = 0; i < founders->file->voter_count; i++) {
+        if (founders->file->voters[i] == peer->site)
+            founders->lowest_level = min_u32(founders->lowest_level, peer->feature);
+    }
+}
+
+/* The first row decides the cluster's level, before the other founders have written theirs. */
+static uint32_t level_of_founders(struct membership *m)
+{
+    struct founders founders = { &m->file, LINK_FEATURE };
+
+    (void)links_each_up(m->links, note_founder, &founders);
+    return founders.lowest_level;
+}
+
 uint16_t feature_level_to_register(struct membership *m)
 {
-    uint32_t level = LINK_FEATURE;
+    uint32_t level = m->site_count == 0 ? level_of_founders(m) : LINK_FEATURE;
 
     if (m->config.conf->cluster.link.feature_level != 0)
         return link_setup_feature(m->config.conf);

@@ -7,8 +7,8 @@
  *
  *   feature_level_raise() ──► row "level": the allowed level ──► each node registers it ──► membership_level() rises
  *
- * The first node of a new cluster registers the level of its build. A node with cluster.link.feature_level registers that
- * level, and allows the level of its build, so that removing the setting from all nodes raises the level.
+ * The first node of a new cluster registers the lowest level of its founders. A node with cluster.link.feature_level registers
+ * that level, and allows the level of its build, so that removing the setting from all nodes raises the level.
  *
  * Threads    see each function.
  */

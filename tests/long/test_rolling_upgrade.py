@@ -131,3 +131,14 @@ def test_a_cluster_that_was_held_below_level_10_arrives_at_level_10(release, lev
             assert Api(node).login().get("/banned").status == 200
         assert eventually(lambda: all("cluster_feature_level level=10" in node.log_text() for node in nodes))
         assert [store_format(node) for node in nodes] == [1, 1, 1]
+
+
+@pytest.mark.parametrize("release", COMMITS)
+def test_a_new_cluster_begins_at_the_level_of_its_oldest_founder(release):
+    for old in range(3):    # any node may be the first to register
+        cluster = Cluster(3)
+        cluster.nodes[old].program = program_of(release)
+        with cluster as nodes:
+            subscribed(nodes[old - 1], "historian", "plant/#", 1)
+            send(nodes[old - 1], "plant/oven", [b"1"])
+            assert [store_format(node) for node in nodes] == [FORMATS[release]] * 3
