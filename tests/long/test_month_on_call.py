@@ -24,8 +24,7 @@ from support.waiting import eventually
 
 PAGE_WITHIN_S = 120
 # A step of a day can fall into a reconnection or a request. OnCall.pass_time() checks that these alarms end at once.
-CAUSED_BY_A_STEP = {"federation_site_down/basel", "federation_link_down/cloud", "federation_site_alarms/basel/federation_link_down/cloud",
-                    "action_stalled/pagerduty:oncall", "action_stalled/http:plant"}
+CAUSED_BY_A_STEP = {"federation_site_down/basel", "federation_link_down/cloud", "action_stalled/pagerduty:oncall", "action_stalled/http:plant"}
 WIDE_ROLE = "{allow, all}.\n"
 NARROW_ROLE = '{deny, {clientid, "reports"}, subscribe, ["plant/#"]}.\n' + WIDE_ROLE
 

@@ -22,7 +22,7 @@ static void set_alarm(struct fed_peer *p, const struct fed_report *report, bool 
     if (p->role == FED_SITE)
         (void)snprintf(name, sizeof(name), "federation_site_down/%s", p->name);
     else
-        (void)snprintf(name, sizeof(name), "federation_link_down/%s", p->name);
+        (void)snprintf(name, sizeof(name), LINK_DOWN_ALARM "%s", p->name);
     (void)snprintf(message, sizeof(message), "%s %s is not connected%s: %s", kind, p->name,
                    p->role == FED_LINK || report->connects > 0 ? ", and its messages wait" : "",
                    fed_report_reason(report));

@@ -9,5 +9,7 @@
  */
 struct broker;
 
+#define LINK_DOWN_ALARM "federation_link_down/"
+
 /* Once a second. A node that has withdrawn from its cluster hears nothing of the peers, and leaves its alarms as they are. */
 void fed_outage_alarms_tick(const struct broker *b);

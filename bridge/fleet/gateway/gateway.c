@@ -1,6 +1,9 @@
 /* gateway.c - takes the cloud's messages, and reports health and progress (cloud/site_health.h) when they change. */
 #include "bridge/fleet/gateway/gateway.h"
 
+#include <stdio.h>
+
+#include "bridge/federation/status/outage_alarms.h"
 #include "bridge/fleet/cloud/site_health.h"
 #include "bridge/fleet/gateway/access_digests.h"
 #include "bridge/fleet/gateway/closure.h"
@@ -70,10 +73,22 @@ static void replace_json(json_t **slot, json_t *value)
 
 /* ---- reports ---- */
 
-static void add_alarm(const struct alarm *a, void *alarms)
-{
-    size_t position = alarm_is_critical(a->name) ? 0 : json_array_size(alarms); /* warnings are cut off first */
+struct alarm_report {
+    json_t *alarms;
+    size_t  count;
+    char    own_outage[FED_NAME_MAX +
+                    32]; /* of the link that carries the report: it outlasts the outage by up to a second */
+};
 
+static void add_alarm(const struct alarm *a, void *context)
+{
+    struct alarm_report *report = context;
+    json_t              *alarms = report->alarms;
+    size_t               position = alarm_is_critical(a->name) ? 0 : json_array_size(alarms); /* warnings are cut off first */
+
+    if (strcmp(a->name, report->own_outage) == 0)
+        return;
+    report->count++;
     if (position < FLEET_ALARMS_MAX)
         (void)json_array_insert_new(alarms, position, json_pack("{s:o, s:o}", "name", fleet_string(view_of(a->name), FLEET_LINE_MAX), "message",
                                                       fleet_string(view_of(a->message), FLEET_LINE_MAX)));
@@ -82,14 +97,16 @@ static void add_alarm(const struct alarm *a, void *alarms)
 
 static json_t *describe_health(void)
 {
-    json_t *alarms = json_array(), *devices = fleet_host()->devices(), *said, *health;
-    size_t  offline = 0;
+    struct alarm_report active = { .alarms = json_array() };
+    json_t             *devices = fleet_host()->devices(), *said, *health;
+    size_t              offline = 0;
 
-    alarms_each(true, add_alarm, alarms);
+    (void)snprintf(active.own_outage, sizeof(active.own_outage), LINK_DOWN_ALARM "%s", gateway.connection->peer->name);
+    alarms_each(true, add_alarm, &active);
     for (size_t i = 0; i < json_array_size(devices); i++)
         offline += *json_text_at(json_array_get(devices, i), "reason") != '\0';
     said = json_pack("{s:I, s:I, s:I, s:o, s:I, s:I, s:o*}", "clients", (json_int_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT),
-                     "clock_offset_s", (json_int_t)fleet_clock_offset_s(), "alarm_count", (json_int_t)alarms_count(true), "alarms", alarms,
+                     "clock_offset_s", (json_int_t)fleet_clock_offset_s(), "alarm_count", (json_int_t)active.count, "alarms", active.alarms,
                      "device_count", (json_int_t)json_array_size(devices), "devices_offline", (json_int_t)offline, "devices", devices);
     health = fleet_health_clean(said);
     json_decref(said);

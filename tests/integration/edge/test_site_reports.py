@@ -1,5 +1,8 @@
 """A site's refusals and the severity of its alarms reach the cloud."""
+import pytest
+
 from support.nodes.api import Api
+from support.nodes.broker import certificates
 from support.nodes.ctl import ctl
 from support.nodes.federation_peers import client
 from support.nodes.fleet import SMALL, Fleet
@@ -37,3 +40,19 @@ def test_a_critical_alarm_keeps_its_severity_and_remedy_behind_more_warnings_tha
         shown = eventually(lambda: alarms(fleet.api).get("federation_site_alarms/zug/authorization_unusable"))
         assert (shown["severity"], shown["remedy"]) == ("critical", "At the site: " + own["remedy"])
         assert 'alarm="authorization_unusable"' in fleet.api.get("/prometheus/stats").text
+
+
+@pytest.mark.slow
+def test_a_site_reports_the_outage_of_another_link_but_not_that_of_the_link_which_has_just_returned():
+    certs = certificates()
+    lab = f"""mainspring.federation.links.lab {{ server = "127.0.0.1:{free_port()}", up = [{{ topic = "lab/#" }}]
+        ssl {{ enable = true, cacertfile = "{certs.ca}", certfile = "{certs.client_cert}", keyfile = "{certs.client_key}" }} }}\n"""
+    with Fleet(SMALL) as fleet:
+        edge = fleet.gateway("zug", lab)
+        for outage in 1, 2, 3:
+            fleet.line.close()
+            edge.hurry_until(lambda outage=outage: edge.log_text().count('is_activated name="federation_link_down/cloud"') == outage, step=5)
+            fleet.line.open()
+            edge.hurry_until(lambda outage=outage: edge.log_text().count('is_deactivated name="federation_link_down/cloud"') == outage, step=5)
+        eventually(lambda: "federation_site_alarms/zug/federation_link_down/lab" in fleet.cloud.log_text())
+        assert "federation_link_down/cloud" not in fleet.cloud.log_text()
