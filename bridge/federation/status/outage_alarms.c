@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "bridge/federation/peer.h"
 #include "bridge/fleet/cloud/standby.h"
 #include "broker/core/node/health.h"
 #include "broker/lib/base/alarm.h"
@@ -11,18 +10,23 @@
 
 enum { DOWN_MS = 30 * 1000 }; /* as for a cluster node: a restart or a failover takes less */
 
+void fed_outage_alarm_name(const struct fed_peer *p, char name[static OUTAGE_ALARM_SIZE])
+{
+    if (p->role == FED_SITE)
+        (void)snprintf(name, OUTAGE_ALARM_SIZE, "federation_site_down/%s", p->name);
+    else
+        (void)snprintf(name, OUTAGE_ALARM_SIZE, "federation_link_down/%s", p->name);
+}
+
 static void set_alarm(struct fed_peer *p, const struct fed_report *report, bool is_active)
 {
     const char *kind = p->role == FED_SITE ? "site" : "link";
-    char        name[FED_NAME_MAX + 32], message[400];
+    char        name[OUTAGE_ALARM_SIZE], message[400];
 
     if (!is_active && !p->has_outage_alarm)
         return;
     p->has_outage_alarm = is_active;
-    if (p->role == FED_SITE)
-        (void)snprintf(name, sizeof(name), "federation_site_down/%s", p->name);
-    else
-        (void)snprintf(name, sizeof(name), LINK_DOWN_ALARM "%s", p->name);
+    fed_outage_alarm_name(p, name);
     (void)snprintf(message, sizeof(message), "%s %s is not connected%s: %s", kind, p->name,
                    p->role == FED_LINK || report->connects > 0 ? ", and its messages wait" : "",
                    fed_report_reason(report));

@@ -1,8 +1,6 @@
 /* gateway.c - takes the cloud's messages, and reports health and progress (cloud/site_health.h) when they change. */
 #include "bridge/fleet/gateway/gateway.h"
 
-#include <stdio.h>
-
 #include "bridge/federation/status/outage_alarms.h"
 #include "bridge/fleet/cloud/site_health.h"
 #include "bridge/fleet/gateway/access_digests.h"
@@ -73,11 +71,11 @@ static void replace_json(json_t **slot, json_t *value)
 
 /* ---- reports ---- */
 
+/* It omits the outage of the link that carries it. That outage is over, although its alarm lasts up to a second longer. */
 struct alarm_report {
     json_t *alarms;
     size_t  count;
-    char    own_outage[FED_NAME_MAX +
-                    32]; /* of the link that carries the report: it outlasts the outage by up to a second */
+    char    own_outage[OUTAGE_ALARM_SIZE];
 };
 
 static void add_alarm(const struct alarm *a, void *context)
@@ -101,7 +99,7 @@ static json_t *describe_health(void)
     json_t             *devices = fleet_host()->devices(), *said, *health;
     size_t              offline = 0;
 
-    (void)snprintf(active.own_outage, sizeof(active.own_outage), LINK_DOWN_ALARM "%s", gateway.connection->peer->name);
+    fed_outage_alarm_name(gateway.connection->peer, active.own_outage);
     alarms_each(true, add_alarm, &active);
     for (size_t i = 0; i < json_array_size(devices); i++)
         offline += *json_text_at(json_array_get(devices, i), "reason") != '\0';
