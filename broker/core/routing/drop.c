@@ -17,7 +17,7 @@
 
 const struct drop_note drop_unlogged = { 0 };
 
-/* docs/internals/mqtt.md lists these. DROPPED_UNSPECIFIED stands for no drop, and has no row. */
+/* docs/reference/rule-fields.md lists these. DROPPED_UNSPECIFIED stands for no drop, and has no row. */
 static const struct {
     const char *name;
     enum metric counter;
