@@ -43,6 +43,7 @@ def test_a_critical_alarm_keeps_its_severity_and_remedy_behind_more_warnings_tha
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_a_site_reports_the_outage_of_another_link_but_not_that_of_the_link_which_has_just_returned():
     certs = certificates()
     lab = f"""mainspring.federation.links.lab {{ server = "127.0.0.1:{free_port()}", up = [{{ topic = "lab/#" }}]

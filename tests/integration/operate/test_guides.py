@@ -167,6 +167,7 @@ def test_ldap_login_guide(own_network, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.feature
 def test_sign_on_guide(own_network, tmp_path):
     """npm's oidc-provider stands for Entra ID."""
     with Provider("https://mqtt.example.com") as provider:
