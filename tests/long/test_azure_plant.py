@@ -342,6 +342,21 @@ def test_the_simulators_readings_give_the_result_of_the_guides_query(cloud, fact
     eventually(lambda: sorted((row["device"], row["readings"]) for row in factory.azure.query(query)) == [("plc01", 10), ("plc02", 10)], pause=1)
 
 
+def test_the_manuals_reading_gives_the_row_and_the_event_that_it_shows(factory):
+    setup, fabric = ((ROOT / "docs/azure" / page).read_text() for page in ("setup.md", "fabric.md"))
+    topic, reading, columns, shown_row = re.search(r"on `(\S+)`:\n\n```json\n(.*?)\n```.*?\n\| (.*?) \|\n\S+\n\| (.*?) \|\n", setup, re.S).groups()
+    factory.publish((topic, reading.encode()))
+    query = f"SELECT {columns.replace(' |', ',')} FROM measurements WHERE topic = '{topic}'"
+    [row] = eventually(lambda: factory.azure.query(query), pause=1)
+    assert " | ".join(map(str, row.values())) == shown_row
+
+    [event] = eventually(lambda: [event for _, event in factory.azure.events("measurements") if event["topic"] == topic], pause=1)
+    shown_event = json.loads(re.search(r"```json\n(.*?)```", fabric, re.S)[1])
+    varying = dict.fromkeys(("message_id", "published", "stream_time"))
+    assert event | varying == shown_event | varying, json.dumps(event, ensure_ascii=False, separators=(",", ":"))
+    assert set(re.findall(r'"Path": "\$\.(\w+)"', fabric)) <= set(event)
+
+
 def test_a_payload_that_is_no_text_is_stored_raw_on_every_kind_of_topic(factory):
     messages = [(f"{PRESS}2/{kind}", payload) for kind in ("speed", "data", "alarm", "state", "tags", "pressure/inlet") for payload in (b"\xff\x00", b'{"a": "\xf6"}')]
     factory.publish(*messages)

@@ -1,6 +1,12 @@
 # Builds the image and deploys it, with the steps of the deploy script. This pipeline has not been run.
-# docs/azure/setup.md says what it needs: the service connection and the environment `mainspring`, and the variables
-# RESOURCE_GROUP, OPERATOR_GROUP_ID, OPERATOR_ADDRESSES, SITE_ADDRESSES, SITE_DNS_NAME and ALERT_EMAIL.
+# A run with the parameter `infrastructure` also deploys the templates and the API. Follow docs/azure/setup.md once, and then:
+#
+# 1. Create an Azure Resource Manager service connection `mainspring` with workload identity federation. Add its identity to the
+#    operators' group. For runs with `infrastructure`, also give it Contributor and Role Based Access Control Administrator on the
+#    resource group.
+# 2. Create the environment `mainspring`, with your approvals.
+# 3. Create a pipeline from this file, with the variables RESOURCE_GROUP, OPERATOR_GROUP_ID, OPERATOR_ADDRESSES, SITE_ADDRESSES,
+#    SITE_DNS_NAME and ALERT_EMAIL. With a VPN, add the secret variable VPN_SHARED_KEY.
 trigger:
   batch: true
   branches:

@@ -41,7 +41,7 @@ param iotHubUnits int = 1
 @maxValue(40)
 param eventHubUnits int = 1
 
-@description('Old files go to the Archive tier instead of Cold. That costs less, but any query of a table with an archived file may fail.')
+@description('Old files go to the Archive tier instead of Cold. That costs less, but any query of a table with an archived file may fail until you rehydrate it.')
 param lakeArchive bool = false
 
 @description('With ZRS and GZRS, which have no Archive tier, old files stay in the Cool tier.')

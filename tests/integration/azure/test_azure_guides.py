@@ -8,7 +8,7 @@ import pytest
 from support.azure import iot
 from support.azure.lake import Lake
 from support.nodes.broker import not_in_static_file
-from support.nodes.guide import missing_lines, run_guide
+from support.nodes.guide import blocks_of, missing_lines, run_guide
 
 pytestmark = pytest.mark.slow
 
@@ -29,6 +29,17 @@ def test_event_hubs_guide(cloud, hubs, name, tmp_path):
     not_in_static_file("Kafka")
     hubs.create(name)
     run_guide("azure/event-hubs.md: Event Hubs", tmp_path, {"HUB": name, "SIMULATOR": hubs.connector(cloud.identity(name, "workload_identity"))})
+    [event] = hubs.read(name)
+    assert_shown(tmp_path, event["payload"])
+
+
+@pytest.mark.xdist_group("azure_services")
+def test_failover_guide(cloud, hubs, name, tmp_path):
+    not_in_static_file("Kafka")
+    hubs.create(name)
+    run_guide("azure/failover.md: What the broker does", tmp_path, {
+        "HUB": name, "SIMULATOR": hubs.connector(cloud.identity(name, "workload_identity")),
+        "EXAMPLE": blocks_of("azure/event-hubs.md: Event Hubs")[0][0]})
     [event] = hubs.read(name)
     assert_shown(tmp_path, event["payload"])
 
