@@ -80,10 +80,7 @@ def test_a_full_file_store_is_an_alarm_until_it_has_room():
 
 @pytest.mark.slow
 def test_the_alarms_of_a_leader_outlast_its_leadership_and_a_silent_node():
-    def advance_until(check):
-        """A step can cause an election, after which the two minutes of a difference begin again. So one step spans them."""
-        eventually(lambda: check() or nodes[0].advance_clock(130), seconds=180)
-
+    """It waits in real time: a step of the clocks causes an election, after which the two minutes of a difference begin again."""
     names = "cluster_nodes_differ", "file_export_failing"
     exporter = "file_transfer.storage.local.exporter.azure_blob { connector = lake, container = files }"
     cluster = Cluster(3, SMALL + ENABLED + f"""{exporter}
@@ -95,7 +92,7 @@ def test_the_alarms_of_a_leader_outlast_its_leadership_and_a_silent_node():
     with cluster as nodes:
         with Sender(nodes[0].port()) as s:
             s.send_file("f", b"data")
-        advance_until(lambda: all(nodes_with(nodes[0], name) for name in names))
+        eventually(lambda: all(nodes_with(nodes[0], name) for name in names), seconds=400, pause=1)
         leader = next(node for node in nodes if f'alarm_is_activated name="{names[0]}"' in node.log_text())
         others = [node for node in nodes if node is not leader]
         for node in others:
@@ -107,4 +104,4 @@ def test_the_alarms_of_a_leader_outlast_its_leadership_and_a_silent_node():
         for node in nodes:
             (node.folder / "acl.conf").write_text("{allow, all}.\n")
             node.change(exporter, "")
-        advance_until(lambda: not any(nodes_with(leader, name) for name in names))
+        eventually(lambda: not any(nodes_with(leader, name) for name in names), pause=0.2)
