@@ -252,6 +252,29 @@ def test_a_session_outside_the_mountpoint_is_refused(kind):
             assert c.connack.session_present
 
 
+@pytest.mark.parametrize("kind, is_restarted", [("memory", False), ("durable", False), ("durable", True)])
+def test_the_session_of_a_deleted_user_stays_within_its_mountpoint(kind, is_restarted):
+    def at(tenant, client_id, user, code=0, clean=False):
+        c = Client(b.port(f"tcp:{tenant}"))
+        assert c.connect(client_id, username=user, password="pw", clean=clean, properties={"session_expiry_interval": 3600}).code == code
+        return c
+
+    zone = ", zone = memory" if kind == "memory" else ""
+    listeners = "".join(f'listeners.tcp.{tenant} {{ bind = "127.0.0.1:0", mountpoint = "{tenant}/"{zone} }}\n' for tenant in "ab")
+    with prepared(Broker(CONF + listeners)) as b:
+        for client_id in ("first", "second"):
+            subscribed(at("a", client_id, "scada"), "plant/#").disconnect()
+        send(b, "a/plant/x", [0])
+        assert Api(b).login().delete("/authentication/password_based:built_in_database/users/scada").status == 204
+        if is_restarted:
+            b.restart()
+        at("b", "first", "spare", NOT_AUTHORIZED).close()
+        with at("b", "first", "spare", clean=True) as c:
+            assert not c.connack.session_present
+        with at("a", "second", "vendor") as c:    # who may not read plant/#
+            assert c.connack.session_present
+
+
 @pytest.mark.parametrize("count, outcome", [(20, "corrected"), (20, "ended"), (20, "expired"), (20, "unsubscribed"),
                                             (1200, "corrected")])    # beyond a cursor's reach
 def test_an_imported_backlog_waits_while_its_subscription_is_denied(count, outcome, tmp_path):

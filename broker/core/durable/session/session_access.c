@@ -31,6 +31,7 @@ struct access_check {
     uint64_t                   sid;
     uint16_t                   shard;
     bool is_remote;
+    bool is_user_deleted; /* so only the mountpoint guards the session */
 };
 
 static void take_answer(struct access_check *k, enum auth_review answer)
@@ -56,7 +57,7 @@ static void on_answer(void *check, enum auth_review answer);
 static enum auth_review judge_current(struct worker *w, struct access_check *k)
 {
     struct client_info *ci = k->claim->connection->client;
-    enum auth_review    answer = subscription_review_screen(&k->review, w, ci);
+    enum auth_review    answer = k->is_user_deleted ? REVIEW_ALLOWED : subscription_review_screen(&k->review, w, ci);
 
     return answer == REVIEW_ASKING ? auth_review(ci, &k->review.access, on_answer, k, &k->question) : answer;
 }
@@ -114,13 +115,15 @@ void session_access_cancel(struct claim *claim)
 
 /* ---- which claims need a check ---- */
 
-/* The session is the claimant's own, or that of a user who cannot return. Thread: the claimant's worker. */
-static bool is_rightful(const struct access_check *k)
+/* The session is the claimant's own, or that of a user who cannot return and can give it no message from outside its mountpoint.
+ * Sets is_user_deleted. Thread: the claimant's worker. */
+static bool is_rightful(struct access_check *k)
 {
     const struct client_info *now = k->claim->connection->client;
     bool                      is_superuser;
 
-    if (k->former && auth_user_was_deleted(k->former, &is_superuser))
+    k->is_user_deleted |= k->former && auth_user_was_deleted(k->former, &is_superuser);
+    if (k->is_user_deleted && (k->claim->clean_start || client_info_mountpoint(now).len == 0))
         return true;
     return k->former_user == 0 && (now->proved.client_id != PROOF_NONE ||
                                    (k->former_login != 0 && k->former_login == session_unproved_login_of(now)));
@@ -170,13 +173,15 @@ bool session_access_check(struct claim *claim, struct session *s, session_access
     struct access_check *k;
 
     if (!claim->identity.needs_access || !session_is_persistent(s) || session_is_expired(s) ||
-        registry_session_owner(claim->entry) != 0 || (!s->durable && last_user_was_deleted(s)))
+        registry_session_owner(claim->entry) != 0)
         return false;
     k = check_new(claim, durable_last_attributes(s), registry_session_user(claim->entry), done);
     if (!k)
         return false;
-    if (!s->durable)
+    if (!s->durable) {
         k->former_login = last_user_login(s);
+        k->is_user_deleted = last_user_was_deleted(s);
+    }
     subscription_review_init(&k->review, s);
     worker_call(claim->worker, begin_check, k);
     return true;
