@@ -119,6 +119,8 @@ void ctl_answer(const struct ctl_node *node, struct view words, struct buffer *t
             run_elsewhere(command, &r, &reply);
         if (command && command->run == ctl_conf_load && reply.exit_code == 0)
             ctl_warn_of_overrides(&r, &reply);
+        if (command && command->run == ctl_acl_explain && reply.exit_code == 0)
+            ctl_acl_explain_elsewhere(&r, &reply);
         if (r.json)
             ctl_make_json(&reply);
     } else {

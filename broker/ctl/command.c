@@ -7,7 +7,6 @@
 
 #include "broker/ctl/command_fleet.h"
 #include "broker/ctl/doctor.h"
-#include "broker/ctl/node_path.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -345,20 +344,6 @@ static void run_banned_delete(const struct ctl_request *r, struct ctl_reply *rep
         ctl_fail(reply, st == ST_NOT_FOUND || st == ST_INVALID ? "Not Found." : not_confirmed);
 }
 
-/* ---- access ---- */
-
-static void run_acl_explain(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    for (size_t i = 1; i < r->arg_count; i++) {
-        bool is_file = strcmp(r->args[i - 1], "--cert") == 0 || strcmp(r->args[i - 1], "--file") == 0;
-
-        if (is_file && r->args[i][0] == '/' && !ctl_path_is_usable(reply, r->args[i], false))
-            return;
-    }
-    if (r->node->explain(r->node->broker, r->args, r->arg_count, &reply->text) != ST_OK)
-        reply->exit_code = 1;
-}
-
 /* ---- the table ---- */
 
 static const struct ctl_command commands[] = {
@@ -446,8 +431,8 @@ static const struct ctl_command commands[] = {
     { "authz cache-clean", "all|<clientid>", "Clear cached authorization decisions", 1, 2, false, ctl_authz_forget },
     { "acl explain", "<what> <topic> ...",
       "Show whether a client may publish or subscribe, and which rule decides; describe it with --client, --username, "
-      "--ip, --cert FILE, --cn, --subject, --listener, --zone",
-      2, 24, true, run_acl_explain },
+      "--ip (default 127.0.0.1), --cert FILE, --cn, --subject, --listener, --zone",
+      2, 24, true, ctl_acl_explain },
     { "banned list",        "",            "List bans",              0, 0, false, run_banned_list },
     { "banned add",         "<as> <who> [<s>]", "Add a ban, e.g. clientid plc7 600; permanent without seconds", 2, 3, false, run_banned_add },
     { "banned delete",      "<as> <who>",  "Delete a ban",             2, 2, false, run_banned_delete },

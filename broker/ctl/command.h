@@ -101,7 +101,9 @@ ctl_run_fn ctl_topics_list, ctl_topics_show, ctl_exclusive_list, ctl_exclusive_d
 /* ---- command_admit.c, command_diagnosis.c ---- */
 
 ctl_run_fn ctl_admit, ctl_admitted_list, ctl_admitted_set, ctl_admitted_remove;
-ctl_run_fn ctl_diagnose, ctl_refusals;
+ctl_run_fn ctl_diagnose, ctl_refusals, ctl_acl_explain;
+/* Replaces the reply of ctl_acl_explain() by that of the node to which the client is connected. Thread: not main. */
+ctl_run_fn ctl_acl_explain_elsewhere;
 
 /* ---- command_data.c ---- */
 

@@ -326,6 +326,7 @@ enum status explain_access(struct broker *b, const char *const *words, size_t co
     if (w.client && !w.described && !w.file) {
         if (ask_worker(b, NULL, &w, NULL, out) == ST_OK)
             return ST_OK;
+        /* After this line, ctl_acl_explain_elsewhere() asks the other nodes. */
         buffer_printf(out, "%s is not connected: asked as a client without user name from 127.0.0.1\n", w.client);
     }
     conf = broker_conf(b);

@@ -158,6 +158,16 @@ def test_figures_are_added_and_what_all_have_counts_once(apis):
     assert apis[0].get("/nodes/nobody").status == 404 and apis[0].get("/clients", node="nobody").code == "NODE_DOWN"
 
 
+def test_acl_explain_asks_the_node_of_the_client(cluster):
+    nodes, _ = cluster
+    words = ("acl", "explain", "publish", "a", "--retain", "--client")
+    at_its_node = ctl(nodes[2], *words, "c21")
+    assert "not connected" not in at_its_node and ctl(nodes[0], *words, "c21") == at_its_node
+    assert json.loads(ctl(nodes[1], *words, "c21", "--json")) == {"ok": True, "text": at_its_node.rstrip()}
+    assert ctl(nodes[0], *words, "c21", "--here").startswith("c21 is not connected: ")
+    assert ctl(nodes[0], *words, "nobody") == ctl(nodes[0], *words, "nobody", "--here")
+
+
 def test_a_client_is_found_changed_and_kicked_from_any_node(cluster, apis):
     nodes, clients = cluster
     one, two, three = apis
