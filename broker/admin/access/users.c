@@ -422,9 +422,11 @@ static void name_password_node(const struct conf *conf)
     const char *node = json_string_value(json_object_get(row, "password_node"));
 
     if (node && strcmp(node, conf->node.name) != 0)
-        log_warn(NULL,
-                 "initial_admin_password_elsewhere node=%s hint=\"read initial_admin_password in its data folder\"",
-                 node);
+        log_warn(
+            NULL,
+            "initial_admin_password_elsewhere node=%s hint=\"read initial_admin_password in its data folder, or run "
+            "ctl admins passwd\"",
+            node);
     json_decref(row);
 }
 
