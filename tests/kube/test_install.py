@@ -1,4 +1,5 @@
 """What the chart installs, its backups, and the image under the variables of EMQX's chart."""
+import re
 import ssl
 
 import pytest
@@ -6,7 +7,7 @@ import pytest
 from kube.load import DURABLE, assert_64_durable_clients_connect
 from kube.release import OPEN_TO_ALL, SMALL, Release, finish_restore, restore_values
 from support.mqtt.mqtt_raw import Client
-from support.nodes.broker import certificates
+from support.nodes.broker import ROOT, certificates
 
 
 def trusting(release):
@@ -14,8 +15,9 @@ def trusting(release):
 
 
 def test_default_values_give_three_secure_nodes_whose_secrets_survive_an_upgrade(namespace):
-    release = Release(namespace, "m")
-    assert all(f"m-{ordinal}." in release.ctl("cluster", "status") for ordinal in range(3))
+    release = Release(namespace, "m-mainspring")
+    shown = re.search(r"```text\n(.*?)\n```", (ROOT / "docs/deploy/kubernetes.md").read_text(), re.S)[1]
+    assert shown.replace(".default.", f".{namespace.name}.") in release.ctl("cluster", "status").splitlines()
     assert "3" in release.ctl("conf", "show", "durable.replicas")
     with Client(1883, host=release.address) as anonymous:
         assert anonymous.connect("anonymous").code >= 0x80

@@ -61,7 +61,7 @@ tls:
     issuerRef: {}
     caKey: ca.crt          # the key of existingSecret. All its certificates are trusted; of tls.crt, only the first
 
-persistence:
+persistence:    # only the size can change in an existing release
   enabled: true
   size: 10Gi    # a larger size expands the claims; they never shrink
   storageClassName: ""
