@@ -344,7 +344,7 @@ def test_the_simulators_readings_give_the_result_of_the_guides_query(cloud, fact
 
 def test_the_manuals_reading_gives_the_row_and_the_event_that_it_shows(factory):
     setup, fabric = ((ROOT / "docs/azure" / page).read_text() for page in ("setup.md", "fabric.md"))
-    topic, reading, columns, shown_row = re.search(r"on `(\S+)`:\n\n```json\n(.*?)\n```.*?\n\| (.*?) \|\n\S+\n\| (.*?) \|\n", setup, re.S).groups()
+    topic, reading, columns, shown_row = re.search(r" `(\S+)`:\n\n```json\n(.*?)\n```.*?\n\| (.*?) \|\n\S+\n\| (.*?) \|\n", setup, re.S).groups()
     factory.publish((topic, reading.encode()))
     query = f"SELECT {columns.replace(' |', ',')} FROM measurements WHERE topic = '{topic}'"
     [row] = eventually(lambda: factory.azure.query(query), pause=1)

@@ -39,7 +39,7 @@ def test_failover_guide(cloud, hubs, name, tmp_path):
     hubs.create(name)
     run_guide("azure/failover.md: What the broker does", tmp_path, {
         "HUB": name, "SIMULATOR": hubs.connector(cloud.identity(name, "workload_identity")),
-        "EXAMPLE": blocks_of("azure/event-hubs.md: Event Hubs")[0][0]})
+        "SECOND_NAMESPACE": f"localhost:{hubs.port}", "EXAMPLE": blocks_of("azure/event-hubs.md: Event Hubs")[0][0]})
     [event] = hubs.read(name)
     assert_shown(tmp_path, event["payload"])
 

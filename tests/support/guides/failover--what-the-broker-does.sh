@@ -8,7 +8,8 @@ start_broker
 mainspring ctl admit press --password change-me
 #run mosquitto_pub
 retry prints '"status":"disconnected"' api /actions/azure_event_hub_producer:readings
-sed -i '$d' mainspring.conf
+#append mainspring.conf connectors.azure_event_hub_producer.plant.bootstrap_hosts
+sed -i "s/plant-west.servicebus.windows.net/$SECOND_NAMESPACE/" mainspring.conf
 #run mainspring ctl conf reload
 retry prints '"success":1' api /actions/azure_event_hub_producer:readings/metrics
 #append shown.json {
