@@ -186,6 +186,11 @@ def _die_with_parent():
     ctypes.CDLL(None).prctl(1, signal.SIGKILL)    # PR_SET_PDEATHSIG
 
 
+def _launcher(preload):
+    """Does what _die_with_parent() does. A preexec_fn would make Python copy its own large process for each start."""
+    return ["/usr/bin/setpriv", "--pdeathsig=KILL", *(["/usr/bin/env", f"LD_PRELOAD={preload}"] if preload else [])]
+
+
 class Broker:
     """conf is appended to the generated file, so it wins. listeners: any of tcp ssl ws wss, each named "default".
     disk: where its folder is made; None: where temporary files are."""
@@ -251,9 +256,8 @@ class Broker:
             env["CLOCK_ADVANCE_FILE"] = str(self.clock_file)
             self._write_clock_offset()
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen(self.command(),
-                                            cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=log,
-                                            stderr=log, start_new_session=True, preexec_fn=_die_with_parent)
+            self.process = subprocess.Popen([*_launcher(env.pop("LD_PRELOAD", "")), *self.command()], cwd=self.folder, env=env,
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         deadline = time.monotonic() + self.start_timeout
         while not all(sign.exists() for sign in signs):
             if not self.running:

@@ -114,9 +114,9 @@ class Postgres(Database):
     def start(self):
         super().start()
         if self.setup:
-            self.run("psql", "-h", "127.0.0.1", "-p", self.port, "-U", self.user, "-d", "postgres", "-c",
+            self.run(f"{self.bin}/psql", "-h", "127.0.0.1", "-p", self.port, "-U", self.user, "-d", "postgres", "-c",
                      f"CREATE DATABASE {self.database}", PGPASSWORD=self.password)
-            self.run("psql", "-h", "127.0.0.1", "-p", self.port, "-U", self.user, "-d", self.database, "-v",
+            self.run(f"{self.bin}/psql", "-h", "127.0.0.1", "-p", self.port, "-U", self.user, "-d", self.database, "-v",
                      "ON_ERROR_STOP=1", "-f", "setup.sql", PGPASSWORD=self.password)
             self.setup = []
         return self
@@ -129,7 +129,7 @@ class Postgres(Database):
 
     def query(self, sql):
         """Rows as lists of texts."""
-        done = subprocess.run(["psql", "-h", "127.0.0.1", "-p", str(self.port), "-U", self.user, "-d", self.database, "-At", "-F",
+        done = subprocess.run([f"{self.bin}/psql", "-h", "127.0.0.1", "-p", str(self.port), "-U", self.user, "-d", self.database, "-At", "-F",
                                "\t", "-c", sql], check=True, timeout=WAIT, capture_output=True, text=True,
                               env={"PATH": os.environ["PATH"], "PGPASSWORD": self.password})
         return [line.split("\t") for line in done.stdout.splitlines()]
