@@ -61,8 +61,10 @@ CAUSES = {"action_stalled": NO_QUORUM,
 OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping"}    # by five minutes
 FOLLOW_A_DEAD_TARGET = {"action", "action_stalled"}
 # The node knows which connector an action uses. A target that comes and goes may never page, so it excuses only two minutes.
+# After them, the target must have been down at every scrape of two minutes, which makes its own alert fire.
+STAYED_DEAD = "max_over_time((sum_over_time(emqx_alarms_of_dead_targets[2m]) == sum_over_time(emqx_alarms_active[2m]))[1m:10s])"
 UNLESS_DEAD_TARGET = (" unless (emqx_alarms_active <= max_over_time(emqx_alarms_of_dead_targets[1m]) unless (emqx_alarms_active offset 2m > 0"
-                      ' unless on (job, instance) max_over_time(ALERTS{alertname="MainspringConnectorDown",alertstate="firing"}[1m])))')
+                      f" unless {STAYED_DEAD}))")
 
 
 def kinds_of(names):

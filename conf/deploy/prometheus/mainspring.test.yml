@@ -189,16 +189,30 @@ tests:
         expr: count by (name, digest) (ALERTS{severity="critical",alertstate="firing"})
         exp_samples: [{ labels: '{name="messages_lost",digest="600"}', value: 1 }, { labels: '{name="connector:http:c"}', value: 1 },
                       { labels: '{name="action_stalled"}', value: 1 }]
-  # A target that comes and goes does not hide its stalled action.
+  # A target that comes and goes does not hide its stalled action, also beside an unrelated dead source.
   - interval: 1m
     input_series:
       - { series: 'emqx_alarms_active{instance="a",name="connector:http:c"}', values: "1 0 1 0 1 0" }
       - { series: 'emqx_alarms_active{instance="a",name="action_stalled"}', values: "1x5" }
-      - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action_stalled"}', values: "1x5" }
+      - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action_stalled"}', values: "1 stale 1 stale 1 stale" }
+      - { series: 'emqx_alarms_active{instance="b",name="connector:http:c"}', values: "1 0 1 0 1 0" }
+      - { series: 'emqx_alarms_active{instance="b",name="action_stalled"}', values: "1x5" }
+      - { series: 'emqx_alarms_of_dead_targets{instance="b",name="action_stalled"}', values: "1 stale 1 stale 1 stale" }
+      - { series: 'emqx_alarms_active{instance="b",name="source:mqtt:old"}', values: "1x5" }
     promql_expr_test:
       - eval_time: 4m
         expr: count by (name) (ALERTS{severity="critical",alertstate="firing"})
-        exp_samples: [{ labels: '{name="action_stalled"}', value: 1 }]
+        exp_samples: [{ labels: '{name="action_stalled"}', value: 2 }, { labels: '{name="source:mqtt:old"}', value: 1 }]
+  # A dead target makes one alert, also when a second action stalls later, and when the actions recover after the target.
+  - interval: 15s
+    input_series:
+      - { series: 'emqx_alarms_active{instance="a",name="connector:http:c"}', values: "1x40 stale" }
+      - { series: 'emqx_alarms_active{instance="a",name="action_stalled"}', values: "0x3 1x16 2x21 0x20" }
+      - { series: 'emqx_alarms_of_dead_targets{instance="a",name="action_stalled"}', values: "_x4 1x16 2x19 stale" }
+    promql_expr_test:
+      - eval_time: 15m
+        expr: group by (name) (count_over_time(ALERTS{severity="critical",alertstate="firing"}[15m]))
+        exp_samples: [{ labels: '{name="connector:http:c"}', value: 1 }]
   - interval: 1m
     input_series:
       - { series: 'emqx_delivery_dropped_queue_full{instance="a"}', values: "0+120x20" }
