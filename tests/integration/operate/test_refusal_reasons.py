@@ -122,7 +122,7 @@ def send_over_link(topic, has_expired=False):
         site = w.enter_context(HandmadeSite(authority, "a", w.start(accepting(authority))))
         sent = record(topic, b"m", flags=0x11 if has_expired else 1, now_ms=1)
         site.greet(1, ["#"])
-        site.send_frames(batch(1, sent[:7] + (number(2, 6) if has_expired else b"") + sent[7:]))
+        site.send_frames(batch(1, sent[:7] + (number(1, 6) if has_expired else b"") + sent[7:]))
         w.subject = ("--topic", topic)
     return cause
 
