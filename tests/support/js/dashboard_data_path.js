@@ -27,6 +27,7 @@ run(async () => {
 
   await go(page, 'Devices')
   await page.getByRole('link', { name: 'Add device' }).click()
+  await page.locator('[data-name=topic] input').waitFor() // the list of devices has a field Driver too
   await page.getByLabel('Driver').selectOption('modbus')
   await page.locator('[data-name=name] input').fill('press')
   await page.locator('[data-name=topic] input').fill('plant/press')

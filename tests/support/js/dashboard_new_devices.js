@@ -21,6 +21,7 @@ run(async () => {
   for (const [driver, fields] of Object.entries(JSON.parse(forms))) {
     await go(page, 'Devices')
     await page.getByRole('link', { name: 'Add device' }).click()
+    await page.locator('[data-name=topic] input').waitFor() // the list of devices has a field Driver too
     await page.getByLabel('Driver').selectOption(driver)
     await page.locator('[data-name=name] input').fill(driver)
     await page.locator('[data-name=topic] input').fill(`plant/${driver}`)
