@@ -5,6 +5,7 @@ from contextlib import ExitStack
 
 from support.faults.volume import small_volume
 from support.mqtt.durable_steps import come, subscribed
+from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster, Node
@@ -15,7 +16,7 @@ from support.nodes.refusals import assert_reported
 from support.servers.authority import Authority
 from support.waiting import eventually
 
-QUOTA_EXCEEDED = 0x97
+QUOTA_EXCEEDED, USE_ANOTHER_SERVER = 0x97, 0x9C
 BODY = os.urandom(50_000)
 
 
@@ -51,8 +52,11 @@ def leave_free(volume, mib):
 
 
 def is_accepted(b, topic="plant/alarm/t"):
-    with client(b, "") as c:
-        return c.publish(topic, b"small", 1).code != QUOTA_EXCEEDED
+    """A full node that the others can do without also refuses connections."""
+    with Client(b.port(), timeout=60) as c:
+        code = c.connect("").code
+        assert code in (0, USE_ANOTHER_SERVER)
+        return code == 0 and c.publish(topic, b"small", 1).code != QUOTA_EXCEEDED
 
 
 def test_a_full_cluster_is_free_after_its_backlog_is_deleted():
