@@ -47,9 +47,13 @@ class OnCall:
             self.plant._move_clocks(0.5, "jump-clock")
             let_run([b for b in self.plant.brokers if b.running], 0.5)
 
-    def watch(self, seconds):
-        for _ in range(seconds):
-            self._second()
+    def watch(self, seconds, real_seconds=0):
+        """The first `real_seconds` pass without steps of the clocks."""
+        for second in range(seconds):
+            if second < real_seconds:
+                time.sleep(1)
+            else:
+                self._second()
             self.seconds += 1
             if self.seconds % SCRAPE_S == 0:
                 self.scrapes.scrape(self.plant.nodes)
@@ -90,9 +94,9 @@ class OnCall:
         eventually(lambda: not {f"plant/{name}" for name in incidents} & set(self.pagerduty.incidents("oncall")))
         self.seen_events = len(self._sent_events())
 
-    def expect_pages(self):
+    def expect_pages(self, real_seconds=0):
         """The fault has just begun, and lasts."""
-        self.watch(PAGE_WITHIN_S)
+        self.watch(PAGE_WITHIN_S, real_seconds)
         assert self._critical_incidents() == self.expected[0], self.describe_alarms()
         assert len(self.scrapes.pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
 
@@ -186,8 +190,10 @@ def scaled_down_group(on_call):
 
 
 def rolling_restart(on_call):
-    for node in on_call.plant.nodes:
+    nodes = on_call.plant.nodes
+    for node, following in zip(nodes, [*nodes[1:], nodes[0]]):
         ok(node, "cluster", "can-stop", "--wait")
+        on_call.plant.line.target = following.port("ssl:default")    # as a load balancer does
         with on_call.away(node):
             node.stop()
             on_call.watch(SCRAPE_S)
@@ -238,7 +244,7 @@ def dead_target(on_call):
     with on_call.episode(["connector:http:plant"]):
         on_call.target.close()
         on_call.work()
-        on_call.expect_pages()
+        on_call.expect_pages(real_seconds=30)    # a connector's thread sleeps in real time, so steps would outrun its health check
         # The shard's leader counts the queue, and steps of the clock cause elections.
         on_call.plant.wait_for(lambda: on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] == 1)
         on_call.target.open()
