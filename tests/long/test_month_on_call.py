@@ -245,8 +245,8 @@ def dead_target(on_call):
         on_call.target.close()
         on_call.work()
         on_call.expect_pages(real_seconds=30)    # a connector's thread sleeps in real time, so steps would outrun its health check
-        # The shard's leader counts the queue, and steps of the clock cause elections.
-        on_call.plant.wait_for(lambda: on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] == 1)
+        # The shard's leader counts the queue, and steps of the clock cause elections. So this wait takes none.
+        eventually(lambda: on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] == 1)
         on_call.target.open()
 
 
