@@ -201,7 +201,7 @@ struct client_info *client_info_copy(const struct client_info *ci)
     copy->local_port = ci->local_port;
     copy->version = ci->version;
     copy->has_username = ci->has_username;
-    copy->connected_unix_ms = ci->connected_unix_ms;
+    copy->connected_unix_us = ci->connected_unix_us;
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next)
         client_info_set_attr(copy, a->name, a->value);
     return copy;

@@ -102,8 +102,10 @@ struct client_info {
     bool                is_built_in_user : 1;    /* the built-in database accepted it under its user name or client ID */
     bool                needs_proved_name : 1;   /* it has logged in under authorization.require_proved_username */
     bool                is_partial : 1;    /* a copy that lacks something which access rules may depend on */
-    uint64_t            connected_unix_ms;
+    uint64_t            connected_unix_us;
 };
+
+static inline uint64_t client_info_connected_ms(const struct client_info *ci) { return ci->connected_unix_us / 1000; }
 
 /* Copies all it is given. */
 struct client_info *client_info_new(struct view client_id, struct view username, const struct client_tls *tls);

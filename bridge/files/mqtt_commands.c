@@ -198,8 +198,8 @@ static struct client_command *command_new(struct worker *w, const struct publish
     char                  *at = cc->data;
 
     *cc = (struct client_command){
-        .command = { .connection =
-                         (uintptr_t)r->client ^ hash_mix(r->client->connected_unix_ms, UINT64_C(0x9e3779b97f4a7c15)),
+        .command = { .connection = (uintptr_t)r->client ^
+                                   hash_mix(client_info_connected_ms(r->client), UINT64_C(0x9e3779b97f4a7c15)),
                      .done = on_done },
         .worker = w,
         .packet_id = r->packet_id,

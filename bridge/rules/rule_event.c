@@ -429,7 +429,7 @@ COLUMN(is_bridge)
 
 COLUMN(connected_at)
 {
-    return give_int((int64_t)event->client->connected_unix_ms, out);
+    return give_int((int64_t)client_info_connected_ms(event->client), out);
 }
 
 COLUMN(reason)

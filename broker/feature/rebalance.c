@@ -573,7 +573,7 @@ static void on_worker_tick(struct worker *w)
     LIST_FOREACH(n, &w->connections) {
         struct connection *c = NODE_OWNER(n, struct connection, link);
 
-        if (c->state != CONN_CONNECTED || c->client->connected_unix_ms >= atomic_load(&rebalance.spared_from_ms))
+        if (c->state != CONN_CONNECTED || client_info_connected_ms(c->client) >= atomic_load(&rebalance.spared_from_ms))
             continue;
         if (!take_turn())
             return;

@@ -107,7 +107,7 @@ bool client_filter_takes(const struct client_filter *f, const struct session *s)
     struct view               attributes = durable_last_attributes(s);
     struct last_connection    last = last_connection_get(attributes);
     struct view               user = ci ? ci->username : session_attributes_get(attributes).username;
-    uint64_t                  since = ci ? ci->connected_unix_ms : last.connected_ms;
+    uint64_t                  since = ci ? client_info_connected_ms(ci) : last.connected_ms;
     char                      host[64];
 
     if (s->dead)

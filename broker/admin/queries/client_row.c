@@ -59,7 +59,7 @@ static void copy_connection(struct client_row *r, const struct connection *c)
     r->keep_alive_s = c->keep_alive_s;
     r->port = ci->peer_port;
     r->auth_expires_ms = client_info_expires(ci);
-    r->connected_ms = ci->connected_unix_ms;
+    r->connected_ms = client_info_connected_ms(ci);
     (void)client_info_peer_host(ci, r->host, sizeof(r->host));
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next) {
         if (!r->attrs)

@@ -33,12 +33,13 @@
  *   what1 [group8] [publisher8] qos1 flags1 expiry4 tlen2 topic plen4 properties len4 payload [slen2 sender]
  *                                         PLAIN_BY has only the publisher, since LINK_FEATURE_0_5
  *   CONNECTED time8 len2 client_id         CONNECTED_AS time8 len2 client_id owner8
+ *   CONNECTED_US                          as CONNECTED_AS, with microseconds for milliseconds, since LINK_FEATURE_0_7
  *   ASK_RETAINED         RETAINED_END         RETAINED qos1 ... as above
  *   OF_GROUP len2 word   GIVEN len2 word qos1 ... as above
  *   PAUSE ms2                             alone in its box, since LINK_FEATURE_0_5: forward_throttle.h
  *   LOG_PRESSURE ms2                      likewise: log_pressure.h
  */
-enum what { PLAIN, FOR_GROUP, CONNECTED, ASK_RETAINED, RETAINED, RETAINED_END, OF_GROUP, GIVEN, FOR_GROUP_BY, CONNECTED_AS, SENT_AT, PLAIN_BY, PAUSE, LOG_PRESSURE };
+enum what { PLAIN, FOR_GROUP, CONNECTED, ASK_RETAINED, RETAINED, RETAINED_END, OF_GROUP, GIVEN, FOR_GROUP_BY, CONNECTED_AS, SENT_AT, PLAIN_BY, PAUSE, LOG_PRESSURE, CONNECTED_US };
 enum {
     BOX_BYTES = 256 * 1024,
     SENT_AT_OFFSET = 1,
@@ -265,20 +266,24 @@ void nodes_tell_of_group(struct worker *w, uint64_t site, struct view word, cons
         send_words(n, own, i);
 }
 
-void nodes_client_connected(struct worker *w, struct view client_id, uint64_t connected_unix_ms, uint64_t owner)
+void nodes_client_connected(struct worker *w, struct view client_id, uint64_t connected_unix_us, uint64_t owner)
 {
     struct nodes        *n = w->broker->nodes;
     struct nodes_worker *own = n ? nodes_worker_of(w) : NULL;
-    bool has_owner = n && owner && node_state_all_know(w->broker->state, LINK_FEATURE_SESSION_QUERIES);
+    enum what            what = CONNECTED;
 
+    if (n && node_state_all_know(w->broker->state, LINK_FEATURE_0_7))
+        what = CONNECTED_US;
+    else if (n && owner && node_state_all_know(w->broker->state, LINK_FEATURE_SESSION_QUERIES))
+        what = CONNECTED_AS;
     for (uint64_t to = n ? atomic_load_explicit(&n->up, memory_order_acquire) : 0; to; to &= to - 1) {
         unsigned       i = (unsigned)__builtin_ctzll(to);
         struct buffer *box = box_for(w, own, i);
 
-        put_le(box, has_owner ? CONNECTED_AS : CONNECTED, 1);
-        put_le(box, connected_unix_ms, 8);
+        put_le(box, what, 1);
+        put_le(box, what == CONNECTED_US ? connected_unix_us : connected_unix_us / 1000, 8);
         put_le_view(box, client_id, 2);
-        if (has_owner)
+        if (what != CONNECTED)
             put_le(box, owner, 8);
         own->filled |= UINT64_C(1) << i;
     }
@@ -375,15 +380,15 @@ struct parcel {
 
 static bool read_connected(struct worker *w, uint64_t from, struct cursor *c, enum what what)
 {
-    uint64_t    unix_ms = read_le(c, 8);
+    uint64_t    unix_us = read_le(c, 8) * (what == CONNECTED_US ? 1 : 1000);
     struct view client_id = read_le_view(c, 2);
-    uint64_t    owner = what == CONNECTED_AS ? read_le(c, 8) : 0;
+    uint64_t    owner = what == CONNECTED ? 0 : read_le(c, 8);
 
     if (cursor_failed(c))
         return false;
     if (registry_knows(w->broker->registry, client_id))
-        takeover_by_newer(w->broker, client_id, unix_ms - (uint64_t)links_clock_ms(w->broker->nodes->links, from),
-                          owner);
+        takeover_by_newer(w->broker, client_id,
+                          unix_us - (uint64_t)links_clock_ms(w->broker->nodes->links, from) * 1000, owner);
     return true;
 }
 
@@ -464,6 +469,7 @@ static bool read_record(struct worker *w, struct parcel *p, struct cursor *c)
         return read_sent_at(w, p, c);
     case CONNECTED:
     case CONNECTED_AS:
+    case CONNECTED_US:
         return read_connected(w, from, c, what);
     case OF_GROUP:
         return group_heard(w, from, read_le_view(c, 2), NULL);

@@ -75,7 +75,7 @@ void nodes_tell_of_group(struct worker *w, uint64_t site, struct view word, cons
 
 /* A client has connected here: a session of its identifier that another node has in memory only is older, and ends there. (One
  * that is on disk goes by its row.) `owner` is that of the new session (session_owner.h). */
-void nodes_client_connected(struct worker *w, struct view client_id, uint64_t connected_unix_ms, uint64_t owner);
+void nodes_client_connected(struct worker *w, struct view client_id, uint64_t connected_unix_us, uint64_t owner);
 /* Retained messages that are in memory only, for a node that begins without them. Nodes have numbers, for the life of the
  * process; after -1 comes the first that is connected, and -1 after the last. The hooks retained_asked and retained_told
  * run at the other end. */

@@ -371,7 +371,7 @@ void connect_claimed(struct claim *claim)
     connection_start_keep_alive(c);
     if (!connection_restores_session(c))
         hook_client_connected(c);    /* may read the packet */
-    nodes_client_connected(w, c->client->client_id, c->client->connected_unix_ms, owner);
+    nodes_client_connected(w, c->client->client_id, c->client->connected_unix_us, owner);
     connect_pending_free(c);
     connection_extra_trim(c);
     if (present) {

@@ -96,7 +96,7 @@ static struct client_info *make(struct connection *c, const struct connect *p, c
     ci->version = p->version;
     ci->bridge = p->bridge;
     ci->anonymous_ok = c->conf->profile == CONF_PROFILE_LEGACY || listener_is_loopback(c->listener);
-    ci->connected_unix_ms = clock_unix_ms();
+    ci->connected_unix_us = clock_unix_us();
     set_peer(ci, &peer->address, &peer->local);
     ci->proved.address = PROOF_BROKER;
     if (peer->address_proof != PROOF_NONE)

@@ -61,13 +61,14 @@ struct claim {
     bool                   clean_start;
     bool                   kick;          /* no claimant: an administrator ends the session */
     bool                   elsewhere;     /* no claimant: another node has the session `sid`, which was here in `epoch`; or, with
-                                           * sid 0, the client, since created_ms */
+                                           * sid 0, the client, since connected_us */
     bool                   abandoned;     /* the claimant's client had closed its end before; it may have sent more than its CONNECT */
     bool                   release;       /* with `elsewhere`: the other node has not claimed it yet, and waits for the close */
     bool                   has_waited;    /* for requests of the session, which had not expired before that */
     struct session_identity identity;     /* of the claimant */
     struct access_check   *asking;        /* session_access.c waits for a source; read on `worker` only */
     struct view            kick_id;       /* owned; whom */
+    uint64_t               connected_us;  /* UTC; see `elsewhere` */
 
     /* durable_claim.c's: what the disk said */
     bool                   durable_ok;    /* CLAIM is on disk: sid and epoch are meant */

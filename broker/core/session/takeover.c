@@ -427,8 +427,8 @@ static bool is_superseded(const struct session *s, const struct claim *newer)
     uint64_t owner = registry_session_owner(s->entry);
 
     if (s->connection)
-        return s->connection->client->connected_unix_ms < newer->created_ms;
-    return s->created_unix_ms < newer->created_ms && (owner == 0 || owner == newer->identity.owner);
+        return s->connection->client->connected_unix_us < newer->connected_us;
+    return s->created_unix_ms < newer->connected_us / 1000 && (owner == 0 || owner == newer->identity.owner);
 }
 
 /* Its client has claimed it on another node, unless it has come back since; or the others took this node for lost. */
@@ -617,11 +617,11 @@ void takeover_release(struct broker *b, struct view client_id, uint64_t sid, uin
     claim_row(b, claim, sid, epoch);
 }
 
-void takeover_by_newer(struct broker *b, struct view client_id, uint64_t unix_ms, uint64_t owner)
+void takeover_by_newer(struct broker *b, struct view client_id, uint64_t unix_us, uint64_t owner)
 {
     struct claim *claim = claim_from_elsewhere(client_id);
 
-    claim->created_ms = unix_ms;
+    claim->connected_us = unix_us;
     claim->identity.owner = owner;
     worker_call(b->workers[0], begin_elsewhere, claim);
 }

@@ -75,7 +75,7 @@ static void raise_alarm(struct congested *one, uint64_t blocked_ms)
                  VIEW_ARG(ci->has_username ? client_info_shown_name(ci) : VIEW("unknown_user"))) < 0)
         abort();
     peer[client_info_peer(ci, peer, sizeof(peer) - 1)] = '\0';
-    details = json_pack("{s:s, s:I, s:I, s:I}", "peername", peer, "connected_at", (json_int_t)ci->connected_unix_ms,
+    details = json_pack("{s:s, s:I, s:I, s:I}", "peername", peer, "connected_at", (json_int_t)client_info_connected_ms(ci),
                         "queued_bytes", (json_int_t)bytes, "blocked_ms", (json_int_t)blocked_ms);
     (void)alarm_activate(one->alarm, details, "connection congested: %llu bytes wait", (unsigned long long)bytes);
 }

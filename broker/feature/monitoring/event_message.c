@@ -148,7 +148,7 @@ static void on_connected(struct connection *c)
     put(o, "keepalive", json_integer(c->keep_alive_s));
     put(o, "clean_start", json_boolean(c->session->clean_start));
     put(o, "expiry_interval", json_integer(c->session->expiry_s));
-    put(o, "connected_at", json_integer((json_int_t)c->client->connected_unix_ms));
+    put(o, "connected_at", json_integer((json_int_t)client_info_connected_ms(c->client)));
     finish(c->worker, t, o);
 }
 
@@ -162,7 +162,7 @@ static void on_disconnected(struct connection *c, struct session *s, const char 
         return;
     o = about(c->client);
     put(o, "reason", json_string(reason ? reason : "unknown"));
-    put(o, "connected_at", json_integer((json_int_t)c->client->connected_unix_ms));
+    put(o, "connected_at", json_integer((json_int_t)client_info_connected_ms(c->client)));
     put(o, "disconnected_at", json_integer((json_int_t)clock_unix_ms()));
     finish(c->worker, t, o);
 }

@@ -74,7 +74,8 @@ static void judge(const struct session *s, struct message *m, uint64_t from_ms)
     if (LIKELY(took_ms < conf->threshold) || m->flags & MESSAGE_SYS || !s->connection)
         return;
     now_unix_ms = clock_unix_ms();
-    if (now_unix_ms - (w->now_ms - min_u64(w->now_ms, m->received_ms)) < s->connection->client->connected_unix_ms)
+    if (now_unix_ms - (w->now_ms - min_u64(w->now_ms, m->received_ms)) <
+        client_info_connected_ms(s->connection->client))
         return;
     one.timespan_ms = took_ms;
     one.updated_unix_ms = now_unix_ms;

@@ -227,7 +227,7 @@ static json_t *who_and_where(const struct client_info *ci)
     put(o, "sockport", json_integer(ci->local_port));
     put(o, "proto_name", json_string(ci->version == MQTT_3_1 ? "MQIsdp" : "MQTT"));
     put(o, "proto_ver", json_integer(ci->version));
-    put_ms(o, "connected_at", ci->connected_unix_ms);
+    put_ms(o, "connected_at", client_info_connected_ms(ci));
     for (const struct client_attr *a = client_info_attrs(ci); a; a = a->next)
         (void)json_object_setn_new(attrs, a->name.p, a->name.len, text(a->value));
     put(o, "client_attrs", attrs);

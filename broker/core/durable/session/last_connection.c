@@ -143,7 +143,7 @@ void last_connection_put(struct buffer *attributes, const struct connection *c, 
     put_le(attributes, ci->peer_port, 2);
     put_le_view(attributes, listener, 1);
     put_le(attributes, c->keep_alive_s, 2);
-    put_le(attributes, ci->connected_unix_ms ? ci->connected_unix_ms : clock_unix_ms(), 8);
+    put_le(attributes, client_info_connected_ms(ci) ? client_info_connected_ms(ci) : clock_unix_ms(), 8);
     put_le(attributes, listener_authenticates(c->worker->conf, ci->listener), 1);
     put_client_attrs(attributes, ci, attrs_max(is_large));
     put_le(attributes, buffer_len(attributes) - begin, 2);
@@ -228,7 +228,7 @@ struct client_info *last_connection_client(struct view client_id, struct view at
                                               .is_built_in_user = (flags & LOGIN_BUILT_IN_USER) != 0,
                                               .needs_proved_name = (flags & LOGIN_NAME_UNPROVED) != 0,
                                               .is_partial = !(flags & LOGIN_WHOLE) || (flags & LOGIN_HAD_RULES),
-                                              .connected_unix_ms = l.connected_ms };
+                                              .connected_unix_us = l.connected_ms * 1000 };
 
     known.version = (uint8_t)read_le(&login, 1);
     known.local_port = (uint16_t)read_le(&login, 2);
