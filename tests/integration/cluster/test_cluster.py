@@ -205,3 +205,13 @@ def test_wills_survive_their_node_and_come_once(topic):
         assert watcher.drain() == []
         assert moved.is_open()
         three.start()
+
+
+@pytest.mark.slow
+def test_a_connection_to_another_node_within_a_millisecond_ends_the_earlier_one():
+    with Cluster(3) as nodes, contextlib.ExitStack() as stack:
+        for number in range(200):
+            old, new = (stack.enter_context(Client(nodes[(number + i) % 3].port(), 4, timeout=PATIENCE)) for i in range(2))
+            assert old.connect(f"c{number}").code == 0 and new.connect(f"c{number}").code == 0
+            old.expect_close()
+            assert new.drain() == []
