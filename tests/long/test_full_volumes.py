@@ -160,7 +160,9 @@ def test_all_nodes_refuse_before_the_volumes_of_a_majority_run_out():
             Cluster(3, make=lambda i, conf: Node(conf, disk=(None, one, two)[i])) as nodes:
         subscribed(nodes[0], "laptop", "#", 1)
         fill(nodes[0])
-        assert all(node.running for node in nodes) and not any(map(is_accepted, nodes))
+        for node in nodes:
+            assert node.running, node.log_text()[-4000:]
+        assert not any(map(is_accepted, nodes))
         ok(nodes[0], "clients", "kick", "laptop")
         eventually(lambda: min(map(free_mib, (one, two))) > 64 and all(map(is_accepted, nodes)), 60)
 
