@@ -510,13 +510,19 @@ def test_the_command_reaches_a_suspended_session_that_is_only_on_disk(b):
     assert end_suspended(b, "--topic", "plant/#") == 1 and listed(b) == [("open", False)]
 
 
+def nodes_with_alarm(api):
+    """Every node lists the alarms of the whole cluster."""
+    return {row["node"] for row in api.get("/alarms", activated="true").json["data"] if row["name"] == ALARM}
+
+
 def test_the_command_reaches_all_nodes_and_says_if_one_is_missing():
     with Cluster(3, CONF, make=lambda _, text: prepared(Node(text))) as (one, two, three):
         subscribed(login(two, "offline"), "plant/#").disconnect()
         with subscribed(login(three, "c"), "plant/#", "open") as c:
             set_rules(DENY, one, two, three)
-            eventually(lambda: ALARM in alarms(two) and ALARM in alarms(three))
-            assert Api(one).login().delete("/subscriptions/suspended?topic=plant%2F%23").json == {"ended": 2}
+            api = Api(one).login()
+            eventually(lambda: nodes_with_alarm(api) == {"n2@127.0.0.1", "n3@127.0.0.1"})
+            assert api.delete("/subscriptions/suspended?topic=plant%2F%23").json == {"ended": 2}
             expect_only_marker(one, c)
         assert listed(one) == [("open", False)]
         three.stop()
