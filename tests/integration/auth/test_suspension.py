@@ -524,6 +524,8 @@ def test_the_command_reaches_all_nodes_and_says_if_one_is_missing():
             eventually(lambda: nodes_with_alarm(api) == {"n2@127.0.0.1", "n3@127.0.0.1"})
             assert api.delete("/subscriptions/suspended?topic=plant%2F%23").json == {"ended": 2}
             expect_only_marker(one, c)
+            c.disconnect()
+        one.barrier()    # a list may miss a session that is moving from memory to disk
         assert listed(one) == [("open", False)]
         three.stop()
         refused = ctl(one, "subscriptions", "end-suspended", "--client", "c")
