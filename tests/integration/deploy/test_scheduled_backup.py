@@ -47,6 +47,18 @@ def test_the_pieces_of_an_upload_come_in_order_and_can_be_repeated(tmp_path):
         assert done.returncode == 1 and "absent is missing" in done.stderr
 
 
+@pytest.mark.parametrize("failures, is_uploaded", [(6, True), (7, False)])
+def test_an_upload_is_retried_for_longer_than_dns_caches_a_missing_name(tmp_path, failures, is_uploaded):
+    """curl counts a failed lookup and a 503 alike. Retry-After shortens its six pauses from 63 s to 6 s."""
+    (tmp_path / "export").write_text("{}")
+    with HttpServer() as server:
+        server.headers["Retry-After"] = "1"
+        server.answer = lambda _: 503 if len(server.requests) < failures else 204
+        done = subprocess.run([ROOT / "conf/deploy/container/mainspring-upload", server.url, tmp_path / "export"],
+                              env={"PATH": os.environ["PATH"], "API_KEY": "key:secret"}, capture_output=True, timeout=120, check=False)
+    assert (done.returncode == 0, len(server.requests)) == (is_uploaded, 7)
+
+
 def test_a_backup_deletes_only_older_exports(tmp_path):
     folder, bystander = tmp_path / "my exports", tmp_path / "my"
     folder.mkdir()
