@@ -186,6 +186,15 @@ class Release:
     def secret(self, suffix):
         return {key: base64.b64decode(value) for key, value in self.namespace.get("secrets", f"{self.name}-{suffix}")["data"].items()}
 
+    def await_routed(self, port):
+        """kube-proxy learns of a new pod after Helm does."""
+        def is_routed():
+            with socket.socket() as probe:
+                probe.settimeout(5)
+                return probe.connect_ex((self.address, port)) == 0
+
+        eventually(is_routed, pause=1)
+
     def assert_login_works(self, ca):
         """Through the Service, on a new connection for each request, so that all pods are asked."""
         context = ssl.create_default_context(cadata=ca)
@@ -196,12 +205,7 @@ class Release:
             return opener.open(urllib.request.Request(f"https://{self.address}:18084/api/v5{path}", body and json.dumps(body).encode(),
                                                       {"Content-Type": "application/json", **headers}), timeout=60)
 
-        def is_routed():    # kube-proxy learns of a replaced pod after Helm does
-            with socket.socket() as probe:
-                probe.settimeout(5)
-                return probe.connect_ex((self.address, 18084)) == 0
-
-        eventually(is_routed, pause=1)
+        self.await_routed(18084)
         token = json.load(request("/login", {"username": "admin", "password": self.secret("admin")["admin-password"].decode()}))["token"]
         answered = set()
         eventually(lambda: answered.add(request("/nodes", Authorization=f"Bearer {token}").headers["X-Node"]) or

@@ -32,6 +32,7 @@ def admits(release, server_ca, authority):
     context = ssl.create_default_context(cafile=server_ca.pem)
     context.check_hostname = False    # it is reached by address
     context.load_cert_chain(authority.folder / "device.chain", authority.folder / "device.key")
+    release.await_routed(8883)    # so that only a broker can refuse
     try:
         with Client(8883, host=release.address, tls=context, timeout=60) as c:
             return c.connect("device").code == 0
