@@ -88,6 +88,7 @@ struct device_settings {
     /* The tag model applies the rest, so drivers ignore it. */
     const char         *topic, *tags_file;
     struct conf_strings writers;
+    struct conf_strings nodes; /* of a cluster, that may read it; none: all */
     uint32_t            period_ms, heartbeat_ms, window_ms, blocks_ms;
     int32_t             qos;
     bool                retain, batch, local;

@@ -18,9 +18,14 @@ struct digests {
     uint64_t identity; /* without the tags, and the keys that apply in place */
 };
 
+/* See ownership.h. */
+enum device_role { ROLE_OWNER, ROLE_LEAVING, ROLE_STOPPED, ROLE_STANDBY };
+
 struct live_device {
     struct table_item       item; /* of service.by_id */
     uint32_t                id;
+    enum device_role        role;
+    uint64_t                epoch; /* of this node's ownership */
     struct digests          digests;
     struct device_settings *settings;
     struct model           *model;
