@@ -127,6 +127,7 @@ struct tables_request {
     struct answer   answer;
     struct buffer   command;
     bool            too_large;
+    bool            persists;
     bool            must_be_stored; /* it has rows that are more than the state of a running process */
     tables_done_fn *done;
     void           *arg;
@@ -140,6 +141,11 @@ struct tables_request *tables_request_new(void)
     put_le(&r->command, 0, COMMAND_HEAD);    /* its length, known at the end */
     put_le(&r->command, TABLES_CHANGE, 1);
     return r;
+}
+
+void tables_request_persist(struct tables_request *r)
+{
+    r->persists = true;
 }
 
 void tables_request_free(struct tables_request *r)
@@ -217,6 +223,7 @@ static void propose(struct tables *t, struct tables_request *r, struct mailbox *
                                      .count = 1,
                                      .commands = buffer_view(&r->command),
                                      .answers = &r->answer,
+                                     .again = r->persists,
                                      .reply_to = reply_to,
                                      .answered = answered };
     if (!r->too_large && tables_fit_in_memory(t, view_skip(r->proposal.commands, COMMAND_HEAD + 1))) {

@@ -102,6 +102,9 @@ struct tables_request *tables_request_new(void);
 void tables_request_put(struct tables_request *r, enum tables_id table, enum tables_if condition, struct view key,
                         struct view value);
 void tables_request_delete(struct tables_request *r, enum tables_id table, enum tables_if condition, struct view key);
+/* In a cluster, it is offered to each new leader until it is applied or this node stops. It may then be applied twice, or long
+ * after it was made. Only for tables_commit(). */
+void tables_request_persist(struct tables_request *r);
 /* For one that is not committed. */
 void tables_request_free(struct tables_request *r);
 /* There is room for another row of this size. */

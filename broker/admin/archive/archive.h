@@ -60,6 +60,7 @@ struct import_format;
 static inline bool archive_has_table(int table)
 {
     return table != TABLES_SITES && table != TABLES_EXCLUSIVE && table != TABLES_COLLECTIONS && table != TABLES_FILES &&
+           table != TABLES_DEVICE_OWNERS && table != TABLES_DEVICE_INBOX && table != TABLES_DEVICE_STATES &&
            table != TABLES_LOGINS && table != TABLES_CONFIG; /* a cluster's own; settings have a line */
 }
 
