@@ -310,6 +310,23 @@ static void on_routed(struct worker *w, const struct publish_request *request, s
     post_intake(w, r, new_intake(w, r, m, is_a_command));
 }
 
+bool intake_submit_command(struct worker *w, struct publish_request *r, struct view device_topic, struct view json)
+{
+    struct buffer   topic = { 0 };
+    struct message *m;
+    struct intake  *in;
+    bool            denied;
+
+    buffer_printf(&topic, "%.*s" COMMAND_LEVEL, VIEW_ARG(device_topic));
+    m = message_new(&(struct message_parts){ .topic = buffer_view(&topic), .payload = json, .now_ms = w->now_ms });
+    in = new_intake(w, r, m, true);
+    in->is_withheld = denied = is_denied(in);
+    post_intake(w, r, in);
+    message_unref(m);
+    buffer_fini(&topic);
+    return !denied;
+}
+
 void intake_add_hook(void)
 {
     hook_add_message_routed(on_routed);

@@ -10,6 +10,7 @@
 #include "bridge/devices/service/service.h"
 
 struct hold;
+struct publish_request;
 
 struct intake {
     struct letter   letter;
@@ -32,6 +33,9 @@ struct intake {
 };
 
 void intake_add_hook(void);
+/* A command that another protocol has carried, as if `r` had published `json` on the device's TOPIC/cmd. No subscriber gets it.
+ * False: its sender is denied. Thread: the worker that routes `r`. */
+bool intake_submit_command(struct worker *w, struct publish_request *r, struct view device_topic, struct view json);
 /* After service.devices has changed. */
 void intake_follow_devices(void);
 /* What the message has caused is on disk, or never will be. Only the first call counts. */
