@@ -103,6 +103,71 @@ static double digest_at(const struct digest *d, double percent)
     return d->all[d->count - 1].mean;
 }
 
+/* ---- collect(): `count` times { record time8 len4 }, by time. `sum` counts those left out, the first of them at `last_ms` ---- */
+
+enum { TRAILER_BYTES = 12, GROWTH_BYTES = 4096 };
+
+struct view collected_take_last(struct view *rest, int64_t *time_ms)
+{
+    uint32_t len;
+
+    assert(rest->len >= TRAILER_BYTES);
+    rest->len -= TRAILER_BYTES;
+    memcpy(time_ms, rest->p + rest->len, sizeof(*time_ms));
+    memcpy(&len, rest->p + rest->len + sizeof(*time_ms), sizeof(len));
+    len = (uint32_t)min_size(len, rest->len);    /* of a damaged state */
+    rest->len -= len;
+    return (struct view){ rest->p + rest->len, len };
+}
+
+/* Where a value of this time belongs. Most come in order, so the search begins at the end. */
+static size_t collected_offset_for(const struct accumulator *a, int64_t time_ms)
+{
+    struct view rest = { a->extra, a->extra_len };
+    int64_t     last_ms;
+
+    for (size_t end = rest.len; end > 0; end = rest.len) {
+        (void)collected_take_last(&rest, &last_ms);
+        if (last_ms <= time_ms)
+            return end;
+    }
+    return 0;
+}
+
+void accumulator_collect(struct accumulator *a, struct view record, int64_t time_ms, size_t max_count)
+{
+    uint32_t    len = (uint32_t)record.len;
+    struct view kept = { .len = a->extra_len + record.len + TRAILER_BYTES };
+    size_t      at;
+    char       *bytes;
+
+    if (accumulator_is_cut(a) && time_ms >= a->last_ms) {
+        a->sum++;
+        return;
+    }
+    at = collected_offset_for(a, time_ms);
+    kept.p = bytes = mem_realloc(a->extra, kept.len < GROWTH_BYTES ? kept.len : kept.len | (GROWTH_BYTES - 1));
+    memmove(bytes + at + len + TRAILER_BYTES, bytes + at, a->extra_len - at);
+    memcpy(bytes + at, record.p, len);
+    memcpy(bytes + at + len, &time_ms, sizeof(time_ms));
+    memcpy(bytes + at + len + sizeof(time_ms), &len, sizeof(len));
+    for (a->count++; a->count > max_count || kept.len > COLLECT_MAX_BYTES; a->count--, a->sum++)
+        (void)collected_take_last(&kept, &a->last_ms);
+    a->extra = accumulator_is_cut(a) ? mem_realloc(bytes, kept.len + 1) : bytes;
+    a->extra_len = (uint32_t)kept.len;
+}
+
+static bool collected_is_whole(const struct accumulator *a)
+{
+    struct view rest = { a->extra, a->extra_len };
+    uint64_t    count = 0;
+    int64_t     unused;
+
+    for (; rest.len >= TRAILER_BYTES; count++)
+        (void)collected_take_last(&rest, &unused);
+    return rest.len == 0 && count == a->count;
+}
+
 /* ---- accumulators ---- */
 
 enum aggregate aggregate_find(struct view name)
@@ -122,6 +187,7 @@ enum aggregate aggregate_find(struct view name)
         [AGGREGATE_INCREASE] = "increase",
         [AGGREGATE_TIME_IN_STATE] = "time_in_state",
         [AGGREGATE_COUNT_DISTINCT] = "count",
+        [AGGREGATE_COLLECT] = "collect",
     };
     int i = 0;
 
@@ -213,7 +279,8 @@ void accumulator_merge(struct accumulator *a, enum aggregate kind, const struct 
 
     if (aggregate_takes_text(kind) && other->extra)
         accumulator_add_text(a, kind, (struct view){ other->extra, other->extra_len });
-    if (other->count == 0 || kind == AGGREGATE_COUNT_DISTINCT)    /* stateful/parts.c unites those */
+    if (other->count == 0 || kind == AGGREGATE_COUNT_DISTINCT ||
+        kind == AGGREGATE_COLLECT) /* stateful/parts.c unites those */
         return;
     if (aggregate_keeps_value(kind)) {
         accumulator_add_value(a, kind, (struct view){ other->extra, other->extra_len }, other->last_ms);
@@ -302,6 +369,8 @@ bool accumulator_load(struct accumulator *a, enum aggregate kind, struct cursor 
         set_extra(a, extra);
     if (kind == AGGREGATE_COUNT_DISTINCT)
         return extra.len % sizeof(int64_t) == 0 && extra.len / sizeof(int64_t) == a->count;
+    if (kind == AGGREGATE_COLLECT)
+        return collected_is_whole(a);
     if (aggregate_keeps_value(kind))
         return (extra.len > 0) == (a->count > 0);
     if (kind != AGGREGATE_PERCENTILE)

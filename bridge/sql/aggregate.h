@@ -27,10 +27,14 @@ enum aggregate {
     AGGREGATE_INCREASE,      /* these two are sums of amounts that the caller derives from consecutive messages */
     AGGREGATE_TIME_IN_STATE,
     AGGREGATE_COUNT_DISTINCT,
+    AGGREGATE_COLLECT,       /* the values themselves, by time */
     AGGREGATES
 };
 
 #define DIGEST_SIZE 128u
+
+/* The bounds of collect(). Beyond them it keeps the earliest values. */
+enum { COLLECT_DEFAULT_COUNT = 10000, COLLECT_MAX_COUNT = 100000, COLLECT_MAX_BYTES = 4 * 1024 * 1024 };
 
 struct accumulator {
     uint64_t       count;
@@ -39,7 +43,8 @@ struct accumulator {
     int64_t        first_ms, last_ms;
     bool           fractions;             /* not all were whole */
     uint32_t       extra_len;             /* bytes */
-    void          *extra;                 /* a digest; the sorted IDs of distinct values; a text; or the first or last value as a record */
+    void *
+        extra; /* a digest; the sorted IDs of distinct values; a text; the first or last value as a record; or the collected values */
 };
 
 /* By name, whatever its case; AGGREGATES: it is none. */
@@ -58,7 +63,7 @@ static inline bool aggregate_carries_value(enum aggregate kind)
 static inline bool aggregate_takes_number(enum aggregate kind)
 {
     return kind != AGGREGATE_COUNT && kind != AGGREGATE_COUNT_DISTINCT && kind != AGGREGATE_TIME_IN_STATE &&
-           !aggregate_keeps_value(kind);
+           kind != AGGREGATE_COLLECT && !aggregate_keeps_value(kind);
 }
 
 /* The text counts only while there is no number. */
@@ -74,9 +79,18 @@ void accumulator_add_value(struct accumulator *a, enum aggregate kind, struct vi
 /* For min() and max(); `text` is not empty. */
 void accumulator_add_text(struct accumulator *a, enum aggregate kind, struct view text);
 void accumulator_add_distinct(struct accumulator *a, int64_t id);
+/* For collect(). Values of equal time stay in the order of these calls. */
+void accumulator_collect(struct accumulator *a, struct view record, int64_t time_ms, size_t max_count);
+/* Whether accumulator_collect() has left out values. They are later than all that it has. */
+static inline bool accumulator_is_cut(const struct accumulator *a)
+{
+    return a->sum > 0;
+}
+/* Removes the last collected value from *rest, which begins as `extra`, and returns its record. */
+struct view collected_take_last(struct view *rest, int64_t *time_ms);
 /* Of two values with the same time, `other` has the later one. */
 void accumulator_merge(struct accumulator *a, enum aggregate kind, const struct accumulator *other);
-/* percent: of a percentile. Null where there is nothing to tell. Not for the kinds that keep a value. A text lies in `a`. */
+/* percent: of a percentile. Null where there is nothing to tell. Not for the kinds that keep values. A text lies in `a`. */
 struct value accumulator_result(const struct accumulator *a, enum aggregate kind, double percent);
 
 void accumulator_save(const struct accumulator *a, struct buffer *out);

@@ -1,12 +1,12 @@
 #pragma once
 /*
- * sql_calls.h - which functions a statement calls, for the reports of `check` and `migrate`.
+ * sql_calls.h - which functions a statement calls, for the reports of `check` and `migrate`, and for feature levels.
  *
  * Threads    any.
  */
 #include "bridge/sql/sql.h"
 
-/* Whether any part of the statement calls the scalar function of this name. */
+/* Whether any part of the statement calls the scalar function or the aggregate of this name. */
 bool sql_calls(const struct sql *s, const char *function);
 /* Whether any part of it names this column, or a field of it. */
 bool sql_names_column(const struct sql *s, const char *column);

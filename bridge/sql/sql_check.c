@@ -182,7 +182,7 @@ bool sql_calls(const struct sql *s, const char *function)
         if (n->type == NODE_CALL && n->function && strcmp(n->function->name, function) == 0)
             return true;
     }
-    return false;
+    return s->aggregate_kinds & 1u << aggregate_find(view_of(function));
 }
 
 bool sql_names_column(const struct sql *s, const char *column)

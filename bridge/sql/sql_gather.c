@@ -54,7 +54,7 @@ static bool identify_value(struct eval *e, struct value *v)
 
 static bool convert_argument(struct eval *e, enum aggregate kind, struct value *v)
 {
-    if (value_is_none(v) || aggregate_keeps_value(kind))
+    if (value_is_none(v) || aggregate_keeps_value(kind) || kind == AGGREGATE_COLLECT)
         return true;
     if (kind == AGGREGATE_COUNT)
         return give_int(1, v);

@@ -48,12 +48,15 @@ static void parse_counter_limits(struct parser *p, struct aggregate_call *a)
 void parse_aggregate_call(struct parser *p, enum aggregate kind, struct aggregate_call *out)
 {
     *out = (struct aggregate_call){ .kind = kind };
+    p->sql->aggregate_kinds |= 1u << kind;
     parser_advance(p);    /* the parenthesis */
     if (parser_accept_word(p, "DISTINCT")) {
         if (kind != AGGREGATE_COUNT)
             parser_complain(p, "only count() takes DISTINCT");
         out->kind = AGGREGATE_COUNT_DISTINCT;
     }
+    if (kind == AGGREGATE_COLLECT && (parser_accept(p, '*') || parser_accept(p, ')')))
+        parser_complain(p, "collect() needs a value, such as payload.torque or json_decode(payload)");
     if (out->kind != AGGREGATE_COUNT || !parser_accept(p, '*'))
         out->argument = parse_argument(p);
     if (kind == AGGREGATE_TIME_IN_STATE)    /* a message that the CASE passes over does not end the state */
@@ -62,6 +65,8 @@ void parse_aggregate_call(struct parser *p, enum aggregate kind, struct aggregat
         parser_expect(p, ',');
         out->parameter = parse_number(p, 0, 100);
     }
+    if (kind == AGGREGATE_COLLECT)
+        out->parameter = parser_accept(p, ',') ? (double)parse_integer(p, 1, COLLECT_MAX_COUNT) : COLLECT_DEFAULT_COUNT;
     if (kind == AGGREGATE_INCREASE && parser_accept(p, ','))
         parse_counter_limits(p, out);
     parser_expect(p, ')');

@@ -156,6 +156,7 @@ struct sql {
     bool                   foreach;
     bool                   is_slow;
     bool                   keeps_state;
+    unsigned               aggregate_kinds;    /* a bit for each enum aggregate that it calls */
     struct field          *fields;    /* SELECT; FOREACH: the last is the collection */
     struct field          *output;    /* DO, or NULL: everything and the item */
     struct sql_node       *incase;

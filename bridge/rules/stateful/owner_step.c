@@ -72,7 +72,7 @@ static void keep_result(void *owner, struct eval *e, const struct engine_result 
     }
     put_le(out, result->number, 8);
     put_le(out, result->depth, 1);
-    put_le(out, result->lacks, 2);
+    put_le(out, result->lacks, 4);
     put_le(out, result->is_resent, 1);
     put_le(out, result->identity.time_ms, 8);
     put_le(out, result->identity.n, 8);
@@ -235,7 +235,7 @@ static struct engine_result read_result(struct cursor *c)
     if (result.number == 0)
         return result;
     result.depth = read_u8(c);
-    result.lacks = (unsigned)read_le(c, 2);
+    result.lacks = (unsigned)read_le(c, 4);
     result.is_resent = read_u8(c) != 0;
     result.identity.time_ms = read_le(c, 8);
     result.identity.n = read_le(c, 8);

@@ -200,6 +200,21 @@ static inline int64_t later(int64_t a, int64_t b)
     return a > b ? a : b;
 }
 
+/* Two bytes, as release 0.7.0 reads them. FF FF announces four more. */
+static inline void put_lacks(struct buffer *out, unsigned lacks)
+{
+    put_le(out, min_u32(lacks, UINT16_MAX), 2);
+    if (lacks >= UINT16_MAX)
+        put_le(out, lacks, 4);
+}
+
+static inline unsigned read_lacks(struct cursor *c)
+{
+    uint64_t lacks = read_le(c, 2);
+
+    return (unsigned)(lacks == UINT16_MAX ? read_le(c, 4) : lacks);
+}
+
 static inline void put_signed(struct buffer *out, int64_t n)
 {
     put_le(out, (uint64_t)n, 8);
@@ -464,8 +479,9 @@ uint32_t parts_position(const struct parts *p, int64_t number);
 bool     parts_have(const struct parts *p, int64_t number);
 /* Finds or creates it, for a change. */
 struct part *parts_open(struct engine *g, struct parts *p, int64_t number);
-/* `v` is what aggregate_argument() gives, and not null. */
-void part_add(struct engine *g, struct accumulator *to, enum aggregate kind, const struct value *v, int64_t time_ms);
+/* `v` is what aggregate_argument() gives. Only collect() takes a null. */
+void part_add(struct engine *g, struct accumulator *to, const struct aggregate_call *call, const struct value *v,
+              int64_t time_ms);
 void parts_drop_first(struct engine *g, struct parts *p, uint32_t count);
 void parts_fini(struct engine *g, struct parts *p);
 /* The result of each call over the first `count` parts. Adds to *lacks. False: the evaluation has failed. */

@@ -326,7 +326,7 @@ static void add_to_aggregate(struct history_pass *h, const struct value *v)
     if (!h->partition)
         h->partition = partition_new(g, buffer_view(&g->key), expires_ms);
     h->partition->expires_ms = expires_ms;
-    part_add(g, parts_open(g, &h->partition->parts, h->time_ms)->all, h->call->aggregate.kind, v, h->time_ms);
+    part_add(g, parts_open(g, &h->partition->parts, h->time_ms)->all, &h->call->aggregate, v, h->time_ms);
 }
 
 static bool evaluate_aggregate(struct history_pass *h, bool counts, struct value *out)
@@ -339,7 +339,7 @@ static bool evaluate_aggregate(struct history_pass *h, bool counts, struct value
     if (h->partition)
         parts_drop_first(h->g, &h->partition->parts,
                          parts_position(&h->partition->parts, h->time_ms - h->call->limit_ms));
-    if (!value_is_none(&v))
+    if (!value_is_none(&v) || (counts && h->call->aggregate.kind == AGGREGATE_COLLECT))
         add_to_aggregate(h, &v);
     reach_back(h, h->time_ms - h->call->limit_ms);
     parts = h->partition ? &h->partition->parts : &none;

@@ -23,6 +23,7 @@ const char *lack_name(unsigned bit)
     case LACK_ADJUSTED: return "adjusted";
     case LACK_UNREADABLE: return "unreadable";
     case LACK_COUNTER_JUMP: return "counter_jump";
+    case LACK_COLLECT_FULL: return "collect_full";
     default: return NULL;
     }
 }

@@ -52,6 +52,7 @@ enum lack {
     LACK_ADJUSTED = 1 << 13,
     LACK_UNREADABLE = 1 << 14,
     LACK_COUNTER_JUMP = 1 << 15,
+    LACK_COLLECT_FULL = 1 << 16,    /* only of results and parts: see put_lacks() */
 };
 /* Of one bit; NULL: there is no such reason. */
 const char *lack_name(unsigned bit);

@@ -9,6 +9,7 @@
  *
  * The suffixes are built again when the start of the run has passed them all. The newest part is left out, because it still changes.
  * Sets of values cannot be merged so cheaply, so count(DISTINCT) counts instead how many of the summarised parts have each value.
+ * collect() reads the parts themselves.
  */
 #include <stdlib.h>
 
@@ -79,15 +80,25 @@ static void add_number_or_text(struct engine *g, struct accumulator *to, enum ag
         accumulator_add_text(to, kind, v->string);
 }
 
-void part_add(struct engine *g, struct accumulator *to, enum aggregate kind, const struct value *v, int64_t time_ms)
+void part_add(struct engine *g, struct accumulator *to, const struct aggregate_call *call, const struct value *v,
+              int64_t time_ms)
 {
+    static const struct value null = { .type = VALUE_NULL };
+    enum aggregate            kind = call->kind;
+
+    if (value_is_none(v) && kind != AGGREGATE_COLLECT)
+        return;
     g->status.bytes -= to->extra_len;
     buffer_clear(&g->scratch);
     if (kind == AGGREGATE_COUNT_DISTINCT)
         accumulator_add_distinct(to, v->number);
-    else if (!aggregate_keeps_value(kind))
+    else if (kind != AGGREGATE_COLLECT && !aggregate_keeps_value(kind))
         add_number_or_text(g, to, kind, v, time_ms);
-    else if (record_put(&g->scratch, VIEW(""), v))
+    else if (!record_put(&g->scratch, VIEW(""), value_is_none(v) ? &null : v))
+        engine_lose_row(g, time_ms);
+    else if (kind == AGGREGATE_COLLECT)
+        accumulator_collect(to, buffer_view(&g->scratch), time_ms, (size_t)call->parameter);
+    else
         accumulator_add_value(to, kind, buffer_view(&g->scratch), time_ms);
     g->status.bytes += to->extra_len;
 }
@@ -358,6 +369,54 @@ static uint64_t count_distinct(const struct parts *p, uint32_t count, size_t agg
     return distinct;
 }
 
+/* Appends the values of one part to `list`, which has room for them. */
+static bool append_collected(struct eval *e, const struct accumulator *a, struct value *list)
+{
+    struct view rest = { eval_alloc(e, a->extra_len + 1), a->extra_len }, unused;
+    int64_t     time_ms;
+
+    if (!rest.p)
+        return false;
+    if (a->count > 0)    /* the texts of the result lie in this copy */
+        memcpy((char *)(uintptr_t)rest.p, a->extra, a->extra_len);
+    for (size_t i = (size_t)a->count; i > 0; i--) {
+        if (!record_get(e, collected_take_last(&rest, &time_ms), &unused, &list->items[list->count + i - 1]))
+            return false;
+    }
+    list->count += (size_t)a->count;
+    return true;
+}
+
+/* The parts follow each other in time, so their values are joined until a bound is reached. */
+static bool join_collected(const struct parts *p, uint32_t count, size_t aggregate, size_t max_count, struct eval *e,
+                           struct value *out, unsigned *lacks)
+{
+    size_t   values = 0, bytes = 0;
+    uint32_t used = 0;
+    bool     is_cut = false;
+
+    for (; used < count && !is_cut; used++) {
+        const struct accumulator *a = &p->items[used]->all[aggregate];
+
+        bytes += a->extra_len;
+        if (bytes > COLLECT_MAX_BYTES)
+            break;
+        values += (size_t)a->count;
+        is_cut = accumulator_is_cut(a) || values > max_count;
+    }
+    if (is_cut || used < count)
+        *lacks |= LACK_COLLECT_FULL;
+    if (!new_list(e, values, out))
+        return false;
+    out->count = 0;
+    for (uint32_t k = 0; k < used; k++) {
+        if (!append_collected(e, &p->items[k]->all[aggregate], out))
+            return false;
+    }
+    out->count = min_size(out->count, max_count);
+    return true;
+}
+
 bool parts_compute(struct parts *p, const struct aggregate_call *calls, uint32_t count, struct eval *e,
                    struct value *results, unsigned *lacks)
 {
@@ -372,14 +431,17 @@ bool parts_compute(struct parts *p, const struct aggregate_call *calls, uint32_t
         if (calls->kind == AGGREGATE_COUNT_DISTINCT)
             all->all[i].count = summarised > 0 ? count_tallied(&p->summaries->tallies[i], &p->items[summarised]->all[i])
                                                : count_distinct(p, count, i);
-        ok = result_of(e, calls, &all->all[i], &results[i]);
+        if (calls->kind == AGGREGATE_COLLECT)
+            ok = join_collected(p, count, i, (size_t)calls->parameter, e, &results[i], lacks);
+        else
+            ok = result_of(e, calls, &all->all[i], &results[i]);
     }
     *lacks |= all->lacks;
     (void)part_free(all, p->width);
     return ok;
 }
 
-/* ---- saved: count4 { number8 lacks2 accumulators } ---- */
+/* ---- saved: count4 { number8 lacks accumulators } ---- */
 
 void parts_save(const struct parts *p, const int *order, size_t width, struct buffer *out)
 {
@@ -390,7 +452,7 @@ void parts_save(const struct parts *p, const int *order, size_t width, struct bu
         const struct part *part = p->items[k];
 
         put_signed(out, part->number);
-        put_le(out, part->lacks, 2);
+        put_lacks(out, part->lacks);
         for (size_t i = 0; i < width; i++)
             accumulator_save(!order ? &part->all[i] : order[i] >= 0 ? &part->all[order[i]] : &empty, out);
     }
@@ -405,7 +467,7 @@ static bool load_part(struct engine *g, struct parts *p, const struct aggregate_
     if (parts_have(p, number))
         return false;
     part = parts_open(g, p, number);
-    part->lacks = (unsigned)read_le(c, 2);
+    part->lacks = read_lacks(c);
     for (size_t i = 0; calls && ok; calls = calls->next, i++) {
         ok = accumulator_load(&part->all[i], calls->kind, c);
         g->status.bytes += part->all[i].extra_len;

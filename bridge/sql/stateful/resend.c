@@ -173,7 +173,7 @@ bool resend_marked(struct engine *g, int64_t time_ms, unsigned lack)
     return is_covered;
 }
 
-/* ---- saved, to the end: { len4 lane_key len4 row from8 to8 start8 identity_time8 identity8 lacks2 depth1 time8 given8 } ---- */
+/* ---- saved, to the end: { len4 lane_key len4 row from8 to8 start8 identity_time8 identity8 lacks depth1 time8 given8 } ---- */
 
 void resend_save(const struct engine *g, struct buffer *out)
 {
@@ -187,7 +187,7 @@ void resend_save(const struct engine *g, struct buffer *out)
         put_signed(out, k->basis.start_ms);
         put_le(out, k->basis.identity.time_ms, 8);
         put_le(out, k->basis.identity.n, 8);
-        put_le(out, k->basis.lacks, 2);
+        put_lacks(out, k->basis.lacks);
         put_le(out, k->basis.depth, 1);
         put_signed(out, k->time_ms);
         put_signed(out, k->given_ms);
@@ -209,7 +209,7 @@ bool resend_load(struct engine *g, struct cursor *c)
         k->basis.start_ms = read_signed(c);
         k->basis.identity.time_ms = read_le(c, 8);
         k->basis.identity.n = read_le(c, 8);
-        k->basis.lacks = (unsigned)read_le(c, 2);
+        k->basis.lacks = read_lacks(c);
         k->basis.depth = read_u8(c);
         k->time_ms = read_signed(c);
         k->given_ms = read_signed(c);

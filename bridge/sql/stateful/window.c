@@ -205,12 +205,10 @@ static void add_arguments(struct engine *g, struct eval *e, struct group *group,
         }
         if (a->kind == AGGREGATE_TIME_IN_STATE)
             carry_state(&group->carried[i], &add.value, time_ms);
-        else if (value_is_none(&add.value))
-            continue;
-        else if (a->kind == AGGREGATE_INCREASE)
+        else if (a->kind == AGGREGATE_INCREASE && !value_is_none(&add.value))
             carry_counter(g, &group->carried[i], part, &add);
-        else
-            part_add(g, &part->all[i], a->kind, &add.value, time_ms);
+        else if (add.counts)
+            part_add(g, &part->all[i], a, &add.value, time_ms);
     }
 }
 

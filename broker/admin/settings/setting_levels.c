@@ -5,13 +5,14 @@
 #include <limits.h>
 #include <stdlib.h>
 
+#include "bridge/sql/sql_calls.h"
 #include "broker/lib/base/file.h"
 #include "broker/store/node_state.h"
 #include "cluster/link/links.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/walk.h"
 
-enum row_kind { ROW_SETTING, ROW_KEYWORD, ROW_DEFAULT };
+enum row_kind { ROW_SETTING, ROW_KEYWORD, ROW_DEFAULT, ROW_FUNCTION };
 
 static const struct level_row {
     enum row_kind kind;
@@ -21,6 +22,7 @@ static const struct level_row {
 #define SETTING(level, key, dflt) { ROW_SETTING, level, key, dflt },
 #define KEYWORD(level, key, word) { ROW_KEYWORD, level, key, word },
 #define DEFAULT(level, key, word) { ROW_DEFAULT, level, key, word },
+#define FUNCTION(level, name)     { ROW_FUNCTION, level, "rule_engine.rules.*.sql", name },
 #include "broker/admin/settings/levels.def"
     { .name = NULL },
 };
@@ -58,6 +60,16 @@ static bool is_default(const struct search *s, const struct conf_value *v)
     return conf_value_is_scalar(v) ? view_eq_str(text, v->text) : v->count == 0;
 }
 
+static bool statement_calls(const char *statement, const char *function)
+{
+    struct sql *sql = NULL;
+    char        unused[8];
+    bool        calls = sql_parse(view_of(statement), unused, sizeof(unused), &sql) == ST_OK && sql_calls(sql, function);
+
+    sql_free(sql);
+    return calls;
+}
+
 static void check_value(struct search *s, const struct conf_value *v)
 {
     bool is_scalar = conf_value_is_scalar(v);
@@ -65,6 +77,8 @@ static void check_value(struct search *s, const struct conf_value *v)
 
     *buffer_reserve(&s->key, 1) = '\0';
     if (is_keyword && is_scalar && strcmp(v->text, s->row->text) == 0) {
+        require_level(s, s->row->level, s->row->text);
+    } else if (s->row->kind == ROW_FUNCTION && is_scalar && statement_calls(v->text, s->row->text)) {
         require_level(s, s->row->level, s->row->text);
     } else if (s->row->kind == ROW_SETTING && !is_default(s, v)) {
         require_level(s, s->row->level, "this setting");

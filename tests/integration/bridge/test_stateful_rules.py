@@ -308,3 +308,34 @@ def test_an_offline_site_delays_only_its_own_keys(tmp_path):
         assert result(reader) == {"v": "oven", "n": 1}
         basel.connect()
         assert result(reader) == {"v": "press", "n": 1}
+
+
+CURVES = ('SELECT collect(payload.v, 5) AS curve FROM "plant/#" TIMESTAMP BY payload.ts '
+          'GROUP BY TumblingWindow(hour, 1) WITH LateArrival(minute, 1)')
+
+
+def test_a_curve_outlives_a_restart_and_a_kill_and_says_that_it_is_full():
+    hour = past_hour()
+    with DataPath(republishing(CURVES)) as b:
+        send(b, [3, 4], hour + 1)
+        b.restart()
+        send(b, [1, 2], hour)
+        send(b, [5, 6], hour + 2)
+        b.kill9()
+        b.start()
+        with client(b, "reader", "out/#") as reader:
+            send(b, [7], hour + 2 * HOUR_MS)
+            assert result(reader) == {"curve": [1, 2, 3, 4, 5], "incomplete": ["collect_full"]}
+
+
+@pytest.mark.slow
+def test_a_curve_of_three_nodes_outlives_its_owner():
+    hour = past_hour()
+    with Cluster(3, republishing(CURVES), timeout_scale=1) as nodes:
+        for value, node in enumerate(nodes):    # one of them is the owner
+            send(node, [value], hour + 10 - value)
+            node.kill9()
+            node.start()
+        with client(nodes[0], "reader", "out/#", durable=True) as reader:
+            send(nodes[1], [7], hour + 2 * HOUR_MS)
+            assert result(reader) == {"curve": [2, 1, 0]}

@@ -691,6 +691,53 @@ static void test_distinct_values_texts_and_aggregates_with_over(void **state)
 }
 
 /* Reading i is i, so each sum follows from the first, the last and the count. */
+#define COLLECT(fields, rest) "SELECT " fields " FROM x TIMESTAMP BY at " rest
+#define TUMBLING              "GROUP BY TumblingWindow(second, 10)"
+#define FULL                  ",incomplete:[collect_full]}"
+
+static void test_collect_gives_the_values_by_time_and_marks_its_limit(void **state)
+{
+    static const struct { const char *sql, *results; } cases[] = {
+        { COLLECT("collect(payload.v) AS c", TUMBLING), "{c:[1,b,null,{x:4},5.5]}" },
+        { COLLECT("collect(payload.v, 5) AS c", "GROUP BY SessionWindow(second, 10)"), "{c:[1,b,null,{x:4},5.5]}" },
+        { COLLECT("Collect(payload.v, 2) AS c, count(*) AS n", TUMBLING), "{c:[1,b],n:5" FULL },
+        { COLLECT("collect(payload.v) FILTER (WHERE at mod 1000 = 500) AS c", TUMBLING), "{c:[5.5]}" },
+        { COLLECT("collect(payload.v) FILTER (WHERE false) AS c", TUMBLING), "{c:[]}" },
+        { COLLECT("collect(payload.v, 3) AS c", "GROUP BY HoppingWindow(second, 4, 2)"),
+          "{c:[1]}{c:[1,b,null]" FULL "{c:[b,null,{x:4}]" FULL "{c:[5.5]}" },
+        { COLLECT("collect(payload.v) OVER (LIMIT DURATION(millisecond, 1200)) AS c", ""),
+          "{c:[1]}{c:[1,b]}{c:[b,null]}{c:[b,null,{x:4}]}{c:[5.5]}" },
+    };
+    struct bench b;
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        begin(&b, cases[i].sql, MEMORY);
+        add_at(&b, "a", "{}", T0 + 3000, T0 + 4500);
+        add_at(&b, "a", "{\"v\":5.5}", T0 + 4500, T0 + 4500);
+        add_at(&b, "a", "{\"v\":{\"x\":4}}", T0 + 3000, T0 + 4500);
+        add_at(&b, "a", "{\"v\":\"b\"}", T0 + 2000, T0 + 4500);
+        add_at(&b, "a", "{\"v\":1}", T0 + 1000, T0 + 4500);
+        expect(&b, T0 + HOUR_MS, cases[i].results);
+        end(&b);
+    }
+}
+
+static void test_collect_is_bounded_in_bytes(void **state)
+{
+    static char  payload[500000];
+    struct bench b;
+
+    (void)state;
+    memset(payload, 'x', sizeof(payload) - 1);
+    begin(&b, COLLECT("length(collect(payload)) AS kept, count(*) AS n", TUMBLING), MEMORY);
+    for (int i = 0; i < 10; i++)
+        add(&b, "a", payload, T0 + i);
+    add(&b, "a", "small, but it would follow a hole", T0 + 10);
+    expect(&b, T0 + HOUR_MS, "{kept:8,n:11" FULL);
+    end(&b);
+}
+
 static void test_a_long_sliding_window(void **state)
 {
     struct bench b;
@@ -776,6 +823,8 @@ int main(void)
         cmocka_unit_test(test_an_edit_keeps_the_history),
         cmocka_unit_test(test_the_state_of_0_3_continues),
         cmocka_unit_test(test_distinct_values_texts_and_aggregates_with_over),
+        cmocka_unit_test(test_collect_gives_the_values_by_time_and_marks_its_limit),
+        cmocka_unit_test(test_collect_is_bounded_in_bytes),
         cmocka_unit_test(test_a_long_sliding_window),
         cmocka_unit_test(test_correlated_and_coarse_readings_are_seldom_flagged),
     };
